@@ -7,14 +7,13 @@ import { PROGRAM } from './node-process.ts';
 
 /** The user whose certificate the lab uses. */
 const USER = 'admin';
-/** Milliseconds that the cluster has to turn access control on. */
 const ACCESS_TIMEOUT_MS = 10_000;
 
 /** Certificates for the nodes of a lab and for one user, made with `raftline certs`. */
 export class LabCertificates {
   readonly #directory = mkdtempSync(join(tmpdir(), 'raftline-certs-'));
 
-  /** Creates certificates for these nodes and one user. All clients of this process then use that of the user. */
+  /** Creates certificates for these nodes and one user. All clients in this process then use the user's certificate. */
   constructor(ids: readonly string[]) {
     this.#createCertificates(ids);
     Object.assign(process.env, this.env);
@@ -24,7 +23,7 @@ export class LabCertificates {
     const nodes = ids.map((id, index) => `${id}=127.0.0.1:${index + 1}`).join(',');
     const args = [PROGRAM, 'certs', this.#directory, '--nodes', nodes, '--days', '30'];
     const { status, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' });
-    if (status !== 0) throw new Error(`there are no certificates: ${stderr.trim()}`);
+    if (status !== 0) throw new Error(`failed to create certificates: ${stderr.trim()}`);
   }
 
   /** The flags of `serve` for a node. Creates a certificate if the node is new. */
@@ -51,7 +50,7 @@ export class LabCertificates {
     };
   }
 
-  /** Turns access control on, with a user who has all rights. The certificate replaces the password. */
+  /** Turns access control on, with a user who has all permissions. The certificate replaces the password. */
   async enableAccessControl(addresses: readonly string[]): Promise<void> {
     const client = connect(addresses, { timeout: ACCESS_TIMEOUT_MS });
     try {

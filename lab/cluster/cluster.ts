@@ -21,13 +21,12 @@ import { Switchboard } from './switchboard.ts';
 /** Blocks of ports that are tried before giving up. */
 const MAX_PORT_BLOCKS = 100;
 
-/** Milliseconds between two checks for a leader, and the time that a node has to answer. */
+/** The interval of the checks for a leader, and the timeout of each. */
 const POLL_INTERVAL_MS = 25;
 const POLL_TIMEOUT_MS = 500;
-/** Milliseconds between two reports of a node that is watched, at real speed and in slow motion. */
+/** How often a watched node reports, at real speed and in slow motion. */
 const REPORT_INTERVAL_MS = 200;
 const SLOW_MOTION_REPORT_INTERVAL_MS = 20;
-/** Milliseconds that the removal of a node may take. */
 const REMOVE_TIMEOUT_MS = 10_000;
 
 export interface ClusterOptions {
@@ -37,11 +36,11 @@ export interface ClusterOptions {
   readonly nodes?: number;
   /** How many of the nodes, the last ones, start without a cluster and wait to be added. */
   readonly waiting?: number;
-  /** The folder that gets a data directory for each node, at the stages that keep data. */
+  /** The directory that gets a data directory for each node, at the stages that keep data. */
   readonly data?: string;
   /** The first port to try; by default any free ports. */
   readonly firstPort?: number;
-  /** Whether each node opens a port for the clients of etcd, if its stage has what they need. */
+  /** Whether each node opens an etcd port, if its stage supports one. */
   readonly hasEtcd?: boolean;
   /** Further flags for every node. */
   readonly flags?: readonly string[];
@@ -51,7 +50,7 @@ export interface ClusterOptions {
   readonly program?: string;
   /** Flags for Node.js in the process of a node. */
   readonly nodeFlags?: (id: string) => readonly string[];
-  /** Called when a node ends by itself. */
+  /** Called when a node exits by itself. */
   readonly onEnd?: (node: NodeProcess) => void;
   /** Called with each line that a node writes to standard error. */
   readonly onLine?: (node: NodeProcess, line: string) => void;
@@ -95,7 +94,8 @@ export class Cluster implements LabCluster {
   static async start(options: ClusterOptions = {}): Promise<Cluster> {
     const stage = findStage(options.stage);
     const size = options.nodes ?? defaultClusterSize(stage);
-    if (!Number.isSafeInteger(size) || size < 1) throw new Error(`a cluster has 1 node or more, not ${size}`);
+    if (!Number.isSafeInteger(size) || size < 1)
+      throw new Error(`invalid cluster size ${size}: expected at least 1`);
     if (!stage.hasPeers && size > 1) {
       throw new Error(`stage ${stage.number} (${stage.title}) runs one node, not ${size}`);
     }
@@ -106,7 +106,7 @@ export class Cluster implements LabCluster {
       attempts += 1;
       if (attempts === MAX_PORT_BLOCKS) break;
     }
-    throw new Error(`no ${size} free ports in a row from ${options.firstPort}`);
+    throw new Error(`cannot find ${size} consecutive free ports from ${options.firstPort}`);
   }
 
   /** Starts the nodes on these ports; undefined when one of the ports is in use. */
@@ -154,7 +154,7 @@ export class Cluster implements LabCluster {
 
   /**
    * Waits until a node leads and is connected to all others, and resolves with it. Undefined when that takes longer
-   * than `timeout` milliseconds. Before that, a change may be refused, and early stages do not retry it.
+   * than `timeout` milliseconds. Before that, a write may be rejected, and early stages do not retry it.
    */
   async waitForLeader(timeout = 10_000): Promise<NodeProcess | undefined> {
     const deadline = performance.now() + timeout;
@@ -187,8 +187,8 @@ export class Cluster implements LabCluster {
     if (this.#removed.has(id)) throw new Error(`${id} was removed from the cluster: add brings a new node`);
     const suggestion = closestNodeId(id, this.#nodes.keys());
     const hint =
-      suggestion === undefined ? `there are ${this.ids.join(', ')}` : `did you mean ${suggestion}?`;
-    throw new Error(`there is no node ${JSON.stringify(id)}: ${hint}`);
+      suggestion === undefined ? `the nodes are ${this.ids.join(', ')}` : `did you mean ${suggestion}?`;
+    throw new Error(`unknown node ${JSON.stringify(id)}: ${hint}`);
   }
 
   /**
@@ -215,7 +215,7 @@ export class Cluster implements LabCluster {
     this.#switchboard.mend(this.node(from).id, this.node(to).id);
   }
 
-  /** Breaks the open connections between two nodes. */
+  /** Resets the open connections between two nodes. */
   reset(a: string, b: string): void {
     this.#switchboard.reset(this.node(a).id, this.node(b).id);
   }
@@ -295,12 +295,12 @@ export class Cluster implements LabCluster {
   async add(id = this.#nextId(), timeout = 60_000): Promise<NodeProcess> {
     this.#requireStage('add-learner');
     if (!isNodeId(id)) throw new Error(`${JSON.stringify(id)} is not a node id: use ${NODE_ID_RULE}`);
-    if (this.#nodes.has(id)) throw new Error(`${id} is a node already: name another, or none`);
+    if (this.#nodes.has(id)) throw new Error(`${id} already exists: choose another id, or omit it`);
     if (this.#removed.has(id))
-      throw new Error(`${id} was removed, and its id cannot be used again: name another, or none`);
+      throw new Error(`${id} was removed, and its id cannot be used again: choose another id, or omit it`);
     const joinAddresses = this.nodes.filter(({ state }) => state === 'running').map(({ address }) => address);
     if (joinAddresses.length === 0)
-      throw new Error('no node runs that could add another one: restart or resume one');
+      throw new Error('no running node can add a member: restart or resume one');
     const address = formatAddress({ host: '127.0.0.1', port: await this.#freePort() });
     this.#switchboard.register(id, address);
     const member = { id, address };
@@ -317,7 +317,7 @@ export class Cluster implements LabCluster {
     while (!(await isVoter(node))) {
       if (node.state !== 'running') throw new StartFailure(id, node.exit, node.stderr);
       if (performance.now() > deadline) {
-        throw new Error(`${id} runs, but does not vote yet after ${timeout / 1_000} s: see status`);
+        throw new Error(`${id} is running, but is not a voter after ${timeout / 1_000} s: see status`);
       }
       await new Promise(resolve => setTimeout(resolve, POLL_INTERVAL_MS));
     }
@@ -329,7 +329,7 @@ export class Cluster implements LabCluster {
     this.#requireStage('remove-node');
     const node = this.node(id);
     const others = this.nodes.filter(other => other !== node && other.state === 'running');
-    if (others.length === 0) throw new Error(`no other node runs that could remove ${id}`);
+    if (others.length === 0) throw new Error(`no other running node can remove ${id}`);
     await removeMember(id, others);
     await node.stop();
     this.#nodes.delete(id);
@@ -380,11 +380,10 @@ export function findStage(number: number | undefined): Stage {
   const stage = number === undefined ? STAGES.at(-1) : STAGES.find(candidate => candidate.number === number);
   if (stage !== undefined) return stage;
   throw new Error(
-    `there is no stage ${number} yet: there are ${STAGES.map(candidate => candidate.number).join(', ')}`,
+    `unknown stage ${number}: the stages are ${STAGES.map(candidate => candidate.number).join(', ')}`,
   );
 }
 
-/** The number of nodes that a cluster of a stage has, unless another one is asked for. */
 export function defaultClusterSize({ hasPeers }: Stage): number {
   return hasPeers ? 5 : 1;
 }
@@ -435,7 +434,6 @@ async function isConnectedLeader(node: NodeProcess): Promise<boolean> {
   }
 }
 
-/** Whether a node says that it is a voter. */
 /** The members as a node knows them, each with its role; undefined if the node does not answer. */
 async function fetchRoles({ address }: NodeProcess): Promise<ReadonlyMap<string, string> | undefined> {
   try {
@@ -451,8 +449,8 @@ async function isVoter(node: NodeProcess): Promise<boolean> {
 }
 
 /**
- * Asks the other nodes to remove a node. If the answer is lost, the removal may have happened, or the request was lost, too: a
- * leader that removes itself may be gone before it answers. Then the others know, or are asked again.
+ * Asks the other nodes to remove a node. A lost reply leaves the outcome unknown: a leader that removes itself may exit
+ * before it replies. The remaining nodes are then checked, and the request is retried if necessary.
  */
 async function removeMember(id: string, others: readonly NodeProcess[]): Promise<void> {
   // The client retries if the leader has just died.
@@ -484,8 +482,8 @@ async function waitUntilRemoved(id: string, nodes: readonly NodeProcess[]): Prom
 }
 
 /**
- * Whether an error says that a port cannot be used. It comes from this process, or from the exit status of a node. On Windows, the
- * system reserves ranges of ports for virtual machines, and refuses them with EACCES.
+ * Whether an error, from this process or from a node's exit status, means that a port is unavailable. Windows reserves
+ * port ranges for virtual machines, and rejects them with EACCES.
  */
 function isInUse(error: unknown): boolean {
   if (error instanceof StartFailure) return error.exit?.status === 3;

@@ -1,17 +1,17 @@
 import { tolerableFailures } from '../../src/wire/status.ts';
 
-/** How a process ended: with a status, or by a signal. */
+/** How a process exited: with a status, or by a signal. */
 export interface Exit {
   readonly status: number | null;
   readonly signal: string | null;
 }
 
-/** Describes the end of a process, in words that follow the name of the node: `ended with status 1`. */
-export function describeExit({ status: formatStatus, signal }: Exit): string {
-  return signal === null ? `ended with status ${formatStatus}` : `was ended by ${signal}`;
+/** A predicate to follow the node's name: `exited with status 1`. */
+export function describeExit({ status, signal }: Exit): string {
+  return signal === null ? `exited with status ${status}` : `was killed by ${signal}`;
 }
 
-/** A request got no answer. `isRefused`: nobody listens there, so the request did not arrive. */
+/** A request got no reply. With `isRefused` the connection was refused, so the request did not arrive. */
 export class NoReplyError extends Error {
   readonly isRefused: boolean;
 
@@ -46,7 +46,7 @@ export interface LabCluster {
   readonly delays: readonly (readonly [id: string, milliseconds: number])[];
   /** The speed of its time: 1 is real time, 0.1 a tenth of it. */
   pace: number;
-  /** Changes per second that it gets all the time; 0 for none. */
+  /** Background writes per second; 0 for none. */
   load: number;
   node(id: string): LabNode;
   partition(groups: readonly (readonly string[])[]): void;
@@ -59,13 +59,9 @@ export interface LabCluster {
   remove(id: string): Promise<void>;
 }
 
-/** Milliseconds that a node has to answer `status`. */
 const STATUS_TIMEOUT_MS = 1_000;
-/** The longest delay of a link that makes sense. */
 const MAX_DELAY_MS = 60_000;
-/** How many times slower than real a cluster may be. */
 const MAX_SLOWDOWN = 100;
-/** Changes per second that `load on` makes, and the highest number that can be set. */
 const DEFAULT_WRITES_PER_SECOND = 20;
 const MAX_WRITES_PER_SECOND = 1_000;
 
@@ -74,18 +70,18 @@ export interface LabCommand {
   readonly usage: string;
   readonly about: string;
   readonly run: (cluster: LabCluster, args: string) => Promise<string> | string;
-  /** Decides whether this command is meant, if a verb for keys has the same name. */
+  /** Disambiguates this command from a key-value command of the same name. */
   readonly matches?: (cluster: LabCluster, args: string) => boolean;
 }
 
-/** Does the same to each named node, one after the other. */
+/** Does the same to each named node, in turn. */
 function forEachNamedNode(
   doneMessage: string,
   action: (node: LabNode) => Promise<void> | void,
 ): LabCommand['run'] {
   return async (cluster, args) => {
     const nodes = parseIds(args).map(id => cluster.node(id));
-    if (nodes.length === 0) throw new Error(`which node? There are ${cluster.ids.join(', ')}`);
+    if (nodes.length === 0) throw new Error(`missing argument NODE: the nodes are ${cluster.ids.join(', ')}`);
     const lines: string[] = [];
     for (const node of nodes) {
       await action(node);
@@ -95,7 +91,7 @@ function forEachNamedNode(
   };
 }
 
-/** A command without arguments. It refuses any, since the person expects more than it would do. */
+/** A command that rejects arguments instead of ignoring them. */
 function withoutArguments(
   name: string,
   action: (cluster: LabCluster) => Promise<string> | string,
@@ -122,7 +118,7 @@ export const COMMANDS: Readonly<Record<string, LabCommand>> = {
     usage: 'stop n2',
     about: 'SIGTERM: lets the node shut down',
     run: forEachNamedNode('is stopped', node => {
-      if (node.pid === undefined) throw new Error(`${node.id} does not run: it is ${node.state}`);
+      if (node.pid === undefined) throw new Error(`${node.id} is not running: it is ${node.state}`);
       return node.stop();
     }),
   },
@@ -351,7 +347,6 @@ function describeDelay(id: string, milliseconds: number): string {
   return `${id} is ${milliseconds} ms away`;
 }
 
-/** The lines of a table with columns as wide as their content. */
 export function formatTable(headers: readonly string[], rows: readonly (readonly string[])[]): string {
   const widths = headers.map((head, column) =>
     Math.max(head.length, ...rows.map(row => row[column]?.length ?? 0)),

@@ -21,13 +21,11 @@ import { PageServer } from './page-server.ts';
 import { openPrompt, type Prompt } from './prompt.ts';
 import { type ExternalCommands, KV_COMMANDS, Session } from './session.ts';
 
-/** The first port that the lab tries. */
 const FIRST_PORT = 7_001;
-/** Milliseconds that the lab waits for a leader before it starts without one. */
 const LEADER_TIMEOUT_MS = 5_000;
-/** A second signal within this many milliseconds counts as the first one, sent again by npm. */
+/** A second signal within this window is taken to be the first one, forwarded by npm. */
 const DUPLICATE_SIGNAL_WINDOW_MS = 1_000;
-/** The most nodes that a lab starts, since each is a process. */
+/** Each node is a process. */
 const MAX_NODES = 25;
 
 /** `raftline lab`: a whole cluster on this machine, to use and to break. */
@@ -70,7 +68,7 @@ async function run(call: Invocation): Promise<number> {
   };
   const [stageArg] = call.args;
   if (stageArg !== undefined && !/^\d+$/.test(stageArg))
-    return usageError(`${JSON.stringify(stageArg)} is not the number of a stage`);
+    return usageError(`invalid stage ${JSON.stringify(stageArg)}: expected a number`);
   let stage: Stage;
   try {
     stage = findStage(stageArg === undefined ? undefined : Number(stageArg));
@@ -186,10 +184,9 @@ class AddressFile {
   }
 }
 
-/** Milliseconds that a node has to answer a line of JSON. */
 const REQUEST_TIMEOUT_MS = 5_000;
 
-/** The verbs of the command line. Each uses a new client, since the running nodes may have changed. */
+/** The CLI's commands. Each uses a new client, since the running nodes may have changed. */
 class CliCommands implements ExternalCommands {
   readonly names = Object.keys(CLIENT_COMMANDS).filter(
     name => !Object.hasOwn(KV_COMMANDS, name) && !Object.hasOwn(COMMANDS, name),
@@ -197,7 +194,7 @@ class CliCommands implements ExternalCommands {
   #running: ClientPrompt | undefined;
 
   async run(line: string, nodes: readonly LabNode[]): Promise<void> {
-    if (nodes.length === 0) throw new Error('no node runs: restart or resume one');
+    if (nodes.length === 0) throw new Error('no node is running: restart or resume one');
     const client = connect(
       nodes.map(({ address }) => address),
       { failFast: true },
@@ -220,7 +217,7 @@ class CliCommands implements ExternalCommands {
 interface ShutdownSignals {
   /** Resolves at the first signal. */
   readonly requested: Promise<void>;
-  /** Sets what happens at the second signal, before this process ends. */
+  /** Sets what happens at the second signal, before this process exits. */
   readonly onForceExit: (handler: () => void) => void;
 }
 
@@ -236,7 +233,7 @@ function listenForShutdown(): ShutdownSignals {
       process.on(signal, () => {
         signalledAt ??= performance.now();
         resolveRequested();
-        // A terminal sends the signal to npm and to this process, and npm sends it on: that is still the first signal.
+        // A terminal sends the signal to npm and to this process, and npm forwards it. That still counts as one signal.
         if (performance.now() - signalledAt < DUPLICATE_SIGNAL_WINDOW_MS) return;
         forceExit();
         process.exit(1);
@@ -316,8 +313,5 @@ export function connectionExamples(
 
 function describeUnexpectedExit(node: NodeProcess): string {
   const exit = node.exit === undefined ? 'ended' : describeExit(node.exit);
-  return [
-    `${node.id} ${exit}, and nobody here stopped it; restart ${node.id} starts it again`,
-    ...node.stderr,
-  ].join('\n  ');
+  return [`${node.id} ${exit} unexpectedly; restart ${node.id} starts it again`, ...node.stderr].join('\n  ');
 }

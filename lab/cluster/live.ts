@@ -5,11 +5,10 @@ import type { NodeProcess } from './node-process.ts';
 import type { LiveFeed } from './page-server.ts';
 import { Session } from './session.ts';
 
-/** Milliseconds between two checks of what nodes do not report themselves: processes, links, and the load. */
+/** For what nodes do not report themselves: processes, links, and the load. */
 const POLL_INTERVAL_MS = 100;
-/** The number of latest commands that a page gets when it opens. */
+/** A page gets these when it opens. */
 const MAX_RECENT_COMMANDS = 30;
-/** Characters of a command that a page shows. */
 const MAX_COMMAND_CHARS = 200;
 
 /** Reports the events of a lab to open pages, and runs their commands. Does nothing while no page is open. */
@@ -55,7 +54,7 @@ export class LiveCluster implements LiveFeed {
     return this.#session.execute(line);
   }
 
-  /** Called after each command, from the prompt or from a page. `answer`: what was printed. */
+  /** Called after each command, from the prompt or from a page, with its output. */
   recordCommand(line: string, reply: string): void {
     const errorCode = /"ok":false,"error":\{"code":"(\w+)"/.exec(reply)?.[1];
     const outcome = errorCode ?? (reply.includes('{"ok":true') ? 'done' : undefined);
@@ -68,7 +67,6 @@ export class LiveCluster implements LiveFeed {
     if (this.#timer !== undefined) this.#pollState();
   }
 
-  /** Called with each report of a node. */
   report({ id }: NodeProcess, { view, messages, counts }: NodeReport): void {
     if (view !== undefined) {
       this.#pollState(); // so that a page knows of the process before it hears from it

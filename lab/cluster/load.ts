@@ -1,12 +1,10 @@
 import type { LabNode } from './commands.ts';
 
-/** Keys that are written again and again. */
 const KEY_COUNT = 4;
-/** The timeout of a change in milliseconds, and the most changes under way. */
 const WRITE_TIMEOUT_MS = 5_000;
 const MAX_IN_FLIGHT = 100;
 
-/** Changes keys all the time, each time through another node. Errors are ignored. */
+/** Writes keys continuously, each time through another node. Errors are ignored. */
 export class LoadGenerator {
   readonly #nodes: () => readonly LabNode[];
   #rate = 0;
@@ -18,7 +16,7 @@ export class LoadGenerator {
     this.#nodes = nodes;
   }
 
-  /** Changes a second; 0 for none. */
+  /** Writes per second; 0 for none. */
   get rate(): number {
     return this.#rate;
   }

@@ -10,20 +10,19 @@ import type { NodeReport, ReportRequest } from '../../src/wire/status.ts';
 import { PACKAGE } from '../../src/wire/version.ts';
 import { describeExit, type Exit, type LabNode, NoReplyError } from './commands.ts';
 
-/** Milliseconds until a node must listen. It is long, since the machine may be busy. */
+/** Generous, since the machine may be busy. */
 const START_TIMEOUT_MS = 30_000;
-/** Milliseconds that a node has to shut down before it is killed. */
+/** After this, SIGTERM is followed by SIGKILL. */
 const STOP_TIMEOUT_MS = 12_000;
-/** Lines of standard error that are kept. */
 const STDERR_TAIL_LINES = 20;
 
 /** `raftline` as it is installed. */
 export const PROGRAM = join(PACKAGE.folder, 'dist', 'raftline.cjs');
 
-/** `stopped` and `killed`: the lab ended the process. `ended`: it ended by itself, or somebody else ended it. */
+/** `stopped` and `killed`: by the lab. `ended`: the process exited by itself, or was killed from outside. */
 export type ProcessState = 'starting' | 'running' | 'paused' | 'stopping' | 'stopped' | 'killed' | 'ended';
 
-/** A node ended before it listened. Status 3 means that its address is in use. */
+/** A node exited before it listened. Status 3 means that its address is in use. */
 export class StartFailure extends Error {
   readonly exit: Exit | undefined;
 
@@ -43,11 +42,11 @@ export interface ProcessOptions {
   readonly flags: readonly string[];
   /** Flags for Node.js itself. */
   readonly nodeFlags?: readonly string[];
-  /** Called when the node ends by itself. */
+  /** Called when the node exits by itself. */
   readonly onEnd?: (node: NodeProcess) => void;
   /** Called with each line that the node writes to standard error. */
   readonly onLine?: (node: NodeProcess, line: string) => void;
-  /** Receives the reports of the node, after `look` has requested them. */
+  /** Receives the node's reports, once `configureReporting` has requested them. */
   readonly onReport?: (node: NodeProcess, report: NodeReport) => void;
 }
 
@@ -89,12 +88,11 @@ export class NodeProcess implements LabNode {
     return this.#exit;
   }
 
-  /** Where it answers the clients of etcd, if it does. */
+  /** The address of its etcd port, if it has one. */
   get etcdAddress(): string | undefined {
     return this.#etcdAddress;
   }
 
-  /** The address of its port for HTTP, if it has one. */
   get httpAddress(): string | undefined {
     return this.#httpAddress;
   }
@@ -110,7 +108,7 @@ export class NodeProcess implements LabNode {
 
   /** Starts the node, and resolves when it listens. Rejects with a `StartFailure` when it ends before. */
   async start(): Promise<void> {
-    if (this.#isAlive) throw new Error(`${this.id} runs already`);
+    if (this.#isAlive) throw new Error(`${this.id} is already running`);
     this.#exit = undefined;
     this.#stderr = [];
     this.#state = 'starting';
@@ -183,7 +181,7 @@ export class NodeProcess implements LabNode {
     if (previousState === 'running' || previousState === 'paused') this.#options.onEnd?.(this);
   }
 
-  /** Ends the process with SIGKILL, so that it cannot react. Resolves when it is gone. */
+  /** Sends SIGKILL, and resolves when the process has exited. */
   async kill(): Promise<void> {
     if (!this.#isAlive) throw this.#notRunningError();
     this.#state = 'killed';
@@ -192,8 +190,8 @@ export class NodeProcess implements LabNode {
   }
 
   /**
-   * Ends the process with SIGTERM, and with SIGKILL if that takes too long. Resolves when it is gone. On Windows SIGTERM would
-   * kill it at once, so there its standard input ends.
+   * Sends SIGTERM, then SIGKILL after a timeout, and resolves when the process has exited. On Windows SIGTERM would kill
+   * it at once, so its standard input is closed instead.
    */
   async stop(): Promise<void> {
     if (!this.#isAlive) return;
@@ -252,7 +250,7 @@ export class NodeProcess implements LabNode {
   }
 
   #notRunningError(): Error {
-    return new Error(`${this.id} does not run: it is ${this.#state}`);
+    return new Error(`${this.id} is not running: it is ${this.#state}`);
   }
 }
 
@@ -260,8 +258,8 @@ export class NodeProcess implements LabNode {
 const PAUSE_PIPE_FD = 4;
 
 /**
- * Windows has no SIGSTOP. There a node pauses itself when its parent says so: it waits for a byte from a pipe, and nothing else in
- * the process goes on. It also continues when its parent has ended.
+ * Windows has no SIGSTOP. There a node pauses itself on request, with a blocking read from a pipe. It resumes when the
+ * parent writes a byte or exits.
  */
 const SELF_PAUSE_FLAGS = [
   '--import',
@@ -277,15 +275,15 @@ const SELF_PAUSE_FLAGS = [
   `)}`,
 ];
 
-/** The environment of this process without the settings of `serve`: five nodes cannot share one port for HTTP. */
+/** The environment of this process without the settings of `serve`: five nodes cannot share one HTTP port. */
 function environmentOfNode(): NodeJS.ProcessEnv {
   const isSetting = (name: string) => name.startsWith('RAFTLINE_') && name !== 'RAFTLINE_TRANSPORT';
   return Object.fromEntries(Object.entries(process.env).filter(([name]) => !isSetting(name)));
 }
 
 /**
- * Starts a process that continues a paused node when this process ends. Otherwise the node would stay paused for
- * ever. Once it continues, it notices that its standard input has ended, and stops.
+ * Starts a process that resumes a paused node when this process exits, which would otherwise stay paused forever. The
+ * resumed node sees that its standard input is closed, and stops.
  */
 function spawnResumeGuard(pid: number): ChildProcess {
   const script = 'read -r _; kill -CONT "$1"';
@@ -298,7 +296,7 @@ function spawnResumeGuard(pid: number): ChildProcess {
 /** The `auth` request with which each new connection begins. */
 let loginLine: string | undefined;
 
-/** A person has logged in at the lab: from now on, all that the lab asks is asked as this user. */
+/** After a user logs in at the prompt, all requests of the lab use that login. */
 function rememberLogin(line: string): void {
   const { user, password } = JSON.parse(line);
   loginLine = line;
@@ -311,20 +309,20 @@ export function requestOnce(address: string, line: string, timeout: number): Pro
   const lines = loginLine === undefined || isLogin(line) ? [line] : [loginLine, line];
   return new Promise((resolve, reject) => {
     const socket = openSocket(parseAddress(address), resolveTls(undefined, false), () => {});
-    const deadline = setTimeout(() => fail(`no answer within ${timeout} ms`), timeout);
+    const deadline = setTimeout(() => fail(`no reply within ${timeout} ms`), timeout);
     const fail = (reason: string, isRefused = false) => {
       reject(new NoReplyError(reason, isRefused));
       socket.destroy();
     };
     socket.once('error', (error: NodeJS.ErrnoException) => {
       const isRefused = error.code === 'ECONNREFUSED';
-      fail(isRefused ? 'nobody listens there' : error.message, isRefused);
+      fail(isRefused ? 'connection refused' : error.message, isRefused);
     });
     socket.once('close', () => {
       clearTimeout(deadline);
-      fail('it closed the connection without an answer');
+      fail('connection closed without a reply');
     });
-    // If the node ends in the middle of a line, that is not an answer.
+    // If the node ends in the middle of a line, that is not a reply.
     let replyCount = 0;
     socket.pipe(split2(), { end: false }).on('data', (reply: string) => {
       replyCount += 1;
@@ -336,7 +334,6 @@ export function requestOnce(address: string, line: string, timeout: number): Pro
   });
 }
 
-/** Whether a line is an `auth` request. */
 function isLogin(line: string): boolean {
   return /"op"\s*:\s*"auth"/.test(line);
 }

@@ -7,7 +7,7 @@ import { promisify } from 'node:util';
 import { brotliCompress, constants, gzip } from 'node:zlib';
 import { PACKAGE } from '../../src/wire/version.ts';
 
-/** The folder of the page, with its files and compiled modules. */
+/** The directory of the page, with its files and compiled modules. */
 const PAGE_ROOT = join(PACKAGE.folder, 'dist', 'page');
 const CONTENT_TYPES: Readonly<Record<string, string>> = {
   '.html': 'text/html; charset=utf-8',
@@ -17,9 +17,8 @@ const CONTENT_TYPES: Readonly<Record<string, string>> = {
   '.map': 'application/json',
   '.txt': 'text/plain; charset=utf-8',
 };
-/** The most bytes of events that wait for one page. */
+/** For the events queued to one page. */
 const MAX_BUFFERED_BYTES = 8_388_608;
-/** Bytes of a command that a page may send. */
 const MAX_COMMAND_BYTES = 1_048_576;
 
 /** What the server offers to a page that watches the lab. */
@@ -40,9 +39,8 @@ interface PageServerOptions {
 }
 
 /**
- * Serves the page, only on the loopback address. Other pages in the same browser must not reach the lab. So the server
- * refuses other origins, and host names other than those of the loopback, since any host name can point to this machine.
- * Access to the lab needs the token that was printed.
+ * Serves the page on the loopback address only. Other pages in the same browser must not reach the lab, so the server
+ * rejects other origins, and non-loopback host names (DNS rebinding). The lab's endpoints also need the printed token.
  */
 export class PageServer {
   readonly #options: PageServerOptions;
@@ -87,14 +85,15 @@ export class PageServer {
     const { host = '', origin } = request.headers;
     // Any port is allowed, because the page may be reached through a forwarded port.
     if (!/^(?:127\.0\.0\.1|localhost)(?::\d+)?$/.test(host))
-      return sendError(response, 421, 'this server has another name');
+      return sendError(response, 421, 'invalid Host header');
     if (origin !== undefined && origin !== `http://${host}`)
-      return sendError(response, 403, 'no other page may ask here');
+      return sendError(response, 403, 'cross-origin requests are not allowed');
     response.setHeader('cache-control', 'no-cache');
     const url = new URL(request.url ?? '/', `http://${host}`);
     if (url.pathname === '/live' || url.pathname === '/command')
       return this.#serveLab(url, request, response);
-    if (request.method !== 'GET' && request.method !== 'HEAD') return sendError(response, 405, 'only GET');
+    if (request.method !== 'GET' && request.method !== 'HEAD')
+      return sendError(response, 405, 'method not allowed: use GET');
     return this.#serveFile(url.pathname, request, response);
   }
 
@@ -103,12 +102,12 @@ export class PageServer {
   async #serveFile(path: string, request: IncomingMessage, response: ServerResponse): Promise<void> {
     const name = path === '/' ? 'index.html' : normalize(decodeURIComponent(path)).slice(1);
     const type = CONTENT_TYPES[extname(name)];
-    if (type === undefined) return sendError(response, 404, 'there is no such file');
+    if (type === undefined) return sendError(response, 404, 'not found');
     let content: Buffer;
     try {
       content = await readFile(join(this.#options.root ?? PAGE_ROOT, name));
     } catch {
-      return sendError(response, 404, 'there is no such file');
+      return sendError(response, 404, 'not found');
     }
     const encoding = /\bbr\b/.test(String(request.headers['accept-encoding'])) ? 'br' : 'gzip';
     if (name === 'index.html') response.setHeader('content-security-policy', "frame-ancestors 'none'");
@@ -141,12 +140,13 @@ export class PageServer {
 
   async #serveLab(url: URL, request: IncomingMessage, response: ServerResponse): Promise<void> {
     const { live, token } = this.#options;
-    // What a lab says is for its own page. The files are not secret, and such headers would take a tenth of the first view.
+    // The lab's responses are for its own page. Static files are not secret, and these headers would add a tenth to the
+    // first view.
     response.setHeader('x-content-type-options', 'nosniff');
     response.setHeader('cross-origin-resource-policy', 'same-origin');
-    if (live === undefined || token === undefined) return sendError(response, 404, 'no lab runs here');
+    if (live === undefined || token === undefined) return sendError(response, 404, 'no lab is running');
     if (!tokensMatch(url.searchParams.get('token') ?? '', token))
-      return sendError(response, 403, 'open the address that the lab has printed: its token is wrong here');
+      return sendError(response, 403, 'invalid token: open the URL that the lab printed');
     if (url.pathname === '/live') {
       response.writeHead(200, { 'content-type': 'text/event-stream' });
       const stop = live.watch(event => {
@@ -157,7 +157,7 @@ export class PageServer {
       response.on('close', stop);
       return;
     }
-    if (request.method !== 'POST') return sendError(response, 405, 'a command is posted');
+    if (request.method !== 'POST') return sendError(response, 405, 'method not allowed: use POST');
     let line = '';
     for await (const chunk of request.setEncoding('utf8')) {
       line += chunk;

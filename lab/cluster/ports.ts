@@ -29,13 +29,13 @@ export function randomFirstPort(): number {
   return 12_001 + Math.floor(Math.random() * 1_800) * PORTS_PER_BLOCK;
 }
 
-/** The port that clients of etcd try first, and the port of the node beside it. */
+/** etcd's default client port, and the node port that corresponds to it. */
 const ETCD_DEFAULT_PORT = 2_379;
 const NODE_DEFAULT_PORT = 7_001;
 
 /**
- * The port for the clients of etcd at a node: 2379 beside 7001, 2380 beside 7002, and so on, so that two clusters never want
- * the same. 0 if it is in use: then the system chooses one.
+ * The etcd port of a node: 2379 for 7001, 2380 for 7002, and so on, so that two clusters never collide. 0 if that port is
+ * in use, which lets the system choose.
  */
 export async function etcdPortFor(port: number): Promise<number> {
   const preferredPort = port - NODE_DEFAULT_PORT + ETCD_DEFAULT_PORT;

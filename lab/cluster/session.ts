@@ -4,26 +4,26 @@ import { splitWords, withoutComment } from '../../cli/program/split-words.ts';
 import { closestMatch } from '../../src/wire/text.ts';
 import { COMMANDS, type LabCluster, type LabNode, NoReplyError } from './commands.ts';
 
-/** Milliseconds that a node has to answer by default. This is a little more than its own limit. */
+/** Slightly longer than the node's own timeout. */
 const DEFAULT_TIMEOUT_MS = 5_000;
 const TIMEOUT_MARGIN_MS = 1_000;
-/** The longest line of a reply that is laid out. A member in `status` fits it. */
+/** Longer replies are pretty-printed. A member in `status` fits in this. */
 const MAX_LINE_CHARS = 100;
 
 /** The password in a line of JSON. Nobody else who watches the lab should see it. */
 const PASSWORD_PATTERN = /("password"\s*:\s*)"(?:[^"\\]|\\.)*"/g;
 
-/** The verbs of `raftline` for which the lab has no command of its own, such as `watch`. They print by themselves. */
+/** The `raftline` commands that the lab does not implement itself, such as `watch`. They print their own output. */
 export interface ExternalCommands {
   readonly names: readonly string[];
   run(line: string, nodes: readonly LabNode[]): Promise<void>;
-  /** Ends the verb that runs; false when none does. */
+  /** Interrupts the running command; false if there is none. */
   interrupt(): boolean;
 }
 
 const NO_EXTERNAL_COMMANDS: ExternalCommands = { names: [], run: async () => {}, interrupt: () => false };
 
-/** Carries out the lines that a person types at the lab. */
+/** Executes the lines that are typed at the lab's prompt. */
 export class Session {
   readonly #cluster: LabCluster;
   readonly #externalCommands: ExternalCommands;
@@ -48,7 +48,6 @@ export class Session {
     return this.#hasQuit;
   }
 
-  /** The text before the next line. */
   get prompt(): string {
     return this.#defaultNode === undefined ? 'lab> ' : `lab @${this.#defaultNode.id}> `;
   }
@@ -103,7 +102,7 @@ export class Session {
     return id === '' ? 'asks the first node that can be reached' : `asks ${id}; use alone forgets it`;
   }
 
-  /** Sends a request to a node: a verb, a line of JSON, or a word like `ping`. */
+  /** Sends a request to a node: a command, a line of JSON, or a word like `ping`. */
   async #sendToNode(node: LabNode | undefined, text: string): Promise<string> {
     const [name = '', rest] = splitCommand(text);
     const kvCommand = getOwn(KV_COMMANDS, resolveAlias(name));
@@ -115,9 +114,10 @@ export class Session {
     if (text.startsWith('{')) return this.#request(node, text);
     if (['help', 'hello', 'status'].includes(text))
       return this.#request(node, JSON.stringify({ op: text }), formatJson);
-    if (text === '') throw new Error(`ask ${node?.id} what? For example: @${node?.id} get /app/db`);
+    if (text === '')
+      throw new Error(`missing request after @${node?.id}. For example: @${node?.id} get /app/db`);
     throw new Error(
-      `a node is asked ${Object.keys(KV_COMMANDS).join(', ')}, status, hello, help, or a line of JSON`,
+      `unknown request: expected ${Object.keys(KV_COMMANDS).join(', ')}, status, hello, help, or a line of JSON`,
     );
   }
 
@@ -135,13 +135,13 @@ export class Session {
         return `${node.id}  ${format(await node.request(line, timeoutOf(line)))}`;
       } catch (error) {
         if (!(error instanceof NoReplyError)) throw error;
-        // Another node is asked only if this one did not get the line. Otherwise a change could be applied twice.
+        // Another node is asked only if this one did not get the line. Otherwise a write could be applied twice.
         if (chosen === undefined && error.isRefused) continue;
         const state = node.state === 'running' ? '' : ` (it is ${node.state})`;
         throw new Error(`${node.id}${state}: ${error.message}`);
       }
     }
-    throw new Error('no node runs: restart or resume one');
+    throw new Error('no node is running: restart or resume one');
   }
 
   /** The completions of the last word of a line, for the tab key. */
@@ -172,7 +172,7 @@ function commandNames(): string[] {
 function unknownCommandError(name: string, knownNames: readonly string[]): Error {
   const suggestion = closestMatch(name, knownNames);
   return new Error(
-    `there is no command ${name}${suggestion === undefined ? '' : `: did you mean ${suggestion}?`} (help lists all)`,
+    `unknown command ${name}${suggestion === undefined ? '' : `: did you mean ${suggestion}?`} (help lists all)`,
   );
 }
 
@@ -185,7 +185,7 @@ function getOwn<T>(record: Readonly<Record<string, T>>, name: string): T | undef
   return Object.hasOwn(record, name) ? record[name] : undefined;
 }
 
-/** How long to wait for the answer to a line: its own time limit, and a little more. */
+/** How long to wait for the reply to a line: its own time limit, and a little more. */
 function timeoutOf(line: string): number {
   try {
     const { timeout } = JSON.parse(line);
@@ -242,7 +242,7 @@ interface KvCommand {
 
 const readModeOf = (flags: ReadonlyMap<string, string>) => (flags.has('--stale') ? { read: 'stale' } : {});
 
-/** The verbs for keys, and the request that each makes; undefined when words are missing. */
+/** The key-value commands, and the request that each makes; undefined when arguments are missing. */
 export const KV_COMMANDS: Readonly<Record<string, KvCommand>> = {
   get: {
     usage: 'get KEY [--stale]',
@@ -309,7 +309,7 @@ export const KV_COMMANDS: Readonly<Record<string, KvCommand>> = {
   },
 };
 
-/** The request line for a verb and its words. Throws the usage when the words are wrong. */
+/** The request line for a command. Throws a usage error for invalid arguments. */
 export function requestLine(name: string, kvCommand: KvCommand, line: string): string {
   const args: string[] = [];
   const flags = new Map<string, string>();
@@ -317,7 +317,8 @@ export function requestLine(name: string, kvCommand: KvCommand, line: string): s
   for (let word = rest.shift(); word !== undefined; word = rest.shift()) {
     const takesValue = Object.hasOwn(kvCommand.flags, word) ? kvCommand.flags[word] : undefined;
     if (takesValue !== undefined) flags.set(word, takesValue ? (rest.shift() ?? '') : '');
-    else if (word.startsWith('--')) throw new Error(`${name} has no ${word}; usage: ${kvCommand.usage}`);
+    else if (word.startsWith('--'))
+      throw new Error(`${name}: unknown option ${word}; usage: ${kvCommand.usage}`);
     else args.push(word);
   }
   const request = kvCommand.request(args, flags);

@@ -17,7 +17,7 @@ interface PendingConnect {
   readonly to: string;
   readonly socket: Socket;
   readonly early: Buffer[];
-  /** When it may be answered: the request and the answer take the delay of their links. */
+  /** When it may be answered: the request and the response each take the delay of their link. */
   readonly due: number;
 }
 
@@ -33,7 +33,7 @@ interface Tunnel {
  * both ends of each tunnel, and can cut, delay or break each direction.
  *
  * A cut looks like a broken network, not like a closed socket. Bytes are held back, the end of a connection is not
- * reported, and a new CONNECT gets no answer until the cut ends.
+ * reported, and a new CONNECT gets no reply until the cut ends.
  */
 export class Switchboard {
   readonly #server: Server;
@@ -256,7 +256,6 @@ export class Switchboard {
 
 const NO_SUCH_NODE = '404 No Such Node';
 
-/** The name of the link in one direction. */
 function linkName(from: string, to: string): string {
   return `${from}>${to}`;
 }

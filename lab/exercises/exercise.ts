@@ -5,7 +5,6 @@ import type { Mutant } from '../../sim/mutants/mutant.ts';
 import { MUTANTS } from '../../sim/mutants.ts';
 import { applyPatch } from '../../sim/variants.ts';
 
-/** The folder of the project. */
 export const PROJECT_ROOT = fileURLToPath(new URL('../../..', import.meta.url));
 
 /** Tests that judge an exercise: all tests of a file, or some of them, or a scenario of the simulator. */
@@ -48,10 +47,10 @@ export interface RuleExercise extends BaseExercise {
   readonly stub: string;
 }
 
-/** A planted bug of the simulator has to be found. */
+/** A mutant from sim/mutants has to be found. */
 export interface BugExercise extends BaseExercise {
   readonly kind: 'find the bug';
-  /** The name of the planted bug, which has its place and its code. */
+  /** The name of the mutant. */
   readonly mutant: string;
 }
 
@@ -59,7 +58,6 @@ export type Exercise = RuleExercise | BugExercise;
 
 /** Marks the place where a rule is missing. */
 export const RULE_MARKER = 'YOUR RULE';
-/** The most characters of a line in a source. */
 const MAX_LINE_CHARS = 110;
 
 /** The file of the project that the exercise is about. */
@@ -69,7 +67,7 @@ export function fileOf(exercise: Exercise): string {
 
 function mutantOf(exercise: BugExercise): Mutant {
   const mutant = MUTANTS.find(({ name }) => name === exercise.mutant);
-  if (mutant === undefined) throw new Error(`there is no planted bug "${exercise.mutant}"`);
+  if (mutant === undefined) throw new Error(`unknown mutant "${exercise.mutant}"`);
   return mutant;
 }
 
@@ -97,8 +95,8 @@ function withoutRule(source: string, { file, code, stub, rule }: RuleExercise): 
 }
 
 /**
- * A planted bug is made for the compiled code, which differs from its source in white space. Where code is removed, the white
- * space before it goes, too: it would show the place.
+ * A mutant is written for the compiled code, which differs from the source in white space. Where code is removed, the
+ * preceding white space is removed too, since it would give the location away.
  */
 function withBug(source: string, exercise: BugExercise): string {
   const { file, find, replace } = mutantOf(exercise);
@@ -122,7 +120,7 @@ export function wrapText(text: string, width: number): string[] {
   return [...lines, line];
 }
 
-/** The relative imports of a module, as they have to be when it moves from one folder of the project to another. */
+/** The relative imports of a module, as they have to be when it moves from one directory of the project to another. */
 export function rebaseImports(text: string, from: string, to: string): string {
   return text.replace(
     /(\bfrom\s*|\bimport\s*)(["'])(\.{1,2}\/[^"'\n]+)\2/g,

@@ -8,7 +8,7 @@ import { makeVariant } from '../../sim/variants.ts';
 import { directoryOf, type Exercise, fileOf, PROJECT_ROOT, rebaseImports, testsOf } from './exercise.ts';
 import type { TestResult, WorkerJob, WorkerReport } from './trial-worker.ts';
 
-/** What became of a file: how many tests ended, and which failed. */
+/** The result of an attempt: how many tests ran, and which failed. */
 export interface Verdict {
   readonly tests: number;
   readonly failures: readonly TestResult[];
@@ -20,27 +20,27 @@ export function isPassed({ tests, failures, error: errorMessage }: Verdict): boo
   return errorMessage === undefined && failures.length === 0 && tests > 0;
 }
 
-/** The folders of compiled code that any test of an exercise may need. */
+/** The directories of compiled code that any test of an exercise may need. */
 const COMPILED_DIRECTORIES = ['src', 'stages', 'sim', 'client', 'cli', 'lab', 'tools/shared', 'test/shared'];
-/** The copies of the program that this process makes. `npm run learn` removes the folder when it ends. */
+/** The copies of the program that this process makes. `npm run learn` removes the directory when it ends. */
 export const BUILD_COPIES_DIR = join(PROJECT_ROOT, '.raftline', 'learn', String(process.pid));
 const WORKER_URL = new URL('./trial-worker.js', import.meta.url);
-/** Milliseconds on an idle machine after which the learner's code counts as one that never ends. */
+/** On an idle machine. After this, the learner's code is assumed to hang. */
 const TEST_TIMEOUT_MS = 30_000;
 /** Milliseconds on an idle machine after the first failure. Without a leader, most tests would wait for one to their end. */
 const GRACE_AFTER_FAILURE_MS = 5_000;
-/** Random schedules in each test of them. The test suite runs more, but these find every hole. */
+/** Random schedules in each randomized test. The test suite runs more, but these catch every stub. */
 const SCHEDULES = '15';
 
 let copyCount = 0;
 
-/** The learner's file, and the folder of the project that its imports are written for. */
+/** The learner's file, and the directory of the project that its imports are written for. */
 export interface Attempt {
   readonly text: string;
   readonly directory: string;
   /** Where errors say that it is. */
   readonly path: string;
-  /** The folder with the settings of the compiler for it. Without them, its types are not checked. */
+  /** The directory with its tsconfig.json. Without it, types are not checked. */
   readonly tsconfigDir?: string;
 }
 
@@ -61,7 +61,7 @@ export async function withAttempt<T>(
   );
   try {
     const tree = makeVariant(root, [...new Set([...COMPILED_DIRECTORIES, ...tests])], []);
-    // Some tests read their stories there.
+    // Some tests read their scenario files from there.
     symlinkSync(join(PROJECT_ROOT, 'test'), join(root, 'test'), 'junction');
     const target = join(tree, fileOf(exercise).replace(/\.ts$/, '.js'));
     rmSync(target); // it is linked to the file of the project, which must stay as it is
@@ -96,7 +96,7 @@ async function compileAttempt(exercise: Exercise, { text, directory, path }: Att
   }
 }
 
-/** Runs the tests of an exercise with the learner's file. They end early when the signal is raised. */
+/** Runs the tests of an exercise with the learner's file, until they finish or the signal aborts. */
 export async function judge(exercise: Exercise, attempt: Attempt, signal?: AbortSignal): Promise<Verdict> {
   try {
     const typeErrors = checkTypes(attempt);
@@ -111,7 +111,7 @@ export async function judge(exercise: Exercise, attempt: Attempt, signal?: Abort
   }
 }
 
-/** Returns what the compiler says of the types in the learner's file; undefined when it finds nothing wrong. */
+/** The type errors in the learner's file; undefined if there are none. */
 function checkTypes({ tsconfigDir, path }: Attempt): Promise<string | undefined> {
   if (tsconfigDir === undefined) return Promise.resolve(undefined);
   const compiler = join(PROJECT_ROOT, 'node_modules', 'typescript', 'bin', 'tsc');
@@ -122,7 +122,7 @@ function checkTypes({ tsconfigDir, path }: Attempt): Promise<string | undefined>
       { cwd: PROJECT_ROOT },
       (_, output) => {
         const lines = output.split('\n').filter(line => line.startsWith(path));
-        resolve(lines.length === 0 ? undefined : `The compiler refuses your file.\n${lines.join('\n')}`);
+        resolve(lines.length === 0 ? undefined : `Your file has type errors.\n${lines.join('\n')}`);
       },
     );
   });

@@ -21,15 +21,13 @@ const USAGE = `usage: npm run learn                   lists the exercises, and w
   --again    begins the exercise again; your file is kept beside the new one`;
 const FLAGS = ['--once', '--hint', '--film', '--again', '--help'];
 
-/** Characters of a line of text. */
 const MAX_LINE_CHARS = 92;
-/** Milliseconds between two looks at the learner's file. Unlike a watcher of the system, this also sees replaced files. */
+/** Unlike `fs.watch`, polling also sees a file that an editor replaces. */
 const POLL_INTERVAL_MS = 150;
-/** Failing tests that are shown, and characters of the message of each. */
 const MAX_FAILURES_SHOWN = 3;
 const MAX_MESSAGE_CHARS = 300;
 
-// The tests have a folder of their own.
+// The tests have a directory of their own.
 const workspace = new Workspace(process.env.RAFTLINE_EXERCISES);
 const print = (text = '') => console.log(text);
 const printParagraph = (text: string, indent = '') => {
@@ -209,7 +207,7 @@ async function main(args: readonly string[]): Promise<number> {
   const flags = args.filter(arg => arg.startsWith('-'));
   const unknownFlag = flags.find(flag => !FLAGS.includes(flag));
   if (flags.includes('--help') || unknownFlag !== undefined || names.length > 1) {
-    if (unknownFlag !== undefined) console.error(`raftline: there is no flag ${unknownFlag}`);
+    if (unknownFlag !== undefined) console.error(`raftline: unknown option ${unknownFlag}`);
     console.error(USAGE);
     return flags.includes('--help') ? 0 : 2;
   }
@@ -220,7 +218,7 @@ async function main(args: readonly string[]): Promise<number> {
   }
   const exercise = EXERCISES.find(other => other.name === name);
   if (exercise === undefined) {
-    console.error(`raftline: there is no exercise ${name}; npm run learn lists them`);
+    console.error(`raftline: unknown exercise ${name}; npm run learn lists them`);
     return 2;
   }
   if (flags.includes('--again') || !workspace.has(exercise)) workspace.setUp(exercise);

@@ -7,7 +7,6 @@ import { PageServer } from '../cluster/page-server.ts';
 import { type Exercise, fileOf, PROJECT_ROOT, scenarioOf } from './exercise.ts';
 import { type Attempt, BUILD_COPIES_DIR, withAttempt } from './judge.ts';
 
-/** Characters of a violation that the page shows. */
 const MAX_VIOLATION_CHARS = 300;
 
 /** A run of the simulator in which the learner's code breaks a rule, on the page. */
@@ -65,7 +64,7 @@ function copyLearnerModule(site: string, tree: string, path: string): void {
   writeFileSync(join(site, `${path}.map`), Buffer.from(map, 'base64'));
 }
 
-/** Builds the page with the learner's code in its simulator. `about`: what it says of the film. */
+/** Builds the page with the learner's code in its simulator. `about` describes the replay. */
 async function buildReplaySite(site: string, tree: string, about: string): Promise<string> {
   const entry = join(tree, 'learners-replay.js');
   const replaySource = `export class Replay extends Base { description = ${JSON.stringify(about)}; }`;

@@ -23,12 +23,11 @@ export interface TestResult {
   readonly location: string | undefined;
 }
 
-/** What the worker tells: a test begins, a test has ended, or all have. */
+/** The worker's messages: a test has started, a test has finished, or all have. */
 export type WorkerReport = { readonly begins: string } | TestResult | 'done';
 
 type SimulatorScenarios = typeof import('../../sim/scenarios.ts');
 
-/** The most characters of a value in a message. */
 const MAX_VALUE_CHARS = 300;
 
 const report = (event: WorkerReport) => parentPort?.postMessage(event);
@@ -53,7 +52,7 @@ async function runFile(tree: string, selection: Extract<TestSelection, { file: s
   mocha.addFile(join(tree, 'test', `${selection.file}.test.js`));
   await mocha.loadFilesAsync();
   if (selectTests(mocha.suite, selection) === 0)
-    throw new Error(`there is no such test in test/${selection.file}.test.ts`);
+    throw new Error(`no matching test in test/${selection.file}.test.ts`);
   const reportResult = (test: Mocha.Runnable, error?: Error) => {
     const { title } = test;
     const file = `test/${selection.file}.test.ts`;
@@ -67,10 +66,10 @@ async function runFile(tree: string, selection: Extract<TestSelection, { file: s
   });
 }
 
-/** The standard reporters turn the values in an error into text. */
+/** The standard reporters would stringify the values in an error. */
 const SilentReporter = class {} as unknown as Mocha.ReporterConstructor;
 
-/** Keeps only the tests that the trial names, and returns how many there are. */
+/** Keeps only the selected tests, and returns how many there are. */
 function selectTests(suite: Mocha.Suite, selection: Extract<TestSelection, { file: string }>): number {
   const { titles } = selection;
   if (titles !== undefined)

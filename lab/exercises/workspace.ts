@@ -13,10 +13,9 @@ import {
 } from './exercise.ts';
 import type { Attempt } from './judge.ts';
 
-/** The learner's folder in the project. Git ignores it. */
+/** The learner's directory in the project. Git ignores it. */
 const DEFAULT_DIRECTORY = 'exercises';
 
-/** What is remembered of an exercise. */
 interface ExerciseProgress {
   readonly isDone: boolean;
   /** How many hints are open. */
@@ -29,7 +28,7 @@ interface ExerciseProgress {
 export class Workspace {
   readonly #root: string;
 
-  /** `root`: the folder for all files, relative to the project. */
+  /** `root`: the directory for all files, relative to the project. */
   constructor(root: string = DEFAULT_DIRECTORY) {
     this.#root = root;
   }
@@ -120,7 +119,7 @@ function hashOf(exercise: Exercise): string {
   return createHash('sha256').update(sourceOf(exercise)).digest('hex').slice(0, 16);
 }
 
-/** The settings of the compiler for the learner's editor: those of the project, without its output. */
+/** The tsconfig.json for the learner's editor: the project's settings, without output. */
 export function tsconfigFor(...files: readonly string[]): string {
   const { compilerOptions } = JSON.parse(readFileSync(join(PROJECT_ROOT, 'tsconfig.json'), 'utf8'));
   const { composite, tsBuildInfoFile, outDir, rootDir, declaration, sourceMap, inlineSources, ...options } =

@@ -1,7 +1,7 @@
 /** Elections that end in other ways than usual. The game about votes refers to them. */
 export type Election = 'two-terms' | 'split-vote';
 
-/** What the part of the address after # says to show. */
+/** The view that the URL fragment selects. */
 export type Route =
   | { readonly show: 'welcome' }
   | { readonly show: 'lab' }

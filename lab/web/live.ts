@@ -1,7 +1,6 @@
 import { type ProcessState, Scene, type SceneSource } from '../../sim/core/scene.ts';
 import type { MessageView, NodeView } from '../../src/replica/view.ts';
 
-/** Milliseconds of a tick at real speed. */
 const TICK_MS = 50;
 
 /** The nodes report at least this often, in milliseconds. */

@@ -9,11 +9,11 @@ import { OPS } from '../../src/wire/ops.ts';
 import { type LabCluster, type LabNode, NoReplyError } from '../cluster/commands.ts';
 import { Session } from '../cluster/session.ts';
 
-/** The most milliseconds that pass in one frame. So a page that was in the background does not catch up. */
+/** Caps the time that passes in one frame, so that a page that was in the background does not catch up. */
 const MAX_FRAME_MS = 100;
-/** The most milliseconds of a step to the next event. */
+/** Caps a step to the next event. */
 const MAX_STEP_MS = 2_000;
-/** The most moments that are kept for stepping back. */
+/** For stepping back. */
 const MAX_CHECKPOINTS = 5_000;
 
 /**
@@ -150,7 +150,7 @@ export class Sandbox implements SceneSource, LabCluster, TimeControl {
 
   node(id: string): LabNode {
     if (!this.ids.includes(id))
-      throw new Error(`there is no node ${JSON.stringify(id)}: there are ${this.ids.join(', ')}`);
+      throw new Error(`unknown node ${JSON.stringify(id)}: the nodes are ${this.ids.join(', ')}`);
     const state = () => this.#cluster.processOf(id) ?? 'ended';
     const isAlive = () => state() === 'running' || state() === 'paused';
     const requireState = (holds: boolean) => {
@@ -183,11 +183,10 @@ export class Sandbox implements SceneSource, LabCluster, TimeControl {
   /** There is no timeout here, because the simulated node uses simulated time for it. */
   #request(id: string, line: string): Promise<string> {
     if (this.#cluster.processOf(id) !== 'running' && this.#cluster.processOf(id) !== 'paused')
-      return Promise.reject(new NoReplyError('nobody listens there', true));
+      return Promise.reject(new NoReplyError('connection refused', true));
     return new Promise((resolve, reject) => {
       this.#perform({ do: 'ask', node: id, line }, reply => {
-        if (reply === undefined)
-          reject(new NoReplyError('no answer: the node has ended or is paused', false));
+        if (reply === undefined) reject(new NoReplyError('no reply: the node is down or paused', false));
         else resolve(reply);
       });
     });
@@ -225,7 +224,7 @@ export class Sandbox implements SceneSource, LabCluster, TimeControl {
       action.do === 'remove' ? Number(action.node.slice(1)) : 0,
     );
     const id = requestedId ?? `n${Math.max(...numbers, ...removed) + 1}`;
-    if (this.ids.includes(id)) throw new Error(`${id} is a node already: name another, or none`);
+    if (this.ids.includes(id)) throw new Error(`${id} already exists: choose another id, or omit it`);
     this.#perform({ do: 'add', node: id });
     return this.node(id);
   }

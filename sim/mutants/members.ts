@@ -4,7 +4,7 @@ const STATE_FILE = 'src/raft/state.js';
 const CONFIGURATION_FILE = 'src/raft/configuration.js';
 const MEMBERSHIP_FILE = 'stages/8-membership/membership.js';
 
-/** Bugs in changes of the members, and in versions of the program. */
+/** Bugs in membership changes and feature levels. */
 export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
   {
     name: 'a node without data begins a cluster before the others have answered',
@@ -50,7 +50,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
     caughtBy: 'a change of the members waits for the previous one',
   },
   {
-    name: 'a change of the members begins before the no-op is committed',
+    name: 'a membership change starts before the no-op is committed',
     file: MEMBERSHIP_FILE,
     find: `if (commitIndex < termStartIndex)
             return 'no-op';`,
@@ -58,14 +58,14 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
     caughtBy: "no change of the members begins before the leader's no-op is committed",
   },
   {
-    name: 'a new leader finishes a change of the members before its no-op is committed',
+    name: 'a new leader finishes a membership change before its no-op is committed',
     file: MEMBERSHIP_FILE,
     find: 'commitIndex < configurationIndex || commitIndex < termStartIndex',
     replace: 'commitIndex < configurationIndex',
     caughtBy: 'a new leader commits its no-op before it ends a joint configuration',
   },
   {
-    name: 'a change of the members begins while another is under way',
+    name: 'a membership change starts while another is under way',
     file: MEMBERSHIP_FILE,
     find: 'this.#pendingChange !== undefined || !isStable',
     replace: 'this.#pendingChange !== undefined',
@@ -120,14 +120,14 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
     caughtBy: 'a new operation is refused until every member knows it',
   },
   {
-    name: 'the level of a cluster goes up although a member does not know it',
+    name: 'the feature level is raised although a member does not know it',
     file: 'src/replica/cluster-level.js',
     find: '(levelOfNode(node) ?? 0) < level',
     replace: '(levelOfNode(node) ?? level) === 0',
     caughtBy: 'a new operation is refused until every member knows it',
   },
   {
-    name: 'the level of a cluster goes up although an operator holds it',
+    name: 'the feature level is raised although an operator holds it',
     file: 'src/replica/cluster-level.js',
     find: 'this.hold !== undefined && this.#releaseRequests.length === 0',
     replace: 'false',

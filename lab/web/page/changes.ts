@@ -12,7 +12,7 @@ interface Change {
 
 /**
  * The logs for beginners: each box is a new value. Entries without one, and the terms, are left out. A node without a log has one
- * box, with its present value. A node that has failed gives no answer, which does not mean that its disk is empty.
+ * box, with its present value. A node that has failed gives no reply, which does not mean that its disk is empty.
  */
 export class ChangesPane {
   readonly #table = html('table');

@@ -34,7 +34,7 @@ export function setAttributes(element: Element, attributes: Attributes): void {
   }
 }
 
-/** Sets the text of an element, if it is another. A text node is reused, because a browser is slow to free those that are replaced. */
+/** Sets the text of an element if it differs. The text node is reused, because browsers are slow to free replaced ones. */
 export function setText(element: Element, text: string): void {
   if (element.textContent === text) return;
   const { firstChild } = element;
@@ -45,7 +45,7 @@ export function setText(element: Element, text: string): void {
 /** The element of the page with this id. */
 export function elementById<Type extends Element = HTMLElement>(id: string): Type {
   const element = document.getElementById(id);
-  if (element === null) throw new Error(`the page has no ${id}`);
+  if (element === null) throw new Error(`missing element #${id}`);
   return element as unknown as Type;
 }
 

@@ -2,7 +2,7 @@ import { elementById, html } from './dom.ts';
 
 const guide = elementById('guide');
 
-/** Shows something to read in the guide. Who uses the keyboard goes on at its main button. */
+/** Shows text in the guide pane, and moves the keyboard focus to its main button. */
 export function showGuide(...content: readonly (Node | string)[]): void {
   const hadFocus = guide.contains(document.activeElement);
   guide.hidden = content.length === 0;

@@ -77,7 +77,7 @@ const TABS = [
   { name: 'isolated-node-returns', text: 'Stories', opens: ['story'] },
 ];
 
-/** Shows what the part of the address after # names. */
+/** Shows the view that the URL fragment selects. */
 async function route(): Promise<void> {
   const { hash } = location;
   const parsed = parseRoute(hash);

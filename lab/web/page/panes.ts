@@ -5,7 +5,6 @@ import { button, elementById, html, setAttributes, setText, termClass } from './
 /** The width of an entry and of a node's name in the logs, in pixels. */
 const ENTRY_WIDTH_PX = 26;
 const NAME_WIDTH_PX = 44;
-/** The most events that are shown. */
 const MAX_EVENTS_SHOWN = 60;
 
 /** The logs as rows of boxes, one row a node, as in Figure 7 of the paper. */
@@ -18,7 +17,7 @@ export class LogsPane {
   #firstIndex = 1;
 
   constructor() {
-    // An entry is described when somebody points at it. Descriptions of all entries at all times would fill the memory.
+    // Entries are described on hover. Describing all of them up front would use too much memory.
     this.#pane.addEventListener('pointerover', ({ target }) => {
       for (const [id, { cells }] of this.#rows) {
         const at = cells.indexOf(target as HTMLElement);
@@ -238,15 +237,15 @@ interface EventActions {
 
 /** The list of events, the latest first. */
 export class EventsPane {
-  readonly #list = elementById('happenings');
+  readonly #list = elementById('events');
   #renderedEvents: readonly SceneEvent[] = [];
 
   constructor() {
     setAttributes(this.#list, { tabindex: 0 }); // it scrolls, so the keyboard has to reach it
   }
 
-  draw({ events: happenings }: Scene, actions: EventActions): void {
-    const latest = happenings.slice(-MAX_EVENTS_SHOWN).reverse();
+  draw({ events }: Scene, actions: EventActions): void {
+    const latest = events.slice(-MAX_EVENTS_SHOWN).reverse();
     if (
       latest.length === this.#renderedEvents.length &&
       latest.every((item, position) => item === this.#renderedEvents[position])

@@ -15,16 +15,16 @@ import type { RulePane } from './rule.ts';
 
 /** Milliseconds between two drawings of the panes beside the ring while time passes. */
 const PANE_REDRAW_INTERVAL_MS = 60;
-/** Milliseconds between two frames: when no message moves, and when nobody has touched the page for a while. */
+/** The frame intervals when no message moves, and when the page is idle. */
 const STILL_FRAME_MS = 200;
 const IDLE_FRAME_MS = 150;
-/** Milliseconds without a touch after which fewer frames are drawn, and after which the time of a simulated cluster stops. */
+/** Time without input after which fewer frames are drawn, and after which a simulated cluster is paused. */
 const IDLE_AFTER_MS = 20_000;
 const AUTO_PAUSE_AFTER_MS = 180_000;
-/** An answer with at most this many lines disappears after this many milliseconds. */
+/** A reply with at most this many lines disappears after this many milliseconds. */
 const SHORT_REPLY_MAX_LINES = 3;
 const SHORT_REPLY_VISIBLE_MS = 6_000;
-/** Characters of a command that are repeated above its answer. */
+/** Characters of a command that are repeated above its reply. */
 const MAX_ECHO_CHARS = 200;
 
 const SAMPLE_VALUES = ['pg', 'mysql', 'oracle', 'sqlite', 'redis', 'kafka'];
@@ -83,7 +83,7 @@ export class Picture {
   ): void {
     this.#source = source;
     this.#onRefresh = onRefresh;
-    // Somebody has asked for it, so its time passes, however long nobody has touched the page before.
+    // The user has just opened this source, so the idle timer restarts.
     this.#lastInputAt = performance.now();
     this.#timeBar.isStopped = false;
     this.#isBeginnerMode = isBeginnerMode;
@@ -124,7 +124,7 @@ export class Picture {
     this.#actions.draw(scene, this.#ring.selectedId, execute !== undefined);
   }
 
-  /** Runs a command, and shows the answer. */
+  /** Runs a command, and shows the reply. */
   async run(line: string): Promise<void> {
     const command =
       line === SET_KEY_COMMAND
@@ -243,7 +243,7 @@ export class Picture {
     event.preventDefault();
   }
 
-  /** Does what a key stands for. Returns false if it stands for nothing. */
+  /** Returns false if the key is not a shortcut. */
   #runShortcut(key: string, target: EventTarget | null): boolean {
     if (key === ' ' && !(target instanceof HTMLButtonElement)) this.#timeBar.toggle();
     else if (key === 'ArrowRight') this.#timeBar.step();

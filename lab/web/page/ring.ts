@@ -9,7 +9,7 @@ const NODE_RIM_PX = 46;
 const LANE_OFFSET_PX = 6;
 /** The shortest line that divides the cluster. */
 const MIN_STROKE_PX = 60;
-/** The most ticks by which the arc of a timer continues without a new report of the node. */
+/** The maximum ticks by which the arc of a timer continues without a new report of the node. */
 const MAX_TICKS_AHEAD = 4;
 /** The part of the way that a message travels on a cut link. */
 const CUT_LINK_FRACTION = 0.44;
@@ -325,7 +325,7 @@ export class Ring {
     }
   }
 
-  // The knife: a line across the ring divides the cluster.
+  // Drawing a line across the ring partitions the cluster.
 
   #listenForPartitionStroke(): void {
     let start: Point | undefined;

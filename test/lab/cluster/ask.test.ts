@@ -15,7 +15,7 @@ describe('a single request to a node', () => {
     server.close();
     expect(outcome).to.be.instanceOf(NoReplyError);
     expect(outcome).to.include({
-      message: 'it closed the connection without an answer',
+      message: 'connection closed without a reply',
       isRefused: false,
     });
   });

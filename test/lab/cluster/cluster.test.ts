@@ -59,7 +59,7 @@ describe('a test cluster of real processes', () => {
       (error: unknown) => error,
     );
     expect(failure).to.be.instanceOf(StartFailure);
-    expect((failure as StartFailure).message).to.contain('n1 ended with status 2 before it listened');
+    expect((failure as StartFailure).message).to.contain('n1 exited with status 2 before it listened');
     expect((failure as StartFailure).message).to.contain('unknown transport');
   });
 
@@ -171,7 +171,7 @@ describe('a test cluster of real processes', () => {
 
     it('an invalid partition is rejected, and cuts no link', async () => {
       const cluster = await start({ stage: 2, nodes: 3 });
-      expect(() => cluster.partition([['n1'], ['n4']])).to.throw('there is no node "n4"');
+      expect(() => cluster.partition([['n1'], ['n4']])).to.throw('unknown node "n4"');
       expect(() => cluster.partition([['n1'], ['n1', 'n2']])).to.throw('n1 cannot be on two sides');
       expect(cluster.cuts).to.deep.equal([]);
     });

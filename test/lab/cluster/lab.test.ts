@@ -142,20 +142,20 @@ describe('raftline lab', () => {
       await program.sendAndWait('kill n1', /n1 is killed/);
       expect(isAlive(node?.pid ?? 0)).to.equal(false);
       await program.sendAndWait('status', /n1 .*killed +-/);
-      await program.sendAndWait('get /a', /no node runs/);
-      await program.sendAndWait('@n1 get /a', /n1 \(it is killed\): nobody listens there/);
+      await program.sendAndWait('get /a', /no node is running/);
+      await program.sendAndWait('@n1 get /a', /n1 \(it is killed\): connection refused/);
       const [, pid] = await program.sendAndWait('restart n1', /n1 runs again \(pid (\d+)\)/);
       expect(Number(pid)).not.to.equal(node?.pid);
       await program.sendAndWait('get /a', /"value":null/);
       await program.sendAndWait('stop n1', /n1 is stopped/);
       await program.sendAndWait('status', /n1 .*stopped +-/);
-      await program.sendAndWait('kill n1', /n1 does not run: it is stopped/);
+      await program.sendAndWait('kill n1', /n1 is not running: it is stopped/);
     });
 
     it('a paused node does not respond until it is resumed', async () => {
       const program = await lab(['0']);
       await program.sendAndWait('pause n1', /n1 is paused/);
-      await program.sendAndWait('@n1 {"op":"ping","timeout":1}', /n1 \(it is paused\): no answer within/);
+      await program.sendAndWait('@n1 {"op":"ping","timeout":1}', /n1 \(it is paused\): no reply within/);
       await program.sendAndWait('resume n1', /n1 goes on/);
       await program.sendAndWait('ping', /"pong":true/);
     });
@@ -163,8 +163,8 @@ describe('raftline lab', () => {
     long.it('a node that exits on its own is reported with its last output', async () => {
       const program = await lab(['0']);
       process.kill(program.nodes[0]?.pid ?? 0, 'SIGKILL');
-      await program.waitForOutput(/n1 was ended by SIGKILL, and nobody here stopped it/);
-      await program.sendAndWait('status', /n1 .*was ended by SIGKILL/);
+      await program.waitForOutput(/n1 was killed by SIGKILL unexpectedly/);
+      await program.sendAndWait('status', /n1 .*was killed by SIGKILL/);
       await program.sendAndWait('restart n1', /n1 runs again/);
     });
 
@@ -179,7 +179,7 @@ describe('raftline lab', () => {
       await program.sendAndWait('remove n2', /n2 is no longer a member; members: n1, n3, n4/);
       await program.sendAndWait('restart n2', /n2 was removed from the cluster: add brings a new node/);
       await program.sendAndWait('add n2', /n2 was removed, and its id cannot be used again/);
-      await program.sendAndWait('add n3', /n3 is a node already/);
+      await program.sendAndWait('add n3', /n3 already exists/);
       await program.sendAndWait('add n9 n10', /one at a time/);
       await program.sendAndWait('add /visits', /"value":"1"/);
       await program.sendAndWait('add /visits -3', /"value":"-2"/);
@@ -199,25 +199,25 @@ describe('raftline lab', () => {
     });
 
     const mistakes: [line: string, words: RegExp][] = [
-      ['stauts', /there is no command stauts: did you mean status\?/],
-      ['kill n7', /there is no node "n7": did you mean n1\?/],
+      ['stauts', /unknown command stauts: did you mean status\?/],
+      ['kill n7', /unknown node "n7": did you mean n1\?/],
       ['status n1', /usage: status; @n2 status asks one node/],
       ['heal n1', /usage: heal/],
       ['quit n1', /usage: quit/],
-      ['kill', /which node\? There are n1/],
+      ['kill', /missing argument NODE: the nodes are n1/],
       ['get', /usage: get KEY/],
-      ['get /a --fresh', /get has no --fresh; usage: get KEY/],
+      ['get /a --fresh', /get: unknown option --fresh; usage: get KEY/],
       ['set /a 1 --if-mod 3', /CONFLICT/],
       ['set /a 1 --if-mod x', /BAD_REQUEST/],
       ['{"op":', /BAD_JSON/],
       ['resume n1', /n1 is not paused: it is running/],
-      ['restart nobody', /there is no node "nobody"/],
+      ['restart nobody', /unknown node "nobody"/],
       ['delay n1 soon', /usage: delay n3 200ms/],
       ['cut n1 n1', /usage: cut n1 n2/],
       ['partition n1 | n1', /n1 cannot be on two sides at once/],
-      ['@n1 dance', /a node is asked get, set/],
+      ['@n1 dance', /unknown request: expected get, set/],
       ['add', /members change from stage 8 on; this cluster runs stage 0/],
-      ['__proto__', /there is no command __proto__/],
+      ['__proto__', /unknown command __proto__/],
     ];
     it('an invalid command gets a hint, and the lab continues', async () => {
       const program = await lab(['0']);
@@ -371,8 +371,8 @@ describe('raftline lab', () => {
   });
 
   const wrong: [title: string, args: string[], words: RegExp][] = [
-    ['a stage that does not exist yet', ['99'], /there is no stage 99 yet: there are 0, 1/],
-    ['an invalid stage', ['six'], /"six" is not the number of a stage/],
+    ['a stage that does not exist yet', ['99'], /unknown stage 99: the stages are 0, 1/],
+    ['an invalid stage', ['six'], /invalid stage "six": expected a number/],
     ['a lab without nodes', ['0', '--nodes', '0'], /a lab has 1 to/],
     ['several nodes at stage 0', ['0', '--nodes', '3'], /stage 0 \(.*\) runs one node/],
   ];

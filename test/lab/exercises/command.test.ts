@@ -132,7 +132,7 @@ long.describe('npm run learn', function () {
     for (const args of [['9/nothing'], ['2/majority', '--solve']]) {
       const run = learn(...args);
       expect(await run.exit).to.equal(2);
-      expect(run.output).to.include('raftline: there is no');
+      expect(run.output).to.include('raftline: unknown');
     }
     expect(existsSync(join(PROJECT_ROOT, DIRECTORY))).to.equal(false);
   });

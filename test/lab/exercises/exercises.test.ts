@@ -43,9 +43,9 @@ function withFirstTrial(exercise: Exercise): Exercise {
 
 /** Correct solutions that are not those of production: the code of the rule, and what may stand in its place. */
 const OTHER_SOLUTIONS: readonly (readonly [name: string, code: string])[] = [
-  ['0/get', '  return { ok: true, rev: store.rev, key, ...(store.get(key) ?? ABSENT) };'],
+  ['0/get', '  return { ok: true, rev: store.rev, key, ...(store.get(key) ?? ABSENT_ENTRY) };'],
   ['0/compare-and-set', "  if (![undefined, mod].includes(condition.mod)) return 'was written since';"],
-  ['2/majority', 'if ((proposal.written.size + 1) * 2 > nodes) {'],
+  ['2/majority', 'if ((proposal.written.size + 1) * 2 > clusterSize) {'],
   [
     '3/varint',
     `  let end = from;
@@ -58,36 +58,37 @@ const OTHER_SOLUTIONS: readonly (readonly [name: string, code: string])[] = [
   ],
   [
     '4/conflict',
-    `let fresh = 0;
-    while (fresh < entries.length && log.termAt(prevIndex + 1 + fresh) === entries[fresh]?.term) fresh += 1;
-    if (fresh === entries.length) fresh = -1;`,
+    `let firstNewOffset = 0;
+    while (firstNewOffset < entries.length && log.termAt(prevIndex + 1 + firstNewOffset) === entries[firstNewOffset]?.term)
+      firstNewOffset += 1;
+    if (firstNewOffset === entries.length) firstNewOffset = -1;`,
   ],
-  ['4/majority', '  return numbers.toSorted((a, b) => b - a)[Math.floor(numbers.length / 2)] ?? 0;'],
-  ['6/patience', 'this.#timeout = Math.round(electionTicks * (1 + this.#random()));'],
+  ['4/majority', '  return values.toSorted((a, b) => b - a)[Math.floor(values.length / 2)] ?? 0;'],
+  ['6/patience', 'this.#electionTimeout = Math.round(electionTicks * (1 + this.#random()));'],
   [
     '6/up-to-date',
-    'const isUpToDate = lastTerm === last.term ? lastIndex >= last.index : lastTerm > last.term;',
+    'const isUpToDate = lastTerm === lastEntry.term ? lastIndex >= lastEntry.index : lastTerm > lastEntry.term;',
   ],
-  ['7/for-the-others', 'if (isHeldFor(id)) return [match];\n      return [];'],
+  ['7/for-the-others', 'if (isHeldFor(id)) return [matchIndex];\n      return [];'],
   ['8/joint', 'const sets = [voters, old].filter(set => set !== undefined);\n  return new Quorum(...sets);'],
 ];
 
 /** Mistakes that people are likely to make, in the place of the rule. */
 const MISTAKES: readonly (readonly [name: string, code: string])[] = [
-  ['4/majority', '  return numbers.toSorted((a, b) => b - a)[Math.ceil(numbers.length / 2) - 1] ?? 0;'],
+  ['4/majority', '  return values.toSorted((a, b) => b - a)[Math.ceil(values.length / 2) - 1] ?? 0;'],
   [
     '5/stale-read',
-    'if (!quorum.agrees(voter => voter === id || (progress.get(voter)?.round ?? 0) > reached)) return;',
+    'if (!quorum.hasMajority(voter => voter === id || (progress.get(voter)?.ackedRound ?? 0) > roundNumber)) return;',
   ],
   // No empty log gets a vote, so most tests wait for a leader that never comes.
   [
     '6/up-to-date',
-    'const isUpToDate = lastTerm > last.term || (lastTerm === last.term && lastIndex > last.index);',
+    'const isUpToDate = lastTerm > lastEntry.term || (lastTerm === lastEntry.term && lastIndex > lastEntry.index);',
   ],
   ['6/no-op', 'this.#replication.propose([NO_OP]);'],
-  ['7/for-the-others', 'return [match];'],
+  ['7/for-the-others', 'return [matchIndex];'],
   ['8/joint', 'return new Quorum([...voters, ...(old ?? [])]);'],
-  ['8/one-change', 'const isSettled = commit >= configurationIndex;'],
+  ['8/one-change', 'const isStable = commitIndex >= configurationIndex;'],
 ];
 
 describe('the exercises', () => {

@@ -53,7 +53,7 @@ describe('the simulated cluster in the browser', () => {
     const answer = sandbox.execute('@n2 get /a');
     await Promise.resolve();
     sandbox.goTo(8_000);
-    expect(await answer).to.match(/^n2 \(it is paused\): no answer/);
+    expect(await answer).to.match(/^n2 \(it is paused\): no reply/);
   });
 
   it('the simulated cluster answers lab commands like a real lab', async () => {
@@ -61,7 +61,7 @@ describe('the simulated cluster in the browser', () => {
     sandbox.goTo(1_200);
     expect(await sandbox.execute('kill n2')).to.equal('n2 is killed');
     expect(await sandbox.execute('kill n2')).to.match(/^n2 is killed/);
-    expect(await sandbox.execute('kill n9')).to.match(/there is no node "n9"/);
+    expect(await sandbox.execute('kill n9')).to.match(/unknown node "n9"/);
     expect(await sandbox.execute('partition n1 | n3')).to.equal('cut: n1 | n3 | n2');
     expect(await sandbox.execute('add')).to.match(/members change from stage 8 on/);
     expect(await sandbox.execute('speed 1/20')).to.equal('20 times slower than real');
