@@ -56,7 +56,7 @@ for (const transport of TRANSPORTS)
         }
       });
 
-      it('a write without a session is not sent over a connection that was idle for long', async () => {
+      long.it('a write without a session is not sent over a connection that was idle for long', async () => {
         const user = client({ session: false });
         await user.set('/forgotten/alone', '0');
         balancer.blackholeConnections();

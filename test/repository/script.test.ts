@@ -196,7 +196,7 @@ long.describe('tools/build/raftline.mjs', function () {
       'test/stages/1-one/bad.test.ts',
       "describe('a', () => {\n  it('is not', () => {\n    throw new Error('why');\n  });\n});\n",
     );
-    const script = new Script(project, ['test']);
+    const script = new Script(project, ['test'], { ...process.env, RAFTLINE_TEST: '' });
     expect(await script.exit, script.output).to.equal(1);
     expect(script.output)
       .to.match(/✔ stages\/2-two\/good: 1 passed, 1 skipped \(needs a tool\)/)

@@ -119,7 +119,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       expect((await run(['get', '/txn/saved'])).out).to.equal('ä\n');
     });
 
-    it('an invalid transaction is rejected with its position and the reason', async () => {
+    long.it('an invalid transaction is rejected with its position and the reason', async () => {
       for (const [input, message] of [
         ['{', 'this is not JSON at character 2'],
         ['{\n"then": [1,]\n}', 'this is not JSON at line 2, character 11: nothing follows this comma'],
@@ -137,7 +137,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
   });
 
   describe('watch', () => {
-    it('watch prints a line for each event from a revision on, until Ctrl-C', async () => {
+    long.it('watch prints a line for each event from a revision on, until Ctrl-C', async () => {
       const { mod } = JSON.parse((await run(['set', '/w/a', 'x\ny', '--json'])).out);
       const watch = begin('watch', '/w/', '--from', String(mod));
       await eventually('the past is there', () => watch.out.length === 1);
@@ -170,7 +170,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       expect(JSON.parse(watch.out[1] ?? '')).to.include({ key: '/wj/b' });
     });
 
-    it('watch --cluster prints each new leader', async () => {
+    long.it('watch --cluster prints each new leader', async () => {
       const [leader = ''] = await real.idsFromLeader();
       const watch = begin('watch', '--cluster');
       const leaders = () =>
@@ -336,26 +336,29 @@ describe('the command line of transactions, watches, leases, locks, elections an
       await held.release();
     });
 
-    it('lock --once runs its command until it has succeeded on one machine, and then never again', async () => {
-      const args = (script: string) => ['lock', 'nightly', '--once', 'day 1', '--', 'sh', '-c', script];
-      const first = begin(...args('echo in; read -r _; exit 5'));
-      await eventually('it runs', () => first.out.includes('in'));
-      const second = begin(...args('echo mine'));
-      const waiting = begin(...args('echo never'));
-      const user = real.client();
-      const queue = () => collect(user.list('/locks/once/nightly/'));
-      await eventually('the others wait', async () => (await queue()).length === 3);
-      waiting.child.kill('SIGTERM');
-      expect(await waiting.ended).to.deep.equal({ status: 143, signal: null });
-      first.child.stdin.end('\n');
-      expect(await first.ended).to.deep.equal({ status: 5, signal: null });
-      expect(await second.ended).to.deep.equal({ status: 0, signal: null });
-      expect([second.out, waiting.out]).to.deep.equal([['mine'], []]);
-      expect(await run(args('echo never'))).to.deep.equal({ status: 0, out: '', err: '' });
-      expect(await queue()).to.deep.equal([]);
-      const isMine = await user.once('nightly', 'day 1', () => {});
-      expect(isMine, 'programs know the same runs').to.equal(false);
-    });
+    long.it(
+      'lock --once runs its command until it has succeeded on one machine, and then never again',
+      async () => {
+        const args = (script: string) => ['lock', 'nightly', '--once', 'day 1', '--', 'sh', '-c', script];
+        const first = begin(...args('echo in; read -r _; exit 5'));
+        await eventually('it runs', () => first.out.includes('in'));
+        const second = begin(...args('echo mine'));
+        const waiting = begin(...args('echo never'));
+        const user = real.client();
+        const queue = () => collect(user.list('/locks/once/nightly/'));
+        await eventually('the others wait', async () => (await queue()).length === 3);
+        waiting.child.kill('SIGTERM');
+        expect(await waiting.ended).to.deep.equal({ status: 143, signal: null });
+        first.child.stdin.end('\n');
+        expect(await first.ended).to.deep.equal({ status: 5, signal: null });
+        expect(await second.ended).to.deep.equal({ status: 0, signal: null });
+        expect([second.out, waiting.out]).to.deep.equal([['mine'], []]);
+        expect(await run(args('echo never'))).to.deep.equal({ status: 0, out: '', err: '' });
+        expect(await queue()).to.deep.equal([]);
+        const isMine = await user.once('nightly', 'day 1', () => {});
+        expect(isMine, 'programs know the same runs').to.equal(false);
+      },
+    );
 
     long.it(
       'Ctrl-C ends lock --once when its command has succeeded and no node can be notified',
@@ -412,7 +415,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
   });
 
   describe('elect', () => {
-    it('elect leads until Ctrl-C, and then the next candidate leads', async () => {
+    long.it('elect leads until Ctrl-C, and then the next candidate leads', async () => {
       const first = begin('elect', 'cli', 'one');
       await eventually('it leads', () => first.out.length === 1);
       expect(first.out[0]).to.match(/^one leads cli, fence \d+$/);
@@ -428,7 +431,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       expect(await second.ended).to.deep.equal({ status: 0, signal: null });
     });
 
-    it('elect without a value prints the leader, and with a command leads until that ends', async () => {
+    long.it('elect without a value prints the leader, and with a command leads until that ends', async () => {
       expect(await run(['elect', 'command'])).to.include({ status: 1, out: '' });
       const script = 'echo "$RAFTLINE_FENCE $RAFTLINE_LOCK_KEY"; read -r line; exit 6';
       const leads = begin('elect', 'command', 'me', '--', 'sh', '-c', script);
@@ -452,34 +455,37 @@ describe('the command line of transactions, watches, leases, locks, elections an
   });
 
   describe('register and services', () => {
-    it('register announces an instance until Ctrl-C, and services lists and follows the instances', async () => {
-      expect(await run(['services', 'cli'])).to.include({ status: 1, out: '' });
-      const follow = begin('services', 'cli', '--watch');
-      const one = begin('register', 'cli', 'one', '10.0.0.1:80', '--meta', '{"zone":"a"}');
-      await eventually('it is registered', () => one.out.length === 1);
-      expect(one.out[0]).to.equal('one of cli is registered at 10.0.0.1:80');
-      await eventually('it comes', () => follow.out.length === 1);
-      expect((await run(['services', 'cli'])).out).to.equal('one\t10.0.0.1:80\t{"zone":"a"}\n');
-      expect(JSON.parse((await run(['services', 'cli', '--json'])).out)).to.deep.equal({
-        id: 'one',
-        address: '10.0.0.1:80',
-        meta: { zone: 'a' },
-      });
-      const other = begin('register', 'cli', 'one', 'elsewhere');
-      await eventually('it says that it is taken over', () => one.err.length === 1);
-      expect(one.err[0]).to.include('one of cli is taken over by another, registered at elsewhere');
-      other.child.kill('SIGINT');
-      expect(await other.ended).to.deep.equal({ status: 0, signal: null });
-      await eventually('it is registered again', () => one.out.length === 2);
-      expect(one.out[1]).to.equal(one.out[0]);
-      one.child.kill('SIGINT');
-      expect(await one.ended).to.deep.equal({ status: 0, signal: null });
-      await eventually('it goes', () => follow.out.length === 5);
-      follow.child.kill('SIGINT');
-      expect(await follow.ended).to.deep.equal({ status: 0, signal: null });
-      const up = 'up\tone\t10.0.0.1:80\t{"zone":"a"}';
-      expect(follow.out).to.deep.equal([up, 'up\tone\telsewhere', 'down\tone', up, 'down\tone']);
-    });
+    long.it(
+      'register announces an instance until Ctrl-C, and services lists and follows the instances',
+      async () => {
+        expect(await run(['services', 'cli'])).to.include({ status: 1, out: '' });
+        const follow = begin('services', 'cli', '--watch');
+        const one = begin('register', 'cli', 'one', '10.0.0.1:80', '--meta', '{"zone":"a"}');
+        await eventually('it is registered', () => one.out.length === 1);
+        expect(one.out[0]).to.equal('one of cli is registered at 10.0.0.1:80');
+        await eventually('it comes', () => follow.out.length === 1);
+        expect((await run(['services', 'cli'])).out).to.equal('one\t10.0.0.1:80\t{"zone":"a"}\n');
+        expect(JSON.parse((await run(['services', 'cli', '--json'])).out)).to.deep.equal({
+          id: 'one',
+          address: '10.0.0.1:80',
+          meta: { zone: 'a' },
+        });
+        const other = begin('register', 'cli', 'one', 'elsewhere');
+        await eventually('it says that it is taken over', () => one.err.length === 1);
+        expect(one.err[0]).to.include('one of cli is taken over by another, registered at elsewhere');
+        other.child.kill('SIGINT');
+        expect(await other.ended).to.deep.equal({ status: 0, signal: null });
+        await eventually('it is registered again', () => one.out.length === 2);
+        expect(one.out[1]).to.equal(one.out[0]);
+        one.child.kill('SIGINT');
+        expect(await one.ended).to.deep.equal({ status: 0, signal: null });
+        await eventually('it goes', () => follow.out.length === 5);
+        follow.child.kill('SIGINT');
+        expect(await follow.ended).to.deep.equal({ status: 0, signal: null });
+        const up = 'up\tone\t10.0.0.1:80\t{"zone":"a"}';
+        expect(follow.out).to.deep.equal([up, 'up\tone\telsewhere', 'down\tone', up, 'down\tone']);
+      },
+    );
 
     long.it('an instance is withdrawn while its check fails, and before its command exits', async () => {
       const directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));

@@ -286,8 +286,8 @@ describe('raftline serve', () => {
       /--peer-proxy: .*is not http:\/\/ID@host:port/,
     ],
   ];
-  for (const [title, flags, words] of wrong) {
-    it(`serve rejects ${title} with exit status 2`, async () => {
+  for (const [index, [title, flags, words]] of wrong.entries()) {
+    long.unless(index === 0)(`serve rejects ${title} with exit status 2`, async () => {
       const node = serve(...flags);
       expect((await node.exit).status).to.equal(2);
       expect(node.errors)

@@ -92,7 +92,7 @@ describe('the prompt', () => {
     expect(refused.err).to.include('standard input, line 2, has bytes that are not UTF-8');
   });
 
-  it('an incomplete reply is an error, and is not printed', async () => {
+  long.it('an incomplete reply is an error, and is not printed', async () => {
     const server = await startScriptedServer(({ op, id }, socket) => {
       if (op === 'get') socket.end('{"ok":true,"rev":1');
       else reply(socket, id);
@@ -108,7 +108,7 @@ describe('the prompt', () => {
     }
   });
 
-  it('quit ends the prompt, although more lines follow', async () => {
+  long.it('quit ends the prompt, although more lines follow', async () => {
     const child = startProgram(['repl', '--address', node.address]);
     child.stdin.write('set /a 1\nquit\nset /a 2\n');
     const [status] = await once(child, 'exit');

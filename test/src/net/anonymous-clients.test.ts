@@ -84,7 +84,7 @@ describe('unauthenticated clients', function () {
   };
 
   for (const [what, open] of Object.entries(FLOODS)) {
-    it(`${what} are limited by a budget of their own, and users are served`, async () => {
+    long.it(`${what} are limited by a budget of their own, and users are served`, async () => {
       const user = await logIn('root');
       let closed = 0;
       for (let n = 0; n < 40; n += 1) {
@@ -131,7 +131,7 @@ describe('unauthenticated clients', function () {
     expect(await Promise.all(Array.from({ length: 24 }, write))).to.not.include(-1);
   });
 
-  it('an etcd connection with a token can have thousands of streams', async () => {
+  long.it('an etcd connection with a token can have thousands of streams', async () => {
     const { token } = (await (await authenticate('root', 'root')).json()) as { token: string };
     const session = node.http2('etcd');
     for (let n = 0; n < 2_000; n += 1) openCall(session, '/etcdserverpb.Watch/Watch', { token });

@@ -37,23 +37,26 @@ describe('graceful shutdown of a cluster member', function () {
     });
   }
 
-  it('a leader that stops transfers its leadership to another node if the first one does not take over', async () => {
-    // Of two nodes with equal logs, the first one is to take over.
-    const [slow = '', quick = ''] = cluster.ids.filter(id => id !== leader);
-    const client = await LineClient.connect(cluster.node(quick).address);
-    await client.request({ op: 'watch', cluster: true });
-    cluster.node(slow).pause();
-    const stopped = cluster.node(leader).stop();
-    let next: string | null = leader;
-    while (next === leader || next === null) {
-      const { events = [] } = await client.readReply(20_000);
-      for (const event of events) if (event.type === 'leader') next = event.id;
-    }
-    expect(next).to.equal(quick);
-    await stopped;
-    cluster.node(slow).resume();
-    await client.close();
-  });
+  long.it(
+    'a leader that stops transfers its leadership to another node if the first one does not take over',
+    async () => {
+      // Of two nodes with equal logs, the first one is to take over.
+      const [slow = '', quick = ''] = cluster.ids.filter(id => id !== leader);
+      const client = await LineClient.connect(cluster.node(quick).address);
+      await client.request({ op: 'watch', cluster: true });
+      cluster.node(slow).pause();
+      const stopped = cluster.node(leader).stop();
+      let next: string | null = leader;
+      while (next === leader || next === null) {
+        const { events = [] } = await client.readReply(20_000);
+        for (const event of events) if (event.type === 'leader') next = event.id;
+      }
+      expect(next).to.equal(quick);
+      await stopped;
+      cluster.node(slow).resume();
+      await client.close();
+    },
+  );
 
   long.it(
     'a leader that stops without a majority reports an unknown outcome for its pending writes',

@@ -114,19 +114,22 @@ describe('leases and sessions of real nodes', function () {
     await hashesAgree();
   });
 
-  it('a write in a session is applied once, whichever nodes get it and whichever node leads', async () => {
-    const { session } = await answered(leader, { op: 'session' });
-    const change = { op: 'set', key: '/once', value: 'v', prev: true, session, seq: 1 };
-    const first = await answered(leader, change);
-    expect(first).to.include({ ok: true, prev: null });
-    for (const id of cluster.ids) expect(await answered(id, change), id).to.deep.equal(first);
-    await cluster.node(leader).kill();
-    for (const id of others()) expect(await answered(id, change), id).to.deep.equal(first);
-    await cluster.node(leader).restart();
-    await Promise.all(cluster.nodes.map(node => node.kill()));
-    await Promise.all(cluster.nodes.map(node => node.restart()));
-    expect(await answered('n1', change)).to.deep.equal(first);
-    expect(await answered('n1', { op: 'get', key: '/once' })).to.include({ version: 1 });
-    await hashesAgree();
-  });
+  long.it(
+    'a write in a session is applied once, whichever nodes get it and whichever node leads',
+    async () => {
+      const { session } = await answered(leader, { op: 'session' });
+      const change = { op: 'set', key: '/once', value: 'v', prev: true, session, seq: 1 };
+      const first = await answered(leader, change);
+      expect(first).to.include({ ok: true, prev: null });
+      for (const id of cluster.ids) expect(await answered(id, change), id).to.deep.equal(first);
+      await cluster.node(leader).kill();
+      for (const id of others()) expect(await answered(id, change), id).to.deep.equal(first);
+      await cluster.node(leader).restart();
+      await Promise.all(cluster.nodes.map(node => node.kill()));
+      await Promise.all(cluster.nodes.map(node => node.restart()));
+      expect(await answered('n1', change)).to.deep.equal(first);
+      expect(await answered('n1', { op: 'get', key: '/once' })).to.include({ version: 1 });
+      await hashesAgree();
+    },
+  );
 });

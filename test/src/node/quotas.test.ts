@@ -5,6 +5,7 @@ import type { Client } from '../../../client/client.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { InProcessCluster } from '../../shared/in-process-cluster.ts';
+import { long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { runInProcess } from '../../shared/program.ts';
@@ -202,51 +203,59 @@ describe('a user with quotas alongside one without', function () {
     expect(busy).to.include({ keys: 2, sessions: 1 });
   });
 
-  it('a lost leadership or registration waits for a new lease while its user is at the lease quota', async () => {
-    await must({ op: 'set-role', role: 'limited', limits: { sessions: 0, leases: 4 } });
-    await must({ op: 'set-user', user: 'lasting', hash: cheapHash('lasting'), roles: ['writer', 'limited'] });
-    const client = connectWithLongTimeout(cluster.address(leader), {
-      user: 'lasting',
-      password: 'lasting',
-    });
-    clients.push(client);
-    const stop = new AbortController();
-    let turns = 0;
-    const leading = client.lead(
-      'limits',
-      'me',
-      ({ signal }) => {
-        turns += 1;
-        return new Promise<void>(resolve => signal.addEventListener('abort', () => resolve()));
-      },
-      { signal: stop.signal },
-    );
-    const ended = leading.then(
-      () => undefined,
-      (error: unknown) => error,
-    );
-    const registration = await client.register('limits', { id: 'a', address: '127.0.0.1:1' });
-    await eventually('it leads', () => turns === 1);
-    const line = await as('lasting');
-    const others = [
-      await line.request({ op: 'grant', ttl: 600 }),
-      await line.request({ op: 'grant', ttl: 600 }),
-    ];
-    await must({ op: 'set-role', role: 'limited', limits: { leases: 2 } });
-    const { leases } = await root.request({ op: 'leases' });
-    const held = leases.filter(({ keys }: { readonly keys: number }) => keys > 0);
-    expect(held).to.have.length(2);
-    for (const { lease } of held) await must({ op: 'revoke', lease });
-    await eventually('both are refused a new lease', async () => {
-      const metrics = await (await fetch(`http://${cluster.httpAddress(leader)}/metrics`)).text();
-      const [, rejected = 0] =
-        /^raftline_requests_total\{op="grant",code="LIMIT_REACHED"\} (\d+)/m.exec(metrics) ?? [];
-      return Number(rejected) >= 2;
-    });
-    for (const { lease } of others) await must({ op: 'revoke', lease });
-    await eventually('both are back', () => registration.isThere && turns === 2);
-    expect(registration.failure).to.equal(undefined);
-    stop.abort();
-    await ended;
-  });
+  long.it(
+    'a lost leadership or registration waits for a new lease while its user is at the lease quota',
+    async () => {
+      await must({ op: 'set-role', role: 'limited', limits: { sessions: 0, leases: 4 } });
+      await must({
+        op: 'set-user',
+        user: 'lasting',
+        hash: cheapHash('lasting'),
+        roles: ['writer', 'limited'],
+      });
+      const client = connectWithLongTimeout(cluster.address(leader), {
+        user: 'lasting',
+        password: 'lasting',
+      });
+      clients.push(client);
+      const stop = new AbortController();
+      let turns = 0;
+      const leading = client.lead(
+        'limits',
+        'me',
+        ({ signal }) => {
+          turns += 1;
+          return new Promise<void>(resolve => signal.addEventListener('abort', () => resolve()));
+        },
+        { signal: stop.signal },
+      );
+      const ended = leading.then(
+        () => undefined,
+        (error: unknown) => error,
+      );
+      const registration = await client.register('limits', { id: 'a', address: '127.0.0.1:1' });
+      await eventually('it leads', () => turns === 1);
+      const line = await as('lasting');
+      const others = [
+        await line.request({ op: 'grant', ttl: 600 }),
+        await line.request({ op: 'grant', ttl: 600 }),
+      ];
+      await must({ op: 'set-role', role: 'limited', limits: { leases: 2 } });
+      const { leases } = await root.request({ op: 'leases' });
+      const held = leases.filter(({ keys }: { readonly keys: number }) => keys > 0);
+      expect(held).to.have.length(2);
+      for (const { lease } of held) await must({ op: 'revoke', lease });
+      await eventually('both are refused a new lease', async () => {
+        const metrics = await (await fetch(`http://${cluster.httpAddress(leader)}/metrics`)).text();
+        const [, rejected = 0] =
+          /^raftline_requests_total\{op="grant",code="LIMIT_REACHED"\} (\d+)/m.exec(metrics) ?? [];
+        return Number(rejected) >= 2;
+      });
+      for (const { lease } of others) await must({ op: 'revoke', lease });
+      await eventually('both are back', () => registration.isThere && turns === 2);
+      expect(registration.failure).to.equal(undefined);
+      stop.abort();
+      await ended;
+    },
+  );
 });

@@ -71,29 +71,32 @@ describe('watches of real nodes', function () {
     }
   });
 
-  it('a watch resumes at another node without a gap or a repetition when the leader is killed', async () => {
-    const first = await set([leader], '/a', 'first');
-    const watcher = await connect(leader);
-    await watcher.request({ op: 'watch', prefix: '/a', from: first });
-    for (let n = 0; n < 20; n += 1) await set([leader], `/a/${n}`, '');
-    const seen = await eventsUpTo(watcher, first + 5);
-    const rest = others();
-    const writing = (async () => {
-      let last = 0;
-      for (let n = 20; n < 40; n += 1) last = await set(rest, `/a/${n}`, '');
-      return last;
-    })();
-    await cluster.node(leader).kill();
-    const resumed = await connect(rest[0] ?? '');
-    const from = (seen.at(-1)?.rev ?? 0) + 1;
-    expect(await resumed.request({ op: 'watch', prefix: '/a', from }, TIMEOUT_MS)).to.include({ ok: true });
-    seen.push(...(await eventsUpTo(resumed, await writing)));
-    const revs = seen.map(({ rev }) => rev ?? 0);
-    expect(revs).to.deep.equal(Array.from({ length: revs.length }, (_, n) => first + n));
-    expect(seen.flatMap(({ events }) => events).filter(({ version }) => version === 1).length).to.be.at.least(
-      41,
-    );
-  });
+  long.it(
+    'a watch resumes at another node without a gap or a repetition when the leader is killed',
+    async () => {
+      const first = await set([leader], '/a', 'first');
+      const watcher = await connect(leader);
+      await watcher.request({ op: 'watch', prefix: '/a', from: first });
+      for (let n = 0; n < 20; n += 1) await set([leader], `/a/${n}`, '');
+      const seen = await eventsUpTo(watcher, first + 5);
+      const rest = others();
+      const writing = (async () => {
+        let last = 0;
+        for (let n = 20; n < 40; n += 1) last = await set(rest, `/a/${n}`, '');
+        return last;
+      })();
+      await cluster.node(leader).kill();
+      const resumed = await connect(rest[0] ?? '');
+      const from = (seen.at(-1)?.rev ?? 0) + 1;
+      expect(await resumed.request({ op: 'watch', prefix: '/a', from }, TIMEOUT_MS)).to.include({ ok: true });
+      seen.push(...(await eventsUpTo(resumed, await writing)));
+      const revs = seen.map(({ rev }) => rev ?? 0);
+      expect(revs).to.deep.equal(Array.from({ length: revs.length }, (_, n) => first + n));
+      expect(
+        seen.flatMap(({ events }) => events).filter(({ version }) => version === 1).length,
+      ).to.be.at.least(41);
+    },
+  );
 
   long.it('after a restart of the whole cluster, a watch can start at an earlier revision', async () => {
     const first = await set([leader], '/a', 'one');

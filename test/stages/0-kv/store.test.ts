@@ -8,6 +8,7 @@ import { TreeBuilder } from '../../../src/state/tree-builder.ts';
 import type { Condition } from '../../../src/wire/key-ops.ts';
 import type { KeyWrite, RequestOf } from '../../../src/wire/ops.ts';
 import { type Random, withSeed } from '../../../tools/shared/random.ts';
+import { long, RUNS_LONG_TESTS } from '../../shared/long.ts';
 
 interface Entry {
   readonly value: string;
@@ -225,7 +226,7 @@ describe('the store', () => {
 
   it('copies of a store change independently, and each hash fits its content', () =>
     withSeed(random => {
-      for (let game = 0; game < 20; game += 1) {
+      for (let game = 0; game < (RUNS_LONG_TESTS ? 20 : 4); game += 1) {
         const pairs = [{ store: new Store(), model: new Model() }];
         for (let step = 0; step < 200; step += 1) {
           const { store, model } = random.pick(pairs);
@@ -242,7 +243,7 @@ describe('the store', () => {
       }
     }));
 
-  it('copies of a large store change independently', () =>
+  long.it('copies of a large store change independently', () =>
     withSeed(random => {
       const versions = [{ store: new Store(), model: new Map<string, string>() }];
       for (let step = 0; step < 30_000; step += 1) {
@@ -266,7 +267,8 @@ describe('the store', () => {
         expect(held).to.deep.equal(wanted);
         expect(store.size).to.equal(model.size);
       }
-    }));
+    }),
+  );
 
   it('equal commands give equal outcomes and equal stores', () =>
     withSeed(random => {
@@ -281,53 +283,56 @@ describe('the store', () => {
       expect(one.hash).to.not.equal(other.hash);
     }));
 
-  it('an incremental removal of many keys is visible only when complete, and equals a removal in one step', () =>
-    withSeed(random => {
-      const [store, other] = [new Store(), new Store()];
-      const both = (command: Command) => [store, other].map(each => apply(each, command))[0];
-      const remove = { op: 'remove', prefix: '/k/' } as const;
-      const set = { op: 'set', key: '/k/1', value: 'new' } as const;
-      // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-      const txn = { op: 'txn', then: [remove, set] } as const;
-      const rejected = { op: 'set', key: '/k/2', value: '', lease: 99 } as const;
-      both({ op: 'session', ttl: 3_600, at: 1_000 });
-      both({ op: 'grant', ttl: 10, at: 1_000 });
-      both({ op: 'grant', ttl: 10, at: 1_000 });
-      const commands: readonly Command[] = [
+  long.it(
+    'an incremental removal of many keys is visible only when complete, and equals a removal in one step',
+    () =>
+      withSeed(random => {
+        const [store, other] = [new Store(), new Store()];
+        const both = (command: Command) => [store, other].map(each => apply(each, command))[0];
+        const remove = { op: 'remove', prefix: '/k/' } as const;
+        const set = { op: 'set', key: '/k/1', value: 'new' } as const;
         // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-        { ...txn, then: [remove, set, rejected] },
-        { ...txn, session: 1, seq: 1, at: 2_000 },
-        remove,
-        { op: 'revoke', lease: 1 },
-        { op: 'time', at: 60_000 },
-      ];
-      for (const command of commands) {
-        for (let n = 0; n < 7_000; n += 1) {
-          const lease = [1, 2].filter(id => store.leases.get(id) !== undefined)[random.below(2)];
-          const key = `/k/${n % 2 === 0 ? n : random.below(1_000_000)}`;
-          both({ op: 'set', key, value: String(n), ...(lease !== undefined && { lease }) });
-        }
-        const before = store.hash;
-        const slowly = startLongCommand(store, command);
-        let steps = 0;
-        for (let step = slowly?.next(); ; step = slowly?.next()) {
-          if (step?.done !== false) {
-            expect(step?.value).to.deep.equal(apply(other, command));
-            break;
+        const txn = { op: 'txn', then: [remove, set] } as const;
+        const rejected = { op: 'set', key: '/k/2', value: '', lease: 99 } as const;
+        both({ op: 'session', ttl: 3_600, at: 1_000 });
+        both({ op: 'grant', ttl: 10, at: 1_000 });
+        both({ op: 'grant', ttl: 10, at: 1_000 });
+        const commands: readonly Command[] = [
+          // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+          { ...txn, then: [remove, set, rejected] },
+          { ...txn, session: 1, seq: 1, at: 2_000 },
+          remove,
+          { op: 'revoke', lease: 1 },
+          { op: 'time', at: 60_000 },
+        ];
+        for (const command of commands) {
+          for (let n = 0; n < 7_000; n += 1) {
+            const lease = [1, 2].filter(id => store.leases.get(id) !== undefined)[random.below(2)];
+            const key = `/k/${n % 2 === 0 ? n : random.below(1_000_000)}`;
+            both({ op: 'set', key, value: String(n), ...(lease !== undefined && { lease }) });
           }
-          steps += 1;
-          expect(store.hash).to.equal(before);
+          const before = store.hash;
+          const slowly = startLongCommand(store, command);
+          let steps = 0;
+          for (let step = slowly?.next(); ; step = slowly?.next()) {
+            if (step?.done !== false) {
+              expect(step?.value).to.deep.equal(apply(other, command));
+              break;
+            }
+            steps += 1;
+            expect(store.hash).to.equal(before);
+          }
+          expect(steps).to.be.greaterThan(5);
+          expect(store.hash).to.equal(other.hash);
+          // Compared as strings, since a deep comparison of so many objects takes seconds.
+          const [content, expected] = [store, other].map(each =>
+            JSON.stringify([[...each.entries('')], [...each.leases.entries(0)], each.history.at(each.rev)]),
+          );
+          expect(content === expected, 'the same keys, leases and events').to.equal(true);
         }
-        expect(steps).to.be.greaterThan(5);
-        expect(store.hash).to.equal(other.hash);
-        // Compared as strings, since a deep comparison of so many objects takes seconds.
-        const [content, expected] = [store, other].map(each =>
-          JSON.stringify([[...each.entries('')], [...each.leases.entries(0)], each.history.at(each.rev)]),
-        );
-        expect(content === expected, 'the same keys, leases and events').to.equal(true);
-      }
-      expect(startLongCommand(store, { op: 'remove', prefix: '/none/' })).to.equal(undefined);
-    }));
+        expect(startLongCommand(store, { op: 'remove', prefix: '/none/' })).to.equal(undefined);
+      }),
+  );
 
   it('a transaction that removes 10,000 keys is committed in several steps', () => {
     const store = new Store();
@@ -344,7 +349,7 @@ describe('the store', () => {
     expect([store.rev, store.size]).to.deep.equal([10_001, 1]);
   });
 
-  it('a store keeps 100,000 keys in order', () => {
+  long.it('a store keeps 100,000 keys in order', () => {
     const store = new Store();
     for (let n = 0; n < 100_000; n += 1) {
       store.put(`/k/${(n * 7_919) % 100_000}`, '');

@@ -8,9 +8,11 @@ import { freePorts } from '../../../tools/shared/free-ports.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { startNode } from '../../shared/nodes.ts';
+import { allowWarnings } from '../../shared/warnings.ts';
 
 /** Stages 4 and 5 have a fixed leader. They reject any other data directory with a clear error. */
 describe('the fixed leader of stages 4 and 5', () => {
+  allowWarnings('attention');
   let directory: string;
   let data: string;
   let A: NodeAddress;

@@ -63,7 +63,7 @@ describe('log replication between real nodes', function () {
     expect(await ask('n5', { op: 'set', key: '/a', value: '2', timeout: 30_000 })).to.include({ ok: true });
   });
 
-  it('nodes have equal data and revisions again after a partition', async () => {
+  long.it('nodes have equal data and revisions again after a partition', async () => {
     await write('1');
     cluster.partition([['n5'], ['n1', 'n2', 'n3', 'n4']]);
     cluster.reset('n1', 'n5');

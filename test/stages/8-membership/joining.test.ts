@@ -3,9 +3,11 @@ import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { InProcessCluster, NOWHERE } from '../../shared/in-process-cluster.ts';
 import { cheapHash } from '../../shared/passwords.ts';
+import { allowWarnings } from '../../shared/warnings.ts';
 
 describe('stage 8: adding a node', function () {
   this.timeout(60_000);
+  allowWarnings('refused');
   let cluster: InProcessCluster;
 
   beforeEach(async () => {

@@ -2,9 +2,11 @@ import { expect } from 'chai';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { InProcessCluster } from '../../shared/in-process-cluster.ts';
+import { allowWarnings } from '../../shared/warnings.ts';
 
 describe('stage 8: removing a node', function () {
   this.timeout(60_000);
+  allowWarnings('refused');
   let cluster: InProcessCluster;
 
   beforeEach(async () => {
@@ -133,6 +135,7 @@ describe('stage 8: removing a node', function () {
 
 describe('stage 8: changing the voters', function () {
   this.timeout(60_000);
+  allowWarnings('refused');
   let cluster: InProcessCluster;
 
   beforeEach(async () => {

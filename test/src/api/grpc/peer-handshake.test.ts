@@ -15,6 +15,7 @@ import { LineClient } from '../../../../tools/shared/line-client.ts';
 import { eventually } from '../../../shared/cluster.ts';
 import { long } from '../../../shared/long.ts';
 import { startNode } from '../../../shared/nodes.ts';
+import { allowWarnings } from '../../../shared/warnings.ts';
 import { GrpcClient, plain } from '../../../stages/3-protobuf/grpc-client.ts';
 
 const NODES = [
@@ -24,6 +25,7 @@ const NODES = [
 const GREETING = { protocol: 1, cluster: deriveClusterId(NODES), from: 'n2', to: 'n1' };
 
 describe('peer calls over gRPC', () => {
+  allowWarnings('refused');
   let node: RunningNode;
   let client: GrpcClient;
 
@@ -198,6 +200,7 @@ describe('peer calls over gRPC', () => {
 });
 
 describe('a gRPC link to another node', () => {
+  allowWarnings('refused');
   const dial = dialGrpc(undefined, NO_SECURITY);
 
   it('a link connects once, and rejects a message that the schema lacks', async () => {

@@ -124,8 +124,8 @@ describe('a client connection whose handler replies late', () => {
     const part = 'x'.repeat(65_536);
     const parts = ['"text":"', ...new Array<string>(320).fill(part), '"'];
     let hasRoom = false;
-    const listener = { onRoom: () => (hasRoom = true), onGone: () => {}, onShutDown: () => {} };
-    reader?.setListener(listener as never);
+    const listener = { onDrain: () => (hasRoom = true), onClose: () => {}, onShutDown: () => {} };
+    reader?.setListener(listener);
     client.socket.pause();
     reader?.push(new Notification({}, parts), 1);
     service.reply(0);
