@@ -6,29 +6,28 @@ import type { NodeAddress } from '../wire/address.ts';
 import type { Outcome } from '../wire/reply.ts';
 import type { MemberStatus, Status } from '../wire/status.ts';
 
-/** Milliseconds that the other nodes have to answer. */
 const STATUS_TIMEOUT_MS = 1_500;
-/** Milliseconds between two rounds of questions. The pause doubles after each round, up to the longest. */
+/** The interval between polls of the other nodes doubles from the minimum to the maximum. */
 const MIN_POLL_INTERVAL_MS = 25;
 const MAX_POLL_INTERVAL_MS = 1_000;
-/** Milliseconds after which it is worth a line in the log that this node still waits. Others may be starting, too. */
+/** How long to wait silently before logging that this node is still waiting. Its peers may be starting too. */
 const STARTUP_GRACE_MS = 3_000;
 
-/** What the last answer of another node in `--nodes` showed. */
+/** What the last status response of another node in `--nodes` showed. */
 type PeerObservation =
-  /** It does not answer. */
+  /** It does not respond. */
   | { readonly is: 'away' }
-  /** It answers, but is not the right node, or one of the two nodes does not accept the other. */
+  /** It responds, but is the wrong node, or one of the two nodes rejects the other. */
   | { readonly is: 'rejected'; readonly why: string }
-  /** It has no data either, and would begin the same cluster. */
+  /** It has no data either, and would start the same cluster. */
   | { readonly is: 'ready'; readonly instance: string }
-  /** It has no data, and will not begin this cluster. */
+  /** It has no data, and will not start this cluster. */
   | { readonly is: 'idle'; readonly why: string }
   /** It has lost its data. So another node may still have a copy. */
   | { readonly is: 'lost' }
   | {
       readonly is: 'member';
-      /** Undefined if it tells this only to its users. */
+      /** Undefined if its status requires authentication. */
       readonly cluster: string | undefined;
       readonly hasData: boolean;
       readonly hasLeader: boolean;
@@ -39,7 +38,7 @@ export interface BootstrapOptions {
   readonly id: string;
   /** The data-directory id of this node. */
   readonly instance: string;
-  /** The list in `--nodes`, in which this node is. Undefined for a node that waits for `init` or to be added. */
+  /** The `--nodes` list, which includes this node. Undefined for a node that waits for `init` or to be added. */
   readonly nodes: readonly NodeAddress[] | undefined;
   /** The data directory says that this node has lost its data. */
   readonly isLost: boolean;
@@ -49,28 +48,28 @@ export interface BootstrapOptions {
   readonly delayMs: number;
   readonly ask: StatusQuery;
   readonly clock: Clock;
-  /** Begins the cluster of `--nodes`. `peers`: the data-directory ids of the other nodes, as far as they are known. */
+  /** Starts the cluster of `--nodes`. `peers`: the data-directory ids of the other nodes, as far as they are known. */
   readonly startCluster: (peers: Readonly<Record<string, string>>) => void;
-  /** This node has lost its data: writes that to the disk. False if the disk is full. */
+  /** Records durably that this node has lost its data. Returns false if the disk is full. */
   readonly saveDataLoss: () => boolean;
   /** `notice` may have changed. */
   readonly onChange: () => void;
 }
 
 /**
- * A node without data and without a cluster. It decides when the node may begin the cluster of its `--nodes`.
+ * Decides when a node without data may bootstrap the cluster of its `--nodes`.
  *
- * An empty data directory can mean two things: the cluster is new, or this node has lost its data. Several nodes that
- * have lost theirs would be a majority without data, and would outvote the last copy. So an empty node asks the others
- * before it votes. It begins the cluster in these cases:
+ * An empty data directory means either that the cluster is new or that this node has lost its data. Several nodes
+ * that have lost theirs could form a majority and outvote the last copy. So an empty node polls the others before it
+ * votes, and bootstraps only in these cases:
  *
- * - Every other node answers that it has no data either.
- * - A member knows the data directory of this node. Each node that begins a cluster stores the data-directory ids of the
- *   others, so this node was empty with them a moment ago.
- * - A majority of the nodes are members that have never met this node. Then it can outvote nobody.
+ * - Every other node reports that it has no data either.
+ * - A member knows this node's data-directory id. Bootstrapping nodes store each other's ids, so this node was one of
+ *   them a moment ago.
+ * - A majority of the nodes are members that have never met this node, so it cannot outvote anyone.
  *
- * If a member knows this node with another data directory, this node has lost its data. It has no vote until a cluster
- * has added it again.
+ * If a member knows this node by another data-directory id, this node has lost its data, and must not vote until a
+ * cluster has added it again.
  *
  * Members that joined later are not in `--nodes`, so this node cannot ask them. It waits for `delayMs` instead, during
  * which they dial it. If they come later than that, `SplitBrainGuard` takes over.
@@ -78,10 +77,10 @@ export interface BootstrapOptions {
 export class Bootstrap {
   readonly #options: BootstrapOptions;
   readonly #peers: readonly NodeAddress[];
-  /** The id of the cluster that begins with `--nodes`. */
+  /** The id of the cluster that starts with `--nodes`. */
   readonly #cluster: string | undefined;
   readonly #observations = new Map<string, PeerObservation>();
-  /** Members that have called this node, and have never met it before. */
+  /** Members that have dialled this node and had never met it before. */
   readonly #firstContactMembers = new Set<string>();
   /** Nodes that had data when they answered. If one of them is empty later, it has lost that data. */
   readonly #hadData = new Set<string>();
@@ -113,8 +112,8 @@ export class Bootstrap {
   }
 
   /**
-   * Whether this node may become a member at any moment. Clients then wait for it; otherwise they go on to another node.
-   * While a cluster works without this node, they wait only for a short time.
+   * Whether this node may become a member at any moment. If so, requests wait; otherwise clients fail over to another
+   * node. If the cluster already works without this node, they wait only briefly.
    */
   get mayJoinSoon(): boolean {
     if (this.#isLost || this.#cluster === undefined) return false;
@@ -131,17 +130,17 @@ export class Bootstrap {
     return this.#cluster !== undefined && this.#peers.length === 0;
   }
 
-  /** The id of the cluster that begins with `--nodes`; undefined without `--nodes`. */
+  /** The id of the cluster that starts with `--nodes`; undefined without `--nodes`. */
   get cluster(): string | undefined {
     return this.#cluster;
   }
 
-  /** The nodes in `--nodes`, as members of the cluster that they would begin. */
+  /** The nodes in `--nodes`, as members of the cluster that they would start. */
   get members(): readonly MemberStatus[] {
     return (this.#options.nodes ?? []).map(node => ({ ...node, role: 'voter' }));
   }
 
-  /** Asks the other nodes in `--nodes`, until this node is a member of a cluster. */
+  /** Polls the other nodes in `--nodes` until this node is a member of a cluster. */
   start(): void {
     if (this.#cluster !== undefined) this.#pollPeers();
   }
@@ -166,7 +165,6 @@ export class Bootstrap {
     }
   }
 
-  /** All other nodes have been asked. */
   #onPollDone(): void {
     const { clock, delayMs } = this.#options;
     const remainingMs = this.#startedAt + delayMs - clock.now();
@@ -189,7 +187,7 @@ export class Bootstrap {
   #classifyPeer({ id, address }: NodeAddress, status: Outcome): PeerObservation {
     if (!status.ok) {
       const { code, message, rejected } = status.error;
-      // Only a node that has users, and so data, asks who wants to know.
+      // Only a node that has users, and therefore data, requires authentication.
       if (code === 'UNAUTHENTICATED')
         return { is: 'member', cluster: undefined, hasData: true, hasLeader: false, members: undefined };
       return rejected === true ? { is: 'rejected', why: message } : { is: 'away' };
@@ -230,7 +228,7 @@ export class Bootstrap {
     });
   }
 
-  /** Whether another node has this one in its cluster, as far as it tells. */
+  /** Whether a peer lists this node as a member, or hides its members. */
   #isListedBy(peer: string): boolean {
     return this.#memberAt(peer)?.members?.includes(this.#options.id) !== false;
   }
@@ -241,8 +239,8 @@ export class Bootstrap {
   }
 
   /**
-   * A member of a cluster has called this node. `knows`: the data-directory id with which it knows this node, if it has
-   * met it.
+   * Handles the handshake of a cluster member. `knows` is the data-directory id that it has stored for this node, if
+   * any.
    */
   onHandshake({
     cluster,
@@ -274,11 +272,11 @@ export class Bootstrap {
   }
 
   /**
-   * This node had lost its data, and its cluster has removed it since. So it may join again as a new member: votes that
-   * it has forgotten no longer count.
+   * Whether this node lost its data and has since been removed from its cluster. It may then join as a new member,
+   * since the votes that it lost no longer count.
    */
   get mayRejoin(): boolean {
-    // The cluster lists this node again as soon as it has asked to join, and a moment before it is called.
+    // Latched, because the cluster lists this node again as soon as it asks to join, just before dialling it.
     this.#isReleased ||= this.#isLost && this.#isAbsentFromCluster;
     return this.#isReleased;
   }
@@ -295,7 +293,7 @@ export class Bootstrap {
     );
   }
 
-  /** What this node waits for, and why, as text for an operator; undefined for a node that waits to be told. */
+  /** What this node is waiting for and why, for the operator; undefined if it just waits for `init` or to be added. */
   get notice(): string | undefined {
     const { id } = this.#options;
     if (this.#isLost)
@@ -303,7 +301,7 @@ export class Bootstrap {
     return [...this.#waitReasons()].join('; ') || undefined;
   }
 
-  /** Why this node does not begin the cluster of its `--nodes`, and what to do. */
+  /** Why this node does not start the cluster of its `--nodes`, and what to do. */
   *#waitReasons(): Generator<string> {
     const { id, nodes = [] } = this.#options;
     const peersInState = (kind: PeerObservation['is']) =>
@@ -315,7 +313,7 @@ export class Bootstrap {
     if (unreachable.length > 0) {
       const [them, their] = unreachable.length === 1 ? ['it', 'its'] : ['them', 'their'];
       const message = `${id} has no data, and waits for ${unreachable.join(', ')}, since a new cluster could outvote ${their} data`;
-      yield `${message}: start ${them}, or begin without ${them} as raftline init --help says`;
+      yield `${message}: start ${them}, or bootstrap without ${them} (see raftline init --help)`;
     }
     for (const observation of this.#observations.values()) {
       if (observation.is === 'rejected') yield observation.why;
@@ -329,13 +327,13 @@ export class Bootstrap {
     } else if (members.length > 0)
       yield `${id} has no data, and waits until ${members.join(', ')} can reach it`;
     else if (lost.length > 0) {
-      const message = `${id} has no data, and begins no cluster, since ${lost.join(', ')} lost that of an earlier one`;
-      yield `${message}: start the node that still has it; if there is none, begin anew as raftline init --help says`;
+      const message = `${id} has no data, and will not bootstrap a cluster, since ${lost.join(', ')} lost the data of an earlier one`;
+      yield `${message}: start the node that still has it; if there is none, create a new cluster (see raftline init --help)`;
     }
   }
 }
 
-/** Whether a member has changes of clients. After a restart, it may not know yet which of its entries are committed. */
+/** Whether a member holds client writes. After a restart, it may not know yet which of its entries are committed. */
 export function hasClientData({ rev, log, commit }: Readonly<Record<string, unknown>>): boolean {
   return rev !== 0 || Number((log as Status['log'] | undefined)?.last) > Number(commit);
 }

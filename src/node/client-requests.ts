@@ -35,15 +35,12 @@ export interface ServedNode {
 }
 
 const NO_ACCESS = new Access();
-/**
- * Milliseconds before a request beyond the rate of its user is refused. Otherwise a program that repeats it at once could
- * keep the node as busy with refusals as with requests.
- */
+/** Delays a rate-limit rejection, so that a client that retries immediately cannot keep the node just as busy. */
 const RATE_LIMIT_DELAY_MS = 100;
 
 /**
- * The reply to `hello` for a client that has not logged in. It says how to speak to the node, and whether the node
- * leads, which load balancers need.
+ * Strips `hello` for an unauthenticated client. It keeps the protocol details and the role, which load balancers
+ * need.
  */
 function redactHello(hello: Outcome): Outcome {
   if (!hello.ok) return hello;
@@ -51,18 +48,16 @@ function redactHello(hello: Outcome): Outcome {
   return rest as Outcome;
 }
 
-/** The user and the password of HTTP Basic. */
 function basicCredentials(authorization: string): Credentials {
   const [, encoded = ''] = /^Basic +(\S+)$/i.exec(authorization) ?? [];
   const [name = '', ...password] = Buffer.from(encoded, 'base64').toString().split(':');
-  // Cut off, since the name is kept in memory for a while. No user has a longer name.
+  // Truncated, since the name stays in memory for a while. No valid name is longer.
   return { user: name.slice(0, LIMITS.name + 1), password: password.join(':') };
 }
 
 /**
- * The requests of clients at one node. Each waits while the node is about to join a cluster. Then the login and the
- * rights of its user are checked. Requests about the node itself are answered here, and the replica carries out the
- * others.
+ * The entry point for client requests at a node. It holds them while the node is about to join a cluster,
+ * authenticates and rate-limits them, serves those about the node itself, and passes the rest to the replica.
  */
 export class ClientRequests implements Service {
   readonly stage: number;
@@ -105,7 +100,7 @@ export class ClientRequests implements Service {
     const message =
       status.notice === undefined
         ? `${id} waits for a cluster: send init with the list of its nodes, or run raftline init`
-        : `${id} belongs to no cluster, ask another node: ${status.notice}`;
+        : `${id} belongs to no cluster, try another node: ${status.notice}`;
     return failure('NOT_INITIALISED', message);
   }
 
@@ -113,7 +108,7 @@ export class ClientRequests implements Service {
     return this.#node.replica?.vitals;
   }
 
-  /** The answer to a request that needs a cluster, while this node belongs to none. */
+  /** The response to a request that needs a cluster, while this node belongs to none. */
   get notInitialised(): Outcome {
     if (this.#node.isShuttingDown) return failed(shuttingDown());
     return failed(
@@ -130,12 +125,11 @@ export class ClientRequests implements Service {
     return this.notMemberFailure ?? this.#node.replica?.requests.catchUpWithLeader();
   }
 
-  /** The users and their rights, as this node knows them. There are none while it has no cluster. */
+  /** The users and their permissions, as this node knows them. There are none while it has no cluster. */
   get #access(): Access {
     return this.#node.replica?.store.access ?? NO_ACCESS;
   }
 
-  /** Carries out a request. If this node is about to become a member of a cluster, the request waits for that. */
   execute(request: Request, responder: Responder): void {
     const isNodeRequest = OPS[request.op].kind === 'node' && request.op !== 'auth';
     // `localStatus` needs its reply synchronously.
@@ -146,8 +140,8 @@ export class ClientRequests implements Service {
   }
 
   /**
-   * Checks the rights of a request, and carries it out. The user of a certificate may be so new that this node does not
-   * know it yet. So before it is refused, or turns access control on, the node catches up with the leader once.
+   * A certificate's user may be too new for this node to know. So before it rejects such a request, or lets it enable
+   * access control, the node catches up with the leader once.
    */
   #execute(request: Request, responder: Responder, hasCaughtUp = false): void {
     const { replica } = this.#node;
@@ -161,7 +155,7 @@ export class ClientRequests implements Service {
       this.#clock.after(RATE_LIMIT_DELAY_MS, () => responder.reply(failed(rateFailure)));
       return;
     }
-    // The replica checks the rights of the requests that it carries out. Requests without a login are refused here.
+    // The replica checks the permissions of the requests that it carries out. Requests without a login are rejected here.
     const isDecidedHere = responder.login === undefined || request.op === 'init';
     const denial = isDecidedHere ? access.checkPermission(responder.login, request) : undefined;
     const isUnknownUser = responder.login === undefined && responder.identity?.user !== undefined;
@@ -171,7 +165,7 @@ export class ClientRequests implements Service {
       responder.reply(failed(this.#explainUnusableCertificate(responder) ?? denial));
     else if (request.op === 'auth') void this.#logIn(request, responder);
     else if (request.op === 'set-user' && request.password !== undefined && replica !== undefined) {
-      // A hash takes long, and only one is computed at a time. So the rights are checked first.
+      // Hashing is slow and serialised, so permissions are checked first.
       replica.requests.authorize(request, responder, () => {
         void this.#hashPassword(request)
           .then(hashed => this.#dispatch(hashed, responder))
@@ -187,7 +181,7 @@ export class ClientRequests implements Service {
     } else this.#dispatch(request, responder);
   }
 
-  /** The failure for a request beyond the rate of its user. A node counts the requests of its own clients only. */
+  /** Enforces the user's request rate. Each node counts only the requests of its own clients. */
   #checkRateLimit(request: Request, { identity, login }: Responder): Failure | undefined {
     const access = this.#access;
     if (identity === undefined || access.limitsOf(login)?.rate === undefined) return undefined;
@@ -195,8 +189,8 @@ export class ClientRequests implements Service {
   }
 
   /**
-   * The name in the certificate of a client, for the history, if no user has this name. Members of an earlier version do
-   * not know it.
+   * The name in a client's certificate, for the audit log, if no user has that name. Omitted below the feature level
+   * that supports it.
    */
   #certificateName({ identity, login }: Responder): string | undefined {
     if ((this.#node.replica?.store.level ?? 0) < FEATURE_LEVEL.auditLog) return undefined;
@@ -220,19 +214,22 @@ export class ClientRequests implements Service {
     }
   }
 
-  /** Notes a refused login, so that administrators find it among the changes. */
+  /** Records a failed login for the audit log. */
   #recordFailedLogin({ code }: Failure, user: string, { address = '' }: Identity = {}): void {
     if (code !== 'UNAUTHENTICATED') return;
-    // A user may have typed the password in the place of the name.
+    // An unknown name may be a mistyped password, so it is not recorded.
     const name = this.#access.user(user) === undefined ? '' : user;
     this.#node.replica?.onFailedLogin(name, address);
   }
 
-  /** The failure for a client whose certificate is no login: its user does not exist, or the node ignores certificates. */
+  /**
+   * Explains why a client certificate did not authenticate: its user does not exist, or the node ignores
+   * certificates.
+   */
   #explainUnusableCertificate({ identity, login }: Responder): Failure | undefined {
     if (login !== undefined) return undefined;
     if (identity?.ignoredUser !== undefined) {
-      const reason = `the certificate of this client names the user ${truncateText(identity.ignoredUser)}, but is no login here`;
+      const reason = `the certificate of this client names the user ${truncateText(identity.ignoredUser)}, but this node does not accept certificates for login`;
       const hint = 'start the nodes with --tls-client-auth, or log in with a password';
       return failure('UNAUTHENTICATED', `${reason}: ${hint}`);
     }
@@ -245,7 +242,7 @@ export class ClientRequests implements Service {
 
   /**
    * The login of a user, or the failure. A new user or password may not have reached this node yet. So before a
-   * refusal, the node catches up with the leader, and checks again if the users have changed.
+   * rejection, the node catches up with the leader, and checks again if the users have changed.
    */
   async #verifyPassword(
     user: string,
@@ -267,10 +264,10 @@ export class ClientRequests implements Service {
       token === undefined ? basicCredentials(authorization) : await this.#resolveToken(token);
     if ('code' in credentials) return this.#access.isOn ? credentials : {};
     const { user, password } = credentials;
-    // Only somebody who has the hash can make a token, and could guess without this node.
+    // Forging a token requires the password hash, which would allow offline guessing anyway.
     const login = await this.#verifyPassword(user, password, address, isRepeat || token !== undefined);
     if (typeof login === 'number') return { login };
-    // Without access control, a wrong password has no effect, as on lines.
+    // Without access control a wrong password is ignored, as in the line protocol.
     if (!this.#access.isOn) return {};
     this.#recordFailedLogin(login, user, { address });
     return login;
@@ -291,7 +288,7 @@ export class ClientRequests implements Service {
     return createToken(this.#access, login, password);
   }
 
-  /** What a token stands for. Its login may not have reached this node yet, so the node catches up before a refusal. */
+  /** What a token stands for. Its login may not have reached this node yet, so the node catches up before a rejection. */
   async #resolveToken(token: string): Promise<Credentials | Failure> {
     const credentials = decodeToken(this.#access, token);
     if (credentials !== undefined) return credentials;
@@ -315,7 +312,7 @@ export class ClientRequests implements Service {
     const isNodeRequest = OPS[request.op].kind === 'node';
     const denial = isNodeRequest ? this.#access.checkPermission(responder.login, request) : undefined;
     if (denial !== undefined) responder.reply(failed(denial));
-    // Every new client may ask this, so it must not take the time that a whole status takes.
+    // Every new client may ping, so this avoids the cost of building the status.
     else if (request.op === 'ping') responder.reply(pong(replica?.store.rev ?? 0));
     else if (request.op === 'clients') {
       const listContext = {

@@ -8,9 +8,8 @@ import { leaderWaitDeadline } from '../replica/leadership.ts';
  */
 export class EarlyRequests {
   readonly #clock: Clock;
-  /** Milliseconds that a request waits for a leader. */
   readonly #leaderTimeoutMs: number;
-  /** What to call when a request need not wait any more, in the order in which the requests came. */
+  /** The continuations of the waiting requests, in arrival order. */
   readonly #waiting = new Map<() => void, Timer>();
 
   constructor(clock: Clock, leaderTimeoutMs: number) {

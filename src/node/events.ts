@@ -1,13 +1,13 @@
 import type { NodeStatus } from '../api/lines/status.ts';
 import type { NodeEvent } from '../ports/events.ts';
 
-/** Milliseconds without a leader after which an event reports this. A normal election takes less. */
+/** Longer than a normal election takes. */
 const NO_LEADER_WARNING_MS = 5_000;
-/** Milliseconds between two events about snapshots. A busy node writes one every few seconds. */
+/** Rate-limits snapshot events. A busy node takes a snapshot every few seconds. */
 const SNAPSHOT_EVENT_INTERVAL_MS = 60_000;
-/** Milliseconds that a member may be silent before its leader reports this. A restart of a node takes less. */
+/** Longer than a restart takes. */
 const SILENT_MEMBER_WARNING_MS = 5_000;
-/** Milliseconds after which a problem that is gone counts as solved. One that comes back earlier was never gone. */
+/** A problem counts as solved only after it has been absent this long, which suppresses flapping. */
 const PROBLEM_SOLVED_AFTER_MS = 10_000;
 
 /** The connections of a node to the other members. */
@@ -19,7 +19,7 @@ interface Connections {
 
 const ALL_UP: Connections = { isUp: () => true, isRejected: () => false };
 
-/** Finds the events of a node by comparing its status with its last status. */
+/** Derives log events from the differences between consecutive statuses of a node. */
 export class EventDetector {
   #lastStatus: NodeStatus | undefined;
   /** The leader and the term of the last event about them. */
@@ -30,7 +30,7 @@ export class EventDetector {
   /** The problems that were reported and are not solved, and when each was last there. */
   readonly #problems = new Map<string, number>();
   #lastCheckAt = Number.NaN;
-  /** At a leader: since when each silent member is silent. */
+  /** Leader only: when each unresponsive member went silent. */
   readonly #silentSince = new Map<string, number>();
 
   /** `now`: milliseconds on any clock. */
@@ -76,11 +76,11 @@ export class EventDetector {
       ]
         .filter(Boolean)
         .join('');
-      const errorMessage = `${node} has known no leader for ${NO_LEADER_WARNING_MS / 1_000} s${reason}: changes wait, and so do most reads`;
+      const message = `${node} has known no leader for ${NO_LEADER_WARNING_MS / 1_000} s${reason}: changes wait, and so do most reads`;
       yield {
         event: 'no-leader',
         level: 'warn',
-        message: errorMessage,
+        message,
         ...details,
         away: unreachable,
         rejected,
@@ -90,8 +90,8 @@ export class EventDetector {
     }
     if (leader === null || (leader.id === this.#leader.id && term === this.#leader.term)) return;
     this.#leader = { id: leader.id, term };
-    const errorMessage = leader.id === node ? `${node} leads` : `${node} follows ${leader.id}`;
-    yield { event: 'leader', level: 'info', message: `${errorMessage} (term ${term})`, ...details };
+    const summary = leader.id === node ? `${node} leads` : `${node} follows ${leader.id}`;
+    yield { event: 'leader', level: 'info', message: `${summary} (term ${term})`, ...details };
   }
 
   *#snapshotEvents(previous: NodeStatus, { node, snapshot }: NodeStatus, now: number): Generator<NodeEvent> {
@@ -103,7 +103,7 @@ export class EventDetector {
     yield { event: 'snapshot', level: 'info', message, node, index, bytes };
   }
 
-  /** Reports each problem that the operator has to solve, when it begins and when it is over. */
+  /** Reports each problem that the operator has to solve, when it starts and when it is over. */
   *#problemEvents(
     status: NodeStatus,
     now: number,

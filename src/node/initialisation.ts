@@ -10,14 +10,13 @@ import { type Outcome, outcomeOfError } from '../wire/reply.ts';
 import { getOwn } from '../wire/text.ts';
 import { hasClientData } from './bootstrap.ts';
 
-/** Milliseconds that each node has to answer. */
 const PEER_TIMEOUT_MS = 1_500;
 
 /** A new cluster that an operator has asked for. */
 export interface NewCluster {
   readonly id: string;
   readonly nodes: readonly NodeAddress[];
-  /** Begin even if some nodes do not answer, or have lost their data. */
+  /** Start even if some nodes do not answer, or have lost their data. */
   readonly force: boolean;
   /** The data-directory ids that are known without asking, by node. */
   readonly instances: Instances;
@@ -45,7 +44,7 @@ export function checkInstances(instances: Instances, known: ReadonlyMap<string, 
     if ((known.get(id) ?? instance) !== instance) rejectRequest('CLUSTER_MISMATCH', lostDataMessage(id));
 }
 
-/** Refuses a list of nodes in which this node is missing, or has the port of another program. */
+/** Rejects a node list that omits this node, or gives it the wrong port. */
 export function checkOwnEntry(nodes: readonly NodeAddress[], { id, address }: NodeAddress): void {
   const ownEntry = nodes.find(node => node.id === id);
   if (ownEntry === undefined)
@@ -58,10 +57,9 @@ export function checkOwnEntry(nodes: readonly NodeAddress[], { id, address }: No
 }
 
 /**
- * Makes all other nodes of a new cluster begin with the same list. It first asks each node whether it waits for a
- * cluster, so that a wrong address changes nothing. Then it sends the list to each. A node that has already begun with
- * this list counts as a success, so an interrupted `init` can be repeated. Resolves with the data-directory ids of all
- * nodes that have answered.
+ * Bootstraps the other nodes of a new cluster in two phases. It first checks that each is uninitialised, so that a
+ * wrong address changes nothing, and then sends each the node list. A node that already has this list counts as a
+ * success, so an interrupted `init` can be retried. Resolves with the data-directory ids of the nodes that responded.
  */
 export async function initialisePeers(
   peers: readonly NodeAddress[],
@@ -72,7 +70,7 @@ export async function initialisePeers(
   const probes = await Promise.all(
     peers.map(async node => {
       const hello = await query(node, { op: 'hello' }).catch(outcomeOfError);
-      // An address that does not answer is only accepted if the operator has said so.
+      // An unreachable node is accepted only with `force`.
       if (!hello.ok && hello.error.code === 'NODE_UNREACHABLE' && !force)
         throw new RaftlineError(hello.error);
       return {
@@ -102,10 +100,13 @@ export async function initialisePeers(
   }
   const initialised = reachable.filter(({ hello }) => hello.ok && hello.role !== 'uninitialised');
   const nodeWithData = initialised.find(({ status }) => !status.ok || hasClientData(status));
-  // Empty nodes must not outvote the last copy. If most nodes have begun, one more empty node is no danger.
+  // Empty nodes must not outvote the last copy. If a majority is initialised, one more empty node is harmless.
   if (nodeWithData !== undefined && initialised.length * 2 <= nodes.length) {
     const message = `${nodeWithData.node.id} at ${nodeWithData.node.address} has data of this cluster, and most other nodes have none`;
-    rejectRequest('ALREADY_INITIALISED', `${message}: to go on with that data, see raftline recover --help`);
+    rejectRequest(
+      'ALREADY_INITIALISED',
+      `${message}: to continue with that data, see raftline recover --help`,
+    );
   }
   const nodeWithLostData = reachable.find(({ status }) => status.ok && status.lost === true);
   if (nodeWithLostData !== undefined && (!force || initialised.length > 0))
@@ -135,13 +136,13 @@ export async function initialisePeers(
   return instances;
 }
 
-/** Refuses a node that has lost its data: another node may still have a copy. */
+/** Rejects a node that has lost its data: another node may still have a copy. */
 export function rejectLostNode(id: string): never {
-  const message = `if no node has a copy any more, begin a new cluster with raftline init --force`;
+  const message = `if no node has a copy any more, create a new cluster with raftline init --force`;
   rejectRequest('CLUSTER_MISMATCH', `${lostDataMessage(id)}; ${message}`);
 }
 
-/** A node joined another cluster after the first question, by another `init`. Repeating this one does not help. */
+/** A concurrent `init` made a node join another cluster between the two phases. Retrying does not help. */
 function throwAlreadyInitialised(
   { id, address }: NodeAddress,
   { message }: Failure,
@@ -150,16 +151,16 @@ function throwAlreadyInitialised(
   const consequence =
     initialised.length === 0
       ? 'nothing was changed'
-      : `${initialised.join(', ')} began with this list, and can join another cluster only with another data directory`;
-  const errorMessage = `${id} at ${address} has meanwhile begun with another list (${message}); ${consequence}`;
+      : `${initialised.join(', ')} started with this list, and can join another cluster only with another data directory`;
+  const errorMessage = `${id} at ${address} has meanwhile started with another list (${message}); ${consequence}`;
   throw new RaftlineError(
     failure('ALREADY_INITIALISED', errorMessage, { definite: initialised.length === 0, begun: initialised }),
   );
 }
 
-/** Only some nodes may have begun. The same `init` can be repeated. */
+/** Only some nodes may have started. The same `init` can be repeated. */
 function throwOutcomeUnknown({ message }: Failure): never {
-  const errorMessage = `${message}; some nodes may have begun already: send the same init again`;
+  const errorMessage = `${message}; some nodes may be initialised already: send the same init again`;
   throw new RaftlineError(failure('NODE_UNREACHABLE', errorMessage, { definite: false }));
 }
 

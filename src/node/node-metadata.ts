@@ -4,14 +4,17 @@ import type { OpenedJournal } from '../disk/journal-open.ts';
 import type { LevelHold } from '../state/command-levels.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 
-/** The failure if an error is a lack of disk space or file descriptors, which is temporary. */
+/** Maps a temporary lack of disk space or file descriptors to a failure; undefined for other errors. */
 export function resourceShortageOf(error: unknown, id: string): Failure | undefined {
   if (isNoSpace(error)) return diskFull(`the disk of ${id}`);
   if (!isOutOfDescriptors(error)) return undefined;
   return failure('BUSY', `${id} has no file descriptor left; it continues when some are free`);
 }
 
-/** What a member writes into its data directory beside the log, since the log may lose it, or earlier versions do not read it. */
+/**
+ * The state that a member keeps in `node.json`, because compaction may drop it from the log or earlier versions must
+ * not see it there.
+ */
 export class NodeMetadata {
   readonly #id: string;
   readonly #directory: DataDirectory;
@@ -51,7 +54,7 @@ export class NodeMetadata {
     return this.#absent.includes(id) && !this.#directoryIds.has(id);
   }
 
-  /** The level of the cluster. */
+  /** The cluster's feature level. */
   get level(): number {
     return this.#featureLevel;
   }
@@ -72,7 +75,7 @@ export class NodeMetadata {
     }
   }
 
-  /** This node is now part of a cluster. `list`: the id that a cluster of its `--nodes` would have. */
+  /** `nodeListId` is the id that a cluster bootstrapped from this node's `--nodes` would have. */
   joinCluster(cluster: string, nodeListId: string | undefined, founding: Founding = {}): void {
     const { peers = {}, absent = [], soleFounder = false } = founding;
     this.#directory.joinCluster(cluster, { ...founding, list: nodeListId });
@@ -93,16 +96,16 @@ export class NodeMetadata {
   }
 
   /**
-   * The cluster has a new level, so earlier versions must refuse to start on this directory. This blocks until the file is
-   * durable, which happens once for each level: when a cluster begins, and after an upgrade. Every change of this file
-   * replaces the whole file, so a write in the background could undo another change, such as that this node was removed.
+   * Records a new feature level, so that earlier versions refuse to start on this directory. It blocks until the file
+   * is durable, once per level. Every update replaces the whole file, so a background write could undo another
+   * update, such as this node's removal.
    */
   saveFeatureLevel(level: number): void {
     if (level > this.#featureLevel && this.tryWrite(() => this.#directory.setLevel(level)))
       this.#featureLevel = level;
   }
 
-  /** The level of the cluster is held. Throws if the disk is full. */
+  /** Throws if the disk is full. */
   saveHold(hold: LevelHold): void {
     if (hold.level <= (this.#hold?.level ?? 0)) return;
     this.#directory.setHold(hold);

@@ -25,7 +25,7 @@ export interface LocalNode extends NodeAddress {
   readonly stage: number;
   /** Its data-directory id. */
   readonly instance: string;
-  /** Where it answers the clients of etcd, if it does. */
+  /** The URL of its etcd API, if enabled. */
   readonly etcd?: string | undefined;
 }
 
@@ -125,13 +125,13 @@ function isDifferentAddress(advertised: string, listening: string): boolean {
   );
 }
 
-/** The warning that access control does not protect a cluster whose nodes need no proof. */
+/** Warns that access control is ineffective while peers are not authenticated. */
 function unauthenticatedPeersNotice(node: string): string {
-  const message = `access control is on, but anyone who can reach ${node} can pretend to be a node, and has all rights`;
+  const message = `access control is on, but anyone who can reach ${node} can impersonate a node, and gain all permissions`;
   return `${message}: start every node with the same --secret-file or with certificates, and without --insecure`;
 }
 
-/** Joins the notices for the operator; undefined if there are none. A notice itself has no semicolon. */
+/** Joins the notices for the operator; undefined if there are none. A single notice must not contain a semicolon. */
 export function joinNotices(...notices: readonly (string | false | undefined)[]): string | undefined {
   return notices.filter(Boolean).join('; ') || undefined;
 }
@@ -142,5 +142,5 @@ function memoryExhaustedNotice(node: string): string {
 }
 
 function memoryFullNotice(node: string, cause: string): string {
-  return `${node} accepts only changes that remove keys, since its memory or that of other nodes is full, and ${cause}`;
+  return `${node} accepts only writes that remove keys, since its memory or that of other nodes is full, and ${cause}`;
 }

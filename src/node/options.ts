@@ -24,19 +24,19 @@ export interface NodeOptions extends ServerOptions {
   readonly grpcListen?: Address;
   /** An address for HTTP, which serves health, metrics, and keys (read-only). */
   readonly http?: Address;
-  /** An address for the clients of etcd. */
+  /** An address for the etcd API. */
   readonly etcd?: Address;
   /** An HTTP proxy for the connections to other nodes, as `http://ID@host:port`; none by default. */
   readonly peerProxy?: string;
   /** The data directory, from stage 4. */
   readonly data?: string;
-  /** From stage 5. By default heartbeats come every 100 ms, and elections begin after 500 to 1,000 ms. */
+  /** From stage 5. By default heartbeats come every 100 ms, and elections start after 500 to 1,000 ms. */
   readonly timing?: Timing;
   /** From stage 7: when the log is compacted. */
   readonly limits?: CompactionLimits;
   /** From stage 4: how many revisions the history keeps for watches. */
   readonly history?: HistoryBounds;
-  /** From stage 8: holds the level of the cluster (see `ClusterLevel`), if the data is that of an earlier version. */
+  /** From stage 8: holds the feature level (see `ClusterFeatureLevel`) if the data is from an earlier version. */
   readonly holdsLevel?: boolean;
   /**
    * From stage 8: how long an empty node listens before it bootstraps the cluster of `nodes`, so that members that are
@@ -52,7 +52,7 @@ export interface ListenAddresses {
   readonly grpcAddress?: string;
   /** The address for HTTP, if there is one. */
   readonly httpAddress?: string;
-  /** The address for the clients of etcd, if there is one. */
+  /** The address of the etcd API, if there is one. */
   readonly etcdAddress?: string;
 }
 
@@ -63,11 +63,11 @@ export interface ListenAddresses {
  */
 export type MemberState = 'waiting' | 'lost' | 'released' | 'member' | 'removed' | 'fenced';
 
-/** Lets other code in the process watch a node, and slow down its timers. It costs nothing while it is not used. */
+/** Lets code in the same process observe a node and slow down its timers. It costs nothing while unused. */
 export interface NodeInspector {
   /** The current state of the node; undefined while it has no cluster. */
   view(): NodeView | undefined;
-  /** Calls the listener with every message to another node. Without a listener, this stops. */
+  /** Calls the listener with every outgoing peer message. Pass undefined to stop. */
   onSend(listener: ((to: string, message: { readonly type: string }) => void) | undefined): void;
   /** 1 is normal. With 0.1 the timers of the node take ten times as long. */
   setPace(pace: number): void;
@@ -79,6 +79,6 @@ export interface RunningNode extends ListenAddresses {
   onMemberState?(listener: (state: MemberState) => void): void;
   /** From stage 2 on. */
   readonly inside?: NodeInspector;
-  /** Finishes the pending requests, and closes all connections and files. Resolves when this is done. */
+  /** Drains the pending requests, and closes all connections and files. */
   close(): Promise<void>;
 }

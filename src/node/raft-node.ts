@@ -68,7 +68,7 @@ export interface RaftNodeOptions {
   /** The HTTP proxy for connections to other nodes, which `init` uses too. */
   readonly peerProxy?: string | undefined;
   readonly clock: Clock;
-  /** Evenly distributed in [0, 1). */
+  /** Uniformly distributed in [0, 1). */
   readonly random: () => number;
   readonly timing?: Timing | undefined;
   /** From stage 7: when the log is compacted. */
@@ -99,23 +99,20 @@ const NOT_A_MEMBER = {
   storeHold: () => {},
 };
 
-/** Whether the members can change in this stage. In earlier stages they stay as they were at the beginning. */
 function supportsMembershipChanges({ number }: RaftStage): boolean {
   return number >= OPS['add-learner'].stage;
 }
 
 /**
- * A node without its sockets and files. It either waits for a cluster, or belongs to one. As a member, it has a
- * replica, and connections to the other members.
+ * A node's lifecycle, independent of sockets and files. It is either waiting for a cluster, or a member with a
+ * replica and peer connections.
  */
 export class RaftNode implements ServedNode, PeerAcceptor {
   readonly id: string;
   readonly stage: number;
   readonly requests: ClientRequests;
   readonly #options: RaftNodeOptions;
-  /** The address of this node. */
   #address: string;
-  /** Where it listens for the clients of etcd, if it does. */
   #etcdAddress: string | undefined;
   #isInitialising = false;
   #joined: JoinedCluster | undefined;
@@ -160,14 +157,14 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     return this.#joined?.replica;
   }
 
-  /** Calls the listener with every message to another node. Without a listener, this stops. */
+  /** Calls the listener with every outgoing peer message. Pass undefined to stop. */
   onSend(listener: ((to: string, message: NodeMessage) => void) | undefined): void {
     this.#onSend = listener;
     if (this.#joined !== undefined) this.#joined.peers.onSend = listener;
   }
 
   /**
-   * Continues from the data directory. If the directory is empty, begins a cluster with `nodes` as soon as that is safe.
+   * Continues from the data directory. If the directory is empty, starts a cluster with `nodes` as soon as that is safe.
    * Without `nodes`, waits for a cluster.
    */
   start({ address, etcdAddress }: ListenAddresses, nodes: readonly NodeAddress[] | undefined): void {
@@ -180,12 +177,12 @@ export class RaftNode implements ServedNode, PeerAcceptor {
       this.#joinCluster(recovered, cluster);
       journal.recovered = { ...recovered, entries: [] };
       if (this.#options.holdsLevel === true) this.#holdLevelAtStartup();
-      // A node that has voted has begun already, but its disk may not have the first entry.
+      // A node that has voted has already bootstrapped, although the first entry may not have reached its disk.
     } else if (nodes !== undefined && recovered.vote.term > 0 && !isLost) this.startCluster(nodes);
     else this.#startBootstrap(nodes);
   }
 
-  /** This node has no data: it waits until it may begin the cluster of `nodes`, or is taken into one. */
+  /** Waits until this empty node may bootstrap the cluster of `nodes`, or is added to another. */
   #startBootstrap(nodes: readonly NodeAddress[] | undefined): void {
     const { id, stage, journal, ask, clock, timing = DEFAULT_TIMING, bootstrapDelayMs = 0 } = this.#options;
     const soleFounder = nodes?.length === 1;
@@ -204,7 +201,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
       onChange: () => {
         if (!this.mayJoinSoon) this.#earlyRequests.release();
         this.#reportMemberState();
-        // The listener for the state is told of a loss.
+        // Data loss is reported through the member state instead.
         if (this.#bootstrap?.isOverdue === true && !this.#bootstrap.isLost) this.#emitEvents();
       },
     });
@@ -226,7 +223,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     this.#failStart = undefined;
   }
 
-  /** Bootstraps the cluster of `--nodes`. If the disk is full, the newcomer tries again. */
+  /** Bootstraps the cluster of `--nodes`. If the disk is full, `Bootstrap` tries again. */
   #startCluster(nodes: readonly NodeAddress[], founding: Founding): void {
     try {
       this.#metadata.tryWrite(() => this.startCluster(nodes, founding));
@@ -248,7 +245,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     };
   }
 
-  /** Stops serving at once. The files stay as they are, apart from the note in `node.json`. */
+  /** Stops serving immediately. The files stay as they are, apart from a marker in `node.json`. */
   #fence(peer: NodeAddress): void {
     if (this.#joined === undefined) return;
     const { replica, peers } = this.#joined;
@@ -279,7 +276,6 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     this.#earlyRequests.release();
   }
 
-  /** Ends the replica, and the connections to other nodes. */
   stop(): void {
     this.#joined?.replica.stop();
     this.#joined?.peers.close();
@@ -292,7 +288,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     return this.#isInitialising || this.#bootstrap?.mayJoinSoon === true;
   }
 
-  /** Begins a cluster with these nodes. Each of them does the same. */
+  /** Starts a cluster with these nodes. Each of them does the same. */
   startCluster(nodes: readonly NodeAddress[], founding: Founding = {}): void {
     const { storage, recovered } = this.#options.journal;
     const cluster = deriveClusterId(nodes);
@@ -324,7 +320,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     this.#onMemberState(state);
   }
 
-  /** Answers the handshake of another node. If this node waits for a cluster, the handshake may make it a member. */
+  /** Handles a peer's handshake, which may make a waiting node a member. */
   accept(
     handshake: Readonly<Record<string, unknown>>,
     connection: PeerConnection,
@@ -336,7 +332,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
       if (reply?.outcome.ok === false) this.#guard.inspect(handshake);
       return reply ?? { outcome: this.requests.notInitialised };
     } catch (error) {
-      // The data-directory id of a new node is written to the disk, which may be full. The other node will try again.
+      // The data-directory id of a new node is written to disk, which may be full. The other node will try again.
       const shortage = resourceShortageOf(error, this.#options.id);
       if (shortage === undefined) throw error;
       return { outcome: failed(shortage) };
@@ -368,7 +364,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     this.#joinCluster(recovered, cluster);
   }
 
-  /** Holds the level with which this node was started. A new cluster has nothing to go back to. */
+  /** Holds the feature level of the existing data. A new cluster has nothing to roll back to. */
   #holdLevelAtStartup(): void {
     const level = Math.max(this.#metadata.level, this.replica?.store.level ?? 1);
     if (level < MAX_FEATURE_LEVEL) this.#metadata.saveHold({ level, since: this.#options.clock.date() });
@@ -476,21 +472,24 @@ export class RaftNode implements ServedNode, PeerAcceptor {
       emitEvent(event);
   }
 
-  /** Begins a cluster for an operator, at this node and at the others of the list. */
+  /** Handles `init`: bootstraps a cluster on this node and the others in the list. */
   async initialise({ nodes, forward, force = false, instances }: RequestOf<'init'>): Promise<Outcome> {
     const { id } = this;
     const cluster = deriveClusterId(nodes);
     if (this.#fencedBy !== undefined) rejectRequest('CLUSTER_MISMATCH', fencedNotice(id, this.#fencedBy));
     checkOwnEntry(nodes, { id, address: this.#address });
     if (this.#joined !== undefined && (forward !== false || this.#joined.cluster !== cluster)) {
-      const hint = 'to begin another, give it another data directory, and keep this one';
+      const hint = 'to create another, give it another data directory, and keep this one';
       rejectRequest(
         'ALREADY_INITIALISED',
         `${id} belongs to cluster ${this.#joined.cluster} already; ${hint}`,
       );
     }
     if (this.#isInitialising)
-      rejectRequest('CHANGE_IN_PROGRESS', `${id} is initialising a cluster already; wait for its answer`);
+      rejectRequest(
+        'CHANGE_IN_PROGRESS',
+        `${id} is already initialising a cluster; wait for that request to finish`,
+      );
     const { journal, stage, security, peerProxy: proxy } = this.#options;
     const own = { [id]: journal.instance };
     const known = this.#metadata.directoryIds;
@@ -527,8 +526,8 @@ export class RaftNode implements ServedNode, PeerAcceptor {
   }
 
   /**
-   * Where the clients of etcd reach this node. If it listens on all addresses, that is the host that its cluster knows.
-   * `isForPeers`: undefined if other machines cannot reach it, although they reach this node.
+   * The URL of this node's etcd API. A wildcard host is replaced by the advertised one. With `isForPeers`, returns
+   * undefined if the API listens only on loopback although the node is reachable from other machines.
    */
   #etcdUrl(isForPeers = false): string | undefined {
     if (this.#etcdAddress === undefined) return undefined;

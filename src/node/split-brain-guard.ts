@@ -134,6 +134,6 @@ export function fencedNotice(id: string, peer: NodeAddress): string {
     `${id} has stopped serving: it lost its disk and became part of a second cluster, but is a member of the cluster of ${peer.id} at ${peer.address}`,
     `if the original data directory of ${id} still exists, restart ${id} with it`,
     `otherwise run raftline remove-node ${id} --address ${peer.address}, and restart ${id} with a new data directory and --join ${peer.address}`,
-    `keep the present directory of ${id}, which has the only copy of the writes to the second cluster (to continue with them instead, see raftline recover --help)`,
+    `keep the current directory of ${id}, which has the only copy of the writes to the second cluster (to continue with them instead, see raftline recover --help)`,
   ].join('; ');
 }

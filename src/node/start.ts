@@ -22,10 +22,10 @@ import { RaftNode } from './raft-node.ts';
 import { createDialer, listen } from './transports.ts';
 import { resetUser } from './user-reset.ts';
 
-/** Milliseconds that a shutdown waits for pending changes and reads. */
+/** How long a shutdown waits for pending requests. */
 const SHUTDOWN_TIMEOUT_MS = 1_500;
 
-/** How long a shutdown waits for another leader: in milliseconds, and in election timeouts. The longer time counts. */
+/** A shutdown waits for a new leader for the longer of these two. */
 const MIN_TRANSFER_WAIT_MS = 1_500;
 const TRANSFER_WAIT_ELECTION_TIMEOUTS = 3;
 
@@ -101,7 +101,7 @@ async function runNode(
     node.start(addresses, options.nodes);
     await node.waitForBootstrap();
   } catch (error) {
-    // Otherwise the server would go on answering requests.
+    // Otherwise the server would keep serving requests.
     await disconnect();
     throw error;
   }
@@ -113,7 +113,7 @@ async function runNode(
       cancelUserReset();
       await resign(node, options.timing);
       await drainForwardedRequests(node);
-      // The replica runs on while requests are pending, and answers those that it cannot finish in time.
+      // The replica keeps running while requests drain, and fails those that it cannot finish in time.
       const abortTimer = setTimeout(() => node.replica?.abortPendingRequests(), SHUTDOWN_TIMEOUT_MS);
       await disconnect();
       clearTimeout(abortTimer);
@@ -138,15 +138,12 @@ async function resign(node: RaftNode, { tick, electionTicks }: Timing = DEFAULT_
   }
 }
 
-/**
- * Waits until the requests of other nodes are answered. If the connections were closed first, the answers would be
- * lost.
- */
+/** Waits for the replies to forwarded requests, which would be lost if the connections were closed first. */
 async function drainForwardedRequests(node: RaftNode): Promise<void> {
   const deadline = performance.now() + SHUTDOWN_TIMEOUT_MS;
   for (let hasPendingReplies = true; hasPendingReplies && performance.now() < deadline; ) {
     hasPendingReplies = node.replica?.hasPendingReplies === true;
-    // Waits once more after the last answer, since that may not have been sent yet.
+    // One more wait after the last reply, which may not have been flushed yet.
     await new Promise(resolve => setTimeout(resolve, 10));
   }
 }
@@ -155,7 +152,7 @@ async function drainForwardedRequests(node: RaftNode): Promise<void> {
 export async function startRaftNode(options: NodeOptions, stage: RaftStage): Promise<RunningNode> {
   const { id, nodes, data } = options;
   if (data === undefined)
-    rejectRequest('BAD_REQUEST', `stage ${stage.number} keeps a log: name its folder with --data DIR`);
+    rejectRequest('BAD_REQUEST', `stage ${stage.number} needs a data directory: pass --data DIR`);
   if (nodes !== undefined && !nodes.some(node => node.id === id)) {
     rejectRequest('BAD_REQUEST', `${id} is not in --nodes ${nodes.map(node => node.id).join(', ')}`);
   }

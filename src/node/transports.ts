@@ -5,7 +5,7 @@ import type { Dial } from '../peers/peers.ts';
 import { formatAddress } from '../wire/address.ts';
 import type { ListenAddresses, NodeOptions } from './options.ts';
 
-/** The function that dials other nodes. gRPC is loaded only when it is used, since that takes long. */
+/** gRPC is loaded only when it is used, since loading it is slow. */
 export async function createDialer({
   transport,
   peerProxy,
@@ -17,8 +17,8 @@ export async function createDialer({
 }
 
 /**
- * Opens the server for lines, and the others that the options ask for. gRPC is at the same address if nodes use it, and at
- * a separate address for clients.
+ * Starts the line-protocol listener and any others that are configured. Peers use gRPC on the main address; gRPC
+ * clients get a separate one.
  */
 export async function listen(server: LineServer, options: NodeOptions): Promise<ListenAddresses> {
   try {

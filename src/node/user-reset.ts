@@ -9,12 +9,11 @@ import { type Outcome, outcomeOfError } from '../wire/reply.ts';
 import { checkRequest } from '../wire/request.ts';
 import type { RaftNode } from './raft-node.ts';
 
-/** Milliseconds between two attempts, and the timeout of each. */
 const RETRY_DELAY_MS = 500;
 const ATTEMPT_TIMEOUT_MS = 5_000;
 
 /**
- * The file into which `raftline reset-user` writes a request that creates a user with all rights. It restores access
+ * The file into which `raftline reset-user` writes a request that creates a user with all permissions. It restores access
  * when the last password is lost. This is safe: a person who can write to the data directory can read all its data
  * anyway.
  */
@@ -40,20 +39,20 @@ export function resetUser(node: RaftNode, id: string, dataDirectory: string): ()
     if (!removeIfExists(REAL_FILE_SYSTEM, path)) timer = setTimeout(removeResetFile, RETRY_DELAY_MS).unref();
   };
   const attempt = (): void => {
-    // A request may get no answer while there is no leader. Creating the same user twice does no harm.
+    // A request may get no reply while there is no leader. Creating the user is idempotent.
     timer = setTimeout(attempt, ATTEMPT_TIMEOUT_MS + RETRY_DELAY_MS).unref();
     const reply = (outcome: Outcome): void => {
       clearTimeout(timer);
       if (!outcome.ok && outcome.error.retry) timer = setTimeout(attempt, RETRY_DELAY_MS).unref();
       else {
         removeResetFile();
-        if (outcome.ok) warn('has created the user from raftline reset-user, with all rights');
+        if (outcome.ok) warn('has created the user from raftline reset-user, with all permissions');
         else warn(`cannot create the user from raftline reset-user: ${outcome.error.message}`);
       }
     };
     try {
       const request = checkRequest(JSON.parse(text), node.stage);
-      // Among the changes, the node stands for its owner. Members of an earlier version do not know the field.
+      // The audit log attributes the write to this node, if the feature level supports that.
       const level = node.replica?.store.level ?? 0;
       const who = level < FEATURE_LEVEL.auditLog ? undefined : nodeDnsName(id);
       node.requests.execute(request, {

@@ -236,7 +236,7 @@ describe('access control on every interface', function () {
 
   it('status warns that anyone can impersonate a node while no --secret-file is set', async () => {
     const { notice } = await root.ask({ op: 'status' });
-    expect(notice).to.match(/can pretend to be a node.*--secret-file/);
+    expect(notice).to.match(/can impersonate a node.*--secret-file/);
   });
 
   it('only users who may read everything see the state hash in status', async () => {

@@ -112,7 +112,7 @@ describe('bootstrapping a cluster with --nodes', function () {
           await eventually(`${id} knows`, async () => (await cluster.status(id)).lost === true);
       }
       await eventually('n3 says why it waits', async () =>
-        /since n1, n2 lost that of an earlier one/.test((await cluster.status('n3')).notice),
+        /since n1, n2 lost the data of an earlier one/.test((await cluster.status('n3')).notice),
       );
       const rejected = await cluster.ask('n3', { op: 'init', nodes: list() });
       expect(rejected.error).to.include({ code: 'CLUSTER_MISMATCH', definite: true });

@@ -67,7 +67,7 @@ describe('nodes that wait for a cluster', function () {
     );
     const { error } = await LineClient.request(nodes.a, { op: 'init', nodes });
     expect(error).to.include({ code: 'ALREADY_INITIALISED' });
-    expect(error?.message).to.contain('to begin another, give it another data directory, and keep this one');
+    expect(error?.message).to.contain('to create another, give it another data directory, and keep this one');
     for (const node of running.splice(0)) await node.close();
     for (const [id, address] of Object.entries(nodes))
       running.push(await startNode(6, { id, listen: parseAddress(address), data: join(data, id) }));
@@ -113,7 +113,7 @@ describe('nodes that wait for a cluster', function () {
       retry: false,
       begun: ['n2'],
     });
-    expect(error?.message).to.contain('n2 began with this list').and.contain('another data directory');
+    expect(error?.message).to.contain('n2 started with this list').and.contain('another data directory');
   });
 
   it('init with one node bootstraps a cluster of one', async () => {
