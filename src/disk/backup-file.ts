@@ -7,9 +7,9 @@ import { DataDirectoryError } from './disk-errors.ts';
 import { peekStream } from './file-system.ts';
 import { type LoadedSnapshot, readSnapshot } from './snapshot-format.ts';
 
-/** The beginning of each line of an export. No record of a backup begins like this. */
+/** The start of each line of an export. No record of a backup starts like this. */
 const EXPORT_LINE_PREFIX = '{"key":"';
-/** The checksum at the beginning of a backup. */
+/** The checksum at the start of a backup. */
 const CHECKSUM_PATTERN = /^[0-9a-f]{8}/;
 /** The first bytes of a gzip file. */
 const GZIP_MAGIC = Buffer.from([0x1f, 0x8b]);
@@ -21,8 +21,8 @@ export interface LoadedBackup extends LoadedSnapshot {
 }
 
 /**
- * Reads and checks a whole backup: a file, or standard input (`-`). It may be compressed with gzip. If something is
- * wrong with it, throws a DataError that names the place, and ends with `remedy`.
+ * Reads and validates a whole backup, optionally gzipped, from a file or standard input (`-`). If it is invalid,
+ * throws a `DataDirectoryError` that gives the location and ends with `hint`.
  */
 export async function loadBackup(backup: string, hint: string): Promise<LoadedBackup> {
   const name = backup === '-' ? 'standard input' : backup;
@@ -41,7 +41,7 @@ export async function loadBackup(backup: string, hint: string): Promise<LoadedBa
     if ('loaded' in file) return { ...file.loaded, bytes: file.bytes };
     const { offset, what: reason } = file.fault;
     if (!CHECKSUM_PATTERN.test(head.toString('latin1'))) {
-      const message = `${name} does not begin like a backup: is it another file? ${hint}`;
+      const message = `${name} does not look like a backup: is it the right file? ${hint}`;
       throw new DataDirectoryError('damaged', message, backup, offset);
     }
     throw new DataDirectoryError(

@@ -25,8 +25,8 @@ export interface DirectoryIdentity {
   /** The cluster's id; null until the node is part of a cluster. */
   readonly cluster: string | null;
   /**
-   * Set if the cluster did not begin with the `--nodes` of this node, but was restored from a backup, or joined later:
-   * the id that a new cluster with that list would have.
+   * Set if the cluster was not bootstrapped from this node's `--nodes`, because it was restored or joined later: the
+   * id that a cluster bootstrapped from that list would have.
    */
   readonly list?: string;
   /** The cluster that this node left when `recover` made it a cluster of its own. */
@@ -37,7 +37,7 @@ export interface DirectoryIdentity {
   readonly peers?: Readonly<Record<string, string>>;
   /** The node was removed from its cluster. Its log may no longer say so. */
   readonly removed?: boolean;
-  /** Most voters have another state after this entry, so the node must not continue with this data. */
+  /** The index at which this node's state diverged from the majority's. The node must not run on this data. */
   readonly outvoted?: number;
   /** A cluster knows this node with another data directory. This one has no vote until a cluster has added it. */
   readonly lost?: boolean;
@@ -48,8 +48,8 @@ export interface DirectoryIdentity {
   /** The founders that were down when `init --force` created the cluster. */
   readonly absent?: readonly string[];
   /**
-   * The level of the cluster (see `command-levels.ts`). In the file its name is `format`. So every version that does not know
-   * this level refuses the directory, even a version from before there were levels.
+   * The cluster's feature level (see `command-levels.ts`). It is stored as `format`, so that every version that does
+   * not support it rejects the directory, even one that predates feature levels.
    */
   readonly level?: number;
   /** Set while an operator holds the level. Earlier versions ignore this field, and drop it. */
@@ -59,7 +59,7 @@ export interface DirectoryIdentity {
 /** What a founder records about the bootstrap of its cluster. */
 export type Founding = Pick<DirectoryIdentity, 'peers' | 'absent' | 'soleFounder'>;
 
-/** The folder in a data directory that a restore writes to. It is removed when the restore has ended. */
+/** The directory in a data directory that a restore writes to. It is removed when the restore has ended. */
 export const RESTORE_STAGING_DIR = 'restoring';
 
 /**
@@ -88,7 +88,7 @@ export class DataDirectory {
     this.snapshots = join(path, 'snapshots');
   }
 
-  /** Reads `node.json`; undefined when there is none. Throws when it is damaged or a later version wrote it. */
+  /** Reads `node.json`; undefined when there is none. Throws when it is corrupt or a later version wrote it. */
   readIdentity(): DirectoryIdentity | undefined {
     let fd: number;
     try {
@@ -156,12 +156,11 @@ export class DataDirectory {
     if (cluster !== null && stored.cluster !== null && !isSameCluster) {
       // The operator may only have changed --nodes. The advice must not make them delete the data.
       const hint = `start ${node} without --nodes, or with the same list as before; to add or move members, use add-learner`;
-      const message = `${this.path} belongs to cluster ${stored.cluster}, which did not begin with these nodes (they would be cluster ${cluster}): ${hint}. If ${node} should belong to another cluster, keep this directory and give it another one.`;
+      const message = `${this.path} belongs to cluster ${stored.cluster}, which was not created with these nodes (they would be cluster ${cluster}): ${hint}. If ${node} should belong to another cluster, keep this directory and give it another one.`;
       throw new DataDirectoryError('foreign', message, this.node);
     }
   }
 
-  /** Throws when most voters have another state. */
   assertNotOutvoted({ node, outvoted: index }: DirectoryIdentity): void {
     if (index === undefined) return;
     throw new DataDirectoryError(
@@ -197,46 +196,40 @@ export class DataDirectory {
     return stored;
   }
 
-  /** Writes the data-directory id of another node. */
   savePeerInstance(peer: string, instance: string): void {
     const stored = this.#currentIdentity();
     this.writeIdentity({ ...stored, peers: { ...stored.peers, [peer]: instance } });
   }
 
-  /** Writes that the node was removed from its cluster. */
   setRemoved(): void {
     this.writeIdentity({ ...this.#currentIdentity(), removed: true });
   }
 
-  /** Writes that most voters have another state after an entry. */
   setOutvoted(outvoted: number): void {
     this.writeIdentity({ ...this.#currentIdentity(), outvoted });
   }
 
-  /** Writes the new level of the cluster. This ends the hold of the level before. */
+  /** Also releases a hold of an earlier level. */
   setLevel(level: number): void {
     const { hold, ...stored } = this.#currentIdentity();
     this.writeIdentity({ ...stored, level, ...(hold && hold.level >= level && { hold }) });
   }
 
-  /** Writes that the level of the cluster is held. */
   setHold(hold: LevelHold): void {
     this.writeIdentity({ ...this.#currentIdentity(), hold });
   }
 
-  /** Writes that the node has lost the data that its cluster counts on. */
   setLost(): void {
     this.writeIdentity({ ...this.#currentIdentity(), lost: true });
   }
 
-  /** Writes that the node must not serve this data, because it is a member of the cluster of `peer`. */
   setFenced(peer: NodeAddress): void {
     this.writeIdentity({ ...this.#currentIdentity(), fencedBy: peer });
   }
 
   /**
-   * Writes the cluster that the node is now part of. `peers`: the data-directory ids of the other nodes, if they are
-   * known. `list`: the id that a cluster of the node's `--nodes` would have. Repeating it adds what is new.
+   * Records the cluster that the node has joined. Repeated calls merge what is new. `peers`: the known data-directory
+   * ids of the other nodes. `list`: see `DirectoryIdentity`.
    */
   joinCluster(
     cluster: string,
@@ -261,7 +254,7 @@ export class DataDirectory {
     });
   }
 
-  /** Gives the files of the node to an owner. Other files in the directory stay as they are. */
+  /** Changes the owner of the node's files, but not of other files in the directory. */
   changeOwner(owner: Owner): void {
     for (const path of [this.node, this.vote, lockFile(this.path), this.log, this.snapshots])
       if (existsSync(path)) chownRecursive(owner, path);
@@ -293,7 +286,7 @@ function isStringRecord(value: unknown): value is Readonly<Record<string, string
   return Object.values(value).every(id => typeof id === 'string');
 }
 
-/** The id of the cluster that begins with these nodes: the same at every node, whatever the order of the list. */
+/** The id of the cluster that starts with these nodes: the same at every node, whatever the order of the list. */
 export function deriveClusterId(nodes: readonly NodeAddress[]): string {
   const text = nodes
     .map(({ id, address }) => `${id}=${address}`)
@@ -302,7 +295,7 @@ export function deriveClusterId(nodes: readonly NodeAddress[]): string {
   return createHash('sha256').update(text).digest('hex').slice(0, 16);
 }
 
-/** A lock on a data directory. It ends when it is released, or when the process ends in any way. */
+/** A lock on a data directory, held until it is released or the process exits. */
 export interface DirectoryLock {
   readonly release: () => void;
 }
@@ -321,9 +314,9 @@ const FLOCK_CONFLICT_STATUS = 1;
 /**
  * Locks a directory, or throws when another process has locked it.
  *
- * Only a lock of the kernel ends with its process even on `kill -9`. A file with a process id would outlive the process,
- * and the id means nothing in another container. Node cannot call `flock`. On Windows, macOS and the BSDs, `open` can
- * lock the file. On Linux a process needs two locks:
+ * Only a kernel lock is released even on `kill -9`. A PID file would outlive the process, and a PID means nothing in
+ * another container. Node cannot call `flock`, but on Windows, macOS and the BSDs `open` can lock the file. On Linux
+ * two locks are needed:
  *
  * - A socket in the abstract namespace, which has one owner and no file. It is named after the directory's device and
  *   inode, so symbolic links and bind mounts make no difference. Only processes of one network namespace see it.
@@ -361,8 +354,8 @@ function lockWithAbstractSocket(directory: string): Promise<Server> {
 }
 
 /**
- * Runs the program `flock` to lock a file that this process has open. Both processes share the open file, and the lock
- * belongs to it. So the lock stays when the program ends, and is released when this process closes the file or ends.
+ * Runs flock(1) on a descriptor of this process. The lock belongs to the shared open file description, so it outlives
+ * the child, and is released when this process closes the file or exits.
  */
 async function lockWithFlock(directory: string, warn: (message: string) => void): Promise<number> {
   const fd = openSync(lockFile(directory), 'a+', FILE_MODE);
@@ -397,7 +390,7 @@ async function flock(fd: number): Promise<string | typeof FLOCK_CONFLICT_STATUS 
 function lockWithOpenFlags(directory: string): DirectoryLock {
   const flags = constants.O_RDWR | constants.O_CREAT | EXCLUSIVE_LOCK_FLAGS;
   try {
-    // On Windows, a virus scanner may look into the file for a moment. A node that runs has it for longer.
+    // On Windows, a virus scanner may hold the file briefly. A running node holds it for longer.
     const fd = retryBlocking(() => openSync(lockFile(directory), flags, FILE_MODE), ['EBUSY'], 1_000);
     return { release: () => closeSync(fd) };
   } catch (error) {

@@ -11,9 +11,9 @@ type DataProblem = 'damaged' | 'foreign' | 'future' | 'in use' | 'unusable';
 export class DataDirectoryError extends Error {
   readonly problem: DataProblem;
   readonly file: string;
-  /** The byte of the file at which the damage begins, if it is damaged. */
+  /** The byte of the file at which the corruption starts, if it is corrupt. */
   readonly offset: number | undefined;
-  /** What is wrong, without the advice at the end of the message. */
+  /** The message without its hint. */
   readonly fault: string;
 
   constructor(problem: DataProblem, fault: string, file: string, offset?: number, hint?: string) {
@@ -27,10 +27,10 @@ export class DataDirectoryError extends Error {
 }
 
 const CORRUPTION_HINT =
-  `Nothing was changed. Do not put back an older copy: it lacks what this node has acknowledged since. ${REJOIN_HINT}. If there ` +
+  `Nothing was changed. Do not restore an older copy: it lacks what this node has acknowledged since. ${REJOIN_HINT}. If there ` +
   'are no other nodes, or if most of them are lost for good, raftline recover shows what is left here';
 
-/** The error for a damaged file. Damage is a state that no crash of a node can cause, if its disk keeps what it has synced. */
+/** Corruption is any state that a crash cannot cause, provided that the disk keeps what was synced. */
 export function corruptionError(file: string, offset: number, reason: string): DataDirectoryError {
   return new DataDirectoryError(
     'damaged',
@@ -58,12 +58,12 @@ export function isNoSpace(error: unknown): boolean {
 
 /** The error of a request that fails because a disk is full. `disk`: "the leader's disk", for example. */
 export function diskFull(disk: string): Failure {
-  return failure('NO_SPACE', `${disk} is full; free some space there, and it goes on by itself`);
+  return failure('NO_SPACE', `${disk} is full; free some space there, and writes resume automatically`);
 }
 
 /** The notice of a node whose disk is full. */
 export function diskFullNotice(node: string): string {
-  return `${node} takes no changes, since its disk is full: free some space there, and it goes on by itself`;
+  return `${node} accepts no writes, since its disk is full: free some space there, and writes resume automatically`;
 }
 
 /** Whether a file could not be opened because the process or the system has too many open files. */

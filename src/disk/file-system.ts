@@ -2,10 +2,9 @@ import * as fs from 'node:fs';
 import { dirname, join } from 'node:path';
 import { errorCodeOf, isNoSpace, isOutOfDescriptors } from './disk-errors.ts';
 
-/** Called when an asynchronous call has ended, with null or with the error. */
 export type DoneCallback = (error: Error | null) => void;
 
-/** The calls that a node makes to its disk. Tests replace them to delay, shorten or fail each call. */
+/** The system calls that a node makes on its files. Tests replace them to inject delays, short writes and errors. */
 export interface FileSystem {
   open(path: string, flags: string, mode?: number): number;
   close(fd: number): void;
@@ -18,7 +17,7 @@ export interface FileSystem {
   truncate(fd: number, length: number): void;
   fdatasync(fd: number, done: DoneCallback): void;
   fsync(fd: number, done: DoneCallback): void;
-  /** Blocks until the file is durable. Only for rare moments, such as opening and closing. */
+  /** Blocks the event loop. Only for rare moments, such as opening and closing. */
   fsyncNow(fd: number): void;
   /** Renames a file, and replaces one of this name. On Windows, blocks while another program has one of them open. */
   rename(from: string, to: string): void;
@@ -58,16 +57,16 @@ export const REAL_FILE_SYSTEM: FileSystem = {
     withSharingRetries({ open: fs.openSync, rename: fs.renameSync, remove: fs.unlinkSync })),
 };
 
-/** What calls fail with on Windows while another program has the file open. EPERM also means that this user lacks a right. */
+/** Windows sharing violations: another program has the file open. EPERM can also mean a missing permission. */
 export const FILE_IN_USE_CODES: readonly string[] = ['EBUSY', 'EPERM', 'EACCES'];
-/** Milliseconds for which such a call is repeated. The tools of Go wait for 2 s, and PostgreSQL for up to 30 s. */
+/** How long such a call is retried. The Go tools wait for 2 s, and PostgreSQL for up to 30 s. */
 const RETRY_TIMEOUT_MS = 10_000;
 
 type ContendedCalls = Pick<FileSystem, 'open' | 'rename'>;
 
 /**
- * Makes calls succeed although virus scanners, the indexer of Windows and backup programs open new files for a moment.
- * Windows then refuses to rename, replace or remove the file, and a removed file keeps its name until everybody has closed it.
+ * Retries calls on Windows, where virus scanners, the indexer and backup programs briefly open new files. Such a file
+ * cannot be renamed, replaced or removed, and a removed file keeps its name until its last handle is closed.
  */
 export function withSharingRetries({
   open,
@@ -85,7 +84,7 @@ export function withSharingRetries({
   };
 }
 
-/** Makes a call. Returns false if another program has the file open. */
+/** Returns false if another program has the file open. */
 function tryUnlessInUse(call: () => unknown): boolean {
   try {
     call();
@@ -96,7 +95,7 @@ function tryUnlessInUse(call: () => unknown): boolean {
   }
 }
 
-/** Repeats a call while it fails with one of these codes, for at most so many milliseconds. The process does nothing else. */
+/** Retries a call while it fails with one of these codes, blocking the event loop. */
 export function retryBlocking<T>(call: () => T, codes: readonly string[], timeoutMs = RETRY_TIMEOUT_MS): T {
   for (let waitedMs = 0, delayMs = 1; ; waitedMs += delayMs, delayMs = Math.min(2 * delayMs, 100)) {
     try {
@@ -108,7 +107,7 @@ export function retryBlocking<T>(call: () => T, codes: readonly string[], timeou
   }
 }
 
-/** Milliseconds between two files that are freed, so that syncs of the log get their turn. */
+/** The pause between freeing two files, so that log syncs are not starved. */
 const FREE_INTERVAL_MS = 10;
 /** Descriptors of removed files. */
 const unlinkedFds: number[] = [];
@@ -173,8 +172,8 @@ export function syncDirectory(files: FileSystem, path: string): void {
 }
 
 /**
- * Creates a directory and its parents, unless they exist. Node's own option `recursive` never returns if that is
- * impossible, as in /proc. Calls `made` with the parent of each new directory.
+ * Like `mkdir -p`. Node's `recursive` option hangs where creation is impossible, as in /proc. Calls `onCreated` with
+ * the parent of each new directory.
  */
 export function makeDirectory(
   path: string,
@@ -199,16 +198,15 @@ export function makeDirectory(
 export type Owner = Readonly<Pick<fs.Stats, 'uid' | 'gid'>>;
 
 /**
- * Gives a directory and everything in it to an owner. A command that root runs on the directory of a node needs this,
- * since only the owner can read the files (see `FILE_MODE`), and the node runs as another user. Other users than root
- * cannot give files away, and need not.
+ * Like `chown -R`. Needed when root runs a command on a node's directory, since only the owner can read the files
+ * (see `FILE_MODE`). Does nothing for other users.
  */
 export function chownRecursive({ uid, gid }: Owner, path: string): void {
   if (process.getuid?.() !== 0) return;
   try {
     fs.lchownSync(path, uid, gid);
   } catch (error) {
-    if (errorCodeOf(error) !== 'EPERM') throw error; // in a container, root may lack this right, too
+    if (errorCodeOf(error) !== 'EPERM') throw error; // in a container, root may lack this capability, too
   }
   if (!fs.lstatSync(path).isDirectory()) return;
   for (const name of fs.readdirSync(path)) chownRecursive({ uid, gid }, join(path, name));
@@ -217,7 +215,7 @@ export function chownRecursive({ uid, gid }: Owner, path: string): void {
 /** Only the node's own user may read its files. */
 export const FILE_MODE = 0o600;
 
-/** Bytes that stay allocated for writing. Larger batches are rare. */
+/** The largest scratch buffer that is kept for reuse. Larger batches are rare. */
 const MAX_SCRATCH_BYTES = 4_194_304;
 
 /** Encodes what is to be written. All files share one buffer, since a new one for each batch would keep the collector busy. */
@@ -264,7 +262,7 @@ export class AppendFile {
     return this.#size;
   }
 
-  /** The number of bytes from the beginning that are durable. */
+  /** The length of the durable prefix of the file. */
   get durableBytes(): number {
     return this.#durableBytes;
   }

@@ -31,15 +31,15 @@ export interface JournalOptions {
   readonly segmentBytes?: number;
   /** Bytes after which the vote file is replaced. */
   readonly voteFileBytes?: number;
-  /** The most characters of history that are loaded from a snapshot; all by default. */
+  /** How much history to load from a snapshot; all by default. */
   readonly maxHistoryCharacters?: number;
   /** Bytes of the log that are kept decoded in the heap at the start; all by default. */
   readonly maxDecodedBytes?: number;
   readonly files?: FileSystem;
   readonly clock?: Clock;
-  /** Called with a failure after which the node must stop. By default it prints the error and ends the process. */
+  /** Called with a failure after which the node must stop. By default it logs the error and exits. */
   readonly fatal?: (error: Error) => void;
-  /** Called with a message about damage that was repaired. By default it prints the message. */
+  /** Called with a message about corruption that was repaired. By default it prints the message. */
   readonly warn?: (message: string) => void;
 }
 
@@ -61,13 +61,13 @@ export interface OpenedJournal {
   readonly instance: string;
   /** The data-directory ids of other nodes, from their first handshakes. */
   readonly peers: Readonly<Record<string, string>>;
-  /** The level of the cluster in `node.json`. */
+  /** The feature level in `node.json`. */
   readonly level: number;
   /** Set if an operator holds the level of the cluster. */
   readonly hold: LevelHold | undefined;
   /** A cluster knows this node with another data directory. */
   readonly isLost: boolean;
-  /** These three are described in `Identity`. */
+  /** These three are described in `DirectoryIdentity`. */
   readonly isSoleFounder: boolean;
   readonly fencedBy: NodeAddress | undefined;
   readonly absent: readonly string[];
@@ -123,7 +123,7 @@ function hintFor(code: string | undefined): string {
   switch (code) {
     case 'EACCES':
     case 'EPERM':
-      return 'give it, and everything in it, to the user that runs this node';
+      return 'make the user that runs this node the owner of it and everything in it';
     case 'EBUSY':
       return 'close the program that has it open';
     default:
@@ -163,7 +163,7 @@ class JournalOpener {
     if (storedIdentity === undefined) {
       this.#assertNoOrphanedData();
       directory.create(segmentPath(directory.log, 1));
-      // The node belongs to a cluster only when it has begun or joined one.
+      // The node belongs to a cluster only when it has started or joined one.
       directory.writeIdentity({ node, cluster: null, instance });
     } else {
       directory.checkIdentity(storedIdentity, node, cluster);
@@ -213,7 +213,7 @@ class JournalOpener {
       if (!this.#isEmpty(path)) throwCorruption(node, 0, `it is missing, but ${path} is there`);
     }
     if (!this.#files.list(directory).includes(RESTORE_STAGING_DIR)) return;
-    const message = `${directory} has no data, since a restore was interrupted there: run raftline restore again, or remove ${join(directory, RESTORE_STAGING_DIR)} to begin without the backup`;
+    const message = `${directory} has no data, since a restore was interrupted there: run raftline restore again, or remove ${join(directory, RESTORE_STAGING_DIR)} to start without the backup`;
     throw new DataDirectoryError('unusable', message, directory);
   }
 
@@ -305,7 +305,7 @@ class JournalOpener {
     return new AppendFile(this.#files, path, fd, end);
   }
 
-  /** Removes unfinished snapshots. Renames damaged ones, so that they are never loaded but can still be examined. */
+  /** Removes unfinished snapshots. Renames corrupt ones, so that they are never loaded but can still be examined. */
   #cleanUpSnapshots({ faults, unfinished }: StartupState): void {
     const files = this.#files;
     const { path, snapshots } = this.#directory;
@@ -323,8 +323,8 @@ class JournalOpener {
   }
 
   /**
-   * Restarts the log after the snapshot, if the node stopped before it could do so. It prints a warning, since a log
-   * whose end a person has cut off looks the same.
+   * Resets the log to the snapshot, if the node stopped before it could do so. It warns, since a log that was
+   * truncated by hand looks the same.
    */
   #resetLog(current: AppendFile, base: Position): void {
     this.#warn(
@@ -339,7 +339,7 @@ class JournalOpener {
 
   #toFatalError(error: Error): Error {
     const hint =
-      'this node stops, because it no longer knows what its disk has: check the disk, then start it again';
+      'this node is stopping, because the state of its disk is unknown: check the disk, then start it again';
     return new Error(`${this.#directory.path}: ${error.message}; ${hint}`, { cause: error });
   }
 }

@@ -14,12 +14,8 @@ import { encodeProposal, encodeRecord, parseJson, RecordReader, readRecords } fr
 import type { SegmentedLog } from './segmented-log.ts';
 import type { SnapshotFiles } from './snapshot-files.ts';
 
-/** Milliseconds between two attempts to write to a full disk. */
 const DISK_FULL_RETRY_MS = 1_000;
-/**
- * Milliseconds after which a commit index is written by itself, if no entries have followed that it could be written
- * with.
- */
+/** A commit index is written on its own if no entries follow within this time. */
 const COMMIT_WRITE_DELAY_MS = 200;
 
 /** The open files of a data directory, and what was read from them. */
@@ -47,13 +43,13 @@ interface JournalComponents {
  * written while it runs, so the next one covers all of those together: the busier the node, the more batches share
  * a sync.
  *
- * Batches are written in order. The first of the queue, and with it all others, waits in three cases:
- * - Its vote is not durable yet. After a crash the log must not hold an entry of a term that the node does not know.
+ * Batches are written in order. The head of the queue blocks in three cases:
+ * - Its vote is not durable yet. After a crash the log must not hold an entry from a later term than the vote file.
  * - The current segment is full: it must be durable, and the next one must exist.
  * - The disk is full.
  *
- * A failed sync is never repeated. The kernel may have marked the pages clean, and then a second call reports success
- * although the bytes are lost (Rebello et al., ATC'20). The process ends instead.
+ * A failed sync is never retried. The kernel may have marked the pages clean, so that a second call reports success
+ * although the data is lost (Rebello et al., ATC'20). The process exits instead.
  */
 export class Journal implements Storage<Store> {
   readonly #log: SegmentedLog;
@@ -77,7 +73,7 @@ export class Journal implements Storage<Store> {
   /** The marks of the last batch that is written, and of the last that is reported as durable. */
   #writtenMark = 0;
   #durableMark = 0;
-  /** The batch that restarted the log after a snapshot. Once it is durable, the old segments are removed. */
+  /** The batch that reset the log to a snapshot. Once it is durable, the old segments are removed. */
   #pendingReset: { readonly mark: number; readonly base: Position } | undefined;
   #isSyncing = false;
   /** The journal is closed, or was stopped by a failure. Nothing more is written. */
@@ -281,7 +277,7 @@ export class Journal implements Storage<Store> {
     if (from <= base.index || from > this.#accepted.index) {
       throw new RangeError(`journal: no entry ${from} in ${base.index + 1} to ${this.#accepted.index}`);
     }
-    // An entry in the queue replaces the entry of the same index on the disk.
+    // An entry in the queue replaces the entry of the same index on disk.
     let end = Math.min(to, last);
     for (const { entries } of this.#queue.toReversed()) {
       const first = entries[0]?.index ?? Number.POSITIVE_INFINITY;
@@ -306,7 +302,7 @@ export class Journal implements Storage<Store> {
     return this.#log.indexWithinBytes(maxBytes);
   }
 
-  /** Removes the segments from before a restart of the log, once that restart is durable. */
+  /** Removes the segments from before a log reset, once that reset is durable. */
   #removeOldSegments(): void {
     if (this.#pendingReset === undefined || this.#pendingReset.mark > this.#durableMark) return;
     const { base } = this.#pendingReset;
@@ -347,7 +343,7 @@ export class Journal implements Storage<Store> {
   }
 }
 
-/** The most bytes of a vote file. When it would grow larger, it is replaced by a file with only the last vote. */
+/** A vote file that would grow larger is replaced by one with only the last vote. */
 const MAX_VOTE_FILE_BYTES = 65_536;
 
 /** The last vote in `vote.ndjson`, and where its last whole record ends. */
@@ -357,7 +353,7 @@ export interface SavedVote {
   readonly isTorn: boolean;
 }
 
-/** Reads the last vote of a vote file. Throws when the file is damaged. */
+/** Reads the last vote of a vote file. Throws when the file is corrupt. */
 export function readVoteFile(files: FileSystem, path: string, fd: number): SavedVote {
   const reader = new RecordReader(files, fd, 0, 8_192);
   let vote: Vote = { term: 0, votedFor: null };
@@ -383,8 +379,8 @@ function voteFromRecord(content: unknown): Vote | undefined {
 }
 
 /**
- * The file `vote.ndjson`: the current term and the node that got this node's vote in it (`currentTerm` and `votedFor` in
- * Figure 2). Each new vote is appended, and a file that has grown is replaced.
+ * `vote.ndjson`, which holds `currentTerm` and `votedFor` (Figure 2). Votes are appended, and the file is rewritten
+ * when it grows large.
  */
 export class VoteFile {
   readonly #files: FileSystem;
@@ -393,7 +389,7 @@ export class VoteFile {
   readonly #maxBytes: number;
   #file: AppendFile;
 
-  /** `directory`: a descriptor of the file's directory, which `close` closes too. */
+  /** Takes ownership of `directoryFd`. */
   constructor(
     files: FileSystem,
     spare: SpareDescriptor,

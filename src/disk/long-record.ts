@@ -1,8 +1,8 @@
 import { LONG_STRING_LENGTH, stringifyLong } from '../wire/text.ts';
 
 /**
- * Records with long texts stay bytes on their way from the leader's log to the disks of the followers. With text, each step
- * would read every character again, and the garbage collector would copy what one step leaves for the next.
+ * Records with long strings travel as bytes from the leader's log to the followers' disks. As strings, they would be
+ * scanned again at every step, and copied by the garbage collector in between.
  */
 
 const QUOTE = 0x22;
@@ -11,12 +11,12 @@ const COLON = 0x3a;
 const NEWLINE = 0x0a;
 /** UTF-8 has at most this many bytes for a unit of UTF-16. */
 const MAX_BYTES_PER_CODE_UNIT = 3;
-/** Bytes that stay allocated for encoding. Larger records are rare. */
+/** The largest scratch buffer that is kept for reuse. Larger records are rare. */
 const MAX_SCRATCH_BYTES = 2_097_152;
 
 let scratch = Buffer.alloc(0);
 
-/** The JSON text of a value and a newline, after `prefix` bytes that the caller fills. */
+/** Encodes a value as JSON and a newline, after `prefixBytes` bytes that the caller fills in. */
 export function encodeLong(content: unknown, prefixBytes: number): Buffer {
   const json = stringifyLong(content) ?? '';
   const maxBytes = prefixBytes + json.length * MAX_BYTES_PER_CODE_UNIT + 1;
@@ -28,8 +28,8 @@ export function encodeLong(content: unknown, prefixBytes: number): Buffer {
 }
 
 /**
- * The value of a JSON text in ASCII that a node has written, and whose checksum is right. Long texts without escapes are
- * copied as they are, and only the rest is parsed.
+ * Parses ASCII JSON that a node wrote and whose checksum is valid. Long strings without escapes are copied directly,
+ * and only the rest goes through `JSON.parse`.
  */
 export function parseLong(json: Buffer): unknown {
   if (json.includes(BACKSLASH)) return JSON.parse(json.toString('latin1'));
@@ -38,9 +38,9 @@ export function parseLong(json: Buffer): unknown {
   let consumed = 0;
   for (let openQuote = json.indexOf(QUOTE); openQuote !== -1; ) {
     const closeQuote = json.indexOf(QUOTE, openQuote + 1);
-    if (closeQuote === -1) break; // no JSON, as the parser will say
+    if (closeQuote === -1) break; // invalid JSON, which the parser will report
     if (closeQuote - openQuote > LONG_STRING_LENGTH && json[closeQuote + 1] !== COLON) {
-      // No other text of this JSON can begin with NUL, which would need an escape.
+      // No other string can start with NUL, since that would need an escape.
       skeleton += `${json.toString('latin1', consumed, openQuote)}"\\u0000${longStrings.length}"`;
       longStrings.push(json.toString('latin1', openQuote + 1, closeQuote));
       consumed = closeQuote + 1;
@@ -50,7 +50,6 @@ export function parseLong(json: Buffer): unknown {
   return restoreLongStrings(JSON.parse(skeleton + json.toString('latin1', consumed)), longStrings);
 }
 
-/** Puts the long texts back in their places. */
 function restoreLongStrings(value: unknown, longStrings: readonly string[]): unknown {
   if (typeof value === 'string') return value[0] === '\0' ? longStrings[Number(value.slice(1))] : value;
   if (typeof value !== 'object' || value === null) return value;

@@ -19,13 +19,13 @@ import { encodeLong, parseLong } from './long-record.ts';
  * `vote.ndjson`, `node.json` and the snapshots consist of the same records with other JSON.
  */
 
-/** The line of a record, without its newline. `isLong`: the content has a text of at least `LONG_STRING_LENGTH` characters. */
+/** The line of a record, without its newline. `isLong`: the content has a string of at least `LONG_STRING_LENGTH` characters. */
 export function encodeRecord(content: unknown, isLong = false): string {
   const json = isLong ? (stringifyLong(content) ?? '') : JSON.stringify(content);
   return `${formatChecksum(crc32(json))} ${json}`;
 }
 
-/** The value of a record; undefined if the line is damaged or is no record. */
+/** Undefined if the line is not a valid record. */
 export function decodeRecord(line: string): unknown {
   const expected = parseChecksum(line);
   if (expected === undefined) return undefined;
@@ -35,7 +35,7 @@ export function decodeRecord(line: string): unknown {
 
 /** Thrown for one line of several. */
 export class CorruptLineError extends Error {
-  /** The byte at which the line begins. */
+  /** The byte at which the line starts. */
   readonly offset: number;
 
   constructor(reason: string, offset: number) {
@@ -45,9 +45,9 @@ export class CorruptLineError extends Error {
 }
 
 /**
- * The values of records, from their lines, each with its newline. One call parses the JSON of all of them, which takes half
- * the time of a call for each. Throws a `CorruptLineError` for the first line that is damaged. `hasOuterChecksum`: another checksum covers
- * all lines but the first and the last, so only these two are compared with their own.
+ * Decodes newline-terminated records with a single `JSON.parse`, which takes half the time of one call each. Throws a
+ * `CorruptLineError` for the first corrupt line. With `hasOuterChecksum`, another checksum covers the lines, so only
+ * the first and the last are verified.
  */
 export function decodeRecords(lines: Buffer, hasOuterChecksum = false): readonly unknown[] {
   const json = Buffer.from(lines);
@@ -56,7 +56,7 @@ export function decodeRecords(lines: Buffer, hasOuterChecksum = false): readonly
     end = lines.indexOf(NEWLINE, start);
     const isChecked = !hasOuterChecksum || start === 0 || end === lines.length - 1;
     if (isChecked && !isValidRecord(lines, start, end)) throw new CorruptLineError(WRONG_CHECKSUM, start);
-    // The checksums give way to the commas of a list.
+    // Overwrite the checksums to turn the lines into one JSON array.
     for (let index = start; index < start + PREFIX_LENGTH; index += 1) json[index] = SPACE;
     json[start] = start === 0 ? OPENING_BRACKET : COMMA;
     count += 1;
@@ -166,7 +166,7 @@ export function parseEntry(line: string, bytes?: Buffer): Entry | undefined {
       : entryFromRecord(decodeLong(bytes), line.length);
   if (entry === undefined) return undefined;
   if (bytes === undefined) entry.line = line;
-  // A small part would keep all that has arrived with it in memory.
+  // A small slice would keep its whole receive buffer alive.
   else entry.bytes = bytes.length * 2 < bytes.buffer.byteLength ? Buffer.from(bytes) : bytes;
   return entry;
 }
@@ -181,7 +181,7 @@ function decodeLong(bytes: Buffer): unknown {
   }
 }
 
-/** The entry in the value of a record of `size` bytes; undefined when it is no entry. */
+/** Undefined if the record is not an entry. */
 export function entryFromRecord(content: unknown, size: number): Entry | undefined {
   if (!Array.isArray(content) || content.length !== 3) return undefined;
   const [index, term, command] = content as [unknown, unknown, unknown];
@@ -189,19 +189,19 @@ export function entryFromRecord(content: unknown, size: number): Entry | undefin
   return { index, term, command, size, line: undefined, bytes: undefined };
 }
 
-/** The commit index in the value of a record; undefined when it has none. */
+/** Undefined if the record is not a commit index. */
 export function commitFromRecord(content: unknown): number | undefined {
   if (typeof content !== 'object' || content === null || Array.isArray(content)) return undefined;
   const { commit, ...otherFields } = content as Record<string, unknown>;
   return isNonNegativeInteger(commit) && Object.keys(otherFields).length === 0 ? commit : undefined;
 }
 
-/** The record that restarts a log after a snapshot that does not match its entries (§7). */
+/** The record that resets the log to a snapshot that it does not match (§7). */
 export function encodeResetRecord({ index, term }: Position): string {
   return encodeRecord({ begin: [index, term] });
 }
 
-/** The position after which the log restarts, from the value of a record; undefined if it has none. */
+/** Undefined if the record is not a reset. */
 export function resetFromRecord(content: unknown): Position | undefined {
   const { begin, ...otherFields } = (content ?? {}) as Record<string, unknown>;
   if (!Array.isArray(begin) || begin.length !== 2 || Object.keys(otherFields).length > 0) return undefined;
@@ -223,7 +223,7 @@ export class RecordReader {
   readonly #fd: number;
   readonly #endOffset: number;
   #buffer: Buffer;
-  /** Where the buffer begins in the file. */
+  /** Where the buffer starts in the file. */
   #position: number;
   #filledBytes = 0;
   /** The encoding of the text in the buffer. Most text is ASCII, which decodes faster as `latin1`. */
@@ -232,7 +232,7 @@ export class RecordReader {
   #lineStart = 0;
   #lineEnd = -1;
 
-  /** `from`, `until`: the part of the file to read, in bytes. */
+  /** Reads the bytes from `from` to `endOffset`. */
   constructor(
     files: FileSystem,
     fd: number,
@@ -274,12 +274,12 @@ export class RecordReader {
     return this.#buffer.subarray(start, this.#lineEnd + 1);
   }
 
-  /** Where the line begins in the file; after the last line, where the bytes without a newline begin. */
+  /** Where the line starts in the file; after the last line, where the bytes without a newline start. */
   get offset(): number {
     return this.#position + this.#lineStart;
   }
 
-  /** Where the next line begins in the file. */
+  /** Where the next line starts in the file. */
   get end(): number {
     return this.#position + this.#lineEnd + 1;
   }
@@ -289,7 +289,7 @@ export class RecordReader {
     return this.#lineEnd - this.#lineStart;
   }
 
-  /** Whether the line is a record and its checksum fits. */
+  /** Whether the line is a record with a matching checksum. */
   get isValid(): boolean {
     return isValidRecord(this.#buffer, this.#lineStart, this.#lineEnd);
   }
@@ -340,11 +340,11 @@ export class RecordReader {
 }
 
 /**
- * Whether the bytes after the last newline come from an interrupted write. Such a write leaves the beginning of a
+ * Whether the bytes after the last newline come from an interrupted write. Such a write leaves the start of a
  * record. NULs may follow, if the file had grown but the data never reached the disk.
  *
  * Only such a tail may be cut off. A record is acknowledged only after its newline is durable, so a record without a
- * newline was never acknowledged. Anything else is damage, and must be reported:
+ * newline was never acknowledged. Anything else is corruption, and must be reported:
  * - A record with a newline and a wrong checksum may have been acknowledged. A flipped bit in the last record looks
  *   just like that (Protocol-Aware Recovery, FAST'18, §3.3.3).
  * - An interrupted write never leaves a whole record that is followed by a byte other than a newline.
@@ -358,7 +358,7 @@ export function isTornWrite(rest: Buffer): boolean {
 
 /**
  * Reads a whole file that may end in a torn record, and returns the offset at which the last whole record ends.
- * `onRecord` is called for each record. Throws if the file is damaged.
+ * `onRecord` is called for each record. Throws if the file is corrupt.
  */
 export function readRecords(
   reader: RecordReader,
@@ -399,7 +399,7 @@ export function formatChecksum(crc: number): string {
   return `${HEX_BY_BYTE[crc >>> 24]}${HEX_BY_BYTE[(crc >>> 16) & 0xff]}${HEX_BY_BYTE[(crc >>> 8) & 0xff]}${HEX_BY_BYTE[crc & 0xff]}`;
 }
 
-/** The checksum at the beginning of a line; undefined when the line is no record. */
+/** Undefined if the line does not start with a checksum. */
 function parseChecksum(line: string): number | undefined {
   if (line[PREFIX_LENGTH - 1] !== ' ') return undefined;
   let value = 0;

@@ -27,15 +27,15 @@ export interface StartupState extends RecoveredLog {
   readonly vote: SavedVote;
 }
 
-/** The part of a `Start` that does not depend on the vote. */
+/** The part of a `StartupState` that does not depend on the vote. */
 export interface RecoveredLog {
   readonly snapshot: (LoadedSnapshot & { readonly bytes: number }) | undefined;
   readonly replay: LogReplay;
-  /** The snapshot before the newest. It is kept in case the newest gets damaged. */
+  /** The previous snapshot, kept as a fallback if the newest gets corrupted. */
   readonly previous: Position | undefined;
-  /** Newer snapshots that are damaged. The node does not need them. */
+  /** Newer snapshots that are corrupt. The node does not need them. */
   readonly faults: readonly (SnapshotFault & NamedSnapshot)[];
-  /** Snapshot files that were still being written when a process ended. */
+  /** Snapshot files that were still being written when the process exited. */
   readonly unfinished: readonly string[];
 }
 
@@ -57,7 +57,7 @@ export function readStartupState(
   return { ...start, vote: readVote(files, directory, start.replay.lastTerm) };
 }
 
-/** Reads the last vote. Throws when the file is missing or damaged, or lacks the term of the last entry in the log. */
+/** Reads the last vote. Throws when the file is missing or corrupt, or lacks the term of the last entry in the log. */
 export function readVote(files: FileSystem, { vote: path }: DataDirectory, lastTerm: number): SavedVote {
   let fd: number;
   try {
@@ -77,7 +77,7 @@ export function readVote(files: FileSystem, { vote: path }: DataDirectory, lastT
 }
 
 /**
- * Finds the newest good snapshot, and reads the log after it. If a snapshot is damaged, the one before it is used, or
+ * Finds the newest good snapshot, and reads the log after it. If a snapshot is corrupt, the one before it is used, or
  * the log alone. Throws if the log does not reach back far enough for that, since entries that this node has
  * acknowledged would be missing.
  */
@@ -128,7 +128,7 @@ function replayLog(
     replay.read(log);
     return replay;
   } catch (error) {
-    // The log lacks entries only because the snapshot is damaged. So the snapshot is reported, not the log.
+    // The log lacks entries only because the snapshot is corrupt. So the snapshot is reported, not the log.
     if (fault === undefined || !(error instanceof DataDirectoryError)) throw error;
     const { snapshot } = start;
     const fallback = snapshot.index === 0 ? 'no older one' : `the one of entry ${snapshot.index}`;
@@ -146,30 +146,29 @@ interface ReplayStart {
 interface ReplayOptions {
   /** False for a caller that needs no commands. The entries are then checked, but take little memory. */
   readonly keepsCommands?: boolean;
-  /** Only the log before this place is read. By default it is read to its end. */
+  /** Stop reading at this location instead of the end of the log. */
   readonly until?: LogLocation;
-  /** The most characters of history that are loaded from the snapshot; all by default. */
+  /** How much history to load from the snapshot; all by default. */
   readonly maxHistoryCharacters?: number | undefined;
   /** Bytes of entries whose commands are kept decoded; all by default. Later entries stay encoded until they are used. */
   readonly maxDecodedBytes?: number | undefined;
 }
 
-/** A place in the log: a segment, and a byte in it. */
 export interface LogLocation {
   readonly path: string;
   readonly offset: number;
 }
 
 /**
- * Reads the segments of a log in the order of writing, and so rebuilds the current log. An entry replaces the entry of
- * the same index and all after it. A restart after a snapshot drops all earlier entries. No file is changed. Throws for
- * any damage that a crash cannot have caused.
+ * Rebuilds the log by replaying its segments in order, without modifying them. An entry replaces the one at its index
+ * and all later ones, and a reset record drops all earlier entries. Throws for any corruption that a crash cannot
+ * explain.
  */
 export class LogReplay {
   readonly entries: Entry[] = [];
   readonly index = new LogIndex();
   readonly segments: Segment[] = [];
-  /** Whether the log does not continue the snapshot. It is then empty here, and its file must still be restarted. */
+  /** Whether the log does not continue the snapshot. It is then empty here, and still has to be reset on disk. */
   isObsolete = false;
   /** Whether a torn record follows the last whole one. */
   isTorn = false;
@@ -221,7 +220,7 @@ export class LogReplay {
       this.#shouldRead(path, position),
     );
     const firstNeededIndex = this.#snapshot.index + 1;
-    // The snapshot includes every entry of these segments. They are kept only in case the snapshot gets damaged.
+    // The snapshot covers these segments. They are kept only as a fallback.
     const skipped = listed.filter(
       (_, position) => (listed[position + 1]?.first ?? Number.POSITIVE_INFINITY) <= this.#base.index + 1,
     );
@@ -247,7 +246,7 @@ export class LogReplay {
     this.#matchSnapshot(segmentPath(directory, first));
   }
 
-  /** Whether a segment has a part before the place where reading ends. The first segment is always read. */
+  /** Whether a segment starts before `until`. The first segment is always read. */
   #shouldRead(path: string, position: number): boolean {
     if (this.#until === undefined || path < this.#until.path) return true;
     return path === this.#until.path && (this.#until.offset > 0 || position === 0);
@@ -269,8 +268,8 @@ export class LogReplay {
         ? (this.#termAtBase ?? term)
         : this.entries[index - this.#base.index - 1]?.term;
     if (termAtSnapshot === term && this.#nextIndex > index) return;
-    // Two kinds of crash cause this. The node received the snapshot from a leader, and stopped before it restarted its
-    // log. Or the snapshot includes committed entries that were not yet durable here when the power failed.
+    // Two kinds of crash cause this: the node stopped between receiving a snapshot and resetting its log, or the
+    // snapshot covers committed entries that were not yet durable here when the power failed.
     this.isObsolete = true;
     this.entries.length = 0;
     this.index.clear();
@@ -285,7 +284,7 @@ export class LogReplay {
       const reader = new RecordReader(this.#files, fd, 0, undefined, end);
       const bytes = readRecords(reader, path, () => this.#readRecord(reader, first, path));
       const trailingBytes = reader.trailingBytes.length;
-      // The next segment was begun only when everything in this one was durable.
+      // The next segment was started only when everything in this one was durable.
       if (trailingBytes > 0 && !isLast)
         throwCorruption(path, bytes, 'its last record is cut off, and another segment follows');
       this.isTorn = trailingBytes > 0;
@@ -339,7 +338,6 @@ export class LogReplay {
     throw new DataDirectoryError('future', message, path, offset);
   }
 
-  /** Handles a restart of the log after a snapshot that did not match its entries. */
   #resetTo(resetPosition: Position): void {
     this.entries.length = 0;
     this.index.clear();

@@ -15,7 +15,6 @@ import { segmentPath } from './segmented-log.ts';
 import { snapshotPath } from './snapshot-files.ts';
 import { SnapshotSource } from './snapshot-format.ts';
 
-/** Characters of one write. */
 const WRITE_BLOCK_CHARACTERS = 1_048_576;
 
 interface RestoreOptions {
@@ -37,9 +36,9 @@ interface RestoreResult {
 
 /**
  * Creates the data directory of one member of a new cluster from a backup: a snapshot and an empty log. Revisions
- * continue far above those of the backup (see `Store.succeed`). The state and the cluster's id depend only on the
+ * continue far above those of the backup (see `Store.rebaseForNewCluster`). The state and the cluster's id depend only on the
  * backup and the list of nodes. So they are the same at every member, and differ from those of the old cluster, whose
- * nodes are refused.
+ * nodes are rejected.
  */
 export async function restore({ backup, data, id, nodes }: RestoreOptions): Promise<RestoreResult> {
   const target = new DataDirectory(REAL_FILE_SYSTEM, resolve(data));
@@ -50,7 +49,7 @@ export async function restore({ backup, data, id, nodes }: RestoreOptions): Prom
   state.rebaseForNewCluster();
   const nodeListId = deriveClusterId(nodes);
   // An earlier version of raftline continues with another revision. With the revision in the id, a member that such a
-  // version restores does not match the others, and is refused.
+  // version restores does not match the others, and is rejected.
   const idInput = `${loaded.hash} ${state.rev} ${nodeListId}`;
   const cluster = createHash('sha256').update(idInput).digest('hex').slice(0, 16);
   const { ancestor, firstMissing } = findExistingAncestor(target.path);
@@ -87,15 +86,15 @@ function assertNoData(path: string): void {
   throw new DataDirectoryError('unusable', `${path} is not empty: keep it, and name a new directory`, path);
 }
 
-/** What a restore moves from its folder. A node refuses a directory that has a vote and no `node.json`: the restore was interrupted. */
+/** Moved from the staging directory in this order. A vote file without `node.json` marks an interrupted restore. */
 const RESTORED_PATHS = ['vote', 'log', 'snapshots', 'node'] as const;
 
-/** What an empty directory may have: the traces of an interrupted restore, and the folder for lost files in each ext4 volume. */
+/** What a directory may contain and still count as empty: traces of an interrupted restore, and ext4's `lost+found`. */
 const IGNORED_NAMES = [RESTORE_STAGING_DIR, 'lock', 'lost+found'];
 
 /**
- * Whose directory a new data directory becomes: that of the owner of `place`, which is the directory itself if it exists,
- * or else the nearest one above it. `firstMissing`: the first directory below `place`, if any has to be created.
+ * The nearest existing directory at or above `data`, whose owner the new data directory inherits, and the topmost
+ * directory that has to be created, if any.
  */
 function findExistingAncestor(data: string): {
   readonly ancestor: string;
@@ -111,21 +110,21 @@ function findExistingAncestor(data: string): {
 }
 
 /**
- * Makes a data directory begin with a state: writes the state as a snapshot, after which the log is empty. In a directory
- * that has a log already, the new segment comes last. From then on the earlier segments no longer count.
+ * Seeds a data directory with a state, as a snapshot followed by an empty log. If the directory already has a log,
+ * the new segment comes last and supersedes it.
  */
 export function seedDirectory(directory: DataDirectory, header: SnapshotHeader, state: Store): void {
   REAL_FILE_SYSTEM.makeDirectory(directory.snapshots);
-  const idInput = new SnapshotSource(header, serializeStore(state, true));
+  const source = new SnapshotSource(header, serializeStore(state, true));
   writeFile(snapshotPath(directory.snapshots, header), () =>
-    idInput.read(characters => characters >= WRITE_BLOCK_CHARACTERS),
+    source.read(characters => characters >= WRITE_BLOCK_CHARACTERS),
   );
   const vote = [`${encodeRecord({ term: header.term, vote: null })}\n`];
   writeFile(directory.vote, () => vote.pop() ?? '');
   directory.create(segmentPath(directory.log, header.index + 1));
 }
 
-/** Writes the texts that `more` returns until one is empty. The file gets its name when all of it is durable. */
+/** Writes a file atomically, from the strings that `nextChunk` returns until one is empty. */
 function writeFile(path: string, nextChunk: () => string): void {
   const temporary = `${path}.tmp`;
   const fd = REAL_FILE_SYSTEM.open(temporary, 'w', FILE_MODE);

@@ -6,29 +6,29 @@ import { commitFromRecord, entryFromRecord, parseJson, RecordReader } from './re
 import { type LogLocation, type RecoveredLog, readVote, recoverLog } from './recovery.ts';
 import { listSegments } from './segmented-log.ts';
 
-/** What can be read of a data directory, damaged or not: the newest good snapshot, and the log up to its first damage. */
+/** What can be read of a data directory, corrupt or not: the newest good snapshot, and the log up to its first corruption. */
 export interface SalvageResult extends RecoveredLog {
-  /** The latest members, committed or not. */
+  /** The latest configuration, committed or not. */
   readonly configuration: Configuration;
   /** At least as high as the term of every vote and entry that can be read. */
   readonly term: number;
-  /** No entry that can be read has a higher index. Every segment begins at this index + 1 or before. */
+  /** No entry that can be read has a higher index. Every segment starts at this index + 1 or before. */
   readonly end: number;
-  /** What is wrong with the file of votes. */
+  /** What is wrong with the vote file. */
   readonly voteFault: DataDirectoryError | undefined;
   readonly loss: LogLoss | undefined;
 }
 
 /**
- * The damage of a log. The entries after it are lost, even those that can be read: they rest on entries that cannot.
+ * A corrupt spot in the log. Even readable entries after it are lost, since a log cannot have gaps.
  *
  * A power cut can cause this, too. The pages of the last write reach the disk in any order. If an early page is missing
- * and a later one is there, the file looks like one with a damaged old record. Only a person can tell the two apart.
+ * and a later one is there, the file looks like one with a corrupt old record. Only a person can tell the two apart.
  */
 export interface LogLoss {
   readonly fault: DataDirectoryError;
   readonly place: LogLocation;
-  /** The last entry after the damage, and the highest commit index that is recorded there; 0 without one. */
+  /** The last entry after the corruption, and the highest commit index that is recorded there; 0 without one. */
   readonly last: number;
   readonly commit: number;
 }
@@ -68,7 +68,7 @@ function readLog(
   }
 }
 
-/** The last entry, the highest term and the highest commit index after a place, from the records that are whole. */
+/** The highest index, term and commit index among the intact records after a location. */
 function scanAfterCorruption(files: FileSystem, { log }: DataDirectory, { path, offset }: LogLocation) {
   const highest = { last: 0, term: 0, commit: 0 };
   for (const segment of listSegments(files, log)) {
@@ -105,8 +105,8 @@ function salvageVote(
 }
 
 /**
- * Removes the segments that no longer count, since a later one begins after a new snapshot. Damaged segments and those
- * after them are renamed instead, so that they can still be examined. Returns their new names.
+ * Removes the segments that a new snapshot has superseded. Corrupt segments and those after them are renamed instead,
+ * so that they can still be examined. Returns their new names.
  */
 export function removeObsoleteSegments(
   files: FileSystem,

@@ -33,7 +33,7 @@ export interface Segment {
 const SEGMENT_NAME_DIGITS = String(Number.MAX_SAFE_INTEGER).length;
 const SEGMENT_NAME_PATTERN = /^(\d+)\.ndjson$/;
 
-/** The path of the segment that begins at an index. */
+/** The path of the segment that starts at an index. */
 export function segmentPath(directory: string, first: number): string {
   return join(directory, `${String(first).padStart(SEGMENT_NAME_DIGITS, '0')}.ndjson`);
 }
@@ -155,10 +155,7 @@ export class SegmentedLog {
     return true;
   }
 
-  /**
-   * Restarts the log after a snapshot that does not match its entries, and drops all of them. False if the disk is
-   * full.
-   */
+  /** Resets the log to a snapshot that it does not match, dropping all entries. Returns false if the disk is full. */
   resetTo(base: Position): boolean {
     if (!this.#file.append(`${encodeResetRecord(base)}\n`)) return false;
     this.#entriesEnd = this.#file.size;
@@ -175,14 +172,14 @@ export class SegmentedLog {
 
   /**
    * Whether the next entries go to a new segment. After entries were replaced, the next index may be lower than the
-   * name of the current segment. Then no new segment begins until the log is past that name again. So names always
+   * name of the current segment. Then no new segment starts until the log is past that name again. So names always
    * increase, and each segment continues the one before it. A missing segment is noticed by this.
    */
   get isSegmentFull(): boolean {
     return this.#file.size >= this.#options.segmentBytes && this.#lastIndex >= this.#currentFirstIndex;
   }
 
-  /** Begins a new segment. Everything must be durable before; false when the disk is full. */
+  /** Starts a new segment. Everything must be durable before; false when the disk is full. */
   startSegment(done: DoneCallback): boolean {
     const { files, spare, directory, directoryFd } = this.#options;
     const first = this.#lastIndex + 1;
@@ -203,7 +200,7 @@ export class SegmentedLog {
     return true;
   }
 
-  /** Reads entries from `from` up to `to`, at most `bytes` bytes of them, but at least one. */
+  /** Reads the entries from `from` to `to`, limited to `maxBytes` but at least one. */
   read(from: number, to: number, maxBytes: number): Entry[] {
     const { files, spare, index } = this.#options;
     const batch: ReadBatch = { entries: [], bytesLeft: maxBytes };
@@ -228,7 +225,7 @@ export class SegmentedLog {
     return batch.entries;
   }
 
-  /** The entry after which the log has at most `bytes` bytes, counted in whole segments. The current one always counts. */
+  /** The index after which the log holds at most `maxBytes`, in whole segments. The current segment always counts. */
   indexWithinBytes(maxBytes: number): number {
     let first = this.#currentFirstIndex;
     let size = this.#file.size;
@@ -241,8 +238,8 @@ export class SegmentedLog {
   }
 
   /**
-   * Makes the log begin after `base`, which a snapshot now includes, and removes the segments that hold only earlier
-   * entries. Entries after `reserve` stay on the disk in any case.
+   * Moves the base of the log, and removes the segments that hold only earlier entries. Entries after
+   * `retainAfterIndex` always stay on disk.
    */
   compact(base: Position, retainAfterIndex: number, done: DoneCallback): void {
     const { files, index, directoryFd } = this.#options;
@@ -254,7 +251,7 @@ export class SegmentedLog {
     const first = firstIndexes[count] ?? this.#currentFirstIndex;
     if (first > this.#base.index + 1)
       throw new Error(
-        `broken invariant: the files would begin with entry ${first}, and the log after ${this.#base.index}`,
+        `broken invariant: the segments would start at entry ${first}, but the log base is ${this.#base.index}`,
       );
     // The oldest goes first, so that a crash in between leaves no gap. If one stays, the next compaction removes the rest.
     const firstUnremoved = this.#closedSegments
@@ -300,7 +297,7 @@ interface ReadBatch {
   bytesLeft: number;
 }
 
-/** Reads the entries `from` to `to` of a run that begins with entry `index`, until the batch has no room. */
+/** Reads the entries `from` to `to` of a run that starts at `index`, until the batch is full. */
 function readRun(
   reader: RecordReader,
   path: string,
@@ -326,7 +323,7 @@ function readRun(
   }
 }
 
-/** Where an entry is on the disk. */
+/** Where an entry is on disk. */
 interface IndexPoint {
   readonly index: number;
   /** The first index of its segment, which names the segment. */
@@ -348,7 +345,7 @@ interface EntryRun {
 }
 
 /**
- * Finds entries on the disk. This is a sparse index, with one point for each `INDEX_INTERVAL_BYTES` bytes. One point for each
+ * Finds entries on disk. This is a sparse index, with one point for each `INDEX_INTERVAL_BYTES` bytes. One point for each
  * entry would take more memory than small entries themselves.
  */
 export class LogIndex {

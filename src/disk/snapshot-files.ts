@@ -22,17 +22,17 @@ import {
 import { RecordReader } from './record.ts';
 import { type LoadedSnapshot, SnapshotReader, SnapshotSource } from './snapshot-format.ts';
 
-/** Milliseconds until a file that another program has open is renamed again. */
+/** The delay before retrying to rename a file that another program has open. */
 const RENAME_RETRY_MS = 100;
 
 interface SnapshotFilesOptions {
-  /** The most characters of history that are loaded from a leader's snapshot; all by default. */
+  /** How much history to load from a leader's snapshot; all by default. */
   readonly maxHistoryCharacters?: number | undefined;
   readonly files: FileSystem;
   readonly spare: SpareDescriptor;
   readonly clock: Clock;
   readonly directory: string;
-  /** The newest snapshot, and the one before it, which is kept in case the newest gets damaged. */
+  /** The newest snapshot, and the previous one as a fallback. */
   readonly latest: SnapshotInfo | undefined;
   readonly previous: Position | undefined;
   readonly fatal: (error: Error) => void;
@@ -40,10 +40,10 @@ interface SnapshotFilesOptions {
 }
 
 /**
- * The snapshot files of a node: writes them, receives them from a leader, sends them in pieces, and removes old ones.
+ * The snapshot files of a node: writes them, receives them from a leader, sends them in chunks, and removes old ones.
  * `snapshot-format.ts` has their format.
  *
- * The newest two are kept, and the log back to the older one, so a node can start even if the newest is damaged. A
+ * The newest two are kept, and the log back to the older one, so a node can start even if the newest is corrupt. A
  * snapshot is written to a temporary file, which is renamed when all of it is durable.
  */
 export class SnapshotFiles implements SnapshotStorage<Store> {
@@ -93,7 +93,7 @@ export class SnapshotFiles implements SnapshotStorage<Store> {
     const { files, clock, warn } = this.#options;
     const file = this.#createFile(`${this.#path(header)}.tmp`);
     if (file === undefined) {
-      warn(`there is no room on the disk for a snapshot of entry ${header.index}; the log goes on growing`);
+      warn(`no space on disk for a snapshot of entry ${header.index}; the log keeps growing`);
       clock.soon(() => done(undefined));
       return;
     }
@@ -110,9 +110,7 @@ export class SnapshotFiles implements SnapshotStorage<Store> {
       } else {
         removeIfExists(files, file.path);
         if (result === 'no room')
-          warn(
-            `there is no room on the disk for a snapshot of entry ${header.index}; the log goes on growing`,
-          );
+          warn(`no space on disk for a snapshot of entry ${header.index}; the log keeps growing`);
         done(undefined);
       }
     });
@@ -139,7 +137,7 @@ export class SnapshotFiles implements SnapshotStorage<Store> {
     this.#pendingOperations += 1;
     try {
       if (!files.tryRename(temporary, this.#path(snapshotInfo))) {
-        // A virus scanner may need long for a large file. The node goes on meanwhile.
+        // A virus scanner may hold a large file for a long time, so this does not block.
         clock.after(RENAME_RETRY_MS, () => {
           if (!this.#isClosed) this.#rename(temporary, snapshotInfo, done);
           this.#onOperationDone();
@@ -220,7 +218,7 @@ export class SnapshotFiles implements SnapshotStorage<Store> {
     return this.#incoming;
   }
 
-  /** Syncs the part of a snapshot that has arrived, so that little is left to do after its last piece. */
+  /** Syncs the part of a snapshot that has arrived, so that little is left to do after its last chunk. */
   #syncAhead(file: AppendFile, done: () => void): void {
     this.#pendingOperations += 1;
     file.sync(error => {
@@ -274,15 +272,14 @@ export class SnapshotFiles implements SnapshotStorage<Store> {
 }
 
 /**
- * While requests are served, a slice takes this many milliseconds, and the pause behind it this many times as long as the
- * slice. So requests take at most about half as long again.
+ * While requests are being served, each short slice is followed by a pause of twice its length. That slows requests
+ * by about 50% at most.
  */
 const BUSY_SLICE_MS = 1;
 const BUSY_PAUSE_FACTOR = 2;
-/** Characters of one write, and the number of lines after which the clock is read again. */
 const WRITE_BLOCK_CHARACTERS = 65_536;
 const LINES_PER_DEADLINE_CHECK = 16;
-/** Bytes after which the file is synced, so that a sync of the log never waits for much of this file. */
+/** Syncing incrementally keeps a log sync from waiting behind much of this file. */
 const SYNC_INTERVAL_BYTES = 2_097_152;
 
 /** How writing a snapshot ended: `whole` when all of it is durable. */
@@ -311,7 +308,7 @@ class SnapshotWriter {
     clock.soon(() => this.#runSlice());
   }
 
-  /** Stops writing. `done` is still called, in a later turn of the event loop. */
+  /** Stops writing. `done` is still called, in a later event-loop iteration. */
   cancel(): void {
     this.#isCancelled = true;
   }
@@ -329,7 +326,7 @@ class SnapshotWriter {
       else if (isAllWritten) this.#sync(() => this.#done(null, 'whole'));
       else if (this.#file.size - this.#file.durableBytes >= SYNC_INTERVAL_BYTES)
         this.#sync(() => this.#runSlice());
-      // After a timer, all that has arrived comes first, and so do the replies of this turn.
+      // A timer lets pending input and this iteration's replies go first.
       else
         this.#clock.after(isServing ? BUSY_PAUSE_FACTOR * (this.#clock.now() - startedAt) : 0, () =>
           this.#runSlice(),
@@ -365,8 +362,8 @@ class SnapshotWriter {
 }
 
 /**
- * A snapshot that is being received from a leader. Each piece is checked, written to a file and added to a new state as
- * it arrives, so that little is left to do after the last piece.
+ * A snapshot that is being received from a leader. Each chunk is checked, written to a file and added to a new state as
+ * it arrives, so that little is left to do after the last chunk.
  */
 class IncomingSnapshot {
   readonly file: AppendFile;
@@ -393,12 +390,12 @@ class IncomingSnapshot {
     this.#syncAhead = syncAhead;
   }
 
-  /** Bytes received. The next piece must begin at this offset. */
+  /** Bytes received. The next chunk must start at this offset. */
   get size(): number {
     return this.file.size;
   }
 
-  /** The snapshot, once its last piece has arrived. */
+  /** The snapshot, once its last chunk has arrived. */
   get loaded(): LoadedSnapshot | undefined {
     return this.#reader.loaded;
   }
@@ -439,7 +436,7 @@ export function snapshotPath(directory: string, { index, term }: Position): stri
   return join(directory, `${index}-${term}.ndjson`);
 }
 
-/** The snapshots in a directory, newest first, and the files that were still being written when a process ended. */
+/** The snapshots in a directory, newest first, and the temporary files left by a crash. */
 export function listSnapshots(
   files: FileSystem,
   directory: string,

@@ -47,16 +47,16 @@ class LinesHash {
 }
 
 /**
- * Writes the text of a snapshot, a few lines at a time. The same text is a file on the disk, a message to a follower and
- * a backup. It is not compressed. Each line is a record, as in the log (see `record.ts`):
- * - The first has the format, the position and the members: a `SnapshotHeader`.
- * - Then come the records of the state (see `imageOf`).
- * - The last has the number of the lines before it, and their SHA-256.
+ * Serialises a snapshot, a few lines at a time. The same uncompressed format is used on disk, for InstallSnapshot and
+ * for backups. Each line is a record, as in the log (see `record.ts`):
+ * - a header with the format, the position and the configuration (`SnapshotHeader`);
+ * - the records of the state (see `serializeStore`);
+ * - a footer with the number of preceding lines and their SHA-256.
  */
 export class SnapshotSource implements SnapshotStream {
   readonly #header: SnapshotHeader;
   readonly #records: Iterator<unknown>;
-  /** The first record of the state. It is read early, since the head needs its level. */
+  /** Read ahead, since the header needs the feature level in it. */
   #firstRecord: unknown;
   readonly #hash = new LinesHash();
   #lineCount = 0;
@@ -98,7 +98,7 @@ export class SnapshotSource implements SnapshotStream {
     if (this.#lineCount === 1) return this.#firstRecord;
     const { done, value } = this.#records.next();
     if (this.#lineCount > 0) return done === true ? undefined : value;
-    // In the file the level is called `format`, so that every version that does not know this level refuses the file.
+    // The feature level is stored as `format`, so that versions that do not support it reject the file.
     this.#firstRecord = value;
     return { format: featureLevelOfImage(value), ...this.#header };
   }
@@ -110,7 +110,7 @@ function isLongKey(content: unknown): boolean {
   return typeof value === 'string' && value.length >= LONG_STRING_LENGTH;
 }
 
-/** What the records of a snapshot are for: an `ImageReader` builds the state from them. */
+/** Consumes the records of a snapshot. `ImageReader` is the usual implementation. */
 interface StateBuilder<State> {
   addRecord(record: unknown): void;
   finish(): State;
@@ -120,11 +120,10 @@ interface StateBuilder<State> {
 export const NULL_STATE_BUILDER: StateBuilder<undefined> = { addRecord() {}, finish: () => undefined };
 
 /**
- * Reads the lines of a snapshot, and checks them. Throws a `CorruptLineError` at the first line that is damaged or out of place, and
- * says what is wrong.
+ * Parses and validates the lines of a snapshot. Throws a `CorruptLineError` at the first corrupt or misplaced line.
  *
- * The SHA-256 at the end shows whether all lines are as they were written. The checksum of each line shows which line is
- * damaged, and takes longer. A reader that is not exact leaves it out, and may find damage only at the end.
+ * The SHA-256 in the footer detects any corruption. The per-line checksums locate it, but are slower, so a reader
+ * without `isExact` skips them and may detect corruption only at the end.
  */
 export class SnapshotReader<State> {
   readonly #builder: StateBuilder<State>;
@@ -177,7 +176,6 @@ export class SnapshotReader<State> {
   }
 }
 
-/** The byte at which a line begins, by its place among the lines. */
 function offsetOfLine(lines: Buffer, lineIndex: number): number {
   let offset = 0;
   for (let index = 0; index < lineIndex; index += 1) offset = lines.indexOf('\n', offset) + 1;
@@ -200,7 +198,7 @@ function isFooter(record: unknown): record is SnapshotFooter {
   );
 }
 
-/** The head of a snapshot, from the value of its first line. Throws when that is no head. */
+/** Throws if the record is not a valid header. */
 export function parseSnapshotHeader(content: unknown): SnapshotHeader {
   const { format, index, term, configuration, base } = (content ?? {}) as Record<string, unknown>;
   if (typeof format === 'number' && format > MAX_FEATURE_LEVEL) {
@@ -254,7 +252,7 @@ export function loadSnapshot(
   }
 }
 
-/** `isExact`: a fault names the line that is damaged. */
+/** `isExact`: a fault names the line that is corrupt. */
 function loadFrom(
   files: FileSystem,
   fd: number,
@@ -320,7 +318,7 @@ function hasCleanLineEnds(lines: Buffer): boolean {
   return true;
 }
 
-/** The result for a snapshot whose lines are all valid. `left`: the number of bytes after the last line. */
+/** The result for a snapshot whose complete lines are all valid. */
 function finishLoad(
   path: string,
   { loaded }: SnapshotReader<Store>,
@@ -332,7 +330,7 @@ function finishLoad(
   return { loaded, bytes: offset };
 }
 
-/** Reads the head of a snapshot file; undefined when its first line is damaged. */
+/** Undefined if the first line is corrupt. */
 export function readSnapshotHeader(files: FileSystem, fd: number): SnapshotHeader | undefined {
   const records = new RecordReader(files, fd, 0, 65_536);
   if (!records.next() || !records.isValid) return undefined;

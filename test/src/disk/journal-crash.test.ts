@@ -200,7 +200,7 @@ describe('the journal: real processes and system calls', () => {
     });
     const status = await new Promise(resolve => child.once('close', resolve));
     expect(status).to.equal(1);
-    expect(output).to.match(/^raftline: .*EIO.*this node stops.*\n$/);
+    expect(output).to.match(/^raftline: .*EIO.*this node is stopping.*\n$/);
     expect(output).to.include(path);
     expect(reported, 'nothing but the vote').to.match(/^(durable 0\n)?$/);
   });

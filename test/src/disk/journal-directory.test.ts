@@ -71,7 +71,7 @@ describe('the data directory: its owner and its creation', () => {
     const error = await rejectionOf(path);
     expect(error.problem).to.equal('unusable');
     expect(error.message).to.match(
-      /permission denied.*snapshots.*give it, and everything in it, to the user/,
+      /permission denied.*snapshots.*make the user that runs this node the owner/,
     );
   });
 
@@ -176,7 +176,7 @@ describe('the data directory: its owner and its creation', () => {
     writeFileSync(path, 'a file');
     const error = await scratch.open(path).catch((problem: unknown) => problem);
     expect(error).to.be.instanceOf(DataDirectoryError).and.to.have.property('problem', 'unusable');
-    expect((error as DataDirectoryError).message).to.include('exists already (EEXIST): name another place');
+    expect((error as DataDirectoryError).message).to.include('already exists (EEXIST): choose another path');
   });
 
   it('a disk that fails while the directory is opened is reported with a hint', async () => {

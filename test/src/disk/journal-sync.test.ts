@@ -196,7 +196,7 @@ describe('the journal: when writes are durable', () => {
       await turn();
       await turn();
       expect(bench.fatal).to.have.length(1);
-      expect(bench.fatal[0]?.message).to.include('EIO').and.to.include('this node stops');
+      expect(bench.fatal[0]?.message).to.include('EIO').and.to.include('this node is stopping');
       const calls = disk.calls.length;
       bench.write({ entries: entries(1, 2) });
       await turn();
