@@ -14,8 +14,8 @@ export interface NodeAddress {
 }
 
 /**
- * Reads `host:port` or `[::1]:port`. A `tcp://` or `http://` in front and a slash at the end are ignored. Throws
- * BAD_REQUEST, which says what is wrong and shows a correct address, with the usual port if there is none.
+ * Parses `host:port` or `[::1]:port`, ignoring a leading `tcp://` or `http://` and a trailing slash. Throws
+ * BAD_REQUEST with a corrected example, which uses `defaultPort`.
  */
 export function parseAddress(text: string, defaultPort = 7_001): Address {
   const hostPort = text
@@ -46,7 +46,7 @@ export function formatAddress({ host, port }: Address): string {
   return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
 }
 
-/** Whether only this machine can reach an address. A name other than `localhost` may stand for any. */
+/** Whether a host is certainly a loopback address. Names other than `localhost` are not resolved. */
 export function isLoopback(host: string): boolean {
   return /^(?:localhost|127(?:\.\d{1,3}){3}|::1|::ffff:127(?:\.\d{1,3}){3})$/i.test(host);
 }
@@ -56,12 +56,12 @@ export function isWildcardHost(host: string): boolean {
   return host === '0.0.0.0' || host === '::';
 }
 
-/** Whether a text is a node id: 1 to 64 of A-Z a-z 0-9 . _ -, but not `.` or `..`, since files are named after nodes. */
+/** Whether a string is a node id: 1 to 64 of A-Z a-z 0-9 . _ -, but not `.` or `..`, since files are named after nodes. */
 export function isNodeId(text: string): boolean {
   return /^[A-Za-z0-9._-]{1,64}$/.test(text) && text !== '.' && text !== '..';
 }
 
-/** The characters of a node id, in words that follow "use". */
+/** The rule for node ids, phrased to follow "use". */
 export const NODE_ID_RULE = '1 to 64 of A-Z a-z 0-9 . _ -, but neither . nor .. alone';
 
 /** Reads `n1=127.0.0.1:7001,n2=…`. Throws BAD_REQUEST that names the item that is wrong. */
@@ -82,7 +82,7 @@ export function parseNodes(text: string): NodeAddress[] {
   return nodes;
 }
 
-/** Refuses a list of nodes in which an id or an address appears twice, or an address that cannot be dialled. */
+/** Rejects a list of nodes in which an id or an address appears twice, or an address that cannot be dialled. */
 export function checkNodes(nodes: readonly NodeAddress[]): void {
   for (const { id, address } of nodes) {
     if (address.endsWith(':0'))

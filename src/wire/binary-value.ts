@@ -3,18 +3,17 @@ import { isTooLongAsJson } from './fields.ts';
 import { LIMITS } from './limits.ts';
 
 /**
- * Values are text. Other bytes are stored as a data URL (RFC 2397): this head, and then the bytes in base64. Browsers and many
- * languages can read that.
+ * Values are strings. Binary data is stored as a base64 data URL (RFC 2397), which browsers and many languages can
+ * read.
  */
 const DATA_URL_PREFIX = 'data:application/octet-stream;base64,';
 
-/** The most bytes that fit into a value as a data URL. */
+/** The maximum bytes that fit into a value as a data URL. */
 export const MAX_BINARY_VALUE_BYTES = Math.floor((LIMITS.value - DATA_URL_PREFIX.length) / 4) * 3;
 
 /**
- * The value that stands for these bytes. A text stands for itself, with two exceptions. One that looks like such a data URL
- * becomes one, too, so that `decodeBinaryValue` always returns the same bytes. And one with so many control characters that no node
- * takes it, such as a file of zeros, is shorter as a data URL.
+ * Encodes bytes as a value. UTF-8 text is stored as is, with two exceptions: text that looks like such a data URL, so
+ * that decoding round-trips, and text with so many control characters that its JSON would be too long.
  */
 export function encodeBinaryValue(bytes: Buffer): string {
   const text = isUtf8(bytes) ? bytes.toString() : undefined;
@@ -25,17 +24,16 @@ export function encodeBinaryValue(bytes: Buffer): string {
   return isText ? text : DATA_URL_PREFIX + bytes.toString('base64');
 }
 
-/** The bytes for which a value stands; a text if they are the bytes of that text. */
+/** The inverse of `encodeBinaryValue`. Text is returned as a string. */
 export function decodeBinaryValue(value: string): string | Buffer {
   return parseDataUrl(value) ?? value;
 }
 
-/** Whether a value stands for other bytes than its own. */
 export function isDataUrl(value: string): boolean {
   return parseDataUrl(value) !== undefined;
 }
 
-/** The bytes in a data URL; undefined for a text, also if it is such a URL with a line break or a typing mistake. */
+/** Undefined unless the value is a canonical data URL. One with a line break or a typo counts as text. */
 function parseDataUrl(value: string): Buffer | undefined {
   if (!value.startsWith(DATA_URL_PREFIX)) return undefined;
   const encoded = value.slice(DATA_URL_PREFIX.length);

@@ -60,15 +60,14 @@ export function failure(code: ErrorCode, message: string, details?: Record<strin
   return { code, message, ...ERRORS[code], ...details };
 }
 
-/** What to do when nobody knows whether a change was applied. */
+/** The hint for a write whose outcome is unknown. */
 export const UNKNOWN_OUTCOME = 'it may or may not have happened: read before you repeat it';
 
-/** The message of a timeout. `isOutcomeUnknown`: the request is a change, and may have been applied. */
 export function timeoutMessage(op: string, timeoutMs: number, isOutcomeUnknown: boolean): string {
   return `${op} was not done within ${timeoutMs} ms; ${isOutcomeUnknown ? UNKNOWN_OUTCOME : 'try again'}`;
 }
 
-/** A failure that is thrown, and answered to the client. */
+/** A failure thrown as an exception. */
 export class RaftlineError extends Error {
   readonly failure: Failure;
 
@@ -93,41 +92,38 @@ export class RaftlineError extends Error {
   }
 }
 
-/** Refuses a request: throws a `RaftlineError`, which the server answers. */
+/** Throws a `RaftlineError`, which the server turns into an error reply. */
 export function rejectRequest(code: ErrorCode, message: string, details?: Record<string, unknown>): never {
   throw new RaftlineError(failure(code, message, details));
 }
 
-/**
- * What each error of the operating system means for a file, and what to do. The text follows the path of the file. The
- * command line, the client library and the nodes all use these words.
- */
-const SYSTEM_ERROR_MESSAGES: Readonly<Record<string, readonly [why: string, remedy: string]>> = {
-  ENOENT: ['is not there', 'check the name'],
-  EEXIST: ['exists already', 'name another place'],
-  ENOTDIR: ['is below a file, not below a directory', 'check the name'],
+/** An explanation and a hint for each errno, phrased to follow a path. Shared by the CLI, the client and the nodes. */
+const SYSTEM_ERROR_MESSAGES: Readonly<Record<string, readonly [reason: string, hint: string]>> = {
+  ENOENT: ['does not exist', 'check the name'],
+  EEXIST: ['already exists', 'choose another path'],
+  ENOTDIR: ['has a parent that is not a directory', 'check the name'],
   EISDIR: ['is a directory', 'name a file'],
-  ELOOP: ['leads in a circle of symbolic links', 'check where they lead'],
+  ELOOP: ['has too many levels of symbolic links', 'check them for a loop'],
   ENAMETOOLONG: ['has a name that is too long', 'shorten it'],
-  ENOTEMPTY: ['is not empty', 'name a directory that is'],
+  ENOTEMPTY: ['is not empty', 'choose an empty directory'],
   EACCES: ['denies permission to this user', 'check its owner and its mode'],
   EPERM: ['denies permission to this user', 'check its owner and its mode'],
-  EROFS: ['is on a file system that is read-only', 'name a place that can be written'],
-  ENOSPC: ['finds the disk full', 'free some space, and run this again'],
-  EDQUOT: ["finds this user's share of the disk full", 'free some space, and run this again'],
+  EROFS: ['is on a read-only file system', 'choose a writable path'],
+  ENOSPC: ['cannot be written, because the disk is full', 'free some space, and run this again'],
+  EDQUOT: ['cannot be written, because the disk quota is exceeded', 'free some space, and run this again'],
   EIO: ['cannot be read or written', 'check the disk'],
-  EPIPE: ['is read by nobody any more', 'check who reads it'],
-  ENXIO: ['cannot be written like a file', 'name another place'],
-  EMFILE: ['finds too many files open', 'raise the limit (ulimit -n)'],
+  EPIPE: ['was closed by its reader', 'check the reading process'],
+  ENXIO: ['cannot be written like a file', 'choose another path'],
+  EMFILE: ['cannot be opened, because too many files are open', 'raise the limit (ulimit -n)'],
 };
 
-/** An error of the operating system. Programs without the types of Node.js use this file, too. */
+/** Declared here because programs without the Node.js types import this file too. */
 export interface SystemError extends Error {
   code?: string | undefined;
   path?: string | undefined;
 }
 
-/** Whether an error comes from the operating system, and not from a fault in this program. */
+/** Whether an error comes from a system call, as opposed to a bug. */
 export function isSystemError(error: unknown): error is SystemError {
   return error instanceof Error && 'syscall' in error && 'code' in error;
 }

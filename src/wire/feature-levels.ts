@@ -29,7 +29,7 @@ export const FEATURE_LEVEL = {
   fastHash: 6,
   /** Client sessions retain the code and details of an error, but not its message. */
   errorCodes: 7,
-  /** The work of a transaction is bounded (see `kv/work.ts`). */
+  /** The work of a transaction is bounded (see `state/work.ts`). */
   boundedTransactions: 7,
   /** The large results that all client sessions retain together are bounded. */
   boundedSessionResults: 7,

@@ -12,7 +12,7 @@ import { excerpt, isLongerThan, jsonStringBytes, parseIsoTime, truncateText } fr
 
 /** A field of a request. `check` returns the value to use, or throws an error that names the field. */
 export interface Field<T> {
-  /** The type of the field, in words that follow "must be". */
+  /** The type of the field, phrased to follow "must be". */
   readonly type: string;
   readonly check: (input: unknown, name: string, stage: number) => T;
   /** The first stage that has the field; 0 by default. */
@@ -23,7 +23,7 @@ export type Fields = Readonly<Record<string, Field<unknown>>>;
 
 /** A field that may be written to the log. */
 export interface LoggedField<T> extends Field<T> {
-  /** The lowest level of the cluster at which it may be written to the log (see `kv/command-levels.ts`). */
+  /** The lowest feature level at which it may be written to the log (see `state/command-levels.ts`). */
   readonly level: number;
 }
 
@@ -37,7 +37,7 @@ export type CheckedFields<Spec extends { readonly required: Fields; readonly opt
   readonly [K in keyof Spec['required']]: FieldValue<Spec['required'][K]>;
 } & { readonly [K in keyof Spec['optional']]?: FieldValue<Spec['optional'][K]> };
 
-/** Refuses a field that has the wrong type. */
+/** Rejects a field that has the wrong type. */
 export function rejectFieldType(name: string, type: string, input: unknown): never {
   rejectRequest('BAD_REQUEST', `"${name}" must be ${type}, not ${describeValue(input)}`, { field: name });
 }
@@ -50,7 +50,7 @@ function describeValue(input: unknown): string {
   return typeof input === 'string' ? excerpt(input) : String(input);
 }
 
-/** Checks a string. A lone surrogate is refused, since UTF-8 cannot encode it. */
+/** Checks a string. A lone surrogate is rejected, since UTF-8 cannot encode it. */
 function text(input: unknown, name: string, type: string, limit: number): string {
   if (typeof input !== 'string') rejectFieldType(name, type, input);
   if (isLongerThan(input, limit)) {
@@ -77,7 +77,7 @@ export const key: Field<string> = {
 };
 
 /**
- * An end of a range of keys. It can be one byte longer than a key, since the first text behind a key is that key with
+ * An exclusive end of a key range. It may be one byte longer than a key, since a key's successor is that key plus
  * U+0000.
  */
 export const rangeEnd: Field<string> = {
@@ -85,14 +85,13 @@ export const rangeEnd: Field<string> = {
   check: (input, name) => text(input, name, rangeEnd.type, LIMITS.key + 1),
 };
 
-/** The beginning of a range of keys. */
+/** The start of a range of keys. */
 export const rangeStart: Field<string> = {
   type: key.type,
   check: (input, name) =>
     input === '' ? rejectFieldType(name, key.type, input) : rangeEnd.check(input, name, 0),
 };
 
-/** One of a few words. */
 export function oneOf<const Choice extends string>(...choices: readonly Choice[]): Field<Choice> {
   const type = choices.map(choice => `"${choice}"`).join(' or ');
   return {
@@ -123,12 +122,12 @@ export const value: Field<string> = {
 /** Bytes that a value may have as JSON, so that it fits on a line together with its key and its revisions. */
 const MAX_VALUE_JSON_BYTES = LIMITS.line - 16_384;
 
-/** Whether a value is too long for the line of a reply, although it is short enough as text: JSON writes some characters as six. */
+/** Whether a value would not fit on a reply line once escaped: JSON writes some characters as six. */
 export function isTooLongAsJson(text: string): boolean {
   return text.length * 6 > MAX_VALUE_JSON_BYTES && jsonStringBytes(text) > MAX_VALUE_JSON_BYTES;
 }
 
-/** The name of a user or of a role: also what a certificate and an address can hold. */
+/** The name of a user or a role, restricted to characters that are safe in certificates and URLs. */
 export const accountName: Field<string> = {
   type: `a name (1 to ${LIMITS.name} letters, digits, ".", "_", "@" or "-", the first a letter or digit)`,
   check: (input, name) =>
@@ -158,18 +157,18 @@ function listOf<T>(item: Field<T>, type: string, maxItems: number = LIMITS.condi
 export const accountNames = listOf(accountName, 'a list of names');
 export const prefixes = listOf(prefix, 'a list of strings');
 
-/** What each user of a role may hold and do at most. */
+/** The quotas for each user of a role. */
 export interface RoleLimits {
   /** Keys that the user was the last to write. */
   readonly keys?: number;
   /** Bytes of UTF-8 in these keys and their values. */
   readonly bytes?: number;
   readonly leases?: number;
-  /** Sessions of the user. Each can remember up to 8 MB of results. */
+  /** Each session can retain up to 8 MB of results. */
   readonly sessions?: number;
   /** Watches at each node. */
   readonly watches?: number;
-  /** Requests a second at each node. */
+  /** Requests per second at each node. */
   readonly rate?: number;
 }
 
@@ -201,7 +200,7 @@ export const roleLimits: Field<RoleLimits> = {
   },
 };
 
-/** A password. What is wrong with one is said without showing it. */
+/** Errors never echo the input. */
 export const password: Field<string> = {
   type: `a string of 1 to ${LIMITS.password} bytes`,
   check: (input, name) => {
@@ -211,7 +210,7 @@ export const password: Field<string> = {
   },
 };
 
-/** The hash of a password, as the PHC string format has it: its cost is bounded, since nodes pay it at each login. */
+/** A password hash in PHC string format. Its cost is bounded, since nodes pay it at each login. */
 export const passwordHash: Field<string> = {
   type: 'a hash as $scrypt$ln=14,r=8,p=5$salt$hash',
   check: (input, name) => {
@@ -230,12 +229,12 @@ export const flag: Field<boolean> = {
 
 export const positive = integer('a positive integer', 1, LIMITS.integer);
 /**
- * The number of a lease. The store gives out small ones. A client can choose one of up to 63 bits: beyond 2^53 it is text
- * everywhere, since a number of JSON is not precise enough.
+ * The store assigns small lease ids, but a client may choose any of up to 63 bits. Ids beyond 2^53 are always
+ * strings, since JSON numbers would lose precision.
  */
 export type LeaseId = number | string;
 
-/** Lease numbers in their order: those that are text are the largest. */
+/** Numeric order. String ids are larger than all others. */
 export function compareLeases(a: LeaseId, b: LeaseId): number {
   if (typeof a === 'number' && typeof b === 'number') return a - b;
   if (typeof a === 'number' || typeof b === 'number') return typeof a === 'number' ? -1 : 1;
@@ -244,7 +243,7 @@ export function compareLeases(a: LeaseId, b: LeaseId): number {
 
 const MAX_LEASE_ID = 2n ** 63n - 1n;
 
-/** The number of a lease from its digits; undefined if they are none. */
+/** Undefined if the digits are not a valid lease id. */
 export function parseLeaseId(digits: string): LeaseId | undefined {
   if (!/^[1-9]\d{0,18}$/.test(digits) || BigInt(digits) > MAX_LEASE_ID) return undefined;
   const number = Number(digits);
@@ -261,7 +260,7 @@ export const leaseId: Field<LeaseId> = {
   },
 };
 
-/** The leases that one `renew` can renew. More would hold up other requests. */
+/** Larger batches would delay other requests. */
 const MAX_LEASES_PER_RENEW = 1_000;
 export const leaseIds = listOf(leaseId, 'a list of leases', MAX_LEASES_PER_RENEW);
 
@@ -277,7 +276,6 @@ export const revision = integer('a revision (an integer from 0)', 0, LIMITS.inte
 export const seconds = integer(`seconds (an integer from 1 to ${LIMITS.ttl})`, 1, LIMITS.ttl);
 export const pageSize = integer(`an integer from 1 to ${LIMITS.list}`, 1, LIMITS.list);
 
-/** A point in time. */
 export const time: Field<string> = {
   type: 'a time with its zone, as 2026-12-22T18:00:00Z',
   check: (input, name) =>
@@ -286,7 +284,7 @@ export const time: Field<string> = {
       : rejectFieldType(name, time.type, input),
 };
 
-/** A place in the list of changes. */
+/** A pagination cursor for `changes`. */
 export const changesCursor: Field<string> = {
   type: 'the "next" of the page before',
   check: (input, name) =>
@@ -388,23 +386,23 @@ export function fromStage<F extends Field<unknown>>(stage: number, field: F): F 
   return { ...field, stage };
 }
 
-/** The same field, for the log, from a level of the cluster on. */
+/** The same field, allowed in the log from a feature level on. */
 export function fromLevel<T>(featureLevel: number, field: Field<T>): LoggedField<T> {
   return { ...field, level: featureLevel };
 }
 
-/** Refuses a field that a later stage adds. */
+/** Rejects a field that a later stage adds. */
 export function rejectWrongStage(name: string, firstStage: number, stage: number): never {
   rejectRequest('WRONG_STAGE', `"${name}" comes with stage ${firstStage}; this node runs stage ${stage}`, {
     stage: firstStage,
   });
 }
 
-/** What can be said of an operation that the log may carry. */
+/** An operation that may be written to the log. */
 export interface LoggedOp {
-  /** The level of the cluster from which the log may carry it (see `kv/command-levels.ts`). */
+  /** The lowest feature level at which it may be (see `state/command-levels.ts`). */
   readonly level: number;
-  /** Whether it may add data. While memory is full, only changes that add none are taken. */
+  /** While memory is full, only writes that add no data are accepted. */
   readonly addsData: boolean;
   readonly required: LoggedFields;
   readonly optional: LoggedFields;

@@ -6,14 +6,13 @@ import { GRPC_STATUS } from './grpc-status.ts';
 import type { OpName } from './ops.ts';
 import { PACKAGE } from './version.ts';
 
-/** The package of gRPC that the services and messages belong to. */
 const PROTO_PACKAGE = 'raftline.v1';
 
 const protoPath = join(PACKAGE.folder, 'proto', 'raftline.proto');
 
 /**
- * The definitions in `proto/raftline.proto`. Only code that uses gRPC loads this module, which reads the file at
- * once.
+ * The definitions in `proto/raftline.proto`. The file is read on import, so only code that uses gRPC imports this
+ * module.
  */
 export const schema: PackageDefinition = loadSync(protoPath, {
   keepCase: true,
@@ -37,7 +36,6 @@ interface SchemaField {
   readonly messageType: MessageType | undefined;
 }
 
-/** A message type. */
 export interface MessageType {
   readonly name: string;
   readonly fields: readonly SchemaField[];
@@ -57,7 +55,7 @@ interface Descriptor {
     readonly label: string;
     readonly type: string;
     readonly typeName: string;
-    /** Set for a field in a oneof. An `optional` field is in a oneof of its own, whose name begins with `_`. */
+    /** Set for a field in a oneof. An `optional` field is in a oneof of its own, whose name starts with `_`. */
     readonly options: object | null;
     readonly oneofIndex: number;
   }[];
@@ -95,7 +93,7 @@ export function messageTypeOf(name: string): MessageType {
   for (const { name: fieldName, number, label, type, typeName } of field) {
     const kind = FIELD_TYPES[type];
     if (kind === undefined)
-      throw new Error(`${name}.${fieldName} has the type ${type}, which has no place in JSON`);
+      throw new Error(`${name}.${fieldName} has the type ${type}, which has no JSON mapping`);
     const schemaField: SchemaField = {
       name: fieldName,
       jsonName: fieldName.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase()),
@@ -141,10 +139,7 @@ export function serviceOf(name: string): Readonly<Record<string, MethodDefinitio
   return definition as Readonly<Record<string, MethodDefinition<object, object>>>;
 }
 
-/**
- * All methods for clients. `watch` has two, one for keys and one for the cluster, since their answers have different
- * types.
- */
+/** All client methods. `watch` has two, for keys and for the cluster, since their responses have different types. */
 export const METHODS: readonly Method[] = CLIENT_SERVICES.flatMap(service =>
   Object.entries(serviceOf(service)).map(([name, definition]): Method => {
     const opName = name.replace(/(?<=[a-z])(?=[A-Z])/g, '-').toLowerCase();
@@ -162,13 +157,13 @@ export const METHODS: readonly Method[] = CLIENT_SERVICES.flatMap(service =>
   }),
 );
 
-/** An integer of 64 bits, as the decoder has it. */
+/** A 64-bit integer as protobufjs decodes it. */
 interface Long {
   readonly low: number;
   readonly high: number;
 }
 
-/** An integer of a decoded message as JSON has it: a number, or its digits if a number is not precise enough. */
+/** Converts a decoded integer to a number, or to a decimal string if it is not a safe integer. */
 export function decodeInt64(content: unknown): unknown {
   if (typeof content !== 'object' || content === null || !('low' in content)) return content;
   const { low, high } = content as Long;
@@ -270,7 +265,7 @@ export function toMessage(messageType: MessageType, fields: Readonly<Fields>): M
 }
 
 function toPairs([name, content]: readonly [string, string], pairs: unknown): Message[] {
-  if (Array.isArray(pairs)) return pairs; // a checked request has them so
+  if (Array.isArray(pairs)) return pairs; // a checked request already has this form
   return Object.entries(pairs as object).map(([key, value]) => ({ [name]: key, [content]: value }));
 }
 
@@ -330,12 +325,12 @@ function fromValue(field: SchemaField, content: unknown, isRequest: boolean): un
   if (type === 'number') return decodeInt64(content);
   if (type === 'bytes') return (content as Buffer).toString();
   if (type !== 'enum') return content;
-  // An enum value that the schema does not know comes as a number. It is refused later.
+  // An enum value that the schema does not know comes as a number. It is rejected later.
   if (typeof content !== 'string') return content;
   return content.slice(enumPrefix.length).toLowerCase().replaceAll('_', '-');
 }
 
-/** The fields of an encoded message that has only messages, texts and bytes. */
+/** The fields of an encoded message that has only messages, strings and bytes. */
 export function* lengthDelimitedFields(
   bytes: Buffer,
 ): Generator<{ readonly number: number; readonly content: Buffer }> {
@@ -358,9 +353,8 @@ function readVarint(bytes: Buffer, from: number): readonly [value: number, end: 
 }
 
 /**
- * Refuses an encoded request with errors that a protobuf decoder ignores. Text that is not UTF-8: the decoder would turn
- * different keys into the same one. An unknown field: it may be a condition that a newer client relies on. And a message
- * that is cut off or invalid.
+ * Rejects what a protobuf decoder would silently accept: invalid UTF-8, which would map different keys to the same
+ * one; unknown fields, which may be conditions that a newer client relies on; and truncated or malformed messages.
  */
 export function validateEncoding(messageType: MessageType, bytes: Buffer): void {
   let offset = 0;
@@ -461,7 +455,7 @@ const GRPC_STATUS_BY_CODE: Readonly<Record<ErrorCode, keyof typeof GRPC_STATUS>>
 /** A failure as the status of a gRPC call. */
 export interface CallStatus {
   readonly code: number;
-  /** For people: the failure's message. */
+  /** The failure's message. */
   readonly details: string;
   /** The trailing metadata. */
   readonly trailers: Readonly<Record<string, string>>;

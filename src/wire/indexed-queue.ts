@@ -1,14 +1,13 @@
-/** The number of empty places at the front after which the array may be shortened. */
 const MIN_EMPTY_SLOTS_TO_COMPACT = 4_096;
 
 /**
- * A map for consecutive numbers that are deleted in nearly the same order, and a queue. A `Map` would be rebuilt again
- * and again, and its old tables would keep their items in memory until a full garbage collection. That took a third of
- * the time of a busy leader, and a quarter of the time of a busy client.
+ * A queue, and a map for consecutive indexes that are deleted roughly in order. A `Map` would rehash constantly, and
+ * its old tables would keep their items alive until a full garbage collection. That cost a third of a busy leader's
+ * time, and a quarter of a busy client's.
  */
 export class IndexedQueue<Item> {
   #items: (Item | undefined)[] = [];
-  /** The place of the first item, and the number of place 0. */
+  /** The slot of the first item, and the index of slot 0. */
   #head = 0;
   #baseIndex = 0;
   #size = 0;
@@ -17,12 +16,11 @@ export class IndexedQueue<Item> {
     return this.#size;
   }
 
-  /** The item with the lowest number. */
   get first(): Item | undefined {
     return this.#items[this.#head];
   }
 
-  /** The lowest number that has an item, if there is one. */
+  /** The lowest index that has an item, if there is one. */
   get firstIndex(): number {
     return this.#baseIndex + this.#head;
   }
@@ -52,7 +50,7 @@ export class IndexedQueue<Item> {
     this.#items[index - this.#baseIndex] = item;
   }
 
-  /** Adds an item with the next number. */
+  /** Adds an item at the next index. */
   push(item: Item): void {
     this.#items.push(item);
     this.#size += 1;
@@ -69,7 +67,7 @@ export class IndexedQueue<Item> {
       return;
     }
     while (items[this.#head] === undefined) this.#head += 1;
-    // Each item moves at most once, so that a long queue takes no longer.
+    // Compacting only when half is empty keeps deletion amortised O(1).
     if (this.#head < MIN_EMPTY_SLOTS_TO_COMPACT || this.#head * 2 < items.length) return;
     items.splice(0, this.#head);
     this.#baseIndex += this.#head;
@@ -88,7 +86,7 @@ export class IndexedQueue<Item> {
     this.#reset(0);
   }
 
-  /** The numbers and their items, in order, without those that are deleted meanwhile. */
+  /** Iterates in index order, skipping items that are deleted meanwhile. */
   *[Symbol.iterator](): Generator<[number, Item], void, void> {
     const end = this.#baseIndex + this.#items.length;
     for (let index = this.firstIndex; index < end; index += 1) {

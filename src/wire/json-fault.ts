@@ -1,4 +1,4 @@
-/** Where a text stops being JSON, and why. The reason quotes no word of the text, which may be a password. */
+/** The location and cause of a JSON syntax error. The cause never quotes the input, which may contain a password. */
 export interface JsonFault {
   /** The index of the first character that is wrong. */
   readonly at: number;
@@ -10,15 +10,15 @@ type Expected = 'value' | 'first value' | 'name' | 'first name' | 'colon' | 'com
 
 /** Opening quotes of other languages and of word processors. */
 const QUOTE_LOOKALIKES = /["'`´‘’‚‛“”„‟‹›«»′″「」＂＇]/;
-/** Characters that are not seen: white space that JSON does not know, marks of direction, and the like. */
+/** Invisible characters: non-JSON white space, direction marks, and the like. */
 const INVISIBLE = /[\u034f\p{Cc}\p{Cf}\p{Z}\u115f\u1160\u3164\uffa0]/u;
 const NUMBER = /-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?/y;
 const LITERAL = /true|false|null/y;
 const ESCAPE = /\\(?:["\\/bfnrt]|u[\da-fA-F]{4})/y;
 
 /**
- * Finds out why `JSON.parse` has refused a text. Its own message has no place in most cases, and other words in each
- * version of Node.js. Takes time in proportion to the text. Undefined if the text is JSON.
+ * Finds out why `JSON.parse` rejected a string, in linear time; undefined if it is valid. V8's own message often
+ * lacks a position, and differs between versions of Node.js.
  */
 export function findJsonFault(text: string): JsonFault | undefined {
   const openBrackets: ('{' | '[')[] = [];
@@ -76,7 +76,7 @@ export function findJsonFault(text: string): JsonFault | undefined {
   }
 }
 
-/** The place of a fault for people: `character 7`, or `line 2, character 7` if the text has several lines. */
+/** Formats a position as `character 7`, or as `line 2, character 7` if the text has several lines. */
 export function describePosition(text: string, position: number): string {
   const start = text.lastIndexOf('\n', position - 1) + 1;
   let character = 1;
@@ -97,7 +97,7 @@ export function lineAt(text: string, index: number): number {
   return line;
 }
 
-/** What follows "is not JSON" in a message: ` at character 7: …`. `JSON.parse` has refused the text. */
+/** What follows "is not JSON" in a message: ` at character 7: …`. `JSON.parse` has rejected the text. */
 export function describeJsonFault(text: string): string {
   const fault = findJsonFault(text);
   return fault === undefined
@@ -133,15 +133,15 @@ function endOfString(text: string, start: number): number | JsonFault {
     const position = found.index;
     if (found[0] === '"') return position + 1;
     if (found[0] !== '\\')
-      return { at: position, why: 'a line break or a tab in a text is written \\n or \\t' };
+      return { at: position, why: 'a line break or a tab in a string must be written as \\n or \\t' };
     const length = matchLengthAt(ESCAPE, text, position);
-    if (length === 0) return { at: position, why: 'a backslash in a text is written twice: \\\\' };
+    if (length === 0) return { at: position, why: 'a backslash in a string must be escaped: \\\\' };
     special.lastIndex = position + length;
   }
-  return { at: start, why: 'the text that begins here has no closing quote' };
+  return { at: start, why: 'the string that starts here has no closing quote' };
 }
 
-/** The first character of a text that nobody sees, other than a space, a tab or a line break, with its line. */
+/** Describes the first invisible character other than a space, tab or line break, with its line. */
 export function findInvisibleCharacter(text: string): string | undefined {
   const found = /(?! )[\p{Z}\p{Cf}]/u.exec(text);
   return found === null
@@ -153,7 +153,7 @@ function formatCodePoint(character: string): string {
   return `U+${character.codePointAt(0)?.toString(16).toUpperCase().padStart(4, '0')}`;
 }
 
-/** Names a comment, or a character that looks like a correct one, or that nobody sees; undefined for others. */
+/** Describes a comment, a look-alike quote or an invisible character; undefined for anything else. */
 function describeOddCharacter(text: string, position: number): string | undefined {
   const character = String.fromCodePoint(text.codePointAt(position) ?? 0);
   const code = formatCodePoint(character);
@@ -173,5 +173,5 @@ function describeMissingComma(text: string, position: number, isComplete: boolea
 function describeBadValue(unit: string): string {
   if (unit === ',' || unit === ':') return 'the value before it is missing';
   if (/[-+.\d]/.test(unit)) return 'JSON has no such number';
-  return 'a text needs "double quotes"; other values are numbers, true, false, null, lists and objects';
+  return 'a string needs "double quotes"; other values are numbers, true, false, null, lists and objects';
 }

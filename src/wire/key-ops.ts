@@ -32,12 +32,12 @@ import { excerpt, truncateText } from './text.ts';
 export type Comparison = '=' | '!=' | '<' | '>';
 
 /**
- * A condition on the present state of a key. All fields must match. An absent key has `mod`, `create`, `version` and
+ * A condition on the current state of a key. All fields must match. An absent key has `mod`, `create`, `version` and
  * `lease` 0.
  */
 export interface Condition {
   readonly key?: string;
-  /** The condition is about every key from `key` up to, but without, this one. Only a transaction has such conditions. */
+  /** Applies the condition to every key from `key` up to, but excluding, this one. Only in transactions. */
   readonly to?: string;
   /** How the tests of `mod`, `create`, `version`, `value` and `lease` compare; `=` by default. */
   readonly is?: Comparison;
@@ -63,7 +63,7 @@ export const CONDITION_FIELDS: Readonly<Record<keyof Condition, LoggedField<unkn
   is: fromLevel(5, oneOf('=', '!=', '<', '>')),
   lease: fromLevel(5, leaseOrNone),
 };
-/** The fields of a condition that are no tests. */
+/** The fields of a condition that are not tests. */
 const NON_TEST_FIELDS: ReadonlySet<string> = new Set(['key', 'to', 'is']);
 
 function condition(input: unknown, name: string, stage: number): Condition {
@@ -98,7 +98,7 @@ function conditionListField(check: (input: unknown, name: string, stage: number)
     type,
     check: (input, name, stage) => {
       if (!Array.isArray(input)) return [check(input, name, stage)];
-      // A list that is empty by mistake must not let a change pass.
+      // An accidentally empty list must not make a write unconditional.
       if (input.length === 0) rejectFieldType(name, type, input);
       if (input.length > LIMITS.conditions) {
         rejectRequest('BAD_REQUEST', `"${name}" has more than ${LIMITS.conditions} conditions`, {
@@ -235,16 +235,13 @@ export const keyOps: Field<readonly KeyOp[]> = {
   },
 };
 
-/**
- * The operations that a transaction may hold, with the fields that they have there. By themselves they have the same
- * fields, and some more.
- */
+/** The operations allowed in a transaction, with their fields. As standalone requests they have a few more. */
 export const KEY_OPS = {
   ...SINGLE_OPS,
   txn: {
     right: 'parts',
     level: 5,
-    // Its operations say so themselves.
+    // Depends on its operations (see `addsData` in ops.ts).
     addsData: false,
     // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
     required: { then: fromLevel(5, keyOps) },
@@ -298,7 +295,7 @@ function checkKeyOp(input: unknown, name: string, stage: number): KeyOp {
   return checked as unknown as KeyOp;
 }
 
-/** What a `remove` has to name; `name` says where it stands. */
+/** `name` identifies the operation in error messages. */
 export function checkRemove(op: CheckedFields<typeof KEY_OPS.remove>, name: string): void {
   if ((op.key === undefined) === (op.prefix === undefined)) {
     rejectRequest('BAD_REQUEST', `${name} needs either "key" or "prefix", and not both`, { field: 'key' });
@@ -315,7 +312,7 @@ export function checkRemove(op: CheckedFields<typeof KEY_OPS.remove>, name: stri
   }
 }
 
-/** What a `set` keeps cannot be given, too. */
+/** A `set` cannot both keep and provide a value or a lease. */
 export function checkSet(
   { keep, value: newValue, lease }: CheckedFields<typeof KEY_OPS.set>,
   name: string,
@@ -327,7 +324,7 @@ export function checkSet(
     rejectRequest('BAD_REQUEST', `${name} keeps the lease, so it has no "lease"`, { field: 'lease' });
 }
 
-/** All operations of a transaction, those of both branches, and behind each inner transaction its own. */
+/** All operations in both branches of a transaction, with nested transactions flattened. */
 export function operationsOf({ then, else: elseOps }: TxnBranches): readonly KeyOp[] {
   const ops = elseOps === undefined ? then : [...then, ...elseOps];
   return ops.some(({ op }) => op === 'txn')

@@ -15,8 +15,8 @@ export const LIMITS = {
   /** Conditions in one `if`. */
   conditions: 128,
   /**
-   * Operations in each of `then` and `else`. `import` and other verbs fill their transactions up to this number. So if it
-   * grows, they fail at nodes of earlier versions, unless they ask for the limit of the node (`hello`).
+   * Operations in each of `then` and `else`. `import` and other commands fill their transactions up to this limit, so
+   * raising it breaks them against earlier versions unless they read the node's limit from `hello`.
    */
   operations: 128,
   /** Seconds that a lease or a session may live without being renewed or used: a year. */
@@ -30,26 +30,25 @@ export const LIMITS = {
   listDefault: 1_000,
 } as const;
 
-/** Milliseconds that a request may take if nobody has said how long. A busy node needs long to hash a password. */
 export const DEFAULT_REQUEST_TIMEOUT_MS = 5_000;
 const PASSWORD_TIMEOUT_MS = 60_000;
 
-/** Milliseconds that a request may take if it has no `timeout`. */
+/** The timeout of a request without `timeout`. Hashing a password can take long on a busy node. */
 export function defaultTimeoutMs(op: string): number {
   return op === 'auth' || op === 'set-user' ? PASSWORD_TIMEOUT_MS : DEFAULT_REQUEST_TIMEOUT_MS;
 }
 
-/** Milliseconds that a timer of Node.js can wait at most. A longer one would fire at once. */
+/** The longest delay that `setTimeout` supports. A longer one would fire immediately. */
 export const MAX_TIMER_MS = 2_147_483_647;
 
 /**
- * A new cluster that begins with the state of an earlier one (`restore`, `recover`) adds this to its revisions, leases
- * and sessions. So it never gives a number that the earlier cluster gave after that state. The last twelve digits stay
- * readable, and 2^53 has room for 9,000 such steps.
+ * `restore` and `recover` add this to revisions, lease ids and session ids, so that the new cluster never reuses a
+ * number that the old one issued after that state. The last twelve digits stay readable, and 2^53 allows 9,000 such
+ * steps.
  */
 export const NEW_CLUSTER_OFFSET = 1_000_000_000_000;
 
-/** Whether a revision stands for the empty store before the first change, perhaps of an earlier cluster. */
+/** Whether a revision is that of an empty store, possibly inherited from an earlier cluster. */
 export function isInitialRevision(rev: number): boolean {
   return rev % NEW_CLUSTER_OFFSET === 0;
 }

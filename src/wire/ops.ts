@@ -33,17 +33,24 @@ import {
 import { KEY_OPS, keyOps, operationsOf, txnConditions } from './key-ops.ts';
 
 /**
- * `node`: about the node asked. `read`: of the store. `change`: of the store, through the log from stage 4.
- * `watch`: of the store's changes, for as long as the connection lasts. `backup`: of the whole store, in many pieces.
- * `cluster`: of the cluster itself.
+ * - `node`: about the node that receives it.
+ * - `read`: reads the store.
+ * - `change`: writes to the store, through the log from stage 4 on.
+ * - `watch`: manages watches, which last as long as the connection.
+ * - `backup`: streams the whole store.
+ * - `cluster`: administers the cluster.
  */
 export type OpKind = 'node' | 'read' | 'change' | 'watch' | 'backup' | 'cluster';
 
 /**
- * What a user needs for an operation while access control is on. `none`: not even a login. `login`: no more than that.
- * `read`, `write`: a right to the `key` or `prefix` of the request, and to read the keys of its conditions; a request
- * without either is about all keys. `parts`: the rights of its operations and conditions. `cluster`: the right to manage
- * nodes and members. `backup`: the right to make backups. `all`: every right there is.
+ * What an operation requires while access control is on:
+ * - `none`: nothing.
+ * - `login`: any authenticated user.
+ * - `read`, `write`: that permission on the request's `key` or `prefix` (all keys if it has neither), and read
+ *   permission on the keys of its conditions.
+ * - `parts`: the permissions of its operations and conditions.
+ * - `cluster`, `backup`: that permission.
+ * - `all`: every permission.
  */
 export type Permission = 'none' | 'login' | 'read' | 'write' | 'parts' | 'cluster' | 'backup' | 'all';
 
@@ -57,10 +64,9 @@ interface OpBase {
   readonly example: string;
 }
 
-/** A change of the store. */
 interface WriteOp extends OpBase, LoggedOp {
   readonly kind: 'change';
-  /** Whether it always starts a time to live. Then the leader adds the time to the log entry. */
+  /** Whether it always starts a TTL, so that the leader has to timestamp its log entry. */
   readonly needsTime: boolean;
 }
 
@@ -76,8 +82,8 @@ export type Op = WriteOp | NonWriteOp;
 export const COMMON_FIELDS = { timeout: positive, forward: flag };
 
 /**
- * Fields that any change may have. With `session` and `seq` a change is applied once, even if it is sent again. `answered`
- * says that the client has the answers to all changes up to this `seq`, so that the cluster forgets them (thesis §6.3).
+ * Fields that any write may have. With `session` and `seq`, a write is applied exactly once even if it is retried.
+ * `answered` acknowledges the replies up to that `seq`, so that the cluster can drop them (thesis §6.3).
  */
 export const SESSION_FIELDS = {
   session: fromStage(6, fromLevel(1, positive)),
@@ -138,7 +144,7 @@ export const OPS = {
   hash: {
     kind: 'node',
     stage: 4,
-    // With the hash before and after a change, a guess at a value can be tested.
+    // The hashes before and after a write would let a user verify a guess at a value.
     right: 'read',
     about: 'hash: a checksum of the whole state; equal on all nodes that have applied the same entries',
     example: '{"op":"hash"}',
@@ -210,7 +216,7 @@ export const OPS = {
       'list [prefix, depth, values, limit, after, since, before, read]: keys in order, page by page (after = next), or by age',
     example: '{"op":"list","prefix":"/app/","depth":1}',
     required: KEY_OPS.list.required,
-    // Only a read has an order by age, so a log never does.
+    // Ordering by age is only for standalone reads, never in the log.
     optional: { ...KEY_OPS.list.optional, since: revision, before: revision, read: readMode },
   },
   range: {
@@ -221,7 +227,7 @@ export const OPS = {
       'range key [to, limit, by, desc, only, minMod, maxMod, minCreate, maxCreate, rev, read]: the keys from key up to (but without) to, in any order, and their number; with rev as they were then',
     example: '{"op":"range","key":"/app/","to":"/app0","by":"mod","desc":true,"limit":1}',
     required: KEY_OPS.range.required,
-    // A log never reads the past: nodes may have forgotten different parts of it.
+    // Logged commands never read past revisions, since nodes compact their history independently.
     optional: { ...KEY_OPS.range.optional, rev: revision, read: readMode },
   },
   txn: {
@@ -382,7 +388,7 @@ export const OPS = {
     stage: 5,
     right: 'all',
     level: 3,
-    // It does use a little memory. But an operator must be able to change rights while the store is full.
+    // It does use a little memory. But an operator must be able to change permissions while the store is full.
     addsData: false,
     needsTime: false,
     about:
@@ -588,13 +594,13 @@ export const OP_ALIASES: ReadonlyMap<string, OpName> = new Map<string, OpName>([
   ['ls', 'list'],
 ]);
 
-/** Whether an operation may change something. Then its outcome is unknown if the answer is lost. */
+/** Whether an operation has side effects, so that its outcome is unknown if the reply is lost. */
 export function isMutating(op: OpName): boolean {
   const { kind } = OPS[op];
   return kind === 'change' || kind === 'cluster';
 }
 
-/** The names of the operations that a node of this stage answers. */
+/** The operations that a node of this stage supports. */
 export function opsOfStage(stage: number): OpName[] {
   return (Object.keys(OPS) as OpName[]).filter(name => OPS[name].stage <= stage);
 }
@@ -618,7 +624,7 @@ type RequestOfKind<Kind extends OpKind> = {
 
 export type ReadRequest = RequestOfKind<'read'>;
 export type WriteRequest = RequestOfKind<'change'>;
-/** A change that the stages before the log have, too. */
+/** The writes that exist before stage 4. */
 export type KeyWrite = {
   [Name in OpName]: (typeof OPS)[Name] extends { kind: 'change'; stage: 0 | 1 | 2 | 3 }
     ? RequestOf<Name>
@@ -636,7 +642,7 @@ export function isKeyWrite(request: Request): request is KeyWrite {
   return kind === 'change' && stage < 4;
 }
 
-/** Whether a change may add data: a transaction does when one of its operations does. */
+/** Whether a write may add data. A transaction does if any of its operations does. */
 export function addsData(request: WriteRequest): boolean {
   if (request.op !== 'txn') return OPS[request.op].addsData;
   return operationsOf(request).some(({ op }) => KEY_OPS[op].addsData);

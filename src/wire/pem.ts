@@ -12,7 +12,7 @@ export interface NamedFile {
 /** A certificate with its key, as TLS needs them. */
 export interface KeyPair {
   readonly certificate: X509Certificate;
-  /** The certificates of intermediate authorities that are in the same file. */
+  /** The intermediate CA certificates in the same file. */
   readonly intermediates: readonly X509Certificate[];
   /** In PEM format: the certificate first, as TLS sends it, and then the intermediate ones. */
   readonly cert: string;
@@ -24,7 +24,7 @@ interface PemBlock {
   readonly label: string;
   /** The text as it is in the file, from its first line to its last. */
   readonly text: string;
-  /** The line where it begins. */
+  /** The line where it starts. */
   readonly line: number;
 }
 
@@ -33,7 +33,7 @@ const PRIVATE_KEY_LABEL = /PRIVATE KEY$/;
 
 /**
  * The certificates in a PEM file. Text around them is allowed, and a newline between them is not necessary. Throws
- * BAD_REQUEST that names the file if it has no certificate, or a damaged one.
+ * BAD_REQUEST that names the file if it has no certificate, or a corrupt one.
  */
 export function parseCertificates({ name, content }: NamedFile): X509Certificate[] {
   const { X509Certificate } = process.getBuiltinModule('node:crypto');
@@ -89,17 +89,14 @@ export function toPem(certificates: readonly X509Certificate[]): string {
   return certificates.map(candidate => candidate.toString()).join('');
 }
 
-/**
- * The certificates from the first one up to an authority that signed itself, which TLS needs in order to trust the first.
- * Undefined if the authorities and the intermediate certificates do not lead there.
- */
+/** Builds the chain from the first certificate up to a trusted self-signed root; undefined if there is none. */
 export function trustChain(
   chain: readonly X509Certificate[],
   intermediates: readonly X509Certificate[],
   authorities: readonly X509Certificate[],
 ): readonly X509Certificate[] | undefined {
   const last = chain.at(-1);
-  // An authority may have renewed its own certificate with the same key. The certificate that ends last counts.
+  // A CA may have renewed its certificate with the same key. Prefer the one that expires last.
   const issuers = [...authorities, ...intermediates].sort(
     (a, b) => certificateExpiry(b) - certificateExpiry(a),
   );
@@ -114,8 +111,8 @@ export function trustChain(
 }
 
 /**
- * The settings of TLS connections. OpenSSL may refuse a certificate for a reason of its own, such as a short key. Then this
- * throws BAD_REQUEST with the name of its file.
+ * Creates a TLS context. Throws BAD_REQUEST with the file name if OpenSSL rejects the certificate, for example for a
+ * short key.
  */
 export function secureContext(options: SecureContextOptions, certName: string): SecureContext {
   try {
@@ -138,7 +135,7 @@ export function isSignedBy(certificate: X509Certificate, issuer: X509Certificate
 export function describeInvalidPeriod(certificate: X509Certificate): string | undefined {
   const validFromMs = Date.parse(certificate.validFrom);
   if (certificateExpiry(certificate) < Date.now())
-    return `ended on ${formatDay(certificateExpiry(certificate))}`;
+    return `expired on ${formatDay(certificateExpiry(certificate))}`;
   return validFromMs > Date.now() ? `is valid only from ${formatDay(validFromMs)} on` : undefined;
 }
 
@@ -151,7 +148,7 @@ export function formatDay(time: number): string {
   return new Date(time).toISOString().slice(0, 10);
 }
 
-/** Refuses a file with a message that names it. `why` says what is wrong with it, and what to do. */
+/** `reason` says what is wrong with the file, and what to do. */
 export function rejectFile(name: string, reason: string): never {
   rejectRequest('BAD_REQUEST', `${name} cannot be used: ${reason}`, { why: reason });
 }
@@ -199,7 +196,7 @@ function describeLabel(label: string): string {
   return CERTIFICATE_LABEL.test(label) ? 'certificate' : label.toLowerCase();
 }
 
-/** Binary formats by the hex digits of their first element, and the command of openssl that converts each to PEM. */
+/** Binary formats by the hex prefix of their first element, and the openssl command that converts each to PEM. */
 const BINARY_FORMATS: readonly (readonly [beginning: string, what: string, command: string])[] = [
   ['020103', 'a PKCS#12 file', 'pkcs12 -nodes'],
   ['02', 'a key in DER format', 'pkey -inform DER'],
@@ -207,7 +204,7 @@ const BINARY_FORMATS: readonly (readonly [beginning: string, what: string, comma
   ['', 'in DER format', 'x509 -inform DER'],
 ];
 
-/** Refuses a file that is an ASN.1 sequence: 0x30, and then its length in one byte or in several. */
+/** Rejects a file that is an ASN.1 sequence: 0x30, and then its length in one byte or in several. */
 function rejectBinaryFormat(name: string, content: Uint8Array): void {
   const [type, length = 0] = content;
   const isLongForm = length >= 0x80;

@@ -23,7 +23,7 @@ export function outcomeOfError(error: unknown): Outcome {
 }
 
 /**
- * Makes a reply line, without its newline. It begins with the `id` of the request, if there was one. The fields are
+ * Makes a reply line, without its newline. It starts with the `id` of the request, if there was one. The fields are
  * written one by one, which takes half the time of `JSON.stringify`, since most of them are numbers.
  */
 export function encodeReply(id: RequestId | null | undefined, outcome: Outcome): string {

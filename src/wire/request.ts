@@ -21,12 +21,12 @@ const BARE_WORDS: ReadonlySet<string> = new Set(['help', 'ping', 'status', 'quit
 
 type Input = Record<string, unknown>;
 
-/** A line that was read: a request, or a failure to answer. `id` is repeated in the reply. */
+/** A parsed line: a request, or the failure to reply with. `id` is echoed in the reply. */
 export type ParsedLine =
   | { readonly request: Request; readonly id: RequestId | undefined }
   | { readonly failure: RaftlineError['failure']; readonly id: RequestId | null | undefined };
 
-/** Reads a line of a client, at a node of this stage. Never throws. */
+/** Never throws for bad input. */
 export function parseRequestLine(line: string, stage: number): ParsedLine {
   let id: RequestId | null | undefined = null;
   try {
@@ -44,8 +44,8 @@ export function parseRequestLine(line: string, stage: number): ParsedLine {
 }
 
 /**
- * Whether a line is the first line of an HTTP request. A web page has made a browser send it, so nothing on this
- * connection may be carried out. The method can be any token of RFC 9110, and the path can be long.
+ * Whether a line is an HTTP request line. A web page may have made a browser send it (cross-protocol scripting), so
+ * nothing on this connection may be executed. The method can be any RFC 9110 token, and the path can be long.
  */
 export function isHttp(line: string): boolean {
   const space = line.indexOf(' ');
@@ -59,7 +59,7 @@ export function isHelpWord(line: string): boolean {
   return line.length < 64 && trimJsonSpace(line) === 'help';
 }
 
-/** Whether a line begins like a JSON request. Then it is not blank, no word like `ping`, and not HTTP. */
+/** Whether a line starts like a JSON request. Then it is not blank, no word like `ping`, and not HTTP. */
 export function startsLikeObject(line: string): boolean {
   return line.startsWith('{');
 }
@@ -90,7 +90,7 @@ function parseInput(line: string): Input {
   try {
     input = JSON.parse(line);
   } catch {
-    // Errors are written down in many places, where nobody looks for a password.
+    // Errors end up in logs, so a line that may contain a password is not quoted.
     const subject = /password/i.test(line) ? 'the line' : excerpt(trimJsonSpace(line), 40);
     const looksLikeJson = /^[\s\p{Cf}]*[{["]/u.test(line);
     const reason = looksLikeJson ? describeJsonFault(line) : `: ${usageHint(line)}`;
@@ -148,7 +148,7 @@ export function checkRequest(input: Input, stage: number): Request {
   const schema = OP_SCHEMAS.get(input.op);
   if (schema === undefined || schema.spec.stage > stage) rejectUnknownOp(input.op, stage);
   const { op, spec, fields } = schema;
-  input.op = op; // the same text, but V8 compares this one by its address
+  input.op = op; // the interned string, which V8 compares by address
   for (const name in input) {
     const content = input[name];
     if (typeof content === 'object' && !isWithinDepth(content, LIMITS.nesting - 1)) {
@@ -176,8 +176,8 @@ export function checkRequest(input: Input, stage: number): Request {
 }
 
 /**
- * Refuses a change that would be too long as a line of the log. The log may write it longer than the client did:
- * `9e15` has sixteen digits there, and text from gRPC needs escapes. Followers could never accept such a line.
+ * Rejects a write that would be too long as a log record, which followers could never accept. The record can be
+ * longer than the request: `9e15` becomes sixteen digits, and strings from gRPC need escapes.
  */
 function checkSize(request: WriteRequest): void {
   if (maxJsonBytesOf(request) <= LIMITS.line || jsonBytesOf(request) <= LIMITS.line) return;
@@ -252,14 +252,14 @@ function checkWatch({ key, prefix, cluster, from, prev }: RequestOf<'watch'>): v
     rejectRequest('BAD_REQUEST', 'watch needs one of "key", "prefix" and "cluster": true', { field: 'key' });
   }
   if (cluster !== undefined && (from ?? prev) !== undefined) {
-    const message = 'a watch of the cluster begins with its present state, so it has no "from" and no "prev"';
+    const message = 'a watch of the cluster starts with its current state, so it has no "from" and no "prev"';
     rejectRequest('BAD_REQUEST', message, { field: from === undefined ? 'prev' : 'from' });
   }
 }
 
 function checkSessionFields({ op, session, seq, answered }: WriteRequest): void {
   if (answered !== undefined && !(seq !== undefined && answered < seq)) {
-    const message = `"answered" is the seq up to which the client has all answers, so it is below the "seq" of this ${op}`;
+    const message = `"answered" is the seq up to which the client has all replies, so it is below the "seq" of this ${op}`;
     rejectRequest('BAD_REQUEST', message, { field: 'answered' });
   }
   if ((session === undefined) === (seq === undefined)) return;

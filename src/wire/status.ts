@@ -10,10 +10,10 @@ export type Role = 'single' | 'uninitialised' | 'learner' | 'follower' | 'candid
 export const STALLS = ['disk', 'apply', 'replication', 'commit'] as const;
 export type Stall = (typeof STALLS)[number];
 
-/** A member of the cluster, as seen by the node that answers. */
+/** A member of the cluster, as seen by the responding node. */
 export interface MemberStatus extends NodeAddress {
   readonly role: 'voter' | 'learner';
-  /** Only from the leader, once the member has answered it: the index of the last log entry that it is known to have. */
+  /** Only from the leader, once the member has responded to it: the member's match index. */
   readonly match?: number;
   /** Like `match`: the number of log entries that the member still lacks. */
   readonly lag?: number;
@@ -21,9 +21,9 @@ export interface MemberStatus extends NodeAddress {
   readonly active?: boolean;
   /** Only from the leader: set while the member responds, but stores none of the entries that it lacks. */
   readonly stuck?: boolean;
-  /** Only from the leader, while the member is connected: the highest log format level that its version supports. */
+  /** Only from the leader, while the member is connected: the highest feature level that its version supports. */
   readonly level?: number;
-  /** Where it answers the clients of etcd, as `http://10.0.0.1:2379`; if it does, and this node knows it. */
+  /** The URL of its etcd API, such as `http://10.0.0.1:2379`, if it has one and this node knows it. */
   readonly etcd?: string;
 }
 
@@ -41,13 +41,13 @@ export interface Status {
   readonly cluster: string | null;
   /** From stage 4: the id of the node's data directory. */
   readonly instance?: string;
-  /** From stage 4: tells the cluster from another that began with the same list of nodes. */
+  /** From stage 4: distinguishes the cluster from others that were bootstrapped from the same node list. */
   readonly origin?: string;
-  /** From stage 4: the log format level that the cluster uses. It rises once every member was upgraded. */
+  /** From stage 4: the cluster's feature level. It rises once every member has been upgraded. */
   readonly level?: number;
   /**
-   * Set while an operator holds the level, so that the nodes can go back to the earlier version: since when, in
-   * milliseconds since 1970, and the operations and fields that are refused until it is released.
+   * Set while an operator holds the feature level to allow a rollback: since when, in milliseconds since the epoch,
+   * and the operations and fields that are rejected until it is released.
    */
   readonly hold?: { readonly since: number; readonly refused: readonly string[] };
   readonly stage: number;
@@ -56,7 +56,7 @@ export interface Status {
   readonly removed?: boolean;
   /** Set while the node has no cluster, because it has lost its data: it has no vote until it has joined again. */
   readonly lost?: boolean;
-  /** What a person has to do about this node, in words: it was removed, or its disk is full, for example. */
+  /** A message for the operator, for example that the node was removed or that its disk is full. */
   readonly notice?: string;
   /** Set while something has made no progress for several seconds. `notice` has the details. */
   readonly stalled?: readonly Stall[];
@@ -79,7 +79,7 @@ export interface Status {
   readonly watches: number;
   /** Seconds since the node was started. */
   readonly uptime: number;
-  /** At a node that waits to begin a cluster with others: those that it waits for, and itself. */
+  /** At a node that waits to start a cluster with others: those that it waits for, and itself. */
   readonly members: readonly MemberStatus[];
 }
 
@@ -103,7 +103,7 @@ export const EMPTY_LOG: LogStatus = {
   snapshot: { index: 0, term: 0, bytes: 0 },
 };
 
-/** At the leader: how many voters it can lose, of those that it hears. Below 0 it hears no majority. */
+/** How many more voters the cluster can lose, given a leader's member list. Negative if it has no quorum. */
 export function tolerableFailures(members: readonly MemberStatus[]): number {
   const voters = members.filter(({ role }) => role === 'voter');
   const activeVoters = voters.filter(({ active }) => active !== false).length;
@@ -111,8 +111,8 @@ export function tolerableFailures(members: readonly MemberStatus[]): number {
 }
 
 /**
- * The lab asks a node for regular reports, from which it draws the picture. The interval is in milliseconds; 0: no
- * reports. `Look` and `Report` use the channel between a process and its child, and are not part of the line protocol.
+ * The lab's request for periodic reports, sent over the IPC channel to a child process. `every` is in milliseconds; 0
+ * stops them.
  */
 export interface ReportRequest {
   readonly raftline: 'look';
@@ -123,7 +123,7 @@ export interface ReportRequest {
   readonly pace: number;
 }
 
-/** What is new since the last report of a node. */
+/** What has changed since a node's last report. */
 export interface NodeReport {
   readonly raftline: 'report';
   /** A `NodeView`, if it has changed. */

@@ -1,6 +1,6 @@
 import { rejectRequest } from './errors.ts';
 
-/** The encodings that begin with a byte-order mark. Editors and PowerShell on Windows write them. */
+/** The encodings that start with a byte-order mark. Editors and PowerShell on Windows write them. */
 const BYTE_ORDER_MARKS: readonly (readonly [encoding: string, ...mark: readonly number[]])[] = [
   ['utf-8', 0xef, 0xbb, 0xbf],
   ['utf-16le', 0xff, 0xfe],
@@ -10,16 +10,15 @@ const BYTE_ORDER_MARKS: readonly (readonly [encoding: string, ...mark: readonly 
 /** How many bytes are looked at to recognise UTF-16 without a byte-order mark. */
 const SAMPLE_BYTES = 512;
 
-/** How a text was saved, and its bytes without the byte-order mark. */
+/** How a string was saved, and its bytes without the byte-order mark. */
 interface EncodedText {
   readonly encoding: string;
   readonly content: Uint8Array;
 }
 
 /**
- * The text of a file, without its byte-order mark. The file is UTF-8, or has a byte-order mark that names another
- * encoding. Line ends stay as they are. Throws BAD_REQUEST with the name of the file and the line if the file is not
- * text, so that no U+FFFD replaces a character of the user.
+ * Decodes a text file as UTF-8, or in the encoding that its byte-order mark names. Line endings are preserved. Throws
+ * BAD_REQUEST with the file name and line for invalid bytes, instead of substituting U+FFFD.
  */
 export function decodeTextFile(bytes: Uint8Array, name: string): string {
   const { encoding, content } = detectEncoding(bytes, name);
@@ -27,7 +26,7 @@ export function decodeTextFile(bytes: Uint8Array, name: string): string {
 }
 
 /**
- * The text of an input in pieces, as they arrive, decoded like a file by `decodeTextFile`. A piece never ends within a
+ * The text of an input in chunks, as they arrive, decoded like a file by `decodeTextFile`. A chunk never ends within a
  * character. `name` is for error messages.
  */
 export async function* decodeText(input: AsyncIterable<Uint8Array>, name: string): AsyncGenerator<string> {
@@ -54,8 +53,8 @@ export async function* decodeText(input: AsyncIterable<Uint8Array>, name: string
 }
 
 /**
- * The lines of an input, decoded like a file, without their ends: a line feed, or a carriage return before it. Throws if
- * a line has more than `longest` characters, so that the input does not have to fit into the memory.
+ * Streams the decoded lines of an input, without their LF or CRLF. Throws for a line longer than `maxLength`, which
+ * bounds memory use.
  */
 export async function* textLines(
   input: AsyncIterable<Uint8Array>,
@@ -152,7 +151,7 @@ function rejectEncoding(name: string, encoding: string): never {
   rejectRequest('BAD_REQUEST', `${name} is ${encoding}; save it as UTF-8`);
 }
 
-/** Names the line of the first byte that is not UTF-8. `first` is the line where these bytes begin. */
+/** Names the line of the first invalid byte. `firstLine` is the line on which these bytes start. */
 function rejectInvalidUtf8(bytes: Uint8Array, name: string, firstLine: number): never {
   let line = firstLine;
   for (let from = 0; from < bytes.length; line += 1) {

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
-/** The folder of this package's package.json, and the version there. The built program can be in any folder below. */
+/** The directory of this package's package.json, and the version there. The built program can be in any directory below. */
 export const PACKAGE = findPackage();
 
 export const VERSION: string = PACKAGE.version;

@@ -359,7 +359,7 @@ describe('the command line', () => {
       const [status] = await once(child, 'close');
       expect({ status, err }, args.join(' ')).to.deep.equal({
         status: 3,
-        err: 'raftline: standard output finds the disk full (ENOSPC): free some space, and run this again\n',
+        err: 'raftline: standard output cannot be written, because the disk is full (ENOSPC): free some space, and run this again\n',
       });
     }
   });
@@ -422,7 +422,7 @@ describe('the command line', () => {
     expect(err).to.include('RAFTLINE_ADDRESS: "bad" is not an address');
     const { err: other } = await raftline(['ping'], { env: { RAFTLINE_TLS_CA: '/none' } });
     expect(other).to.equal(
-      `raftline: RAFTLINE_TLS_CA: ${resolve('/none')} is not there (ENOENT): check the name\n`,
+      `raftline: RAFTLINE_TLS_CA: ${resolve('/none')} does not exist (ENOENT): check the name\n`,
     );
   });
 

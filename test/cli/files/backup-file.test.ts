@@ -121,7 +121,9 @@ describe('the file that raftline backup writes', function () {
     symlinkSync('/dev/full', join(folder, 'full'));
     const full = await backUp(join(folder, 'full'));
     expect(full).to.include({ status: 2, out: '' });
-    expect(full.err).to.include('backup: ').and.include('/full finds the disk full (ENOSPC)');
+    expect(full.err)
+      .to.include('backup: ')
+      .and.include('/full cannot be written, because the disk is full (ENOSPC)');
   });
 
   it('a backup to standard output prints nothing else there', async () => {
@@ -163,8 +165,8 @@ describe('the file that raftline backup writes', function () {
     for (const [path, words] of [
       [folder, `backup: ${folder} is a directory: name a file`],
       [`${file}/`, `backup: ${file}/ does not name a file`],
-      [join(folder, 'none', 'a'), `${join(folder, 'none')} is not there (ENOENT)`],
-      [join(folder, 'circle'), 'circle leads in a circle of symbolic links (ELOOP)'],
+      [join(folder, 'none', 'a'), `${join(folder, 'none')} does not exist (ENOENT)`],
+      [join(folder, 'circle'), 'circle has too many levels of symbolic links (ELOOP)'],
       [join(folder, 'a'.repeat(300)), 'has a name that is too long (ENAMETOOLONG)'],
     ] as const) {
       const { status, err } = await backUp(path);
@@ -337,7 +339,7 @@ describe('raftline backup --check', () => {
       [lines.slice(0, 4).join('\n'), 'it ends before its last record'],
       [gzipSync(whole).subarray(0, 200), 'is a damaged gzip file: unexpected end of file'],
       ['', 'is empty'],
-      ['a: 1\n', 'does not begin like a backup: is it another file?'],
+      ['a: 1\n', 'does not look like a backup: is it the right file?'],
       ['{"key":"/a","value":"b"}\n', 'is what raftline export prints: use raftline import'],
     ] as const) {
       writeFileSync(file, content);
@@ -348,6 +350,6 @@ describe('raftline backup --check', () => {
     }
     const missing = await runInProcess(['backup', '--check', join(folder, 'none')]);
     expect(missing).to.include({ status: 2, out: '' });
-    expect(missing.err).to.include('none is not there (ENOENT)');
+    expect(missing.err).to.include('none does not exist (ENOENT)');
   });
 });

@@ -266,7 +266,7 @@ describe('raftline restore', function () {
       expect(missing).to.deep.equal({
         status: 2,
         out: '',
-        err: `raftline: restore: ${join(folder, 'none')} is not there (ENOENT): check the name\n`,
+        err: `raftline: restore: ${join(folder, 'none')} does not exist (ENOENT): check the name\n`,
       });
       const stranger = await raftline([
         'restore',

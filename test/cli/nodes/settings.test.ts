@@ -164,7 +164,7 @@ describe('the settings of serve', () => {
     expect(() => flags([], { RAFTLINE_TICK: 'soon' })).to.throw(
       /^RAFTLINE_TICK: serve: --tick must be a number of milliseconds \(at least 1/,
     );
-    expect(() => flags(['--config', file])).to.throw(/--config .*raftline.conf is not there/);
+    expect(() => flags(['--config', file])).to.throw(/--config .*raftline.conf does not exist/);
     for (const flag of Object.keys(serve.flags)) expect(envVariableFor(flag)).to.match(/^RAFTLINE_[A-Z_]+$/);
   });
 

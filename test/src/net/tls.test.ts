@@ -253,7 +253,7 @@ describe('TLS', () => {
           certificates.path('app.crt'),
           ' cannot be used: its certificate is for a user',
         ],
-        [{ cert: next.path('none.crt') }, next.path('none.crt'), ' is not there (ENOENT)'],
+        [{ cert: next.path('none.crt') }, next.path('none.crt'), ' does not exist (ENOENT)'],
       ];
       for (const [tls, file, why] of wrong)
         expect(() => certificates.security('n1', tls)).to.throw(`${file}${why}`);
@@ -308,7 +308,7 @@ describe('TLS', () => {
         const client = await own.connect(node.address);
         const { notice = '' } = await client.request('status');
         await client.close();
-        return /n1\.crt cannot be used: its certificate ended on .*\. The earlier content stays in use at n1$/.test(
+        return /n1\.crt cannot be used: its certificate expired on .*\. The earlier content stays in use at n1$/.test(
           notice,
         );
       });

@@ -100,7 +100,7 @@ describe('stage 8: the first handshake between two nodes', () => {
     node.startCluster([{ id: 'n1', address: '127.0.0.1:7001' }]);
     expect(node.status.notice).to.equal(undefined);
     disk.room = 0; // it has yet to vote for itself
-    await eventually('it says so', () => /^n1 takes no changes, since its disk is full/.test(notice()));
+    await eventually('it says so', () => /^n1 accepts no writes, since its disk is full/.test(notice()));
     relieve();
     await eventually('it says so no more', () => notice() === '');
   });

@@ -19,14 +19,14 @@ describe('explaining invalid JSON', () => {
     ['a missing bracket', '{"a":[1', 7, 'the closing ] is missing'],
     ['a wrong bracket', '{"a":1]', 6, 'closes another kind'],
     ['a missing quote', '{"a":"b}', 5, 'has no closing quote'],
-    ['a path of Windows', '{"a":"C:\\data"}', 8, 'a backslash in a text is written twice'],
-    ['a tab in a text', '{"a":"b\tc"}', 7, 'is written \\n or \\t'],
+    ['a path of Windows', '{"a":"C:\\data"}', 8, 'a backslash in a string must be escaped'],
+    ['a tab in a text', '{"a":"b\tc"}', 7, 'must be written as \\n or \\t'],
     ['a number with a zero in front', '{"a":007}', 5, 'JSON has no such number'],
     ['a number that begins with a point', '{"a":.5}', 5, 'JSON has no such number'],
     ['a comment', '{"a":1} // b', 8, 'JSON has no comments'],
     ['a comment in an object', '{\n  // b\n  "a":1}', 4, 'JSON has no comments'],
     ['a comment before it', '// b', 0, 'JSON has no comments'],
-    ['a word of another language', '{"a":None}', 5, 'a text needs "double quotes"'],
+    ['a word of another language', '{"a":None}', 5, 'a string needs "double quotes"'],
     ['nothing', '', 0, 'a value is missing'],
   ];
   for (const [title, text, at, why] of faults)

@@ -152,7 +152,7 @@ describe('the chain of a certificate', () => {
     const leaf = await issueCertificate('leaf', { issuer: old });
     const chain = trustChain([leaf.parsed], [], [old.parsed, renewed.parsed]);
     expect(chain?.at(-1)).to.equal(renewed.parsed);
-    expect(describeInvalidPeriod(old.parsed)).to.match(/^ended on \d{4}-\d\d-\d\d$/);
+    expect(describeInvalidPeriod(old.parsed)).to.match(/^expired on \d{4}-\d\d-\d\d$/);
     expect(describeInvalidPeriod(renewed.parsed)).to.equal(undefined);
     expect(describeInvalidPeriod((await issueCertificate('early', { from: 2 })).parsed)).to.match(
       /^is valid only from /,
