@@ -26,19 +26,16 @@ import type { DialledAddress } from './link.ts';
 import { basicAuthHeader, type Login } from './login.ts';
 import type { ClientTls } from './tls.ts';
 
-/** Milliseconds that a call may take beyond the time limit of its request, since the answer of the node says more. */
+/** Extra time beyond a request's timeout, because the node's reply is more informative than a local deadline. */
 const DEADLINE_GRACE_MS = 1_000;
-/** The most bytes of a reply or a push. A revision comes as one message, however many keys it removed. */
+/** A revision arrives as one message, however many keys it removed. */
 const MAX_REPLY_BYTES = 268_435_456;
-/**
- * The longest deadline in milliseconds. gRPC rounds it up to whole seconds, and a node would take more than a timer can
- * wait for no time at all.
- */
+/** gRPC rounds a deadline up to whole seconds, and a node would treat one that overflows a timer as already expired. */
 const MAX_DEADLINE_MS = 2_147_483_000;
-/** Milliseconds without data after which the client sends a ping, and in which the node has to answer it. */
+/** The keep-alive ping interval, which is also its timeout. */
 const KEEPALIVE_INTERVAL_MS = 10_000;
 const KEEPALIVE_TIMEOUT_MS = 5_000;
-/** Requests are checked as for the last stage. A node of an earlier stage refuses what it does not have. */
+/** Requests are checked as for the last stage. A node of an earlier stage rejects what it does not support. */
 const ANY_STAGE = Number.POSITIVE_INFINITY;
 
 // The client reports connection errors itself.
@@ -167,7 +164,7 @@ export class GrpcCalls {
     };
   }
 
-  /** Yields the messages of a stream, and reads no faster than the caller takes them. Throws if the stream is refused. */
+  /** Yields the messages of a stream, and reads no faster than the caller takes them. Throws if the stream is rejected. */
   async *iterateStream(request: Request): AsyncGenerator<Fields, void, void> {
     const call = prepareCall(request);
     if ('failure' in call) {
@@ -224,7 +221,7 @@ export class GrpcCalls {
     );
   }
 
-  /** A call ended without a reply: the node refused it, or there is no connection. */
+  /** A call ended without a reply: the node rejected it, or there is no connection. */
   #handleCallError(error: ServiceError, onFailure: (reason: Failure) => void): void {
     const reason = failureOf(error);
     if (reason !== undefined) onFailure(reason);
@@ -236,7 +233,7 @@ export class GrpcCalls {
 function failureOf({ code, details, metadata }: ServiceError): Failure | undefined {
   return (
     failureFromTrailers(details, name => metadata.get(name)[0]?.toString()) ??
-    // grpc-js itself refuses messages that are too long for the node.
+    // grpc-js itself rejects messages that are too long for the node.
     failureFromGrpcStatus(code, details)
   );
 }

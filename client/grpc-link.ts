@@ -9,18 +9,17 @@ import type { Login } from './login.ts';
 import { performance, setImmediate } from './timers.ts';
 import type { ClientTls } from './tls.ts';
 
-/** The most bytes that the connection takes at once. */
 const WRITE_CAPACITY_BYTES = 1_048_576;
-/** The most pending calls of a connection. It takes no further requests until some have ended. */
+/** The backpressure threshold. */
 const MAX_IN_FLIGHT_CALLS = 1_024;
 
 /** Why gRPC could not be loaded, as text that follows the address. */
 function describeLoadFailure({ code, message }: NodeJS.ErrnoException): string {
   // The package with the client alone does not install gRPC.
   if (code?.endsWith('MODULE_NOT_FOUND') && message.includes('@grpc/'))
-    return 'cannot be asked, since gRPC is not installed: run npm install @grpc/grpc-js @grpc/proto-loader';
+    return 'cannot be contacted, because gRPC is not installed: run npm install @grpc/grpc-js @grpc/proto-loader';
   const hint = 'if a bundler has built this program, make raftline an external package there';
-  return `cannot be asked, since gRPC could not be loaded (${message}): ${hint}`;
+  return `cannot be contacted, because gRPC could not be loaded (${message}): ${hint}`;
 }
 
 type RequestLine = Request & { readonly id: number; readonly watch?: number };

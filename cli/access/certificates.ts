@@ -35,9 +35,8 @@ import { quoteIfNeeded } from '../program/output.ts';
  */
 const ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' };
 const DAY_MS = 86_400_000;
-/** Days for which the authority is valid. */
 const CA_VALIDITY_DAYS = 3_650;
-/** Milliseconds by which the clock of another machine may be behind. */
+/** Certificates are backdated by this much, to tolerate clock skew. */
 const CLOCK_SKEW_MS = 3_600_000;
 
 export interface CertificateOptions {
@@ -48,8 +47,8 @@ export interface CertificateOptions {
 }
 
 /**
- * Creates certificates for these nodes and users in a folder. They are signed by the authority in that folder, which is
- * created if necessary. Without nodes and users, renews all certificates in the folder. Returns the names in them.
+ * Creates certificates for these nodes and users, signed by the directory's CA, which is created if necessary. Without
+ * nodes and users, renews all certificates in the directory. Returns their subject names.
  */
 export async function makeCertificates(
   directory: string,
@@ -96,11 +95,11 @@ export async function makeCertificates(
   return subjects.map(({ name }) => name);
 }
 
-/** The owner of a certificate. For a user there are no host names. */
+/** The subject of a certificate. A user has no host names. */
 interface Subject {
   readonly name: string;
   readonly names: readonly JsonGeneralName[];
-  /** True for a copy of an authority, such as the earlier one while it is replaced. */
+  /** True for a CA certificate, such as the old one during a CA rotation. */
   readonly isAuthority?: boolean;
 }
 
@@ -130,7 +129,7 @@ function assertNameAvailable(directory: string, { name, names }: Subject): void 
   );
 }
 
-/** The owners of the certificates in a folder. */
+/** The subjects of the certificates in a directory. */
 function readSubjects(directory: string): Subject[] {
   const problem = 'is not a certificate: remove it, and create it again with --nodes or --user';
   return readdirSync(directory)
@@ -192,7 +191,7 @@ async function readAuthority(directory: string): Promise<Authority> {
     );
   const key = readPemFile(path, parsePrivateKey, 'is no key that can sign: restore it from your copy');
   const problem = 'is not a certificate: restore it from a copy on any node';
-  // While an authority is replaced, the file has the earlier one as well.
+  // During a CA rotation, the file also contains the old CA.
   const matching = readPemFile(join(directory, 'ca.crt'), parseCertificates, problem).filter(candidate =>
     candidate.checkPrivateKey(key),
   );

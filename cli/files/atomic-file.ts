@@ -31,7 +31,7 @@ import { quoteIfNeeded } from '../program/output.ts';
 
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 
-/** The errors of a folder that takes no new files from this user. */
+/** Errors that mean that this user cannot create files in a directory. */
 const NOT_WRITABLE_CODES = ['EACCES', 'EPERM', 'EROFS'];
 
 interface CommitOptions {
@@ -41,22 +41,21 @@ interface CommitOptions {
 
 interface AtomicFileOptions {
   /**
-   * Whether to write into a file that cannot be replaced: one that is mounted by itself, as in a container, or whose folder
-   * takes no new files from this user. Its readers may see a part of the text, and nothing is left of it if the disk is full.
+   * Whether to overwrite in place a file that cannot be replaced, such as a single-file container mount or a file in a
+   * read-only directory. Readers may then see partial content, and a full disk loses the old content.
    */
   readonly mayOverwrite?: boolean;
 }
 
 /**
- * A file that gets its name only when it is complete. Until then it has a unique temporary name in the same folder. It is
- * removed if a signal ends the process.
+ * A file that is written under a unique temporary name in the same directory, and renamed when it is complete. It is
+ * removed if a signal terminates the process.
  */
 export class AtomicFile {
   readonly #path: string;
   readonly #mayOverwrite: boolean;
-  /** The temporary path. */
   readonly tempPath: string;
-  /** Whether the draft is in the folder of the file. Otherwise it is in the one for temporary files, and for this user only. */
+  /** Whether the temporary file is in the target's directory. Otherwise it is a private file in the temp directory. */
   readonly isInTargetDirectory: boolean;
   readonly #fd: number;
   readonly #onSignal = (signal: NodeJS.Signals) => {
@@ -77,7 +76,7 @@ export class AtomicFile {
       fd = openSync(tempPath, 'wx', mode);
       this.isInTargetDirectory = true;
     } catch (error) {
-      // ENOENT means that the folder does not exist: the file is created here.
+      // ENOENT means that the directory does not exist: the file is created here.
       const errorWithPath = Object.assign(error as Error, {
         path: errorCodeOf(error) === 'ENOENT' ? dirname(path) : path,
       });
@@ -100,7 +99,7 @@ export class AtomicFile {
     }
   }
 
-  /** Begins again with an empty file. */
+  /** Truncates the file. */
   restart(): void {
     ftruncateSync(this.#fd);
     this.#size = 0;
@@ -116,7 +115,7 @@ export class AtomicFile {
     fchmodSync(this.#fd, mode & 0o7777);
   }
 
-  /** The file is complete: gives it its name, and replaces an earlier file with that name. */
+  /** Renames the file into place. */
   commit({ isDurable = true }: CommitOptions = {}): void {
     // A signal has come in the meantime.
     if (!this.#isOpen) return;
@@ -134,7 +133,7 @@ export class AtomicFile {
     }
   }
 
-  /** Gives the draft its name, or returns false if the file has to be overwritten. */
+  /** Renames the temporary file, or returns false if the target must be overwritten in place. */
   #tryRename(): boolean {
     if (!this.isInTargetDirectory) return false;
     try {
@@ -169,10 +168,9 @@ function isWritable(path: string): boolean {
   }
 }
 
-/** Milliseconds for which the replacement of a file is tried that another program has open on Windows. */
+/** How long to retry replacing a file that another process has open on Windows. */
 const IN_USE_TIMEOUT_MS = 2_000;
 
-/** Gives a complete file its name, and replaces an earlier file with that name. */
 export function replaceFile(
   tempPath: string,
   path: string,
@@ -199,14 +197,11 @@ function resolveSymlinks(path: string): string {
   } catch {
     return path; // it is no link, which network drives of Windows say with other errors; opening it tells the rest
   }
-  // The path is not normalised: after a linked folder, `..` means the parent of the target.
+  // The path is not normalised: after a symlinked directory, `..` means the parent of the target.
   return resolveSymlinks(isAbsolute(link) ? link : `${dirname(path)}/${link}`);
 }
 
-/**
- * A draft with the new content of a file, or undefined if the file has it already. The file keeps its mode and its
- * owner.
- */
+/** Stages the new content of a file, or returns undefined if it is unchanged. The file keeps its mode and owner. */
 export function stageIfChanged(
   path: string,
   text: string,
@@ -227,7 +222,7 @@ export function stageIfChanged(
   }
 }
 
-/** Runs work with a file that the user has named. If the file or its data is wrong, the command line names another one. */
+/** Runs `work` on a file that the user named, and reports a missing or invalid file as a usage error. */
 export async function withFileErrors<T>(
   commandName: string,
   file: string,

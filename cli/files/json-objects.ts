@@ -11,16 +11,16 @@ export interface JsonObject {
 const END_OF_LIST = /^\s*\]\s*$/;
 
 /**
- * The objects of a JSON text that has them one after the other, or in a list. The text can be larger than the memory:
- * only one object of it is held, which has at most `longest` characters. Objects are found by their braces, and are not
- * parsed here. `end`: what follows the last item of a list.
+ * Streams the objects of a JSON text, which may be concatenated or in an array. Only one object of at most `maxChars`
+ * characters is held in memory. Objects are delimited by their braces, not parsed. `end` matches what follows the last
+ * item of an array.
  */
 export async function* jsonObjects(
   chunks: AsyncIterable<string>,
   maxChars: number,
   listEnd = END_OF_LIST,
 ): AsyncGenerator<JsonObject> {
-  /** What is not done yet, the line where it begins, and how far it was searched. */
+  /** The unconsumed input, its first line number, and how far it has been scanned. */
   let text = '';
   let line = 1;
   let offset = 0;
@@ -29,7 +29,7 @@ export async function* jsonObjects(
   /** What must stand before the next object; after the first it is known whether this is a list. */
   let expectedSeparator = /^\s*\[?\s*$/;
   let isList = false;
-  /** What stands for all before it, to find out what is wrong with a part. */
+  /** A stand-in for the preceding text, used to diagnose a syntax error in a fragment. */
   let syntheticPrefix = '';
   for await (const chunk of chunks) {
     text += chunk;

@@ -16,7 +16,9 @@ import { batchesOf } from '../keys/batches.ts';
 import { quoteIfNeeded } from '../program/output.ts';
 import { MIRRORS_PREFIX, type PrefixMapping } from './prefix-mapping.ts';
 
-/** How far a copy is. It is a key in the other cluster, and changes in the same revision as the copy. */
+/**
+ * The checkpoint of a copy. It is a key in the target cluster, written in the same transaction as the copied changes.
+ */
 export interface MirrorPosition {
   /** The prefix that is copied, and its cluster. */
   readonly from: string;
@@ -26,13 +28,12 @@ export interface MirrorPosition {
   readonly rev: number;
   /** How many changes of the next revision it has, too. A revision can be too large for one transaction. */
   readonly part?: number;
-  /** The copy is being compared with the original, and this has to begin again if it is interrupted. */
+  /** A full resync is in progress, and must restart if it is interrupted. */
   readonly comparing?: true;
   /** When it was written, by the clock of the mirror. */
   readonly at: string;
 }
 
-/** What a mirror has done since it began. */
 export interface MirrorProgress {
   rev: number;
   written: number;
@@ -42,19 +43,18 @@ export interface MirrorProgress {
 /** The copy cannot be made as the command line says. */
 export class MirrorConfigError extends Error {}
 
-/** Something is not as it should be for a moment, so the mirror begins again from its position. */
+/** A transient failure: the mirror restarts from its saved position. */
 class TransientMirrorError extends Error {}
 
-/** A cluster that was restored or recovered continues in the next block of so many revisions. */
+/** A restored or recovered cluster continues in the next block of this many revisions. */
 const RESTORE_REVISION_GAP = 1_000_000_000_000;
 /** Seconds after which another mirror may take over from one that was killed. */
 const LEADER_TTL_SECONDS = 5;
 /**
- * While other keys change, the position is written again after so many revisions. So the source still knows what happened
- * since when the mirror is started again.
+ * The position is also saved after this many unrelated revisions, so that it is still within the source's history when
+ * the mirror restarts.
  */
 const CHECKPOINT_INTERVAL_REVISIONS = 1_000;
-/** Updates that are written together, if they have arrived. */
 const MAX_BATCHED_UPDATES = 1_000;
 
 /** A change that waits to be written, and the position of the copy when it is. */
@@ -72,15 +72,14 @@ export interface Comparison {
   readonly removed: number;
 }
 
-/** What a mirror tells the people who run it. */
 export interface MirrorEvents {
-  /** Another mirror makes this copy, so this one waits. */
+  /** Another mirror is active, so this one stands by. */
   onWaiting(leaderName: string): void;
   /** The copy has all changes up to this revision, and the mirror goes on from there. */
   onResumed(rev: number): void;
   /** The whole prefix was compared, and the differences are written. */
   onResynced(changes: Comparison): void;
-  /** A cluster does not answer as it should. The mirror tries again. */
+  /** A cluster is unavailable, and the mirror retries. */
   onRetry(error: Error): void;
 }
 
@@ -142,7 +141,7 @@ export class Mirror {
     });
   }
 
-  /** Repeats work that fails because a cluster does not answer, until the signal is aborted. */
+  /** Retries work while a cluster is unavailable, until the signal is aborted. */
   async #retryUntilAborted(signal: AbortSignal, work: () => Promise<void>): Promise<void> {
     for (let failures = 1; !signal.aborted; failures += 1) {
       const { rev } = this.progress;
@@ -195,7 +194,7 @@ export class Mirror {
     const [sourceStatus, targetStatus] = await Promise.all([source.status(), target.status()]);
     const { cluster, origin } = sourceStatus;
     if (cluster === null || (origin === undefined && sourceStatus.stage >= FIRST_STAGE_WITH_ORIGIN))
-      throw new TransientMirrorError(`${source.address} has yet to hear from its cluster`);
+      throw new TransientMirrorError(`${source.address} has not heard from its cluster yet`);
     if (cluster === targetStatus.cluster && origin === targetStatus.origin) assertNoOverlap(prefix);
     this.#sourceIdentity = { from: prefix.from, cluster, origin };
     if (position === undefined) return false;
@@ -244,7 +243,7 @@ export class Mirror {
     }
   }
 
-  /** Makes the copy like the original, with as few changes as possible. */
+  /** Resyncs the copy with as few writes as possible. */
   async #resync(reset: ResetUpdate): Promise<void> {
     const { target, prefix, overwrites } = this.#options;
     const isFirst = this.#positionMod === 0;
@@ -283,8 +282,7 @@ export class Mirror {
   }
 
   /**
-   * Refuses a copy that lies in another one, or around it: whichever mirror compares would remove the keys of the other.
-   * `rev`: the revision of the source.
+   * Rejects nested copies, because each mirror's resync would remove the other's keys. `rev` is the source's revision.
    */
   #assertNoNestedMirror({ entries }: VisibleMirrors, rev: number): void {
     const { prefix } = this.#options;
@@ -353,10 +351,7 @@ async function* batchUpdates(
   }
 }
 
-/**
- * How many changes of the original a copy lacks. Undefined if the cluster no longer knows them all, so that the mirror
- * has to compare.
- */
+/** The replication lag in changes. Undefined if some have been compacted, so that the mirror must resync. */
 export async function countChangesSince(
   source: Client,
   prefix: PrefixMapping,
@@ -409,7 +404,7 @@ async function listEntries(target: Client, prefix: string): Promise<readonly Ent
   return entries;
 }
 
-/** What a read returns; undefined if the user has no right to it. */
+/** The result of a read, or undefined if permission is denied. */
 async function unlessDenied<T>(read: Promise<T>): Promise<T | undefined> {
   try {
     return await read;
@@ -427,7 +422,7 @@ function isRestored(rev: number, position: MirrorPosition): boolean {
   );
 }
 
-/** How far the copy of a prefix is. Undefined if there is none. */
+/** The saved position of a copy, if any. */
 export async function readPosition(
   target: Client,
   prefix: PrefixMapping,
@@ -454,7 +449,7 @@ function assertNoOverlap({ from, to }: PrefixMapping): void {
     );
 }
 
-/** Whether the mirror can go on later. It reads its position again, so the outcome of a change need not be known. */
+/** Whether the mirror can retry. It rereads its position, so the outcome of a write need not be known. */
 function isRetryable(error: unknown): error is Error {
   if (error instanceof TransientMirrorError) return true;
   return (

@@ -3,14 +3,13 @@ import { type FileHandle, open } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
-/** The most bytes of a pipe that are kept in memory. */
+/** Larger piped input is spilled to a temporary file. */
 const MAX_IN_MEMORY_BYTES = 16_777_216;
-/** Bytes of a copy that are read at once. */
 const READ_CHUNK_BYTES = 65_536;
 
 /**
- * An input that can be read several times: a file, or a copy of what came through a pipe. A large copy is in a
- * temporary file without a name, which the system removes when this process ends.
+ * An input that can be read several times: a file, or a copy of piped input. A large copy is kept in an unlinked
+ * temporary file, which the system removes when this process exits.
  */
 export class RepeatableInput {
   readonly #path: string;
@@ -56,7 +55,7 @@ export class RepeatableInput {
   }
 }
 
-/** Opens a temporary file that only this user can read, and removes its name. */
+/** Opens a temporary file that only this user can read, and unlinks it. */
 async function openUnlinkedTempFile(): Promise<FileHandle> {
   const directory = mkdtempSync(join(tmpdir(), 'raftline-'));
   try {

@@ -1,39 +1,38 @@
 import { sleep } from './context.ts';
 
-/** The longest value that is passed on, in characters. The next transaction repeats it in a condition. */
+/** Longer values are not passed on, because the next transaction repeats the value in a condition. */
 const MAX_SPECULATED_VALUE_CHARS = 1_024;
 
-/** The value that a key has if a transaction succeeds; null if it is absent then, and undefined if nobody can say. */
+/** The value of a key if a transaction commits; null if absent, and undefined if unknown. */
 type ExpectedValue = string | null | undefined;
 
-/** Transactions that read one key, each of them from the one before. Only the first has asked the store. */
+/** A chain of transactions that each read one key from their predecessor. Only the first reads from the store. */
 interface Chain {
   last: Promise<ExpectedValue>;
 }
 
 /**
- * Speculative reads: a transaction that has collided reads what another transaction of this client has sent, and does not
- * wait until it is committed. So all that collide reach the nodes together, in one chain, and not one in each round trip.
- * Every transaction has the condition that its keys have the values that it has read. If one in a chain fails, all behind it
- * fail as well, and are tried again.
+ * Speculative reads: a transaction that has conflicted reads the values that another transaction of this client has
+ * sent, without waiting for its commit. Contending transactions are thus pipelined in a chain, instead of committing
+ * one per round trip. Each is conditional on the values that it read, so if one fails, all its successors fail and are
+ * retried.
  */
 export class Speculation {
   readonly #chains = new Map<string, Chain>();
 
   /**
-   * For one run of a transaction. It takes its place at all `keys` that the last run has read, at once: so of two transactions
-   * the same one comes first at each key, and they never wait for each other. `patience` is how many milliseconds it waits
-   * for the one before it.
+   * Starts an attempt. It joins the chains of all `keys` (the last attempt's read set) at once, so that any two
+   * transactions have the same order at every key and cannot deadlock. The wait for a predecessor is bounded.
    */
   startAttempt(keys: Iterable<string>, timeoutMs: number): SpeculativeReads {
     return new SpeculativeReads(this.#chains, keys, timeoutMs);
   }
 }
 
-/** The place of one run of a transaction in the chain of a key. */
+/** An attempt's position in the chain of a key. */
 interface ChainLink {
   readonly chain: Chain;
-  /** What the one before leaves behind; undefined for the first. */
+  /** The predecessor's resulting value; undefined for the first. */
   readonly before: Promise<ExpectedValue> | undefined;
   readonly own: Promise<ExpectedValue>;
   readonly pass: (value: ExpectedValue) => void;
@@ -89,7 +88,7 @@ export class SpeculativeReads {
     }
   }
 
-  /** The run is over. If it has failed, its chains end: what the ones behind it have read will not be there. */
+  /** The attempt is over. If it failed, its chains end, because what its successors read will never be committed. */
   end(isCommitted: boolean): void {
     for (const [key, { chain, own, pass }] of this.#links) {
       pass(undefined); // without effect if it was sent

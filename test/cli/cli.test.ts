@@ -289,7 +289,7 @@ describe('the command line', () => {
     expect(given).to.include({ status: 2, out: '' });
     expect(given.err).to.include('--bytes requires standard input');
     const large = await run(['set', '/file', '-', '--bytes'], { input: Buffer.alloc(749_971, 0xff) });
-    expect(large.err).to.include('749971 bytes').and.include('at most 749970');
+    expect(large.err).to.include('749971 bytes').and.include('the limit for a binary value is 749970');
   });
 
   it('list --values prints each key and its value on one line, quoted if necessary', async () => {
@@ -393,7 +393,7 @@ describe('the command line', () => {
   it('help describes a common flag as each verb uses it', async () => {
     const verbs = await loadClientCommands();
     const flagOf = (name: string, flag: string) => verbs.find(verb => verb.name === name)?.flags[flag]?.about;
-    expect(flagOf('get', 'timeout')).to.include('(5000)');
+    expect(flagOf('get', 'timeout')).to.include('(default: 5000)');
     expect(flagOf('change-membership', 'timeout')).to.include('(60000)');
     expect(flagOf('watch', 'json')).to.include('each event');
     expect(flagOf('lock', 'json')).to.include('has no effect');

@@ -152,7 +152,7 @@ describe('the client during failures', () => {
     expect(error).to.include({ code: 'TIMEOUT', definite: false });
     expect(error.message).to.equal(
       'set was not done within 3000 ms; it may or may not have happened: read before you repeat it; ' +
-        `before that, ${node.address} answered NO_LEADER: NO_LEADER it is`,
+        `earlier, ${node.address} replied NO_LEADER: NO_LEADER it is`,
     );
   });
 

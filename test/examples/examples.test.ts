@@ -49,7 +49,7 @@ const SCRIPTS: Readonly<Record<string, readonly string[]>> = {
     '0 files written, 1 file unchanged',
   ],
   'health.sh': ['web-1\t10.0.0.5:80', 'none is left'],
-  'leader.sh': ['machine 1 leads', 'there is no leader'],
+  'leader.sh': ['machine 1 leads', 'nobody leads'],
   'limit.sh': ['1 is served', '2 is served', '3 is served', '4 is refused'],
   'migrate.sh': ['/example/consul/app/db\tpostgres', '/example/etcd/app/db\tmysql'],
   'mirror.sh': ['1 key compared: equal'],

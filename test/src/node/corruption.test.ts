@@ -111,7 +111,7 @@ describe('a single node with a corrupt disk', function () {
       .to.include('node.json is damaged at byte 0')
       .and.to.include('n1 at 127.0.0.1');
     rmSync(join(data, 'node.json'));
-    expect((await recover('--id', 'n2')).err).to.include('say with --id which of n1 this node is');
+    expect((await recover('--id', 'n2')).err).to.include('specify with --id which of n1 this node is');
     expect(await recover('--yes')).to.include({ status: 0, err: '' });
     await start();
     await leaderOf(['n1'], ask);

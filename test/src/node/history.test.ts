@@ -126,7 +126,7 @@ describe('point-in-time reads and the audit log', function () {
       expect(err).to.match(/oldest .* revision \d+, of 20\d\d-\d\d-\d\d \d\d:\d\d:\d\d; .*--history-time/);
     }
     const { err } = await raftline(['changes', '/', '--since', 'yesterday', ...address]);
-    expect(err).to.match(/up to revision \d+, of .* is forgotten .*--history-time/);
+    expect(err).to.match(/up to revision \d+, of .* has been compacted .*--history-time/);
   });
 
   it('a login rejected by any node is in the audit log, without the name if there is no such user', async () => {
