@@ -151,7 +151,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     caughtBy: 'a longer log of an older term does not lead',
   },
   {
-    name: 'the commit index falls',
+    name: 'the commit index decreases',
     file: 'src/raft/state.js',
     find: 'if (index > this.#commitIndex)',
     replace: '',

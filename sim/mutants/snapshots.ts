@@ -22,7 +22,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     caughtBy: 'a snapshot that conflicts with the log replaces the whole log',
   },
   {
-    name: 'the log is cut before the name of the snapshot is durable',
+    name: 'the log is compacted before the name of the snapshot is durable',
     file: 'src/disk/snapshot-files.js',
     find: `const fd = spare.open(directory, DIRECTORY_OPEN_FLAGS);
             files.fsync(fd, error => {`,
@@ -45,21 +45,21 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     caughtBy: 'a node does not install a snapshot that it already has',
   },
   {
-    name: 'the files are cut further than the log',
+    name: 'the files are compacted further than the log',
     file: 'src/disk/segmented-log.js',
     find: 'const throughIndex = Math.min(base.index, retainAfterIndex);',
     replace: 'const throughIndex = retainAfterIndex;',
     caughtBy: 'a leader may compact its log while it sends snapshots',
   },
   {
-    name: 'the log is cut before a node that is catching up has it',
+    name: 'the log is compacted before a node that is catching up has it',
     file: SNAPSHOTS_FILE,
     find: 'return isHeldFor(id) ? [matchIndex] : [];',
     replace: 'return [];',
     caughtBy: 'the log is kept for a node that is catching up',
   },
   {
-    name: 'a node that accepts nothing keeps the leader from cutting its log',
+    name: 'a node that accepts nothing keeps the leader from compacting its log',
     file: SNAPSHOTS_FILE,
     find: 'index >= Math.max(minIndex, log.base.index)',
     replace: 'index >= log.base.index',

@@ -30,7 +30,7 @@ describe('the patches of mutants', () => {
   it('a patch that matches no location or several is an error', () => {
     const mutant = { file: 'a.js', find: 'x', replace: 'y' };
     expect(applyPatch('a x b', mutant)).to.equal('a y b');
-    expect(() => applyPatch('a b', mutant)).to.throw('0 places');
-    expect(() => applyPatch('x x', mutant)).to.throw('2 places');
+    expect(() => applyPatch('a b', mutant)).to.throw('in a.js, found 0');
+    expect(() => applyPatch('x x', mutant)).to.throw('in a.js, found 2');
   });
 });
