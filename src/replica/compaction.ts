@@ -67,7 +67,7 @@ const DISK_FULL_RETRY_MS = 10_000;
 
 type Context = Pick<
   ReplicaContext,
-  'core' | 'state' | 'storage' | 'store' | 'transport' | 'clock' | 'memory' | 'scheduleTurn'
+  'core' | 'state' | 'storage' | 'store' | 'transport' | 'clock' | 'memory' | 'scheduleReadyCycle'
 >;
 
 /**
@@ -130,7 +130,7 @@ export class Compaction {
   /** Takes a snapshot now, and replies when it is durable. */
   requestSnapshot(responder: Responder): void {
     this.#queuedRequests.push(responder);
-    this.#context.scheduleTurn();
+    this.#context.scheduleReadyCycle();
   }
 
   onApplied(entry: Entry): void {
@@ -221,7 +221,7 @@ export class Compaction {
       this.#prune();
       this.#replyToRequests();
     }
-    this.#context.scheduleTurn();
+    this.#context.scheduleReadyCycle();
   }
 
   /** The log is not retained for nodes that are unreachable. */
@@ -287,7 +287,7 @@ export class Compaction {
     // If the log is reset instead, the storage removes the old entries itself once the reset is durable.
     if (logContinues) this.#context.storage.compact(snapshotInfo);
     this.#prune();
-    this.#context.scheduleTurn();
+    this.#context.scheduleReadyCycle();
   }
 
   shutDown(): void {

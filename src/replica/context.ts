@@ -39,5 +39,5 @@ export interface ReplicaContext {
   readonly isAbsent?: ((node: string) => boolean) | undefined;
   readonly holds: LevelHoldStore;
   /** Schedules another Ready cycle. */
-  readonly scheduleTurn: () => void;
+  readonly scheduleReadyCycle: () => void;
 }

@@ -17,11 +17,11 @@ const MAX_BUFFERED_BYTES = 8_388_608;
 /** An incomplete snapshot is discarded after this long without a chunk. */
 const SNAPSHOT_TIMEOUT_MS = 60_000;
 
-type Context = Pick<ReplicaContext, 'core' | 'state' | 'storage' | 'clock' | 'scheduleTurn'>;
+type Context = Pick<ReplicaContext, 'core' | 'state' | 'storage' | 'clock' | 'scheduleReadyCycle'>;
 
 /** Receives a snapshot from the leader in chunks. It has no effect until it is complete and durable. */
 export class IncomingSnapshot {
-  readonly #scheduleTurn: () => void;
+  readonly #scheduleReadyCycle: () => void;
   readonly #core: SnapshotCore;
   readonly #state: State;
   readonly #snapshots: SnapshotStorage<Store>;
@@ -34,10 +34,10 @@ export class IncomingSnapshot {
   #bufferedBytes = 0;
 
   constructor(
-    { core, state, storage, clock, scheduleTurn }: Context,
+    { core, state, storage, clock, scheduleReadyCycle }: Context,
     compaction: Pick<Compaction, 'install'>,
   ) {
-    this.#scheduleTurn = scheduleTurn;
+    this.#scheduleReadyCycle = scheduleReadyCycle;
     this.#core = core.snapshots;
     this.#state = state;
     this.#snapshots = storage.snapshots;
@@ -58,7 +58,7 @@ export class IncomingSnapshot {
     }
     // If the next chunk is missing, the leader has to know where to continue.
     if (!this.#chunks.has(incoming.size)) this.#core.acknowledgeChunks(position, incoming.size);
-    this.#scheduleTurn();
+    this.#scheduleReadyCycle();
   }
 
   /** The snapshot that a chunk belongs to; undefined when it cannot be received now. */
@@ -95,7 +95,7 @@ export class IncomingSnapshot {
     for (;;) {
       const chunk = this.#chunks.get(incoming.size);
       if (chunk === undefined) return;
-      this.#scheduleTurn();
+      this.#scheduleReadyCycle();
       if (this.#clock.now() > deadline || !this.#appendChunk(incoming, chunk)) return;
       for (const [offset, consumed] of this.#chunks) {
         if (offset >= incoming.size) continue;

@@ -9,7 +9,7 @@ import type { FailedLoginReports } from './failed-logins.ts';
 /** How many leases and keys one entry may expire. That takes about 6 ms, and writes interleave between such entries. */
 const MAX_EXPIRIES_PER_ENTRY = 512;
 
-type Context = Pick<ReplicaContext, 'core' | 'state' | 'store' | 'storage' | 'scheduleTurn'>;
+type Context = Pick<ReplicaContext, 'core' | 'state' | 'store' | 'storage' | 'scheduleReadyCycle'>;
 
 /** Proposes the entries that no client asked for: cluster time, feature-level upgrades and failed logins. */
 export class LeaderEntries {
@@ -34,7 +34,7 @@ export class LeaderEntries {
 
   /** At the leader: writes the entry that is due, if there is one. */
   propose(): void {
-    const { core, state, storage, scheduleTurn } = this.#context;
+    const { core, state, storage, scheduleReadyCycle } = this.#context;
     const clusterTime = this.#time.dueTime();
     const { index, term } = this.#lastProposed;
     const isInFlight = term === state.term && state.lastApplied < index;
@@ -45,7 +45,7 @@ export class LeaderEntries {
     if (command === undefined) return;
     const proposedIndex = core.propose([storage.encode(state.log.last.index + 1, state.term, command)]);
     this.#lastProposed = { index: proposedIndex, term: state.term };
-    scheduleTurn();
+    scheduleReadyCycle();
   }
 
   #failedLoginsCommand(): FailedLoginsCommand | undefined {

@@ -16,7 +16,7 @@ interface PendingTransfer {
 
 type Context = Pick<
   ReplicaContext,
-  'core' | 'state' | 'store' | 'storage' | 'transport' | 'clock' | 'scheduleTurn'
+  'core' | 'state' | 'store' | 'storage' | 'transport' | 'clock' | 'scheduleReadyCycle'
 >;
 
 /** Transfers leadership: on request, before this node stops, and when its disk or memory is full. */
@@ -31,7 +31,7 @@ export class LeadershipTransfers {
 
   /** Leader only: replies once the target is the leader, or the transfer has failed. */
   startTransfer({ to: requested }: RequestOf<'transfer-leader'>, responder: Responder): void {
-    const { core, state, scheduleTurn } = this.#context;
+    const { core, state, scheduleReadyCycle } = this.#context;
     const { id, quorum, configuration } = state;
     const to = requested ?? this.#pickSuccessor(() => true);
     if (to === undefined || !quorum.has(to)) {
@@ -49,18 +49,18 @@ export class LeadershipTransfers {
     } else {
       this.#pending = { to, responder };
       core.election.transferLeadership(to);
-      scheduleTurn();
+      scheduleReadyCycle();
     }
   }
 
   /** Starts a transfer to the best connected voter. Returns false if there is none, or this node is not the leader. */
   resign(isEligible: (id: string) => boolean = () => true): boolean {
-    const { core, state, transport, scheduleTurn } = this.#context;
+    const { core, state, transport, scheduleReadyCycle } = this.#context;
     if (state.role !== 'leader') return false;
     const to = this.#pickSuccessor(id => transport.isUp(id) && isEligible(id));
     if (to === undefined) return false;
     core.election.transferLeadership(to);
-    scheduleTurn();
+    scheduleReadyCycle();
     return true;
   }
 

@@ -34,7 +34,7 @@ export interface AdmissionOptions {
   readonly directoryIdOf: (id: string) => string | undefined;
 }
 
-type Context = Pick<ReplicaContext, 'core' | 'state' | 'store' | 'clock' | 'scheduleTurn'>;
+type Context = Pick<ReplicaContext, 'core' | 'state' | 'store' | 'clock' | 'scheduleReadyCycle'>;
 
 interface PendingChange {
   readonly to: Configuration;
@@ -255,7 +255,7 @@ export class MembershipChanges {
     }
     this.#core.proposeChange(to, force);
     this.#pending = { to, term, responder, isInLog: false };
-    this.#context.scheduleTurn();
+    this.#context.scheduleReadyCycle();
   }
 
   /** Rejects a change whose new voters would have no reachable majority. */

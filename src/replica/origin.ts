@@ -10,11 +10,11 @@ import type { ReplicaContext } from './context.ts';
  * origin knows that its leases, session and revisions are invalid.
  */
 export class ClusterOrigin {
-  readonly #context: Pick<ReplicaContext, 'core' | 'scheduleTurn'>;
+  readonly #context: Pick<ReplicaContext, 'core' | 'scheduleReadyCycle'>;
   readonly #random: () => number;
 
   /** `random`: uniformly distributed in [0, 1). */
-  constructor(context: Pick<ReplicaContext, 'core' | 'scheduleTurn'>, random: () => number) {
+  constructor(context: Pick<ReplicaContext, 'core' | 'scheduleReadyCycle'>, random: () => number) {
     this.#context = context;
     this.#random = random;
   }
@@ -36,7 +36,7 @@ export class ClusterOrigin {
 
   /** At a leader: gives the cluster its origin, if it has none. Called regularly. */
   proposeIfMissing(): void {
-    const { core, scheduleTurn } = this.#context;
+    const { core, scheduleReadyCycle } = this.#context;
     const { membership } = core;
     const { configuration, role, commitIndex, termStartIndex, transfer } = core.state;
     if (configuration.origin !== undefined || role !== 'leader' || commitIndex < termStartIndex) return;
@@ -44,7 +44,7 @@ export class ClusterOrigin {
     // An earlier version may have omitted the origin. It must stay the same, since other nodes know it.
     const origin = this.#latestOrigin ?? this.#randomHex + this.#randomHex;
     membership.proposeChange(configurationOf({ ...configuration, origin }), false);
-    scheduleTurn();
+    scheduleReadyCycle();
   }
 
   /** The origin in the latest configuration that has one. */

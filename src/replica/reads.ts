@@ -47,7 +47,7 @@ interface ReadBatch {
 
 type Context = Pick<
   ReplicaContext,
-  'store' | 'core' | 'state' | 'clock' | 'leaderTimeout' | 'hasHeartbeats' | 'scheduleTurn'
+  'store' | 'core' | 'state' | 'clock' | 'leaderTimeout' | 'hasHeartbeats' | 'scheduleReadyCycle'
 >;
 
 /**
@@ -158,7 +158,7 @@ export class Reads {
       responder,
       until: leaderWaitDeadline(responder, this.#batchStartedAt, leaderTimeout),
     });
-    this.#context.scheduleTurn();
+    this.#context.scheduleReadyCycle();
   }
 
   /** Closes the current batch and requests its read index, or retries an earlier request. */
@@ -244,7 +244,7 @@ export class Reads {
       for (const read of unexpired) if (mustFail(read)) read.responder.reply(failed(noLeader(this.#core)));
       return reads.length > 0 ? [{ ...batch, reads }] : [];
     });
-    this.#context.scheduleTurn();
+    this.#context.scheduleReadyCycle();
   }
 
   shutDown(): void {

@@ -176,7 +176,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     this.#state = state;
     const firstRequestId = Math.floor(random() * 2 ** 47);
     const leaderTimeout = leaderTimeoutOf(timing);
-    const scheduleTurn = this.#scheduleReadyCycle;
+    const scheduleReadyCycle = this.#scheduleReadyCycle;
     const context: ReplicaContext = {
       core,
       state,
@@ -190,7 +190,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
       levelOf,
       isAbsent,
       holds,
-      scheduleTurn,
+      scheduleReadyCycle,
     };
     // Requests that other nodes have forwarded.
     const service: Service = {
@@ -238,7 +238,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
         onSweep();
       }),
     ];
-    scheduleTurn();
+    scheduleReadyCycle();
   }
 
   // Input.

@@ -38,7 +38,7 @@ const PROGRESS_CHECK_INTERVAL_MS = 500;
 const CATCH_UP_REVISIONS_PER_STEP = 64;
 const NOTIFICATION_CACHE_TTL_MS = 5_000;
 
-type Context = Pick<ReplicaContext, 'store' | 'core' | 'clock' | 'hasHeartbeats' | 'scheduleTurn'>;
+type Context = Pick<ReplicaContext, 'store' | 'core' | 'clock' | 'hasHeartbeats' | 'scheduleReadyCycle'>;
 
 /** The watches of one connection. */
 interface ClientWatches extends ClientListener {
@@ -316,7 +316,7 @@ export class Watches {
    * to wait, in which case another Ready cycle is scheduled.
    */
   dispatchBeforeApply(): boolean {
-    const { store, clock, scheduleTurn } = this.#context;
+    const { store, clock, scheduleReadyCycle } = this.#context;
     if (this.#pacing.isPaused) this.#pacing.resume(clock.now());
     if (this.#count === 0) {
       this.#skipToLatest();
@@ -326,7 +326,7 @@ export class Watches {
       this.#dispatchDeadline ??= clock.now() + TIME_SLICE_MS;
       if (!this.#withinTimeSlice(() => this.#dispatchStep(), this.#dispatchDeadline)) {
         this.#dispatchDeadline = undefined;
-        scheduleTurn();
+        scheduleReadyCycle();
         return false;
       }
       if (this.#laggingWatchers.size === 0) store.history.setWatchProgress(this.#dispatchedRev);
@@ -346,7 +346,7 @@ export class Watches {
   /** Pauses the applying of entries if a client that reads is far behind. Returns whether it has. */
   #pauseForReaders(): boolean {
     if (!this.#isLagging(this.#pacedRev, MAX_LAG_CHARACTERS)) return false;
-    const { core, store, clock, scheduleTurn } = this.#context;
+    const { core, store, clock, scheduleReadyCycle } = this.#context;
     const { role, commitIndex: commit, lastApplied: applied } = core.state;
     const isAwaited = role === 'leader' || this.#reads.isWaiting;
     if (!this.#pacing.pause({ commit, applied, isAwaited }, store.history.addedCharacters, clock.now()))
@@ -357,7 +357,7 @@ export class Watches {
       clock.after(PAUSE_CHECK_INTERVAL_MS, () => {
         this.#isPauseCheckDue = false;
         this.#updateWatchProgress();
-        scheduleTurn();
+        scheduleReadyCycle();
       });
     }
     return true;

@@ -61,7 +61,7 @@ interface ForwardQueue {
 
 type Context = Pick<
   ReplicaContext,
-  'store' | 'core' | 'state' | 'storage' | 'clock' | 'memory' | 'leaderTimeout' | 'scheduleTurn'
+  'store' | 'core' | 'state' | 'storage' | 'clock' | 'memory' | 'leaderTimeout' | 'scheduleReadyCycle'
 >;
 
 /**
@@ -174,7 +174,7 @@ export class Writes {
     const rejection = this.#checkAdmission(pending.request);
     if (rejection === undefined) {
       this.#toPropose.push(pending);
-      this.#context.scheduleTurn();
+      this.#context.scheduleReadyCycle();
     } else pending.responder.reply(failed(rejection));
   }
 

@@ -21,7 +21,7 @@ describe('the origin of a cluster', () => {
     };
     state.role = 'leader';
     const core = { state, membership: { obstacle: undefined, change } } as unknown as Core;
-    new ClusterOrigin({ core, scheduleTurn: () => {} }, () => 0.5).proposeIfMissing();
+    new ClusterOrigin({ core, scheduleReadyCycle: () => {} }, () => 0.5).proposeIfMissing();
     return made;
   }
 

@@ -101,7 +101,7 @@ class Scene {
     confirm: (_: unknown, run: () => void) => void (this.isConfirmed && run()),
     isWaiting: false,
   };
-  readonly scheduleTurn = () => {};
+  readonly scheduleReadyCycle = () => {};
   readonly core = {
     state: { id: 'n1', role: 'follower', commit: 0, applied: 0 },
     membership: { isRemoved: false },
