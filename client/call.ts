@@ -1,7 +1,8 @@
+import { LONG_STRING_LENGTH, stringifyLong } from '../src/wire/json.ts';
 import { LIMITS } from '../src/wire/limits.ts';
 import { isMutating, OPS, type OpName } from '../src/wire/ops.ts';
 import type { Success } from '../src/wire/reply.ts';
-import { isLongerThan, LONG_STRING_LENGTH, stringifyLong } from '../src/wire/text.ts';
+import { isLongerThan } from '../src/wire/text.ts';
 import { type ClientError, localError } from './errors.ts';
 import { performance } from './timers.ts';
 

@@ -1,6 +1,6 @@
 import type { Condition } from '../src/wire/key-ops.ts';
+import { byCodePoint, prefixEnd } from '../src/wire/key-order.ts';
 import type { Success } from '../src/wire/reply.ts';
-import { byCodePoint, prefixEnd } from '../src/wire/text.ts';
 import type { Fields } from './call.ts';
 import type { Stream, StreamListener } from './link.ts';
 import type { CallOptions } from './options.ts';

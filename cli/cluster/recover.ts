@@ -16,7 +16,7 @@ import { apply } from '../../src/state/commands.ts';
 import { DEFAULT_HISTORY } from '../../src/state/history.ts';
 import { Store } from '../../src/state/store.ts';
 import { describeSystemError, isSystemError } from '../../src/wire/errors.ts';
-import { getOwn } from '../../src/wire/text.ts';
+import { getOwn } from '../../src/wire/get-own.ts';
 import { type Command, type Invocation, UsageError } from '../program/command-spec.ts';
 import { exitOnOutputError, formatCount, print, printError } from '../program/output.ts';
 

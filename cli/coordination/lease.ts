@@ -1,6 +1,7 @@
 import type { LeaseReply, LeasesReply } from '../../client/results.ts';
 import { type LeaseId, parseLeaseId } from '../../src/wire/fields.ts';
-import { closestMatch, escapeInvisible } from '../../src/wire/text.ts';
+import { closestMatch } from '../../src/wire/suggestions.ts';
+import { escapeInvisible } from '../../src/wire/text.ts';
 import { type CommandContext, clientCommand, sendRequest } from '../program/command-context.ts';
 import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { formatCount, print, printTable } from '../program/output.ts';

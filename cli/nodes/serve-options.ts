@@ -29,7 +29,7 @@ import {
 } from '../../src/wire/address.ts';
 import { RaftlineError, rejectRequest } from '../../src/wire/errors.ts';
 import { OPS } from '../../src/wire/ops.ts';
-import { closestNodeId } from '../../src/wire/text.ts';
+import { closestNodeId } from '../../src/wire/suggestions.ts';
 import { FIRST_STAGE_WITH_DATA, STAGES, type Stage } from '../../stages/stages.ts';
 import type { Flag, Invocation } from '../program/command-spec.ts';
 import { LOG_FORMATS, type LogFormat } from './node-log.ts';

@@ -1,7 +1,7 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describeSystemError, isSystemError } from '../../src/wire/errors.ts';
-import { closestMatch } from '../../src/wire/text.ts';
+import { closestMatch } from '../../src/wire/suggestions.ts';
 import { parseInvocation } from '../program/arguments.ts';
 import { type Command, type Invocation, UsageError } from '../program/command-spec.ts';
 import { readConfig } from './config-file.ts';

@@ -1,5 +1,6 @@
 import minimist from 'minimist';
-import { closestMatch, escapeInvisible } from '../../src/wire/text.ts';
+import { closestMatch } from '../../src/wire/suggestions.ts';
+import { escapeInvisible } from '../../src/wire/text.ts';
 import { type Command, type Flag, type Invocation, UsageError } from './command-spec.ts';
 import { formatLocalTime, MS_PER_UNIT, parseSeconds, parseTime, TIME_RULE } from './times.ts';
 

@@ -1,7 +1,8 @@
 import { parseTargets, type Targets } from '../../client/addresses.ts';
 import { type Client, ClientError, connect } from '../../client/client.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
-import { closestMatch, escapeInvisible } from '../../src/wire/text.ts';
+import { closestMatch } from '../../src/wire/suggestions.ts';
+import { escapeInvisible } from '../../src/wire/text.ts';
 import { CLIENT_FLAGS, type Command, type Invocation, UsageError } from './command-spec.ts';
 import { defaultAddresses } from './lab-addresses.ts';
 import { endWithNpm } from './npm.ts';

@@ -1,4 +1,5 @@
-import { byCodePoint, excerpt } from '../../src/wire/text.ts';
+import { byCodePoint } from '../../src/wire/key-order.ts';
+import { excerpt } from '../../src/wire/text.ts';
 import { localError } from '../errors.ts';
 import type { Entry, ResetUpdate, WatchEvent } from '../results.ts';
 import { type ClientContext, notifyListeners, warn } from './context.ts';

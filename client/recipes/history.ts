@@ -1,5 +1,6 @@
+import { byCodePoint } from '../../src/wire/key-order.ts';
 import { isInitialRevision } from '../../src/wire/limits.ts';
-import { byCodePoint, formatIsoTime } from '../../src/wire/text.ts';
+import { formatIsoTime } from '../../src/wire/time.ts';
 import { ClientError, localError } from '../errors.ts';
 import type { CallOptions, ChangesOptions, HistoryOptions } from '../options.ts';
 import type {

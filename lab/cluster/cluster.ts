@@ -10,7 +10,7 @@ import {
 } from '../../src/wire/address.ts';
 import { OPS } from '../../src/wire/ops.ts';
 import type { ReportRequest } from '../../src/wire/status.ts';
-import { closestNodeId } from '../../src/wire/text.ts';
+import { closestNodeId } from '../../src/wire/suggestions.ts';
 import { STAGES, type Stage } from '../../stages/stages.ts';
 import type { LabCluster } from './commands.ts';
 import { LoadGenerator } from './load.ts';

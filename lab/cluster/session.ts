@@ -1,7 +1,7 @@
 import { resolveAlias } from '../../cli/program/command-spec.ts';
 import { formatColumns } from '../../cli/program/layout.ts';
 import { splitWords, withoutComment } from '../../cli/program/split-words.ts';
-import { closestMatch } from '../../src/wire/text.ts';
+import { closestMatch } from '../../src/wire/suggestions.ts';
 import { COMMANDS, type LabCluster, type LabNode, NoReplyError } from './commands.ts';
 
 /** Slightly longer than the node's own timeout. */

@@ -1,4 +1,4 @@
-import { LONG_STRING_LENGTH, stringifyLong } from '../wire/text.ts';
+import { LONG_STRING_LENGTH, stringifyLong } from '../wire/json.ts';
 
 /**
  * Records with long strings travel as bytes from the leader's log to the followers' disks. As strings, they would be

@@ -1,7 +1,7 @@
 import { isAscii } from 'node:buffer';
 import { crc32 } from 'node:zlib';
 import { type Entry, isNonNegativeInteger, type Position, type Proposal } from '../raft/log.ts';
-import { LONG_STRING_LENGTH, stringifyLong } from '../wire/text.ts';
+import { LONG_STRING_LENGTH, stringifyLong } from '../wire/json.ts';
 import { throwCorruption } from './disk-errors.ts';
 import type { FileSystem } from './file-system.ts';
 import { encodeLong, parseLong } from './long-record.ts';

@@ -5,7 +5,7 @@ import { isNonNegativeInteger, type Position } from '../raft/log.ts';
 import { FutureFormatError, MAX_FEATURE_LEVEL } from '../state/command-levels.ts';
 import { featureLevelOfImage, ImageReader } from '../state/image.ts';
 import type { Store } from '../state/store.ts';
-import { LONG_STRING_LENGTH } from '../wire/text.ts';
+import { LONG_STRING_LENGTH } from '../wire/json.ts';
 import { DataDirectoryError } from './disk-errors.ts';
 import type { FileSystem } from './file-system.ts';
 import { CorruptLineError, decodeRecords, encodeRecord, parseJson, RecordReader } from './record.ts';

@@ -1,7 +1,7 @@
 import { compareLeases } from '../wire/fields.ts';
 import type { Comparison, Condition } from '../wire/key-ops.ts';
+import { byCodePoint } from '../wire/key-order.ts';
 import { type Rejection, rejection } from '../wire/rejection.ts';
-import { byCodePoint } from '../wire/text.ts';
 import type { Entry, KeyReader } from './keyspace.ts';
 
 type ConditionTest = Exclude<keyof Condition, 'key' | 'to' | 'is'>;

@@ -1,4 +1,4 @@
-import { byCodePoint, prefixEnd } from '../wire/text.ts';
+import { byCodePoint, prefixEnd } from '../wire/key-order.ts';
 
 /** The half-open interval [from, to). Without `to` it has no upper bound. */
 export interface KeyRange {

@@ -1,8 +1,9 @@
 import { failure } from '../wire/errors.ts';
+import { jsonStringBytes, LONG_STRING_LENGTH } from '../wire/json.ts';
+import { byCodePoint, prefixEnd } from '../wire/key-order.ts';
 import { LIMITS } from '../wire/limits.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import { failed, type Outcome, type Success } from '../wire/reply.ts';
-import { byCodePoint, jsonStringBytes, LONG_STRING_LENGTH, prefixEnd } from '../wire/text.ts';
 import type { Entry, KeyReader } from './keyspace.ts';
 import { ABSENT_ENTRY } from './replies.ts';
 

@@ -4,7 +4,7 @@ import { formatAddress } from '../wire/address.ts';
 import { LIMITS } from '../wire/limits.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import type { Outcome } from '../wire/reply.ts';
-import { formatIsoTime } from '../wire/text.ts';
+import { formatIsoTime } from '../wire/time.ts';
 
 /** A connection's request rate covers the previous period and the current one. */
 export const RATE_PERIOD_MS = 5_000;

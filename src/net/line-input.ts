@@ -1,6 +1,6 @@
 import { isAscii, isUtf8 } from 'node:buffer';
 import { Transform, type TransformCallback } from 'node:stream';
-import { LONG_STRING_LENGTH } from '../wire/text.ts';
+import { LONG_STRING_LENGTH } from '../wire/json.ts';
 import type { Reservable } from './client-limits.ts';
 
 const NEWLINE = 0x0a;

@@ -6,8 +6,8 @@ import { initialConfiguration } from '../raft/configuration.ts';
 import type { Vote } from '../raft/log.ts';
 import { type NodeAddress, parseAddress } from '../wire/address.ts';
 import { type Failure, failure, RaftlineError, rejectRequest } from '../wire/errors.ts';
+import { getOwn } from '../wire/get-own.ts';
 import { type Outcome, outcomeOfError } from '../wire/reply.ts';
-import { getOwn } from '../wire/text.ts';
 import { hasClientData } from './bootstrap.ts';
 
 const PEER_TIMEOUT_MS = 1_500;

@@ -9,8 +9,8 @@ import { roleOf } from '../replica/leadership.ts';
 import type { Replica } from '../replica/replica.ts';
 import { featuresAboveLevel, MAX_FEATURE_LEVEL } from '../state/command-levels.ts';
 import { isWildcardHost, type NodeAddress, parseAddress } from '../wire/address.ts';
+import { getOwn } from '../wire/get-own.ts';
 import { EMPTY_LOG } from '../wire/status.ts';
-import { getOwn } from '../wire/text.ts';
 import type { Bootstrap } from './bootstrap.ts';
 
 /** The parts of a node that exist once it belongs to a cluster. */

@@ -26,10 +26,10 @@ import {
   parseAddress,
 } from '../wire/address.ts';
 import { rejectRequest } from '../wire/errors.ts';
+import { getOwn } from '../wire/get-own.ts';
 import { NEW_CLUSTER_OFFSET } from '../wire/limits.ts';
 import { OPS, type RequestOf } from '../wire/ops.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
-import { getOwn } from '../wire/text.ts';
 import { Bootstrap } from './bootstrap.ts';
 import { ClientRequests, type ServedNode } from './client-requests.ts';
 import { EarlyRequests } from './early-requests.ts';

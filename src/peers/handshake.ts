@@ -2,7 +2,8 @@ import { isNonNegativeInteger } from '../raft/log.ts';
 import { type LevelHold, parseLevelHold } from '../state/command-levels.ts';
 import { isNodeId, type NodeAddress, parseAddress } from '../wire/address.ts';
 import { type Failure, failure } from '../wire/errors.ts';
-import { excerpt, getOwn } from '../wire/text.ts';
+import { getOwn } from '../wire/get-own.ts';
+import { excerpt } from '../wire/text.ts';
 
 /** The first message on a connection between nodes: who connects to whom, and in which cluster. */
 export interface Handshake {

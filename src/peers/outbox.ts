@@ -1,7 +1,8 @@
 import { sendSoon } from '../ports/clock.ts';
 import { logger } from '../ports/events.ts';
 import type { Frame } from '../ports/transport.ts';
-import { jsonBytesOf, utf8Bytes } from '../wire/text.ts';
+import { jsonBytesOf } from '../wire/json.ts';
+import { utf8Bytes } from '../wire/text.ts';
 
 /** Beyond this, messages to a slow peer are dropped. Raft retransmits what is missing. */
 const MAX_WAITING_BYTES = 16_777_216;

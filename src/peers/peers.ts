@@ -4,8 +4,8 @@ import type { Codec, Frame, Transport, TransportListener } from '../ports/transp
 import { MAX_FEATURE_LEVEL } from '../state/command-levels.ts';
 import { isNodeId, type NodeAddress } from '../wire/address.ts';
 import { type Failure, failure } from '../wire/errors.ts';
+import { getOwn } from '../wire/get-own.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
-import { getOwn } from '../wire/text.ts';
 import { FrameReader, type ReceivedFrame } from './frames.ts';
 import {
   dialableCaller,

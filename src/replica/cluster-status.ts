@@ -1,7 +1,7 @@
 import type { State } from '../raft/state.ts';
 import { MAX_FEATURE_LEVEL } from '../state/command-levels.ts';
+import { getOwn } from '../wire/get-own.ts';
 import type { MemberStatus } from '../wire/status.ts';
-import { getOwn } from '../wire/text.ts';
 import type { ReplicaContext } from './context.ts';
 
 /** This node's view of the leader and the members, for `status` and for cluster watches. */

@@ -1,9 +1,9 @@
 import type { Responder } from '../ports/requests.ts';
 import { bestSuccessor } from '../raft/progress.ts';
 import { failure } from '../wire/errors.ts';
+import { getOwn } from '../wire/get-own.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
-import { getOwn } from '../wire/text.ts';
 import type { ReplicaContext } from './context.ts';
 
 /** How often a leader whose disk or memory is full retries a transfer. */

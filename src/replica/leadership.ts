@@ -4,8 +4,8 @@ import type { Core, Timing } from '../raft/core.ts';
 import type { State } from '../raft/state.ts';
 import type { NodeAddress } from '../wire/address.ts';
 import { type Failure, failure } from '../wire/errors.ts';
+import { getOwn } from '../wire/get-own.ts';
 import type { Role } from '../wire/status.ts';
-import { getOwn } from '../wire/text.ts';
 
 /** A request waits for a leader for the longer of these two. */
 const MIN_LEADER_WAIT_MS = 2_000;

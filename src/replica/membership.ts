@@ -4,9 +4,9 @@ import { type Configuration, configurationOf, haveSameVoters } from '../raft/con
 import type { MembershipCore } from '../raft/core.ts';
 import type { NodeAddress } from '../wire/address.ts';
 import { type Failure, failure, RaftlineError, rejectRequest, UNKNOWN_OUTCOME } from '../wire/errors.ts';
+import { getOwn } from '../wire/get-own.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import { failed, type Outcome, outcomeOfError } from '../wire/reply.ts';
-import { getOwn } from '../wire/text.ts';
 import type { ClusterStatus } from './cluster-status.ts';
 import type { ReplicaContext } from './context.ts';
 import { notLeader, shuttingDown } from './leadership.ts';

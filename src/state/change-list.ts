@@ -1,8 +1,9 @@
 import type { Entry } from '../kv/keyspace.ts';
+import { jsonBytesOf } from '../wire/json.ts';
 import { LIMITS } from '../wire/limits.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import type { Outcome } from '../wire/reply.ts';
-import { formatIsoTime, jsonBytesOf, parseIsoTime } from '../wire/text.ts';
+import { formatIsoTime, parseIsoTime } from '../wire/time.ts';
 import type { AuditRecord } from './access-log.ts';
 import type { Attribution, History, KeyEvent } from './history.ts';
 import type { Store } from './store.ts';

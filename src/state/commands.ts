@@ -1,12 +1,12 @@
 import { type KeyRange, rangeOf } from '../kv/key-range.ts';
 import { ERRORS, type Failure, failure } from '../wire/errors.ts';
+import { LONG_STRING_LENGTH } from '../wire/json.ts';
 import { operationsOf, type TxnBranches } from '../wire/key-ops.ts';
 import { LIMITS } from '../wire/limits.ts';
 import { type KeyWrite, OPS, type RequestOf, type WriteRequest } from '../wire/ops.ts';
 import { type ApplyResult, rejection } from '../wire/rejection.ts';
 import { renderOutcome } from '../wire/rejection-messages.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
-import { LONG_STRING_LENGTH } from '../wire/text.ts';
 import { Access, type AccessRequest, clusterFull, quotaExceeded } from './access.ts';
 import {
   type Command,

@@ -2,7 +2,7 @@ import { BTree } from '../kv/b-tree.ts';
 import type { KeyRange } from '../kv/key-range.ts';
 import type { Entry } from '../kv/keyspace.ts';
 import { type Failure, failure } from '../wire/errors.ts';
-import { byCodePoint } from '../wire/text.ts';
+import { byCodePoint } from '../wire/key-order.ts';
 import type { Store, Work } from './store.ts';
 import type { WorkMeter } from './work.ts';
 

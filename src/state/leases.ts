@@ -1,6 +1,6 @@
 import { BTree, type Tree } from '../kv/b-tree.ts';
 import { compareLeases, type LeaseId } from '../wire/fields.ts';
-import type { KeyOrder } from '../wire/text.ts';
+import type { KeyOrder } from '../wire/key-order.ts';
 import { Deadlines } from './deadlines.ts';
 import { combineHashes, Digest, type Hash, hashOfNumbers, hashOfText } from './digest.ts';
 import type { QuotaUsage } from './quota-usage.ts';

@@ -1,12 +1,13 @@
 import { BTree } from '../kv/b-tree.ts';
 import { type KeyRange, rangeOf } from '../kv/key-range.ts';
 import type { Entry } from '../kv/keyspace.ts';
+import { jsonBytesOf, maxJsonBytesOf } from '../wire/json.ts';
 import type { SingleOp } from '../wire/key-ops.ts';
+import { byCodePoint } from '../wire/key-order.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import { type ApplyResult, type Rejection, rejection } from '../wire/rejection.ts';
 import { renderOutcome } from '../wire/rejection-messages.ts';
 import { failed, type Outcome, type Success } from '../wire/reply.ts';
-import { byCodePoint, jsonBytesOf, maxJsonBytesOf } from '../wire/text.ts';
 import { HistoricalKeys } from './historical-keys.ts';
 import type { Store, Work } from './store.ts';
 import { WorkMeter } from './work.ts';

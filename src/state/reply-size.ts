@@ -1,9 +1,9 @@
 import { type KeyRange, rangeOf } from '../kv/key-range.ts';
 import { MAX_PAGE_BYTES } from '../kv/list.ts';
 import { type KeyOp, operationsOf } from '../wire/key-ops.ts';
+import { byCodePoint } from '../wire/key-order.ts';
 import { LIMITS } from '../wire/limits.ts';
 import type { Request } from '../wire/ops.ts';
-import { byCodePoint } from '../wire/text.ts';
 import type { Store } from './store.ts';
 
 /** The bytes that a key takes in a reply besides its name and value. */

@@ -1,8 +1,8 @@
 import { BTree, type Tree } from '../kv/b-tree.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
+import { LONG_STRING_LENGTH } from '../wire/json.ts';
 import { type Rejection, rejection } from '../wire/rejection.ts';
 import { encodeReply, type Outcome, type Success } from '../wire/reply.ts';
-import { LONG_STRING_LENGTH } from '../wire/text.ts';
 import { Deadlines, isDue } from './deadlines.ts';
 import { combineHashes, type Digest, type Hash, hashOfNumbers, hashOfText } from './digest.ts';
 import { LazyDigest, type LazyDigestItem } from './lazy-digest.ts';

@@ -2,6 +2,7 @@ import { type KeyRange, rangeOf } from '../kv/key-range.ts';
 import { listByKey, MAX_PAGE_BYTES } from '../kv/list.ts';
 import { get } from '../kv/replies.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
+import { jsonBytesOf } from '../wire/json.ts';
 import {
   type Condition,
   type KeyOp,
@@ -11,7 +12,6 @@ import {
 } from '../wire/key-ops.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import { type ApplyResult, type Rejection, rejection } from '../wire/rejection.ts';
-import { jsonBytesOf } from '../wire/text.ts';
 import { add, isRangeRemoval, prepareQuotaCheck, remove, removeAll, set } from './key-writes.ts';
 import { rangeInTransaction } from './ranges.ts';
 import type { Store, Work } from './store.ts';

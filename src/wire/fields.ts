@@ -7,8 +7,10 @@ import {
   parseAddress,
 } from './address.ts';
 import { rejectRequest } from './errors.ts';
+import { jsonStringBytes } from './json.ts';
 import { LIMITS } from './limits.ts';
-import { excerpt, isLongerThan, jsonStringBytes, parseIsoTime, truncateText } from './text.ts';
+import { excerpt, isLongerThan, truncateText } from './text.ts';
+import { parseIsoTime } from './time.ts';
 
 /** A field of a request. `check` returns the value to use, or throws an error that names the field. */
 export interface Field<T> {

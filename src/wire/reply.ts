@@ -1,6 +1,6 @@
 import { type Failure, failure, RaftlineError } from './errors.ts';
+import { quoteJson } from './json.ts';
 import type { RequestId } from './ops.ts';
-import { quoteJson } from './text.ts';
 
 /** The result of a request. `rev` is the revision of the store. */
 export type Outcome = Success | { readonly ok: false; readonly error: Failure };

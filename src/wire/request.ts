@@ -1,5 +1,6 @@
 import { failure, RaftlineError, rejectRequest } from './errors.ts';
 import { type Field, rejectWrongStage } from './fields.ts';
+import { jsonBytesOf, maxJsonBytesOf } from './json.ts';
 import { describeJsonFault } from './json-fault.ts';
 import { checkRemove, checkSet } from './key-ops.ts';
 import { LIMITS } from './limits.ts';
@@ -14,7 +15,8 @@ import {
   type RequestOf,
   type WriteRequest,
 } from './ops.ts';
-import { closestMatch, excerpt, isLongerThan, jsonBytesOf, maxJsonBytesOf, truncateText } from './text.ts';
+import { closestMatch } from './suggestions.ts';
+import { excerpt, isLongerThan, truncateText } from './text.ts';
 
 /** Words that a person may type without JSON: `ping` means `{"op":"ping"}`. */
 const BARE_WORDS: ReadonlySet<string> = new Set(['help', 'ping', 'status', 'quit']);

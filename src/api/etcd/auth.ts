@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer';
 import type { AccessRequest, AccessRole } from '../../state/access.ts';
+import { byCodePoint } from '../../wire/key-order.ts';
 import { OPS, type RequestOf } from '../../wire/ops.ts';
-import { byCodePoint } from '../../wire/text.ts';
 import { type Call, type EtcdNode, type UnaryMethod, withoutCancellation } from './call.ts';
 import { EtcdError, errorFromFailure, unimplemented } from './errors.ts';
 import {

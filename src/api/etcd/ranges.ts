@@ -1,5 +1,5 @@
 import { isUtf8 } from 'node:buffer';
-import { prefixEnd } from '../../wire/text.ts';
+import { prefixEnd } from '../../wire/key-order.ts';
 import { decodeUtf8 } from './entries.ts';
 import { invalidArgument } from './errors.ts';
 import type { Int64 } from './schema.ts';

@@ -1,5 +1,5 @@
 import type { Work } from '../../state/store.ts';
-import { byCodePoint } from '../../wire/text.ts';
+import { byCodePoint } from '../../wire/key-order.ts';
 import type { Bytes, KeyValue } from './schema.ts';
 
 /** What clients sort by, besides the key itself. */

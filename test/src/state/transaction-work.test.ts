@@ -5,8 +5,8 @@ import { Store } from '../../../src/state/store.ts';
 import { MAX_SCANNED_KEYS, MAX_VALUE_CHARACTERS } from '../../../src/state/work.ts';
 import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
 import type { KeyOp, NestedTxn } from '../../../src/wire/key-ops.ts';
+import { byCodePoint } from '../../../src/wire/key-order.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
-import { byCodePoint } from '../../../src/wire/text.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
 import { long } from '../../shared/long.ts';
 

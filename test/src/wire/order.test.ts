@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { byCodePoint, KeyOrder, prefixEnd } from '../../../src/wire/text.ts';
+import { byCodePoint, KeyOrder, prefixEnd } from '../../../src/wire/key-order.ts';
 import { type Random, withSeed } from '../../../tools/shared/random.ts';
 import { RUNS_LONG_TESTS } from '../../shared/long.ts';
 

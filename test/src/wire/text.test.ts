@@ -1,14 +1,7 @@
 import { expect } from 'chai';
-import {
-  closestMatch,
-  closestNodeId,
-  escapeInvisible,
-  isLongerThan,
-  jsonStringBytes,
-  quoteJson,
-  stringifyLong,
-  truncateText,
-} from '../../../src/wire/text.ts';
+import { jsonStringBytes, quoteJson, stringifyLong } from '../../../src/wire/json.ts';
+import { closestMatch, closestNodeId } from '../../../src/wire/suggestions.ts';
+import { escapeInvisible, isLongerThan, truncateText } from '../../../src/wire/text.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
 
 describe('string helpers', () => {

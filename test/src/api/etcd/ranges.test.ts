@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { ceilingString, rangeBetween } from '../../../../src/api/etcd/ranges.ts';
 import { sortInSteps } from '../../../../src/api/etcd/sorting.ts';
-import { byCodePoint } from '../../../../src/wire/text.ts';
+import { byCodePoint } from '../../../../src/wire/key-order.ts';
 import { withSeed } from '../../../../tools/shared/random.ts';
 
 describe('etcd byte ranges as string ranges', () => {

@@ -1,0 +1,72 @@
+/** The bytes of a string as JSON in UTF-8. */
+export function jsonStringBytes(text: string): number {
+  return Buffer.byteLength(JSON.stringify(text));
+}
+
+/** Objects with a string of at least this many characters are written by `stringifyLong`. */
+export const LONG_STRING_LENGTH = 2_048;
+
+/** A string as JSON. Most strings need no escape, and a quick test for that saves time. */
+export function quoteJson(text: string): string {
+  const isPlain = text.length < LONG_STRING_LENGTH ? /^[ !#-[\]-~]*$/.test(text) : needsNoEscaping(text);
+  return isPlain ? `"${text}"` : JSON.stringify(text);
+}
+
+/** Characters of a long string that are encoded at a time. */
+const ENCODE_CHUNK_LENGTH = 8_192;
+const encoder = new TextEncoder();
+const units = new Uint8Array(ENCODE_CHUNK_LENGTH * 3);
+const scratchWords = new Int32Array(units.buffer);
+
+/**
+ * Whether a long string has only ASCII without control characters, quotes and backslashes. It looks at four characters at a
+ * time, which takes half the time of the regular expression: each subtraction sets the highest bit of a byte that is a
+ * control character, a quote or a backslash.
+ */
+function needsNoEscaping(text: string): boolean {
+  for (let start = 0; start < text.length; start += ENCODE_CHUNK_LENGTH) {
+    const { written } = encoder.encodeInto(text.slice(start, start + ENCODE_CHUNK_LENGTH), units);
+    units.fill(0x20, written, written + 3);
+    let escapeBits = 0;
+    for (let index = 0; index * 4 < written; index += 1) {
+      const word = scratchWords[index] ?? 0;
+      escapeBits |=
+        word | (word - 0x20202020) | ((word ^ 0x22222222) - 0x01010101) | ((word ^ 0x5c5c5c5c) - 0x01010101);
+    }
+    if ((escapeBits & 0x80808080) !== 0) return false;
+  }
+  return true;
+}
+
+/**
+ * Does what `JSON.stringify` does, for plain objects and lists. If they have long strings without escapes, it takes a third of
+ * the time. With short strings it takes longer.
+ */
+export function stringifyLong(value: unknown): string | undefined {
+  if (typeof value === 'string') return quoteJson(value);
+  if (typeof value !== 'object' || value === null || 'toJSON' in value) return JSON.stringify(value);
+  const isArray = Array.isArray(value);
+  let json = '';
+  // The parts are concatenated, and not joined, since `join` would copy the long strings at each level.
+  for (const [name, content] of Object.entries(value)) {
+    const text = stringifyLong(content);
+    if (text === undefined && !isArray) continue;
+    if (json !== '') json += ',';
+    json += isArray ? (text ?? 'null') : `${quoteJson(name)}:${text}`;
+  }
+  return isArray ? `[${json}]` : `{${json}}`;
+}
+
+/** The bytes of a value as JSON in UTF-8. */
+export function jsonBytesOf(value: unknown): number {
+  return Buffer.byteLength(JSON.stringify(value));
+}
+
+/** An upper bound for the bytes of a value as JSON. It is rough, but quick to compute. */
+export function maxJsonBytesOf(content: unknown): number {
+  if (typeof content === 'string') return content.length * 6 + 2;
+  if (typeof content !== 'object' || content === null) return 24;
+  let sum = 2;
+  for (const name in content) sum += name.length + 4 + maxJsonBytesOf(content[name as keyof typeof content]);
+  return sum;
+}

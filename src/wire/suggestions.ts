@@ -1,0 +1,51 @@
+/** The candidate that is most similar to a mistyped word; undefined when none is similar enough. */
+export function closestMatch(word: string, candidates: Iterable<string>): string | undefined {
+  let best: string | undefined;
+  let minDistance = Math.max(1, Math.floor(word.length / 3)) + 1;
+  if (word.length > 64) return undefined;
+  for (const candidate of candidates) {
+    const distance = editDistance(word.toLowerCase(), candidate.toLowerCase());
+    if (distance < minDistance) {
+      minDistance = distance;
+      best = candidate;
+    }
+  }
+  return best;
+}
+
+/**
+ * The node that a mistyped id probably means. Undefined when several ids are equally similar, or when the id has only one
+ * character: then a list of the nodes helps more than a guess.
+ */
+export function closestNodeId(id: string, knownIds: Iterable<string>): string | undefined {
+  const matches = [...knownIds].filter(candidate => candidate.length > 1 && isOneEditApart(id, candidate));
+  return matches.length === 1 ? matches[0] : undefined;
+}
+
+function isOneEditApart(word: string, other: string): boolean {
+  return Math.abs(word.length - other.length) <= 1 && word.length <= 64 && editDistance(word, other) === 1;
+}
+
+/** The number of edits (insert, delete, replace, swap of neighbours) between two words: optimal string alignment. */
+function editDistance(a: string, b: string): number {
+  let twoRowsUp: number[] = [];
+  let previousRow = Array.from({ length: b.length + 1 }, (_, column) => column);
+  for (let row = 1; row <= a.length; row += 1) {
+    const currentRow = [row];
+    for (let column = 1; column <= b.length; column += 1) {
+      const isSame = a[row - 1] === b[column - 1];
+      let edits = Math.min(
+        (previousRow[column] ?? 0) + 1,
+        (currentRow[column - 1] ?? 0) + 1,
+        (previousRow[column - 1] ?? 0) + (isSame ? 0 : 1),
+      );
+      if (row > 1 && column > 1 && a[row - 1] === b[column - 2] && a[row - 2] === b[column - 1]) {
+        edits = Math.min(edits, (twoRowsUp[column - 2] ?? 0) + 1);
+      }
+      currentRow.push(edits);
+    }
+    twoRowsUp = previousRow;
+    previousRow = currentRow;
+  }
+  return previousRow[b.length] ?? 0;
+}
