@@ -15,11 +15,11 @@ import { commandHelp, promptHelp } from '../../cli/program/help.ts';
 import { defaultAddresses, saveLabAddresses } from '../../cli/program/lab-addresses.ts';
 import { loadAllCommands } from '../../cli/program/program.ts';
 import { connect } from '../../client/client.ts';
-import { slowdownFactor } from '../../sim/deadline.ts';
 import type { RunningNode } from '../../src/node/options.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 import { VERSION } from '../../src/wire/version.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';
+import { timeoutFactor } from '../shared/cluster.ts';
 import { long } from '../shared/long.ts';
 import { startNode } from '../shared/nodes.ts';
 import {
@@ -116,7 +116,7 @@ describe('the command line', () => {
     expect((await run(['ls'])).out).to.equal('');
   });
 
-  it('without --address, a command tries the nodes of the running lab', async () => {
+  long.it('without --address, a command tries the nodes of the running lab', async () => {
     const home = mkdtempSync(join(tmpdir(), 'raftline-home-'));
     const env = { XDG_STATE_HOME: home, RAFTLINE_ADDRESS: '' };
     const before = process.env.XDG_STATE_HOME;
@@ -313,7 +313,7 @@ describe('the command line', () => {
       .and.match(/^[^\n]*\n$/);
   });
 
-  it('arguments that are not UTF-8 are refused', function () {
+  long.it('arguments that are not UTF-8 are refused', function () {
     if (process.platform !== 'linux') {
       skip(this, 'only Linux tells a program the bytes it was started with');
     }
@@ -345,7 +345,7 @@ describe('the command line', () => {
     expect({ status, signal, err }).to.deep.equal({ status: 0, signal: null, err: '' });
   });
 
-  it('a failed write to standard output is reported on one line, with exit status 3', async () => {
+  long.it('a failed write to standard output is reported on one line, with exit status 3', async () => {
     await run(['set', '/full', 'v']);
     for (const args of [['get', '/full'], ['list', '/'], ['export'], ['--version']]) {
       const full = openSync('/dev/full', 'w');
@@ -451,7 +451,7 @@ describe('the command line', () => {
       ['A_CODE_OF_TOMORROW', false, 3],
     ] as const) {
       answer = rejection(code, true, retry);
-      const timeout = String(Math.ceil(150 * slowdownFactor()));
+      const timeout = String(Math.ceil(150 * timeoutFactor()));
       const { status, err } = await run(['get', '/k', '--address', server.address, '--timeout', timeout]);
       expect(status, code).to.equal(expected);
       expect(err).to.include(`get /k at ${server.address}: ${code} it is (${code})`);
@@ -461,7 +461,7 @@ describe('the command line', () => {
 
   it('--timeout limits how long a command waits', async () => {
     const silent = await startScriptedServer(() => {});
-    const timeout = String(Math.ceil(100 * slowdownFactor()));
+    const timeout = String(Math.ceil(100 * timeoutFactor()));
     const { status, err } = await run(['set', '/k', 'v', '--address', silent.address, '--timeout', timeout]);
     expect(status).to.equal(3);
     expect(err)

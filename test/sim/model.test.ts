@@ -53,15 +53,12 @@ function compareWithModel(workload: Workload): Set<string> {
 
 describe('the store compared with the model', () => {
   for (const level of LEVELS) {
-    long.unless(level === LEVELS.at(-1))(
-      `random commands and reads get the replies of the model at feature level ${level}`,
-      () => {
-        compareWithModel({ seed: level, length: 500, level });
-      },
-    );
+    it(`random commands and reads get the replies of the model at feature level ${level}`, () => {
+      compareWithModel({ seed: level, length: 500, level });
+    });
   }
 
-  long.it('random commands reach every error of the store, and agree with the model', () => {
+  it('random commands reach every error of the store, and agree with the model', () => {
     const codes = [11, 12, 13, 14].flatMap(seed => [...compareWithModel({ seed, length: 1_000 })]);
     expect(codes).to.include.members([
       ...['BAD_REQUEST', 'TOO_LARGE', 'CONFLICT', 'COMPACTED', 'FUTURE_REV', 'KEY_NOT_FOUND'],

@@ -86,12 +86,9 @@ function trimmed(store: Store): Store {
 
 describe('replaying a log across snapshots', () => {
   for (const level of LEVELS) {
-    long.unless(level === LEVELS.at(-1))(
-      `replies and state do not depend on snapshots or local settings at feature level ${level}`,
-      () => {
-        compareReplays({ seed: 30 + level, length: 700, level });
-      },
-    );
+    it(`replies and state do not depend on snapshots or local settings at feature level ${level}`, () => {
+      compareReplays({ seed: 30 + level, length: 700, level });
+    });
   }
 
   long.it('replies and state do not depend on snapshots or local settings in a long log', () => {

@@ -434,7 +434,7 @@ describe('managing configuration from the command line', function () {
       },
     );
 
-    it('import writes many keys in few revisions', async () => {
+    long.it('import writes many keys in few revisions', async () => {
       const before = await revision();
       const lines = Array.from({ length: 1_000 }, (_, n) =>
         JSON.stringify({ key: `/batch/${n % 999}`, value: `${n}` }),
@@ -541,7 +541,7 @@ describe('managing configuration from the command line', function () {
     expect(await run('env', '/none/', '--', 'false')).to.include({ status: 1, out: '' });
   });
 
-  it('the variables that env prints are the same for a shell and in a .env file', async () => {
+  long.it('the variables that env prints are the same for a shell and in a .env file', async () => {
     const texts = { A: "it's", B: 'a "b" $HOME #c', C: "it's\nme  ", D: ' C:\\new', E: '', F: '`x`' };
     for (const [name, text] of Object.entries(texts)) await client.set(`/printed/${name}`, text);
     const { out } = await run('env', '/printed/');
@@ -592,34 +592,37 @@ describe('managing configuration from the command line', function () {
     expect((await run('env', '/meant/')).out).to.equal('PATH=/bin\nLOG_PATH=/log\n');
   });
 
-  it('env --watch restarts its command when a variable has changed, but not for keys that are wrong', async () => {
-    await client.set('/again/port', '80');
-    const command = ['sh', '-c', 'echo "port $PORT"; exec sleep 60'];
-    const running = new Program(
-      ['env', '/again', '--watch', '--splay', '50ms', '--', ...command],
-      'ignore',
-      env,
-    );
-    try {
-      await running.waitForOutput(/port 80\n/);
+  long.it(
+    'env --watch restarts its command when a variable has changed, but not for keys that are wrong',
+    async () => {
       await client.set('/again/port', '80');
-      await client.set('/again/Port', '81');
-      await eventually('the fault is reported', () =>
-        running.errors.includes('would both be PORT: rename one'),
+      const command = ['sh', '-c', 'echo "port $PORT"; exec sleep 60'];
+      const running = new Program(
+        ['env', '/again', '--watch', '--splay', '50ms', '--', ...command],
+        'ignore',
+        env,
       );
-      await client.remove('/again/Port');
-      await client.set('/again/port', '82');
-      await running.waitForOutput(/port 82\n/);
-      expect(running.output).to.equal('port 80\nport 82\n');
-      expect(running.errors).to.include('sh is restarted, since PORT changed');
-      running.child.kill('SIGTERM');
-      expect(await running.exit).to.deep.equal({ status: 143, signal: null });
-    } finally {
-      await running.end();
-    }
-    expect(await run('env', '/again', '--watch', '--', 'sh', '-c', 'exit 7')).to.include({ status: 7 });
-    expect((await run('env', '/again', '--watch')).err).to.include('put it after --');
-  });
+      try {
+        await running.waitForOutput(/port 80\n/);
+        await client.set('/again/port', '80');
+        await client.set('/again/Port', '81');
+        await eventually('the fault is reported', () =>
+          running.errors.includes('would both be PORT: rename one'),
+        );
+        await client.remove('/again/Port');
+        await client.set('/again/port', '82');
+        await running.waitForOutput(/port 82\n/);
+        expect(running.output).to.equal('port 80\nport 82\n');
+        expect(running.errors).to.include('sh is restarted, since PORT changed');
+        running.child.kill('SIGTERM');
+        expect(await running.exit).to.deep.equal({ status: 143, signal: null });
+      } finally {
+        await running.end();
+      }
+      expect(await run('env', '/again', '--watch', '--', 'sh', '-c', 'exit 7')).to.include({ status: 7 });
+      expect((await run('env', '/again', '--watch')).err).to.include('put it after --');
+    },
+  );
 
   long.it(
     'a SIGHUP during a restart of env --watch ends it if the command has no handler for that signal',
@@ -741,26 +744,29 @@ describe('managing configuration from the command line', function () {
       },
     );
 
-    it('a file that this user may write, in a folder where they may create none, is overwritten', function () {
-      if (process.getuid?.() !== 0) this.skip();
-      const place = mkdtempSync(join(tmpdir(), 'raftline-mounted-'));
-      const file = join(place, 'file');
-      writeFileSync(file, 'old');
-      chmodSync(place, 0o755);
-      chmodSync(file, 0o666);
-      process.seteuid?.(12_345);
-      try {
-        const draft = stageIfChanged(file, 'new', { mayOverwrite: true });
-        expect(readFileSync(draft?.tempPath ?? '', 'utf8'), 'for --check').to.equal('new');
-        draft?.commit();
-        expect(existsSync(draft?.tempPath ?? '')).to.equal(false);
-        expect(() => stageIfChanged(file, 'newer')).to.throw('EACCES');
-      } finally {
-        process.seteuid?.(0);
-      }
-      expect(readFileSync(file, 'utf8')).to.equal('new');
-      rmSync(place, { recursive: true });
-    });
+    long.it(
+      'a file that this user may write, in a folder where they may create none, is overwritten',
+      function () {
+        if (process.getuid?.() !== 0) this.skip();
+        const place = mkdtempSync(join(tmpdir(), 'raftline-mounted-'));
+        const file = join(place, 'file');
+        writeFileSync(file, 'old');
+        chmodSync(place, 0o755);
+        chmodSync(file, 0o666);
+        process.seteuid?.(12_345);
+        try {
+          const draft = stageIfChanged(file, 'new', { mayOverwrite: true });
+          expect(readFileSync(draft?.tempPath ?? '', 'utf8'), 'for --check').to.equal('new');
+          draft?.commit();
+          expect(existsSync(draft?.tempPath ?? '')).to.equal(false);
+          expect(() => stageIfChanged(file, 'newer')).to.throw('EACCES');
+        } finally {
+          process.seteuid?.(0);
+        }
+        expect(readFileSync(file, 'utf8')).to.equal('new');
+        rmSync(place, { recursive: true });
+      },
+    );
 
     it('render reports a missing key or a template error with its line, and writes nothing', async () => {
       const out = write('kept.conf', 'old');

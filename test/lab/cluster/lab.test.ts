@@ -68,7 +68,7 @@ describe('raftline lab', () => {
       await program.waitForNodesToExit();
     });
 
-    it('a comment at the end of a command is ignored', async () => {
+    long.it('a comment at the end of a command is ignored', async () => {
       const program = await lab(['0']);
       await program.sendAndWait('ping   # whoever can be reached', /n1 .*"pong":true/);
       // A reply that a person asks for by a word is laid out for reading.
@@ -98,7 +98,7 @@ describe('raftline lab', () => {
       expect(existsSync(env.RAFTLINE_TLS_CA ?? '')).to.equal(false);
     });
 
-    it('after a login, the lab sends all requests as that user', async () => {
+    long.it('after a login, the lab sends all requests as that user', async () => {
       const program = await lab(['8', '--nodes', '1']);
       await program.sendAndWait('{"op":"set-user","user":"root","password":"a b","all":true}', /"ok":true/);
       await program.sendAndWait('{"op":"access","on":true}', /"ok":true/);
@@ -128,7 +128,7 @@ describe('raftline lab', () => {
         expect(await requestOnce(`${host}:${port}`, line, 30_000)).to.contain('"ok":true');
     });
 
-    it('the lab says where the clients of etcd connect', async () => {
+    long.it('the lab says where the clients of etcd connect', async () => {
       const program = await lab(['8', '--nodes', '1']);
       const [, address] = /^for etcdctl and all other clients of etcd: (\S+)$/m.exec(program.output) ?? [];
       const response = await fetch(`http://${address}/health`);
@@ -152,7 +152,7 @@ describe('raftline lab', () => {
       await program.sendAndWait('kill n1', /n1 is not running: it is stopped/);
     });
 
-    it('a paused node does not respond until it is resumed', async () => {
+    long.it('a paused node does not respond until it is resumed', async () => {
       const program = await lab(['0']);
       await program.sendAndWait('pause n1', /n1 is paused/);
       await program.sendAndWait('@n1 {"op":"ping","timeout":1}', /n1 \(it is paused\): no reply within/);
@@ -168,7 +168,7 @@ describe('raftline lab', () => {
       await program.sendAndWait('restart n1', /n1 runs again/);
     });
 
-    it('add and remove change the members of the cluster', async () => {
+    long.it('add and remove change the members of the cluster', async () => {
       const program = await lab(['8', '--nodes', '3']);
       await program.sendAndWait('set n2 a key', /"ok":true/);
       const [, pid] = await program.sendAndWait('add', /n4 at \S+ votes now \(pid (\d+)\)/);
@@ -219,7 +219,7 @@ describe('raftline lab', () => {
       ['add', /members change from stage 8 on; this cluster runs stage 0/],
       ['__proto__', /unknown command __proto__/],
     ];
-    it('an invalid command gets a hint, and the lab continues', async () => {
+    long.it('an invalid command gets a hint, and the lab continues', async () => {
       const program = await lab(['0']);
       for (const [line, words] of mistakes) await program.sendAndWait(line, words);
       await program.sendAndWait('help', /partition n1,n2 \| n3,n4,n5/);
@@ -376,8 +376,8 @@ describe('raftline lab', () => {
     ['a lab without nodes', ['0', '--nodes', '0'], /a lab has 1 to/],
     ['several nodes at stage 0', ['0', '--nodes', '3'], /stage 0 \(.*\) runs one node/],
   ];
-  for (const [title, args, words] of wrong) {
-    it(`raftline lab rejects ${title} with exit status 2`, async () => {
+  for (const [index, [title, args, words]] of wrong.entries()) {
+    long.unless(index === 0)(`raftline lab rejects ${title} with exit status 2`, async () => {
       const program = new Program(['lab', ...args]);
       expect((await program.exit).status).to.equal(2);
       expect(program.errors).to.match(words);
@@ -385,19 +385,22 @@ describe('raftline lab', () => {
   }
 
   describe('with several nodes', () => {
-    it('a high-latency node knows the new user of a certificate when it enables access control', async () => {
-      const program = await lab(['8', '--nodes', '3', '--secure']);
-      const [, leader = ''] = await status(program, /(n\d) .*running +leader/);
-      const far = leader === 'n3' ? 'n2' : 'n3';
-      await program.sendAndWait(`delay ${far} 200ms`, /is 200 ms away/);
-      await program.sendAndWait(`@${leader} {"op":"access","on":false}`, /"ok":true/);
-      await program.sendAndWait(`@${leader} {"op":"remove-user","user":"admin"}`, /"ok":true/);
-      await program.sendAndWait(`@${far} get /a`, /"value":null/); // now it has removed the user, too
-      await program.sendAndWait(`@${leader} {"op":"set-user","user":"admin","all":true}`, /"ok":true/);
-      await program.sendAndWait(`@${far} {"op":"access","on":true}`, /"ok":true/);
-    });
+    long.it(
+      'a high-latency node knows the new user of a certificate when it enables access control',
+      async () => {
+        const program = await lab(['8', '--nodes', '3', '--secure']);
+        const [, leader = ''] = await status(program, /(n\d) .*running +leader/);
+        const far = leader === 'n3' ? 'n2' : 'n3';
+        await program.sendAndWait(`delay ${far} 200ms`, /is 200 ms away/);
+        await program.sendAndWait(`@${leader} {"op":"access","on":false}`, /"ok":true/);
+        await program.sendAndWait(`@${leader} {"op":"remove-user","user":"admin"}`, /"ok":true/);
+        await program.sendAndWait(`@${far} get /a`, /"value":null/); // now it has removed the user, too
+        await program.sendAndWait(`@${leader} {"op":"set-user","user":"admin","all":true}`, /"ok":true/);
+        await program.sendAndWait(`@${far} {"op":"access","on":true}`, /"ok":true/);
+      },
+    );
 
-    it('status has a row for each node, and kill and restart take several nodes', async () => {
+    long.it('status has a row for each node, and kill and restart take several nodes', async () => {
       const program = await lab(['2', '--nodes', '3']);
       expect(program.nodes.map(node => node.id)).to.deep.equal(['n1', 'n2', 'n3']);
       await status(program, /n1 .*leader[\s\S]*n2 .*follower[\s\S]*n3 .*follower/);
@@ -424,7 +427,7 @@ describe('raftline lab', () => {
       await reaches('newest');
     });
 
-    it('delay slows down the links of a node', async () => {
+    long.it('delay slows down the links of a node', async () => {
       const program = await lab(['2', '--nodes', '3']);
       await program.sendAndWait('set /a 1', /"ok":true/);
       await program.sendAndWait('delay n2 300ms', /n2 is 300 ms away/);
