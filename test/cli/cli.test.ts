@@ -43,13 +43,13 @@ describe('the command line', () => {
 
   after(() => node.close());
 
-  /** Runs a command against the node, in a process of its own where that has something to read. */
+  /** Runs a command against the node, in its own process if it needs standard input. */
   const run = (args: readonly string[], { input }: RunOptions = {}): Promise<RunResult> => {
     const env = { RAFTLINE_ADDRESS: node.address };
     return input === undefined ? runInProcess(args, env) : raftline(args, { input, env });
   };
 
-  /** What the node answers to a line without the client between. */
+  /** The node's raw reply to a line. */
   async function rawReply(line: string): Promise<string> {
     const [host = '', port] = node.address.split(':');
     const socket = dial(Number(port), host);
@@ -62,7 +62,7 @@ describe('the command line', () => {
     return text;
   }
 
-  it('the verbs set, get, list and remove work on keys', async () => {
+  it('the commands set, get, list and remove work on keys', async () => {
     expect(await run(['set', '/app/db', 'postgres'])).to.deep.equal({
       status: 0,
       out: '/app/db is set, mod 1\n',
@@ -85,8 +85,8 @@ describe('the command line', () => {
     expect(await run(['rm', '/alias/a', '--quiet'])).to.deep.equal({ status: 0, out: '', err: '' });
     expect((await run(['del', '/alias/b'])).out).to.equal('/alias/b is removed\n');
     expect((await run(['delete', '/alias/b'])).err).to.include('there is no such key');
-    for (const verb of ['get', 'rm'])
-      expect(await run([verb, '/alias/a', '--quiet'])).to.deep.equal({ status: 1, out: '', err: '' });
+    for (const command of ['get', 'rm'])
+      expect(await run([command, '/alias/a', '--quiet'])).to.deep.equal({ status: 1, out: '', err: '' });
     expect((await run(['help', 'put'])).out)
       .to.include('usage: raftline set')
       .and.include('Aliases: put.');
@@ -128,7 +128,7 @@ describe('the command line', () => {
       expect((await run(['get', '/lab'])).out).to.equal('found\n');
       remove();
       expect(defaultAddresses()).to.equal(DEFAULT_ADDRESS);
-      // Neither what a killed lab has left, nor what names other machines.
+      // Addresses left by a killed lab, and those of other machines, are ignored.
       const note = (pid: number, addresses: string[]) =>
         writeFileSync(join(home, 'raftline', 'lab.json'), JSON.stringify({ pid, addresses }));
       note(2 ** 22 + 1, [DEFAULT_ADDRESS, node.address]);
@@ -142,43 +142,46 @@ describe('the command line', () => {
     }
   });
 
-  long.it('columns, colours and questions appear at a terminal only, never in a pipe', async function () {
-    if (spawnSync('script', ['-qec', 'true', '/dev/null']).status !== 0) {
-      skip(this, 'there is no program that makes a terminal (script, of util-linux)');
-    }
-    for (let n = 0; n < 12; n += 1) await run(['set', `/person/${n}`, 'v']);
-    const atTerminal = async (line: string, answer = '', more = {}) => {
-      // Node shows no colours where CI is set.
-      const { NO_COLOR: _, CI: __, ...own } = process.env;
-      const env = { ...own, RAFTLINE_ADDRESS: node.address, SHELL: '/bin/sh', TERM: 'xterm', ...more };
-      const child = spawn('script', ['-qec', `"${process.execPath}" "${PROGRAM}" ${line}`, '/dev/null'], {
-        env,
-      });
-      let shown = '';
-      child.stdout.on('data', text => {
-        shown += text;
-        // The terminal shows the answer, too, so there is more to come.
-        if (answer !== '' && shown.includes('[y/N]') && !child.stdin.writableEnded)
-          child.stdin.end(`${answer}\n`);
-      });
-      const [status] = await once(child, 'close');
-      return { status, shown: shown.replaceAll('\r', '') };
-    };
-    const list = 'list /person/1 --values';
-    expect((await atTerminal(list)).shown).to.equal(
-      '\u001b[1mKEY         VALUE\u001b[0m\n/person/1   v\n/person/10  v\n/person/11  v\n',
-    );
-    expect((await atTerminal(list, '', { NO_COLOR: '1' })).shown).to.match(/^KEY {9}VALUE\n/);
-    expect((await run(['list', '/person/11', '--values'])).out).to.equal('/person/11\tv\n');
-    const no = await atTerminal('remove /person/ --prefix', 'n');
-    expect(no.status).to.equal(1);
-    expect(no.shown).to.include('12 keys begin with /person/. Remove them all? [y/N]');
-    expect((await atTerminal('remove /person/ --prefix', 'y')).shown).to.include('12 keys removed');
-  });
+  long.it(
+    'columns, colours and confirmation prompts appear at a terminal only, never in a pipe',
+    async function () {
+      if (spawnSync('script', ['-qec', 'true', '/dev/null']).status !== 0) {
+        skip(this, 'there is no program that makes a terminal (script, of util-linux)');
+      }
+      for (let n = 0; n < 12; n += 1) await run(['set', `/person/${n}`, 'v']);
+      const atTerminal = async (line: string, answer = '', more = {}) => {
+        // Node shows no colours where CI is set.
+        const { NO_COLOR: _, CI: __, ...own } = process.env;
+        const env = { ...own, RAFTLINE_ADDRESS: node.address, SHELL: '/bin/sh', TERM: 'xterm', ...more };
+        const child = spawn('script', ['-qec', `"${process.execPath}" "${PROGRAM}" ${line}`, '/dev/null'], {
+          env,
+        });
+        let shown = '';
+        child.stdout.on('data', text => {
+          shown += text;
+          // The terminal shows the answer, too, so there is more to come.
+          if (answer !== '' && shown.includes('[y/N]') && !child.stdin.writableEnded)
+            child.stdin.end(`${answer}\n`);
+        });
+        const [status] = await once(child, 'close');
+        return { status, shown: shown.replaceAll('\r', '') };
+      };
+      const list = 'list /person/1 --values';
+      expect((await atTerminal(list)).shown).to.equal(
+        '\u001b[1mKEY         VALUE\u001b[0m\n/person/1   v\n/person/10  v\n/person/11  v\n',
+      );
+      expect((await atTerminal(list, '', { NO_COLOR: '1' })).shown).to.match(/^KEY {9}VALUE\n/);
+      expect((await run(['list', '/person/11', '--values'])).out).to.equal('/person/11\tv\n');
+      const no = await atTerminal('remove /person/ --prefix', 'n');
+      expect(no.status).to.equal(1);
+      expect(no.shown).to.include('12 keys begin with /person/. Remove them all? [y/N]');
+      expect((await atTerminal('remove /person/ --prefix', 'y')).shown).to.include('12 keys removed');
+    },
+  );
 
   it('a missing key or a failed condition exits with 1, and prints to standard error', async () => {
     await run(['set', '/held', 'a']);
-    for (const [args, words] of [
+    for (const [args, message] of [
       [['get', '/absent'], `raftline: get /absent at ${node.address}: there is no such key\n`],
       [['remove', '/absent'], `raftline: remove /absent at ${node.address}: there is no such key\n`],
       [['remove', '/ab', '--prefix'], `raftline: remove /ab at ${node.address}: no key begins with /ab\n`],
@@ -187,12 +190,12 @@ describe('the command line', () => {
     ] as const) {
       const { status, out, err } = await run(args);
       expect({ status, out }).to.deep.equal({ status: 1, out: '' });
-      expect(err).to.include(words);
+      expect(err).to.include(message);
       expect(err.split('\n')).to.have.length(2);
     }
   });
 
-  it('get --default replaces the value of a missing key, but not an answer', async () => {
+  it('get --default replaces the value of a missing key, but does not hide an error', async () => {
     await run(['set', '/empty', '']);
     expect(await run(['get', '/absent', '--default', '80'])).to.deep.equal({
       status: 0,
@@ -206,7 +209,7 @@ describe('the command line', () => {
 
   it('the error for a missing key names the one with another slash, or the keys below it', async () => {
     await run(['set', '/folder/db', 'a']);
-    for (const [args, words] of [
+    for (const [args, message] of [
       [['get', 'folder/db'], 'there is no such key, but there is /folder/db\n'],
       [['get', '/folder'], 'there is no such key, but there are keys below /folder/\n'],
       [['remove', '/folder/'], 'there is no such key, but there are keys below /folder/\n'],
@@ -216,7 +219,7 @@ describe('the command line', () => {
         'there is no such key; “ is treated as part of the key: use plain quotes (")\n',
       ],
     ] as const)
-      expect((await run(args)).err).to.include(words);
+      expect((await run(args)).err).to.include(message);
     expect((await run(['get', '/folder', '--quiet'])).err).to.equal('');
     expect(await run(['list', 'folder/'])).to.deep.equal({
       status: 0,
@@ -313,7 +316,7 @@ describe('the command line', () => {
       .and.match(/^[^\n]*\n$/);
   });
 
-  long.it('arguments that are not UTF-8 are refused', function () {
+  long.it('arguments that are not UTF-8 are rejected', function () {
     if (process.platform !== 'linux') {
       skip(this, 'only Linux tells a program the bytes it was started with');
     }
@@ -339,7 +342,7 @@ describe('the command line', () => {
     child.stderr.on('data', chunk => {
       err += chunk;
     });
-    // What `head -1` does: it takes a line, and goes.
+    // Like `head -1`, it reads one line and exits.
     child.stdout.once('data', () => child.stdout.destroy());
     const [status, signal] = await once(child, 'close');
     expect({ status, signal, err }).to.deep.equal({ status: 0, signal: null, err: '' });
@@ -364,21 +367,21 @@ describe('the command line', () => {
     }
   });
 
-  long.it('every verb has a help page', async function () {
+  long.it('every command has a help page', async function () {
     this.timeout(20_000);
-    const clientVerbs = await loadClientCommands();
-    expect(clientVerbs.map(verb => verb.name)).to.deep.equal(Object.keys(CLIENT_COMMANDS));
-    const verbs = await loadAllCommands(STANDALONE_COMMANDS);
+    const clientCommands = await loadClientCommands();
+    expect(clientCommands.map(command => command.name)).to.deep.equal(Object.keys(CLIENT_COMMANDS));
+    const commands = await loadAllCommands(STANDALONE_COMMANDS);
     const { out, status } = await raftline(['--help']);
     expect(status).to.equal(0);
     expect(out, 'each verb has its place').not.to.include('\nOther commands\n');
-    for (const verb of verbs) {
-      expect(out).to.match(new RegExp(`^  ${verb.name}\\b`, 'm'));
-      expect(commandHelp(verb)).to.match(new RegExp(`^usage: raftline ${verb.name}\\b`));
+    for (const command of commands) {
+      expect(out).to.match(new RegExp(`^  ${command.name}\\b`, 'm'));
+      expect(commandHelp(command)).to.match(new RegExp(`^usage: raftline ${command.name}\\b`));
     }
-    const pages = [out, promptHelp(clientVerbs), ...verbs.map(commandHelp)];
+    const pages = [out, promptHelp(clientCommands), ...commands.map(commandHelp)];
     for (const line of pages.join('\n').split('\n')) expect(line.length, line).to.be.at.most(100);
-    const shell = verbs.map(({ name }) => name).filter(name => !Object.hasOwn(CLIENT_COMMANDS, name));
+    const shell = commands.map(({ name }) => name).filter(name => !Object.hasOwn(CLIENT_COMMANDS, name));
     expect(SHELL_ONLY_COMMANDS).to.have.members(shell);
     for (const args of [
       ['help', 'get'],
@@ -390,17 +393,18 @@ describe('the command line', () => {
       expect(await raftline([word])).to.deep.equal({ status: 0, out: `${VERSION}\n`, err: '' });
   });
 
-  it('help describes a common flag as each verb uses it', async () => {
-    const verbs = await loadClientCommands();
-    const flagOf = (name: string, flag: string) => verbs.find(verb => verb.name === name)?.flags[flag]?.about;
+  it('help describes a common flag as each command uses it', async () => {
+    const commands = await loadClientCommands();
+    const flagOf = (name: string, flag: string) =>
+      commands.find(command => command.name === name)?.flags[flag]?.about;
     expect(flagOf('get', 'timeout')).to.include('(default: 5000)');
     expect(flagOf('change-membership', 'timeout')).to.include('(60000)');
     expect(flagOf('watch', 'json')).to.include('each event');
     expect(flagOf('lock', 'json')).to.include('has no effect');
   });
 
-  it('a usage error names the wrong word and suggests the nearest valid one', async () => {
-    for (const [args, words] of [
+  it('a usage error names the wrong argument and suggests the nearest valid one', async () => {
+    for (const [args, message] of [
       [['gte', '/k'], 'did you mean get?'],
       [['frobnicate'], 'the commands are get, set'],
       [['get', '--jsn', '/k'], 'did you mean --json?'],
@@ -415,7 +419,7 @@ describe('the command line', () => {
       const { status, out, err } = await run(args);
       expect({ status, out }, args.join(' ')).to.deep.equal({ status: 2, out: '' });
       expect(err)
-        .to.include(words)
+        .to.include(message)
         .and.match(/^raftline: [^\n]*\n$/);
     }
     const { err } = await raftline(['ping'], { env: { RAFTLINE_ADDRESS: 'bad' } });
@@ -470,7 +474,7 @@ describe('the command line', () => {
     await silent.close();
   });
 
-  it('--address takes several addresses, also of IPv6, and may come before the verb', async function () {
+  it('--address takes several addresses, also of IPv6, and may come before the command', async function () {
     const dead = await freeAddress();
     const found = await run(['--address', `${dead},tcp://${node.address}`, 'ping']);
     expect(found.out).to.match(new RegExp(`^pong from ${node.address} after \\d+\\.\\d ms\n$`));
@@ -492,13 +496,13 @@ describe('the command line', () => {
   long.it('status --watch refreshes each second until Ctrl-C', async function () {
     if (process.platform === 'win32') this.skip(); // only a console can send Ctrl-C there
     const child = startProgram(['status', '--watch'], { RAFTLINE_ADDRESS: node.address });
-    let looks = 0;
+    let refreshes = 0;
     child.stdout.on('data', chunk => {
-      looks += String(chunk).split('REACHABLE').length - 1;
-      if (looks >= 2) child.kill('SIGINT');
+      refreshes += String(chunk).split('REACHABLE').length - 1;
+      if (refreshes >= 2) child.kill('SIGINT');
     });
     const [status, signal] = await once(child, 'close');
     expect({ status, signal }).to.deep.equal({ status: 0, signal: null });
-    expect(looks).to.equal(2);
+    expect(refreshes).to.equal(2);
   });
 });

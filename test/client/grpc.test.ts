@@ -118,7 +118,7 @@ describe('the client over gRPC', function () {
   long.it('the error for an address of the other transport says how to write it', async () => {
     const lines = `grpc://${node.address}`;
     const grpc = node.grpcAddress ?? '';
-    for (const [args, words] of [
+    for (const [args, message] of [
       [['get', '/a', '--address', lines], 'omit grpc://'],
       [['backup', join(data, 'none'), '--address', lines], 'omit grpc://'],
       [['get', '/a', '--address', grpc], 'put grpc:// before its address'],
@@ -126,7 +126,7 @@ describe('the client over gRPC', function () {
     ] as const) {
       const { status, err } = await raftline(args);
       expect(status, args.join(' ')).to.equal(3);
-      expect(err).to.contain(words);
+      expect(err).to.contain(message);
     }
   });
 

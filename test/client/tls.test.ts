@@ -36,7 +36,10 @@ describe('a client over TLS', () => {
   }
 
   /** The error of a read. */
-  async function refusal(address: string, tls?: object | false): Promise<{ code: string; message: string }> {
+  async function rejectionOf(
+    address: string,
+    tls?: object | false,
+  ): Promise<{ code: string; message: string }> {
     const client = connect(address, { failFast: true, ...(tls !== undefined && { tls }) });
     try {
       return await client.get('/a').then(
@@ -61,13 +64,13 @@ describe('a client over TLS', () => {
   it('the environment can name the TLS files, and then an address needs no scheme', async () => {
     const { cert, key, ca } = certificates.files('app');
     Object.assign(process.env, { RAFTLINE_TLS_CA: ca, RAFTLINE_TLS_CERT: cert, RAFTLINE_TLS_KEY: key });
-    expect((await refusal(node.address)).code).to.equal('none');
+    expect((await rejectionOf(node.address)).code).to.equal('none');
   });
 
   it('a client with tls: false speaks no TLS, whatever the environment says', async () => {
     const { cert, key, ca } = certificates.files('app');
     Object.assign(process.env, { RAFTLINE_TLS_CA: ca, RAFTLINE_TLS_CERT: cert, RAFTLINE_TLS_KEY: key });
-    expect((await refusal(node.address, false)).code).to.equal('TLS_REQUIRED');
+    expect((await rejectionOf(node.address, false)).code).to.equal('TLS_REQUIRED');
     expect(() => connect(`raftlines://${node.address}`, { tls: false })).to.throw('"tls" is false');
   });
 
@@ -80,23 +83,23 @@ describe('a client over TLS', () => {
   });
 
   it('a client rejects a node whose certificate comes from an unknown authority', async () => {
-    const unknown = await refusal(`raftlines://${node.address}`, {
+    const unknown = await rejectionOf(`raftlines://${node.address}`, {
       ca: readFileSync(strangers.path('ca.crt')),
     });
     expect(unknown.message).to.include('from an untrusted CA');
   });
 
   it('a client without TLS or without a certificate gets a definite error at once', async () => {
-    expect(await refusal(node.address)).to.include({ code: 'TLS_REQUIRED', definite: true });
+    expect(await rejectionOf(node.address)).to.include({ code: 'TLS_REQUIRED', definite: true });
     const { ca } = pem();
-    expect(await refusal(`raftlines://${node.address}`, { ca })).to.include({ code: 'UNAUTHENTICATED' });
+    expect(await rejectionOf(`raftlines://${node.address}`, { ca })).to.include({ code: 'UNAUTHENTICATED' });
   });
 
   it('certificates may be in UTF-16, and invalid ones are rejected before connecting', async () => {
     const { ca, cert, key } = pem();
     const utf16 = (text: Buffer) => Buffer.from(`\ufeff${text}`, 'utf16le');
     const tls = { ca: utf16(ca), cert: utf16(cert), key: utf16(key) };
-    expect((await refusal(`raftlines://${node.address}`, tls)).code).to.equal('none');
+    expect((await rejectionOf(`raftlines://${node.address}`, tls)).code).to.equal('none');
     for (const [part, content, why] of [
       ['ca', 'ca.crt', 'it has no line such as -----BEGIN CERTIFICATE-----'],
       ['cert', new X509Certificate(cert).raw, 'it is in DER format'],
@@ -125,7 +128,7 @@ describe('a client over TLS', () => {
     const short = certificates.path('short.key');
     const flags = (own: string, ownKey: string) => ['--tls-ca', ca, '--tls-cert', own, '--tls-key', ownKey];
     writeFileSync(short, readFileSync(key).subarray(0, 100));
-    for (const [args, words] of [
+    for (const [args, message] of [
       [
         flags(key, cert),
         `RAFTLINE_TLS_CERT: ${key} cannot be used: it has a private key, and no certificate`,
@@ -145,7 +148,7 @@ describe('a client over TLS', () => {
       ]);
       expect(err)
         .to.match(/^raftline: .*\n$/)
-        .and.to.include(words);
+        .and.to.include(message);
       expect(status).to.equal(2);
     }
   });

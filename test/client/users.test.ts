@@ -22,7 +22,7 @@ import { cheapHash } from '../shared/passwords.ts';
 import { type RunOptions, raftline } from '../shared/program.ts';
 import { failureOf, rejection, reply, startScriptedServer } from '../shared/scripted-server.ts';
 
-/** What the recipes need for a program that is called jobs. */
+/** The permissions that the recipes need for an application called jobs. */
 const JOBS = {
   write: [
     '/jobs/',
@@ -146,7 +146,7 @@ describe('the client with a user and password', function () {
       if (op === 'auth') {
         password = String(sent);
         reply(socket, id);
-        // The login overtakes the answer to a request that was sent before it.
+        // The login overtakes the reply to a request that was sent before it.
         held?.();
       } else if (password === 'second') reply(socket, id);
       else if (key === '/held') held = () => reply(socket, id, ended);
@@ -221,9 +221,9 @@ describe('the client with a user and password', function () {
       expect((await run(['whoami'], { env: fromFile })).out).to.include('saved may');
     }
     const latin1 = Buffer.from('Grün\n', 'latin1');
-    const refused = await set(latin1);
-    expect(refused.status).to.equal(2);
-    expect(refused.err).to.include('standard input, line 1, has bytes that are not UTF-8');
+    const rejected = await set(latin1);
+    expect(rejected.status).to.equal(2);
+    expect(rejected.err).to.include('standard input, line 1, has bytes that are not UTF-8');
     writeFileSync(file, latin1);
     const unread = { ...env, RAFTLINE_PASSWORD: '', RAFTLINE_PASSWORD_FILE: file };
     expect((await run(['whoami'], { env: unread })).err).to.include('saved-password, line 1, has bytes');
@@ -284,7 +284,7 @@ describe('the client with a user and password', function () {
           logins += 1;
         }
       });
-      // `npm run bench -- --table logins` measures how long a change takes.
+      // `npm run bench -- --table logins` measures how long a write takes.
       for (let count = 0; count < 200 || logins < 500; count += 1) await app.set('/a', `${count}`);
       isOver = true;
       await Promise.all(flood);

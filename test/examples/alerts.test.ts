@@ -59,7 +59,7 @@ function metric(text: string, series: string): number | undefined {
  * node can be scraped any more.
  */
 function expectAlerts(
-  folder: string,
+  directory: string,
   scrapes: readonly string[],
   alerts: readonly string[],
   { upMinutes = HOURS * 60 } = {},
@@ -75,12 +75,12 @@ function expectAlerts(
     }),
   );
   expect(series).to.have.length.above(20);
-  evaluateRules(folder, series, alerts);
+  evaluateRules(directory, series, alerts);
 }
 
 /** Checks which alerts fire at the end, with these series in the notation of promtool. */
-function evaluateRules(folder: string, series: readonly object[], alerts: readonly string[]): void {
-  const file = join(folder, 'alerts-test.yaml');
+function evaluateRules(directory: string, series: readonly object[], alerts: readonly string[]): void {
+  const file = join(directory, 'alerts-test.yaml');
   const firing = {
     expr: 'group by (alertname) (ALERTS{alertstate="firing"})',
     eval_time: `${HOURS}h`,
@@ -95,7 +95,7 @@ function evaluateRules(folder: string, series: readonly object[], alerts: readon
 
 long.describe('examples/alerts.yaml', function () {
   this.timeout(300_000);
-  let folder: string;
+  let directory: string;
   const running: { close(): Promise<unknown> }[] = [];
 
   before(function () {
@@ -103,11 +103,11 @@ long.describe('examples/alerts.yaml', function () {
     skip(this, 'needs the program promtool, from the package prometheus');
   });
   beforeEach(() => {
-    folder = mkdtempSync(join(tmpdir(), 'raftline-alerts-'));
+    directory = mkdtempSync(join(tmpdir(), 'raftline-alerts-'));
   });
   afterEach(async () => {
     await Promise.all(running.splice(0).map(node => node.close()));
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   });
 
   async function startAll(count: number, options: Partial<NodeOptions> = {}): Promise<RunningNode[]> {
@@ -122,7 +122,7 @@ long.describe('examples/alerts.yaml', function () {
           nodes,
           listen: parseAddress(address),
           http: LOCAL,
-          data: join(folder, id),
+          data: join(directory, id),
           ...options,
         }),
       ),
@@ -139,7 +139,7 @@ long.describe('examples/alerts.yaml', function () {
       await client.close();
       return ok;
     });
-    const { status, err } = await raftline(['backup', join(folder, 'backup'), '--address', address]);
+    const { status, err } = await raftline(['backup', join(directory, 'backup'), '--address', address]);
     expect({ status, err }).to.deep.equal({ status: 0, err: '' });
   }
 
@@ -159,30 +159,30 @@ long.describe('examples/alerts.yaml', function () {
     let texts: string[] = [];
     await eventually('all nodes are connected, and know of the backup', async () => {
       texts = await scrapeAll(nodes);
-      const isWell = (text: string) =>
+      const isHealthy = (text: string) =>
         !/^raftline_member_connected\{.*\} 0$/m.test(text) &&
         Number(metric(text, 'raftline_last_backup_timestamp_seconds')) > 0;
-      return texts.every(isWell);
+      return texts.every(isHealthy);
     });
-    expectAlerts(folder, texts, alertsOfThisDisk());
+    expectAlerts(directory, texts, alertsOfThisDisk());
     running.splice(running.indexOf(third), 1);
     await third.close();
     await eventually('both survivors miss the third node', async () => {
       texts = await scrapeAll([first, second]);
       return texts.every(text => metric(text, 'raftline_member_connected{member="n3"}') === 0);
     });
-    expectAlerts(folder, texts, ['RaftlineMemberAway', ...alertsOfThisDisk()]);
+    expectAlerts(directory, texts, ['RaftlineMemberAway', ...alertsOfThisDisk()]);
   });
 
   it('a cluster whose nodes are all down fires one alert', async () => {
     const texts = await scrapeAll(await startAll(3));
-    expectAlerts(folder, texts, ['RaftlineClusterDown'], { upMinutes: 10 });
+    expectAlerts(directory, texts, ['RaftlineClusterDown'], { upMinutes: 10 });
   });
 
   it('a job that was never up fires an alert only if it is named after raftline', () => {
     const down = (job: string) => [{ series: `up{job="${job}",instance="n1"}`, values: `0x${HOURS * 60}` }];
-    evaluateRules(folder, down('raftline-prod'), ['RaftlineClusterDown']);
-    evaluateRules(folder, down('web'), []);
+    evaluateRules(directory, down('raftline-prod'), ['RaftlineClusterDown']);
+    evaluateRules(directory, down('web'), []);
   });
 
   describe('with faults in a cluster of processes', () => {
@@ -190,7 +190,7 @@ long.describe('examples/alerts.yaml', function () {
 
     beforeEach(async () => {
       const flags = ['--http', '127.0.0.1:0', '--election-timeout', '2000'];
-      world = await World.start({ stage: 8, nodes: 3, directory: folder, verdicts: new Verdicts(), flags });
+      world = await World.start({ stage: 8, nodes: 3, directory, verdicts: new Verdicts(), flags });
       await backUp(world.node('n1'));
     });
     afterEach(() => world.stop(true));
@@ -211,7 +211,7 @@ long.describe('examples/alerts.yaml', function () {
         return samples.every(sample => lines.includes(sample));
       }, 90_000);
       expect(isShown, `the metrics have ${samples.join(', ')}`).to.equal(true);
-      expectAlerts(folder, texts, [...alerts, ...alertsOfThisDisk()]);
+      expectAlerts(directory, texts, [...alerts, ...alertsOfThisDisk()]);
     }
 
     it('a follower that is frozen fires one alert', async () => {
@@ -250,15 +250,19 @@ long.describe('examples/alerts.yaml', function () {
     const { status } = await raftline(['backup', '/dev/full', '--address', node.address]);
     expect(status).to.equal(2);
     text = await scrape(node.httpAddress ?? '');
-    expectAlerts(folder, [text], ['RaftlineBackupMissing', ...alertsOfThisDisk()]);
+    expectAlerts(directory, [text], ['RaftlineBackupMissing', ...alertsOfThisDisk()]);
   });
 
   it('a certificate that expires soon fires its alert, and the node needs attention', async () => {
     const authority = await issueCertificate('authority', { isAuthority: true, to: 300 });
     const own = await issueCertificate('n1', { issuer: authority, nodes: ['n1'], to: 5 });
     const files = { cert: own.cert, key: own.key, ca: authority.cert };
-    for (const [name, text] of Object.entries(files)) writeFileSync(join(folder, name), text);
-    const [cert, key, ca] = ['cert', 'key', 'ca'].map(name => join(folder, name)) as [string, string, string];
+    for (const [name, text] of Object.entries(files)) writeFileSync(join(directory, name), text);
+    const [cert, key, ca] = ['cert', 'key', 'ca'].map(name => join(directory, name)) as [
+      string,
+      string,
+      string,
+    ];
     const [node] = (await startAll(1, { security: new Security('n1', { tls: { cert, key, ca } }) })) as [
       RunningNode,
     ];
@@ -267,14 +271,14 @@ long.describe('examples/alerts.yaml', function () {
       text = await scrape(node.httpAddress ?? '', authority.cert);
       return metric(text, 'raftline_last_backup_timestamp_seconds') === 0;
     });
-    const args = ['backup', join(folder, 'backup'), '--address', node.address];
+    const args = ['backup', join(directory, 'backup'), '--address', node.address];
     const tls = ['--tls-ca', ca, '--tls-cert', cert, '--tls-key', key];
     const { status, err } = await raftline([...args, ...tls]);
     expect({ status, err }).to.deep.equal({ status: 0, err: '' });
     text = await scrape(node.httpAddress ?? '', authority.cert);
     expect(text).to.match(/^raftline_certificate_expiry_timestamp_seconds\{certificate="authority",/m);
     expectAlerts(
-      folder,
+      directory,
       [text],
       ['RaftlineCertificateEnds', 'RaftlineNeedsAttention', ...alertsOfThisDisk()],
     );
@@ -284,7 +288,7 @@ long.describe('examples/alerts.yaml', function () {
   async function serve(script: string, nodeFlags: readonly string[] = []) {
     const [port] = await freePorts(1);
     const address = `127.0.0.1:${port}`;
-    const data = join(folder, 'data');
+    const data = join(directory, 'data');
     const flags = ['--data', data, '--nodes', `n1=${address}`, '--http', '127.0.0.1:0'];
     const command = [process.execPath, ...nodeFlags, PROGRAM, 'serve', ...flags];
     const [program = '', ...args] =
@@ -313,14 +317,14 @@ long.describe('examples/alerts.yaml', function () {
   }
 
   it('a disk that is nearly full fires one alert', async function () {
-    const data = join(folder, 'data');
+    const data = join(directory, 'data');
     const mount = `mkdir -p ${data}; mount -t tmpfs -o size=32m none ${data}`;
     if (spawnSync('unshare', ['--mount', 'sh', '-ec', mount]).status !== 0) {
       skip(this, 'needs the right to mount a small disk');
     }
     const node = await serve(`${mount}; head -c 30m /dev/zero > ${data}/other`);
     await backUp(node);
-    expectAlerts(folder, [await scrape(node.http)], ['RaftlineDiskNearlyFull']);
+    expectAlerts(directory, [await scrape(node.http)], ['RaftlineDiskNearlyFull']);
   });
 
   it('a heap that is nearly full fires one alert', async () => {
@@ -338,6 +342,6 @@ long.describe('examples/alerts.yaml', function () {
     await client.close();
     // The last value may have filled the memory.
     const ifFull = metric(text, 'raftline_needs_attention') === 1 ? ['RaftlineNeedsAttention'] : [];
-    expectAlerts(folder, [text], ['RaftlineHeapNearlyFull', ...ifFull, ...alertsOfThisDisk()]);
+    expectAlerts(directory, [text], ['RaftlineHeapNearlyFull', ...ifFull, ...alertsOfThisDisk()]);
   });
 });

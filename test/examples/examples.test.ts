@@ -10,7 +10,7 @@ import { slowdownFactor } from '../../sim/deadline.ts';
 import { startCluster } from '../shared/cluster.ts';
 import { long } from '../shared/long.ts';
 
-const folder = fileURLToPath(new URL('../../../examples/', import.meta.url));
+const directory = fileURLToPath(new URL('../../../examples/', import.meta.url));
 
 /** What each prints, line by line. */
 const EXAMPLES: Readonly<Record<string, readonly (string | RegExp)[]>> = {
@@ -36,7 +36,10 @@ const EXAMPLES: Readonly<Record<string, readonly (string | RegExp)[]>> = {
   ],
 };
 
-/** What each shell script prints. They run side by side, once: what they show is tried in other tests too. */
+/**
+ * The expected output of each shell script. They run concurrently and only once, since other tests cover what they
+ * show.
+ */
 const SCRIPTS: Readonly<Record<string, readonly string[]>> = {
   'backup.sh': ['the backup is whole'],
   'certificate.sh': ['the copy is the same'],
@@ -120,7 +123,7 @@ describe('the examples', function () {
       'grafana.json',
       'testing',
     ];
-    const files = readdirSync(folder).filter(file => !others.includes(file));
+    const files = readdirSync(directory).filter(file => !others.includes(file));
     expect(files.sort()).to.deep.equal([...Object.keys(EXAMPLES), ...Object.keys(SCRIPTS)].sort());
   });
 
@@ -130,7 +133,7 @@ describe('the examples', function () {
     const ran: Record<string, object> = {};
     const runNext = async () => {
       for (let file = files.pop(); file !== undefined; file = files.pop())
-        ran[file] = await outputOf(join(folder, file), []);
+        ran[file] = await outputOf(join(directory, file), []);
     };
     await Promise.all([runNext(), runNext(), runNext()]);
     for (const [file, lines] of Object.entries(SCRIPTS))
@@ -140,7 +143,7 @@ describe('the examples', function () {
   for (const [index, [file, lines]] of Object.entries(EXAMPLES).entries()) {
     long.unless(index === 0)(`${file} prints what is expected, also when it is run again`, async () => {
       for (let n = 0; n < 2; n += 1) {
-        const { lines: found, ...end } = await outputOf(process.execPath, [join(folder, file)]);
+        const { lines: found, ...end } = await outputOf(process.execPath, [join(directory, file)]);
         expect(end, found.join('\n')).to.deep.equal({ status: 0, errors: '' });
         expect(found).to.have.length(lines.length);
         for (const [at, line] of lines.entries()) {

@@ -120,8 +120,8 @@ describe('the linearizability checker', () => {
       op(7, 8, ...create('c', { kind: 'ok', mod: 3 })),
     ],
   };
-  for (const [words, history] of Object.entries(good)) {
-    it(`the checker accepts ${words}`, () => {
+  for (const [description, history] of Object.entries(good)) {
+    it(`the checker accepts ${description}`, () => {
       expect(checkLinearizable(history)).to.include({ ok: true });
     });
   }
@@ -176,8 +176,8 @@ describe('the linearizability checker', () => {
     'a revision of another write': [op(1, 2, ...set('a', 9)), op(3, 4, ...get('a', 8))],
     'a removal of nothing that removed something': [op(1, 2, ...remove(1))],
   };
-  for (const [words, history] of Object.entries(bad)) {
-    it(`the checker rejects ${words}`, () => {
+  for (const [description, history] of Object.entries(bad)) {
+    it(`the checker rejects ${description}`, () => {
       expect(checkLinearizable(history)).to.include({ ok: false, isUndecided: false, key: 'k' });
     });
   }
@@ -223,11 +223,11 @@ describe('the linearizability checker', () => {
   });
 
   it('many simultaneous operations without an effect are checked quickly', () => {
-    const looks = Array.from({ length: 40 }, (_, at) =>
+    const reads = Array.from({ length: 40 }, (_, at) =>
       op(1, 99, ...(at % 2 === 0 ? get(null, 0) : remove(0))),
     );
     const history = [
-      ...looks,
+      ...reads,
       ...[10, 20, 30].flatMap(at => [op(at, at + 4, ...set(`v${at}`, at)), op(at + 5, at + 9, ...remove(1))]),
     ];
     expect(checkLinearizable([...history, op(50, 60, ...get(null, 0))])).to.include({ ok: true });
@@ -259,11 +259,11 @@ describe('the linearizability checker', () => {
     }
     const shorter = longHistory(new Random(11), 8, 1_000);
     const at = shorter.findLastIndex(({ action }) => action.op === 'get');
-    const spoiled = shorter.with(at, {
+    const corrupted = shorter.with(at, {
       ...(shorter[at] as Operation),
       result: { kind: 'ok', value: 'never' },
     });
-    expect(checkLinearizable(spoiled)).to.include({ ok: false, isUndecided: false });
+    expect(checkLinearizable(corrupted)).to.include({ ok: false, isUndecided: false });
   });
 });
 
@@ -297,7 +297,7 @@ function smallResult(random: Random, action: Action, mod: { readonly mod?: numbe
   return { kind: 'ok', ...(random.below(2) === 0 ? { removed: random.below(2) } : {}) };
 }
 
-/** Tries every order of every choice of unknown operations, without memory or cleverness. */
+/** Brute force: tries every order of every subset of the unknown operations. */
 function isLinearizableSlowly(history: readonly Operation[], register: Register = EMPTY_REGISTER): boolean {
   const isRequired = ({ result }: Operation) => result.kind !== 'unknown' && result.kind !== 'failed';
   if (!history.some(isRequired)) return true;
@@ -310,7 +310,7 @@ function isLinearizableSlowly(history: readonly Operation[], register: Register 
   });
 }
 
-/** What clients of a real register saw: each operation happens at one moment between its two ends. */
+/** The history of a real register: each operation takes effect at one instant between its call and its return. */
 function longHistory(random: Random, clientCount: number, count: number): Operation[] {
   const history: Operation[] = [];
   const now = Array.from({ length: clientCount }, () => 0);

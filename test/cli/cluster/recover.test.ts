@@ -14,7 +14,7 @@ describe('raftline recover --survivor', function () {
   let data: string;
   let cluster: Cluster;
   let survivor: NodeProcess | undefined;
-  let newcomer: NodeProcess | undefined;
+  let newNode: NodeProcess | undefined;
   const ask = requesterFor(() => cluster);
 
   beforeEach(async () => {
@@ -22,9 +22,9 @@ describe('raftline recover --survivor', function () {
     cluster = await startCluster({ nodes: 3, data });
   });
   afterEach(async () => {
-    await Promise.all([survivor?.stop(), newcomer?.stop()]);
+    await Promise.all([survivor?.stop(), newNode?.stop()]);
     survivor = undefined;
-    newcomer = undefined;
+    newNode = undefined;
     await cluster.stop();
     rmSync(data, { recursive: true, force: true });
   });
@@ -104,8 +104,8 @@ describe('raftline recover --survivor', function () {
     // In the new cluster an old id is as good as a new one, on an empty data directory.
     await cluster.node('n1').kill();
     const own = { id: 'n1', address: cluster.node('n1').address };
-    newcomer = new NodeProcess(own, { flags: ['--data', join(data, 'n1 anew'), '--join', address] });
-    await newcomer.start();
+    newNode = new NodeProcess(own, { flags: ['--data', join(data, 'n1 anew'), '--join', address] });
+    await newNode.start();
     await eventually('it votes', async () => {
       const { members } = await ask('n2', { op: 'status' });
       return members.some(({ id, role }: { id: string; role: string }) => id === 'n1' && role === 'voter');

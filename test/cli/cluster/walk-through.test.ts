@@ -46,7 +46,7 @@ describe('managing a cluster with processes and the command line', function () {
     return program;
   }
 
-  /** What a verb prints; it has to succeed. */
+  /** The output of a command, which must succeed. */
   async function raftline(...args: string[]): Promise<string> {
     const { status, out, err } = await run(args);
     expect(status, `${args.join(' ')}: ${out}${err}`).to.equal(0);
@@ -111,8 +111,8 @@ describe('managing a cluster with processes and the command line', function () {
       expect(moved.errors).to.not.contain('looks for it');
       await moved.end();
       const there = await serve('n2', 2, '--nodes', nodes);
-      const words = `n2 listens on ${at(2)}, but its cluster knows it at ${at(1)}`;
-      await eventually(`there is: ${words}`, () => there.errors.includes(words));
+      const message = `n2 listens on ${at(2)}, but its cluster knows it at ${at(1)}`;
+      await eventually(`there is: ${message}`, () => there.errors.includes(message));
       const { out } = await run(['status', '--address', at(2)]);
       expect(out).to.contain(`raftline add-learner --node n2=${at(2)}`);
     },
@@ -181,9 +181,9 @@ describe('managing a cluster with processes and the command line', function () {
       const login = { RAFTLINE_USER: 'root', RAFTLINE_PASSWORD: 'secret' };
       await (await serveWith(login, 'n3', 2, ...flags)).waitForOutput(/n3 is a voter now/);
       const wrong = { ...login, RAFTLINE_PASSWORD: 'wrong' };
-      const refused = await serveWith(wrong, 'n4', 3, ...flags);
-      expect((await refused.exit).status).to.equal(2);
-      expect(refused.errors).to.contain('password');
+      const rejected = await serveWith(wrong, 'n4', 3, ...flags);
+      expect((await rejected.exit).status).to.equal(2);
+      expect(rejected.errors).to.contain('password');
     } finally {
       await Promise.all(programs.splice(0).map(program => program.end()));
       await board.close();
@@ -201,15 +201,15 @@ describe('managing a cluster with processes and the command line', function () {
     await third.waitForOutput(/is a voter now/);
     await third.end();
     rmSync(join(data, 'n3'), { recursive: true });
-    const words = 'n3 has lost its data, and so its votes: run raftline remove-node n3';
+    const message = 'n3 has lost its data, and so its votes: run raftline remove-node n3';
     const waits = await serve('n3', 2);
-    await waits.waitForOutput(new RegExp(words));
+    await waits.waitForOutput(new RegExp(message));
     await waits.end();
     const own = ['--id', 'n3', '--listen', at(2), '--data', join(data, 'n3')];
     const again = new Program(['serve', ...own, '--join', at(0)]);
     programs.push(again);
     expect((await again.exit).status).to.equal(2);
-    expect(again.errors).to.contain(words);
+    expect(again.errors).to.contain(message);
     expect(await roles()).to.deep.equal({ n1: 'voter', n2: 'voter', n3: 'voter' });
   });
 
@@ -237,7 +237,7 @@ describe('managing a cluster with processes and the command line', function () {
     await raftline('add-learner', '--address', at(0), '--node', `n2=${at(1)}`);
     await asked.waitForOutput(/n2 is a member of a cluster now/);
     expect(await roles()).to.deep.equal({ n1: 'voter', n2: 'learner' });
-    // A learner that starts again goes on from where it was.
+    // A restarted learner resumes where it was.
     await eventually('it has everything', async () => {
       return (await run(['get', '/a', '--address', at(1)])).out === '1\n';
     });

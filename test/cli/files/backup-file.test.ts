@@ -35,7 +35,7 @@ import {
   startScriptedServer,
 } from '../../shared/scripted-server.ts';
 
-/** What a backup of an empty store is. */
+/** The backup of an empty store. */
 const TEXT = (() => {
   const position = { index: 1, term: 1 };
   const head = { ...position, configuration: NO_CONFIGURATION, base: position };
@@ -44,10 +44,10 @@ const TEXT = (() => {
 const CHUNK = `${JSON.stringify({ chunk: TEXT })}\n`;
 const DONE = `${JSON.stringify({ ok: true, rev: 1, applied: 1, hash: 'abc' })}\n`;
 
-/** Where a backup is written to, from a server that does as a node would. */
+/** A destination for backups from a server that imitates a node. */
 describe('the file that raftline backup writes', function () {
   this.timeout(30_000);
-  let folder: string;
+  let directory: string;
   let file: string;
   let node: ScriptedServer;
   const servers: ScriptedServer[] = [];
@@ -68,13 +68,13 @@ describe('the file that raftline backup writes', function () {
   const asked = () => node.received.filter(({ op }) => op === 'backup').length;
 
   beforeEach(async () => {
-    folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    file = join(folder, 'all.ndjson');
+    directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    file = join(directory, 'all.ndjson');
     node = await served(act);
   });
   afterEach(async () => {
     await Promise.all(servers.splice(0).map(server => server.close()));
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   });
 
   it('only its user can read a backup, which replaces an older file in one step', async () => {
@@ -84,27 +84,27 @@ describe('the file that raftline backup writes', function () {
     expect(readFileSync(file, 'utf8')).to.equal(TEXT);
     expect(statSync(file).mode & 0o777).to.equal(0o600);
     expect(readFileSync(`${file}.tmp`, 'utf8')).to.equal('mine');
-    expect(readdirSync(folder)).to.have.members(['all.ndjson', 'all.ndjson.tmp']);
+    expect(readdirSync(directory)).to.have.members(['all.ndjson', 'all.ndjson.tmp']);
   });
 
   it('two backups can write to the same file at once', async () => {
     const ends = await Promise.all([backUp(file), backUp(file)]);
     for (const end of ends) expect(end, end.err).to.include({ status: 0, err: '' });
     expect(readFileSync(file, 'utf8')).to.equal(TEXT);
-    expect(readdirSync(folder)).to.deep.equal(['all.ndjson']);
+    expect(readdirSync(directory)).to.deep.equal(['all.ndjson']);
   });
 
   it('a backup to a symbolic link writes the target of the link', async () => {
-    mkdirSync(join(folder, 'far'));
+    mkdirSync(join(directory, 'far'));
     symlinkSync('far/target', file);
     for (const _ of ['first', 'again']) {
       expect(await backUp(file)).to.include({ status: 0, err: '' });
       expect(readlinkSync(file)).to.equal('far/target');
-      expect(readFileSync(join(folder, 'far/target'), 'utf8')).to.equal(TEXT);
-      rmSync(join(folder, 'far/target'));
-      writeFileSync(join(folder, 'far/target'), 'old');
+      expect(readFileSync(join(directory, 'far/target'), 'utf8')).to.equal(TEXT);
+      rmSync(join(directory, 'far/target'));
+      writeFileSync(join(directory, 'far/target'), 'old');
     }
-    expect(readdirSync(join(folder, 'far'))).to.deep.equal(['target']);
+    expect(readdirSync(join(directory, 'far'))).to.deep.equal(['target']);
   });
 
   long.it('a backup can write to a pipe or a device, and does not replace it', async () => {
@@ -113,13 +113,13 @@ describe('the file that raftline backup writes', function () {
     expect(ran, ran.err).to.include({ status: 0, err: '' });
     expect(read).to.equal(TEXT);
     expect(lstatSync(file).isFIFO()).to.equal(true);
-    // A link to it: were it replaced after all, the machine would not miss it.
-    const device = join(folder, 'device');
+    // Use a link, so that a faulty backup cannot replace the real device.
+    const device = join(directory, 'device');
     symlinkSync('/dev/null', device);
     expect(await backUp(device)).to.include({ status: 0, err: '' });
     expect(lstatSync('/dev/null').isCharacterDevice()).to.equal(true);
-    symlinkSync('/dev/full', join(folder, 'full'));
-    const full = await backUp(join(folder, 'full'));
+    symlinkSync('/dev/full', join(directory, 'full'));
+    const full = await backUp(join(directory, 'full'));
     expect(full).to.include({ status: 2, out: '' });
     expect(full.err)
       .to.include('backup: ')
@@ -145,38 +145,38 @@ describe('the file that raftline backup writes', function () {
     expect(gunzipSync(readFileSync(compressed)).toString()).to.equal(TEXT);
     expect((await backUp(compressed, broken.address)).status).to.equal(3);
     expect(gunzipSync(readFileSync(compressed)).toString()).to.equal(TEXT);
-    expect(readdirSync(folder)).to.deep.equal(['all.ndjson.gz']);
+    expect(readdirSync(directory)).to.deep.equal(['all.ndjson.gz']);
   });
 
   long.it('--json prints the reply with its hash, or the error', async () => {
     const args = ['backup', file, '--json', '--address'];
     expect(await raftline([...args, node.address])).to.deep.equal({ status: 0, out: DONE, err: '' });
-    const refuses = await served(({ op, id }, socket) => {
+    const rejecting = await served(({ op, id }, socket) => {
       reply(socket, id, op === 'backup' ? rejection('BUSY', true, true) : OK);
     });
-    const { status, out, err } = await raftline([...args, refuses.address]);
+    const { status, out, err } = await raftline([...args, rejecting.address]);
     expect(status).to.equal(3);
     expect(JSON.parse(out).error).to.include({ code: 'BUSY' });
     expect(err).to.include('(BUSY)');
   });
 
   it('an invalid file name is rejected before a node is contacted', async () => {
-    symlinkSync('circle', join(folder, 'circle'));
-    for (const [path, words] of [
-      [folder, `backup: ${folder} is a directory: name a file`],
+    symlinkSync('circle', join(directory, 'circle'));
+    for (const [path, message] of [
+      [directory, `backup: ${directory} is a directory: name a file`],
       [`${file}/`, `backup: ${file}/ does not name a file`],
-      [join(folder, 'none', 'a'), `${join(folder, 'none')} does not exist (ENOENT)`],
-      [join(folder, 'circle'), 'circle has too many levels of symbolic links (ELOOP)'],
-      [join(folder, 'a'.repeat(300)), 'has a name that is too long (ENAMETOOLONG)'],
+      [join(directory, 'none', 'a'), `${join(directory, 'none')} does not exist (ENOENT)`],
+      [join(directory, 'circle'), 'circle has too many levels of symbolic links (ELOOP)'],
+      [join(directory, 'a'.repeat(300)), 'has a name that is too long (ENAMETOOLONG)'],
     ] as const) {
       const { status, err } = await backUp(path);
       expect(status, err).to.equal(2);
       expect(err)
-        .to.include(words)
+        .to.include(message)
         .and.match(/^raftline: .+\n$/);
     }
     expect(asked()).to.equal(0);
-    expect(readdirSync(folder)).to.deep.equal(['circle']);
+    expect(readdirSync(directory)).to.deep.equal(['circle']);
   });
 
   long.it('a closed pipe makes a backup to standard output fail', async () => {
@@ -186,15 +186,15 @@ describe('the file that raftline backup writes', function () {
       else begin = () => void socket.write(CHUNK + DONE);
     });
     const child = startProgram(['backup', '/dev/stdout', '--address', node.address]);
-    let words = '';
+    let message = '';
     child.stderr.on('data', text => {
-      words += text;
+      message += text;
     });
     await eventually('it is under way', () => asked() === 1);
     child.stdout.destroy();
     begin();
     const [status] = await once(child, 'close');
-    expect([status, words]).to.satisfy(() => status !== 0 && words.startsWith('raftline: backup'));
+    expect([status, message]).to.satisfy(() => status !== 0 && message.startsWith('raftline: backup'));
   });
 
   long.it('an interrupted backup leaves the previous file unchanged', async () => {
@@ -206,10 +206,10 @@ describe('the file that raftline backup writes', function () {
     for (const [at, signal] of (['SIGINT', 'SIGTERM', 'SIGHUP'] as const).entries()) {
       const child = startProgram(['backup', file, '--address', node.address]);
       await eventually('it is under way', async () => asked() === at + 1);
-      expect(readdirSync(folder)).to.have.length(2);
+      expect(readdirSync(directory)).to.have.length(2);
       child.kill(signal);
       expect(await once(child, 'exit')).to.deep.equal([null, signal]);
-      expect(readdirSync(folder)).to.deep.equal(['all.ndjson']);
+      expect(readdirSync(directory)).to.deep.equal(['all.ndjson']);
     }
     const half = CHUNK.slice(0, -5);
     for (const last of [CHUNK, `${CHUNK}${half}`, half]) {
@@ -220,7 +220,7 @@ describe('the file that raftline backup writes', function () {
       const broken = await backUp(file);
       expect(broken).to.include({ status: 3, out: '' });
       expect(broken.err).to.include('interrupted the backup');
-      expect(readdirSync(folder)).to.deep.equal(['all.ndjson']);
+      expect(readdirSync(directory)).to.deep.equal(['all.ndjson']);
     }
     expect(readFileSync(file, 'utf8')).to.equal('old');
     expect(existsSync(`${file}.tmp`)).to.equal(false);
@@ -231,7 +231,7 @@ describe('the file that raftline backup writes', function () {
     const ran = await backUp(file, `${mute.address},${node.address}`);
     expect(ran, ran.err).to.include({ status: 0, err: '' });
     expect(readFileSync(file, 'utf8')).to.equal(TEXT);
-    const alone = await backUp(join(folder, 'none'), mute.address);
+    const alone = await backUp(join(directory, 'none'), mute.address);
     expect(alone).to.include({ status: 3, out: '' });
     expect(alone.err).to.include(`${mute.address} did not respond within`);
   });
@@ -292,15 +292,15 @@ function backupOf(...keys: readonly (readonly [key: string, value: string])[]): 
 
 describe('raftline backup --check', () => {
   const whole = backupOf(['/app/db', 'pg'], ['/app/ä', 'ü']);
-  let folder: string;
+  let directory: string;
   let file: string;
 
   beforeEach(() => {
-    folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    file = join(folder, 'all.ndjson');
+    directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    file = join(directory, 'all.ndjson');
     writeFileSync(file, whole);
   });
-  afterEach(() => rmSync(folder, { recursive: true, force: true }));
+  afterEach(() => rmSync(directory, { recursive: true, force: true }));
 
   long.it(
     'a valid backup is described, compressed or not, from a file or a pipe, without a node or a login',
@@ -334,7 +334,7 @@ describe('raftline backup --check', () => {
   it('a corrupt backup is rejected with the position and the reason, and exit status 2', async () => {
     const lines = whole.split('\n');
     const third = Buffer.byteLength(lines.slice(0, 2).join('\n')) + 1;
-    for (const [content, words] of [
+    for (const [content, message] of [
       [whole.replace('"pg"', '"pq"'), `is damaged at byte ${third}: the checksum`],
       [lines.slice(0, 4).join('\n'), 'it ends before its last record'],
       [gzipSync(whole).subarray(0, 200), 'is a damaged gzip file: unexpected end of file'],
@@ -345,10 +345,10 @@ describe('raftline backup --check', () => {
       writeFileSync(file, content);
       const { status, out, err } = await runInProcess(['backup', '--check', file]);
       expect({ status, out }).to.deep.equal({ status: 2, out: '' });
-      expect(err).to.include(`backup: ${file} ${words.startsWith('it') ? 'is damaged at byte' : words}`);
-      expect(err).to.include(words);
+      expect(err).to.include(`backup: ${file} ${message.startsWith('it') ? 'is damaged at byte' : message}`);
+      expect(err).to.include(message);
     }
-    const missing = await runInProcess(['backup', '--check', join(folder, 'none')]);
+    const missing = await runInProcess(['backup', '--check', join(directory, 'none')]);
     expect(missing).to.include({ status: 2, out: '' });
     expect(missing.err).to.include('none does not exist (ENOENT)');
   });

@@ -32,20 +32,20 @@ import {
 } from '../../shared/program.ts';
 import { collect } from '../../shared/scripted-server.ts';
 
-/** Revisions that the node remembers. */
-const REMEMBERED = 400;
+/** Revisions that the node retains. */
+const HISTORY_REVISIONS = 400;
 
 describe('managing configuration from the command line', function () {
   this.timeout(60_000).slow(10_000);
-  let folder: string;
+  let directory: string;
   let cluster: Cluster;
   let client: Client;
   let env: { RAFTLINE_ADDRESS: string };
 
   before(async () => {
-    folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    const flags = ['--history-revisions', String(REMEMBERED)];
-    cluster = await startCluster({ nodes: 1, data: join(folder, 'data'), flags });
+    directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    const flags = ['--history-revisions', String(HISTORY_REVISIONS)];
+    cluster = await startCluster({ nodes: 1, data: join(directory, 'data'), flags });
     await connectedLeader(cluster);
     env = { RAFTLINE_ADDRESS: cluster.addresses.join() };
     client = connect(cluster.addresses);
@@ -53,14 +53,14 @@ describe('managing configuration from the command line', function () {
   after(async () => {
     await client.close();
     await cluster.stop();
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   });
 
   const run = (...args: string[]): Promise<RunResult> => runInProcess(args, env);
   const pipe = (input: string | Buffer, ...args: string[]): Promise<RunResult> =>
     raftline(args, { input, env });
   const revision = async () => (await client.get('/none')).rev;
-  const at = (...names: string[]) => join(folder, ...names);
+  const at = (...names: string[]) => join(directory, ...names);
   function write(path: string, content: string | Buffer): string {
     mkdirSync(dirname(at(path)), { recursive: true });
     writeFileSync(at(path), content);
@@ -138,17 +138,17 @@ describe('managing configuration from the command line', function () {
       expect(readdirSync(at('sync'))).to.deep.equal(['a']);
     });
 
-    it('--prune is refused if it would delete a whole store or directory', async () => {
+    it('--prune is rejected if it would delete a whole store or directory', async () => {
       mkdirSync(at('nothing'));
       const before = await contentOf('');
-      for (const [args, words] of [
+      for (const [args, message] of [
         [['--prune'], 'the whole store'],
         [['--prune', '--prefix', '/'], 'the whole store'],
         [['--prune', '--prefix', '/one/'], 'has no files'],
       ] as const) {
         const { status, err } = await run('import', at('nothing'), ...args);
         expect(status, err).to.equal(2);
-        expect(err).to.include(words);
+        expect(err).to.include(message);
       }
       expect(await contentOf('')).to.deep.equal(before);
       write('mine/file', 'mine');
@@ -157,7 +157,7 @@ describe('managing configuration from the command line', function () {
       expect(readdirSync(at('mine'))).to.deep.equal(['file']);
     });
 
-    it('a binary file is refused by its name, and nothing is imported', async () => {
+    it('a binary file is rejected by its name, and nothing is imported', async () => {
       write('pictures/a.txt', 'text');
       write('pictures/logo.png', Buffer.from([0x89, 0x50, 0xff]));
       symlinkSync('nowhere', at('pictures', 'broken'));
@@ -172,7 +172,7 @@ describe('managing configuration from the command line', function () {
     });
 
     it('keys that cannot be file names are reported, and nothing is exported', async () => {
-      for (const [keys, words] of [
+      for (const [keys, message] of [
         [['db', 'db/host'], '/odd/db would be a file and also a directory, because of /odd/db/host'],
         [[''], '/odd/ cannot be a file, because of its part ""'],
         [['../up'], '../up cannot be a file, because of its part ..'],
@@ -185,7 +185,7 @@ describe('managing configuration from the command line', function () {
         for (const key of keys) await client.set(`/odd/${key}`, '');
         const { status, err } = await run('export', '/odd/', '--to', at('odd'));
         expect(status).to.equal(2);
-        expect(err).to.include(words);
+        expect(err).to.include(message);
         expect(existsSync(at('odd'))).to.equal(false);
       }
     });
@@ -259,9 +259,9 @@ describe('managing configuration from the command line', function () {
         expect((await client.get('/list/country')).value).to.equal('US');
       }
       const either = write('either.json', JSON.stringify([{ key: '/list/a', value: '8080' }]));
-      const refused = await run('import', either);
-      expect(refused).to.include({ status: 2, out: '' });
-      expect(refused.err).to.include('specify --format raftline or --format consul; nothing was written');
+      const rejected = await run('import', either);
+      expect(rejected).to.include({ status: 2, out: '' });
+      expect(rejected.err).to.include('specify --format raftline or --format consul; nothing was written');
       for (const [format, value] of [
         ['raftline', '8080'],
         ['consul', 'data:application/octet-stream;base64,8080'],
@@ -287,9 +287,9 @@ describe('managing configuration from the command line', function () {
       }
     });
 
-    it('an invalid list is refused with its line, and nothing is imported', async () => {
+    it('an invalid list is rejected with its line, and nothing is imported', async () => {
       const item = '{"key":"/wrong/a","value":"1"}';
-      for (const [text, words] of [
+      for (const [text, message] of [
         [`[${item},\n]`, 'line 1 is not JSON: nothing follows this comma'],
         [`[${item}\n${item}]`, 'line 2 is not JSON: a comma is missing'],
         [`[\n${item}`, 'line 2 is not JSON: the text ends here, and the closing ] is missing'],
@@ -301,19 +301,19 @@ describe('managing configuration from the command line', function () {
       ] as const) {
         const { status, err } = await run('import', write('wrong.json', text));
         expect(status, text).to.equal(2);
-        expect(err, text).to.include(words).and.include('nothing was written');
+        expect(err, text).to.include(message).and.include('nothing was written');
       }
       expect(await collect(client.list('/wrong/'))).to.deep.equal([]);
     });
 
-    it('the error for a configuration file of another name asks for its format', async () => {
+    it('the error for a configuration file with an unknown extension asks for its format', async () => {
       for (const text of ['[db]\nhost=a\n', 'db:\n  host: a\n', '# shop\nHOST=a\n'])
         expect((await run('import', write('app.conf', text))).err).to.include(
           'name its format with --format',
         );
     });
 
-    it('import reads what gzip has compressed, and says how to get the keys of a backup', async () => {
+    it('import reads gzip input, and says how to get the keys of a backup', async () => {
       const keys = gzipSync('{"key":"/zipped/a","value":"1"}\n');
       expect((await run('import', write('keys.ndjson.gz', keys))).out).to.equal('1 key imported\n');
       expect((await pipe(keys, 'import')).out).to.equal('0 keys imported, 1 key unchanged\n');
@@ -330,9 +330,9 @@ describe('managing configuration from the command line', function () {
 
     it('an input of zero bytes is an error without --allow-empty, but an export without keys is not', async () => {
       for (const content of ['', gzipSync('')]) {
-        const refused = await run('import', write('zero.ndjson', content));
-        expect(refused.status).to.equal(2);
-        expect(refused.err).to.include('zero.ndjson is empty').and.include('--allow-empty');
+        const rejected = await run('import', write('zero.ndjson', content));
+        expect(rejected.status).to.equal(2);
+        expect(rejected.err).to.include('zero.ndjson is empty').and.include('--allow-empty');
         expect((await run('import', at('zero.ndjson'), '--allow-empty')).out).to.equal('0 keys imported\n');
       }
       expect((await pipe('', 'import')).err).to.include('standard input is empty');
@@ -386,8 +386,8 @@ describe('managing configuration from the command line', function () {
       expect((await client.get('/site/name')).value).to.equal('ä');
       const piped = await pipe('A=1\n', 'import', '--format', 'env', '--prefix', '/site/');
       expect(piped.out).to.equal('1 key imported\n');
-      const refused = await run('import', write('site.yaml', 'a: 1\na: 2\n'), '--prefix', '/site/');
-      expect(refused.err).to.include('site.yaml cannot be read as yaml').and.include('line 2');
+      const rejected = await run('import', write('site.yaml', 'a: 1\na: 2\n'), '--prefix', '/site/');
+      expect(rejected.err).to.include('site.yaml cannot be read as yaml').and.include('line 2');
       expect((await run('import', yaml, '--prune')).err).to.include('the whole store');
     });
 
@@ -471,7 +471,7 @@ describe('managing configuration from the command line', function () {
     expect((await run('get', '/past/a', '--rev', '999999')).err).to.include('the store is at revision');
     expect((await run('history', '/never')).status).to.equal(1);
 
-    for (let n = 0; n < REMEMBERED + 50; n += 50)
+    for (let n = 0; n < HISTORY_REVISIONS + 50; n += 50)
       await Promise.all(Array.from({ length: 50 }, () => client.set('/past/noise', '')));
     const late = await run('get', '/past/a', '--rev', String(first));
     expect(late.status).to.equal(1);
@@ -523,7 +523,7 @@ describe('managing configuration from the command line', function () {
     expect((await client.get('/edit/site.conf')).value).to.equal('theirs');
   });
 
-  it('env passes keys as environment variables to a command, and refuses names that collide', async () => {
+  it('env passes keys as environment variables to a command, and rejects names that collide', async () => {
     await client.set('/env/db/host', 'pg');
     await client.set('/env/GREETING', "it's\nme");
     const printed = await run('env', '/env/');
@@ -553,7 +553,7 @@ describe('managing configuration from the command line', function () {
     expect(String(spawnSync('sh', ['-c', script]).stdout)).to.equal(`'"$${texts.D}${texts.C}`);
   });
 
-  long.it('env forwards a signal even if it comes as soon as its command has begun', async () => {
+  long.it('env forwards a signal even if it comes as soon as its command has started', async () => {
     await client.set('/early/port', '80');
     const command = ['sh', '-c', 'kill $PPID; exec sleep 60'];
     // Several at once keep the machine busy, so that a command may be faster than the program that runs it.
@@ -579,7 +579,7 @@ describe('managing configuration from the command line', function () {
     expect((await run('env', '/names/a')).err).to.include('env /names/a/ at');
   });
 
-  it('env refuses a key that would replace PATH by accident', async () => {
+  it('env rejects a key that would replace PATH by accident', async () => {
     await client.set('/accident/path', '/data');
     const ran = await run('env', '/accident/', '--', 'true');
     expect(ran).to.include({ status: 2, out: '' });
@@ -593,7 +593,7 @@ describe('managing configuration from the command line', function () {
   });
 
   long.it(
-    'env --watch restarts its command when a variable has changed, but not for keys that are wrong',
+    'env --watch restarts its command when a variable has changed, but not for invalid keys',
     async () => {
       await client.set('/again/port', '80');
       const command = ['sh', '-c', 'echo "port $PORT"; exec sleep 60'];
@@ -697,14 +697,14 @@ describe('managing configuration from the command line', function () {
 
       await client.set('/render/port', 'eighty');
       const check = ['--check', 'grep -q "port [0-9]" "$RAFTLINE_FILE"'];
-      const refused = await run(...args, ...check);
-      expect(refused.status).to.equal(1);
-      expect(refused.err).to.include('site.conf was not changed: grep');
+      const rejected = await run(...args, ...check);
+      expect(rejected.status).to.equal(1);
+      expect(rejected.err).to.include('site.conf was not changed: grep');
       expect(readFileSync(out, 'utf8')).to.equal(text);
       await client.set('/render/port', '81');
       expect((await run(...args, ...check)).out).to.equal(`${out} is written\n`);
       expect(readFileSync(out, 'utf8')).to.include('port 81;');
-      expect(readdirSync(folder).filter(name => name.startsWith('.'))).to.deep.equal([]);
+      expect(readdirSync(directory).filter(name => name.startsWith('.'))).to.deep.equal([]);
       const device = at('device');
       symlinkSync('/dev/null', device);
       expect((await run('render', template, '--out', device)).status).to.equal(0);
@@ -718,7 +718,7 @@ describe('managing configuration from the command line', function () {
         const template = write('mounted.liquid', 'new');
         expect(await run('render', template, '--out', out)).to.include({ status: 0, err: '' });
         expect(readFileSync(out, 'utf8')).to.equal('new');
-        expect(readdirSync(folder).filter(name => name.endsWith('.tmp'))).to.deep.equal([]);
+        expect(readdirSync(directory).filter(name => name.endsWith('.tmp'))).to.deep.equal([]);
       } finally {
         spawnSync('umount', [out]);
       }
@@ -727,10 +727,10 @@ describe('managing configuration from the command line', function () {
     long.it(
       'a mounted file that belongs to another user is written, too, if its mode allows that',
       function () {
-        const place = mkdtempSync(join(tmpdir(), 'raftline-mounted-'));
-        const file = join(place, 'file');
+        const mountPoint = mkdtempSync(join(tmpdir(), 'raftline-mounted-'));
+        const file = join(mountPoint, 'file');
         writeFileSync(file, 'old');
-        for (const path of [place, file]) chmodSync(path, 0o777);
+        for (const path of [mountPoint, file]) chmodSync(path, 0o777);
         if (spawnSync('mount', ['--bind', file, file]).status !== 0) this.skip();
         process.seteuid?.(12_345);
         try {
@@ -740,18 +740,18 @@ describe('managing configuration from the command line', function () {
           spawnSync('umount', [file]);
         }
         expect(readFileSync(file, 'utf8')).to.equal('new');
-        rmSync(place, { recursive: true });
+        rmSync(mountPoint, { recursive: true });
       },
     );
 
     long.it(
-      'a file that this user may write, in a folder where they may create none, is overwritten',
+      'a file that this user may write, in a directory where they may create none, is overwritten',
       function () {
         if (process.getuid?.() !== 0) this.skip();
-        const place = mkdtempSync(join(tmpdir(), 'raftline-mounted-'));
-        const file = join(place, 'file');
+        const mountPoint = mkdtempSync(join(tmpdir(), 'raftline-mounted-'));
+        const file = join(mountPoint, 'file');
         writeFileSync(file, 'old');
-        chmodSync(place, 0o755);
+        chmodSync(mountPoint, 0o755);
         chmodSync(file, 0o666);
         process.seteuid?.(12_345);
         try {
@@ -764,14 +764,14 @@ describe('managing configuration from the command line', function () {
           process.seteuid?.(0);
         }
         expect(readFileSync(file, 'utf8')).to.equal('new');
-        rmSync(place, { recursive: true });
+        rmSync(mountPoint, { recursive: true });
       },
     );
 
     it('render reports a missing key or a template error with its line, and writes nothing', async () => {
       const out = write('kept.conf', 'old');
       await client.set('/several/a', '1');
-      for (const [template, status, words] of [
+      for (const [template, status, message] of [
         ['\n{{ "/render/none" | key }}', 1, /, line 2, column \d+: there is no key \/render\/none; .*/],
         ['{% if %', 2, /, line 1, column \d+: /],
         ['{{ nothing }}', 2, /wrong.liquid, line 1, column 4: undefined variable: nothing\n/],
@@ -788,12 +788,12 @@ describe('managing configuration from the command line', function () {
       ] as const) {
         const ran = await run('render', write('wrong.liquid', template), '--out', out);
         expect(ran, template).to.include({ status, out: '' });
-        expect(ran.err).to.match(words);
+        expect(ran.err).to.match(message);
       }
       expect(readFileSync(out, 'utf8')).to.equal('old');
     });
 
-    it('render writes nothing for nil, and lists of texts as one text', async () => {
+    it('render writes nothing for nil, and lists of strings as one string', async () => {
       const template = write(
         'nil.liquid',
         '[{{ "/render/none" | key: nil }}{{ blank }}][{{ "a,b" | split: "," }}]',
@@ -801,7 +801,7 @@ describe('managing configuration from the command line', function () {
       expect(await run('render', template)).to.deep.equal({ status: 0, out: '[][ab]', err: '' });
     });
 
-    it('render reads templates in UTF-8 and UTF-16, and refuses other encodings', async () => {
+    it('render reads templates in UTF-8 and UTF-16, and rejects other encodings', async () => {
       const out = write('encoded.conf', 'old');
       write('part.liquid', Buffer.from('\ufeff ß', 'utf16le'));
       const text = '\ufeffname = Größe{% include "part.liquid" %}\r\n';
@@ -812,10 +812,10 @@ describe('managing configuration from the command line', function () {
       write('latin.liquid', Buffer.from('a\nGröße', 'latin1'));
       write('whole.liquid', '{% include "latin.liquid" %}');
       for (const template of ['latin.liquid', 'whole.liquid']) {
-        const refused = await run('render', at(template), '--out', out);
-        expect(refused).to.include({ status: 2, out: '' });
-        expect(refused.err).to.include('latin.liquid, line 2, has bytes that are not UTF-8');
-        expect(refused.err).not.to.include('\ufffd');
+        const rejected = await run('render', at(template), '--out', out);
+        expect(rejected).to.include({ status: 2, out: '' });
+        expect(rejected.err).to.include('latin.liquid, line 2, has bytes that are not UTF-8');
+        expect(rejected.err).not.to.include('\ufffd');
       }
       expect(readFileSync(out, 'utf8')).to.equal('old');
     });
@@ -831,9 +831,9 @@ describe('managing configuration from the command line', function () {
       );
     });
 
-    it('a filter in a tag that would ignore it is refused with the correct form', async () => {
+    it('a filter in a tag that would ignore it is rejected with the correct form', async () => {
       write('part.liquid', '{{ v }}');
-      for (const [template, words] of [
+      for (const [template, message] of [
         ['{% for u in "/a/" | keys %}{{ u.value }}{% endfor %}', 'found = "/a/" | keys %} before it'],
         ['{% tablerow u in "/a/" | keys %}{% endtablerow %}', 'found = "/a/" | keys %} before it'],
         ['{% render "part.liquid", v: "/a" | key %}', 'found = "/a" | key %} before it'],
@@ -841,7 +841,7 @@ describe('managing configuration from the command line', function () {
       ] as const) {
         const { status, err } = await run('render', write('loop.liquid', template));
         expect(status).to.equal(2);
-        expect(err).to.include('loop.liquid, line 1').and.include(`{% assign ${words}`);
+        expect(err).to.include('loop.liquid, line 1').and.include(`{% assign ${message}`);
       }
       const piped = '{% for u in "a|b" %}{{ u }}{% endfor %}';
       expect((await run('render', write('loop.liquid', piped))).out).to.equal('a|b');
@@ -888,21 +888,21 @@ describe('managing configuration from the command line', function () {
   });
 
   it('waiting for many changes leaves no abort listeners', async () => {
-    let tell = () => {};
-    const cache = { onChange: (listener: () => void) => (tell = listener), ended: new Promise(() => {}) };
+    let notify = () => {};
+    const cache = { onChange: (listener: () => void) => (notify = listener), ended: new Promise(() => {}) };
     const changes = new ChangeTracker();
     changes.track(cache as unknown as Cached);
     const { signal } = new AbortController();
     for (let nth = 0; nth < 20; nth += 1) {
       const next = changes.waitForChange(signal);
-      tell();
+      notify();
       await next;
     }
     expect(getEventListeners(signal, 'abort')).to.have.length(0);
   });
 
   long.it(
-    'watch with a command runs it once at a time, always for the last change, and reports its failures',
+    'watch with a command never overlaps its runs, always runs it for the last change, and reports its failures',
     async () => {
       await client.set('/run/n', '0');
       const log = at('runs');

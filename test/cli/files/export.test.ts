@@ -83,8 +83,8 @@ describe('raftline export and import', () => {
       ['/staging-', '/new-', '{"key":"/new-old/db","value":"x"}\n'],
     ] as const)
       expect((await runInProcess(['export', from, '--as', to, ...address])).out).to.equal(lines);
-    const refused = await runInProcess(['export', '/staging/', '--as', '/x/', '--to', 'folder', ...address]);
-    expect(refused).to.include({ status: 2, out: '' });
+    const rejected = await runInProcess(['export', '/staging/', '--as', '/x/', '--to', 'folder', ...address]);
+    expect(rejected).to.include({ status: 2, out: '' });
   });
 
   long.it('an invalid line makes import fail with its number, and nothing is written', async () => {
@@ -100,12 +100,12 @@ describe('raftline export and import', () => {
       ],
       [`${good(1)}\n{"key":"/x","value":"${'x'.repeat(1_100_000)}"}\n`, /line 2, is longer than/],
     ];
-    for (const [input, words] of cases) {
+    for (const [input, message] of cases) {
       const { status, out, err } = await raftline(['import', ...address], { input });
       expect(status, err).to.equal(2);
       expect(out).to.equal('');
       expect(err)
-        .to.match(words)
+        .to.match(message)
         .and.to.match(/^raftline: import.*nothing was written\n$/);
     }
     expect((await raftline(['list', ...address])).out).to.equal('');
@@ -127,16 +127,16 @@ describe('raftline export and import', () => {
 
 describe('raftline export --from a backup', function () {
   this.timeout(60_000);
-  let folder: string;
+  let directory: string;
   let node: TestStore;
 
   before(async () => {
-    folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     node = await startStore();
   });
   after(async () => {
     await node.close();
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   });
 
   long.it('an export from a backup is the same as from its cluster, and contacts no node', async () => {
@@ -144,7 +144,7 @@ describe('raftline export --from a backup', function () {
     for (const [key, value] of KEYS) await client.set(key, value);
     await client.set('/app/leased', 'x', { ttl: 600 });
     await client.close();
-    const backup = join(folder, 'all.ndjson.gz');
+    const backup = join(directory, 'all.ndjson.gz');
     expect(await runInProcess(['backup', backup, '--address', node.address])).to.include({ status: 0 });
     const env = { RAFTLINE_ADDRESS: 'none.invalid:1', RAFTLINE_USER: 'me' };
     for (const args of [[], ['/app/'], ['--leased'], ['/none/']]) {
@@ -152,12 +152,15 @@ describe('raftline export --from a backup', function () {
       expect(expected.status).to.equal(0);
       expect(await raftline(['export', ...args, '--from', backup], { env })).to.deep.equal(expected);
     }
-    const files = await runInProcess(['export', '/app/', '--from', backup, '--to', join(folder, 'app')], env);
+    const files = await runInProcess(
+      ['export', '/app/', '--from', backup, '--to', join(directory, 'app')],
+      env,
+    );
     expect(files).to.include({ status: 0, out: '3 files written\n' });
-    expect(readFileSync(join(folder, 'app/db'), 'utf8')).to.equal('pg');
+    expect(readFileSync(join(directory, 'app/db'), 'utf8')).to.equal('pg');
     writeFileSync(backup, readFileSync(backup).subarray(0, 200));
-    const damaged = await raftline(['export', '--from', '-'], { env, input: readFileSync(backup) });
-    expect(damaged).to.include({ status: 2, out: '' });
-    expect(damaged.err).to.include('export: standard input is a damaged gzip file');
+    const corrupt = await raftline(['export', '--from', '-'], { env, input: readFileSync(backup) });
+    expect(corrupt).to.include({ status: 2, out: '' });
+    expect(corrupt.err).to.include('export: standard input is a damaged gzip file');
   });
 });

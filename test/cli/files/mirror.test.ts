@@ -59,7 +59,7 @@ class Store {
   }
 }
 
-/** A mirror at work in this process. */
+/** A mirror that runs in this process. */
 class Running {
   readonly mirror: Mirror;
   readonly told: string[] = [];
@@ -108,9 +108,9 @@ describe('raftline mirror', function () {
   afterEach(() => Promise.all(running.splice(0).map(each => each.stop())));
 
   function mirror(...args: ConstructorParameters<typeof Running>): Running {
-    const begun = new Running(...args);
-    running.push(begun);
-    return begun;
+    const started = new Running(...args);
+    running.push(started);
+    return started;
   }
   async function copied(expected: Record<string, string>): Promise<void> {
     let found = '';
@@ -122,7 +122,7 @@ describe('raftline mirror', function () {
       },
     );
   }
-  const verb = (...args: string[]) =>
+  const run = (...args: string[]) =>
     runInProcess(['mirror', '/app/', '--address', source.address, '--to', target.address, ...args]);
 
   it('a copy gets every key without a lease, and then each change in one revision', async () => {
@@ -223,24 +223,24 @@ describe('raftline mirror', function () {
     async () => {
       await source.client.set('/app/a', '1');
       await target.client.set('/app/mine', 'x');
-      const refused = async (running: Running) => {
+      const expectRejected = async (running: Running) => {
         const error = await running.ended.catch((why: unknown) => why);
         expect(error).to.be.instanceOf(MirrorConfigError);
       };
-      await refused(mirror(source, target));
+      await expectRejected(mirror(source, target));
       expect(await target.content()).to.deep.equal({ '/app/mine': 'x' });
       const first = mirror(source, target, { overwrites: true });
       await copied({ '/app/a': '1' });
       await first.stop();
-      await refused(mirror(source, target, { from: '/other/', to: '/app/' }));
+      await expectRejected(mirror(source, target, { from: '/other/', to: '/app/' }));
       // The same addresses, but a cluster that knows nothing of the earlier one: an empty original must not empty the copy.
-      const anew = await Store.start('--temporary');
+      const fresh = await Store.start('--temporary');
       try {
-        await refused(mirror(anew, target));
+        await expectRejected(mirror(fresh, target));
       } finally {
-        await anew.close();
+        await fresh.close();
       }
-      await refused(mirror(source, source, { to: '/app/copy/' }));
+      await expectRejected(mirror(source, source, { to: '/app/copy/' }));
       expect(await target.content()).to.deep.equal({ '/app/a': '1' });
     },
   );
@@ -248,13 +248,13 @@ describe('raftline mirror', function () {
   it('a mirror target cannot lie inside the target of another source, since each mirror would remove the other’s keys', async () => {
     const { client } = source;
     for (const key of ['/app/a', '/web/b']) await client.set(key, '1');
-    const refused = async ({ ended }: Running, words: string) => {
+    const expectRejected = async ({ ended }: Running, message: string) => {
       const error = await ended.catch((why: unknown) => why);
-      expect(error).to.be.instanceOf(MirrorConfigError).with.property('message').that.includes(words);
+      expect(error).to.be.instanceOf(MirrorConfigError).with.property('message').that.includes(message);
     };
     const outer = mirror(source, target);
     await copied({ '/app/a': '1' });
-    await refused(
+    await expectRejected(
       mirror(source, target, { from: '/web/', to: '/app/web/' }),
       'remove /mirrors/app/position there',
     );
@@ -262,7 +262,10 @@ describe('raftline mirror', function () {
     await target.client.remove({ prefix: '' });
     const inner = mirror(source, target, { from: '/web/', to: '/app/web/' });
     await copied({ '/app/web/b': '1' });
-    await refused(mirror(source, target, { overwrites: true }), 'remove /mirrors/app/web/position there');
+    await expectRejected(
+      mirror(source, target, { overwrites: true }),
+      'remove /mirrors/app/web/position there',
+    );
     await inner.stop();
     expect(await target.content()).to.deep.equal({ '/app/web/b': '1' });
   });
@@ -277,34 +280,34 @@ describe('raftline mirror', function () {
 
   it('--compare names what differs, and --status reports the lag of the copy', async () => {
     for (const key of ['/app/a', '/app/b', '/app/c']) await source.client.set(key, '1');
-    expect((await verb('--status')).status).to.equal(1);
+    expect((await run('--status')).status).to.equal(1);
     const first = mirror(source, target);
     await copied({ '/app/a': '1', '/app/b': '1', '/app/c': '1' });
-    expect(await verb('--compare')).to.deep.equal({ status: 0, out: '3 keys compared: equal\n', err: '' });
+    expect(await run('--compare')).to.deep.equal({ status: 0, out: '3 keys compared: equal\n', err: '' });
     await source.client.set('/app/leased', 'x', { ttl: 600 });
-    expect((await verb('--compare')).out).to.equal('3 keys compared (1 with a lease left out): equal\n');
-    await eventually('it is up to date', async () => (await verb('--status')).out.includes('up to date'));
+    expect((await run('--compare')).out).to.equal('3 keys compared (1 with a lease left out): equal\n');
+    await eventually('it is up to date', async () => (await run('--status')).out.includes('up to date'));
     await first.stop();
     await source.client.remove('/app/a');
     await source.client.set('/app/b', '2');
     await source.client.set('/app/d', '1');
-    expect((await verb('--status')).out)
+    expect((await run('--status')).out)
       .to.include('3 changes behind')
       .and.to.include('no mirror is running');
-    expect(JSON.parse((await verb('--status', '--json')).out)).to.include({ behind: 3, mirror: null });
-    const compared = await verb('--compare');
+    expect(JSON.parse((await run('--status', '--json')).out)).to.include({ behind: 3, mirror: null });
+    const compared = await run('--compare');
     expect(compared).to.include({ status: 1, out: 'extra\t/app/a\ndifferent\t/app/b\nmissing\t/app/d\n' });
   });
 
   long.it('each cluster has its own user, who needs permissions only for the keys', async () => {
     const own = await Promise.all([Store.start('--temporary'), Store.start('--temporary')]);
     const [one, other] = own;
-    const rights = [{ read: ['/app/'] }, { write: ['/copy/', '/mirrors/copy/'] }];
+    const permissions = [{ read: ['/app/'] }, { write: ['/copy/', '/mirrors/copy/'] }];
     let program: Program | undefined;
     try {
       await one.client.set('/app/a', '1');
       for (const [at, { client }] of own.entries()) {
-        await client.request('set-role', { role: 'mirror', ...rights[at] });
+        await client.request('set-role', { role: 'mirror', ...permissions[at] });
         const hash = cheapHash(`secret-${at}`);
         await client.request('set-user', { user: `user-${at}`, hash, roles: ['mirror'] });
         await client.request('set-user', { user: 'root', hash, all: true });
@@ -347,13 +350,13 @@ describe('raftline mirror', function () {
         const root = connect(`raftline://root@${own.address}`, { password: 'secret' });
         await root.request('access', { on: true });
         const env = { RAFTLINE_ADDRESS: source.address, RAFTLINE_TO_PASSWORD: 'secret' };
-        const refusal = async () => {
+        const rejection = async () => {
           program = new Program(
             ['mirror', '/web', '--as', '/copy/web', '--to', `raftline://copier@${own.address}`],
             'ignore',
             env,
           );
-          // Its exit status may be known before its last words are read.
+          // Its exit status may be known before its last output is read.
           let hasEnded = false;
           void program.exit.then(() => {
             hasEnded = true;
@@ -361,10 +364,10 @@ describe('raftline mirror', function () {
           await eventually('it is refused', () => hasEnded || program?.output !== '');
           return `${program.output}${program.errors}`;
         };
-        expect(await refusal()).to.include('copies of different keys, one within the other');
+        expect(await rejection()).to.include('copies of different keys, one within the other');
         await root.set('/copy/web/c', '3');
         await root.request('set-role', { ...role, write: ['/copy/web/', '/mirrors/copy/web/'] });
-        expect(await refusal())
+        expect(await rejection())
           .to.include('has other keys already, such as /copy/web/c')
           .and.include('which may belong to a larger copy: let this user read /mirrors/ to find out');
         await root.close();
@@ -376,8 +379,8 @@ describe('raftline mirror', function () {
   );
 
   long.it('a mirror and nodes that are killed while others write lose and repeat nothing', async () => {
-    const folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    const stores = await Promise.all(['a', 'b'].map(name => Store.start('--data', join(folder, name))));
+    const directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    const stores = await Promise.all(['a', 'b'].map(name => Store.start('--data', join(directory, name))));
     const [one, other] = stores as [Store, Store];
     const args = ['mirror', '/app/', '--address', one.address, '--to', other.address];
     let program = new Program(args, 'ignore');
@@ -404,23 +407,23 @@ describe('raftline mirror', function () {
       }
     })().catch(() => {});
     try {
-      const hasGoneOn = async () => {
+      const hasAdvanced = async () => {
         const { mod } = await other.client.get('/mirrors/app/position');
-        const begun = count;
+        const started = count;
         await eventually('it goes on', async () => {
           const now = await other.client.get('/mirrors/app/position');
-          return now.mod > mod + 5 && count > begun;
+          return now.mod > mod + 5 && count > started;
         });
       };
       for (let round = 0; round < 2; round += 1) {
-        await hasGoneOn();
+        await hasAdvanced();
         await program.end();
         program = new Program(args, 'ignore');
-        await hasGoneOn();
+        await hasAdvanced();
         for (const store of stores) {
           await store.kill();
           await store.again();
-          await hasGoneOn();
+          await hasAdvanced();
         }
       }
       isOver = true;
@@ -436,21 +439,21 @@ describe('raftline mirror', function () {
       await watching;
       await program.end();
       await Promise.all(stores.map(store => store.close()));
-      rmSync(folder, { recursive: true, force: true });
+      rmSync(directory, { recursive: true, force: true });
     }
   });
 
   long.it('a source that was restored from a backup is compared, and its copy follows it', async () => {
-    const folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    const data = join(folder, 'data');
-    const backup = join(folder, 'all.ndjson.gz');
+    const directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    const data = join(directory, 'data');
+    const backup = join(directory, 'all.ndjson.gz');
     const one = await Store.start('--data', data);
     try {
       await one.client.set('/app/a', 'old');
       expect((await runInProcess(['backup', backup, '--address', one.address])).status).to.equal(0);
       await one.client.set('/app/a', 'new');
       await one.client.set('/app/b', 'new');
-      const begun = mirror(one, target);
+      const started = mirror(one, target);
       await copied({ '/app/a': 'new', '/app/b': 'new' });
       await one.kill();
       rmSync(data, { recursive: true });
@@ -465,7 +468,7 @@ describe('raftline mirror', function () {
       expect(restored.status, restored.err).to.equal(0);
       await one.again();
       await copied({ '/app/a': 'old' });
-      await eventually('it has compared', () => begun.told.at(-1) === '1 written, 1 removed');
+      await eventually('it has compared', () => started.told.at(-1) === '1 written, 1 removed');
       await eventually('a client that knew the earlier cluster writes again', async () => {
         const written = await one.client.set('/app/c', '1').catch(({ code }) => code);
         return written !== 'CLUSTER_MISMATCH';
@@ -473,7 +476,7 @@ describe('raftline mirror', function () {
       await copied({ '/app/a': 'old', '/app/c': '1' });
     } finally {
       await one.close();
-      rmSync(folder, { recursive: true, force: true });
+      rmSync(directory, { recursive: true, force: true });
     }
   });
 });

@@ -26,16 +26,16 @@ import { type RunResult, raftline, runInProcess } from '../../shared/program.ts'
 import { failureOf } from '../../shared/scripted-server.ts';
 import { flip } from '../../src/disk/snapshot-kit.ts';
 
-/** A new cluster from the file that a snapshot or a backup is. */
+/** A new cluster from a snapshot or backup file. */
 describe('raftline restore', function () {
   this.timeout(60_000);
-  let folder: string;
+  let directory: string;
   let backup: string;
   let cluster: string;
 
   before(async () => {
-    folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    const data = join(folder, 'original');
+    directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    const data = join(directory, 'original');
     const old = await startCluster({ stage: 7, nodes: 1, data });
     const ask = requesterFor(() => old);
     const leader = await leaderOf(old.ids, ask);
@@ -46,16 +46,16 @@ describe('raftline restore', function () {
     await ask(leader, { op: 'session' });
     const { index, term } = await ask(leader, { op: 'snapshot' });
     cluster = (await ask(leader, { op: 'hello' })).cluster;
-    backup = join(folder, 'backup.ndjson');
+    backup = join(directory, 'backup.ndjson');
     writeFileSync(backup, readFileSync(join(data, leader, 'snapshots', `${index}-${term}.ndjson`)));
     await old.stop();
   });
-  after(() => rmSync(folder, { recursive: true }));
+  after(() => rmSync(directory, { recursive: true }));
 
   it('a restored backup makes a new cluster that continues from its revision', async () => {
     const nodes = (await freeAddresses(3)).map((address, at) => ({ id: `m${at}`, address }));
     const list = nodes.map(({ id, address }) => `${id}=${address}`).join(',');
-    const dataOf = (id: string) => join(folder, 'restored', id);
+    const dataOf = (id: string) => join(directory, 'restored', id);
     const hashes = new Set<string | undefined>();
     for (const { id } of nodes) {
       const ran = await raftline(['restore', backup, '--data', dataOf(id), '--id', id, '--nodes', list]);
@@ -82,7 +82,7 @@ describe('raftline restore', function () {
         'of /\u{1f600}',
       );
       expect((await LineClient.request(address, { op: 'get', key: '/a' })).value).to.equal(null);
-      // Whoever has outlived the old cluster may know numbers from after the backup: none of them is given again.
+      // Clients of the old cluster may know ids from after the backup, so none of them is reused.
       expect((await LineClient.request(address, { op: 'get', key })).mod).to.equal(JUMP + 6 + at);
       expect((await LineClient.request(address, { op: 'grant', ttl: 60 })).lease).to.equal(JUMP + 2 + at);
       expect((await LineClient.request(address, { op: 'session' })).session).to.equal(JUMP + 2 + at);
@@ -110,7 +110,7 @@ describe('raftline restore', function () {
 
   it('files restored by root belong to the owner of the directory or of its parent', async function () {
     if (process.getuid?.() !== 0) this.skip();
-    const owned = join(folder, 'owned');
+    const owned = join(directory, 'owned');
     mkdirSync(join(owned, 'empty'), { recursive: true });
     chownSync(owned, 12_345, 12_345);
     chownSync(join(owned, 'empty'), 23_456, 23_456);
@@ -130,7 +130,7 @@ describe('raftline restore', function () {
   });
 
   long.it('restore fills a volume, and starts again after an interrupted restore', async () => {
-    const data = join(folder, 'volume');
+    const data = join(directory, 'volume');
     mkdirSync(join(data, 'lost+found'), { recursive: true });
     mkdirSync(join(data, 'restoring', 'log'), { recursive: true });
     const isMounted = spawnSync('mount', ['--bind', data, data]).status === 0; // otherwise it is a directory like any other
@@ -146,7 +146,7 @@ describe('raftline restore', function () {
   });
 
   long.it('a node does not begin without data where a restore was interrupted', async () => {
-    const data = join(folder, 'interrupted');
+    const data = join(directory, 'interrupted');
     mkdirSync(join(data, 'restoring', 'snapshots'), { recursive: true });
     const ran = await raftline(['serve', '--listen', '127.0.0.1:0', '--data', data]);
     expect(ran).to.include({ status: 1, out: '' });
@@ -155,7 +155,7 @@ describe('raftline restore', function () {
   });
 
   it('restore changes nothing in a directory that a node has started to use while the backup was read', async () => {
-    const data = join(folder, 'begun');
+    const data = join(directory, 'begun');
     const options = { backup, data, id: 'n1', nodes: [{ id: 'n1', address: '127.0.0.1:1' }] };
     mkdirSync(data);
     const lock = await lockDirectory(data, () => {});
@@ -169,9 +169,9 @@ describe('raftline restore', function () {
 
   long.it('restore reads a backup from a pipe, and a gzipped one', async () => {
     const text = readFileSync(backup);
-    const compressed = join(folder, 'backup.ndjson.gz');
+    const compressed = join(directory, 'backup.ndjson.gz');
     writeFileSync(compressed, gzipSync(text));
-    const data = (name: string) => ['--data', join(folder, 'piped', name), '--nodes', 'a=127.0.0.1:1'];
+    const data = (name: string) => ['--data', join(directory, 'piped', name), '--nodes', 'a=127.0.0.1:1'];
     const plain = await raftline(['restore', '-', ...data('plain')], { input: text });
     expect(plain, plain.err).to.include({ status: 0, err: '' });
     const piped = await raftline(['restore', '-', ...data('gzip')], { input: gzipSync(text) });
@@ -185,19 +185,19 @@ describe('raftline restore', function () {
     const half = await raftline(['restore', '-', ...data('half')], { input: text.subarray(0, 400) });
     expect(half.err).to.include('standard input is damaged at byte');
     expect((await raftline(['restore', '-', ...data('none')])).err).to.include('standard input is empty');
-    expect(readdirSync(join(folder, 'piped')).sort()).to.deep.equal(['gzip', 'named', 'plain']);
+    expect(readdirSync(join(directory, 'piped')).sort()).to.deep.equal(['gzip', 'named', 'plain']);
   });
 
   it('restore accepts changed line ends and encodings, and rejects changed content', async () => {
     const text = readFileSync(backup, 'utf8');
     const restore = async (name: string, content: string | Buffer) => {
-      const file = join(folder, name);
+      const file = join(directory, name);
       writeFileSync(file, content);
       const ran = await runInProcess([
         'restore',
         file,
         '--data',
-        join(folder, 'saved', name),
+        join(directory, 'saved', name),
         '--nodes',
         'a=127.0.0.1:1',
       ]);
@@ -227,18 +227,18 @@ describe('raftline restore', function () {
       'with a line after its last': [`${crlf}more`, /data after its last record/],
       'in UTF-16 without a mark': [Buffer.from(text, 'utf16le'), /is UTF-16 without a byte-order mark/],
     } as const;
-    for (const [name, [content, words]] of Object.entries(changed)) {
+    for (const [name, [content, message]] of Object.entries(changed)) {
       expect(await restore(name, content), name)
-        .to.match(words)
+        .to.match(message)
         .and.include('Nothing was written');
-      expect(existsSync(join(folder, 'saved', name)), name).to.equal(false);
+      expect(existsSync(join(directory, 'saved', name)), name).to.equal(false);
     }
   });
 
   long.it(
     'restore rejects a directory that is not empty, a corrupt file and an invalid list of nodes',
     async () => {
-      const data = join(folder, 'taken');
+      const data = join(directory, 'taken');
       mkdirSync(data);
       writeFileSync(join(data, 'mine.txt'), 'mine');
       const list = ['--id', 'a', '--nodes', 'a=127.0.0.1:1'];
@@ -246,27 +246,27 @@ describe('raftline restore', function () {
       expect(taken).to.include({ status: 2, out: '' });
       expect(taken.err).to.include('is not empty');
 
-      const broken = join(folder, 'broken.ndjson');
+      const broken = join(directory, 'broken.ndjson');
       writeFileSync(broken, readFileSync(backup));
       flip(broken, 400);
-      const target = join(folder, 'never');
-      const damaged = await raftline(['restore', broken, '--data', target, ...list]);
-      expect(damaged.status).to.equal(2);
-      expect(damaged.err)
+      const target = join(directory, 'never');
+      const corrupt = await raftline(['restore', broken, '--data', target, ...list]);
+      expect(corrupt.status).to.equal(2);
+      expect(corrupt.err)
         .to.include(broken)
         .and.to.match(/damaged at byte \d+/);
 
-      const exported = join(folder, 'exported.ndjson');
+      const exported = join(directory, 'exported.ndjson');
       writeFileSync(exported, '{"key":"/a","value":"1"}\n');
       const other = await raftline(['restore', exported, '--data', target, ...list]);
       expect(other).to.include({ status: 2 });
       expect(other.err).to.include(`${exported} is what raftline export prints: use raftline import`);
 
-      const missing = await raftline(['restore', join(folder, 'none'), '--data', target, ...list]);
+      const missing = await raftline(['restore', join(directory, 'none'), '--data', target, ...list]);
       expect(missing).to.deep.equal({
         status: 2,
         out: '',
-        err: `raftline: restore: ${join(folder, 'none')} does not exist (ENOENT): check the name\n`,
+        err: `raftline: restore: ${join(directory, 'none')} does not exist (ENOENT): check the name\n`,
       });
       const stranger = await raftline([
         'restore',

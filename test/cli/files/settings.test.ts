@@ -5,7 +5,7 @@ async function read(text: string, format: SettingFormat): Promise<Record<string,
   return Object.fromEntries(await parseSettings(text, format));
 }
 
-async function refusal(text: string, format: SettingFormat): Promise<string> {
+async function rejectionOf(text: string, format: SettingFormat): Promise<string> {
   return parseSettings(text, format).then(
     found => `accepted: ${JSON.stringify([...found])}`,
     error => error.message,
@@ -117,7 +117,7 @@ describe('reading settings from configuration files', () => {
     expect(await read('{"<<":{"a":1}}', 'json')).to.deep.equal({ '<</a': '1' });
   });
 
-  const refused: [format: SettingFormat, text: string, words: string][] = [
+  const rejected: [format: SettingFormat, text: string, words: string][] = [
     ['yaml', 'a: 1\na: 2', 'unique at line 2'],
     ['yaml', '1: a\n"1": b', '1 is defined twice'],
     ['yaml', 'a: 1\n---\nb: 2', 'another document begins at line 2; save each as a file'],
@@ -164,15 +164,15 @@ describe('reading settings from configuration files', () => {
     ['env', 'A="pa\\$word"', 'line 1 has \\$ in a value'],
     ['env', 'A="C:\\\\new"', 'line 1 has \\\\ in a value'],
   ];
-  for (const [format, text, words] of refused)
+  for (const [format, text, message] of rejected)
     it(`an ambiguous ${format} file is rejected: ${JSON.stringify(text)}`, async () => {
-      expect(await refusal(text, format)).to.include(words);
+      expect(await rejectionOf(text, format)).to.include(message);
     });
 
   it('a line of an INI file may have thousands of spaces', async () => {
     const spaces = ' '.repeat(50_000);
     expect(await read(`a${spaces}=${spaces}x${spaces}`, 'ini')).to.deep.equal({ a: 'x' });
-    expect(await refusal(`${spaces}text`, 'ini')).to.include('line 1 is not NAME = value');
+    expect(await rejectionOf(`${spaces}text`, 'ini')).to.include('line 1 is not NAME = value');
   });
 
   it('the name of a file determines its format', () => {

@@ -28,7 +28,7 @@ interface Printed {
   readonly err: string;
 }
 
-/** Runs the verb; with `most`, stops reading after so many bytes of its output. */
+/** Runs the command, and stops reading after `max` bytes of its output. */
 async function run(flags: Record<string, unknown>, max = Number.POSITIVE_INFINITY): Promise<Printed> {
   // With a small heap, the memory that is taken does not depend on when V8 collects its garbage.
   const heap = '--max-old-space-size=64';

@@ -158,7 +158,7 @@ describe('raftline serve', () => {
     const test = signal === 'SIGTERM' ? it : long.it;
     test(`a node ends when ${signal} ends the npm that has started it`, async () => {
       const script = `"${process.execPath}" "${PROGRAM}" serve --stage 0 --listen 127.0.0.1:0`;
-      // A group of its own, so that nothing is left of it whatever happens.
+      // Its own process group, so that all of it can be killed whatever happens.
       const npm = spawn('npm', ['exec', '-c', script], {
         stdio: ['ignore', 'pipe', 'ignore'],
         detached: true,
@@ -208,7 +208,7 @@ describe('raftline serve', () => {
     expect((await node.exit).status).to.equal(0);
   });
 
-  for (const [name, fields, words] of [
+  for (const [name, fields, message] of [
     ['a bug in a node', '{}', 'n1 stops because of a bug: Error: a planted fault'],
     [
       'a failed disk',
@@ -225,7 +225,7 @@ describe('raftline serve', () => {
       await listening(node);
       node.child.kill('SIGUSR2');
       expect((await node.exit).status).to.equal(1);
-      expect(node.errors).to.contain(words);
+      expect(node.errors).to.contain(message);
     });
 
   long.it('an address in use is reported on one line, with exit status 3', async () => {
@@ -286,12 +286,12 @@ describe('raftline serve', () => {
       /--peer-proxy: .*is not http:\/\/ID@host:port/,
     ],
   ];
-  for (const [index, [title, flags, words]] of wrong.entries()) {
+  for (const [index, [title, flags, message]] of wrong.entries()) {
     long.unless(index === 0)(`serve rejects ${title} with exit status 2`, async () => {
       const node = serve(...flags);
       expect((await node.exit).status).to.equal(2);
       expect(node.errors)
-        .to.match(words)
+        .to.match(message)
         .and.match(/^[^\n]+\n$/);
     });
   }
@@ -299,7 +299,7 @@ describe('raftline serve', () => {
   long.it(
     'a node without data contacts the others through --peer-proxy, so it bootstraps no cluster while they are cut off',
     async () => {
-      const folder = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+      const directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
       const board = new Switchboard();
       await board.open();
       try {
@@ -308,7 +308,7 @@ describe('raftline serve', () => {
         board.register('n2', two);
         board.partition([['n1'], ['n2']]);
         const start = async (id: string) => {
-          const own = ['--id', id, '--data', join(folder, id), '--peer-proxy', board.proxyOf(id)];
+          const own = ['--id', id, '--data', join(directory, id), '--peer-proxy', board.proxyOf(id)];
           const node = new Program(['serve', '--nodes', `n1=${one},n2=${two}`, ...own]);
           started.push(node);
           await node.waitForOutput(/listens on/);
@@ -322,7 +322,7 @@ describe('raftline serve', () => {
       } finally {
         await Promise.all(started.splice(0).map(node => node.end()));
         await board.close();
-        rmSync(folder, { recursive: true, force: true });
+        rmSync(directory, { recursive: true, force: true });
       }
     },
   );

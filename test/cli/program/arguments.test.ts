@@ -4,7 +4,7 @@ import { parseInvocation } from '../../../cli/program/arguments.ts';
 import { type Command, UsageError } from '../../../cli/program/command-spec.ts';
 import { splitWords } from '../../../cli/program/split-words.ts';
 
-describe('parsing the arguments of a verb', () => {
+describe('parsing the arguments of a command', () => {
   for (const [args, words, flags] of [
     [['/n', '007'], ['/n', '007'], {}],
     [['/n', '0x10'], ['/n', '0x10'], {}],
@@ -29,12 +29,12 @@ describe('parsing the arguments of a verb', () => {
     [['/n', '--', '--'], ['/n', '--'], {}],
     [['__proto__', 'constructor'], ['__proto__', 'constructor'], {}],
   ] as const) {
-    it(`set ${args.map(arg => JSON.stringify(arg)).join(' ')} is parsed into its words and flags`, () => {
+    it(`set ${args.map(arg => JSON.stringify(arg)).join(' ')} is parsed into its arguments and flags`, () => {
       expect(parseInvocation(set, args)).to.deep.equal({ words, flags, childArgv: [] });
     });
   }
 
-  for (const [verb, args, words] of [
+  for (const [command, args, positionals] of [
     [get, ['--jsn', '/k'], 'did you mean --json?'],
     [get, ['--adress', 'a:1', '/k'], 'did you mean --address?'],
     [get, ['--__proto__', '/k'], 'unknown option --__proto__'],
@@ -67,16 +67,16 @@ describe('parsing the arguments of a verb', () => {
     [get, ['/k', '--json=maybe'], 'option --json takes no value'],
     [list, ['--depth', '0'], 'an integer of at least 1, not "0"'],
   ] as const) {
-    it(`the error for ${verb.name} ${args.join(' ')} says how to write it correctly`, () => {
-      expect(() => parseInvocation(verb, args))
+    it(`the error for ${command.name} ${args.join(' ')} says how to write it correctly`, () => {
+      expect(() => parseInvocation(command, args))
         .to.throw(UsageError)
         .with.property('message')
-        .that.includes(words)
-        .and.includes(`raftline ${verb.name} --help`);
+        .that.includes(positionals)
+        .and.includes(`raftline ${command.name} --help`);
     });
   }
 
-  it('a verb without words does not offer to take an unknown flag as one', () => {
+  it('a command without arguments does not suggest passing an unknown flag as one', () => {
     const status: Command = { ...get, name: 'status', arity: [0, 0] };
     for (const flag of ['--port', '-p'])
       expect(() => parseInvocation(status, [flag]))
@@ -85,7 +85,7 @@ describe('parsing the arguments of a verb', () => {
         .that.does.not.include('put --');
   });
 
-  it('arguments behind -- are not parsed for a verb that runs a command', () => {
+  it('arguments after -- are not parsed by a command that runs a child process', () => {
     const lock: Command = { ...get, name: 'lock', takesCommand: true };
     expect(parseInvocation(lock, ['name', '--', 'make', '--json', '-5'])).to.deep.equal({
       args: ['name'],
@@ -95,8 +95,8 @@ describe('parsing the arguments of a verb', () => {
   });
 });
 
-describe('splitting a line of the prompt into words', () => {
-  for (const [line, words] of [
+describe('splitting a line of the prompt into arguments', () => {
+  for (const [line, positionals] of [
     ['get  /a', ['get', '/a']],
     ['set /a "two words"', ['set', '/a', 'two words']],
     ['set /a \'two "words"\'', ['set', '/a', 'two "words"']],
@@ -106,11 +106,11 @@ describe('splitting a line of the prompt into words', () => {
     ['set /a \\n$x#y', ['set', '/a', '\\n$x#y']],
     ['\tget /語\t', ['get', '/語']],
   ] as const) {
-    it(`the prompt splits ${JSON.stringify(line)} into its words`, () =>
-      expect(splitWords(line)).to.deep.equal(words));
+    it(`the prompt splits ${JSON.stringify(line)} into its arguments`, () =>
+      expect(splitWords(line)).to.deep.equal(positionals));
   }
 
-  it('an open quote or an invalid JSON string is refused', () => {
+  it('an open quote or an invalid JSON string is rejected', () => {
     expect(() => splitWords('set /a "b')).to.throw(UsageError, 'unterminated quote');
     expect(() => splitWords("set /a 'b")).to.throw(UsageError, 'unterminated quote');
     expect(() => splitWords('set /a "\\x"')).to.throw(UsageError, 'not a valid JSON string');

@@ -21,7 +21,7 @@ describe('shell completion', () => {
 
   after(() => node.close());
 
-  /** Has a shell run lines behind its own completion script. */
+  /** Runs lines in a shell after its completion script. */
   async function run(shell: string, lines: string): Promise<string[]> {
     const { out: script } = await raftline(['completion', shell]);
     // A person waits half a second for the keys. This machine may have much else to do.
@@ -32,7 +32,7 @@ describe('shell completion', () => {
       powershell: ['function raftline { ', '& $env:NODE $env:PROGRAM @args }'],
     }[shell] ?? ['raftline() { ', '"$NODE" "$PROGRAM" "$@"; }'];
     const env = { ...process.env, NODE: process.execPath, PROGRAM, RAFTLINE_ADDRESS: node.address };
-    // The node is in this process, which has to go on.
+    // The node is in this process, which must not block.
     const child = spawn(
       shell === 'powershell' ? 'pwsh' : shell,
       ['-c', `${out}\n${begin}${program}\n${lines}`],
@@ -58,14 +58,14 @@ describe('shell completion', () => {
     ['lock x -- ge', []],
   ];
 
-  it('bash completes verbs, flags, flag values, and keys one level at a time', async function () {
+  it('bash completes commands, flags, flag values, and keys one level at a time', async function () {
     if (!isInstalled('bash')) this.skip();
     const lines = cases.map(([line]) => {
-      const words = ['raftline', ...line.split(' ')].map(word => `'${word}'`);
-      return `COMP_WORDS=(${words.join(' ')}); COMP_CWORD=${words.length - 1}; _raftline; echo "= \${COMPREPLY[*]}"`;
+      const args = ['raftline', ...line.split(' ')].map(word => `'${word}'`);
+      return `COMP_WORDS=(${args.join(' ')}); COMP_CWORD=${args.length - 1}; _raftline; echo "= \${COMPREPLY[*]}"`;
     });
     const found = await run('bash', lines.join('\n'));
-    expect(found).to.deep.equal(cases.map(([, words]) => `= ${words.join(' ')}`));
+    expect(found).to.deep.equal(cases.map(([, args]) => `= ${args.join(' ')}`));
   });
 
   it('fish completes with a description of each word', async function () {
@@ -82,23 +82,26 @@ describe('shell completion', () => {
     expect(await run('zsh', '')).to.deep.equal([]);
   });
 
-  long.it('PowerShell completes verbs, flags, flag values, and keys one level at a time', async function () {
-    if (spawnSync('pwsh', ['-v']).status !== 0) this.skip();
-    const lines = cases.map(([line]) => {
-      const text = `'raftline ${line}'`;
-      return `"= " + ((TabExpansion2 ${text} ${text}.Length).CompletionMatches.CompletionText -join ' ')`;
-    });
-    const found = await run('powershell', lines.join('\n'));
-    expect(found).to.deep.equal(cases.map(([, words]) => `= ${words.join(' ')}`));
-  });
+  long.it(
+    'PowerShell completes commands, flags, flag values, and keys one level at a time',
+    async function () {
+      if (spawnSync('pwsh', ['-v']).status !== 0) this.skip();
+      const lines = cases.map(([line]) => {
+        const text = `'raftline ${line}'`;
+        return `"= " + ((TabExpansion2 ${text} ${text}.Length).CompletionMatches.CompletionText -join ' ')`;
+      });
+      const found = await run('powershell', lines.join('\n'));
+      expect(found).to.deep.equal(cases.map(([, args]) => `= ${args.join(' ')}`));
+    },
+  );
 
-  it('an unknown shell is refused with a list of the supported ones', async () => {
+  it('an unknown shell is rejected with a list of the supported ones', async () => {
     const { status, err } = await raftline(['completion', 'csh']);
     expect(status).to.equal(2);
     expect(err).to.include('bash, zsh, fish');
   });
 
-  it('the manual page has every verb and flag', async function () {
+  it('the manual page has every command and flag', async function () {
     const { out } = await raftline(['--man']);
     expect(out)
       .to.match(/^\.TH RAFTLINE 1/)

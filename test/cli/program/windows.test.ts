@@ -15,26 +15,26 @@ import {
 } from '../../../cli/program/windows.ts';
 
 describe('the command line on Windows', () => {
-  let folder: string;
+  let directory: string;
   beforeEach(() => {
-    folder = mkdtempSync(join(tmpdir(), 'raftline-'));
+    directory = mkdtempSync(join(tmpdir(), 'raftline-'));
     // npm installs a shell script, a batch file and a script for PowerShell.
     for (const name of ['npm', 'npm.cmd', 'npm.ps1', 'node.exe', 'node.cmd'])
-      writeFileSync(join(folder, name), '');
+      writeFileSync(join(directory, name), '');
   });
-  afterEach(() => rmSync(folder, { recursive: true }));
+  afterEach(() => rmSync(directory, { recursive: true }));
 
-  const start = (...words: string[]) => toSpawnSpec(words, `"/no/folder";${folder}`, 'win32');
+  const start = (...args: string[]) => toSpawnSpec(args, `"/no/folder";${directory}`, 'win32');
 
   it('a program is started as it is, and a batch file by cmd', () => {
-    expect(start('node', 'a b')).to.deep.equal({ file: join(folder, 'node.exe'), args: ['a b'] });
+    expect(start('node', 'a b')).to.deep.equal({ file: join(directory, 'node.exe'), args: ['a b'] });
     expect(start('dir', '/b')).to.deep.equal({ file: 'dir', args: ['/b'] });
-    for (const name of ['npm', 'npm.cmd', join(folder, 'npm')]) {
+    for (const name of ['npm', 'npm.cmd', join(directory, 'npm')]) {
       const { args, windowsVerbatimArguments } = start(name, 'run', 'x');
-      expect(args.at(-1)).to.equal(`"${join(folder, 'npm.cmd')} run x"`);
+      expect(args.at(-1)).to.equal(`"${join(directory, 'npm.cmd')} run x"`);
       expect(windowsVerbatimArguments).to.equal(true);
     }
-    expect(toSpawnSpec(['npm.cmd'], folder, 'linux')).to.deep.equal({ file: 'npm.cmd', args: [] });
+    expect(toSpawnSpec(['npm.cmd'], directory, 'linux')).to.deep.equal({ file: 'npm.cmd', args: [] });
   });
 
   for (const [text, written] of [
@@ -50,18 +50,18 @@ describe('the command line on Windows', () => {
     ['!PATH!^', '"!PATH!^"'],
   ] as const)
     it(`a batch file gets the argument ${JSON.stringify(text)} unchanged`, () => {
-      const name = join(folder, 'npm.cmd');
+      const name = join(directory, 'npm.cmd');
       expect(start('npm', text).args.at(-1)).to.equal(`"${name} ${written}"`);
     });
 
   it('on Windows, a batch file gets all arguments as they were given', function () {
     if (process.platform !== 'win32') this.skip();
     const script = `@"${process.execPath}" -p "JSON.stringify(process.argv.slice(1))" -- %*\r\n`;
-    writeFileSync(join(folder, 'args.cmd'), script);
-    const words = ['a b', '', 'c"d', '"&echo x', 'a\\', 'a b\\', '\\"', '^&|<>()!', '--a=b', 'ü'];
-    const { file, args, ...how } = toSpawnSpec(['args', ...words], folder);
+    writeFileSync(join(directory, 'args.cmd'), script);
+    const argv = ['a b', '', 'c"d', '"&echo x', 'a\\', 'a b\\', '\\"', '^&|<>()!', '--a=b', 'ü'];
+    const { file, args, ...how } = toSpawnSpec(['args', ...argv], directory);
     const { stdout } = spawnSync(file, args, { ...how, encoding: 'utf8' });
-    expect(JSON.parse(stdout)).to.deep.equal(words);
+    expect(JSON.parse(stdout)).to.deep.equal(argv);
   });
 
   it('a line break cannot start another command in a batch file', () => {
@@ -77,8 +77,8 @@ describe('the command line on Windows', () => {
     const rename = () => answers.shift()?.();
     replaceFile('draft', 'file', { rename, platform: 'win32' });
     expect(answers).to.have.length(0);
-    const refused = () => replaceFile('draft', 'file', { rename: inUse('EPERM'), platform: 'win32' });
-    expect(refused).to.throw(UsageError, 'another program has it open');
+    const rejected = () => replaceFile('draft', 'file', { rename: inUse('EPERM'), platform: 'win32' });
+    expect(rejected).to.throw(UsageError, 'another program has it open');
     expect(() => replaceFile('draft', 'file', { rename: inUse('EPERM'), platform: 'linux' })).to.throw(
       'EPERM',
     );

@@ -18,16 +18,16 @@ import { skip } from '../../shared/skip.ts';
 
 describe('the prompt', () => {
   let node: RunningNode;
-  let folder: string;
+  let directory: string;
 
   beforeEach(async () => {
     node = await startNode(0);
-    folder = mkdtempSync(join(tmpdir(), 'raftline-'));
+    directory = mkdtempSync(join(tmpdir(), 'raftline-'));
   });
 
   afterEach(async () => {
     await node.close();
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   });
 
   const pipe = (...lines: string[]): Promise<RunResult> =>
@@ -85,11 +85,11 @@ describe('the prompt', () => {
       input: Buffer.from(text, 'utf16le'),
     });
     expect({ status, out: out.split('\n').at(-2) }).to.deep.equal({ status: 0, out: 'ä' });
-    const refused = await raftline(['repl', '--address', node.address], {
+    const rejected = await raftline(['repl', '--address', node.address], {
       input: Buffer.from('get /saved\nset /saved ö\n', 'latin1'),
     });
-    expect(refused.status).to.equal(2);
-    expect(refused.err).to.include('standard input, line 2, has bytes that are not UTF-8');
+    expect(rejected.status).to.equal(2);
+    expect(rejected.err).to.include('standard input, line 2, has bytes that are not UTF-8');
   });
 
   long.it('an incomplete reply is an error, and is not printed', async () => {
@@ -133,32 +133,38 @@ describe('the prompt', () => {
     await other.close();
   });
 
-  it('the prompt completes verbs, flags, and keys one level at a time', async () => {
+  it('the prompt completes commands, flags, and keys one level at a time', async () => {
     const client = connect(node.address);
-    const verbs = await loadClientCommands();
+    const commands = await loadClientCommands();
     for (const key of ['/app/db', '/app/dx/1', '/app/dx/2', '/with space']) await client.set(key, 'v');
-    expect(await complete(client, verbs, 'g')).to.deep.equal([['get '], 'g']);
-    expect(await complete(client, verbs, 'he')).to.deep.equal([['hello ', 'help '], 'he']);
-    expect(await complete(client, verbs, 'help l')).to.deep.equal([['list ', 'lease ', 'lock '], 'l']);
-    expect(await complete(client, verbs, 'lease re')).to.deep.equal([['renew ', 'revoke '], 're']);
-    expect(await complete(client, verbs, 'get /a')).to.deep.equal([['/app/'], '/a']);
-    expect(await complete(client, verbs, 'get /app/d')).to.deep.equal([['/app/db ', '/app/dx/'], '/app/d']);
-    expect(await complete(client, verbs, 'set /app/db --if')).to.deep.equal([
+    expect(await complete(client, commands, 'g')).to.deep.equal([['get '], 'g']);
+    expect(await complete(client, commands, 'he')).to.deep.equal([['hello ', 'help '], 'he']);
+    expect(await complete(client, commands, 'help l')).to.deep.equal([['list ', 'lease ', 'lock '], 'l']);
+    expect(await complete(client, commands, 'lease re')).to.deep.equal([['renew ', 'revoke '], 're']);
+    expect(await complete(client, commands, 'get /a')).to.deep.equal([['/app/'], '/a']);
+    expect(await complete(client, commands, 'get /app/d')).to.deep.equal([
+      ['/app/db ', '/app/dx/'],
+      '/app/d',
+    ]);
+    expect(await complete(client, commands, 'set /app/db --if')).to.deep.equal([
       ['--if-changed ', '--if-mod ', '--if-absent '],
       '--if',
     ]);
-    expect(await complete(client, verbs, 'set /app/db /a'), 'a value is not a key').to.deep.equal([[], '/a']);
+    expect(await complete(client, commands, 'set /app/db /a'), 'a value is not a key').to.deep.equal([
+      [],
+      '/a',
+    ]);
     expect(
-      await complete(client, verbs, 'get /w'),
+      await complete(client, commands, 'get /w'),
       'what would need quotes is left to the person',
     ).to.deep.equal([[], '/w']);
     await client.close();
     await failureOf(client.ping());
-    expect(await complete(client, verbs, 'get /a'), 'no node, no keys').to.deep.equal([[], '/a']);
+    expect(await complete(client, commands, 'get /a'), 'no node, no keys').to.deep.equal([[], '/a']);
   });
 
   it('only its owner can read the history file, and the prompt works without one', () => {
-    const path = join(folder, 'state', 'raftline', 'history');
+    const path = join(directory, 'state', 'raftline', 'history');
     const history = new History(path);
     expect(history.load()).to.deep.equal([]);
     for (const line of ['get /a', '  ', 'set /b "x y"']) history.add(line);
@@ -170,21 +176,21 @@ describe('the prompt', () => {
   });
 
   long.it(
-    'raftline without a verb opens the prompt, with history, completion, Ctrl-C and Ctrl-D',
+    'raftline without a command opens the prompt, with history, completion, Ctrl-C and Ctrl-D',
     async function () {
       if (spawnSync('script', ['--version']).status !== 0) {
         skip(this, 'needs script (util-linux) for a pseudo-terminal');
       }
       const command = `'${process.execPath}' '${PROGRAM}' --address ${node.address}`;
       const terminal = spawn('script', ['--quiet', '--return', '--command', command, '/dev/null'], {
-        env: { ...process.env, XDG_STATE_HOME: folder, TERM: 'xterm' },
+        env: { ...process.env, XDG_STATE_HOME: directory, TERM: 'xterm' },
         timeout: Math.ceil(30_000 * slowdownFactor()),
       });
       let screen = '';
       terminal.stdout.on('data', chunk => {
         screen += chunk;
       });
-      /** Waits until the terminal shows something, and forgets what came before. */
+      /** Waits until the terminal shows something, and discards the output before it. */
       const shows = async (text: string) => {
         await eventually(
           () => `the terminal shows ${JSON.stringify(text)} in ${JSON.stringify(screen)}`,
@@ -227,7 +233,7 @@ describe('the prompt', () => {
       terminal.stdin.write('\u0004');
       const [status] = await once(terminal, 'close');
       expect(status, 'the status of the last line').to.equal(1);
-      const kept = readFileSync(join(folder, 'raftline', 'history'), 'utf8');
+      const kept = readFileSync(join(directory, 'raftline', 'history'), 'utf8');
       expect(kept).to.equal('set /app/db "my host"\nget /app/db \nstatus --watch\nget /none\n');
     },
   );

@@ -72,18 +72,18 @@ describe('a test cluster of real processes', () => {
   });
 
   it('ports that the OS reserves are skipped', async () => {
-    const refused: unknown[] = [];
+    const failures: unknown[] = [];
     const { listen } = Server.prototype;
     Server.prototype.listen = function (this: Server, ...args: unknown[]) {
-      if (refused.length > 0) return Reflect.apply(listen, this, args);
-      refused.push(args[0]);
+      if (failures.length > 0) return Reflect.apply(listen, this, args);
+      failures.push(args[0]);
       const error = Object.assign(new Error('listen EACCES: permission denied'), { code: 'EACCES' });
       setImmediate(() => this.emit('error', error));
       return this;
     };
     try {
       const cluster = await start({ stage: 0 });
-      expect(Number(cluster.addresses[0]?.split(':')[1])).to.be.greaterThan(Number(refused[0]));
+      expect(Number(cluster.addresses[0]?.split(':')[1])).to.be.greaterThan(Number(failures[0]));
     } finally {
       Server.prototype.listen = listen;
     }

@@ -33,7 +33,10 @@ describe('raftline lab', () => {
     }
   });
 
-  /** Asks for the status until it fits: a node may need longer for its answer than the lab waits, and a leader, too. */
+  /**
+   * Polls the status until it matches, since a node may respond more slowly than the lab waits, and elections take
+   * time.
+   */
   async function status(program: LabProgram, pattern: RegExp): Promise<RegExpExecArray> {
     let found: RegExpExecArray | null = null;
     await eventually(`status shows ${pattern}`, async () => {
@@ -71,7 +74,7 @@ describe('raftline lab', () => {
     long.it('a comment at the end of a command is ignored', async () => {
       const program = await lab(['0']);
       await program.sendAndWait('ping   # whoever can be reached', /n1 .*"pong":true/);
-      // A reply that a person asks for by a word is laid out for reading.
+      // The reply to a bare-word command is formatted for reading.
       await program.sendAndWait(
         '@n1 status   # this very node',
         /n1 {2}\{\n {2}"ok":true,\n[\s\S]*\n {2}"role":"single",\n/,
@@ -111,11 +114,11 @@ describe('raftline lab', () => {
     });
 
     it('the lab does not show passwords', async () => {
-      const told: string[] = [];
+      const output: string[] = [];
       const node = { id: 'n1', state: 'running', ask: async () => '{"ok":true,"rev":1}' };
-      const session = new Session({ nodes: [node] } as unknown as LabCluster, line => told.push(line));
+      const session = new Session({ nodes: [node] } as unknown as LabCluster, line => output.push(line));
       await session.execute('{"op":"auth","user":"root","password":"a \\"b"}');
-      expect(told).to.deep.equal(['{"op":"auth","user":"root","password":"…"}']);
+      expect(output).to.deep.equal(['{"op":"auth","user":"root","password":"…"}']);
     });
 
     it('the lab prints a command for nc that works', async () => {
@@ -190,7 +193,7 @@ describe('raftline lab', () => {
       await status(program, /n9 .*(follower|leader)/);
       await program.sendAndWait('ping', /pong/);
       expect(program.output.slice(before), 'what was said of n2 went with it').not.to.match(/cut|away/);
-      // Taken out by someone else, it runs on.
+      // A node that another client has removed keeps running.
       await program.sendAndWait('@n1 {"op":"remove-node","node":"n9"}', /"ok":true/);
       await eventually('it knows', async () => {
         const [row] = await program.sendAndWait('status', /n9 .*\n/);
@@ -299,12 +302,12 @@ describe('raftline lab', () => {
 
     long.it('the lab deletes its temporary data directory, and keeps one given with --data', async () => {
       const own = await lab(['--nodes', '1']);
-      const [, folder = ''] = /^data: (.*) \(removed at the end\)$/m.exec(own.output) ?? [];
-      expect(existsSync(join(folder, 'n1', 'node.json'))).to.equal(true);
+      const [, directory = ''] = /^data: (.*) \(removed at the end\)$/m.exec(own.output) ?? [];
+      expect(existsSync(join(directory, 'n1', 'node.json'))).to.equal(true);
       await own.sendAndWait('set /a 1', /"ok":true/);
       own.child.stdin?.write('quit\n');
       expect((await own.exit).status).to.equal(0);
-      expect(existsSync(folder)).to.equal(false);
+      expect(existsSync(directory)).to.equal(false);
 
       const given = mkdtempSync(join(tmpdir(), 'raftline-given-'));
       try {
@@ -411,7 +414,7 @@ describe('raftline lab', () => {
 
     it('a partitioned node shows the old value until the partition is healed', async () => {
       const program = await lab(['2', '--nodes', '3']);
-      // A follower that is not connected is never told, at this stage, so it is written until n3 has it.
+      // At this stage a disconnected follower never catches up, so the write is repeated until n3 has it.
       const reaches = (text: string) =>
         eventually(`n3 has ${text}`, async () => {
           await program.sendAndWait(`@n1 set /a ${text}`, /"ok":true/);
@@ -432,9 +435,9 @@ describe('raftline lab', () => {
       await program.sendAndWait('set /a 1', /"ok":true/);
       await program.sendAndWait('delay n2 300ms', /n2 is 300 ms away/);
       await program.sendAndWait('delay n3 300ms', /n3 is 300 ms away/);
-      const began = performance.now();
+      const startedAt = performance.now();
       await program.sendAndWait('@n2 set /a 2', /"ok":true/);
-      expect(performance.now() - began).to.be.at.least(299);
+      expect(performance.now() - startedAt).to.be.at.least(299);
       await program.sendAndWait('heal', /n2 is 300 ms away still: delay n2 0 ends that/);
     });
 
@@ -452,7 +455,7 @@ describe('raftline lab', () => {
   });
 });
 
-/** The processes that a process has started; undefined where the system does not tell. */
+/** The children of a process, or undefined where the OS does not report them. */
 function childrenOf(pid: number): number[] | undefined {
   const path = `/proc/${pid}/task/${pid}/children`;
   if (!existsSync('/proc/self/task')) return undefined;

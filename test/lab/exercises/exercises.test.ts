@@ -211,7 +211,7 @@ describe('the exercises', () => {
         const selections = new Map(
           exercises.flatMap(testsOf).map(selection => [JSON.stringify(selection), selection]),
         );
-        const all = { ...(exercises[0] as Exercise), trials: [...selections.values()] };
+        const all = { ...(exercises[0] as Exercise), tests: [...selections.values()] };
         const verdict = await judged(all, sourceOf(all));
         expect(verdict.error).to.equal(undefined);
         expect(verdict.failures).to.deep.equal([]);

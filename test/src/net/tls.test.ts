@@ -65,7 +65,7 @@ describe('TLS', () => {
     expect(failure.code).to.equal('ERR_SSL_WRONG_VERSION_NUMBER');
   });
 
-  it('TLS before version 1.2 and renegotiation are refused', async () => {
+  it('TLS before version 1.2 and renegotiation are rejected', async () => {
     const address = await start();
     const old = await secured(address, undefined, {
       maxVersion: 'TLSv1.1',
@@ -84,11 +84,11 @@ describe('TLS', () => {
   });
 
   it('an unfinished TLS handshake times out, and delays no other client', async () => {
-    // Longer than the handshake of a client that is in no way late.
+    // Longer than the handshake of a prompt client.
     const address = await start({}, { partialLineTimeoutMs: 400 * timeoutFactor() });
-    // One byte, and the beginning of a greeting of 512 bytes.
-    const beginnings = [[0x16], [0x16, 0x03, 0x01, 0x02, 0x00, 0x01]];
-    const stuck = beginnings.map(bytes => {
+    // One byte, and the start of a 512-byte TLS handshake.
+    const prefixes = [[0x16], [0x16, 0x03, 0x01, 0x02, 0x00, 0x01]];
+    const stuck = prefixes.map(bytes => {
       const socket = connectPlain(parseAddress(address));
       sockets.push(socket);
       const client = new LineClient(socket);
@@ -103,7 +103,7 @@ describe('TLS', () => {
     for (const client of [...stuck, halfOpen]) await client.waitForClose();
   });
 
-  it('--tls-client-auth refuses a client without a certificate with UNAUTHENTICATED', async () => {
+  it('--tls-client-auth rejects a client without a certificate with UNAUTHENTICATED', async () => {
     const address = await start({ clientAuth: true });
     const stranger = await secured(address);
     const [line = ''] = await stranger.readUntilClosed();
@@ -117,14 +117,14 @@ describe('TLS', () => {
     const both = certificates.path('with-authority.crt');
     writeFileSync(both, `${readFileSync(certificates.path('ca.crt'))}${authority.cert}`);
     const address = await start({ ca: both, clientAuth: true });
-    for (const [options, words] of [
+    for (const [options, message] of [
       [{ issuer: authority, from: -9, to: -1 }, 'the client certificate or its CA has expired'],
       [{ issuer: authority, from: 1 }, 'the client certificate is not valid yet'],
       [{}, 'the client certificate is from another authority'],
     ] as const) {
       const { cert, key } = await issueCertificate('app', options);
       const [line = ''] = await (await secured(address, undefined, { cert, key })).readUntilClosed();
-      expect(JSON.parse(line).error.message).to.include(`a certificate of its cluster: ${words}`);
+      expect(JSON.parse(line).error.message).to.include(`a certificate of its cluster: ${message}`);
     }
   });
 
@@ -203,7 +203,7 @@ describe('TLS', () => {
     }
   });
 
-  it('a changed CA file that does not fit the certificate of the node is not used, and status names it', async () => {
+  it('a changed CA file that does not match the certificate of the node is not used, and status names it', async () => {
     const own = await TestCertificates.make();
     const authority = readFileSync(own.path('ca.crt'));
     try {
@@ -237,11 +237,11 @@ describe('TLS', () => {
 
   it('a node refuses to start with an invalid TLS file, and names the file', async () => {
     const next = await TestCertificates.make();
-    const folder = next.directory;
+    const directory = next.directory;
     try {
       const wrong: [tls: object, file: string, why: string][] = [
         [{ ca: next.path('ca.crt') }, next.path('ca.crt'), ' cannot be used: it lacks the authority of '],
-        [{ ca: folder }, folder, ' is a directory (EISDIR)'],
+        [{ ca: directory }, directory, ' is a directory (EISDIR)'],
         [{ key: next.path('n1.key') }, next.path('n1.key'), ' cannot be used: its key does not belong to'],
         [
           certificates.files('n2'),
@@ -262,7 +262,7 @@ describe('TLS', () => {
     }
   });
 
-  it('status warns of a CA or certificate that is about to expire, with advice for each', async () => {
+  it('status warns of a CA or certificate that is about to expire, with a hint for each', async () => {
     const own = await TestCertificates.make();
     try {
       const notices: (string | undefined)[] = [];

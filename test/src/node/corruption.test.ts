@@ -10,7 +10,7 @@ import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { runInProcess } from '../../shared/program.ts';
 import { contents, segments } from '../disk/journal-kit.ts';
 
-/** Fills the log of a stopped node with NULs from the entry of one key up to that of another. Returns the place. */
+/** Fills the log of a stopped node with NULs from the entry of one key up to that of another. Returns the position. */
 function hole(data: string, from: number, to: number): string {
   const [segment = ''] = segments(data);
   const bytes = readFileSync(segment);

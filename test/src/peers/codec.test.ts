@@ -35,8 +35,8 @@ describe('the peer message codec', () => {
       size: text.length,
     }));
     const frame = raftCodec.encode({ ...APPEND, type: 'append', entries });
-    const pieces = [encodeFrame(frame)].flat().map(piece => Buffer.from(piece as Uint8Array));
-    const text = Buffer.concat(pieces).toString();
+    const chunks = [encodeFrame(frame)].flat().map(chunk => Buffer.from(chunk as Uint8Array));
+    const text = Buffer.concat(chunks).toString();
     expect(text).to.equal(`${frameText(frame)}\n`);
     const [, ...lines] = text.trimEnd().split('\n');
     expect(texts((raftCodec.decode(APPEND, lines) as AppendEntries).entries)).to.deep.equal(texts(entries));
@@ -60,8 +60,8 @@ describe('the peer message codec', () => {
           };
           return { index: at + 1, term: 1, command, size: JSON.stringify(command).length };
         });
-        const pieces = [encodeFrame(raftCodec.encode({ ...APPEND, type: 'append', entries }))].flat();
-        const bytes = Buffer.concat(pieces.map(piece => Buffer.from(piece as Uint8Array)));
+        const chunks = [encodeFrame(raftCodec.encode({ ...APPEND, type: 'append', entries }))].flat();
+        const bytes = Buffer.concat(chunks.map(chunk => Buffer.from(chunk as Uint8Array)));
         const whole = bytes.at(-1) === 0x0a ? bytes : Buffer.concat([bytes, Buffer.from('\n')]);
         const received = receivedFrom(whole, 1 + random.below(random.pick([100, 70_000])));
         expect(received.map(({ index, command }) => [index, command])).to.deep.equal(

@@ -113,7 +113,7 @@ describe('a link to another node', () => {
     expect(link?.send({ header: { n: 1 }, lines: [] })).to.equal(true);
     await eventually('it greets again', () => lines.length === 2);
     const dialled = sockets.length; // on a busy machine the link may have dialled by itself, too
-    link?.redial(); // a greeting that is under way is not begun anew
+    link?.redial(); // a handshake in progress is not restarted
     sockets.at(-1)?.write('{"ok":true}\n');
     await eventually('the message arrives', () => lines[2] === '{"n":1}');
     expect(sockets).to.have.length(dialled);

@@ -6,7 +6,7 @@ import { Store } from '../../../src/state/store.ts';
 import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
 
-/** A key that comes and goes in one revision. */
+/** A key that is created and removed in one revision. */
 const MOMENT = {
   op: 'txn',
   // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
@@ -154,8 +154,8 @@ describe('the image of a store, as in snapshots and backups', () => {
       expect(apply(one, again)).to.deep.equal({ ok: true, rev: 1, mod: 1, prev: null });
     }
     for (let rev = 1; rev <= 6; rev += 1) {
-      const told = store.history.at(rev)?.map(({ key, entry, prev }) => ({ key, entry, prev }));
-      expect(copy.history.at(rev)).to.deep.equal(told).and.not.to.deep.equal([]);
+      const events = store.history.at(rev)?.map(({ key, entry, prev }) => ({ key, entry, prev }));
+      expect(copy.history.at(rev)).to.deep.equal(events).and.not.to.deep.equal([]);
     }
     for (const one of [store, copy]) apply(one, { op: 'time', at: 60_000 });
     expect([copy.hash, copy.size, copy.sessions.size]).to.deep.equal([store.hash, 0, 2]);

@@ -31,17 +31,17 @@ describe('decoding text files', () => {
 
   const rejected: [title: string, bytes: Uint8Array, message: string][] = [
     [
-      'a file in Latin-1 is refused with its line',
+      'a file in Latin-1 is rejected with its line',
       Buffer.from('a\nname = Grö\nc', 'latin1'),
       'a.conf, line 2, has bytes that are not UTF-8',
     ],
     [
-      'a file that ends within a character is refused',
+      'a file that ends within a character is rejected',
       Buffer.from('a\nö').subarray(0, 3),
       'a.conf, line 2, has bytes that are not UTF-8',
     ],
     [
-      'a file in UTF-16 without a byte-order mark is refused',
+      'a file in UTF-16 without a byte-order mark is rejected',
       Buffer.from('name', 'utf16le'),
       'a.conf is UTF-16 without a byte-order mark',
     ],

@@ -22,7 +22,7 @@ describe('stage 8: adding a node', function () {
     );
   };
 
-  it('a new node is a learner: it gets all data and answers reads, but does not vote', async () => {
+  it('a new node is a learner: it gets all data and serves reads, but does not vote', async () => {
     await cluster.set('n1', '/a', '1');
     await cluster.start('n3');
     expect(await cluster.status('n3')).to.include({ role: 'uninitialised' });
@@ -61,7 +61,7 @@ describe('stage 8: adding a node', function () {
     await cluster.agree('n1', 'n2', 'n3', 'n4');
   });
 
-  it('a learner becomes a voter with change-membership, and then counts for the majority', async () => {
+  it('a learner becomes a voter with change-membership, and then counts towards the majority', async () => {
     await cluster.start('n3');
     await cluster.add('n3');
     const reply = await cluster.vote(['n1', 'n2', 'n3'], 'n1');
@@ -72,7 +72,7 @@ describe('stage 8: adding a node', function () {
     await eventually('two of three are enough', async () => (await cluster.set('n3', '/a', '1')).ok);
   });
 
-  it('a node with a wrong address, id or cluster is refused before the log changes', async () => {
+  it('a node with a wrong address, id or cluster is rejected before the log changes', async () => {
     await cluster.start('n3');
     const other = await InProcessCluster.of('n9');
     try {
@@ -94,7 +94,7 @@ describe('stage 8: adding a node', function () {
     }
   });
 
-  it('adding a node twice has the effect of adding it once', async () => {
+  it('adding a node is idempotent', async () => {
     await cluster.start('n3');
     await cluster.add('n3');
     const again = await cluster.add('n3');
@@ -111,7 +111,7 @@ describe('stage 8: adding a node', function () {
     await cluster.agree('n1', 'n2', 'n3');
   });
 
-  it('a node that has lost its data is refused under its id until it is removed', async () => {
+  it('a node that has lost its data is rejected under its id until it is removed', async () => {
     await cluster.start('n3');
     await cluster.add('n3');
     await cluster.vote(['n1', 'n2', 'n3']);
@@ -129,7 +129,7 @@ describe('stage 8: adding a node', function () {
     expect((await cluster.vote(['n1', 'n2', 'n4'], 'n1')).ok).to.equal(true);
   });
 
-  it('a node with data of an earlier cluster is refused, even if both began with the same nodes', async () => {
+  it('a node with data of an earlier cluster is rejected, even if both were bootstrapped with the same nodes', async () => {
     await cluster.start('n3');
     await cluster.add('n3');
     await cluster.set('n1', '/a', 'of the earlier');
@@ -173,7 +173,7 @@ describe('stage 8: adding a node', function () {
     await cluster.agree('n1', 'n2', 'n3');
   });
 
-  it('a founder that has lost its data does not vote, even after the others have restarted', async () => {
+  it('an initial member that has lost its data does not vote, even after the others have restarted', async () => {
     const nodes = ['n1', 'n2'].map(id => ({ id, address: cluster.address(id) }));
     expect((await cluster.set('n1', '/a', '1')).ok).to.equal(true);
     await cluster.stop('n2');
@@ -191,7 +191,7 @@ describe('stage 8: adding a node', function () {
     expect(await cluster.status('n2')).to.include({ role: 'uninitialised', lost: true });
   });
 
-  it('with access control on, a node without a proof of its identity cannot be added', async () => {
+  it('with access control on, a node that cannot authenticate cannot be added', async () => {
     const leader = await cluster.leader();
     const id = leader === 'n1' ? 'n2' : 'n1';
     const client = await LineClient.connect(cluster.address(leader));
@@ -199,7 +199,7 @@ describe('stage 8: adding a node', function () {
       { op: 'set-user', user: 'root', hash: cheapHash('root'), all: true },
       { op: 'access', on: true },
       { op: 'auth', user: 'root', password: 'root' },
-      // As after a move: a member that is added again is told to the others with its address.
+      // As after a move: the others learn the address of a member that is added again.
       { op: 'add-learner', node: { id, address: cluster.address(id) } },
     );
     const [, , , { error } = {}] = await client.readReplies(4);

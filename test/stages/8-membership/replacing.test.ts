@@ -16,11 +16,11 @@ describe('stage 8: replacing nodes during writes', function () {
   afterEach(() => cluster.close());
 
   /**
-   * Writes one key after the other until it is told to stop. Every write has to succeed, save one for each node that
-   * ends: what another has just passed on to it, and it has not read any more, may have happened for all that is known.
+   * Writes keys one after the other until it is stopped. Every write must succeed, except one for each node that shuts
+   * down: a request that was just forwarded to that node has an unknown outcome.
    */
   function writer(ids: readonly string[]) {
-    // Without a session nothing is repeated whose outcome is unknown: each answer has to be plain.
+    // Without a session, a write with an unknown outcome is not retried, so every reply must be definite.
     const client = connectWithLongTimeout(
       ids.map(id => cluster.address(id)),
       { session: false },

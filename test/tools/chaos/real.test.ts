@@ -42,7 +42,7 @@ long.describe('chaos on real processes', function () {
     return { seed, nodes, stage, directory, print: () => {} };
   };
 
-  function expectSound(result: RunResult): void {
+  function expectNoViolation(result: RunResult): void {
     if (!result.verdicts.allPassed) throw new Error(`\n${formatReport(result)}\n(SEED=${result.seed})`);
   }
 
@@ -72,34 +72,34 @@ long.describe('chaos on real processes', function () {
   });
 
   it('a cluster serves valid requests between mutated lines, and loses nothing', async () => {
-    expectSound(await runCorruptLines(options(3), 6_000));
+    expectNoViolation(await runCorruptLines(options(3), 6_000));
   });
 
   it('replacing all nodes while applications use the cluster finds no violation', async () => {
-    expectSound(await runSuccessors(options(3), 2));
+    expectNoViolation(await runSuccessors(options(3), 2));
   });
 
   it('no reply is sent before the fsync that it depends on', async () => {
     const result = await runDurability(options(3));
-    expectSound(result);
+    expectNoViolation(result);
     if (result.notes.length > 0) process.stderr.write(`skipped in part: ${result.notes.join('; ')}\n`);
   });
 
   it('a node loses nothing in crashes at random points', async () => {
-    expectSound(await runCrashPoints(options(1), 1));
+    expectNoViolation(await runCrashPoints(options(1), 1));
   });
 
   it('a disk that lies about its syncs is found by the lost writes after a power loss', async () => {
     const verdicts = new Verdicts();
     const world = await World.start({ stage, nodes: 1, directory, verdicts });
-    const trial = await Workload.start(world, 1);
+    const workload = await Workload.start(world, 1);
     await world.disks.setFaults('n1', { lying: true });
     await pause(1_000);
     await world.cutPower('n1', 1);
     await world.restartNodes(['n1']);
-    await trial.checkRecovery('a loss of power');
-    await trial.stop();
-    await trial.verify();
+    await workload.checkRecovery('a loss of power');
+    await workload.stop();
+    await workload.verify();
     await world.stop(true);
     rmSync(directory, { recursive: true });
     const failed = verdicts.all.filter(({ failures }) => failures.length > 0).map(({ name }) => name);

@@ -13,7 +13,7 @@ async function messageOf(call: Promise<unknown>): Promise<string> {
   );
 }
 
-describe('the users and roles of a cluster, for clients of etcd', function () {
+describe('etcd Auth: users and roles', function () {
   this.timeout(60_000);
   const real = TestCluster.withoutReset({ hasEtcd: true });
   let client: Etcd3;
@@ -40,7 +40,7 @@ describe('the users and roles of a cluster, for clients of etcd', function () {
       perm: { permType, key: Buffer.from(key), range_end: Buffer.from(end) },
     });
 
-  it('permissions for prefixes become rights of a role, and come back as they were granted', async () => {
+  it('etcd prefix permissions map to role permissions, and are read back as granted', async () => {
     const role = await client.role('web').create();
     await role.grant({ permission: 'Read', range: client.range({ prefix: '/app/' }) });
     await role.grant({ permission: 'Readwrite', range: client.range({ prefix: '/app/web/' }) });
@@ -65,7 +65,7 @@ describe('the users and roles of a cluster, for clients of etcd', function () {
     await role.delete();
   });
 
-  it('a permission that no role of raftline can express is refused, and changes nothing', async () => {
+  it('a permission that no role of raftline can express is rejected, and changes nothing', async () => {
     const role = await client.role('exact').create();
     expect(await messageOf(grant('exact', '/app/db', '', 'Read'))).to.include('single key');
     expect(await messageOf(grant('exact', '/a', '/c', 'Read'))).to.include('not a prefix');
@@ -74,7 +74,7 @@ describe('the users and roles of a cluster, for clients of etcd', function () {
     await role.delete();
   });
 
-  it('users and roles have the errors of etcd', async () => {
+  it('user and role requests fail with etcd’s errors', async () => {
     const user = await client.user('ann').create('a password');
     const errors: Readonly<Record<string, () => Promise<unknown>>> = {
       'user name already exists': () => client.user('ann').create('other'),
@@ -109,7 +109,7 @@ describe('the users and roles of a cluster, for clients of etcd', function () {
       for (const name of ['root', 'ann']) await client.user(name).delete();
     });
 
-    /** Asks a node who `name` is, as whoever a token belongs to. */
+    /** Looks up the user `name` at a node, authenticated by a token. */
     const ask = (id: string, token?: string, name = 'ann') => {
       const metadata = new Metadata();
       if (token !== undefined) metadata.set('token', token);
@@ -137,7 +137,7 @@ describe('the users and roles of a cluster, for clients of etcd', function () {
       expect(await everywhere(again.token)).to.deep.equal(all('answered'));
     });
 
-    it('a call without a token, with a wrong one or without the right gets the error of etcd', async () => {
+    it('a call without a token, with a wrong one or without permission gets etcd’s error', async () => {
       const { token } = await client.auth.authenticate({ name: 'root', password: 'secret' });
       expect(await everywhere()).to.deep.equal(all('3 etcdserver: user name is empty'));
       expect(await everywhere('lol')).to.deep.equal(all('16 etcdserver: invalid auth token'));

@@ -21,10 +21,10 @@ describe('gRPC message framing', () => {
     await node.close();
   });
 
-  /** Sends pieces of a request, each in a frame of its own, and resolves with the status and the message. */
-  async function ask(pieces: readonly Buffer[], headers = {}): Promise<string> {
+  /** Sends chunks of a request, each in its own frame, and resolves with the status and the message. */
+  async function ask(chunks: readonly Buffer[], headers = {}): Promise<string> {
     const stream = client.request({ ':method': 'POST', ':path': '/etcdserverpb.KV/Range', ...headers });
-    for (const piece of pieces) await new Promise(resolve => stream.write(piece, resolve));
+    for (const chunk of chunks) await new Promise(resolve => stream.write(chunk, resolve));
     const end = {};
     stream
       .on('response', found => Object.assign(end, found))
@@ -55,8 +55,8 @@ describe('gRPC message framing', () => {
 
   it('a million chunks are buffered with little overhead, and delivered messages are not overwritten', () => {
     const incoming = new IncomingBytes();
-    const piece = Buffer.from('x');
-    for (let count = 0; count < 1_000_000; count += 1) incoming.keepRemainder(incoming.append(piece), 0);
+    const chunk = Buffer.from('x');
+    for (let count = 0; count < 1_000_000; count += 1) incoming.keepRemainder(incoming.append(chunk), 0);
     const all = incoming.append(Buffer.from('yz'));
     const taken = all.subarray(999_999, 1_000_001);
     incoming.keepRemainder(all, 1_000_001);

@@ -64,9 +64,9 @@ describe('the etcd JSON gateway', () => {
     const stopped = await EtcdNode.start();
     await (await fetch(`http://${stopped.address}/version`)).text();
     // After three seconds a node closes all connections.
-    const began = performance.now();
+    const startedAt = performance.now();
     await stopped.close();
-    expect(performance.now() - began).to.be.below(3_000);
+    expect(performance.now() - startedAt).to.be.below(3_000);
   });
 
   it('requests from web pages are rejected', async () => {

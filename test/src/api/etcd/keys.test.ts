@@ -21,8 +21,8 @@ const remove = (key: string, rangeEnd = '') => ({ requestDeleteRange: { key, ran
 const txn = (...success: readonly object[]) => ({ requestTxn: { success } });
 const DUPLICATE = 'duplicate key given in txn request';
 
-/** Requests that etcd refuses, with the status code and its text after `etcdserver: `. Clients compare both. */
-const REFUSED: readonly (readonly [method: KeyMethod, request: object, code: number, text: string])[] = [
+/** Requests that etcd rejects, with the status code and the message after `etcdserver: `. Clients compare both. */
+const REJECTED: readonly (readonly [method: KeyMethod, request: object, code: number, text: string])[] = [
   ['Range', { key: '' }, 3, 'key is not provided'],
   ['Range', { key: 'a', sortTarget: 5 }, 3, 'invalid sort option'],
   ['Range', { key: 'a', revision: 1_000_000 }, 11, 'mvcc: required revision is a future revision'],
@@ -65,7 +65,7 @@ describe('the etcd KV service', () => {
     withSeed(random => compareWithModel(client, random, 150)));
 
   it('requests that etcd rejects get its status codes and messages', async () => {
-    for (const [method, request, code, text] of REFUSED) {
+    for (const [method, request, code, text] of REJECTED) {
       const reply = await client.call(method, request);
       expect(reply, `${method} ${JSON.stringify(request)}`).to.deep.equal({
         code,
@@ -128,7 +128,7 @@ describe('the etcd KV service', () => {
     const { code, error } = (await client.call('Put', { key: '\xff' })) as { code: number; error: string };
     expect(code).to.equal(3);
     expect(error).to.include('the key is not UTF-8');
-    // The end of a prefix has the last byte plus one, which is no text here.
+    // The end of a prefix has the last byte plus one, which is not valid UTF-8 here.
     await client.call('Put', { key: '\xd1\xbf/1' });
     const { count } = (await client.call('Range', { key: '\xd1\xbf', rangeEnd: '\xd1\xc0' })) as Range;
     expect(count).to.equal(1);
@@ -251,9 +251,9 @@ describe('the etcd KV service', () => {
     const reads = (count: number) => Array(count).fill({ requestRange: { key: 't', rangeEnd: 'u' } });
     const { responses } = (await client.call('Txn', { success: reads(2) })) as Txn;
     expect(responses.map(({ responseRange }) => responseRange?.kvs.length)).to.deep.equal([2, 2]);
-    const refused = (await client.call('Txn', { success: reads(128) })) as { code: number; error: string };
-    expect(refused.code).to.equal(8);
-    expect(refused.error).to.include('read them separately');
+    const rejected = (await client.call('Txn', { success: reads(128) })) as { code: number; error: string };
+    expect(rejected.code).to.equal(8);
+    expect(rejected.error).to.include('read them separately');
   });
 
   it('a range that is too long for a reply is rejected if the client has set no limit', async () => {

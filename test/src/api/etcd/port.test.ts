@@ -9,7 +9,7 @@ import { TestCertificates } from '../../../shared/certificates.ts';
 import { InProcessCluster } from '../../../shared/in-process-cluster.ts';
 import { EtcdNode } from './etcd-node.ts';
 
-describe('the port for clients of etcd', () => {
+describe('the etcd port', () => {
   let node: EtcdNode;
 
   before(async () => {
@@ -18,7 +18,7 @@ describe('the port for clients of etcd', () => {
 
   after(() => node.close());
 
-  it('answers Maintenance.Status, with a header that names the revision and the term', async () => {
+  it('Maintenance.Status returns a header with the revision and the term', async () => {
     await node.ask({ op: 'set', key: '/app/db', value: 'pg' });
     const { header, version, leader, raftTerm } = await node.client().maintenance.status();
     const { term } = await node.ask({ op: 'status' });
@@ -27,7 +27,7 @@ describe('the port for clients of etcd', () => {
     expect(leader).to.equal(header.member_id);
   });
 
-  it('says which methods it does not have', async () => {
+  it('the error for an unimplemented method names it', async () => {
     const failure = await node
       .client()
       .cluster.memberRemove({ ID: '1' })
@@ -35,7 +35,7 @@ describe('the port for clients of etcd', () => {
     expect(failure.message).to.include('12 UNIMPLEMENTED');
   });
 
-  it('names the right port to a client that sends lines', async () => {
+  it('a line-protocol client is pointed to the right port', async () => {
     for (const line of ['{"op":"get","key":"/app/db"}', 'ping']) {
       const socket = connectPlain(parseAddress(node.address)).setEncoding('utf8');
       socket.write(`${line}\n`);
@@ -47,7 +47,7 @@ describe('the port for clients of etcd', () => {
     }
   });
 
-  it('ends streams when the node stops, so that clients go on to another one', async () => {
+  it('a shutdown closes streams, so that clients fail over', async () => {
     const stopped = await EtcdNode.start();
     const response = await fetch(`http://${stopped.address}/v3/watch`, {
       method: 'POST',
@@ -64,10 +64,10 @@ describe('the port for clients of etcd', () => {
     expect(created.result.created).to.equal(true);
     expect(end.error).to.include({ grpc_code: 14, http_code: 503, message: 'etcdserver: server stopped' });
     expect((await disconnected).message).to.include('etcdserver: server stopped');
-    await watcher.cancel(); // or it would try again for ever
+    await watcher.cancel(); // otherwise it would retry forever
   });
 
-  it('has TLS when the node has, for gRPC and for JSON', async () => {
+  it('gRPC and JSON use TLS when the node does', async () => {
     const certificates = await TestCertificates.make();
     const cluster = new InProcessCluster();
     cluster.connect = address => certificates.connect(address, 'n1');

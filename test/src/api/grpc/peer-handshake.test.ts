@@ -59,7 +59,7 @@ describe('peer calls over gRPC', () => {
     return { stream, heard, ended };
   }
 
-  async function isWell(): Promise<void> {
+  async function expectHealthy(): Promise<void> {
     expect(await LineClient.request(node.address, 'ping')).to.include({ ok: true });
   }
 
@@ -83,16 +83,16 @@ describe('peer calls over gRPC', () => {
       message: 'n2 speaks lines to other nodes, and n1 gRPC: start both with the same --transport',
     });
     await lines.close();
-    await isWell();
+    await expectHealthy();
   });
 
   it('a connection that ends before its transport is known is closed', async () => {
-    for (const said of ['', 'PRI * HT']) {
-      const socket = connect(Number(node.address.split(':')[1]), '127.0.0.1', () => socket.end(said));
+    for (const sent of ['', 'PRI * HT']) {
+      const socket = connect(Number(node.address.split(':')[1]), '127.0.0.1', () => socket.end(sent));
       socket.resume();
       await once(socket, 'close');
     }
-    await isWell();
+    await expectHealthy();
   });
 
   it('a handshake from a member of the cluster is accepted', async () => {
@@ -109,15 +109,15 @@ describe('peer calls over gRPC', () => {
     ['of another version', { ...GREETING, protocol: 2 }, /speaks version 1/],
     ['without any field', {}, /speaks version 1/],
   ];
-  for (const [title, greeting, words] of strangers) {
+  for (const [title, greeting, message] of strangers) {
     it(`a handshake ${title} is rejected with the reason`, async () => {
       const { ended } = call({ greeting });
       const error = await ended;
-      const refusal = failureFromTrailers(error?.details ?? '', name =>
+      const rejection = failureFromTrailers(error?.details ?? '', name =>
         error?.metadata.get(name)[0]?.toString(),
       );
-      expect(refusal?.code).to.equal('CLUSTER_MISMATCH');
-      expect(refusal?.message).to.match(words);
+      expect(rejection?.code).to.equal('CLUSTER_MISMATCH');
+      expect(rejection?.message).to.match(message);
     });
   }
 
@@ -141,7 +141,7 @@ describe('peer calls over gRPC', () => {
       await eventually('it is welcomed', () => heard.length > 0);
       stream.write({ messages: [message as Record<string, unknown>] });
       expect(await ended, JSON.stringify(message)).to.be.instanceOf(Error);
-      await isWell();
+      await expectHealthy();
     }
   });
 
@@ -195,7 +195,7 @@ describe('peer calls over gRPC', () => {
     socket.on('error', () => {});
     socket.write('PRI * HTT');
     await closed;
-    await isWell();
+    await expectHealthy();
   });
 });
 
@@ -223,7 +223,7 @@ describe('a gRPC link to another node', () => {
       expect(good.send({ header: { type: 'heartbeat', term: 1, commit: 0, round: 1 }, lines: [] })).to.equal(
         true,
       );
-      // The schema has no place for it: it is not sent, and nothing breaks.
+      // The schema cannot express it, so it is not sent, and the link stays up.
       expect(good.send({ header: { type: 'no such', term: 1 }, lines: [] })).to.equal(false);
     } finally {
       good.close();

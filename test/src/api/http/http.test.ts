@@ -47,7 +47,7 @@ describe('the HTTP port', () => {
     rmSync(data, { recursive: true, force: true });
   });
 
-  /** Asks for a path exactly as it is written here. */
+  /** Requests a path without normalising it. */
   function get(path: string, headers: OutgoingHttpHeaders = {}, method = 'GET', at = node): Promise<Reply> {
     const { host, port } = parseAddress(at.httpAddress ?? '');
     return new Promise((resolve, reject) => {
@@ -150,7 +150,7 @@ describe('the HTTP port', () => {
       expect(headers.allow).to.equal('GET, HEAD');
     }
     expect((await get('/nothing')).status).to.equal(404);
-    for (const [query, words] of [
+    for (const [query, message] of [
       ['?dept=1', /has no field "dept": did you mean "depth"/],
       ['?limit=many', /"limit" must be/],
       ['?wait=now', /wait must be a revision/],
@@ -161,7 +161,7 @@ describe('the HTTP port', () => {
     ] as const) {
       const { status, text } = await get(`/keys/list/${query}`);
       expect(status, query).to.equal(400);
-      expect(text).to.match(words);
+      expect(text).to.match(message);
     }
   });
 
@@ -182,7 +182,7 @@ describe('the HTTP port', () => {
   });
 
   it('a non-HTTP client gets an error that names this port’s protocol and the line-protocol port', async () => {
-    const words = `this port speaks HTTP, not the line protocol: send JSON lines to port ${parseAddress(node.address).port}`;
+    const message = `this port speaks HTTP, not the line protocol: send JSON lines to port ${parseAddress(node.address).port}`;
     const answers = await Promise.all(
       ['{"op":"ping"}\n', 'ping\n', 'PING\n', 'get / HTTP/1.1\r\n\r\n', 'GET / HTTP/1.1\r\n:\r\n\r\n'].map(
         input => {
@@ -193,11 +193,11 @@ describe('the HTTP port', () => {
       ),
     );
     const [json = '', word = '', capitals, method, header] = answers;
-    for (const line of [json, word]) expect(JSON.parse(line).error.message).to.include(words);
+    for (const line of [json, word]) expect(JSON.parse(line).error.message).to.include(message);
     for (const answer of [capitals, method])
       expect(answer)
         .to.match(/^HTTP\/1.1 400 Bad Request\r\n/)
-        .and.include(`\r\n\r\n${words}`);
+        .and.include(`\r\n\r\n${message}`);
     expect(header).to.equal('HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n');
   });
 
@@ -291,9 +291,9 @@ describe('the HTTP port', () => {
   });
 
   it('/readyz says why a node is not ready, and a shutdown completes long polls', async () => {
-    const folder = mkdtempSync(join(tmpdir(), 'raftline-http-'));
+    const directory = mkdtempSync(join(tmpdir(), 'raftline-http-'));
     const http = { host: '127.0.0.1', port: 0 };
-    const other = await startNode(8, { data: folder, listen: { host: '127.0.0.1', port: 0 }, http });
+    const other = await startNode(8, { data: directory, listen: { host: '127.0.0.1', port: 0 }, http });
     try {
       expect(await get('/readyz', {}, 'GET', other)).to.include({
         status: 503,
@@ -311,7 +311,7 @@ describe('the HTTP port', () => {
       expect((await waiting).status).to.equal(503);
     } finally {
       await other.close().catch(() => {});
-      rmSync(folder, { recursive: true, force: true });
+      rmSync(directory, { recursive: true, force: true });
     }
   });
 

@@ -37,7 +37,7 @@ describe('the memory and connection limits of a server', function () {
       holders.push(client);
     }
     const isClosed = (client: LineClient) => client.socket.readableEnded;
-    // Sixteen fit, and once no more are left, nobody asks for more.
+    // Sixteen fit into the budget, and the connections of the others are closed.
     await eventually('what does not fit is closed', () => holders.filter(isClosed).length >= 24);
     const other = await connect();
     await other.request('ping');
@@ -61,7 +61,7 @@ describe('the memory and connection limits of a server', function () {
       client.sendBytes('}\n');
       expect((await client.readReply()).id).to.equal(1);
     }
-    // Their room is free again.
+    // Their share of the budget is free again.
     const late = await connect();
     late.sendBytes(`${half}}\n`);
     expect((await late.readReply()).id).to.equal(1);
@@ -99,7 +99,7 @@ describe('the memory and connection limits of a server', function () {
         client.socket.pause();
         client.send(...Array.from({ length: 20 }, () => page));
         deaf.push(client);
-        // Who reads gets every reply, however many do not.
+        // A client that reads gets every reply, however many others do not.
         expect((await reader.request(page)).entries).to.have.length(2);
       }
       const connections = async () => (await reader.request('status')).connections;
@@ -114,7 +114,7 @@ describe('the memory and connection limits of a server', function () {
       await first?.waitForClose();
       for (const client of deaf) client.socket.destroy();
       await eventually('all are forgotten', async () => (await connections()) === 1);
-      // Their room is free again: four times the bound passes.
+      // Their share of the budget is free again: four times the limit passes.
       for (let n = 0; n < 16; n += 1) expect((await reader.request(page)).ok).to.equal(true);
     },
   );
@@ -130,10 +130,10 @@ describe('the memory and connection limits of a server', function () {
     fourth.send({ op: 'set', key: '/a', value: '1' });
     const silent = await connect();
     for (const client of [fourth, silent]) {
-      const said = (await client.readUntilClosed()).map(line => JSON.parse(line).error);
-      expect(said).to.have.length(1);
-      expect(said[0]).to.include({ code: 'BUSY', definite: true, retry: true, connections: 3 });
-      expect(said[0].message).to.include('use another node');
+      const errors = (await client.readUntilClosed()).map(line => JSON.parse(line).error);
+      expect(errors).to.have.length(1);
+      expect(errors[0]).to.include({ code: 'BUSY', definite: true, retry: true, connections: 3 });
+      expect(errors[0].message).to.include('use another node');
     }
     await three[0]?.close();
     const isOpen = async () => (await three[1]?.request('status'))?.connections === 2;
@@ -145,8 +145,8 @@ describe('the memory and connection limits of a server', function () {
     await start({ maxConnections: 3 });
     const idle = await Promise.all(Array.from({ length: 100 }, connect));
     expect((await (await connect()).request('status')).ok).to.equal(true);
-    const turnedAway = idle.slice(3, 50);
-    for (const client of turnedAway) {
+    const overLimit = idle.slice(3, 50);
+    for (const client of overLimit) {
       expect((await client.readUntilClosed()).map(line => JSON.parse(line).error.code)).to.deep.equal([
         'BUSY',
       ]);
@@ -154,17 +154,17 @@ describe('the memory and connection limits of a server', function () {
   });
 
   long.it('64 file descriptors stay reserved for files, however many clients connect', async function () {
-    if (process.platform !== 'linux') this.skip(); // only there the system says how many are left
+    if (process.platform !== 'linux') this.skip(); // only there does the OS report how many are left
     const node = await start({}, 256);
-    const refused = new Set<LineClient>();
+    const rejected = new Set<LineClient>();
     for (let n = 0; n < 300; n += 1) {
       const client = await connect();
-      client.socket.on('close', () => refused.add(client));
+      client.socket.on('close', () => rejected.add(client));
     }
-    await eventually('some are refused', () => refused.size >= 300 - 192);
-    expect(refused.size).to.be.lessThan(300 - 128);
+    await eventually('some are refused', () => rejected.size >= 300 - 192);
+    expect(rejected.size).to.be.lessThan(300 - 128);
     expect(await node.openFiles(64)).to.equal(64);
-    const open = clients.find(client => !refused.has(client));
+    const open = clients.find(client => !rejected.has(client));
     expect((await open?.request('ping'))?.pong).to.equal(true);
   });
 });
