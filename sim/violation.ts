@@ -17,10 +17,10 @@ export const NO_EXCEPTION_PROPERTY = 'no node throws an exception';
 
 /** The names of the errors with which a node reports lost data (see `src/raft/safety-errors.ts`). */
 const DATA_LOSS_ERRORS: ReadonlySet<string> = new Set([
-  'Contradiction',
-  'Diverged',
-  'LostEntries',
-  'TwoLeaders',
+  'CommittedEntryConflictError',
+  'StateDivergedError',
+  'LostEntriesError',
+  'TwoLeadersError',
 ]);
 
 /** The violation for an exception: a broken invariant of the production code, or another exception. */

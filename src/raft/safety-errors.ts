@@ -18,7 +18,7 @@ export class CommittedEntryConflictError extends Error {
         'Stop every node, back up each data directory, and compare them with raftline log --data DIR. Then run raftline recover on the correct one, and rejoin the others with new directories. ' +
         `To continue without the writes that only ${id} has, keep its directory, remove the node, and rejoin it with a new directory`,
     );
-    this.name = 'Contradiction';
+    this.name = 'CommittedEntryConflictError';
   }
 }
 
@@ -33,7 +33,7 @@ export class TwoLeadersError extends Error {
         `its data directory and voted twice. Restart ${id}: the nodes then compare their states, and any node that differs ` +
         'from the majority stops permanently',
     );
-    this.name = 'TwoLeaders';
+    this.name = 'TwoLeadersError';
   }
 }
 
@@ -59,7 +59,7 @@ export class StateDivergedError extends Error {
             'that differs from the majority stops. If there is still no majority, compare the nodes with raftline log --data DIR, ' +
             'and run raftline recover on the correct one',
     );
-    this.name = 'Diverged';
+    this.name = 'StateDivergedError';
   }
 }
 
@@ -81,6 +81,6 @@ export class LostEntriesError extends Error {
       `${id} is stopping because it has lost the end of its log: it acknowledged entry ${acknowledgedIndex}, but its log ends at ${lastIndex}. ` +
         `Its data directory may have been restored from an old copy. ${REJOIN_HINT}`,
     );
-    this.name = 'LostEntries';
+    this.name = 'LostEntriesError';
   }
 }
