@@ -40,7 +40,7 @@ class OneNode {
         write,
         isFull: false,
         snapshots: {},
-        reach: () => 0,
+        indexWithinBytes: () => 0,
       } as unknown as Storage<Store>,
       transport: { send: () => true, isUp: () => true },
       clock: {

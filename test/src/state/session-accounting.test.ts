@@ -30,12 +30,17 @@ describe('the size of the results that a session retains', () => {
     const session = sessionWith(resultOf(100), resultOf(600), resultOf(700), resultOf(800));
     const copy = session.copyFor({});
     session.retainResult(3, resultOf(50));
-    expect(session).to.include({ characters: 1_550, evictable: 1_400 });
+    expect(session).to.include({ characters: 1_550, evictableCharacters: 1_400 });
     session.dropOldestResult();
-    expect(session).to.include({ characters: 1_450, evictable: 1_400, floor: 1 });
+    expect(session).to.include({ characters: 1_450, evictableCharacters: 1_400, floor: 1 });
     session.dropResultsThrough(2);
-    expect(session).to.include({ characters: 850, evictable: 800, floor: 2, bytes: 400 + 2 * 220 + 850 });
-    expect(copy).to.include({ characters: 2_200, evictable: 2_100, bytes: 400 + 4 * 220 + 2_200 });
+    expect(session).to.include({
+      characters: 850,
+      evictableCharacters: 800,
+      floor: 2,
+      bytes: 400 + 2 * 220 + 850,
+    });
+    expect(copy).to.include({ characters: 2_200, evictableCharacters: 2_100, bytes: 400 + 4 * 220 + 2_200 });
   });
 
   it('a restored result counts like one that was just retained', () => {
@@ -89,6 +94,6 @@ describe('copies of a store', () => {
   it('a store that is replaced takes over the dates and the audit log of the other', () => {
     const [store, other] = [new Store(), original()];
     store.replaceWith(other);
-    expect(store).to.include({ epoch: 1_000, backedUp: 1_000, accessLog: other.accessLog });
+    expect(store).to.include({ epoch: 1_000, lastBackupAt: 1_000, accessLog: other.accessLog });
   });
 });

@@ -81,7 +81,7 @@ describe('explaining invalid JSON', () => {
     expect(answer('\ufeff{"op":"ping"}')).to.match(/^"\\ufeff\{.* at character 1: an invisible byte-order/);
     expect(answer('hi')).to.equal('"hi" is not JSON: send one JSON object per line, or the word help');
     expect(answer('get /a')).to.equal(
-      '"get /a" is not JSON: wrap it as in {"op":"get","key":"/app/db"}; the word help lists all',
+      '"get /a" is not JSON: write it as in {"op":"get","key":"/app/db"}; the word help lists all',
     );
     const secret = answer('{"op":"auth","user":"me","password":"hunter\\2"}');
     expect(secret).to.include('the line is not JSON at character 44').and.not.include('hunter');

@@ -238,7 +238,7 @@ describe('stage 4: the Raft paper’s rules for leaders', () => {
     server.acknowledge('n2', 3);
     const rejection = { type: 'append-refused', term: 1, prevIndex: 2, hint: 0, hintTerm: 0 } as const;
     server.replication.step('n2', rejection);
-    expect(server.state.progress.get('n2')).to.include({ next: 4, match: 3, mode: 'stream' });
+    expect(server.state.progress.get('n2')).to.include({ nextIndex: 4, matchIndex: 3, mode: 'stream' });
   });
 
   it('a leader probes with one message at a time until the logs match, and then pipelines (thesis §10.2.2)', () => {

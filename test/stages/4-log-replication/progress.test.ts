@@ -12,7 +12,7 @@ function streaming(): Progress {
   return progress;
 }
 
-const EMPTY_WINDOW = { inFlight: 0, inFlightBytes: 0, silence: 0, isWaiting: false };
+const EMPTY_WINDOW = { inFlight: 0, inFlightBytes: 0, ticksWithoutProgress: 0, isWaiting: false };
 
 describe('stage 4: the progress of a follower', () => {
   it('a new follower is assumed to be active and to have free memory', () => {
@@ -21,28 +21,28 @@ describe('stage 4: the progress of a follower', () => {
 
   it('an acknowledgement frees only the in-flight messages that it covers', () => {
     const progress = streaming();
-    expect(progress).to.include({ inFlight: 2, inFlightBytes: 107, next: 31 });
+    expect(progress).to.include({ inFlight: 2, inFlightBytes: 107, nextIndex: 31 });
     progress.acknowledge(29);
-    expect(progress).to.include({ inFlight: 1, inFlightBytes: 7, next: 31, silence: 0 });
+    expect(progress).to.include({ inFlight: 1, inFlightBytes: 7, nextIndex: 31, ticksWithoutProgress: 0 });
   });
 
   it('entries that the host has read from the disk count as in flight, and the stream resumes', () => {
     const progress = streaming();
     progress.isWaiting = true;
     progress.onStoredEntriesSent(40, 1_000);
-    expect(progress).to.include({ inFlight: 3, inFlightBytes: 1_107, next: 41, isWaiting: false });
+    expect(progress).to.include({ inFlight: 3, inFlightBytes: 1_107, nextIndex: 41, isWaiting: false });
   });
 
   it('probing empties the in-flight window, and never goes back beyond the acknowledged entries', () => {
     const progress = streaming();
     progress.becomeProbe(1);
-    expect(progress).to.include({ ...EMPTY_WINDOW, mode: 'probe', next: 11 });
+    expect(progress).to.include({ ...EMPTY_WINDOW, mode: 'probe', nextIndex: 11 });
   });
 
   it('starting a snapshot transfer empties the in-flight window, and treats its entries as unsent', () => {
     const progress = streaming();
     progress.becomeSnapshot({ snapshot: { index: 50, term: 1 }, offset: 0, next: 0, retries: 0 });
-    expect(progress).to.include({ ...EMPTY_WINDOW, mode: 'snapshot', next: 11 });
+    expect(progress).to.include({ ...EMPTY_WINDOW, mode: 'snapshot', nextIndex: 11 });
   });
 
   it('a successor is chosen by eligibility, then recent activity, then log length', () => {
@@ -55,7 +55,8 @@ describe('stage 4: the progress of a follower', () => {
     ];
     for (const order of [nodes, nodes.toReversed()]) {
       const progress = order.map(
-        ([id, isActive, match]) => [id, Object.assign(new Progress(1), { isActive, match })] as const,
+        ([id, isActive, match]) =>
+          [id, Object.assign(new Progress(1), { isActive, matchIndex: match })] as const,
       );
       expect(bestSuccessor(new Map(progress), id => id !== 'learner')).to.equal('best');
     }

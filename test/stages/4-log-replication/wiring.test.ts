@@ -17,7 +17,7 @@ for (const { number, make } of RAFT_STAGES) {
       const node = start('n2', initialState([], { voters: ['n1'] }));
       node.receive('n2', { ...append, term: 1, entries });
       node.turn();
-      expect(node.state).to.include({ durable: 1, commit: 0 });
+      expect(node.state).to.include({ durableIndex: 1, commitIndex: 0 });
     });
 
     it('an AppendEntries from an earlier term does not change the log', () => {

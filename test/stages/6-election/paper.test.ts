@@ -116,7 +116,7 @@ describe('stage 6: terms (§5.1)', () => {
       };
       cluster.step('n2', 'n1', message);
       expect(cluster.core('n1').state).to.include({ role: 'leader', term: 1 });
-      expect(cluster.core('n1').state.progress.get('n2')).to.include({ match, next });
+      expect(cluster.core('n1').state.progress.get('n2')).to.include({ matchIndex: match, nextIndex: next });
       expect(cluster.grantedReads('n1')).to.deep.equal([]);
       expect(cluster.queue('n1')).to.deep.equal([]);
     });

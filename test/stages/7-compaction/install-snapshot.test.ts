@@ -73,7 +73,7 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
       const node = compactedLeader();
       node.receive('n3', { type: 'appended', match: 3 });
       expect(chunks(node)).to.deep.equal(['5 from 0']);
-      expect(progressOfN3(node)).to.deep.nested.include({ match: 3, 'pendingSnapshot.retries': 0 });
+      expect(progressOfN3(node)).to.deep.nested.include({ matchIndex: 3, 'pendingSnapshot.retries': 0 });
     });
 
     for (const [rule, rejection] of [
@@ -93,7 +93,7 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
       const node = sendingLeader();
       node.receive('n3', { type: 'append-refused', prevIndex: 3, hint: 0, hintTerm: 0 });
       node.receive('n3', { type: 'appended', match: 2 });
-      expect(progressOfN3(node)).to.include({ mode: 'snapshot', match: 0 });
+      expect(progressOfN3(node)).to.include({ mode: 'snapshot', matchIndex: 0 });
       expect(chunks(node)).to.deep.equal(['5 from 100']);
     });
 
@@ -101,7 +101,7 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
       const node = sendingLeader();
       outrunN3(node);
       node.receive('n3', { type: 'appended', match: 5 });
-      expect(progressOfN3(node)).to.include({ mode: 'snapshot', match: 5 });
+      expect(progressOfN3(node)).to.include({ mode: 'snapshot', matchIndex: 5 });
       expect(chunks(node)).to.deep.equal(['8 from 0']);
     });
 

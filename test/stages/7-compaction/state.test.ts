@@ -78,7 +78,13 @@ describe('stage 7: the state after a snapshot is installed (§7)', () => {
     const state = follower();
     const snapshot = { index: 9, term: 3 };
     state.restore(snapshot, MEMBERS);
-    expect(state).to.deep.include({ snapshot, durable: 9, commit: 9, handed: 9, applied: 9 });
+    expect(state).to.deep.include({
+      snapshot,
+      durableIndex: 9,
+      commitIndex: 9,
+      applyingIndex: 9,
+      lastApplied: 9,
+    });
   });
 
   it('the log reset after a snapshot is a separate batch, which the acknowledgement can wait for', () => {

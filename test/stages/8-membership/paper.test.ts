@@ -159,7 +159,7 @@ describe('stage 8: one change at a time (§6, thesis §4.1)', () => {
     cluster.deliver('n1', 'n2');
     cluster.crash('n1');
     for (const id of ['n3', 'n4']) cluster.drop('n1', id);
-    expect(cluster.core('n2').state).to.include({ commit: joint, configurationIndex: joint });
+    expect(cluster.core('n2').state).to.include({ commitIndex: joint, configurationIndex: joint });
     for (const id of ['n3', 'n4']) cluster.tick(id, cluster.timing.electionTicks);
     cluster.timeOut('n2');
     for (let round = 0; round < 4; round += 1) cluster.deliverRound();
