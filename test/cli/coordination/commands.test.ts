@@ -125,7 +125,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
         ['{\n"then": [1,]\n}', 'this is not JSON at line 2, character 11: nothing follows this comma'],
         [Buffer.from('{"é":1}', 'latin1'), 'standard input, line 1, has bytes that are not UTF-8'],
         ['[]', 'an object with "then"'],
-        ['{"op":"set"}', 'another operation, "set": write it as {"then":[{"op":…}]}'],
+        ['{"op":"set"}', 'not the operation "set": wrap it as {"then":[{"op":…}]}'],
         ['{"than":[]}', 'did you mean "then"?'],
         ['{}', 'needs "then"'],
       ] as const) {
@@ -186,8 +186,8 @@ describe('the command line of transactions, watches, leases, locks, elections an
 
     it('watch reports invalid arguments, and exits with 3 if no node responds', async () => {
       for (const [args, message] of [
-        [['watch'], 'which keys?'],
-        [['watch', '/a', '--cluster'], 'stands alone'],
+        [['watch'], 'missing argument PREFIX'],
+        [['watch', '/a', '--cluster'], '--cluster cannot be combined'],
         [['watch', '/a', '--from', '0'], 'from 1'],
       ] as const) {
         const { status, err } = await run(args);
@@ -220,9 +220,9 @@ describe('the command line of transactions, watches, leases, locks, elections an
     it('invalid lease arguments are rejected with the reason', async () => {
       for (const [args, message] of [
         [['lease', 'grnat', '5'], 'did you mean grant?'],
-        [['lease', 'grant'], 'TTL is missing'],
+        [['lease', 'grant'], 'missing argument TTL'],
         [['lease', 'renew', 'x'], 'ID must be a positive integer'],
-        [['lease', 'list', '7'], 'takes no further words'],
+        [['lease', 'list', '7'], 'takes no arguments'],
       ] as const) {
         const { status, err } = await run(args);
         expect(status, args.join(' ')).to.equal(2);
@@ -241,7 +241,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       expect((await run(['lock', 'cli', '--', 'sh', '-c', 'kill -9 $$'])).status).to.equal(128 + 9);
       const missing = await run(['lock', 'cli', '--', '/no/such/command']);
       expect(missing.status).to.equal(127);
-      expect(missing.err).to.include('/no/such/command').and.include('cannot be run');
+      expect(missing.err).to.include('/no/such/command').and.include('cannot run');
       expect((await run(['lock', 'cli'])).status).to.equal(2);
       expect((await run(['lock', 'cli', 'ls'])).err).to.include('put the command after --');
     });
@@ -255,7 +255,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
         const wait = String(Math.ceil(timeoutFactor()));
         const rejected = await run(['lock', 'signal', '--wait', wait, '--', 'echo', 'never']);
         expect(rejected).to.include({ status: 75, out: '' });
-        expect(rejected.err).to.include(`held by another, ${hostname()} ${first.child.pid}`);
+        expect(rejected.err).to.include(`held by ${hostname()} ${first.child.pid}`);
         const second = begin('lock', 'signal', '--', 'echo', 'mine');
         const user = real.client();
         await eventually('it waits', async () => (await collect(user.list('/locks/signal/'))).length === 2);
@@ -369,7 +369,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
         await eventually('it runs', () => lock.out.includes('in'));
         for (const node of real.cluster.nodes) node.pause();
         lock.child.stdin.end('\n');
-        await eventually('it waits for a node', () => lock.err.join().includes('waits until a node answers'));
+        await eventually('it waits for a node', () => lock.err.join().includes('waiting for a node'));
         lock.child.kill('SIGINT');
         expect(await lock.ended).to.deep.equal({ status: 130, signal: null });
       },
@@ -380,7 +380,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       for (const id of others) real.cluster.node(id).pause();
       const waits = await run(['lock', 'silent', '--wait', '1', '--', 'echo', 'never']);
       expect(waits).to.include({ status: 3, out: '' });
-      expect(waits.err).to.match(/^raftline: lock silent at \S+: no answer within 1 s/);
+      expect(waits.err).to.match(/^raftline: lock silent at \S+: no response within 1 s/);
       const asks = await run(['lock', 'silent', '--wait', '0', '--timeout', '500', '--', 'echo', 'never']);
       expect(asks).to.include({ status: 3, out: '' });
       expect(asks.err).not.to.include('held by another');
@@ -392,7 +392,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       await eventually('it runs', () => lock.out.includes('in'));
       for (const node of real.cluster.nodes) node.pause();
       expect(await lock.ended).to.deep.equal({ status: 3, signal: null });
-      expect(lock.err.join('\n')).to.include('lock lost is lost').and.include('ending sh');
+      expect(lock.err.join('\n')).to.include('lock lost is lost').and.include('terminating sh');
     });
   });
 
@@ -472,7 +472,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
         });
         const other = begin('register', 'cli', 'one', 'elsewhere');
         await eventually('it says that it is taken over', () => one.err.length === 1);
-        expect(one.err[0]).to.include('one of cli is taken over by another, registered at elsewhere');
+        expect(one.err[0]).to.include('one of cli was replaced by an instance at elsewhere');
         other.child.kill('SIGINT');
         expect(await other.ended).to.deep.equal({ status: 0, signal: null });
         await eventually('it is registered again', () => one.out.length === 2);
@@ -519,7 +519,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       expect(meta.err).to.include('--meta is not JSON');
       const id = await run(['register', 'cli', 'one/two', 'a']);
       expect(id).to.include({ status: 2 });
-      expect(id.err).to.include('nor have a /');
+      expect(id.err).to.include('or contain a /');
     });
   });
 
@@ -535,7 +535,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       const { status, out, err } = await run(['repl'], { input });
       expect(status).to.equal(0);
       expect(out.split('\n').at(-2)).to.equal('1');
-      expect(err).to.include('txn: give the transaction after the verb').and.include('run it from a shell');
+      expect(err).to.include('txn: at the prompt, pass the transaction').and.include('run it from a shell');
     });
   });
 });

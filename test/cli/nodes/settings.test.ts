@@ -104,7 +104,7 @@ describe('the settings of serve', () => {
   for (const [text, words] of [
     ['data = "./data', /line 1: put the whole value between two "/],
     ['id = n1\ndata = "./data" 2', /line 2: put the whole value between two "/],
-    ['data = “./data”', /line 1: “ is no quote here/],
+    ['data = “./data”', /line 1: “ is not a valid quote/],
     [
       'nodes = n1=127.0.0.1:7001,\\\nn2=127.0.0.1:7002\n\nidd = n1',
       /line 4: unknown option idd: did you mean id\?/,
