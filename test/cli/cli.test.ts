@@ -398,7 +398,7 @@ describe('the command line', () => {
     const flagOf = (name: string, flag: string) =>
       commands.find(command => command.name === name)?.flags[flag]?.about;
     expect(flagOf('get', 'timeout')).to.include('(default: 5000)');
-    expect(flagOf('change-membership', 'timeout')).to.include('(60000)');
+    expect(flagOf('change-membership', 'timeout')).to.include('(default: 60000)');
     expect(flagOf('watch', 'json')).to.include('each event');
     expect(flagOf('lock', 'json')).to.include('has no effect');
   });

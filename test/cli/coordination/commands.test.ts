@@ -188,7 +188,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       for (const [args, message] of [
         [['watch'], 'missing argument PREFIX'],
         [['watch', '/a', '--cluster'], '--cluster cannot be combined'],
-        [['watch', '/a', '--from', '0'], 'from 1'],
+        [['watch', '/a', '--from', '0'], 'at least 1'],
       ] as const) {
         const { status, err } = await run(args);
         expect(status).to.equal(2);
@@ -330,7 +330,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       const held = await real.client().lock('once');
       const rejected = await run(args);
       expect(rejected).to.include({ status: 75, out: '' });
-      expect(rejected.err).to.include('held by another');
+      expect(rejected.err).to.include('it is held by');
       const chosen = await run([...args.slice(0, 4), '--conflict-exit-code', '9', '--', 'echo', 'mine']);
       expect(chosen).to.include({ status: 9, out: '' });
       await held.release();
@@ -383,7 +383,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       expect(waits.err).to.match(/^raftline: lock silent at \S+: no response within 1 s/);
       const asks = await run(['lock', 'silent', '--wait', '0', '--timeout', '500', '--', 'echo', 'never']);
       expect(asks).to.include({ status: 3, out: '' });
-      expect(asks.err).not.to.include('held by another');
+      expect(asks.err).not.to.include('it is held by');
     });
 
     long.it('a lost lock terminates its command', async () => {

@@ -126,7 +126,7 @@ describe('reading settings from configuration files', () => {
     ['yaml', 'a: b: c', 'line 1, column 4; put a value with a colon in quotes'],
     ['yaml', 'a: 1\n b: 2', 'indent the names of one level alike'],
     ['yaml', 'a: @x', 'line 1, column 4; put the value in quotes'],
-    ['yaml', 'a: null', 'a is null, which is no text'],
+    ['yaml', 'a: null', 'a is null, which is not a string'],
     ['yaml', 'a: !vault x', 'Unresolved tag: !vault at line 1'],
     ['yaml', 'a: &x\n  b: *x', 'too many levels'],
     ['yaml', 'a: &x\n  - *x', 'too many levels'],

@@ -30,7 +30,7 @@ describe('parsing the arguments of a command', () => {
     [['__proto__', 'constructor'], ['__proto__', 'constructor'], {}],
   ] as const) {
     it(`set ${args.map(arg => JSON.stringify(arg)).join(' ')} is parsed into its arguments and flags`, () => {
-      expect(parseInvocation(set, args)).to.deep.equal({ words, flags, childArgv: [] });
+      expect(parseInvocation(set, args)).to.deep.equal({ args: words, flags, childArgv: [] });
     });
   }
 
