@@ -319,7 +319,8 @@ class JournalOpener {
         `${fault.path} is damaged at byte ${fault.offset}: ${fault.what}; it is not needed, and is now ${quarantinePath}`,
       );
     }
-    if (faults.length > 0) this.#directory.syncDirectory(snapshots);
+    // After `kill -9` the name of the newest snapshot may be only in the page cache, and the log is about to rely on it.
+    this.#directory.syncDirectory(snapshots);
   }
 
   /**

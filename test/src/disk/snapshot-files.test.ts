@@ -56,6 +56,26 @@ async function failure(opening: Promise<unknown>): Promise<DataDirectoryError> {
 }
 
 describe('snapshot files', () => {
+  it('a starting node syncs the snapshot directory, since kill -9 may leave a name only in the page cache', async () => {
+    const path = scratch.directory();
+    const pathOf = new Map<number, string>();
+    const synced: (string | undefined)[] = [];
+    const files: typeof REAL_FILE_SYSTEM = {
+      ...REAL_FILE_SYSTEM,
+      open: (file, ...rest) => {
+        const fd = REAL_FILE_SYSTEM.open(file, ...rest);
+        pathOf.set(fd, file);
+        return fd;
+      },
+      fsyncNow: fd => {
+        REAL_FILE_SYSTEM.fsyncNow(fd);
+        synced.push(pathOf.get(fd));
+      },
+    };
+    await scratch.open(path, { files });
+    expect(synced).to.include(join(path, 'snapshots'));
+  });
+
   it('a node starts from its latest snapshot and the log after it', async () => {
     const path = await twoSnapshots();
     const bench = await scratch.open(path);
