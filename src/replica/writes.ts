@@ -308,7 +308,10 @@ export class Writes {
   /** Why a write cannot be proposed now; undefined if it can. */
   #checkProposal(request: WriteRequest): Failure | undefined {
     if (!this.#featureLevel.allows(request)) return this.#featureLevel.rejectionFor(request);
-    if (this.#uncommittedBytes < this.#maxUncommittedBytes) return undefined;
+    // Measuring a write encodes it a second time, so that happens only near the limit.
+    const freeBytes = this.#maxUncommittedBytes - this.#uncommittedBytes;
+    if (freeBytes > this.#uncommittedBytes) return undefined;
+    if (this.#context.storage.encode(0, 0, request).size <= freeBytes) return undefined;
     return failure('BUSY', 'the leader has too many uncommitted writes; retry in a moment');
   }
 
