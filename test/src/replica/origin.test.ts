@@ -20,7 +20,10 @@ describe('the origin of a cluster', () => {
       made = to;
     };
     state.role = 'leader';
-    const core = { state, membership: { obstacle: undefined, change } } as unknown as Core;
+    const core = {
+      state,
+      membership: { changeBlocker: undefined, proposeChange: change },
+    } as unknown as Core;
     new ClusterOrigin({ core, scheduleReadyCycle: () => {} }, () => 0.5).proposeIfMissing();
     return made;
   }
