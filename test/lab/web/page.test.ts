@@ -138,9 +138,9 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
         'it is shown',
         async () => (await valuesOf(page, '/<b>x'))[0]?.startsWith('<img src=x') === true,
       );
-      expect(
-        await page.locator('#keys img, #keys b, #logs img, #happenings img, #answer img').count(),
-      ).to.equal(0);
+      expect(await page.locator('#keys img, #keys b, #logs img, #events img, #answer img').count()).to.equal(
+        0,
+      );
       expect(await page.title()).to.match(/^raftline/);
     });
 
