@@ -115,7 +115,7 @@ describe('raftline lab', () => {
 
     it('the lab does not show passwords', async () => {
       const output: string[] = [];
-      const node = { id: 'n1', state: 'running', ask: async () => '{"ok":true,"rev":1}' };
+      const node = { id: 'n1', state: 'running', request: async () => '{"ok":true,"rev":1}' };
       const session = new Session({ nodes: [node] } as unknown as LabCluster, line => output.push(line));
       await session.execute('{"op":"auth","user":"root","password":"a \\"b"}');
       expect(output).to.deep.equal(['{"op":"auth","user":"root","password":"…"}']);
