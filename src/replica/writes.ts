@@ -124,6 +124,7 @@ export class Writes {
       return;
     }
     const until = leaderWaitDeadline(responder, this.#clock.now(), this.#context.leaderTimeout);
+    this.#rerouteIfNotLeading();
     this.#route({ request, responder, until });
   }
 
@@ -261,16 +262,19 @@ export class Writes {
     for (const pending of awaitingLeader) this.#route(pending);
   }
 
+  /** Routes accepted writes again if this node has stopped leading. That must happen before a later write is routed. */
+  #rerouteIfNotLeading(): void {
+    const { role, transfer } = this.#state;
+    if (this.#toPropose.length === 0 || (role === 'leader' && transfer === undefined)) return;
+    for (const pending of this.#toPropose.splice(0)) this.#route(pending);
+  }
+
   /** Appends this cycle's writes to the log as one batch. */
   propose(): void {
+    this.#rerouteIfNotLeading();
     const toPropose = this.#toPropose;
     if (toPropose.length === 0) return;
     const state = this.#state;
-    if (state.role !== 'leader' || state.transfer !== undefined) {
-      this.#toPropose = [];
-      for (const pending of toPropose) this.#route(pending);
-      return;
-    }
     // A new leader knows the time, the level and the first user only when its no-op is applied.
     if (!this.#time.canPropose) return;
     this.#toPropose = [];

@@ -5,27 +5,40 @@ import { Writes } from '../../../src/replica/writes.ts';
 import { failure } from '../../../src/wire/errors.ts';
 import { failed } from '../../../src/wire/reply.ts';
 
+/** The writes of a follower of n2, and those that it has forwarded, in order. */
+function setUp() {
+  const state = { role: 'follower', leader: 'n2', term: 1, hasQuorum: true, configuration: { nodes: {} } };
+  const context = {
+    state,
+    clock: { now: () => 0 },
+    memory: UNLIMITED_MEMORY,
+    leaderTimeout: 1_000,
+    storage: { isFull: false },
+    scheduleReadyCycle: () => {},
+  };
+  const inFlight = new Map<string, Responder>();
+  const forwarder = {
+    forward: ({ key }: { key: string }, responder: Responder) => inFlight.set(key, responder),
+  };
+  const featureLevel = { checkLeaderSupport: () => undefined };
+  const writes = new Writes(context as never, forwarder as never, {} as never, featureLevel as never);
+  const submit = (key: string, pipeline?: Pipeline) =>
+    writes.submit(
+      { op: 'set', key, value: '' },
+      { deadline: 5_000, reply: () => {}, ...(pipeline && { pipeline }) },
+    );
+  const rejectAsDeposed = (key: string) => {
+    const responder = inFlight.get(key);
+    inFlight.delete(key);
+    responder?.reply(failed(failure('NOT_LEADER', 'deposed')));
+  };
+
+  return { state, writes, inFlight, submit, rejectAsDeposed };
+}
+
 describe('writes that a follower forwards', () => {
   it('a pipeline keeps its order when a write of another client waits for a leader', () => {
-    const state = { role: 'follower', leader: 'n2', term: 1, configuration: { nodes: {} } };
-    const context = { state, clock: { now: () => 0 }, memory: UNLIMITED_MEMORY, leaderTimeout: 1_000 };
-    const inFlight = new Map<string, Responder>();
-    const forwarder = {
-      forward: ({ key }: { key: string }, responder: Responder) => inFlight.set(key, responder),
-    };
-    const featureLevel = { checkLeaderSupport: () => undefined };
-    const writes = new Writes(context as never, forwarder as never, {} as never, featureLevel as never);
-    const submit = (key: string, pipeline?: Pipeline) =>
-      writes.submit(
-        { op: 'set', key, value: '' },
-        { deadline: 5_000, reply: () => {}, ...(pipeline && { pipeline }) },
-      );
-    const rejectAsDeposed = (key: string) => {
-      const responder = inFlight.get(key);
-      inFlight.delete(key);
-      responder?.reply(failed(failure('NOT_LEADER', 'deposed')));
-    };
-
+    const { state, writes, inFlight, submit, rejectAsDeposed } = setUp();
     const pipeline = { rev: 0 };
     submit('/other');
     submit('/first', pipeline);
@@ -36,5 +49,17 @@ describe('writes that a follower forwards', () => {
     writes.onLeaderChange();
 
     expect([...inFlight.keys()]).to.deep.equal(['/other', '/first', '/second']);
+  });
+
+  it('a pipeline keeps its order when the leader steps down with writes that are not in its log yet', () => {
+    const { state, writes, inFlight, submit } = setUp();
+    const pipeline = { rev: 0 };
+    Object.assign(state, { role: 'leader', leader: 'n1' });
+    submit('/first', pipeline);
+    Object.assign(state, { role: 'follower', leader: 'n3', term: 2 });
+    submit('/second', pipeline);
+    writes.propose();
+
+    expect([...inFlight.keys()]).to.deep.equal(['/first', '/second']);
   });
 });
