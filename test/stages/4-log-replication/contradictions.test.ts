@@ -15,7 +15,7 @@ describe('stage 4: the errors that stop a node', () => {
       new LostEntriesError('n1', 2, 1),
     ];
     for (const error of errors)
-      expect(String(error)).to.match(RegExp(`^${error.constructor.name}: n1 stops`));
+      expect(String(error)).to.match(RegExp(`^${error.constructor.name}: n1 is stopping`));
   });
 
   it('a diverged node is told to rejoin only if a majority has the other state', () => {
