@@ -22,7 +22,7 @@ export interface ClientContext {
   readonly failFast: boolean;
   request(op: string, fields: Fields, options?: CallOptions): Promise<Success>;
   open(op: string, fields: Fields, listener: StreamListener): Stream;
-  /** Normalises a key. Only in a namespace does a key have more than one spelling. */
+  /** Normalises a key. Only in a namespace can two different strings name the same key. */
   canonicalKey(key: string): string;
   /** A lower bound for the cluster's feature level. */
   readonly clusterLevel: number;

@@ -44,7 +44,7 @@ export interface TourStep {
   readonly commands: (roles: NodeRoles) => readonly string[];
   /** Whether everything that `seen` says has happened. */
   readonly until: Condition;
-  /** The same at the next stage, if the step ends differently there. */
+  /** Replaces `until` at the next stage, if the step ends differently there. */
   readonly untilAtNextStage?: Condition;
   readonly outcome: string;
 }

@@ -37,7 +37,7 @@ export class RetainedResult implements WriteResult, LazyDigestItem {
     this.#fingerprint = fingerprint;
   }
 
-  /** Its characters if it is a large success, which can be evicted; otherwise 0. */
+  /** The size of a large successful result, which may be evicted; otherwise 0. */
   get evictableCharacters(): number {
     return this.outcome.ok && this.characters > MAX_SMALL_RESULT_CHARACTERS ? this.characters : 0;
   }

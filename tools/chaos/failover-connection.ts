@@ -44,7 +44,7 @@ export interface WorkloadClient {
   stop(): Promise<void>;
 }
 
-/** Repeats `step` until it is stopped, `depth` times in parallel. Then it calls `end`. */
+/** Repeats `step` until it is stopped, `depth` times in parallel. Then it calls `onStopped`. */
 export function runInLoop(
   step: () => Promise<void>,
   depth = 1,

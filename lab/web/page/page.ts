@@ -49,7 +49,7 @@ interface Replay extends SceneSource {
   readonly description: string;
 }
 
-/** Shows the history of a seed or of a scenario. With a moment to go to, time stands still there. */
+/** Shows the history of a seed or of a scenario. If `startAtMs` is given, seeks to it and pauses. */
 async function startReplay(seedOrScenario: number | string, startAtMs: number | undefined): Promise<void> {
   showNotice('The simulation runs. This takes some seconds …');
   await new Promise(resolve => setTimeout(resolve, 50)); // so that the browser shows the notice first
