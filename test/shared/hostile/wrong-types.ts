@@ -82,6 +82,7 @@ const IS_VALID_BY_FIELD: Readonly<Record<string, (sample: string) => boolean>> =
     members: isList,
     expect: isList,
     nodes: isObject,
+    instances: isObject,
   },
   node: sample => isObject(sample) || isNonEmptyString(sample),
   id: sample => isString(sample) || isInteger(sample),
