@@ -9,7 +9,7 @@ const NOON = Date.UTC(2026, 11, 22, 12);
 /** A node with a manual clock that has applied its whole log. */
 class Watched {
   clock = 0;
-  readonly state = { role: 'follower', term: 1, leadsFrom: 1, applied: 1, hasQuorum: true };
+  readonly state = { role: 'follower', term: 1, termStartIndex: 1, lastApplied: 1, hasQuorum: true };
   readonly time: ClusterTime;
 
   constructor(store = new Store()) {
