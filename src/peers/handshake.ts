@@ -225,7 +225,7 @@ export function featureLevelMismatch(
 
 /** Explains why a member with a new data directory must not continue, and how it can rejoin. */
 export function lostDataMessage(id: string): string {
-  const hint = `run raftline remove-node ${id} (if no leader is left, see raftline recover --help)`;
+  const hint = `run raftline remove-node ${id} with the --address of another member (if no leader is left, see raftline recover --help)`;
   return `${id} has lost its data, and so its votes: ${hint}, and it can join again`;
 }
 
