@@ -122,7 +122,8 @@ function explains(lines: readonly string[], symptom: Symptom, cause: RegExp): bo
 }
 
 async function examineStatus(world: World, symptom: Symptom, cause: RegExp): Promise<Finding> {
-  const [id = ''] = runningIds(world);
+  const [id] = runningIds(world);
+  if (id === undefined) return [HEALTH_CHECKS.status, false, 'no node is running'];
   const { status, out, err } = await runCommand(['status', '--address', world.node(id).address]);
   const isExitRight = status === (symptom.kind === 'outage' ? 1 : 0);
   const holds = isExitRight && !out.includes('All is well') && explains(out.split('\n'), symptom, cause);
