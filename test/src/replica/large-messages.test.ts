@@ -18,6 +18,9 @@ const VALUES = {
   multibyte: '語'.repeat(133_000),
 };
 
+/** The three nodes share one event loop, so the large messages of one delay the heartbeats of the others. */
+const TIMING = { tick: 50, heartbeatTicks: 2, electionTicks: 60 };
+
 describe('the size of a log entry', () => {
   it('the size of an entry is the byte length of its record, at the leader and at a follower', () => {
     for (const value of ['', 'é\n😀', ...Object.values(VALUES)]) {
@@ -55,7 +58,7 @@ for (const transport of ['lines', 'grpc'] as const) {
 
     beforeEach(async () => {
       cluster = new InProcessCluster();
-      for (const id of ids) await cluster.start(id, { transport });
+      for (const id of ids) await cluster.start(id, { transport, timing: TIMING });
       leader = await cluster.initialise(...ids);
       follower = ids.find(id => id !== leader) ?? '';
     });
@@ -67,7 +70,7 @@ for (const transport of ['lines', 'grpc'] as const) {
         await cluster.stop(follower);
         for (let count = 0; count < 30; count += 1)
           await write({ op: 'set', key: `/k${count}`, value: '1', if: { key: '/config', value } });
-        await cluster.start(follower, { transport });
+        await cluster.start(follower, { transport, timing: TIMING });
         await cluster.agree(...ids);
       });
     }
