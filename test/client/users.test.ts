@@ -186,7 +186,7 @@ describe('the client with a user and password', function () {
     const unlisted = await run(['--user', 'new', 'list', '/jobs'], { env: own });
     expect(unlisted.err)
       .to.include('may not read all of /jobs;')
-      .and.match(/write \/jobs\/\n$/);
+      .and.match(/use \/jobs\/\n$/);
     expect(listed.out).to.equal('app\tjobs\nnew\tjobs\nroot\tall\n');
     expect(denied.status).to.equal(4);
     expect(denied.err).to.match(/new may not read \/secret; .*--read.*\(DENIED\)/);

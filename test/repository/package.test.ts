@@ -127,7 +127,7 @@ long.describe('the package', function () {
 
   it('the package contains all necessary files, and neither tests nor sources', () => {
     const wanted =
-      /^(package\.json|LICENSE|[A-Z]+\.md|docs\/[^/]+\.(md|webp)|examples\/.+|stages\/[^/]+\/README\.md|proto\/.*\.proto)$/;
+      /^(package\.json|LICENSE|[A-Z]+\.md|docs\/.+\.(md|webp)|examples\/.+|stages\/[^/]+\/README\.md|proto\/.*\.proto)$/;
     const built =
       /^dist\/((client|src\/wire)\/.*\.(js|js\.map|cjs|d\.c?ts)|(raftline|client|program)\.cjs(\.map)?|raftline\.1)$/;
     const page = /^dist\/page\/.*\.(js|js\.map|html|css|txt|json)$/;

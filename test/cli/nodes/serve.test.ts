@@ -247,7 +247,7 @@ describe('raftline serve', () => {
     [
       'both --temporary and --nodes',
       ['--stage', '8', '--temporary', '--id', 'n1', '--nodes', cluster],
-      /exclude/,
+      /mutually exclusive/,
     ],
     ['--temporary before stage 6', ['--temporary'], /needs stage 6/],
     ['an address without a port', ['--listen', 'localhost'], /--listen: .*it has no port/],
