@@ -200,8 +200,8 @@ long.describe('examples/alerts.yaml', function () {
       return world.ids.filter(id => id !== leader?.id) as [string, string];
     }
 
-    /** Sends writes until the running nodes have these samples, and checks the alerts that their metrics fire then. */
-    async function expectAlertsOnce(samples: readonly string[], alerts: readonly string[]): Promise<void> {
+    /** Sends writes until the running nodes have these samples, and returns their metrics. */
+    async function metricsWith(samples: readonly string[]): Promise<string[]> {
       const nodes = world.cluster.nodes.filter(({ state }) => state === 'running');
       let texts: string[] = [];
       const isShown = await world.waitUntil(async () => {
@@ -211,6 +211,10 @@ long.describe('examples/alerts.yaml', function () {
         return samples.every(sample => lines.includes(sample));
       }, 90_000);
       expect(isShown, `the metrics have ${samples.join(', ')}`).to.equal(true);
+      return texts;
+    }
+
+    function expectOnly(texts: string[], alerts: readonly string[]): void {
       expectAlerts(directory, texts, [...alerts, ...alertsOfThisDisk()]);
     }
 
@@ -218,25 +222,28 @@ long.describe('examples/alerts.yaml', function () {
       const [frozen] = await findFollowers();
       world.node(frozen).pause();
       const samples = [`raftline_member_active{member="${frozen}"} 0`];
-      await expectAlertsOnce(samples, ['RaftlineMemberUnresponsive']);
+      expectOnly(await metricsWith(samples), ['RaftlineMemberUnresponsive']);
     });
 
     it('a cluster without a leader fires an alert', async () => {
       await Promise.all((await findFollowers()).map(id => world.node(id).kill()));
-      await expectAlertsOnce(['raftline_has_leader 0'], ['RaftlineNoLeader', 'RaftlineMemberAway']);
+      expectOnly(await metricsWith(['raftline_has_leader 0']), ['RaftlineNoLeader', 'RaftlineMemberAway']);
     });
 
     it('stalled disks fire the alerts for their nodes, and for commits once no majority is left', async () => {
       const alerts = ['RaftlineNodeStalled', 'RaftlineMemberStuck', 'RaftlineNeedsAttention'];
       const [first, second] = await findFollowers();
       await world.disks.setFaults(first, { stalled: true });
-      await expectAlertsOnce(
-        [`raftline_member_stuck{member="${first}"} 1`, 'raftline_stalled{kind="disk"} 1'],
-        alerts,
-      );
+      const oneStalled = await metricsWith([
+        `raftline_member_stuck{member="${first}"} 1`,
+        'raftline_stalled{kind="disk"} 1',
+      ]);
       await world.disks.setFaults(second, { stalled: true });
-      await expectAlertsOnce(['raftline_stalled{kind="commit"} 1'], [...alerts, 'RaftlineCommitsStalled']);
+      const bothStalled = await metricsWith(['raftline_stalled{kind="commit"} 1']);
       await Promise.all([first, second].map(id => world.disks.setFaults(id, {})));
+      // promtool blocks this process, which relays the messages between the nodes. Run earlier, it could cause an election.
+      expectOnly(oneStalled, alerts);
+      expectOnly(bothStalled, [...alerts, 'RaftlineCommitsStalled']);
     });
   });
 
