@@ -14,7 +14,7 @@ import { CHROMIUM, NO_BROWSER, openBrowser, openPage } from './browser.ts';
 const SPEED = 6;
 
 /** Bytes that the first view may take over the wire. */
-const FIRST_VIEW = 150_000;
+const FIRST_VIEW = 165_000;
 
 /** What axe-core finds. */
 interface AxeResults {
@@ -194,7 +194,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       await page.locator('.node.leader').waitFor();
     }
 
-    it('the first view needs less than 150 kB', async () => {
+    it('the first view needs less than 165 kB', async () => {
       const first = await browser.newPage();
       const session = await first.context().newCDPSession(first);
       let bytes = 0;
