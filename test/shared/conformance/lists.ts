@@ -210,8 +210,11 @@ export function lists({ connect, uniquePrefix, exceptions }: Subject): void {
         { length: 1_300 },
         (_, n) => `${keyPrefix}${String(n).padStart(5, '0')}${name}/`,
       );
-      client.send(...keys.map(key => ({ op: 'set', key: `${key}a`, value: '', timeout: 60_000 })));
-      await client.readReplies(keys.length);
+      await setAll(
+        client,
+        keys.map(key => `${key}a`),
+        '',
+      );
       const pages = await listAllPages(client, { prefix: keyPrefix, depth: 1, values: true, limit: 10_000 });
       expect(pages.flat()).to.deep.equal(keys);
       expect(pages).to.have.length(2);

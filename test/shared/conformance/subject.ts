@@ -31,12 +31,21 @@ export function expectRejection(reply: Reply, code: string): NonNullable<Reply['
   return reply.error;
 }
 
+const SET_BATCH_SIZE = 100;
+
 /** Sets keys one after the other, and returns the revision of the last. */
 export async function setAll(client: LineClient, keys: readonly string[], value = 'v'): Promise<number> {
-  client.send(...keys.map(key => ({ op: 'set', key, value })));
-  const replies = await client.readReplies(keys.length);
-  for (const reply of replies) expect(reply.ok, JSON.stringify(reply)).to.equal(true);
-  return replies.at(-1)?.mod ?? 0;
+  let mod = 0;
+  // In batches, because stages 2 and 3 fail a write that waits two seconds for a majority.
+  for (let first = 0; first < keys.length; first += SET_BATCH_SIZE) {
+    const batch = keys.slice(first, first + SET_BATCH_SIZE);
+    client.send(...batch.map(key => ({ op: 'set', key, value })));
+    for (const reply of await client.readReplies(batch.length)) {
+      expect(reply.ok, JSON.stringify(reply)).to.equal(true);
+      mod = reply.mod ?? 0;
+    }
+  }
+  return mod;
 }
 
 /** A transaction of these operations. */

@@ -6,11 +6,11 @@ import type { Identity } from '../../../src/ports/requests.ts';
 import type { LineClient } from '../../../tools/shared/line-client.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { methodOf } from '../../shared/grpc-client.ts';
 import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { framed, openCall, replySize, SmallNode, stringFields } from '../../shared/small-node.ts';
-import { methodOf } from '../../stages/3-protobuf/grpc-client.ts';
 
 const VALUE = 'v'.repeat(900_000);
 const PUT = '/etcdserverpb.KV/Put';

@@ -3,6 +3,7 @@ import type { Socket } from 'node:net';
 import { expect } from 'chai';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { methodOf } from '../../shared/grpc-client.ts';
 import { long } from '../../shared/long.ts';
 import {
   BUDGET_BYTES,
@@ -12,7 +13,6 @@ import {
   SmallNode,
   stringFields,
 } from '../../shared/small-node.ts';
-import { methodOf } from '../../stages/3-protobuf/grpc-client.ts';
 
 const VALUE = 'v'.repeat(900_000);
 const KEYS = 11;

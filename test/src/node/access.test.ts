@@ -6,9 +6,9 @@ import { checkRequest } from '../../../src/wire/request.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { GrpcClient } from '../../shared/grpc-client.ts';
 import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { cheapHash } from '../../shared/passwords.ts';
-import { GrpcClient } from '../../stages/3-protobuf/grpc-client.ts';
 
 /** One role for each permission. */
 const ROLES = {

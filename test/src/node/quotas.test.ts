@@ -4,13 +4,13 @@ import { expect } from 'chai';
 import type { Client } from '../../../client/client.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { GrpcClient } from '../../shared/grpc-client.ts';
 import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { runInProcess } from '../../shared/program.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
-import { GrpcClient } from '../../stages/3-protobuf/grpc-client.ts';
 
 describe('a user with quotas alongside one without', function () {
   this.timeout(60_000);

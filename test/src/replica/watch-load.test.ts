@@ -9,8 +9,8 @@ import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { freePorts } from '../../../tools/shared/free-ports.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { connectedLeader, eventually, startCluster } from '../../shared/cluster.ts';
+import { GrpcClient } from '../../shared/grpc-client.ts';
 import { long } from '../../shared/long.ts';
-import { GrpcClient } from '../../stages/3-protobuf/grpc-client.ts';
 
 const TIMEOUT_MS = 120_000;
 const PREFIX = '/load/';

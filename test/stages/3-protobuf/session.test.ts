@@ -19,8 +19,8 @@ import {
 import { STAGES } from '../../../stages/stages.ts';
 import { freePort } from '../../../tools/shared/free-ports.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { GrpcClient } from '../../shared/grpc-client.ts';
 import { startNode } from '../../shared/nodes.ts';
-import { GrpcClient } from './grpc-client.ts';
 
 const LAST = STAGES.at(-1)?.number ?? 0;
 

@@ -4,8 +4,8 @@ import type { RunningNode } from '../../../../src/node/options.ts';
 import { freePorts } from '../../../../tools/shared/free-ports.ts';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
 import { eventually } from '../../../shared/cluster.ts';
+import { GrpcClient } from '../../../shared/grpc-client.ts';
 import { startNode } from '../../../shared/nodes.ts';
-import { GrpcClient } from '../../../stages/3-protobuf/grpc-client.ts';
 
 /** Whether this machine has an IPv6 loopback on which this port is free. */
 function isFree(port: number): Promise<boolean> {

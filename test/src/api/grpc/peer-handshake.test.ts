@@ -13,10 +13,10 @@ import { failureFromTrailers } from '../../../../src/wire/grpc.ts';
 import { freePort } from '../../../../tools/shared/free-ports.ts';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
 import { eventually } from '../../../shared/cluster.ts';
+import { GrpcClient, plain } from '../../../shared/grpc-client.ts';
 import { long } from '../../../shared/long.ts';
 import { startNode } from '../../../shared/nodes.ts';
 import { allowWarnings } from '../../../shared/warnings.ts';
-import { GrpcClient, plain } from '../../../stages/3-protobuf/grpc-client.ts';
 
 const NODES = [
   { id: 'n1', address: '127.0.0.1:1' },

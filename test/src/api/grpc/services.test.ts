@@ -14,9 +14,9 @@ import { formatAddress, type NodeAddress } from '../../../../src/wire/address.ts
 import { freePort } from '../../../../tools/shared/free-ports.ts';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
 import { eventually, timeoutFactor } from '../../../shared/cluster.ts';
+import { GrpcClient, methodOf } from '../../../shared/grpc-client.ts';
 import { MuteService } from '../../../shared/mute-service.ts';
 import { startNode } from '../../../shared/nodes.ts';
-import { GrpcClient, methodOf } from '../../../stages/3-protobuf/grpc-client.ts';
 
 const LOCAL = { host: '127.0.0.1', port: 0 };
 

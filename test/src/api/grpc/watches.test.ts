@@ -8,8 +8,8 @@ import type { RunningNode } from '../../../../src/node/options.ts';
 import { failureFromTrailers, type Message } from '../../../../src/wire/grpc.ts';
 import { freePort } from '../../../../tools/shared/free-ports.ts';
 import { eventually } from '../../../shared/cluster.ts';
+import { GrpcClient } from '../../../shared/grpc-client.ts';
 import { startNode } from '../../../shared/nodes.ts';
-import { GrpcClient } from '../../../stages/3-protobuf/grpc-client.ts';
 
 const ANY = { host: '127.0.0.1', port: 0 };
 

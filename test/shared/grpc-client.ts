@@ -15,8 +15,8 @@ import {
   type Message,
   type Method,
   toMessage,
-} from '../../../src/wire/grpc.ts';
-import type { Reply } from '../../../tools/shared/line-client.ts';
+} from '../../src/wire/grpc.ts';
+import type { Reply } from '../../tools/shared/line-client.ts';
 
 /** The outcome of a call: its reply in the form of the line protocol, and its status. */
 export interface Ended {
