@@ -227,11 +227,11 @@ describe('the exercises', () => {
     };
 
     it('a failure names the line of an exception, even where paths have backslashes', async () => {
-      const stack = 'Error: mine\n    at C:\\raftline\\src\\state\\queries.ts:7:3';
+      const stack = 'Error: mine\n    at C:\\raftline\\src\\kv\\replies.ts:7:3';
       const code = `throw Object.assign(new Error('mine'), { stack: ${JSON.stringify(stack)} });`;
       const { exercise, text } = solved('0/get', code);
       const [failure] = (await judged(exercise, text)).failures;
-      expect(failure?.location).to.equal('src/state/queries.ts:7');
+      expect(failure?.location).to.equal('src/kv/replies.ts:7');
     });
 
     for (const [name, code] of MISTAKES) {
