@@ -161,3 +161,5 @@ try {
   process.stderr.write(`chaos: ${error instanceof Error ? error.message : error}\n`);
   process.exitCode = 2;
 }
+// After an exception, the clients of the workload may still be retrying.
+process.stdout.write('', () => process.exit());

@@ -45,11 +45,11 @@ type Findings = Partial<Omit<RunResult, 'title' | 'seed' | 'nodes' | 'millisecon
 
 async function runWithReport(
   title: string,
-  { seed, nodes, directory }: RunOptions,
+  { seed, nodes, directory, print }: RunOptions,
   body: (verdicts: Verdicts) => Promise<Findings>,
 ): Promise<RunResult> {
   const startedAt = performance.now();
-  const verdicts = new Verdicts();
+  const verdicts = new Verdicts(print);
   mkdirSync(directory, { recursive: true });
   let findings: Findings = {};
   try {
@@ -88,11 +88,11 @@ function flagsOf({ stage, transport }: RunOptions, durationMs = 0): string[] {
   return transport === undefined ? flags : [...flags, '--transport', transport];
 }
 
-/** Starts a cluster with clients, runs `act` on it, and then checks what the clients saw. */
+/** Starts a cluster with clients, runs `action` on it, and then checks what the clients saw. */
 async function runWithWorkload<T>(
   options: WorldOptions,
   seed: number,
-  action: (world: World, runWithWorkload: Workload) => Promise<T>,
+  action: (world: World, workload: Workload) => Promise<T>,
 ) {
   const world = await World.start(options);
   const { verdicts, directory } = options;

@@ -11,6 +11,12 @@ const MAX_REPORTED_FAILURES = 5;
 /** The results of all checks of a run. */
 export class Verdicts {
   readonly #checks = new Map<string, { times: number; failed: number; failures: string[] }>();
+  readonly #print: ((line: string) => void) | undefined;
+
+  /** `print` receives each failure when it occurs, since the report of a long run comes much later. */
+  constructor(print?: (line: string) => void) {
+    this.#print = print;
+  }
 
   /** Records the result of a check, and returns it. `message` describes the failure. */
   check(name: string, holds: boolean, message: string): boolean {
@@ -22,7 +28,10 @@ export class Verdicts {
     check.times += 1;
     if (holds) return true;
     check.failed += 1;
-    if (check.failed <= MAX_REPORTED_FAILURES) check.failures.push(message);
+    if (check.failed <= MAX_REPORTED_FAILURES) {
+      check.failures.push(message);
+      this.#print?.(`failed: ${name}: ${message}`);
+    }
     if (check.failed === MAX_REPORTED_FAILURES + 1) check.failures.push('and more failures like these');
     return false;
   }
