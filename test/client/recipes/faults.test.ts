@@ -22,7 +22,9 @@ const TIMEOUT = 30_000;
 for (const transport of TRANSPORTS)
   long.describe(`the recipes over ${transport}`, function () {
     this.timeout(120_000).slow(20_000);
-    const real = TestCluster.withoutReset({ transport });
+    // The timing is not scaled with the machine's load, so that a failover stays well within the TTL.
+    const flags = ['--heartbeat', '100', '--election-timeout', '500'];
+    const real = TestCluster.withoutReset({ transport, flags });
 
     for (const fault of STRIKES[transport])
       describe(`when the leader ${fault}`, () => {

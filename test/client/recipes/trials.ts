@@ -8,11 +8,11 @@ import type {
   Transaction,
   WatchUpdate,
 } from '../../../client/client.ts';
-import { eventually, timeoutFactor } from '../../shared/cluster.ts';
+import { eventually } from '../../shared/cluster.ts';
 import { collect } from '../../shared/scripted-server.ts';
 
-/** The TTL of leases in seconds: longer than an election takes. */
-export const TTL = Math.ceil(5 * timeoutFactor());
+/** The TTL of leases in seconds: several times as long as a failover takes. */
+export const TTL = 10;
 
 /** The environment in which a recipe is tested. */
 export interface Setting {
@@ -89,7 +89,7 @@ async function hasOneLeader({ near, far, struck }: Setting): Promise<() => Promi
   let terms = 0;
   const candidates = [near(), far(), far()].map((user, at) =>
     again(struck, 3, async () => {
-      const leadership = await user.elect('trial', String(at), { ttl: 10 });
+      const leadership = await user.elect('trial', String(at), { ttl: 60 });
       leading += 1;
       expect(leading).to.equal(1);
       await user.set('/trial/elected', String(at), { if: leadership.guard });
