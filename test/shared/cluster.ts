@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { Cluster, type ClusterOptions } from '../../lab/cluster/cluster.ts';
 import { Deadline, slowdownFactor } from '../../sim/deadline.ts';
 import { DEFAULT_TIMING } from '../../src/raft/core.ts';
+import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
 import { LineClient, type Reply } from '../../tools/shared/line-client.ts';
 
 /**
@@ -45,6 +46,15 @@ export async function connectedLeader(cluster: Cluster): Promise<string> {
   return leader ?? '';
 }
 
+/** Waits until a new cluster accepts every write. Its feature level rises just after its first election. */
+export async function waitUntilReady(cluster: Cluster): Promise<void> {
+  await connectedLeader(cluster);
+  await eventually('all nodes are at the highest feature level', async () => {
+    const statuses = await Promise.all(cluster.addresses.map(address => LineClient.request(address, 'status')));
+    return statuses.every(({ level }) => level === MAX_FEATURE_LEVEL);
+  });
+}
+
 /** Repairs links, delays, pauses and stopped nodes, so that the tests of a file can share a cluster. */
 export async function healCluster(cluster: Cluster): Promise<string> {
   cluster.heal();
@@ -59,7 +69,7 @@ export function requesterFor(cluster: () => Cluster): (id: string, request: obje
   return (id, request) => LineClient.request(cluster().node(id).address, request);
 }
 
-/** Waits until a condition holds. `quiet` is the timeout in milliseconds on an idle machine. */
+/** Waits until a condition holds. The timeout is for an idle machine. */
 export async function eventually(
   what: string | (() => string),
   condition: () => unknown | Promise<unknown>,

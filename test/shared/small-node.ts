@@ -1,6 +1,3 @@
-import { type ChildProcess, spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { mkdtempSync, rmSync } from 'node:fs';
 import {
   type ClientHttp2Session,
   type ClientHttp2Stream,
@@ -8,64 +5,50 @@ import {
   type Settings,
 } from 'node:http2';
 import { connect, type Socket } from 'node:net';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { PROGRAM } from '../../lab/cluster/node-process.ts';
-import { freePorts } from '../../tools/shared/free-ports.ts';
+import type { Cluster } from '../../lab/cluster/cluster.ts';
+import { parseAddress } from '../../src/wire/address.ts';
+import { freeAddresses } from '../../tools/shared/free-ports.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
-import { eventually } from './cluster.ts';
+import { startCluster, waitUntilReady } from './cluster.ts';
 
 /** With this heap, the budgets for requests and for unread replies have 32 MiB each. */
 const HEAP_MIB = 256;
 export const BUDGET_BYTES = (HEAP_MIB / 8) * 1_048_576;
 
-const PORT_NAMES = ['lines', 'grpc', 'etcd', 'http'] as const;
-export type PortName = (typeof PORT_NAMES)[number];
+export type PortName = 'lines' | 'grpc' | 'etcd' | 'http';
 
-/** A node process with a small heap and all its ports. It opens raw connections, and closes them on request. */
+/** Opens raw connections to the ports of a node process with a small heap, and closes them on request. */
 export class SmallNode {
-  readonly #child: ChildProcess;
-  readonly #data = mkdtempSync(join(tmpdir(), 'raftline-small-'));
-  readonly #ports: readonly number[];
+  readonly #cluster: Cluster;
+  readonly #addresses: Readonly<Record<PortName, string | undefined>>;
   readonly #connections: { destroy(): void }[] = [];
 
   /** Starts a cluster, and resolves when every node accepts all requests. */
   static async startCluster(size: number): Promise<SmallNode[]> {
-    const free = await freePorts(size * PORT_NAMES.length);
-    const ports = Array.from({ length: size }, (_, n) => free.slice(n * PORT_NAMES.length));
-    const members = ports.map(([port], at) => `n${at + 1}=127.0.0.1:${port}`).join(',');
-    const nodes = ports.map((own, at) => new SmallNode(`n${at + 1}`, own, members));
-    for (const node of nodes) {
-      const isReady = async () => {
-        const { level, leader } = await LineClient.request(node.address('lines'), 'status');
-        return level >= 6 && leader !== null && (await node.get('/readyz')).ok;
-      };
-      await eventually('the node is ready', () => isReady().catch(() => false), 30_000);
-    }
-    return nodes;
+    const grpcAddresses = await freeAddresses(size);
+    const grpcAddressOf = (id: string) => grpcAddresses[Number(id.slice(1)) - 1] ?? '';
+    const cluster = await startCluster({
+      nodes: size,
+      nodeFlags: () => [`--max-old-space-size=${HEAP_MIB}`],
+      flags: ['--etcd', '127.0.0.1:0', '--http', '127.0.0.1:0'],
+      flagsOf: id => ['--grpc-listen', grpcAddressOf(id)],
+    });
+    await waitUntilReady(cluster);
+    return cluster.ids.map(id => new SmallNode(cluster, id, grpcAddressOf(id)));
   }
 
   static async start(): Promise<SmallNode> {
     return (await SmallNode.startCluster(1))[0] as SmallNode;
   }
 
-  private constructor(id: string, ports: readonly number[], members: string) {
-    this.#ports = ports;
-    const args = [
-      ...['serve', '--id', id, '--nodes', members, '--data', this.#data, '--stop-with-stdin'],
-      ...['--listen', this.address('lines'), '--grpc-listen', this.address('grpc')],
-      ...['--etcd', this.address('etcd'), '--http', this.address('http')],
-    ];
-    const command = [`--max-old-space-size=${HEAP_MIB}`, PROGRAM, ...args];
-    this.#child = spawn(process.execPath, command, { stdio: ['pipe', 'ignore', 'ignore'] });
+  private constructor(cluster: Cluster, id: string, grpc: string) {
+    const { address, etcdAddress, httpAddress } = cluster.node(id);
+    this.#cluster = cluster;
+    this.#addresses = { lines: address, grpc, etcd: etcdAddress, http: httpAddress };
   }
 
   address(name: PortName): string {
-    return `127.0.0.1:${this.#port(name)}`;
-  }
-
-  #port(name: PortName): number {
-    return this.#ports[PORT_NAMES.indexOf(name)] ?? 0;
+    return this.#addresses[name] ?? '';
   }
 
   get(path: string, headers: Record<string, string> = {}): Promise<Response> {
@@ -85,7 +68,7 @@ export class SmallNode {
 
   /** A connection that sends this text, and reads nothing until it is resumed. */
   send(name: PortName, text: string): Socket {
-    const socket = connect(this.#port(name), '127.0.0.1').on('error', () => {});
+    const socket = connect(parseAddress(this.address(name))).on('error', () => {});
     this.#connections.push(socket);
     socket.write(text);
     return socket;
@@ -103,13 +86,10 @@ export class SmallNode {
     for (const connection of this.#connections.splice(0)) connection.destroy();
   }
 
+  /** Stops the whole cluster. */
   async stop(): Promise<void> {
     this.closeConnections();
-    if (this.#child.exitCode === null && this.#child.signalCode === null) {
-      this.#child.kill('SIGKILL');
-      await once(this.#child, 'exit');
-    }
-    rmSync(this.#data, { recursive: true, force: true });
+    await this.#cluster.stop();
   }
 }
 

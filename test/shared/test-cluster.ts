@@ -1,10 +1,9 @@
 import { type Client, type ClientOptions, connect } from '../../client/client.ts';
 import type { Cluster, ClusterOptions } from '../../lab/cluster/cluster.ts';
 import type { TransportName } from '../../src/node/options.ts';
-import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
 import { freePorts } from '../../tools/shared/free-ports.ts';
 import { LineClient, type Reply } from '../../tools/shared/line-client.ts';
-import { connectedLeader, eventually, healCluster, startCluster } from './cluster.ts';
+import { connectedLeader, healCluster, startCluster, waitUntilReady } from './cluster.ts';
 import { RUNS_LONG_TESTS } from './long.ts';
 
 export interface TestClusterOptions extends Pick<ClusterOptions, 'nodes' | 'flags' | 'hasEtcd'> {
@@ -93,10 +92,6 @@ export class TestCluster {
       flags: ['--transport', transport, ...flags],
       flagsOf: id => (hasEtcd ? ['--etcd', this.etcdAddress(id)] : []),
     });
-    await this.leader();
-    await eventually('all nodes are at the highest feature level', async () => {
-      const statuses = await Promise.all(this.cluster.ids.map(id => this.request(id, { op: 'status' })));
-      return statuses.every(({ level }) => level === MAX_FEATURE_LEVEL);
-    });
+    await waitUntilReady(this.#cluster);
   }
 }

@@ -149,7 +149,8 @@ describe('backpressure for large replies', function () {
       expect(await follower.metric(UNREAD)).to.be.below(BUDGET_BYTES / 4);
       unread.destroy();
     } finally {
-      await Promise.all(nodes.map(each => each.stop()));
+      for (const each of nodes) each.closeConnections();
+      await nodes[0]?.stop();
     }
   });
 });
