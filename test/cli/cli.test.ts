@@ -494,7 +494,7 @@ describe('the command line', () => {
   });
 
   long.it('status --watch refreshes each second until Ctrl-C', async function () {
-    if (process.platform === 'win32') this.skip(); // only a console can send Ctrl-C there
+    if (process.platform === 'win32') skip(this, 'does not run on Windows'); // only a console can send Ctrl-C there
     const child = startProgram(['status', '--watch'], { RAFTLINE_ADDRESS: node.address });
     let refreshes = 0;
     child.stdout.on('data', chunk => {

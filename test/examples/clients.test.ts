@@ -13,6 +13,7 @@ import { connectedLeader, eventually, requesterFor, startCluster } from '../shar
 import { long } from '../shared/long.ts';
 import { startNode } from '../shared/nodes.ts';
 import { cheapHash } from '../shared/passwords.ts';
+import { skip } from '../shared/skip.ts';
 
 const clients = fileURLToPath(new URL('../../../examples/clients/', import.meta.url));
 const programs = fileURLToPath(new URL('../../../test/examples/clients/', import.meta.url));
@@ -76,7 +77,7 @@ for (const [language, { tool, build }] of Object.entries(LANGUAGES)) {
 
     before(function () {
       const [command = '', ...args] = tool;
-      if (spawnSync(command, args).status !== 0) this.skip();
+      if (spawnSync(command, args).status !== 0) skip(this, `needs ${command}`);
       program = build(directory);
     });
     after(() => rmSync(directory, { recursive: true, force: true }));

@@ -40,7 +40,7 @@ describe('the page for users of other stores', function () {
   const servers: ChildProcess[] = [];
 
   before(function () {
-    if (process.platform === 'win32') this.skip(); // the commands of the page are for a Unix shell
+    if (process.platform === 'win32') skip(this, 'does not run on Windows'); // the commands of the page are for a Unix shell
   });
   beforeEach(async () => {
     directory = mkdtempSync(join(tmpdir(), 'raftline-page-'));

@@ -6,8 +6,8 @@ import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { serve } from '../../cli/nodes/serve.ts';
 import { envVariableFor, withSettings } from '../../cli/nodes/settings.ts';
-
 import { startNode } from '../shared/nodes.ts';
+import { skip } from '../shared/skip.ts';
 
 const directory = fileURLToPath(new URL('../../../examples/', import.meta.url));
 const read = (file: string) => readFileSync(join(directory, file), 'utf8');
@@ -39,7 +39,7 @@ describe('the files for deploying a node', () => {
   });
 
   it('systemd accepts the unit file', function () {
-    if (spawnSync('systemd-analyze', ['--version']).status !== 0) this.skip();
+    if (spawnSync('systemd-analyze', ['--version']).status !== 0) skip(this, 'needs systemd-analyze');
     const home = mkdtempSync(join(tmpdir(), 'raftline-unit-'));
     try {
       const unit = join(home, 'raftline.service');

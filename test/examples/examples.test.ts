@@ -9,6 +9,7 @@ import type { Cluster } from '../../lab/cluster/cluster.ts';
 import { slowdownFactor } from '../../sim/deadline.ts';
 import { startCluster } from '../shared/cluster.ts';
 import { long } from '../shared/long.ts';
+import { skip } from '../shared/skip.ts';
 
 const directory = fileURLToPath(new URL('../../../examples/', import.meta.url));
 
@@ -128,7 +129,7 @@ describe('the examples', function () {
   });
 
   long.it('the shell examples print what is expected', async function () {
-    if (process.platform === 'win32') this.skip(); // they need a Unix shell
+    if (process.platform === 'win32') skip(this, 'does not run on Windows'); // they need a Unix shell
     const files = Object.keys(SCRIPTS);
     const ran: Record<string, object> = {};
     const runNext = async () => {

@@ -19,6 +19,7 @@ import { startStore } from '../../client/testing.ts';
 import { slowdownFactor } from '../../sim/deadline.ts';
 import { long } from '../shared/long.ts';
 import { LabProgram } from '../shared/program.ts';
+import { skip } from '../shared/skip.ts';
 
 const root = fileURLToPath(new URL('../../../', import.meta.url));
 /** npm's messages for a network failure, as opposed to a fault of the package. */
@@ -73,7 +74,7 @@ describe('the files of the package', function () {
       ['pack', '--dry-run', '--ignore-scripts', '--json'],
       directory,
     );
-    if (error !== undefined) this.skip();
+    if (error !== undefined) skip(this, 'needs npm');
     expect(status, stderr).to.equal(0);
     const [{ files }] = JSON.parse(stdout);
     const paths = files.map(({ path }: { readonly path: string }) => path);
@@ -97,12 +98,7 @@ long.describe('the package', function () {
   let files: string[];
 
   before(function () {
-    if (spawnSync('npm', ['--version']).error !== undefined) {
-      this.test?.parent?.eachTest(test => {
-        test.title += ' (npm is missing here)';
-      });
-      this.skip();
-    }
+    if (spawnSync('npm', ['--version']).error !== undefined) skip(this, 'needs npm');
     project = mkdtempSync(join(tmpdir(), 'raftline-package-'));
     // The tests run from dist, so it is packed as it is, without a rebuild.
     const packed = run('npm', ['pack', '--ignore-scripts', '--json', '--pack-destination', project], root);
@@ -112,12 +108,7 @@ long.describe('the package', function () {
     writeFileSync(join(project, 'package.json'), '{"name":"project","private":true,"type":"module"}');
     archive = join(project, tarball.filename);
     const installed = run('npm', ['install', ...INSTALL, archive], project);
-    if (installed.status !== 0 && OFFLINE.test(installed.stderr)) {
-      this.test?.parent?.eachTest(test => {
-        test.title += ' (the registry cannot be reached)';
-      });
-      this.skip();
-    }
+    if (installed.status !== 0 && OFFLINE.test(installed.stderr)) skip(this, 'needs the npm registry');
     expect(installed.status, installed.stderr).to.equal(0);
   });
 
@@ -398,7 +389,7 @@ describe('the package with the client alone', function () {
   };
 
   before(async function () {
-    if (spawnSync('npm', ['--version']).error !== undefined) this.skip();
+    if (spawnSync('npm', ['--version']).error !== undefined) skip(this, 'needs npm');
     script = await import(new URL('../../../tools/build/client-package.mjs', import.meta.url).href);
   });
   beforeEach(() => {
@@ -507,7 +498,7 @@ describe('the package with the client alone', function () {
         process.env = before;
       }
       const installed = run('npm', ['install', ...INSTALL, `git+file://${repository}#client`], directory);
-      if (installed.status !== 0 && OFFLINE.test(installed.stderr)) this.skip();
+      if (installed.status !== 0 && OFFLINE.test(installed.stderr)) skip(this, 'needs the npm registry');
       expect(installed.status, installed.stderr).to.equal(0);
       const packages = readdirSync(join(directory, 'node_modules')).filter(name => !name.startsWith('.'));
       expect(packages).to.deep.equal(['raftline-client']);
@@ -526,7 +517,8 @@ long.describe('an installation from a git repository', function () {
 
   it('npm install from a git repository builds the program', function () {
     const listed = run('git', ['ls-files', '--cached', '--others', '--exclude-standard', '-z'], root);
-    if (listed.status !== 0 || spawnSync('npm', ['--version']).error !== undefined) this.skip();
+    if (listed.status !== 0 || spawnSync('npm', ['--version']).error !== undefined)
+      skip(this, 'needs git and npm');
     const directory = mkdtempSync(join(tmpdir(), 'raftline-git-'));
     try {
       // A repository with the files as they are now, since npm installs only what is committed. The tests are left out, since
@@ -550,7 +542,7 @@ long.describe('an installation from a git repository', function () {
       writeFileSync(join(project, 'package.json'), '{"private":true}');
       const args = ['install', ...INSTALL, `git+file://${source}`];
       const installed = spawnSync('npm', args, { cwd: project, encoding: 'utf8' });
-      if (installed.status !== 0 && OFFLINE.test(installed.stderr)) this.skip();
+      if (installed.status !== 0 && OFFLINE.test(installed.stderr)) skip(this, 'needs the npm registry');
       expect(installed.status, installed.stderr).to.equal(0);
       const program = join(project, 'node_modules', '.bin', 'raftline');
       const { status, stdout, stderr } = run(program, ['--version'], project);

@@ -1,9 +1,9 @@
 import { spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
-
 import { expect } from 'chai';
 import { slowdownFactor } from '../../sim/deadline.ts';
 import { long } from '../shared/long.ts';
+import { skip } from '../shared/skip.ts';
 
 const root = fileURLToPath(new URL('../../../', import.meta.url));
 /** Uses what differs most between runtimes: sockets, timers, child processes and the end of the process. */
@@ -32,10 +32,7 @@ describe('runtimes other than Node.js', function () {
     long.it(`a program in ${name} uses the library and the command line, and exits on its own`, function () {
       const options = { cwd: root, encoding: 'utf8', timeout: Math.ceil(30_000 * slowdownFactor()) } as const;
       const { status, stdout, stderr, error } = spawnSync(command, args, { ...options, input: PROGRAM });
-      if (error !== undefined && 'code' in error && error.code === 'ENOENT') {
-        if (this.test !== undefined) this.test.title += ` (${command} is missing here)`;
-        this.skip();
-      }
+      if (error !== undefined && 'code' in error && error.code === 'ENOENT') skip(this, `needs ${command}`);
       expect(status, stderr).to.equal(0);
       expect(stdout).to.equal('1\nheld\n');
     });

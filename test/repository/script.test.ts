@@ -199,10 +199,11 @@ long.describe('tools/build/raftline.mjs', function () {
     const script = new Script(project, ['test'], { ...process.env, RAFTLINE_TEST: '' });
     expect(await script.exit, script.output).to.equal(1);
     expect(script.output)
-      .to.match(/✔ stages\/2-two\/good: 1 passed, 1 skipped \(needs a tool\)/)
+      .to.match(/✔ stages\/2-two\/good: 1 passed, 1 skipped\n/)
+      .and.match(/Skipped on this machine:\n +1 test: needs a tool\n/)
       .and.match(/✖ a › is not\n +Error: why\n/)
       .and.match(/✖ stages\/1-one\/bad: 1 of 1 failed\n/)
-      .and.match(/1 passing .*\n +1 pending\n +1 failing\n/)
+      .and.match(/1 passing .*\n +1 failing\n/)
       .and.contain('bad.test.ts:3:')
       .and.not.contain('2-two/slow');
     const single = new Script(project, ['test', '--all', '2-two']);

@@ -50,7 +50,9 @@ export async function connectedLeader(cluster: Cluster): Promise<string> {
 export async function waitUntilReady(cluster: Cluster): Promise<void> {
   await connectedLeader(cluster);
   await eventually('all nodes are at the highest feature level', async () => {
-    const statuses = await Promise.all(cluster.addresses.map(address => LineClient.request(address, 'status')));
+    const statuses = await Promise.all(
+      cluster.addresses.map(address => LineClient.request(address, 'status')),
+    );
     return statuses.every(({ level }) => level === MAX_FEATURE_LEVEL);
   });
 }

@@ -13,7 +13,6 @@ class Tally {
   passed = 0;
   failed = 0;
   skipped = 0;
-  readonly skipReasons = new Set<string>();
   /** Milliseconds that its tests and hooks took. */
   elapsedMs = 0;
 
@@ -24,10 +23,9 @@ class Tally {
   get line(): string {
     const { file, passed, failed, skipped, elapsedMs } = this;
     const tests = passed + failed;
-    const reasons = this.skipReasons.size > 0 ? ` (${[...this.skipReasons].join('; ')})` : '';
-    if (tests === 0) return `  - ${file}: ${skipped} skipped${reasons}`;
+    if (tests === 0) return `  - ${file}: ${skipped} skipped`;
     const count = failed > 0 ? `${failed} of ${tests} failed` : `${tests} passed`;
-    const skippedNote = skipped > 0 ? `, ${skipped} skipped${reasons}` : '';
+    const skippedNote = skipped > 0 ? `, ${skipped} skipped` : '';
     const time = elapsedMs < 1_000 ? '' : `, ${Math.round(elapsedMs / 1_000)} s`;
     const mark = failed > 0 ? Base.color('fail', Base.symbols.err) : Base.color('checkmark', Base.symbols.ok);
     return `  ${mark} ${file}: ${count}${skippedNote}${Base.color('light', time)}`;
@@ -40,6 +38,8 @@ class Tally {
  */
 class PerFileReporter extends Base {
   #tally: Tally | undefined;
+  /** The number of skipped tests for each reason. */
+  readonly #skipCounts = new Map<string, number>();
 
   constructor(runner: Runner, options: MochaOptions) {
     super(runner, options);
@@ -47,10 +47,9 @@ class PerFileReporter extends Base {
       this.#tallyFor(test).passed += 1;
     });
     runner.on(EVENTS.EVENT_TEST_PENDING, test => {
-      const tally = this.#tallyFor(test);
-      tally.skipped += 1;
-      const reason = / \[skipped: (.*)\]$/.exec(test.title)?.[1]; // see skip.ts
-      if (reason !== undefined) tally.skipReasons.add(reason);
+      this.#tallyFor(test).skipped += 1;
+      const reason = / \[skipped: (.*)\]$/.exec(test.title)?.[1] ?? 'no reason given'; // see skip.ts
+      this.#skipCounts.set(reason, (this.#skipCounts.get(reason) ?? 0) + 1);
     });
     runner.on(EVENTS.EVENT_TEST_FAIL, (test, error) => {
       this.#tallyFor(test).failed += 1;
@@ -70,9 +69,18 @@ class PerFileReporter extends Base {
     });
     runner.once(EVENTS.EVENT_RUN_END, () => {
       this.#flushTally();
+      this.#printSkipped();
       this.epilogue();
       if (!RUNS_LONG_TESTS) print('  Long tests run with npm test -- --all\n');
     });
+  }
+
+  /** Prints each reason once. This replaces Mocha's count of "pending" tests, which suggests unfinished work. */
+  #printSkipped(): void {
+    if (this.#skipCounts.size > 0) print('\n  Skipped on this machine:');
+    for (const [reason, count] of this.#skipCounts)
+      print(`    ${count} ${count === 1 ? 'test' : 'tests'}: ${reason}`);
+    this.stats.pending = 0;
   }
 
   #tallyFor({ file }: Test | Hook): Tally {

@@ -8,6 +8,7 @@ import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { Program } from '../../shared/program.ts';
+import { skip } from '../../shared/skip.ts';
 
 describe('raftline certs', () => {
   let directory: string;
@@ -25,7 +26,7 @@ describe('raftline certs', () => {
   const read = (name: string) => new X509Certificate(readFileSync(join(directory, `${name}.crt`)));
 
   it('only their owner can read the new files', function () {
-    if (process.platform === 'win32') this.skip(); // files have no modes there
+    if (process.platform === 'win32') skip(this, 'does not run on Windows'); // files have no modes there
     const files = readdirSync(directory);
     expect(files).to.have.length(8);
     for (const file of files) expect(statSync(join(directory, file)).mode & 0o777, file).to.equal(0o600);

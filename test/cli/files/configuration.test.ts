@@ -31,6 +31,7 @@ import {
   startProgram,
 } from '../../shared/program.ts';
 import { collect } from '../../shared/scripted-server.ts';
+import { skip } from '../../shared/skip.ts';
 
 /** Revisions that the node retains. */
 const HISTORY_REVISIONS = 400;
@@ -713,7 +714,7 @@ describe('managing configuration from the command line', function () {
 
     long.it('render writes into a file that is mounted by itself, as in a container', async function () {
       const out = write('mounted.conf', 'old');
-      if (spawnSync('mount', ['--bind', out, out]).status !== 0) this.skip();
+      if (spawnSync('mount', ['--bind', out, out]).status !== 0) skip(this, 'needs the permission to mount');
       try {
         const template = write('mounted.liquid', 'new');
         expect(await run('render', template, '--out', out)).to.include({ status: 0, err: '' });
@@ -731,7 +732,8 @@ describe('managing configuration from the command line', function () {
         const file = join(mountPoint, 'file');
         writeFileSync(file, 'old');
         for (const path of [mountPoint, file]) chmodSync(path, 0o777);
-        if (spawnSync('mount', ['--bind', file, file]).status !== 0) this.skip();
+        if (spawnSync('mount', ['--bind', file, file]).status !== 0)
+          skip(this, 'needs the permission to mount');
         process.seteuid?.(12_345);
         try {
           stageIfChanged(file, 'new', { mayOverwrite: true })?.commit();
@@ -747,7 +749,7 @@ describe('managing configuration from the command line', function () {
     long.it(
       'a file that this user may write, in a directory where they may create none, is overwritten',
       function () {
-        if (process.getuid?.() !== 0) this.skip();
+        if (process.getuid?.() !== 0) skip(this, 'needs root');
         const mountPoint = mkdtempSync(join(tmpdir(), 'raftline-mounted-'));
         const file = join(mountPoint, 'file');
         writeFileSync(file, 'old');

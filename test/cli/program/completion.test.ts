@@ -6,6 +6,7 @@ import type { RunningNode } from '../../../src/node/options.ts';
 import { long } from '../../shared/long.ts';
 import { startNode } from '../../shared/nodes.ts';
 import { PROGRAM, raftline } from '../../shared/program.ts';
+import { skip } from '../../shared/skip.ts';
 
 const isInstalled = (shell: string) => spawnSync(shell, ['-c', 'true']).status === 0;
 
@@ -59,7 +60,7 @@ describe('shell completion', () => {
   ];
 
   it('bash completes commands, flags, flag values, and keys one level at a time', async function () {
-    if (!isInstalled('bash')) this.skip();
+    if (!isInstalled('bash')) skip(this, 'needs bash');
     const lines = cases.map(([line]) => {
       const args = ['raftline', ...line.split(' ')].map(word => `'${word}'`);
       return `COMP_WORDS=(${args.join(' ')}); COMP_CWORD=${args.length - 1}; _raftline; echo "= \${COMPREPLY[*]}"`;
@@ -69,7 +70,7 @@ describe('shell completion', () => {
   });
 
   it('fish completes with a description of each word', async function () {
-    if (!isInstalled('fish')) this.skip();
+    if (!isInstalled('fish')) skip(this, 'needs fish');
     expect(await run('fish', "complete -C 'raftline trans'")).to.deep.equal([
       'transfer-leader\ttransfers leadership to another node',
     ]);
@@ -78,14 +79,14 @@ describe('shell completion', () => {
   });
 
   it('zsh loads its completion script without an error', async function () {
-    if (!isInstalled('zsh')) this.skip();
+    if (!isInstalled('zsh')) skip(this, 'needs zsh');
     expect(await run('zsh', '')).to.deep.equal([]);
   });
 
   long.it(
     'PowerShell completes commands, flags, flag values, and keys one level at a time',
     async function () {
-      if (spawnSync('pwsh', ['-v']).status !== 0) this.skip();
+      if (spawnSync('pwsh', ['-v']).status !== 0) skip(this, 'needs pwsh');
       const lines = cases.map(([line]) => {
         const text = `'raftline ${line}'`;
         return `"= " + ((TabExpansion2 ${text} ${text}.Length).CompletionMatches.CompletionText -join ' ')`;
@@ -107,7 +108,7 @@ describe('shell completion', () => {
       .to.match(/^\.TH RAFTLINE 1/)
       .and.include('.SS transfer\\-leader')
       .and.include('.B \\-\\-log\\-format text|json');
-    if (spawnSync('groff', ['--version']).status !== 0) this.skip();
+    if (spawnSync('groff', ['--version']).status !== 0) skip(this, 'needs groff');
     const { stderr } = spawnSync('groff', ['-man', '-Tutf8', '-Kutf8', '-ww', '-z'], {
       input: out,
       encoding: 'utf8',

@@ -13,6 +13,7 @@ import {
   strippedQuotesHint,
   toSpawnSpec,
 } from '../../../cli/program/windows.ts';
+import { skip } from '../../shared/skip.ts';
 
 describe('the command line on Windows', () => {
   let directory: string;
@@ -55,7 +56,7 @@ describe('the command line on Windows', () => {
     });
 
   it('on Windows, a batch file gets all arguments as they were given', function () {
-    if (process.platform !== 'win32') this.skip();
+    if (process.platform !== 'win32') skip(this, 'needs Windows');
     const script = `@"${process.execPath}" -p "JSON.stringify(process.argv.slice(1))" -- %*\r\n`;
     writeFileSync(join(directory, 'args.cmd'), script);
     const argv = ['a b', '', 'c"d', '"&echo x', 'a\\', 'a b\\', '\\"', '^&|<>()!', '--a=b', 'ü'];

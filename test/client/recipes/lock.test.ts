@@ -13,6 +13,7 @@ import { LockQueue, type QueueEntry } from '../../../client/recipes/lock.ts';
 import { eventually, timeoutFactor } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { collect, failureOf } from '../../shared/scripted-server.ts';
+import { skip } from '../../shared/skip.ts';
 import { SINGLE_NODE_IF_QUICK, TestCluster } from '../../shared/test-cluster.ts';
 
 const HOLDER = fileURLToPath(new URL('lock-holder.js', import.meta.url));
@@ -223,7 +224,7 @@ describe('locks and elections in the client', function () {
   });
 
   long.it('a paused holder loses its lock, and its late write is rejected', async function () {
-    if (process.platform === 'win32') this.skip(); // it cannot pause a process
+    if (process.platform === 'win32') skip(this, 'does not run on Windows'); // it cannot pause a process
     const still = holder('paused', Math.ceil(2 * timeoutFactor()));
     const { fence } = await still.hears('fence');
     still.child.stdin?.write('before\n');

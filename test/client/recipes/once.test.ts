@@ -6,6 +6,7 @@ import type { Client, ClientError, Turn } from '../../../client/client.ts';
 import { eventually, timeoutFactor } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { collect, failureOf } from '../../shared/scripted-server.ts';
+import { skip } from '../../shared/skip.ts';
 import { SINGLE_NODE_IF_QUICK, TestCluster } from '../../shared/test-cluster.ts';
 
 const WORKER = fileURLToPath(new URL('once-worker.js', import.meta.url));
@@ -79,7 +80,7 @@ describe('once: work that is done by one instance', function () {
   });
 
   long.it('a paused instance cannot write after another one has taken over', async function () {
-    if (process.platform === 'win32') this.skip(); // it cannot pause a process
+    if (process.platform === 'win32') skip(this, 'does not run on Windows'); // it cannot pause a process
     const first = worker('paused', 1);
     await first.says('began');
     first.child.kill('SIGSTOP');

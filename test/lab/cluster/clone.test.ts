@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
+import { skip } from '../../shared/skip.ts';
 
 const root = fileURLToPath(new URL('../../../../', import.meta.url));
 
@@ -13,7 +14,7 @@ describe('a clone on Windows', () => {
     const git = (...args: string[]) =>
       spawnSync('git', ['-C', directory, '-c', 'core.autocrlf=true', ...args]);
     try {
-      if (git('init').status !== 0) this.skip();
+      if (git('init').status !== 0) skip(this, 'needs git');
       cpSync(join(root, '.gitattributes'), join(directory, '.gitattributes'));
       const file = join(directory, 'chapter.ts');
       writeFileSync(file, 'one\ntwo\n');

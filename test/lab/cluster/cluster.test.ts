@@ -5,12 +5,9 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { Cluster, type ClusterOptions } from '../../../lab/cluster/cluster.ts';
 import { type NodeProcess, requestOnce, StartFailure } from '../../../lab/cluster/node-process.ts';
-import { FIRST_STAGE_WITH_DATA, STAGES } from '../../../stages/stages.ts';
 import { connectedLeader, eventually, startCluster } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { isAlive } from '../../shared/program.ts';
-
-const has = (stage: number) => STAGES.some(each => each.number === stage);
 
 describe('a test cluster of real processes', () => {
   const started: Cluster[] = [];
@@ -147,10 +144,6 @@ describe('a test cluster of real processes', () => {
   });
 
   describe('at stage 2', () => {
-    before(function () {
-      if (!has(2)) this.skip();
-    });
-
     long.it('a link can be cut in one direction', async () => {
       const cluster = await start({ stage: 2, nodes: 3 });
       const [n1, n2, n3] = ['n1', 'n2', 'n3'].map(id => cluster.node(id)) as [
@@ -178,12 +171,7 @@ describe('a test cluster of real processes', () => {
   });
 
   describe('with data', () => {
-    const stage = STAGES.find(each => each.number >= 6)?.number;
     let data: string;
-
-    before(function () {
-      if (stage === undefined || stage < FIRST_STAGE_WITH_DATA) this.skip();
-    });
 
     beforeEach(() => {
       data = mkdtempSync(join(tmpdir(), 'raftline-cluster-'));
@@ -195,7 +183,7 @@ describe('a test cluster of real processes', () => {
     });
 
     long.it('a cluster with a data directory keeps its data when every node is killed', async () => {
-      const cluster = await start({ stage: stage ?? 6, nodes: 3, data }, startCluster);
+      const cluster = await start({ stage: 6, nodes: 3, data }, startCluster);
       expect(await set(cluster.node('n2'), 'kept')).to.contain('"ok":true');
       await Promise.all(cluster.nodes.map(node => node.kill()));
       await Promise.all(cluster.nodes.map(node => node.restart()));
@@ -209,7 +197,7 @@ describe('a test cluster of real processes', () => {
     });
 
     long.it('the larger side of a partition elects another leader', async () => {
-      const cluster = await start({ stage: stage ?? 6, nodes: 3, data }, startCluster);
+      const cluster = await start({ stage: 6, nodes: 3, data }, startCluster);
       const leader = cluster.node(await connectedLeader(cluster));
       await set(leader, 'before');
       const status = async (id: string) =>

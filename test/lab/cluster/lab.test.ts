@@ -10,10 +10,10 @@ import { connectionExamples } from '../../../lab/cluster/lab.ts';
 import { requestOnce } from '../../../lab/cluster/node-process.ts';
 import { portBlocks } from '../../../lab/cluster/ports.ts';
 import { Session } from '../../../lab/cluster/session.ts';
-import { FIRST_STAGE_WITH_DATA, STAGES } from '../../../stages/stages.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { isAlive, LabProgram, Program } from '../../shared/program.ts';
+import { skip } from '../../shared/skip.ts';
 
 const root = fileURLToPath(new URL('../../../../', import.meta.url));
 
@@ -261,7 +261,7 @@ describe('raftline lab', () => {
     });
 
     long.it('killing a lab that is still starting ends its nodes', async function () {
-      if (childrenOf(process.pid) === undefined) return this.skip();
+      if (childrenOf(process.pid) === undefined) skip(this, 'needs /proc/PID/task/PID/children');
       const program = new Program(['lab', '0'], 'ignore');
       const children = () => childrenOf(program.pid);
       let pids: number[] = [];
@@ -296,10 +296,6 @@ describe('raftline lab', () => {
   });
 
   describe('with data', () => {
-    before(function () {
-      if ((STAGES.at(-1)?.number ?? 0) < FIRST_STAGE_WITH_DATA) this.skip();
-    });
-
     long.it('the lab deletes its temporary data directory, and keeps one given with --data', async () => {
       const own = await lab(['--nodes', '1']);
       const [, directory = ''] = /^data: (.*) \(removed at the end\)$/m.exec(own.output) ?? [];
@@ -350,7 +346,7 @@ describe('raftline lab', () => {
   describe('under npm start', () => {
     before(function () {
       this.timeout(60_000);
-      if (spawnSync('npm', ['--version']).error !== undefined) this.skip();
+      if (spawnSync('npm', ['--version']).error !== undefined) skip(this, 'needs npm');
     });
 
     for (const signal of ['SIGTERM', 'SIGKILL'] as const) {

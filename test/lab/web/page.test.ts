@@ -8,6 +8,7 @@ import { TOURS } from '../../../lab/web/stage-tours.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { LabProgram } from '../../shared/program.ts';
+import { skip } from '../../shared/skip.ts';
 import { CHROMIUM, NO_BROWSER, openBrowser, openPage } from './browser.ts';
 
 /** The clock of a page without a lab runs so many times faster. */
@@ -59,7 +60,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
   let faults: string[] = [];
 
   before(async function () {
-    if (CHROMIUM === undefined) this.skip();
+    if (CHROMIUM === undefined) skip(this, 'needs chromium');
     browser = await openBrowser();
   });
 

@@ -162,7 +162,8 @@ describe('the journal: real processes and system calls', () => {
       path,
       '40',
     ]);
-    if (/ptrace|not permitted/i.test(run.stderr.toString())) this.skip();
+    if (/ptrace|not permitted/i.test(run.stderr.toString()))
+      skip(this, 'needs the permission to trace processes');
     expect(run.status, run.stderr.toString()).to.equal(0);
     let written = 0;
     const covering = new Map<string, number>();

@@ -3,6 +3,7 @@ import { basename, join } from 'node:path';
 import { expect } from 'chai';
 import { DataDirectoryError } from '../../../src/disk/disk-errors.ts';
 import { encodeEntryBytes } from '../../../src/disk/record.ts';
+import { skip } from '../../shared/skip.ts';
 import { FaultyDisk } from './journal-faults.ts';
 import { type Bench, contents, entries, entry, Scratch, segments, texts } from './journal-kit.ts';
 
@@ -57,7 +58,7 @@ describe('the journal: the on-disk log', () => {
   });
 
   it('only the node’s OS user can read its files', async function () {
-    if (process.platform === 'win32') this.skip(); // files have no modes there
+    if (process.platform === 'win32') skip(this, 'does not run on Windows'); // files have no modes there
     const path = scratch.directory();
     const bench = await scratch.open(path, { segmentBytes: 100, voteFileBytes: 50 });
     bench.write({ vote });

@@ -6,12 +6,14 @@ import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { long } from '../../shared/long.ts';
+import { allowWarnings } from '../../shared/warnings.ts';
 
 /** A request waits four election timeouts for a leader, which is practically forever with this timing. */
 const SLOW_ELECTIONS = { tick: 100, heartbeatTicks: 1, electionTicks: 6_000 };
 
 describe('bootstrapping a cluster with --nodes', function () {
   this.timeout(60_000);
+  allowWarnings('refused');
   let cluster: InProcessCluster;
   let nodes: NodeAddress[];
 

@@ -8,6 +8,7 @@ import { eventually, leaderOf, requesterFor, startCluster } from '../../shared/c
 import { long } from '../../shared/long.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { runInProcess } from '../../shared/program.ts';
+import { skip } from '../../shared/skip.ts';
 import { contents, segments } from '../disk/journal-kit.ts';
 
 /** Fills the log of a stopped node with NULs from the entry of one key up to that of another. Returns the position. */
@@ -129,7 +130,7 @@ describe('a single node with a corrupt disk', function () {
   });
 
   long.it('the user of a node can still read its files after root has recovered them', async function () {
-    if (process.getuid?.() !== 0) this.skip();
+    if (process.getuid?.() !== 0) skip(this, 'needs root');
     const user = 12_345;
     const files = () =>
       ['', ...(readdirSync(data, { recursive: true }) as string[])].map(name => join(data, name));

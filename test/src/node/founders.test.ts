@@ -6,9 +6,11 @@ import { parseAddress } from '../../../src/wire/address.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { eventually, retryUntilFinal } from '../../shared/cluster.ts';
 import { InProcessCluster } from '../../shared/in-process-cluster.ts';
+import { allowWarnings } from '../../shared/warnings.ts';
 
 describe('what init tells the initial members about each other', function () {
   this.timeout(60_000);
+  allowWarnings('refused');
   let cluster: InProcessCluster;
   let nodes: Record<string, string>;
 

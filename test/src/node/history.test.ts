@@ -13,6 +13,7 @@ import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { PROGRAM, raftline } from '../../shared/program.ts';
+import { skip } from '../../shared/skip.ts';
 
 describe('point-in-time reads and the audit log', function () {
   this.timeout(60_000);
@@ -103,7 +104,7 @@ describe('point-in-time reads and the audit log', function () {
       () => true,
       () => false,
     );
-    if (!hasTerminals) this.skip();
+    if (!hasTerminals) skip(this, 'needs script, from util-linux');
     await client.set('/wide/zeros', '\0'.repeat(100));
     await client.set('/wide/words', 'a b '.repeat(100));
     const line = `"${process.execPath}" "${PROGRAM}" changes /wide/ --address ${cluster.address(follower)}`;

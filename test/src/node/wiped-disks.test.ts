@@ -14,6 +14,7 @@ import { eventually, retryUntilFinal } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { startNode } from '../../shared/nodes.ts';
 import { runInProcess } from '../../shared/program.ts';
+import { allowWarnings } from '../../shared/warnings.ts';
 
 const IDS = ['n1', 'n2', 'n3'];
 /** Every subset of the nodes but the empty one. */
@@ -157,6 +158,7 @@ const WAYS: Readonly<Record<string, (deployment: Deployment) => Promise<void>>> 
 for (const [way, form] of Object.entries(WAYS)) {
   long.describe(`wiped disks in a cluster formed by ${way}`, function () {
     this.timeout(120_000);
+    allowWarnings('refused');
     let deployment: Deployment;
     let origin: string;
     const stored = (id: string): Promise<Reply> =>

@@ -5,6 +5,7 @@ import { slowdownFactor } from '../../../sim/deadline.ts';
 import type { RunningNode } from '../../../src/node/options.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { startNode } from '../../shared/nodes.ts';
+import { skip } from '../../shared/skip.ts';
 
 const isInstalled = (tool: string) => spawnSync('sh', ['-c', `command -v ${tool}`]).status === 0;
 
@@ -39,8 +40,9 @@ describe('standard tools as clients', () => {
   after(() => node.close());
 
   it('nc -N sends a file of lines and prints every reply, then exits', async function () {
-    if (!isInstalled('nc')) this.skip();
-    if (!spawnSync('nc', ['-h'], { encoding: 'utf8' }).stderr.includes('-N')) this.skip(); // another netcat
+    if (!isInstalled('nc')) skip(this, 'needs nc');
+    if (!spawnSync('nc', ['-h'], { encoding: 'utf8' }).stderr.includes('-N'))
+      skip(this, 'needs an nc that has the option -N'); // another netcat
     const sets = Array.from({ length: 1_000 }, (_, n) => `{"op":"set","key":"/nc/${n}","value":"ä"}\n`);
     const output = await run('nc', ['-N', ...where], `${sets.join('')}{"op":"list","prefix":"/nc/"}\nping`);
     const replies = output
@@ -53,7 +55,7 @@ describe('standard tools as clients', () => {
   });
 
   it('telnet works with bare-word commands and with lines that end with CR LF', async function () {
-    if (!isInstalled('telnet')) this.skip();
+    if (!isInstalled('telnet')) skip(this, 'needs telnet');
     const typed = 'ping\n{"op":"set","key":"/telnet","value":"hi"}\n{"op":"get","key":"/telnet"}\nquit\n';
     const output = await run('telnet', where, typed);
     const replies = output

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { runScript } from '../../../../tools/compat/scripts.ts';
+import { skip } from '../../../shared/skip.ts';
 import { EtcdNode } from './etcd-node.ts';
 
 /**
@@ -26,7 +27,7 @@ describe('requests recorded against etcd', () => {
   });
 
   it('JSON over HTTP, as APISIX sends it, gets the recorded replies of etcd', async function () {
-    if (spawnSync('curl', ['--version']).error) this.skip();
+    if (spawnSync('curl', ['--version']).error) skip(this, 'needs curl');
     const answers = await runScript('apisix.sh', { ENDPOINT: node.address, DIR: directory });
     expect(answers).to.deep.equal(readFileSync(RECORDED, 'utf8').trimEnd().split('\n'));
   });

@@ -6,6 +6,7 @@ import { LineClient } from '../../../../tools/shared/line-client.ts';
 import { eventually } from '../../../shared/cluster.ts';
 import { GrpcClient } from '../../../shared/grpc-client.ts';
 import { startNode } from '../../../shared/nodes.ts';
+import { skip } from '../../../shared/skip.ts';
 
 /** Whether this machine has an IPv6 loopback on which this port is free. */
 function isFree(port: number): Promise<boolean> {
@@ -23,10 +24,7 @@ describe('two nodes on IPv6', () => {
   before(async function () {
     ports = await freePorts(2);
     if ((await Promise.all(ports.map(isFree))).every(Boolean)) return;
-    this.test?.parent?.eachTest(test => {
-      test.title += ' (this machine has no IPv6 loopback)';
-    });
-    this.skip();
+    skip(this, 'needs an IPv6 loopback address');
   });
   afterEach(async () => {
     await Promise.all(nodes.splice(0).map(node => node.close()));

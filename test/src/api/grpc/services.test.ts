@@ -17,6 +17,7 @@ import { eventually, timeoutFactor } from '../../../shared/cluster.ts';
 import { GrpcClient, methodOf } from '../../../shared/grpc-client.ts';
 import { MuteService } from '../../../shared/mute-service.ts';
 import { startNode } from '../../../shared/nodes.ts';
+import { skip } from '../../../shared/skip.ts';
 
 const LOCAL = { host: '127.0.0.1', port: 0 };
 
@@ -293,7 +294,7 @@ describe('a call over gRPC', () => {
   });
 
   it('two gRPC connections from the same client port are never confused', async function () {
-    if (process.platform !== 'linux') this.skip(); // others have no 127.0.0.2
+    if (process.platform !== 'linux') skip(this, 'needs Linux'); // others have no 127.0.0.2
     const listener = new GrpcListener(service.server);
     const port = await listener.listen({ host: '0.0.0.0', port: 0 });
     service.server.listeners.push(listener);

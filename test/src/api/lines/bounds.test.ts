@@ -5,6 +5,7 @@ import { eventually } from '../../../shared/cluster.ts';
 import { MEBIBYTE } from '../../../shared/hostile/target.ts';
 import { long } from '../../../shared/long.ts';
 import { type ForkedNode, forkNode, type TestOptions } from '../../../shared/nodes.ts';
+import { skip } from '../../../shared/skip.ts';
 
 describe('the memory and connection limits of a server', function () {
   this.timeout(30_000);
@@ -154,7 +155,7 @@ describe('the memory and connection limits of a server', function () {
   });
 
   long.it('64 file descriptors stay reserved for files, however many clients connect', async function () {
-    if (process.platform !== 'linux') this.skip(); // only there does the OS report how many are left
+    if (process.platform !== 'linux') skip(this, 'needs Linux'); // only there does the OS report how many are left
     const node = await start({}, 256);
     const rejected = new Set<LineClient>();
     for (let n = 0; n < 300; n += 1) {
