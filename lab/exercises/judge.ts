@@ -6,7 +6,7 @@ import { type TransformFailure, transform } from 'esbuild';
 import { onDeadline } from '../../sim/deadline.ts';
 import { makeVariant } from '../../sim/variants.ts';
 import { directoryOf, type Exercise, fileOf, PROJECT_ROOT, rebaseImports, testsOf } from './exercise.ts';
-import type { TestResult, WorkerJob, WorkerReport } from './trial-worker.ts';
+import type { TestResult, WorkerJob, WorkerReport } from './test-worker.ts';
 
 /** The result of an attempt: how many tests ran, and which failed. */
 export interface Verdict {
@@ -24,7 +24,7 @@ export function isPassed({ tests, failures, error: errorMessage }: Verdict): boo
 const COMPILED_DIRECTORIES = ['src', 'stages', 'sim', 'client', 'cli', 'lab', 'tools/shared', 'test/shared'];
 /** The copies of the program that this process makes. `npm run learn` removes the directory when it ends. */
 export const BUILD_COPIES_DIR = join(PROJECT_ROOT, '.raftline', 'learn', String(process.pid));
-const WORKER_URL = new URL('./trial-worker.js', import.meta.url);
+const WORKER_URL = new URL('./test-worker.js', import.meta.url);
 /** On an idle machine. After this, the learner's code is assumed to hang. */
 const TEST_TIMEOUT_MS = 30_000;
 /** Milliseconds on an idle machine after the first failure. Without a leader, most tests would wait for one to their end. */

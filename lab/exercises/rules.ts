@@ -1,4 +1,4 @@
-import type { TestResult } from './trial-worker.ts';
+import type { TestResult } from './test-worker.ts';
 
 /** What the checks of the tests and of the simulator say when a rule is broken, and the rule in full. */
 const RULES: readonly (readonly [property: string, rule: string])[] = [

@@ -279,7 +279,7 @@ export const TOURS: readonly Tour[] = [
         commands: ({ dead }) => [...dead.map(id => `remove ${id}`), ...dead.map(() => 'add')],
         until: (scene, { at: since }) =>
           scene.events.some(
-            ({ news, at, text }) => news === 'members' && at >= since && /refused/.test(text),
+            ({ kind, at, text }) => kind === 'members' && at >= since && /refused/.test(text),
           ),
         untilAtNextStage: scene => hasVoters(scene, 5),
         outcome:

@@ -106,7 +106,7 @@ export const allHave = (scene: Scene, key: string, value: string) =>
 
 /** The replies to clients since then that have this text. */
 export const countReplies = (scene: Scene, { at: since }: Baseline, pattern: RegExp) =>
-  scene.events.filter(({ news, text, at }) => news === 'request' && at >= since && pattern.test(text)).length;
+  scene.events.filter(({ kind, text, at }) => kind === 'request' && at >= since && pattern.test(text)).length;
 
 export const hasNewLeader: Condition = (scene, { term }) => (leaderOf(scene)?.term ?? 0) > term;
 

@@ -211,7 +211,7 @@ export class CoreCluster {
     this.#node(id).disk.saveSnapshot(snapshot);
     snapshots.compact(snapshot);
     snapshots.compactLog(from, {
-      least: 0,
+      minIndex: 0,
       isHeldFor: other => this.holdsLogs && !this.#cutLinks.has(`${id} ${other}`),
     });
     this.#processReady(id);
@@ -396,10 +396,10 @@ export class CoreCluster {
       }
       const isSaving =
         ready.vote !== undefined ||
-        ready.begins !== undefined ||
+        ready.resetTo !== undefined ||
         ready.entries.length > 0 ||
         ready.commit !== undefined;
-      if (isSaving || ready.answers.length > 0) node.disk.write(ready);
+      if (isSaving || ready.messagesAfterSync.length > 0) node.disk.write(ready);
       this.#checkInvariants(core);
       for (const entry of ready.committed) {
         this.invariants.checkApplied(id, entry);
@@ -407,12 +407,12 @@ export class CoreCluster {
         core.state.lastApplied = entry.index;
         this.#history[entry.index - 1] = entry;
       }
-      for (const chunk of ready.pieces) this.#receiveChunk(node, chunk);
+      for (const chunk of ready.snapshotChunks) this.#receiveChunk(node, chunk);
       if (!this.installsLate) this.#installSnapshot(node);
       for (const grant of ready.reads) this.#grantRead(node, grant);
       const isSynced = !node.isSyncing || node.disk.pending === 0;
       const isSending = ready.messages.some(({ message }) => message.type === 'install');
-      isDone = isSynced && ready.pieces.length === 0 && !isSending;
+      isDone = isSynced && ready.snapshotChunks.length === 0 && !isSending;
       if (!isSynced) this.#sync(node);
     }
   }
@@ -438,7 +438,7 @@ export class CoreCluster {
   }
 
   #sync(node: Node, batches?: number): void {
-    const { mark, answers: replies } = node.disk.sync(batches);
+    const { mark, messagesAfterSync: replies } = node.disk.sync(batches);
     for (const envelope of replies) {
       this.invariants.checkDurableSend(node.id, envelope, node.disk.durable);
       this.#send(node.id, envelope);

@@ -150,12 +150,12 @@ function copyOf(contents: LogContents): LogContents {
   return { ...contents, entries: [...contents.entries] };
 }
 
-function applyBatch(contents: LogContents, { vote, begins, entries, commit }: Batch): void {
+function applyBatch(contents: LogContents, { vote, resetTo, entries, commit }: Batch): void {
   if (vote !== undefined) contents.vote = vote;
-  if (begins !== undefined) {
-    contents.base = begins;
+  if (resetTo !== undefined) {
+    contents.base = resetTo;
     contents.entries = [];
-    contents.commit = begins.index;
+    contents.commit = resetTo.index;
   }
   const first = entries[0];
   if (first !== undefined) {

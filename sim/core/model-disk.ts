@@ -83,8 +83,8 @@ export class ModelDisk {
 
   /** Writes a Ready batch, and holds the responses that wait for its sync. */
   write(ready: Ready): void {
-    const { begins, entries, commit = 0 } = ready;
-    this.markCommitted(begins?.index ?? 0);
+    const { resetTo, entries, commit = 0 } = ready;
+    this.markCommitted(resetTo?.index ?? 0);
     const first = entries[0]?.index ?? Number.POSITIVE_INFINITY;
     if (first <= this.#committed) throw new Error(`entry ${first} would replace a committed one on the disk`);
     this.markCommitted(commit);
@@ -96,11 +96,14 @@ export class ModelDisk {
   }
 
   /** Syncs the oldest batches. Returns the last durable mark, and the replies that may be sent. */
-  sync(batches = this.#pending.length): { readonly mark: number; readonly answers: readonly Envelope[] } {
+  sync(batches = this.#pending.length): {
+    readonly mark: number;
+    readonly messagesAfterSync: readonly Envelope[];
+  } {
     const synced = this.#pending.splice(0, batches);
-    for (const { mark, vote, begins, entries, commit } of synced) {
+    for (const { mark, vote, resetTo, entries, commit } of synced) {
       const truncateFrom = entries[0] === undefined ? Number.POSITIVE_INFINITY : entries[0].index;
-      const before = begins === undefined ? this.#durable.entries : [];
+      const before = resetTo === undefined ? this.#durable.entries : [];
       this.#durable = {
         ...this.#durable,
         vote: vote ?? this.#durable.vote,
@@ -109,7 +112,10 @@ export class ModelDisk {
       };
       this.#mark = mark;
     }
-    return { mark: this.#mark, answers: synced.flatMap(({ answers }) => answers) };
+    return {
+      mark: this.#mark,
+      messagesAfterSync: synced.flatMap(({ messagesAfterSync }) => messagesAfterSync),
+    };
   }
 
   /** A snapshot is durable at once, since a node does not use it before it is. */

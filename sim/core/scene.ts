@@ -46,7 +46,7 @@ export type EventKind =
 
 export interface SceneEvent {
   readonly at: number;
-  readonly news: EventKind;
+  readonly kind: EventKind;
   readonly text: string;
   readonly node?: string | undefined;
   readonly rule?: DecisionStack | undefined;
@@ -130,8 +130,8 @@ export class Scene {
     const seenAt = before !== undefined && isSameTimer ? before.seenAt : this.now;
     this.nodes.set(id, { id, process, view, seenAt });
     if (before?.view !== undefined && view !== undefined) {
-      for (const { news, text, election } of diffViews(id, before.view, view))
-        this.addEvent(news, text, id, rule, election);
+      for (const { kind, text, election } of diffViews(id, before.view, view))
+        this.addEvent(kind, text, id, rule, election);
     }
     this.version += 1;
   }
@@ -176,11 +176,11 @@ export class Scene {
     this.version += 1;
   }
 
-  addEvent(news: EventKind, text: string, node?: string, rule?: DecisionStack, election?: number): void {
-    const laterIndex = election === undefined ? -1 : this.#findLaterElectionEvent(news, election);
+  addEvent(kind: EventKind, text: string, node?: string, rule?: DecisionStack, election?: number): void {
+    const laterIndex = election === undefined ? -1 : this.#findLaterElectionEvent(kind, election);
     const insertAt = laterIndex === -1 ? this.events.length : laterIndex;
     const at = this.events[laterIndex]?.at ?? this.now;
-    this.events.splice(insertAt, 0, { at, news, text, node, rule, election });
+    this.events.splice(insertAt, 0, { at, kind, text, node, rule, election });
     if (this.events.length > MAX_EVENTS) this.events.shift();
     this.version += 1;
   }
@@ -189,13 +189,13 @@ export class Scene {
    * Nodes report independently, so a vote may be reported before the request that it answers. This finds the request's
    * position.
    */
-  #findLaterElectionEvent(news: EventKind, election: number): number {
-    const order = ELECTION_EVENT_ORDER.indexOf(news);
+  #findLaterElectionEvent(kind: EventKind, election: number): number {
+    const order = ELECTION_EVENT_ORDER.indexOf(kind);
     return this.events.findIndex(
       event =>
         event.election === election &&
         this.now - event.at <= this.maxReportLagMs &&
-        ELECTION_EVENT_ORDER.indexOf(event.news) > order,
+        ELECTION_EVENT_ORDER.indexOf(event.kind) > order,
     );
   }
 
@@ -221,27 +221,27 @@ export function describeLeadership({ noReportsReason, stage, leaders }: Scene): 
 }
 
 /** A difference between two states of a node. */
-type StateChange = Pick<SceneEvent, 'news' | 'text' | 'election'>;
+type StateChange = Pick<SceneEvent, 'kind' | 'text' | 'election'>;
 
 /** The events between two states of a node. */
 function* diffViews(id: string, before: NodeView, after: NodeView): Generator<StateChange> {
   const { term } = after;
   if (after.votedFor !== null && (term !== before.term || after.votedFor !== before.votedFor)) {
     if (after.votedFor === id)
-      yield { news: 'stands', text: `${id} asks for votes in term ${term}`, election: term };
-    else yield { news: 'vote', text: `${id} votes for ${after.votedFor} in term ${term}`, election: term };
+      yield { kind: 'stands', text: `${id} asks for votes in term ${term}`, election: term };
+    else yield { kind: 'vote', text: `${id} votes for ${after.votedFor} in term ${term}`, election: term };
   }
   if (after.role === 'pre-candidate' && before.role !== 'pre-candidate')
-    yield { news: 'stands', text: `${id} asks whether it would get votes` };
+    yield { kind: 'stands', text: `${id} asks whether it would get votes` };
   if (after.role === 'leader' && (before.role !== 'leader' || term !== before.term))
-    yield { news: 'leader', text: `${id} leads term ${term}`, election: term };
+    yield { kind: 'leader', text: `${id} leads term ${term}`, election: term };
   if (before.role === 'leader' && after.role !== 'leader')
-    yield { news: 'leader', text: `${id} no longer leads` };
+    yield { kind: 'leader', text: `${id} no longer leads` };
   if (before.log !== undefined && after.log !== undefined)
     yield* diffLogs(id, before.log, after.log, after.role === 'leader');
   const [votersBefore, votersAfter] = [before, after].map(votersOf);
   if (votersBefore !== votersAfter && after.role === 'leader')
-    yield { news: 'members', text: `${id} needs a majority of ${votersAfter}` };
+    yield { kind: 'members', text: `${id} needs a majority of ${votersAfter}` };
 }
 
 function votersOf({ voters = [], old }: NodeView): string {
@@ -252,13 +252,13 @@ function* diffLogs(id: string, before: LogView, after: LogView, isLeader: boolea
   const replaced = firstReplaced(before, after);
   if (replaced !== undefined) {
     const range = replaced === before.last ? `entry ${replaced}` : `entries ${replaced} to ${before.last}`;
-    yield { news: 'log', text: `${id} removes ${range}, which its leader does not have` };
+    yield { kind: 'log', text: `${id} removes ${range}, which its leader does not have` };
   }
   if (after.snapshot <= before.snapshot) return;
   const isInstalled = after.snapshot > before.commit && after.base === after.snapshot;
-  if (isInstalled) yield { news: 'snapshot', text: `${id} is sent a snapshot up to entry ${after.snapshot}` };
+  if (isInstalled) yield { kind: 'snapshot', text: `${id} is sent a snapshot up to entry ${after.snapshot}` };
   // All nodes make snapshots, about equally often. Only those of the leader are shown.
-  else if (isLeader) yield { news: 'snapshot', text: `${id} makes a snapshot up to entry ${after.snapshot}` };
+  else if (isLeader) yield { kind: 'snapshot', text: `${id} makes a snapshot up to entry ${after.snapshot}` };
 }
 
 /** The term of an entry, if the view still has it. */

@@ -3,7 +3,7 @@ import type { Mutant } from './mutant.ts';
 const SNAPSHOTS_FILE = 'stages/7-compaction/snapshots.js';
 const STATE_FILE = 'src/raft/state.js';
 const COMPACTION_FILE = 'src/replica/compaction.js';
-const INSTALLED_TEST_FILE = 'test/stages/7-compaction/installed.test.js';
+const INSTALLED_TEST_FILE = 'test/stages/7-compaction/follower-install.test.js';
 
 /** Bugs in snapshots and compaction. */
 export const SNAPSHOT_MUTANTS: readonly Mutant[] = [

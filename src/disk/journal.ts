@@ -115,15 +115,15 @@ export class Journal implements Storage<Store> {
   }
 
   /** Throws if a batch does not continue the log. That would be a bug in the core, and the node must stop. */
-  #validate({ vote, begins, entries, commit }: Batch): void {
+  #validate({ vote, resetTo, entries, commit }: Batch): void {
     const accepted = this.#accepted;
     if (vote !== undefined) accepted.voteTerm = vote.term;
-    if (begins !== undefined) {
-      if (begins.index <= accepted.commit)
-        throw new Error(`journal: back to ${begins.index} from ${accepted.commit}`);
-      accepted.index = begins.index;
-      accepted.term = begins.term;
-      accepted.commit = begins.index;
+    if (resetTo !== undefined) {
+      if (resetTo.index <= accepted.commit)
+        throw new Error(`journal: back to ${resetTo.index} from ${accepted.commit}`);
+      accepted.index = resetTo.index;
+      accepted.term = resetTo.term;
+      accepted.commit = resetTo.index;
     }
     const first = entries[0];
     if (first !== undefined && first.index <= accepted.index) {
@@ -184,15 +184,15 @@ export class Journal implements Storage<Store> {
   }
 
   /** Writes the entries and the commit index of a batch; false when the disk is full. */
-  #append({ mark, begins, entries, commit = 0 }: Batch): boolean {
-    if (begins !== undefined) {
-      if (!this.#log.resetTo(begins)) {
+  #append({ mark, resetTo, entries, commit = 0 }: Batch): boolean {
+    if (resetTo !== undefined) {
+      if (!this.#log.resetTo(resetTo)) {
         this.#waitForSpace();
         return false;
       }
-      this.#pendingReset = { mark, base: begins };
-      this.#commitIndex = begins.index;
-      this.#recordedCommitIndex = begins.index;
+      this.#pendingReset = { mark, base: resetTo };
+      this.#commitIndex = resetTo.index;
+      this.#recordedCommitIndex = resetTo.index;
     }
     const commitIndex = Math.max(this.#commitIndex, commit);
     if (entries.length > 0) {

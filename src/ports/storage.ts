@@ -7,7 +7,7 @@ export interface Batch {
   readonly mark: number;
   readonly vote: Vote | undefined;
   /** Resets the log to this position, which a durable snapshot covers, discarding all entries (§7). */
-  readonly begins?: Position | undefined;
+  readonly resetTo?: Position | undefined;
   /** Consecutive entries. The first replaces the entry of the same index, if there is one, and all after it. */
   readonly entries: readonly Entry[];
   /** The commit index, if it has changed. It lets a restarted node apply entries sooner, and need not be durable. */

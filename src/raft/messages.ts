@@ -154,7 +154,7 @@ export interface Ready {
   /** To persist, before `entries`. */
   readonly vote: Vote | undefined;
   /** To persist, before `entries`: the log is reset to this snapshot position, which it did not match (§7). */
-  readonly begins: Position | undefined;
+  readonly resetTo: Position | undefined;
   /** To persist. They replace any existing entries from the first one's index on. */
   readonly entries: readonly Entry[];
   /** The commit index, if it has changed. To persist, but nothing waits for it. */
@@ -162,10 +162,10 @@ export interface Ready {
   /** To send immediately. */
   readonly messages: readonly Envelope[];
   /** To send when the batch `mark` is durable. */
-  readonly answers: readonly Envelope[];
+  readonly messagesAfterSync: readonly Envelope[];
   /** To apply, in order. */
   readonly committed: readonly Entry[];
   readonly reads: readonly ReadGrant[];
   /** Snapshot chunks received from the leader. */
-  readonly pieces: readonly InstallSnapshot[];
+  readonly snapshotChunks: readonly InstallSnapshot[];
 }

@@ -14,7 +14,7 @@ export interface PendingSnapshot {
 /** How much log the leader retains for lagging followers when it compacts. */
 export interface LogRetention {
   /** Entries before this index are not retained for any follower. */
-  readonly least: number;
+  readonly minIndex: number;
   /** Whether to retain entries for this follower. They are always retained for one that is receiving a snapshot. */
   isHeldFor(id: string): boolean;
 }

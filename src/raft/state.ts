@@ -372,9 +372,9 @@ export class State {
   ready(): Ready {
     const vote = this.#voteMark > this.#mark ? this.#vote : undefined;
     const entries = this.#unsavedEntries;
-    const begins = this.#logResetPosition;
+    const resetTo = this.#logResetPosition;
     const commit = this.#commitIndex === this.#savedCommitIndex ? undefined : this.#commitIndex;
-    if (vote !== undefined || begins !== undefined || entries.length > 0) {
+    if (vote !== undefined || resetTo !== undefined || entries.length > 0) {
       this.#mark += 1;
       this.#pendingBatches.push({ mark: this.#mark, last: this.log.last.index });
     }
@@ -386,13 +386,13 @@ export class State {
       mark: this.#mark,
       committed,
       vote,
-      begins,
+      resetTo,
       entries,
       commit,
       messages: this.#messages,
-      answers: this.#messagesAfterSync,
+      messagesAfterSync: this.#messagesAfterSync,
       reads: this.#reads,
-      pieces: this.#snapshotChunks,
+      snapshotChunks: this.#snapshotChunks,
     };
     this.#applyingIndex = applyingIndex;
     this.#savedCommitIndex = this.#commitIndex;

@@ -234,8 +234,8 @@ export class Compaction {
   #compactLog(isHeldFor: (id: string) => boolean): void {
     const { storage } = this.#context;
     const oldBaseIndex = this.#state.log.base.index;
-    const least = storage.indexWithinBytes(storage.isFull ? 0 : this.#limits.catchUp);
-    const base = this.#core.compactLog(this.#compactableIndex, { least, isHeldFor });
+    const minIndex = storage.indexWithinBytes(storage.isFull ? 0 : this.#limits.catchUp);
+    const base = this.#core.compactLog(this.#compactableIndex, { minIndex, isHeldFor });
     if (base.index > oldBaseIndex) storage.compact(base);
   }
 

@@ -297,21 +297,21 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     this.#writes.propose();
     this.#reads.requestReadIndex();
     const ready = this.core.ready();
-    const { mark, vote, begins, entries, commit } = ready;
+    const { mark, vote, resetTo, entries, commit } = ready;
     this.#send(ready.messages);
-    const hasHardStateChanged = vote !== undefined || begins !== undefined || commit !== undefined;
+    const hasHardStateChanged = vote !== undefined || resetTo !== undefined || commit !== undefined;
     if (hasHardStateChanged || entries.length > 0)
-      this.#storage.write({ mark, vote, begins, entries, commit });
+      this.#storage.write({ mark, vote, resetTo, entries, commit });
     this.#writtenMark = mark;
-    if (ready.answers.length > 0) {
-      this.#messagesAwaitingSync.push({ mark, messages: ready.answers });
+    if (ready.messagesAfterSync.length > 0) {
+      this.#messagesAwaitingSync.push({ mark, messages: ready.messagesAfterSync });
       this.#sendDurable();
     }
     if (ready.committed.length > 0) this.#entriesToApply = ready.committed;
     this.#applyCommitted();
     if (this.#time.hasExpiryBacklog) this.#leaderEntries.propose();
     for (const read of ready.reads) this.#reads.onReadIndex(read);
-    for (const chunk of ready.pieces) this.#incomingSnapshot.receive(chunk);
+    for (const chunk of ready.snapshotChunks) this.#incomingSnapshot.receive(chunk);
     this.#reads.serveUpTo(this.#state.lastApplied);
     this.#watches.afterReadyCycle();
     const changes = this.#cluster.takeChanges();

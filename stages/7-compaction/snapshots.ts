@@ -187,7 +187,7 @@ export class Snapshots {
    * Discards the entries up to `throughIndex` and returns the new base of the log. A leader retains more for
    * followers that are catching up, but nothing before `minIndex`.
    */
-  compactLog(throughIndex: number, { least: minIndex, isHeldFor }: LogRetention): Position {
+  compactLog(throughIndex: number, { minIndex, isHeldFor }: LogRetention): Position {
     const { progress, log } = this.#state;
     const neededIndexes = [...progress].flatMap(([id, { mode, pendingSnapshot: pending, matchIndex }]) => {
       if (mode === 'snapshot' && pending !== undefined) return [pending.snapshot.index];

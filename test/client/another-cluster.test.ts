@@ -11,11 +11,11 @@ import { freeAddress } from '../../tools/shared/free-ports.ts';
 import { eventually } from '../shared/cluster.ts';
 import { startNode } from '../shared/nodes.ts';
 import { failureOf } from '../shared/scripted-server.ts';
-import { closingAfterEach } from './recipes/closing.ts';
+import { closeAfterEach } from './recipes/closing.ts';
 
 describe('a client whose node now belongs to another cluster', function () {
   this.timeout(30_000);
-  const closing = closingAfterEach();
+  const closing = closeAfterEach();
   let directory: string;
   let address: string;
   let node: RunningNode;

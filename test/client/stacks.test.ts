@@ -2,13 +2,13 @@ import { expect } from 'chai';
 import { type Client, connect } from '../../client/client.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';
 import { failureOf, rejection, reply, startScriptedServer } from '../shared/scripted-server.ts';
-import { closingAfterEach } from './recipes/closing.ts';
+import { closeAfterEach } from './recipes/closing.ts';
 
 /** The lines of a stack without those of Node.js itself, which may begin it. */
 const withoutNode = (stack: string) => stack.split('\n').filter(line => !line.includes('(node:'));
 
 describe('the stack of a client error', () => {
-  const closing = closingAfterEach();
+  const closing = closeAfterEach();
 
   async function rejectedClient(): Promise<Client> {
     const node = closing(

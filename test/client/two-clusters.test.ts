@@ -11,11 +11,11 @@ import { InProcessCluster } from '../shared/in-process-cluster.ts';
 import { long } from '../shared/long.ts';
 import { runInProcess } from '../shared/program.ts';
 import { failureOf } from '../shared/scripted-server.ts';
-import { closingAfterEach } from './recipes/closing.ts';
+import { closeAfterEach } from './recipes/closing.ts';
 
 describe('a client whose addresses lead to two clusters', function () {
   this.timeout(60_000);
-  const closing = closingAfterEach();
+  const closing = closeAfterEach();
   let cluster: InProcessCluster;
   let warnings: string[];
   let directory: string;
@@ -104,7 +104,7 @@ describe('a client whose addresses lead to two clusters', function () {
       const client = closing(
         connect(addresses(['n1', 'b', 'n2', 'n3']), { shuffle: false, timeout: 30_000 }),
       );
-      await cluster.ask('n1', { op: 'transfer-leader', to: 'n2' });
+      await cluster.request('n1', { op: 'transfer-leader', to: 'n2' });
       await client.set('/name', 'n');
       const lock = await client.lock('job', { ttl: 60 });
       await start('b');

@@ -14,7 +14,7 @@ import { World } from '../../tools/chaos/world.ts';
 import { freePorts } from '../../tools/shared/free-ports.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
 import { eventually } from '../shared/cluster.ts';
-import { issueCertificate } from '../shared/issuer.ts';
+import { issueCertificate } from '../shared/issue-certificate.ts';
 import { long } from '../shared/long.ts';
 import { startNode } from '../shared/nodes.ts';
 import { PROGRAM, raftline } from '../shared/program.ts';

@@ -11,7 +11,7 @@ import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } f
 import { join, resolve } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { freePort } from '../../tools/shared/free-ports.ts';
-import { contentOf, fill, ReleasedNode, run, withClient, withFolder } from './release.ts';
+import { contentOf, fill, ReleasedNode, run, withClient, withTempDirectory } from './release.ts';
 
 const [directory, name, ...added] = process.argv.slice(2);
 if (directory === undefined || name === undefined) {
@@ -76,8 +76,8 @@ async function recordLevels(): Promise<void> {
 }
 
 mkdirSync(join(release, 'programs'), { recursive: true });
-await withFolder(data => recordPrograms(join(data, 'n1')));
+await withTempDirectory(data => recordPrograms(join(data, 'n1')));
 if (added.length === 0) {
   await recordLevels();
-  await withFolder(data => recordData(join(data, 'n1')));
+  await withTempDirectory(data => recordData(join(data, 'n1')));
 }

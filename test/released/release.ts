@@ -15,7 +15,7 @@ export interface Output {
 }
 
 /** The files of a temporary directory, removed at the end. */
-export async function withFolder<T>(work: (directory: string) => Promise<T>): Promise<T> {
+export async function withTempDirectory<T>(work: (directory: string) => Promise<T>): Promise<T> {
   const dir = mkdtempSync(join(tmpdir(), 'raftline-released-'));
   try {
     return await work(dir);
@@ -80,7 +80,7 @@ export async function withNode(
 
 /** Runs a program (`.js`) or a shell script (`.sh`) in which `raftline` is `program`. */
 export async function run(file: string, program: string, address: string): Promise<Output> {
-  return withFolder(async directory => {
+  return withTempDirectory(async directory => {
     const bin = join(directory, 'bin');
     mkdirSync(bin);
     writeFileSync(join(bin, 'raftline'), `#!/bin/sh\nexec '${process.execPath}' '${program}' "$@"\n`, {
@@ -110,7 +110,7 @@ export async function run(file: string, program: string, address: string): Promi
 }
 
 /** A write with a sequence number in a session, and its reply. */
-interface Numbered {
+interface SessionWrite {
   readonly op: string;
   readonly fields: Readonly<Record<string, unknown>>;
   readonly reply: Readonly<Record<string, unknown>>;
@@ -130,7 +130,7 @@ export interface Content {
 const ONE_YEAR_SECONDS = 31_536_000;
 
 /** Fills a store with every kind of data that its release has. Resolves with the writes that have a sequence number. */
-export async function fill(client: Client): Promise<Numbered[]> {
+export async function fill(client: Client): Promise<SessionWrite[]> {
   const values = ['', ' plain ', 'two\nlines', '"quoted" \\ \u0000 \u2028', 'ü \u{1f600}', 'x'.repeat(3_000)];
   for (const [at, value] of values.entries()) await client.set(`/kept/${at}`, value);
   await client.set('/kept/0', 'changed');
@@ -144,7 +144,7 @@ export async function fill(client: Client): Promise<Numbered[]> {
     await client.request('set-user', { user: 'app', password: 'battery staple', roles: ['web'] });
   }
   const { session } = await client.request('session', { ttl: ONE_YEAR_SECONDS });
-  const numbered: Numbered[] = [];
+  const numbered: SessionWrite[] = [];
   const change = async (op: string, fields: Readonly<Record<string, unknown>>) => {
     const own = { ...fields, session, seq: numbered.length + 1 };
     const { id, ...reply } = await client.request(op, own);

@@ -10,7 +10,7 @@ import { eventually } from '../shared/cluster.ts';
 import { long } from '../shared/long.ts';
 import { PROGRAM, raftline } from '../shared/program.ts';
 import { protocolExamples } from '../shared/protocol-examples.ts';
-import { contentOf, ReleasedNode, run, withClient, withFolder, withNode } from './release.ts';
+import { contentOf, ReleasedNode, run, withClient, withNode, withTempDirectory } from './release.ts';
 
 const releases = fileURLToPath(new URL('../../../test/released/', import.meta.url));
 const directoriesIn = (path: string) =>
@@ -38,7 +38,7 @@ for (const release of directoriesIn(releases))
     const { numbered, ...content } = JSON.parse(readFileSync(at('content.json'), 'utf8'));
 
     it('a data directory opens with all its data, and a repeated write is not applied again', () =>
-      withFolder(async directory => {
+      withTempDirectory(async directory => {
         const data = join(directory, 'n1');
         cpSync(at('data'), data, { recursive: true });
         const status = await withNode(PROGRAM, data, ['--listen', '127.0.0.1:0'], ({ address }) =>
@@ -52,7 +52,7 @@ for (const release of directoriesIn(releases))
       }));
 
     it('a backup is restored with every key', () =>
-      withFolder(async directory => {
+      withTempDirectory(async directory => {
         const data = join(directory, 'n1');
         const address = `127.0.0.1:${await freePort()}`;
         const restore = ['restore', at('backup.ndjson'), '--data', data, '--id', 'n1'];
@@ -65,7 +65,7 @@ for (const release of directoriesIn(releases))
       }));
 
     it('a node replies to each line as the protocol of that release shows', () =>
-      withFolder(async directory => {
+      withTempDirectory(async directory => {
         const address = `127.0.0.1:${await freePort()}`;
         const data = join(directory, 'n1');
         await withNode(PROGRAM, data, ['--listen', address, '--nodes', `n1=${address}`], async node => {

@@ -3,20 +3,20 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import { circles, violations } from './layers.ts';
+import { findImportCycles, findViolations } from './layers.ts';
 
 const root = fileURLToPath(new URL('../../../', import.meta.url));
 
 describe('the import rules of the source directories', () => {
   it('the directories import each other in one direction only', () => {
-    const messages = violations(root).map(
+    const messages = findViolations(root).map(
       ({ file, line, imported }) => `${file}:${line} must not import ${imported}`,
     );
     expect(messages.join('\n')).to.equal('');
   });
 
   it('there are no import cycles between files', () => {
-    expect(circles(root).join('\n')).to.equal('');
+    expect(findImportCycles(root).join('\n')).to.equal('');
   });
 
   describe('the check of the import rules', () => {
@@ -61,7 +61,7 @@ describe('the import rules of the source directories', () => {
       it(`the check finds that ${file} imports ${imported}`, () => {
         write(file, `import split2 from 'split2';\n\n${text}\n`);
         const line = 2 + text.split('\n').length;
-        expect(violations(tree)).to.deep.equal([{ file, line, imported }]);
+        expect(findViolations(tree)).to.deep.equal([{ file, line, imported }]);
       });
     }
 
@@ -69,7 +69,9 @@ describe('the import rules of the source directories', () => {
       write('src/kv/a.ts', "import { b } from './b.ts';");
       write('src/kv/b.ts', "import type { C } from '../wire/c.ts';");
       write('src/wire/c.ts', "export { a } from '../kv/a.ts';");
-      expect(circles(tree)).to.deep.equal(['src/kv/a.ts → src/kv/b.ts → src/wire/c.ts → src/kv/a.ts']);
+      expect(findImportCycles(tree)).to.deep.equal([
+        'src/kv/a.ts → src/kv/b.ts → src/wire/c.ts → src/kv/a.ts',
+      ]);
     });
 
     it('the check accepts permitted imports', () => {
@@ -81,7 +83,7 @@ describe('the import rules of the source directories', () => {
       write('bin/raftline.ts', "import '../lab/cluster/lab.ts';\nimport '../cli/nodes/a.ts';");
       write('cli/nodes/serve.ts', "import '../../src/node/a.ts';\nimport '../../client/a.ts';");
       write('test/a/b.test.ts', "import '../../src/raft/a.ts';\nimport '../../stages/4-four/raft.ts';");
-      expect(violations(tree)).to.deep.equal([]);
+      expect(findViolations(tree)).to.deep.equal([]);
     });
   });
 });

@@ -26,7 +26,7 @@ export interface Violation {
 }
 
 /** Every import between files below `root` that the layers forbid; imports of types count like any other. */
-export function violations(root: string): Violation[] {
+export function findViolations(root: string): Violation[] {
   const found: Violation[] = [];
   for (const file of FOLDERS.flatMap(directory => sources(root, directory))) {
     for (const { line, specifier } of importsOf(readFileSync(join(root, file), 'utf8'))) {
@@ -45,7 +45,7 @@ function sources(root: string, directory: string): string[] {
 }
 
 /** Import cycles, each reported once as a path. Type imports count, since a reader has to follow them too. */
-export function circles(root: string): string[] {
+export function findImportCycles(root: string): string[] {
   const imports = new Map<string, string[]>();
   for (const file of FOLDERS.filter(directory => directory !== 'test').flatMap(directory =>
     sources(root, directory),

@@ -19,7 +19,7 @@ import {
 import type { Reply } from '../../tools/shared/line-client.ts';
 
 /** The outcome of a call: its reply in the form of the line protocol, and its status. */
-export interface Ended {
+export interface CallResult {
   readonly reply: Reply;
   readonly code: number;
   readonly details: string;
@@ -39,26 +39,31 @@ export class GrpcClient {
   }
 
   /** Makes a unary call, and waits for its outcome. */
-  ask(
+  call(
     name: string,
     fields: Fields = {},
     options: CallOptions = {},
     metadata = new Metadata(),
-  ): Promise<Ended> {
+  ): Promise<CallResult> {
     const method = methodOf(name);
     const bytes = method.definition.requestSerialize(toMessage(method.request, fields));
-    return this.bytes(name, bytes, options, metadata);
+    return this.callEncoded(name, bytes, options, metadata);
   }
 
-  /** Like `ask`, with a request that is already encoded. */
-  bytes(name: string, bytes: Buffer, options: CallOptions = {}, metadata = new Metadata()): Promise<Ended> {
+  /** Like `call`, with a request that is already encoded. */
+  callEncoded(
+    name: string,
+    bytes: Buffer,
+    options: CallOptions = {},
+    metadata = new Metadata(),
+  ): Promise<CallResult> {
     const { definition, reply: shape } = methodOf(name);
     return new Promise(resolve => {
       const done = (error: ServiceError | null, message?: object): void => {
         if (error === null) {
           const reply = { ok: true, ...fromMessage(shape, message as Message) };
           resolve({ reply, code: 0, details: '' });
-        } else resolve(endedBy(error));
+        } else resolve(resultFromError(error));
       };
       const { path, responseDeserialize } = definition;
       const plain = (content: Buffer) => content;
@@ -98,7 +103,7 @@ export function methodOf(name: string): Method {
   return method;
 }
 
-function endedBy(error: ServiceError): Ended {
+function resultFromError(error: ServiceError): CallResult {
   const { code, details, metadata } = error;
   const failure = failureFromTrailers(details, name => metadata.get(name)[0]?.toString());
   return { reply: { ok: false, ...(failure && { error: failure }) }, code, details };

@@ -35,7 +35,7 @@ export class InProcessCluster {
    */
   async initialise(...ids: string[]): Promise<string> {
     const nodes = Object.fromEntries(ids.map(id => [id, this.address(id)]));
-    const reply = await this.#patiently(ids[0] ?? '', { op: 'init', nodes });
+    const reply = await this.#requestWithRetry(ids[0] ?? '', { op: 'init', nodes });
     if (!reply.ok) throw new Error(JSON.stringify(reply));
     await eventually('all have the origin and the level of the cluster', async () => {
       const statuses = await Promise.all(ids.map(id => this.status(id)));
@@ -101,7 +101,7 @@ export class InProcessCluster {
     return this.#running.get(id)?.etcdAddress ?? '';
   }
 
-  async ask(id: string, request: object): Promise<Reply> {
+  async request(id: string, request: object): Promise<Reply> {
     const client = await this.connect(this.address(id));
     try {
       client.send(request);
@@ -112,20 +112,20 @@ export class InProcessCluster {
   }
 
   status(id: string): Promise<Reply> {
-    return this.ask(id, { op: 'status' });
+    return this.request(id, { op: 'status' });
   }
 
   leader(...ids: string[]): Promise<string> {
-    return leaderOf(ids.length > 0 ? ids : this.ids, (id, request) => this.ask(id, request));
+    return leaderOf(ids.length > 0 ? ids : this.ids, (id, request) => this.request(id, request));
   }
 
-  async add(id: string, via?: string): Promise<Reply> {
+  async addLearner(id: string, via?: string): Promise<Reply> {
     const node = { id, address: this.address(id) };
-    return this.#patiently(via ?? (await this.leader()), { op: 'add-learner', node });
+    return this.#requestWithRetry(via ?? (await this.leader()), { op: 'add-learner', node });
   }
 
-  async vote(members: readonly string[], via?: string): Promise<Reply> {
-    return this.#patiently(via ?? (await this.leader()), {
+  async setVoters(members: readonly string[], via?: string): Promise<Reply> {
+    return this.#requestWithRetry(via ?? (await this.leader()), {
       op: 'change-membership',
       members,
       timeout: 15_000,
@@ -133,13 +133,13 @@ export class InProcessCluster {
   }
 
   async remove(node: string, via?: string): Promise<Reply> {
-    return this.#patiently(via ?? (await this.leader()), { op: 'remove-node', node });
+    return this.#requestWithRetry(via ?? (await this.leader()), { op: 'remove-node', node });
   }
 
   /** Repeats a request that may be repeated, as a client would: on a busy machine, nodes may answer too late. */
-  async #patiently(id: string, request: object): Promise<Reply> {
+  async #requestWithRetry(id: string, request: object): Promise<Reply> {
     for (let tries = 0; ; tries += 1) {
-      const reply = await this.ask(id, request);
+      const reply = await this.request(id, request);
       const { code } = reply.error ?? {};
       if (reply.ok || !TEMPORARY.has(code ?? '') || tries === 100) return reply;
       await new Promise(resolve => setTimeout(resolve, 50));
@@ -147,13 +147,13 @@ export class InProcessCluster {
   }
 
   set(id: string, key: string, value: string): Promise<Reply> {
-    return this.ask(id, { op: 'set', key, value });
+    return this.request(id, { op: 'set', key, value });
   }
 
   /** Waits until these nodes hold equal state, as far as the first has come. */
-  async agree(...ids: string[]): Promise<void> {
+  async waitForEqualState(...ids: string[]): Promise<void> {
     await eventually(`${ids.join(', ')} agree`, async () => {
-      const hashes = await Promise.all(ids.map(id => this.ask(id, { op: 'hash' })));
+      const hashes = await Promise.all(ids.map(id => this.request(id, { op: 'hash' })));
       return hashes.every(({ applied, hash }) => applied === hashes[0]?.applied && hash === hashes[0]?.hash);
     });
   }
@@ -165,4 +165,4 @@ export class InProcessCluster {
 }
 
 /** An address at which nobody listens. */
-export const NOWHERE = formatAddress({ host: '127.0.0.1', port: 1 });
+export const UNREACHABLE_ADDRESS = formatAddress({ host: '127.0.0.1', port: 1 });

@@ -36,7 +36,7 @@ interface StepThresholds {
   readonly deliver: number;
   readonly round: number;
   readonly tick: number;
-  readonly ask: number;
+  readonly request: number;
   readonly disk: number;
 }
 
@@ -50,7 +50,7 @@ function randomThresholds(random: Random): StepThresholds {
     deliver: deliver / totalWeight,
     round: (deliver + round) / totalWeight,
     tick: (deliver + round + tick) / totalWeight,
-    ask: (deliver + round + tick + ask) / totalWeight,
+    request: (deliver + round + tick + ask) / totalWeight,
     disk: (deliver + round + tick + ask + disk) / totalWeight,
   };
 }
@@ -113,7 +113,7 @@ class Schedule {
       cluster.ids.length === 1 ? [id] : cluster.ids.filter(node => node !== id),
     );
     const roll = this.#random.next();
-    const { deliver, round, tick, ask, disk } = this.#thresholds;
+    const { deliver, round, tick, request: ask, disk } = this.#thresholds;
     if (!cluster.isRunning(id)) {
       if (roll < 0.3) cluster.restart(id);
     } else if (roll < deliver) {

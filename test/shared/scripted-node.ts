@@ -40,17 +40,19 @@ export class ScriptedNode<Core extends LogCore> {
   }
 
   /** Runs a Ready cycle, and returns its messages: all of them, or those for one peer. */
-  turn(peer?: string): Message[] {
-    const { mark, messages, answers, reads } = this.raft.ready();
+  runReady(peer?: string): Message[] {
+    const { mark, messages, messagesAfterSync, reads } = this.raft.ready();
     this.reads.push(...reads);
     this.state.lastApplied = this.state.applyingIndex;
     this.raft.onDurable(mark);
-    return [...messages, ...answers].filter(({ to }) => to === (peer ?? to)).map(({ message }) => message);
+    return [...messages, ...messagesAfterSync]
+      .filter(({ to }) => to === (peer ?? to))
+      .map(({ message }) => message);
   }
 
   /** Runs a Ready cycle, and returns its messages of one type. */
   sent<Type extends Message['type']>(type: Type, peer?: string): Outgoing<Type>[] {
-    return this.turn(peer).filter((message): message is Outgoing<Type> => message.type === type);
+    return this.runReady(peer).filter((message): message is Outgoing<Type> => message.type === type);
   }
 
   /** Ticks, with a Ready cycle after each tick. The `responsive` peers are heard from before each tick. */
@@ -58,7 +60,7 @@ export class ScriptedNode<Core extends LogCore> {
     for (let done = 0; done < count; done += 1) {
       for (const peer of responsive) this.receive(peer, { type: 'heartbeat-answer', round: 0 });
       this.raft.tick();
-      this.turn();
+      this.runReady();
     }
   }
 
@@ -87,7 +89,7 @@ export class ScriptedNode<Core extends LogCore> {
     if (this.state.role === 'pre-candidate')
       for (const peer of this.state.peers)
         this.receive(peer, { type: 'vote', term, pre: true, granted: true });
-    this.turn();
+    this.runReady();
     return this;
   }
 
@@ -100,9 +102,9 @@ export class ScriptedNode<Core extends LogCore> {
 
   /** Elects the node, and commits its no-op on every peer. */
   lead(): this {
-    this.elect().turn();
+    this.elect().runReady();
     this.acknowledge(...this.state.peers);
-    this.turn();
+    this.runReady();
     return this;
   }
 

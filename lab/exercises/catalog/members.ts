@@ -44,7 +44,7 @@ export const MEMBER_EXERCISES: readonly Exercise[] = [
     code: 'return isHeldFor(id) ? [matchIndex] : [];',
     stub: 'return [];',
     tests: [
-      { file: 'stages/7-compaction/cutting' },
+      { file: 'stages/7-compaction/log-compaction' },
       { scenario: 'the log is kept for a node that is catching up' },
       { scenario: 'the log is kept for a slow node only up to a limit' },
       SNAPSHOT_SCHEDULE_TESTS,

@@ -258,7 +258,7 @@ export class EventsPane {
 }
 
 function renderEvent(event: SceneEvent, { goTo, show }: EventActions): HTMLElement {
-  const { at, news, text } = event;
+  const { at, kind, text } = event;
   const time = `${(at / 1_000).toFixed(2)} s`;
   const onClick = () => {
     goTo?.(at);
@@ -266,5 +266,5 @@ function renderEvent(event: SceneEvent, { goTo, show }: EventActions): HTMLEleme
   };
   const moment =
     goTo === undefined ? html('time', {}, time) : button(time, onClick, { title: 'go back to this moment' });
-  return html('li', { class: news }, moment, html('span', {}, text));
+  return html('li', { class: kind }, moment, html('span', {}, text));
 }

@@ -68,7 +68,7 @@ export class Picture {
       choose: id => this.#selectNode(id),
       explain: flight => {
         this.#timeBar.isStopped = this.#source.history !== undefined;
-        void this.#showRule({ at: flight.sent, news: 'told', text: titleOf(flight), rule: flight.rule });
+        void this.#showRule({ at: flight.sent, kind: 'told', text: titleOf(flight), rule: flight.rule });
       },
     });
     this.#timeBar = new TimeBar(() => this.#source);
@@ -192,7 +192,7 @@ export class Picture {
       show: event => void this.#showRule(event),
     });
     const latest = scene.events.findLast(
-      ({ rule, news }) => rule !== undefined || news in DEFAULT_RULE_LOCATIONS,
+      ({ rule, kind: news }) => rule !== undefined || news in DEFAULT_RULE_LOCATIONS,
     );
     elementById('rule-card').hidden = latest === undefined;
     if (latest !== undefined && !this.#isBeginnerMode) void this.#showRule(latest);

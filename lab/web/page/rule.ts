@@ -31,8 +31,8 @@ export class RulePane {
   async show(event: SceneEvent): Promise<void> {
     if (event === this.#shown) return;
     this.#shown = event;
-    const { rule, news, text } = event;
-    const location = (await locationFromStack(rule)) ?? (await defaultLocationOf(news));
+    const { rule, kind, text } = event;
+    const location = (await locationFromStack(rule)) ?? (await defaultLocationOf(kind));
     if (this.#shown !== event || location === undefined) return; // or there is a newer event by now
     const { file, line, lines } = location;
     const directory = /^stages\/([^/]+)\//.exec(file)?.[1];
@@ -74,8 +74,8 @@ async function locationFromStack(rule: DecisionStack | undefined): Promise<Sourc
 }
 
 /** The usual line for an event. The nodes of a lab send no stack. */
-async function defaultLocationOf(news: EventKind): Promise<SourceLocation | undefined> {
-  const [file, snippet] = DEFAULT_RULE_LOCATIONS[news] ?? [];
+async function defaultLocationOf(kind: EventKind): Promise<SourceLocation | undefined> {
+  const [file, snippet] = DEFAULT_RULE_LOCATIONS[kind] ?? [];
   if (file === undefined || snippet === undefined) return undefined;
   const map = await fetchSourceMap(new URL(file.replace(/\.ts$/, '.js'), document.baseURI).href);
   const lines = map?.sourcesContent[0]?.split('\n') ?? [];

@@ -24,7 +24,7 @@ import { long } from '../../shared/long.ts';
 import { startNode } from '../../shared/nodes.ts';
 import { type RunResult, raftline, runInProcess } from '../../shared/program.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
-import { flip } from '../../src/disk/snapshot-kit.ts';
+import { corruptByte } from '../../src/disk/snapshot-helpers.ts';
 
 /** A new cluster from a snapshot or backup file. */
 describe('raftline restore', function () {
@@ -248,7 +248,7 @@ describe('raftline restore', function () {
 
       const broken = join(directory, 'broken.ndjson');
       writeFileSync(broken, readFileSync(backup));
-      flip(broken, 400);
+      corruptByte(broken, 400);
       const target = join(directory, 'never');
       const corrupt = await raftline(['restore', broken, '--data', target, ...list]);
       expect(corrupt.status).to.equal(2);

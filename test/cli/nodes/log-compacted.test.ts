@@ -3,10 +3,16 @@ import { expect } from 'chai';
 import { long } from '../../shared/long.ts';
 import { raftline } from '../../shared/program.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
-import { Scratch } from '../../src/disk/journal-kit.ts';
-import { compact, flip, keyedEntries, snapshotsIn, writeSnapshot } from '../../src/disk/snapshot-kit.ts';
+import { TempJournals } from '../../src/disk/journal-helpers.ts';
+import {
+  compact,
+  corruptByte,
+  keyedEntries,
+  snapshotsIn,
+  writeSnapshot,
+} from '../../src/disk/snapshot-helpers.ts';
 
-const scratch = new Scratch();
+const scratch = new TempJournals();
 afterEach(() => scratch.clean());
 
 /** A log up to entry 60, compacted by a snapshot at 50 with a tail of two entries. */
@@ -27,7 +33,7 @@ async function restartedLog(): Promise<string> {
   const bench = await scratch.open(path);
   bench.write({ vote: { term: 2, votedFor: null }, entries: keyedEntries(1, 5) });
   await writeSnapshot(bench, { index: 70, term: 2 }, 0);
-  bench.write({ begins: { index: 70, term: 2 }, commit: 70 });
+  bench.write({ resetTo: { index: 70, term: 2 }, commit: 70 });
   await bench.durable(bench.write({ entries: keyedEntries(71, 73, 2) }));
   await bench.close();
   return path;
@@ -62,7 +68,7 @@ describe('raftline log after a compaction', () => {
   long.it('a corrupt snapshot is skipped with a warning if the log does not need it', async () => {
     const path = await compacted();
     const [name = ''] = snapshotsIn(path);
-    flip(`${path}/snapshots/${name}`, 20);
+    corruptByte(`${path}/snapshots/${name}`, 20);
     const { status, out, err } = await raftline(['log', '--data', path]);
     expect(status).to.equal(0);
     expect(err).to.include(name);
@@ -75,7 +81,7 @@ describe('raftline log after a compaction', () => {
       const path = await restartedLog();
       const [name = ''] = snapshotsIn(path);
       const file = `${path}/snapshots/${name}`;
-      flip(file, statSync(file).size - 20);
+      corruptByte(file, statSync(file).size - 20);
       const { message } = await failureOf(scratch.open(path));
       expect(message).to.include(name).and.include('the log does not go on from no older one');
       const { status, out, err } = await raftline(['log', '--data', path]);

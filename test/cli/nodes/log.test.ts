@@ -4,9 +4,9 @@ import { expect } from 'chai';
 import { encodeEntryLine, encodeRecord } from '../../../src/disk/record.ts';
 import { long } from '../../shared/long.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
-import { contents, entries, entry, Scratch, segments } from '../../src/disk/journal-kit.ts';
+import { contents, entries, entry, segments, TempJournals } from '../../src/disk/journal-helpers.ts';
 
-const scratch = new Scratch();
+const scratch = new TempJournals();
 afterEach(() => scratch.clean());
 
 /** A process that runs the command with the flags in its argument, and prints its memory use. */

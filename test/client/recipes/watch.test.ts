@@ -10,10 +10,10 @@ import {
   type ScriptedServer,
   startScriptedServer,
 } from '../../shared/scripted-server.ts';
-import { closingAfterEach } from './closing.ts';
+import { closeAfterEach } from './closing.ts';
 
 describe('watches in the client', () => {
-  const closing = closingAfterEach();
+  const closing = closeAfterEach();
   const client = (...args: Parameters<typeof connect>): Client => closing(connect(...args));
   const server = async (
     act: (request: ReceivedRequest, socket: Socket, nth: number) => void,

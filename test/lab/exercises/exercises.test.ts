@@ -190,7 +190,7 @@ describe('the exercises', () => {
       return replay.scene as Scene;
     });
     expect(leaders.map(({ id }) => id)).to.deep.equal(['n1']);
-    expect(happenings.at(-1)).to.include({ news: 'alarm' });
+    expect(happenings.at(-1)).to.include({ kind: 'alarm' });
   });
 
   long.describe('each exercise', () => {

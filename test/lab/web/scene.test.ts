@@ -85,7 +85,7 @@ describe('the simulated cluster in the browser', () => {
     await sandbox.execute(`kill ${leader?.id}`);
     sandbox.goTo(sandbox.scene.now + 12_000);
     expect(await ask(`@${other} get /app/lock`)).to.include({ value: null });
-    const messages = sandbox.scene.events.filter(({ news }) => news === 'told').map(({ text }) => text);
+    const messages = sandbox.scene.events.filter(({ kind }) => kind === 'told').map(({ text }) => text);
     expect(
       messages.some(text => text.includes('"type":"set","key":"/app/lock"')),
       messages.join(),
@@ -118,8 +118,8 @@ describe('the simulated cluster in the browser', () => {
 });
 
 describe('the line of code that the page shows for each event', () => {
-  for (const [news, [file, snippet]] of Object.entries(DEFAULT_RULE_LOCATIONS)) {
-    it(`the line for ${news} exists exactly once`, () => {
+  for (const [kind, [file, snippet]] of Object.entries(DEFAULT_RULE_LOCATIONS)) {
+    it(`the line for ${kind} exists exactly once`, () => {
       expect(existsSync(`${root}${file}`), file).to.equal(true);
       expect(readFileSync(`${root}${file}`, 'utf8').split(snippet)).to.have.length(2);
     });

@@ -6,10 +6,10 @@ import { expect } from 'chai';
 import type { Entry, Vote } from '../../../src/raft/log.ts';
 import { long, RUNS_LONG_TESTS } from '../../shared/long.ts';
 import { skip } from '../../shared/skip.ts';
-import { FaultyDisk } from './journal-faults.ts';
-import { type Bench, entry, Scratch, texts, turn } from './journal-kit.ts';
+import { FaultyDisk } from './faulty-disk.ts';
+import { entry, flushCallbacks, summarize, TempJournals, type TestJournal } from './journal-helpers.ts';
 
-const scratch = new Scratch();
+const scratch = new TempJournals();
 afterEach(() => scratch.clean());
 
 /** Numbers from a seed (mulberry32), each from 0 to n. */
@@ -44,7 +44,7 @@ class Model {
   append(entries: readonly Entry[]): void {
     for (const next of entries) {
       this.log = [...this.log.slice(0, next.index - 1), next];
-      this.logs.push(texts(this.log));
+      this.logs.push(summarize(this.log));
     }
   }
 
@@ -53,7 +53,7 @@ class Model {
   }
 
   /** A model that begins with what was recovered. */
-  static after({ vote, entries, commit }: Bench['opened']['recovered']): Model {
+  static after({ vote, entries, commit }: TestJournal['opened']['recovered']): Model {
     const model = new Model();
     model.cast(vote);
     model.append(entries);
@@ -64,7 +64,7 @@ class Model {
 }
 
 /** Writes a batch that a core might write: at random a new term, new entries, a replaced suffix, a commit index. */
-function writeSomething(bench: Bench, model: Model, roll: (n: number) => number): void {
+function writeSomething(bench: TestJournal, model: Model, roll: (n: number) => number): void {
   let vote: Vote | undefined;
   if (model.term === 0 || roll(9) === 0) {
     vote = { term: model.term + 1, votedFor: roll(1) === 0 ? 'n1' : null };
@@ -82,9 +82,14 @@ function writeSomething(bench: Bench, model: Model, roll: (n: number) => number)
 }
 
 /** Checks that the recovered state is no older than the last one reported durable. */
-function check(recovered: Bench['opened']['recovered'], model: Model, mark: number, context: string): void {
+function check(
+  recovered: TestJournal['opened']['recovered'],
+  model: Model,
+  mark: number,
+  context: string,
+): void {
   const promised = model.marks[mark];
-  const found = texts(recovered.entries).join('\n');
+  const found = summarize(recovered.entries).join('\n');
   const log = model.logs.findLastIndex(state => state.join('\n') === found);
   expect(log, `${context}: a log that never was`).to.be.at.least(0);
   expect(log, `${context}: promised entries are gone`).to.be.at.least(promised?.log ?? 0);
@@ -109,19 +114,19 @@ describe('the journal: power loss', () => {
         const disk = new FaultyDisk();
         const bench = await scratch.open(path, { files: disk, segmentBytes: 700, voteFileBytes: 150 });
         torn += bench.warnings.length;
-        disk.isHolding = true;
+        disk.holdsSyncs = true;
         for (let steps = roll(60); steps >= 0; steps -= 1) {
           if (roll(2) > 0) writeSomething(bench, model, roll);
-          else if (disk.waiting > 0) disk.finish(roll(disk.waiting - 1));
-          if (roll(3) === 0) await turn();
+          else if (disk.pendingSyncs > 0) disk.finishSync(roll(disk.pendingSyncs - 1));
+          if (roll(3) === 0) await flushCallbacks();
         }
         const next = scratch.directory();
         disk.crash(path, next, roll);
-        const promised = bench.reported.at(-1) ?? 0;
-        disk.isHolding = false;
-        while (disk.waiting > 0) {
-          disk.finish();
-          await turn();
+        const promised = bench.durableMarks.at(-1) ?? 0;
+        disk.holdsSyncs = false;
+        while (disk.pendingSyncs > 0) {
+          disk.finishSync();
+          await flushCallbacks();
         }
         await bench.close();
         const context = `seed ${seed}, life ${run}`;

@@ -11,16 +11,16 @@ import { encodeRecord } from '../../../src/disk/record.ts';
 import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { long } from '../../shared/long.ts';
 import { skip } from '../../shared/skip.ts';
-import { FaultyDisk } from './journal-faults.ts';
-import { type BenchOptions, contents, entries, entry, Scratch } from './journal-kit.ts';
+import { FaultyDisk } from './faulty-disk.ts';
+import { contents, entries, entry, TempJournals, type TestJournalOptions } from './journal-helpers.ts';
 
-const scratch = new Scratch();
+const scratch = new TempJournals();
 afterEach(() => scratch.clean());
 
 const writer = fileURLToPath(new URL('./journal-writer.js', import.meta.url));
 
 /** Opening must fail and change nothing. Returns the error message. */
-async function rejectionOf(path: string, options: BenchOptions = {}): Promise<DataDirectoryError> {
+async function rejectionOf(path: string, options: TestJournalOptions = {}): Promise<DataDirectoryError> {
   const before = contents(path);
   const error = await scratch.open(path, options).then(
     () => undefined,

@@ -4,16 +4,24 @@ import { expect } from 'chai';
 import { DataDirectoryError } from '../../../src/disk/disk-errors.ts';
 import { encodeEntryBytes } from '../../../src/disk/record.ts';
 import { skip } from '../../shared/skip.ts';
-import { FaultyDisk } from './journal-faults.ts';
-import { type Bench, contents, entries, entry, Scratch, segments, texts } from './journal-kit.ts';
+import { FaultyDisk } from './faulty-disk.ts';
+import {
+  contents,
+  entries,
+  entry,
+  segments,
+  summarize,
+  TempJournals,
+  type TestJournal,
+} from './journal-helpers.ts';
 
-const scratch = new Scratch();
+const scratch = new TempJournals();
 afterEach(() => scratch.clean());
 
 const vote = { term: 1, votedFor: 'n1' };
 
 /** Writes entries in batches of three, so that a log of small segments is made of several. */
-async function fill(bench: Bench, from: number, to: number, term: number): Promise<void> {
+async function fill(bench: TestJournal, from: number, to: number, term: number): Promise<void> {
   let mark = 0;
   for (let first = from; first <= to; first += 3) {
     mark = bench.write({ entries: entries(first, Math.min(first + 2, to), term) });
@@ -36,7 +44,7 @@ describe('the journal: the on-disk log', () => {
     await bench.close();
     const { recovered } = (await scratch.open(path)).opened;
     expect(recovered.vote).to.deep.equal(vote);
-    expect(texts(recovered.entries)).to.deep.equal(texts(written));
+    expect(summarize(recovered.entries)).to.deep.equal(summarize(written));
     expect(recovered.commit).to.equal(2);
   });
 
@@ -87,16 +95,16 @@ describe('the journal: the on-disk log', () => {
     const disk = new FaultyDisk();
     const bench = await scratch.open(path, { files: disk });
     await bench.durable(bench.write({ vote }));
-    disk.isHolding = true;
+    disk.holdsSyncs = true;
     bench.write({ vote: { term: 2, votedFor: null } });
     bench.write({ entries: entries(1, 3, 1) });
     const last = bench.write({ entries: entries(2, 4, 2), commit: 3 });
-    disk.isHolding = false;
-    disk.finish();
+    disk.holdsSyncs = false;
+    disk.finishSync();
     await bench.durable(last);
     await bench.close();
     const { recovered } = (await scratch.open(path)).opened;
-    expect(texts(recovered.entries)).to.deep.equal(texts([...entries(1, 1, 1), ...entries(2, 4, 2)]));
+    expect(summarize(recovered.entries)).to.deep.equal(summarize([...entries(1, 1, 1), ...entries(2, 4, 2)]));
     expect(recovered.commit).to.equal(3);
   });
 
@@ -111,11 +119,11 @@ describe('the journal: the on-disk log', () => {
     const bytes = segments(path).reduce((sum, file) => sum + statSync(file).size, 0);
     expect(extent).to.deep.equal({ first: 1, last: 30, bytes });
     const again = await scratch.open(path, { segmentBytes: 200 });
-    expect(texts(again.opened.recovered.entries)).to.deep.equal(texts(entries(1, 30)));
+    expect(summarize(again.opened.recovered.entries)).to.deep.equal(summarize(entries(1, 30)));
     await fill(again, 31, 40, 1);
     await again.close();
     const last = await scratch.open(path);
-    expect(texts(last.opened.recovered.entries)).to.deep.equal(texts(entries(1, 40)));
+    expect(summarize(last.opened.recovered.entries)).to.deep.equal(summarize(entries(1, 40)));
   });
 
   it('conflicting entries are replaced by appending, and written bytes never change', async () => {
@@ -133,9 +141,11 @@ describe('the journal: the on-disk log', () => {
     for (const [file, text] of Object.entries(before)) expect(after[file]?.startsWith(text)).to.equal(true);
     const wanted = [...entries(1, 7, 1), ...entries(8, 9, 2), ...entries(10, 40, 3)];
     const readBack = () => Array.from({ length: 40 }, (_, at) => bench.storage.read(at + 1, 40, 1)).flat();
-    expect(texts(readBack())).to.deep.equal(texts(wanted));
+    expect(summarize(readBack())).to.deep.equal(summarize(wanted));
     await bench.close();
-    expect(texts((await scratch.open(path, options)).opened.recovered.entries)).to.deep.equal(texts(wanted));
+    expect(summarize((await scratch.open(path, options)).opened.recovered.entries)).to.deep.equal(
+      summarize(wanted),
+    );
   });
 
   it('old entries are read from the disk up to a limit of bytes, and at least one', async () => {
@@ -149,11 +159,11 @@ describe('the journal: the on-disk log', () => {
     for (let at = 0; at < written.length; at += 50)
       mark = bench.write({ entries: written.slice(at, at + 50) });
     await bench.durable(mark);
-    const check = ({ storage }: Bench) => {
-      expect(texts(storage.read(1, 500, 1e9))).to.deep.equal(texts(written));
-      expect(texts(storage.read(140, 160, 1e9))).to.deep.equal(texts(written.slice(139, 160)));
+    const check = ({ storage }: TestJournal) => {
+      expect(summarize(storage.read(1, 500, 1e9))).to.deep.equal(summarize(written));
+      expect(summarize(storage.read(140, 160, 1e9))).to.deep.equal(summarize(written.slice(139, 160)));
       expect(storage.read(77, 400, size * 10.5)).to.have.length(10);
-      expect(texts(storage.read(333, 400, 1))).to.deep.equal(texts(written.slice(332, 333)));
+      expect(summarize(storage.read(333, 400, 1))).to.deep.equal(summarize(written.slice(332, 333)));
       expect(storage.read(500, 900, 1e9)).to.have.length(1);
       expect(() => storage.read(501, 501, 1)).to.throw(RangeError);
       expect(storage.read(4, 4, 1)[0]?.line).to.equal(written[3]?.line);
@@ -173,7 +183,7 @@ describe('the journal: the on-disk log', () => {
     for (const sent of written.slice(0, 3)) encodeEntryBytes(sent);
     await bench.durable(bench.write({ vote, entries: written, commit: 2 }));
     for (const [at, expected] of written.entries())
-      expect(texts(bench.storage.read(at + 1, at + 1, 1))).to.deep.equal(texts([expected]));
+      expect(summarize(bench.storage.read(at + 1, at + 1, 1))).to.deep.equal(summarize([expected]));
   });
 
   it('reading needs one open file descriptor at a time, however many segments there are', async () => {
@@ -192,9 +202,9 @@ describe('the journal: the on-disk log', () => {
     const bench = await scratch.open(path, { segmentBytes: 100, files: disk });
     bench.write({ vote });
     await fill(bench, 1, 3, 1);
-    disk.mostOpen = disk.descriptors;
+    disk.maxOpenFiles = disk.descriptors;
     await fill(bench, 4, 30, 1);
-    expect(texts(bench.storage.read(1, 30, 1e9))).to.deep.equal(texts(entries(1, 30)));
+    expect(summarize(bench.storage.read(1, 30, 1e9))).to.deep.equal(summarize(entries(1, 30)));
     expect(bench.fatal).to.deep.equal([]);
     expect(segments(path).length).to.be.greaterThan(3);
   });
@@ -215,7 +225,7 @@ describe('the journal: the on-disk log', () => {
     expect(bench.storage.extent).to.include({ first: 18, last: 30 });
     expect(bench.storage.extent.bytes).to.be.within(1, bytes - 1);
     expect(() => bench.storage.read(17, 20, 100)).to.throw(RangeError);
-    expect(texts(bench.storage.read(18, 30, 1e9))).to.deep.equal(texts(entries(18, 30)));
+    expect(summarize(bench.storage.read(18, 30, 1e9))).to.deep.equal(summarize(entries(18, 30)));
     await bench.close();
     await expectCorruption(path, 'is missing');
   });
@@ -224,11 +234,11 @@ describe('the journal: the on-disk log', () => {
     const path = scratch.directory();
     const bench = await scratch.open(path, { segmentBytes: 200 });
     bench.write({ vote, entries: entries(1, 9) });
-    await bench.durable(bench.write({ begins: { index: 40, term: 1 }, commit: 40 }));
+    await bench.durable(bench.write({ resetTo: { index: 40, term: 1 }, commit: 40 }));
     expect(bench.storage.extent).to.include({ first: 41, last: 40, bytes: 0 });
     await fill(bench, 41, 60, 1);
-    expect(texts(bench.storage.read(41, 60, 1e9))).to.deep.equal(texts(entries(41, 60)));
-    expect(() => bench.write({ begins: { index: 40, term: 1 } })).to.throw('back to 40');
+    expect(summarize(bench.storage.read(41, 60, 1e9))).to.deep.equal(summarize(entries(41, 60)));
+    expect(() => bench.write({ resetTo: { index: 40, term: 1 } })).to.throw('back to 40');
     await bench.close();
     // The node cannot start without the snapshot that replaces the earlier entries.
     await expectCorruption(path, 'begins after entry 40');

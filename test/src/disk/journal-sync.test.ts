@@ -2,42 +2,44 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { eventually } from '../../shared/cluster.ts';
-import { FaultyDisk } from './journal-faults.ts';
+import { FaultyDisk } from './faulty-disk.ts';
 import {
-  type Bench,
-  type BenchOptions,
+  type BatchContents,
   entries,
-  Scratch,
+  flushCallbacks,
   segments,
-  texts,
-  turn,
-  type Written,
-} from './journal-kit.ts';
+  summarize,
+  TempJournals,
+  type TestJournal,
+  type TestJournalOptions,
+} from './journal-helpers.ts';
 
-const scratch = new Scratch();
+const scratch = new TempJournals();
 afterEach(() => scratch.clean());
 
 const vote = { term: 1, votedFor: 'n1' };
 const SEGMENT = '0000000000000001.ndjson';
 
 /** A journal whose vote is durable, on a disk whose syncs the test finishes itself. */
-async function held(options: BenchOptions = {}): Promise<{ disk: FaultyDisk; bench: Bench; path: string }> {
+async function held(
+  options: TestJournalOptions = {},
+): Promise<{ disk: FaultyDisk; bench: TestJournal; path: string }> {
   const disk = new FaultyDisk();
   const path = scratch.directory();
   const bench = await scratch.open(path, { files: disk, ...options });
   await bench.durable(bench.write({ vote }));
-  bench.reported.length = 0;
+  bench.durableMarks.length = 0;
   disk.calls.length = 0;
-  disk.isHolding = true;
+  disk.holdsSyncs = true;
   return { disk, bench, path };
 }
 
 /** Lets everything finish, so that the journal can close. */
 async function release(disk: FaultyDisk): Promise<void> {
-  disk.isHolding = false;
-  while (disk.waiting > 0) {
-    disk.finish();
-    await turn();
+  disk.holdsSyncs = false;
+  while (disk.pendingSyncs > 0) {
+    disk.finishSync();
+    await flushCallbacks();
   }
 }
 
@@ -47,20 +49,20 @@ describe('the journal: when writes are durable', () => {
     const first = bench.write({ entries: entries(1, 1) });
     const second = bench.write({ entries: entries(2, 2) });
     const third = bench.write({ entries: entries(3, 3) });
-    await turn();
-    expect(disk.waiting, 'one sync at a time').to.equal(1);
-    expect(bench.reported).to.deep.equal([]);
-    disk.finish();
-    expect(bench.reported).to.deep.equal([first]);
-    expect(disk.waiting).to.equal(1);
+    await flushCallbacks();
+    expect(disk.pendingSyncs, 'one sync at a time').to.equal(1);
+    expect(bench.durableMarks).to.deep.equal([]);
+    disk.finishSync();
+    expect(bench.durableMarks).to.deep.equal([first]);
+    expect(disk.pendingSyncs).to.equal(1);
     const fourth = bench.write({ entries: entries(4, 4) });
-    disk.finish();
-    expect(bench.reported, 'two batches share a sync').to.deep.equal([first, third]);
-    disk.finish();
-    expect(bench.reported).to.deep.equal([first, third, fourth]);
+    disk.finishSync();
+    expect(bench.durableMarks, 'two batches share a sync').to.deep.equal([first, third]);
+    disk.finishSync();
+    expect(bench.durableMarks).to.deep.equal([first, third, fourth]);
     expect(second).to.be.lessThan(third);
-    await turn();
-    expect(disk.waiting).to.equal(0);
+    await flushCallbacks();
+    expect(disk.pendingSyncs).to.equal(0);
     await release(disk);
   });
 
@@ -79,19 +81,19 @@ describe('the journal: when writes are durable', () => {
       bench.write({ vote: { term: 2, votedFor: 'n2' }, entries: entries(1, 1, 2) }),
       bench.write({ entries: entries(2, 2, 2) }),
     ];
-    await turn();
+    await flushCallbacks();
     const [segment = ''] = segments(path);
     expect(readFileSync(segment, 'utf8')).to.equal('');
     expect(disk.calls).to.deep.equal(['write vote.ndjson', 'fdatasync vote.ndjson']);
-    disk.finish();
+    disk.finishSync();
     expect(disk.calls.slice(2)).to.deep.equal([
       `write ${SEGMENT}`,
       `write ${SEGMENT}`,
       `fdatasync ${SEGMENT}`,
     ]);
-    expect(bench.reported).to.deep.equal([]);
-    disk.finish();
-    expect(bench.reported).to.deep.equal(marks.slice(1));
+    expect(bench.durableMarks).to.deep.equal([]);
+    disk.finishSync();
+    expect(bench.durableMarks).to.deep.equal(marks.slice(1));
     await release(disk);
   });
 
@@ -99,26 +101,26 @@ describe('the journal: when writes are durable', () => {
     const { disk, bench } = await held();
     const first = bench.write({ entries: entries(1, 1) });
     const second = bench.write({ vote: { term: 2, votedFor: null } });
-    expect(disk.waiting, 'different files sync side by side').to.equal(2);
-    disk.finish(1);
-    await turn();
-    expect(bench.reported).to.deep.equal([]);
-    disk.finish();
-    await turn();
-    expect(bench.reported).to.deep.equal([first, second]);
+    expect(disk.pendingSyncs, 'different files sync side by side').to.equal(2);
+    disk.finishSync(1);
+    await flushCallbacks();
+    expect(bench.durableMarks).to.deep.equal([]);
+    disk.finishSync();
+    await flushCallbacks();
+    expect(bench.durableMarks).to.deep.equal([first, second]);
     await release(disk);
   });
 
   it('a commit index alone needs no sync, and is reported in a later event-loop iteration', async () => {
     const { disk, bench } = await held();
     bench.write({ entries: entries(1, 1) });
-    disk.finish();
-    bench.reported.length = 0;
+    disk.finishSync();
+    bench.durableMarks.length = 0;
     disk.calls.length = 0;
     const mark = bench.write({ commit: 1 });
-    expect(bench.reported).to.deep.equal([]);
-    await turn();
-    expect(bench.reported).to.deep.equal([mark]);
+    expect(bench.durableMarks).to.deep.equal([]);
+    await flushCallbacks();
+    expect(bench.durableMarks).to.deep.equal([mark]);
     expect(disk.calls).to.deep.equal([]);
     await release(disk);
   });
@@ -128,22 +130,22 @@ describe('the journal: when writes are durable', () => {
     bench.write({ entries: entries(1, 3) });
     const last = bench.write({ entries: entries(4, 6) });
     const name = '0000000000000004.ndjson';
-    await turn();
+    await flushCallbacks();
     expect(disk.calls).to.deep.equal([`write ${SEGMENT}`, `fdatasync ${SEGMENT}`]);
     disk.calls.length = 0;
-    disk.finish();
+    disk.finishSync();
     expect(disk.calls).to.deep.equal([`open ${name}`, 'fsync log']);
-    disk.finish();
+    disk.finishSync();
     expect(disk.calls.slice(2)).to.deep.equal([`write ${name}`, `fdatasync ${name}`]);
-    expect(bench.reported).not.to.include(last);
-    disk.finish();
-    expect(bench.reported).to.include(last);
+    expect(bench.durableMarks).not.to.include(last);
+    disk.finishSync();
+    expect(bench.durableMarks).to.include(last);
     await release(disk);
   });
 
   it('the commit index at the end of a full segment is synced before the next segment starts', async () => {
     const { disk, bench } = await held({ segmentBytes: 100 });
-    disk.isHolding = false;
+    disk.holdsSyncs = false;
     await bench.durable(bench.write({ entries: entries(1, 3) }));
     const commits = () => disk.calls.filter(call => call === `write ${SEGMENT}`).length;
     bench.write({ commit: 2 });
@@ -176,7 +178,7 @@ describe('the journal: when writes are durable', () => {
     expect(recovered.vote).to.deep.equal({ term: 40, votedFor: 'n40' });
   });
 
-  const failures: [what: string, call: string, batch: Written][] = [
+  const failures: [what: string, call: string, batch: BatchContents][] = [
     ['sync of the log', `fdatasync ${SEGMENT}`, { entries: entries(1, 1) }],
     ['write of the log', `write ${SEGMENT}`, { entries: entries(1, 1) }],
     [
@@ -189,39 +191,39 @@ describe('the journal: when writes are durable', () => {
   for (const [what, call, batch] of failures) {
     it(`after a failed ${what}, the journal reports one fatal error, and writes nothing more`, async () => {
       const { disk, bench } = await held();
-      disk.isHolding = false;
+      disk.holdsSyncs = false;
       disk.failures.set(call, 'EIO');
       bench.write(batch);
       bench.write({ commit: 0 });
-      await turn();
-      await turn();
+      await flushCallbacks();
+      await flushCallbacks();
       expect(bench.fatal).to.have.length(1);
       expect(bench.fatal[0]?.message).to.include('EIO').and.to.include('this node is stopping');
       const calls = disk.calls.length;
       bench.write({ entries: entries(1, 2) });
-      await turn();
+      await flushCallbacks();
       expect(disk.calls).to.have.length(calls);
-      expect(bench.reported).to.deep.equal([]);
+      expect(bench.durableMarks).to.deep.equal([]);
     });
   }
 
   it('a failed sync of the directory of a new segment is a fatal error', async () => {
     const { disk, bench } = await held({ segmentBytes: 100 });
-    disk.isHolding = false;
+    disk.holdsSyncs = false;
     await bench.durable(bench.write({ entries: entries(1, 3) }));
     disk.failures.set('fsync log', 'EIO');
     const mark = bench.write({ entries: entries(4, 4) });
-    await turn();
+    await flushCallbacks();
     expect(bench.fatal).to.have.length(1);
-    expect(bench.reported).not.to.include(mark);
+    expect(bench.durableMarks).not.to.include(mark);
   });
 
   it('a sync that fails for lack of space is a fatal error, not a full disk', async () => {
     const { disk, bench } = await held();
-    disk.isHolding = false;
+    disk.holdsSyncs = false;
     disk.failures.set(`fdatasync ${SEGMENT}`, 'ENOSPC');
     bench.write({ entries: entries(1, 1) });
-    await turn();
+    await flushCallbacks();
     expect(bench.fatal).to.have.length(1);
   });
 
@@ -231,16 +233,18 @@ describe('the journal: when writes are durable', () => {
     const closed = bench.close();
     await release(disk);
     await closed;
-    expect(bench.reported).to.include(mark);
+    expect(bench.durableMarks).to.include(mark);
     expect(disk.descriptors).to.equal(0);
-    expect(texts((await scratch.open(path)).opened.recovered.entries)).to.deep.equal(texts(entries(1, 5, 2)));
+    expect(summarize((await scratch.open(path)).opened.recovered.entries)).to.deep.equal(
+      summarize(entries(1, 5, 2)),
+    );
   });
 });
 
 describe('the journal: closing', () => {
   it('a failed sync while closing is a fatal error', async () => {
     const { disk, bench } = await held();
-    disk.isHolding = false;
+    disk.holdsSyncs = false;
     await bench.durable(bench.write({ entries: entries(1, 1) }));
     await bench.durable(bench.write({ commit: 1 }));
     disk.failures.set(`fsyncNow ${SEGMENT}`, 'EIO');
@@ -252,32 +256,32 @@ describe('the journal: closing', () => {
 describe('the journal: a full disk', () => {
   it('a journal with a full disk loses nothing, acknowledges nothing, and continues when space is freed', async () => {
     const { disk, bench, path } = await held();
-    disk.isHolding = false;
+    disk.holdsSyncs = false;
     await bench.durable(bench.write({ entries: entries(1, 3) }));
     const [segment = ''] = segments(path);
     const before = readFileSync(segment, 'utf8');
-    disk.room = 100;
+    disk.freeBytes = 100;
     const marks = [
       bench.write({ entries: entries(4, 6), commit: 3 }),
       bench.write({ vote: { term: 2, votedFor: 'n2' } }),
       bench.write({ entries: entries(5, 8, 2) }),
     ];
-    await turn();
+    await flushCallbacks();
     expect(bench.storage.isFull).to.equal(true);
     expect(readFileSync(segment, 'utf8'), 'cut back to the last whole record').to.equal(before);
-    expect(bench.reported.at(-1)).to.be.lessThan(marks[0] ?? 0);
-    expect(texts(bench.storage.read(4, 8, 1e9)), 'what waits can be read').to.deep.equal(
-      texts(entries(4, 4)),
+    expect(bench.durableMarks.at(-1)).to.be.lessThan(marks[0] ?? 0);
+    expect(summarize(bench.storage.read(4, 8, 1e9)), 'what waits can be read').to.deep.equal(
+      summarize(entries(4, 4)),
     );
-    expect(texts(bench.storage.read(5, 8, 1e9))).to.deep.equal(texts(entries(5, 5, 2)));
-    expect(texts(bench.storage.read(2, 8, 1e9))).to.deep.equal(texts(entries(2, 3)));
-    disk.room = Number.POSITIVE_INFINITY;
+    expect(summarize(bench.storage.read(5, 8, 1e9))).to.deep.equal(summarize(entries(5, 5, 2)));
+    expect(summarize(bench.storage.read(2, 8, 1e9))).to.deep.equal(summarize(entries(2, 3)));
+    disk.freeBytes = Number.POSITIVE_INFINITY;
     await bench.durable(marks[2] ?? 0);
     expect(bench.storage.isFull).to.equal(false);
     expect(bench.fatal).to.deep.equal([]);
     await bench.close();
     const { recovered } = (await scratch.open(path)).opened;
-    expect(texts(recovered.entries)).to.deep.equal(texts([...entries(1, 4), ...entries(5, 8, 2)]));
+    expect(summarize(recovered.entries)).to.deep.equal(summarize([...entries(1, 4), ...entries(5, 8, 2)]));
     expect(recovered.vote).to.deep.equal({ term: 2, votedFor: 'n2' });
   });
 
@@ -287,11 +291,11 @@ describe('the journal: a full disk', () => {
   ] as const) {
     it(`${what} waits for free space on a full disk`, async () => {
       const { disk, bench, path } = await held({ segmentBytes: 100 });
-      disk.isHolding = false;
+      disk.holdsSyncs = false;
       await bench.durable(bench.write({ entries: entries(1, 3) }));
       disk.failures.set(call, 'ENOSPC');
       const mark = bench.write({ vote: { term: 2, votedFor: null }, entries: entries(4, 4, 2) });
-      await turn();
+      await flushCallbacks();
       expect(bench.storage.isFull).to.equal(true);
       await bench.durable(mark);
       await bench.close();
@@ -301,11 +305,11 @@ describe('the journal: a full disk', () => {
 
   it('closing a journal with a full disk drops its waiting writes, which were never acknowledged', async () => {
     const { disk, bench, path } = await held();
-    disk.isHolding = false;
-    disk.room = 10;
+    disk.holdsSyncs = false;
+    disk.freeBytes = 10;
     bench.write({ entries: entries(1, 3) });
     await bench.close();
-    expect(bench.reported).to.deep.equal([]);
+    expect(bench.durableMarks).to.deep.equal([]);
     expect((await scratch.open(path)).opened.recovered.entries).to.deep.equal([]);
   });
 });

@@ -3,11 +3,11 @@ import { dirname, join } from 'node:path';
 import { expect } from 'chai';
 import { withWindowsRules } from '../../../sim/windows-rules.ts';
 import { type FileSystem, REAL_FILE_SYSTEM, withSharingRetries } from '../../../src/disk/file-system.ts';
-import { systemError } from './journal-faults.ts';
-import { type Bench, Scratch, segments } from './journal-kit.ts';
-import { compact, keyedEntries, snapshotsIn, stateOf } from './snapshot-kit.ts';
+import { systemError } from './faulty-disk.ts';
+import { segments, TempJournals, type TestJournal } from './journal-helpers.ts';
+import { compact, keyedEntries, snapshotsIn, stateOf } from './snapshot-helpers.ts';
 
-const scratch = new Scratch();
+const scratch = new TempJournals();
 afterEach(() => scratch.clean());
 
 /** A disk on which a virus scanner opens every closed file. Windows then fails two calls for that file. */
@@ -43,7 +43,7 @@ function scannedDisk(): FileSystem {
   return { ...REAL_FILE_SYSTEM, ...calls, close };
 }
 
-async function write(bench: Bench, from: number, to: number): Promise<void> {
+async function write(bench: TestJournal, from: number, to: number): Promise<void> {
   for (let at = from; at <= to; at += 5) {
     const vote = { term: at, votedFor: 'n1' };
     await bench.durable(bench.write({ vote, entries: keyedEntries(at, at + 4), commit: at + 4 }));

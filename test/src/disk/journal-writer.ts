@@ -2,8 +2,8 @@ import { writeSync } from 'node:fs';
 import { REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
 import { openJournal } from '../../../src/disk/journal-open.ts';
 import type { StorageListener } from '../../../src/ports/storage.ts';
-import { FaultyDisk } from './journal-faults.ts';
-import { entries } from './journal-kit.ts';
+import { FaultyDisk } from './faulty-disk.ts';
+import { entries } from './journal-helpers.ts';
 
 // A process for tests to kill and trace. It writes batches, endlessly or up to a given count, after the entries that it
 // finds, and prints what is durable as soon as it knows. If it is given a failure, the first sync of the log fails with

@@ -3,9 +3,9 @@ import { expect } from 'chai';
 import { DataDirectory } from '../../../src/disk/data-directory.ts';
 import { REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
 import { salvage } from '../../../src/disk/salvage.ts';
-import { contents, entries, Scratch, segments, texts } from './journal-kit.ts';
+import { contents, entries, segments, summarize, TempJournals } from './journal-helpers.ts';
 
-const scratch = new Scratch();
+const scratch = new TempJournals();
 afterEach(() => scratch.clean());
 
 /** A stopped node with three segments of three entries, and a commit index after each three. */
@@ -24,12 +24,12 @@ function leftOf(path: string) {
   const before = contents(path);
   const { replay, loss, term, end } = salvage(REAL_FILE_SYSTEM, new DataDirectory(REAL_FILE_SYSTEM, path));
   expect(contents(path)).to.deep.equal(before);
-  return { entries: texts(replay.entries), lost: loss?.last, commit: loss?.commit, term, end };
+  return { entries: summarize(replay.entries), lost: loss?.last, commit: loss?.commit, term, end };
 }
 
 describe('recovering the entries of a corrupt log', () => {
   it('an intact log is recovered completely', async () => {
-    const all = { entries: texts(entries(1, 9)), lost: undefined, commit: undefined, term: 3, end: 9 };
+    const all = { entries: summarize(entries(1, 9)), lost: undefined, commit: undefined, term: 3, end: 9 };
     expect(leftOf(await stopped())).to.deep.equal(all);
   });
 
@@ -45,7 +45,7 @@ describe('recovering the entries of a corrupt log', () => {
       const second = bytes.indexOf('\n') + 1;
       bytes.fill(0, second, second + 20);
       writeFileSync(segment, bytes);
-      const left = { entries: texts(entries(1, last)), lost: 9, commit: 7, term: 3, end: 9 };
+      const left = { entries: summarize(entries(1, last)), lost: 9, commit: 7, term: 3, end: 9 };
       expect(leftOf(path)).to.deep.equal(left);
     });
   }
@@ -53,7 +53,7 @@ describe('recovering the entries of a corrupt log', () => {
   it('recovery keeps the entries before a missing segment', async () => {
     const path = await stopped();
     rmSync(segments(path)[1] ?? '');
-    expect(leftOf(path)).to.deep.include({ entries: texts(entries(1, 3)), lost: 9, end: 9 });
+    expect(leftOf(path)).to.deep.include({ entries: summarize(entries(1, 3)), lost: 9, end: 9 });
   });
 
   it('corruption within the last write is known to affect no committed entry', async () => {
@@ -67,7 +67,7 @@ describe('recovering the entries of a corrupt log', () => {
     const bytes = readFileSync(segment);
     bytes.fill(0, bytes.indexOf('"/4"'), bytes.indexOf('"/6"'));
     writeFileSync(segment, bytes);
-    expect(leftOf(path)).to.deep.include({ entries: texts(entries(1, 3)), lost: 9, commit: 3 });
+    expect(leftOf(path)).to.deep.include({ entries: summarize(entries(1, 3)), lost: 9, commit: 3 });
   });
 
   it('no entry can be recovered if the beginning of the log is missing', async () => {

@@ -4,11 +4,11 @@ import { expect } from 'chai';
 import type { Position } from '../../../src/raft/log.ts';
 import { Random } from '../../../tools/shared/random.ts';
 import { RUNS_LONG_TESTS } from '../../shared/long.ts';
-import { FaultyDisk } from './journal-faults.ts';
-import { Bench, Scratch, turn } from './journal-kit.ts';
-import { compact, keyedEntries, stateAt, stateOf, termOfEntry, writeSnapshot } from './snapshot-kit.ts';
+import { FaultyDisk } from './faulty-disk.ts';
+import { flushCallbacks, TempJournals, TestJournal } from './journal-helpers.ts';
+import { compact, keyedEntries, stateAt, stateOf, termOfEntry, writeSnapshot } from './snapshot-helpers.ts';
 
-const scratch = new Scratch();
+const scratch = new TempJournals();
 afterEach(() => scratch.clean());
 
 /** The power failed before the awaited event. */
@@ -22,10 +22,10 @@ interface Promised {
 /** One run of a node on a disk that loses power after a given number of calls. */
 class Incarnation {
   readonly promised: Promised = { index: 0 };
-  readonly #bench: Bench;
+  readonly #bench: TestJournal;
   readonly #lines: ReadonlyMap<string, { readonly lines: readonly string[]; readonly hash: string }>;
 
-  constructor(bench: Bench, lines: Incarnation['linesOf']) {
+  constructor(bench: TestJournal, lines: Incarnation['linesOf']) {
     this.#bench = bench;
     this.#lines = lines;
   }
@@ -48,7 +48,7 @@ class Incarnation {
     );
     while (result === undefined) {
       if (this.#bench.fatal.length > 0 || thrown !== undefined) throw GONE;
-      await turn();
+      await flushCallbacks();
     }
     return result.value;
   }
@@ -84,7 +84,7 @@ class Incarnation {
     );
     snapshots.promote(extent, false);
     if (fits) this.#bench.storage.compact(position);
-    const mark = this.#bench.write(fits ? { commit: index } : { begins: position, commit: index });
+    const mark = this.#bench.write(fits ? { commit: index } : { resetTo: position, commit: index });
     snapshots.prune([]);
     await this.#unlessGone(this.#bench.durable(mark));
     this.promised.index = index;
@@ -131,7 +131,7 @@ describe('snapshots: power loss between any two disk operations', () => {
   async function crashAfter(calls: number): Promise<boolean> {
     const path = scratch.directory();
     const disk = new FaultyDisk();
-    const bench = Bench.doomed(path, { files: disk, segmentBytes: 700 });
+    const bench = TestJournal.openUnlocked(path, { files: disk, segmentBytes: 700 });
     disk.callsLeft = calls;
     const incarnation = new Incarnation(bench, lines);
     let isOver = true;
@@ -147,7 +147,7 @@ describe('snapshots: power loss between any two disk operations', () => {
       // Real syncs are unnecessary here, and there are hundreds of these copies.
       const reader = new FaultyDisk();
       check(
-        Bench.doomed(next, { files: reader, segmentBytes: 700 }),
+        TestJournal.openUnlocked(next, { files: reader, segmentBytes: 700 }),
         incarnation.promised,
         `after ${calls} calls`,
       );
@@ -159,7 +159,7 @@ describe('snapshots: power loss between any two disk operations', () => {
     return isOver;
   }
 
-  function check(bench: Bench, promised: Promised, context: string): void {
+  function check(bench: TestJournal, promised: Promised, context: string): void {
     const { recovered } = bench.opened;
     const last = Math.max(recovered.entries.at(-1)?.index ?? 0, recovered.snapshot?.index ?? 0);
     expect(last, `${context}: promised entries are gone`).to.be.at.least(promised.index);

@@ -8,32 +8,40 @@ import { State } from '../../../src/raft/state.ts';
 import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { serializeStore } from '../../../src/state/image.ts';
 import { Store } from '../../../src/state/store.ts';
-import { FaultyDisk } from './journal-faults.ts';
-import { type Bench, type BenchOptions, contents, Scratch, segments, texts, turn } from './journal-kit.ts';
+import { FaultyDisk } from './faulty-disk.ts';
+import {
+  contents,
+  flushCallbacks,
+  segments,
+  summarize,
+  TempJournals,
+  type TestJournal,
+  type TestJournalOptions,
+} from './journal-helpers.ts';
 import {
   compact,
-  flip,
+  corruptByte,
   keyedEntries,
   MEMBERS,
   snapshotsIn,
   stateAt,
   stateOf,
   writeSnapshot,
-} from './snapshot-kit.ts';
+} from './snapshot-helpers.ts';
 
-const scratch = new Scratch();
+const scratch = new TempJournals();
 afterEach(() => scratch.clean());
 
 const vote = { term: 1, votedFor: 'n1' };
 
 /** Writes and commits entries one by one, which produces small segments. */
-async function fill(bench: Bench, from: number, to: number): Promise<void> {
+async function fill(bench: TestJournal, from: number, to: number): Promise<void> {
   for (const entry of keyedEntries(from, to)) bench.write({ entries: [entry] });
   await bench.durable(bench.write({ commit: to }));
 }
 
 /** A directory with snapshots of 30 and of 60, and a log up to 70. */
-async function twoSnapshots(options: BenchOptions = {}): Promise<string> {
+async function twoSnapshots(options: TestJournalOptions = {}): Promise<string> {
   const path = scratch.directory();
   const bench = await scratch.open(path, { segmentBytes: 400, ...options });
   await bench.durable(bench.write({ vote }));
@@ -83,7 +91,7 @@ describe('snapshot files', () => {
     expect(state.hash).to.equal(stateAt(60).hash);
     expect(recovered.snapshot).to.deep.equal({ index: 60, term: 1 });
     expect(recovered.base).to.deep.equal({ index: 58, term: 1 });
-    expect(texts(recovered.entries)).to.deep.equal(texts(keyedEntries(59, 70)));
+    expect(summarize(recovered.entries)).to.deep.equal(summarize(keyedEntries(59, 70)));
     expect(bench.storage.extent).to.include({ first: 59, last: 70 });
     expect(stateOf(bench).hash).to.equal(stateAt(70).hash);
     expect(bench.storage.snapshots.latest).to.include({ index: 60, term: 1 });
@@ -120,7 +128,7 @@ describe('snapshot files', () => {
     for (let offset = 0; offset < file.length; offset += 499) {
       const path = await twoSnapshots();
       const broken = join(path, 'snapshots', '60-1.ndjson');
-      flip(broken, offset);
+      corruptByte(broken, offset);
       const corrupt = readFileSync(broken);
       const bench = await scratch.open(path, { segmentBytes: 400 });
       expect(bench.opened.recovered.snapshot, `byte ${offset}`).to.deep.equal({ index: 30, term: 1 });
@@ -159,8 +167,8 @@ describe('snapshot files', () => {
   it('a node does not start if no snapshot is intact and the log does not reach back far enough', async () => {
     const path = await twoSnapshots();
     const newest = join(path, 'snapshots', '60-1.ndjson');
-    flip(newest, 300);
-    flip(join(path, 'snapshots', '30-1.ndjson'), 300);
+    corruptByte(newest, 300);
+    corruptByte(join(path, 'snapshots', '30-1.ndjson'), 300);
     const before = contents(path);
     const error = await failure(scratch.open(path));
     expect(error.file).to.equal(newest);
@@ -201,11 +209,11 @@ describe('snapshot files', () => {
     const bench = await scratch.open(path, { files: disk });
     bench.write({ vote });
     await fill(bench, 1, 30);
-    disk.room = 300;
+    disk.freeBytes = 300;
     expect(await writeSnapshot(bench, { index: 30, term: 1 })).to.equal(undefined);
     expect(snapshotsIn(path)).to.deep.equal([]);
     expect(bench.warnings).to.have.length(1);
-    disk.room = Number.POSITIVE_INFINITY;
+    disk.freeBytes = Number.POSITIVE_INFINITY;
     await fill(bench, 31, 40);
     await compact(bench, { index: 40, term: 1 });
     expect(snapshotsIn(path)).to.deep.equal(['40-1.ndjson']);
@@ -224,9 +232,9 @@ describe('snapshot files', () => {
       void compact(bench, { index: 30, term: 1 }).then(() => {
         isDone = true;
       });
-      while (bench.fatal.length === 0) await turn();
+      while (bench.fatal.length === 0) await flushCallbacks();
       expect(bench.fatal[0]?.message, call).to.include('EIO');
-      await turn();
+      await flushCallbacks();
       expect(isDone, call).to.equal(false);
       expect(segments(path)).to.have.length(1);
     }
@@ -243,7 +251,7 @@ describe('snapshot files', () => {
     });
     await bench.close();
     expect(snapshotsIn(path)).to.deep.equal([]);
-    await turn();
+    await flushCallbacks();
     expect(isReported).to.equal(true);
     const again = await scratch.open(path);
     await compact(again, { index: 30, term: 1 });
@@ -314,7 +322,7 @@ describe('snapshots received from the leader', () => {
     return { lines: text.trimEnd().split('\n'), hash: extent.hash };
   }
 
-  async function receive(bench: Bench, index: number, term = 1): Promise<void> {
+  async function receive(bench: TestJournal, index: number, term = 1): Promise<void> {
     const { lines, hash } = await linesOf(index, term);
     const { snapshots } = bench.storage;
     const incoming = snapshots.receive({ index, term }, hash);
@@ -333,7 +341,7 @@ describe('snapshots received from the leader', () => {
     await bench.durable(bench.write({ vote }));
     await fill(bench, 1, 20);
     await receive(bench, 50);
-    await bench.durable(bench.write({ begins: { index: 50, term: 1 }, commit: 50 }));
+    await bench.durable(bench.write({ resetTo: { index: 50, term: 1 }, commit: 50 }));
     await fill(bench, 51, 60);
     expect(bench.storage.extent).to.include({ first: 51, last: 60 });
     await bench.close();
@@ -364,8 +372,8 @@ describe('snapshots received from the leader', () => {
     const snapshot = { index: 30, term: 2 };
     await receive(bench, snapshot.index, snapshot.term);
     if (state.restore(snapshot, MEMBERS)) bench.storage.compact(snapshot);
-    const { begins, entries, commit = 0 } = state.ready();
-    await bench.durable(bench.write({ ...(begins && { begins }), entries, commit }));
+    const { resetTo, entries, commit = 0 } = state.ready();
+    await bench.durable(bench.write({ ...(resetTo && { resetTo }), entries, commit }));
     expect(bench.storage.extent).to.include({ first: 31, last: 40 });
     await bench.close();
     const again = await scratch.open(path);
@@ -451,7 +459,7 @@ describe('snapshots received from the leader', () => {
       expect(incoming?.loaded?.state.size).to.equal(40);
       const isSynced = () =>
         disk.calls.some(call => call.startsWith('fdatasync') && call.includes('incoming'));
-      while (failures.length === 0 ? !isSynced() : bench.fatal.length === 0) await turn();
+      while (failures.length === 0 ? !isSynced() : bench.fatal.length === 0) await flushCallbacks();
     }
   });
 });

@@ -10,7 +10,7 @@ import { methodOf } from '../../shared/grpc-client.ts';
 import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
-import { framed, openCall, replySize, SmallNode, stringFields } from '../../shared/small-node.ts';
+import { framed, openCall, replySize, SmallHeapNode, stringFields } from '../../shared/small-heap-node.ts';
 
 const VALUE = 'v'.repeat(900_000);
 const PUT = '/etcdserverpb.KV/Put';
@@ -21,7 +21,7 @@ const basic = (user: string, password = user): string =>
 
 describe('unauthenticated clients', function () {
   this.timeout(60_000);
-  let node: SmallNode;
+  let node: SmallHeapNode;
 
   async function logIn(user: string): Promise<LineClient> {
     const client = await node.lines();
@@ -41,7 +41,7 @@ describe('unauthenticated clients', function () {
   }
 
   before(async () => {
-    node = await SmallNode.start();
+    node = await SmallHeapNode.start();
     const client = await node.lines();
     await client.request({ op: 'set-user', user: 'root', hash: cheapHash('root'), all: true });
     await client.request({ op: 'auth', user: 'root', password: 'root' });
@@ -145,7 +145,7 @@ describe('unauthenticated clients', function () {
       await addUser('victim');
       const { token } = (await (await authenticate('victim', 'victim')).json()) as { token: string };
       const { path, requestSerialize } = methodOf('Get').definition;
-      const get = (session: ReturnType<SmallNode['http2']>) =>
+      const get = (session: ReturnType<SmallHeapNode['http2']>) =>
         replySize(
           openCall(session, path, { authorization: basic('victim') }).end(
             framed(requestSerialize({ key: '/b' })),

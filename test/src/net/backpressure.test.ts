@@ -10,9 +10,9 @@ import {
   framed,
   openCall,
   replySize,
-  SmallNode,
+  SmallHeapNode,
   stringFields,
-} from '../../shared/small-node.ts';
+} from '../../shared/small-heap-node.ts';
 
 const VALUE = 'v'.repeat(900_000);
 const KEYS = 11;
@@ -24,7 +24,7 @@ const times = <Item>(count: number, make: (n: number) => Item): Item[] =>
   Array.from({ length: count }, (_, n) => make(n));
 const base64 = (text: string): string => Buffer.from(text).toString('base64');
 
-async function fill(node: SmallNode): Promise<void> {
+async function fill(node: SmallHeapNode): Promise<void> {
   const client = await node.lines();
   for (let n = 0; n < KEYS; n += 1)
     expect((await client.request({ op: 'set', key: `/big/${n}`, value: VALUE }, DEADLINE_MS)).ok).to.equal(
@@ -42,10 +42,10 @@ function receive(socket: Socket, bytes: number): Promise<number> {
 
 describe('backpressure for large replies', function () {
   this.timeout(300_000);
-  let node: SmallNode;
+  let node: SmallHeapNode;
 
   before(async () => {
-    node = await SmallNode.start();
+    node = await SmallHeapNode.start();
     await fill(node);
   });
   afterEach(async () => {
@@ -134,12 +134,12 @@ describe('backpressure for large replies', function () {
   });
 
   long.it('a follower forwards transactions only as fast as their replies are read', async () => {
-    const nodes = await SmallNode.startCluster(3);
+    const nodes = await SmallHeapNode.startCluster(3);
     try {
       const statuses = await Promise.all(
         nodes.map(each => LineClient.request(each.address('lines'), 'status')),
       );
-      const follower = nodes[statuses.findIndex(({ role }) => role === 'follower')] as SmallNode;
+      const follower = nodes[statuses.findIndex(({ role }) => role === 'follower')] as SmallHeapNode;
       await fill(follower);
       await LineClient.request(follower.address('lines'), { op: 'get', key: '/big/0' });
       const line = '{"op":"txn","timeout":60000,"then":[{"op":"get","key":"/big/0"}]}\n';

@@ -9,7 +9,7 @@ import { parseAddress } from '../../../src/wire/address.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
 import { eventually, timeoutFactor } from '../../shared/cluster.ts';
-import { issueCertificate } from '../../shared/issuer.ts';
+import { issueCertificate } from '../../shared/issue-certificate.ts';
 import { startNode } from '../../shared/nodes.ts';
 
 describe('TLS', () => {

@@ -87,7 +87,7 @@ async function overGrpc(address: string, user?: string, password = user): Promis
       const method = METHODS.find(each => each.op === op);
       if (method === undefined) throw new Error(`gRPC has no ${op}`);
       const { name, definition, reply: shape } = method;
-      if (!definition.responseStream) return (await client.ask(name, fields, {}, metadata)).reply;
+      if (!definition.responseStream) return (await client.call(name, fields, {}, metadata)).reply;
       const stream = client.stream(name, fields, metadata);
       return new Promise(resolve => {
         stream.on('data', (message: Message) => {
@@ -172,10 +172,10 @@ describe('access control on every interface', function () {
     try {
       const security = certificates.security('n3', { clientAuth, isOptional: true });
       await own.start('n3', { security });
-      await own.ask('n3', { op: 'init', nodes: { n3: own.address('n3') } });
+      await own.request('n3', { op: 'init', nodes: { n3: own.address('n3') } });
       await own.leader('n3');
       const must = async (request: AnyRequest) =>
-        eventually(JSON.stringify(request), async () => (await own.ask('n3', request)).ok === true);
+        eventually(JSON.stringify(request), async () => (await own.request('n3', request)).ok === true);
       await must({ op: 'set-user', user: 'admin', hash: cheapHash('admin'), all: true });
       await must({ op: 'access', on: true });
       const replies: Reply[] = [];

@@ -80,7 +80,7 @@ describe('bootstrapping a cluster with --nodes', function () {
     const address = await freeAddress();
     const more = [...nodes, { id: 'n4', address }];
     await cluster.start('n4', { nodes: more, listen: parseAddress(address), timing: SLOW_ELECTIONS });
-    const { error } = await cluster.ask('n4', { op: 'get', key: '/a', timeout: 60_000 });
+    const { error } = await cluster.request('n4', { op: 'get', key: '/a', timeout: 60_000 });
     expect(error).to.include({ code: 'NOT_INITIALISED', definite: true, retry: true });
     expect(error?.message).to.contain('add it with raftline add-learner --node n4=');
   });
@@ -88,16 +88,16 @@ describe('bootstrapping a cluster with --nodes', function () {
   long.it('init --force bootstraps a cluster without a missing node, which can join later', async () => {
     await start('n1');
     await start('n2');
-    const rejected = await cluster.ask('n1', { op: 'init', nodes: list() });
+    const rejected = await cluster.request('n1', { op: 'init', nodes: list() });
     expect(rejected.error).to.include({ code: 'NODE_UNREACHABLE', definite: true });
-    const bootstrapped = await cluster.ask('n1', { op: 'init', nodes: list(), force: true });
+    const bootstrapped = await cluster.request('n1', { op: 'init', nodes: list(), force: true });
     expect(bootstrapped.ok, JSON.stringify(bootstrapped)).to.equal(true);
     await Promise.all(['n1', 'n2'].map(isMember));
     expect(await cluster.set('n1', '/a', '1')).to.include({ ok: true });
     await start('n3');
     await isMember('n3');
     expect(await votersAt('n3')).to.equal(3);
-    await cluster.agree('n1', 'n2', 'n3');
+    await cluster.waitForEqualState('n1', 'n2', 'n3');
   });
 
   long.it(
@@ -116,11 +116,11 @@ describe('bootstrapping a cluster with --nodes', function () {
       await eventually('n3 says why it waits', async () =>
         /since n1, n2 lost the data of an earlier one/.test((await cluster.status('n3')).notice),
       );
-      const rejected = await cluster.ask('n3', { op: 'init', nodes: list() });
+      const rejected = await cluster.request('n3', { op: 'init', nodes: list() });
       expect(rejected.error).to.include({ code: 'CLUSTER_MISMATCH', definite: true });
       for (const id of ['n1', 'n2', 'n3'])
         expect(await cluster.status(id)).to.include({ role: 'uninitialised' });
-      expect((await cluster.ask('n3', { op: 'init', nodes: list(), force: true })).ok).to.equal(true);
+      expect((await cluster.request('n3', { op: 'init', nodes: list(), force: true })).ok).to.equal(true);
       await Promise.all(['n1', 'n2', 'n3'].map(isMember));
     },
   );
@@ -129,14 +129,14 @@ describe('bootstrapping a cluster with --nodes', function () {
     await Promise.all(['n1', 'n2', 'n3'].map(id => start(id)));
     await Promise.all(['n1', 'n2', 'n3'].map(isMember));
     await cluster.set('n1', '/a', '1');
-    await cluster.agree('n1', 'n2', 'n3');
+    await cluster.waitForEqualState('n1', 'n2', 'n3');
     for (const id of ['n2', 'n3']) {
       await cluster.stop(id);
       cluster.wipe(id);
     }
     // Without --nodes, they wait for init.
     for (const id of ['n2', 'n3']) await cluster.start(id, { listen: listenOf(id) });
-    const { error } = await cluster.ask('n2', { op: 'init', nodes: list(), force: true });
+    const { error } = await cluster.request('n2', { op: 'init', nodes: list(), force: true });
     expect(error).to.include({ code: 'ALREADY_INITIALISED', definite: true });
     expect(error?.message).to.match(/n1 .* has data of this cluster/);
     expect(await cluster.status('n3')).to.include({ role: 'uninitialised' });

@@ -9,7 +9,7 @@ import { long } from '../../shared/long.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { runInProcess } from '../../shared/program.ts';
 import { skip } from '../../shared/skip.ts';
-import { contents, segments } from '../disk/journal-kit.ts';
+import { contents, segments } from '../disk/journal-helpers.ts';
 
 /** Fills the log of a stopped node with NULs from the entry of one key up to that of another. Returns the position. */
 function hole(data: string, from: number, to: number): string {

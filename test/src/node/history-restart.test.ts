@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { freePort } from '../../../tools/shared/free-ports.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
-import { withFolder, withNode } from '../../released/release.ts';
+import { withNode, withTempDirectory } from '../../released/release.ts';
 import { connectedLeader, eventually, startCluster } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { PROGRAM, raftline } from '../../shared/program.ts';
@@ -62,7 +62,7 @@ describe('the history of real nodes', function () {
 
   for (const release of ['0.2.0', '0.3.0']) {
     long.it(`a snapshot and a restart keep the history in a data directory from ${release}`, () =>
-      withFolder(async directory => {
+      withTempDirectory(async directory => {
         const data = join(directory, 'n1');
         cpSync(join(RELEASES, release, 'data'), data, { recursive: true });
         const flags = ['--listen', '127.0.0.1:0'];
@@ -83,7 +83,7 @@ describe('the history of real nodes', function () {
   }
 
   long.it('an installed snapshot and a restored backup have the whole history', () =>
-    withFolder(async directory => {
+    withTempDirectory(async directory => {
       const cluster = await startCluster({ nodes: 3, data: join(directory, 'cluster') });
       const backup = join(directory, 'backup.ndjson');
       try {

@@ -7,7 +7,7 @@ import { DIST_DIR, makeVariant, NEXT_VERSION_PATCHES } from '../../../sim/varian
 import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { eventually, requesterFor, retryUntilFinal, startCluster } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
-import { contents } from '../disk/journal-kit.ts';
+import { contents } from '../disk/journal-helpers.ts';
 
 const PUT = { op: 'put', key: '/new', value: 'by a new operation' };
 

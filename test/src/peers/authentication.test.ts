@@ -145,7 +145,7 @@ describe('peer authentication', () => {
         await Promise.all(
           fields.flatMap(field => ['{"toString":1,"valueOf":1}', deep].map(content => send(field, content))),
         );
-        expect(await cluster.ask('n1', { op: 'ping' })).to.include({ ok: true });
+        expect(await cluster.request('n1', { op: 'ping' })).to.include({ ok: true });
       } finally {
         await cluster.close();
       }
@@ -208,7 +208,7 @@ describe('peer authentication', () => {
 
         it('nodes with certificates form a cluster, and forward requests', async () => {
           for (const id of IDS) expect(await cluster.set(id, `/${id}`, '1')).to.include({ ok: true });
-          await cluster.agree(...IDS);
+          await cluster.waitForEqualState(...IDS);
         });
 
         if (transport === 'grpc') return;
@@ -236,7 +236,7 @@ describe('peer authentication', () => {
 
         it('nodes with a common secret form a cluster, and forward requests', async () => {
           for (const id of IDS) expect(await cluster.set(id, `/${id}`, '1')).to.include({ ok: true });
-          await cluster.agree(...IDS);
+          await cluster.waitForEqualState(...IDS);
         });
 
         if (transport === 'grpc') return;
@@ -321,7 +321,7 @@ describe('peer authentication', () => {
                 expect(await cluster.set(leader, '/count', String(count)), `step ${step}, ${id}`).to.include({
                   ok: true,
                 });
-                await cluster.agree(...IDS);
+                await cluster.waitForEqualState(...IDS);
               }
             }
           } finally {

@@ -7,7 +7,7 @@ import { encodeFrame, FrameReader, frameText } from '../../../src/peers/frames.t
 import type { Entry } from '../../../src/raft/log.ts';
 import type { AppendEntries } from '../../../src/raft/messages.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
-import { entry, texts } from '../disk/journal-kit.ts';
+import { entry, summarize } from '../disk/journal-helpers.ts';
 
 const APPEND = { type: 'append', term: 1, prevIndex: 0, prevTerm: 0, commit: 0 };
 const INSTALL = { type: 'install', term: 1, lastIndex: 1, lastTerm: 1, offset: 0, bytes: 9, hash: 'x' };
@@ -39,7 +39,9 @@ describe('the peer message codec', () => {
     const text = Buffer.concat(chunks).toString();
     expect(text).to.equal(`${frameText(frame)}\n`);
     const [, ...lines] = text.trimEnd().split('\n');
-    expect(texts((raftCodec.decode(APPEND, lines) as AppendEntries).entries)).to.deep.equal(texts(entries));
+    expect(summarize((raftCodec.decode(APPEND, lines) as AppendEntries).entries)).to.deep.equal(
+      summarize(entries),
+    );
   });
 
   it('entries arrive as they were sent, in packets of any size, whatever their content', () =>

@@ -7,11 +7,11 @@ import { raftCodec } from '../../../src/peers/codec.ts';
 import { systemClock } from '../../../src/ports/clock.ts';
 import { Raft } from '../../../stages/8-membership/raft.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { FaultyDisk } from '../disk/journal-faults.ts';
-import { Scratch } from '../disk/journal-kit.ts';
+import { FaultyDisk } from '../disk/faulty-disk.ts';
+import { TempJournals } from '../disk/journal-helpers.ts';
 
 describe('stage 8: the first handshake between two nodes', () => {
-  const scratch = new Scratch();
+  const scratch = new TempJournals();
   let node: RaftNode;
   let disk: FaultyDisk;
   let path: string;
@@ -56,15 +56,15 @@ describe('stage 8: the first handshake between two nodes', () => {
   const isWritten = () => readFileSync(join(path, 'node.json'), 'utf8').includes('"two"');
   const cause = {
     'the disk is full': () => {
-      disk.room = 10;
+      disk.freeBytes = 10;
     },
     'no file descriptor is free': () => {
-      disk.mostOpen = disk.descriptors;
+      disk.maxOpenFiles = disk.descriptors;
     },
   };
   const relieve = () => {
-    disk.room = Number.POSITIVE_INFINITY;
-    disk.mostOpen = Number.POSITIVE_INFINITY;
+    disk.freeBytes = Number.POSITIVE_INFINITY;
+    disk.maxOpenFiles = Number.POSITIVE_INFINITY;
   };
 
   for (const [description, code] of [
@@ -99,7 +99,7 @@ describe('stage 8: the first handshake between two nodes', () => {
   it('status reports a full disk for as long as it is full', async () => {
     node.startCluster([{ id: 'n1', address: '127.0.0.1:7001' }]);
     expect(node.status.notice).to.equal(undefined);
-    disk.room = 0; // it has yet to vote for itself
+    disk.freeBytes = 0; // it has yet to vote for itself
     await eventually('it says so', () => /^n1 accepts no writes, since its disk is full/.test(notice()));
     relieve();
     await eventually('it says so no more', () => notice() === '');

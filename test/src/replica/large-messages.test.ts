@@ -52,7 +52,7 @@ for (const transport of ['lines', 'grpc'] as const) {
     let leader: string;
     let follower: string;
     const write = async (request: object) => {
-      const reply = await retryUntilFinal((id, each) => cluster.ask(id, each), leader, request);
+      const reply = await retryUntilFinal((id, each) => cluster.request(id, each), leader, request);
       expect(reply.error).to.equal(undefined);
     };
 
@@ -71,7 +71,7 @@ for (const transport of ['lines', 'grpc'] as const) {
         for (let count = 0; count < 30; count += 1)
           await write({ op: 'set', key: `/k${count}`, value: '1', if: { key: '/config', value } });
         await cluster.start(follower, { transport, timing: TIMING });
-        await cluster.agree(...ids);
+        await cluster.waitForEqualState(...ids);
       });
     }
 

@@ -156,7 +156,7 @@ describe('the user of a write, from the client to the history', function () {
   }
 
   it('a write has the user of its connection, whichever node received it', async () => {
-    await cluster.ask(leader, { op: 'set-user', user: 'ann', hash: cheapHash('ann'), all: true });
+    await cluster.request(leader, { op: 'set-user', user: 'ann', hash: cheapHash('ann'), all: true });
     const login = { op: 'auth', user: 'ann', password: 'ann' };
     const set = { op: 'set', key: '/a', value: 'x' };
     await ask(leader, 'admin', set);

@@ -7,7 +7,7 @@ import {
   parsePrivateKey,
   trustChain,
 } from '../../../src/wire/pem.ts';
-import { issueCertificate } from '../../shared/issuer.ts';
+import { issueCertificate } from '../../shared/issue-certificate.ts';
 
 type Issued = Awaited<ReturnType<typeof issueCertificate>>;
 

@@ -190,7 +190,7 @@ describe('the same requests over gRPC and the line protocol', function () {
     const node = await startNode(stage, { nodes, data, listen, transport: 'grpc' });
     const client = new GrpcClient(node.address);
     try {
-      await eventually('it leads', async () => (await client.ask('Hello')).reply.role === 'leader');
+      await eventually('it leads', async () => (await client.call('Hello')).reply.role === 'leader');
       const answered: unknown[] = [];
       for (const [op, fields] of SESSION) answered.push(await calledFor(client, op, fields as Fields));
       answers.set('calls', answered);
@@ -204,7 +204,7 @@ describe('the same requests over gRPC and the line protocol', function () {
   async function calledFor(client: GrpcClient, op: string, fields: Fields): Promise<unknown> {
     const method = METHODS.find(each => each.op === op);
     if (method === undefined || !canExpress(method, fields)) return undefined;
-    const { reply } = await client.ask(method.name, fields);
+    const { reply } = await client.call(method.name, fields);
     const { error } = reply;
     if (error !== undefined) return steady({ error });
     const { [fields.values === true ? 'keys' : 'entries']: _unset, ...rest } = reply;

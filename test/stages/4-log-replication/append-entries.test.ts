@@ -13,7 +13,7 @@ const AFTER_SNAPSHOT = { base: { index: 5, term: 1 }, vote: { term: 1, votedFor:
 /** A leader that has sent its first probes. */
 function leader(entries: number, changes: Partial<InitialState> = {}): ScriptedNode<Raft> {
   const node = new ScriptedNode(new Raft({ ...initialState(Array(entries).fill(1)), ...changes }, 'n1'));
-  node.turn();
+  node.runReady();
   return node;
 }
 
@@ -27,7 +27,7 @@ describe('stage 4: the consistency check of AppendEntries (§5.3)', () => {
   ): Message[] {
     const replication = new Replication(state, { hasFixedLeader: false });
     replication.step('n2', { type: 'append', term: state.term, entries: [], commit: 0, ...append });
-    return state.ready().answers.map(({ message }) => message);
+    return state.ready().messagesAfterSync.map(({ message }) => message);
   }
 
   it('a follower rejects an empty AppendEntries whose previous entry has another term, and commits nothing', () => {
@@ -109,7 +109,7 @@ describe('stage 4: entries that the leader has only on its disk', () => {
   function leaderWithout(evicted: number): ScriptedNode<Raft> {
     const node = leader(5_000);
     node.acknowledge('n3');
-    node.turn();
+    node.runReady();
     node.state.log.shrinkCache(evicted, 0);
     return node;
   }

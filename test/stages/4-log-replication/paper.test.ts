@@ -44,7 +44,7 @@ class Server {
   }
 
   answer(): Message | undefined {
-    const { mark, answers } = this.state.ready();
+    const { mark, messagesAfterSync: answers } = this.state.ready();
     this.state.onDurable(mark);
     return answers[0]?.message;
   }
@@ -162,7 +162,7 @@ describe('stage 4: the Raft paper’s rules for followers', () => {
       commit: 0,
     } as const;
     server.replication.step('n2', append);
-    const { messages, answers, entries } = server.state.ready();
+    const { messages, messagesAfterSync: answers, entries } = server.state.ready();
     expect(messages).to.deep.equal([]);
     expect(entries).to.have.length(1);
     expect(answers).to.have.length(1);
@@ -256,7 +256,7 @@ describe('stage 4: the Raft paper’s rules for leaders', () => {
     const server = new Server([1]).lead();
     server.propose();
     server.replication.broadcast();
-    const { messages, answers, entries } = server.state.ready();
+    const { messages, messagesAfterSync: answers, entries } = server.state.ready();
     expect(messages).to.have.length(2);
     expect(answers).to.have.length(0);
     expect(entries).to.have.length(1);

@@ -64,8 +64,8 @@ describe('stage 4: the invariants of a node', () => {
     const state = new State(initialState());
     const chunk = { lastIndex: 9, lastTerm: 3, offset: 0, piece: [], bytes: 0, hash: '' };
     state.receiveChunk({ type: 'install', term: 3, ...chunk });
-    expect(state.ready().pieces).to.have.length(1);
-    expect(state.ready().pieces).to.have.length(0);
+    expect(state.ready().snapshotChunks).to.have.length(1);
+    expect(state.ready().snapshotChunks).to.have.length(0);
   });
 
   it('a node may have any id, even __proto__', () => {

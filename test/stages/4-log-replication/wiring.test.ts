@@ -16,7 +16,7 @@ for (const { number, make } of RAFT_STAGES) {
     it('a follower never commits by counting replicas, even as the only voter', () => {
       const node = start('n2', initialState([], { voters: ['n1'] }));
       node.receive('n2', { ...append, term: 1, entries });
-      node.turn();
+      node.runReady();
       expect(node.state).to.include({ durableIndex: 1, commitIndex: 0 });
     });
 
@@ -47,7 +47,7 @@ for (const { number, make } of RAFT_STAGES) {
     }
 
     it('a new leader sends its no-op and a heartbeat before the no-op is durable', () => {
-      expect(start('n1').elect().turn('n2')).to.deep.equal([
+      expect(start('n1').elect().runReady('n2')).to.deep.equal([
         {
           ...append,
           term: 1,
@@ -68,14 +68,14 @@ for (const { number, make } of RAFT_STAGES) {
     it('a leader sends TimeoutNow to the target of a transfer', () => {
       const node = start('n1').lead();
       node.raft.election.transferLeadership('n2');
-      expect(node.turn('n2')).to.deep.equal([{ type: 'timeout-now', term: 1 }]);
+      expect(node.runReady('n2')).to.deep.equal([{ type: 'timeout-now', term: 1 }]);
     });
 
     it('a leader that is deposed during a Ready cycle confirms none of that cycle’s reads', () => {
       const node = start('n1', initialState([], { voters: ['n1'] })).lead();
-      node.turn();
+      node.runReady();
       node.raft.heartbeats.requestReadIndex(1);
-      node.depose().turn();
+      node.depose().runReady();
       expect(node.reads).to.deep.equal([]);
     });
   });

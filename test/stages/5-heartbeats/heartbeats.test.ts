@@ -7,7 +7,7 @@ const { electionTicks, heartbeatTicks } = DEFAULT_TIMING;
 
 function start(leader: string, voters = ['n1', 'n2', 'n3']): ScriptedNode<Raft> {
   const node = new ScriptedNode(new Raft(initialState([], { voters }), DEFAULT_TIMING, leader));
-  node.turn();
+  node.runReady();
   return node;
 }
 
@@ -27,7 +27,7 @@ describe('stage 5: what a node learns from heartbeats', () => {
     const node = start('n2');
     node.state.isFull = true;
     node.receive('n2', { type: 'heartbeat', commit: 0, round: 4 });
-    expect(node.turn()).to.deep.equal([{ type: 'heartbeat-answer', term: 1, round: 4, full: true }]);
+    expect(node.runReady()).to.deep.equal([{ type: 'heartbeat-answer', term: 1, round: 4, full: true }]);
   });
 
   it('a leader considers a follower out of memory until a reply omits the flag', () => {
@@ -50,7 +50,7 @@ describe('stage 5: what a node learns from heartbeats', () => {
     node.raft.heartbeats.requestReadIndex(1);
     node.tick(1);
     node.receive('n2', { type: 'heartbeat-answer', round: 1_000 });
-    node.turn();
+    node.runReady();
     expect(node.reads).to.deep.equal([]);
   });
 
@@ -58,11 +58,11 @@ describe('stage 5: what a node learns from heartbeats', () => {
     const node = start('n1', ['n1', 'n2', 'n3', 'n4', 'n5']);
     node.acknowledge('n2');
     node.propose(1);
-    node.turn();
-    node.turn();
+    node.runReady();
+    node.runReady();
     node.propose(1);
-    node.turn();
-    node.turn();
+    node.runReady();
+    node.runReady();
     for (const peer of ['n2', 'n3']) node.receive(peer, { type: 'appended', match: 1 });
     expect(node.state.commitIndex).to.equal(1);
     expect(node.sent('append', 'n2')).to.deep.equal([]);

@@ -17,7 +17,7 @@ describe('stage 6: votes and terms', () => {
     const node = start(initialState([], { term: 5 }));
     node.receive('n2', { type: 'append', term: 4, prevIndex: 0, prevTerm: 0, entries: [], commit: 0 });
     node.receive('n2', { ...HEARTBEAT, term: 4 });
-    expect(node.turn().map(({ type }) => type)).to.deep.equal(['append-refused', 'heartbeat-answer']);
+    expect(node.runReady().map(({ type }) => type)).to.deep.equal(['append-refused', 'heartbeat-answer']);
   });
 
   it('a granted vote from a later term elects nobody, and its term is adopted (§5.1)', () => {
@@ -50,7 +50,7 @@ describe('stage 6: votes and terms', () => {
   it('a follower without a leader sends no ReadIndex request', () => {
     const node = start();
     node.raft.heartbeats.requestReadIndex(1);
-    expect(node.turn()).to.deep.equal([]);
+    expect(node.runReady()).to.deep.equal([]);
   });
 });
 
@@ -99,7 +99,7 @@ describe('stage 6: leader state is reset between terms', () => {
   it('a re-elected leader confirms no read from its earlier term', () => {
     const node = start().lead();
     node.raft.heartbeats.requestReadIndex(1);
-    node.turn();
+    node.runReady();
     node.receive('n3', { type: 'read-index', number: 2 });
     node.depose().lead();
     node.receive('n2', { type: 'heartbeat-answer', round: 1_000 });
@@ -121,7 +121,7 @@ describe('stage 6: leader state is reset between terms', () => {
     const node = start(initialState([], { voters: ['n1', 'n2', 'n3', 'n4', 'n5'] })).lead();
     node.propose();
     node.raft.election.transferLeadership('n2');
-    node.turn();
+    node.runReady();
     node.acknowledge('n2');
     expect(node.sent('timeout-now')).to.have.length(0);
     node.acknowledge('n3');

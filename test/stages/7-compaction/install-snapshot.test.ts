@@ -9,7 +9,7 @@ type Node = ScriptedNode<Raft7 | Raft8>;
 
 const WINDOW_BYTES = 4 * 1_048_576;
 const MAX_RETRIES = 20;
-const HOLD_NOTHING = { least: 0, isHeldFor: () => false };
+const HOLD_NOTHING = { minIndex: 0, isHeldFor: () => false };
 const FIRST_SNAPSHOT = { index: 5, term: 2 };
 
 function progressOfN3({ state }: Node): Progress {
@@ -21,9 +21,9 @@ function progressOfN3({ state }: Node): Progress {
 /** Commits more entries with n2, and makes a snapshot of the whole log. */
 function takeSnapshot(node: Node, entries: number): void {
   node.propose(entries);
-  node.turn();
+  node.runReady();
   node.acknowledge('n2');
-  node.turn();
+  node.runReady();
   const { index, term } = node.state.log.last;
   node.raft.snapshots.compact({ index, term });
 }
@@ -31,7 +31,7 @@ function takeSnapshot(node: Node, entries: number): void {
 /** Takes a snapshot at entry 8, and compacts the log there although n3 is receiving an older one. */
 function outrunN3(node: Node): void {
   takeSnapshot(node, 3);
-  node.raft.snapshots.compactLog(8, { ...HOLD_NOTHING, least: 8 });
+  node.raft.snapshots.compactLog(8, { ...HOLD_NOTHING, minIndex: 8 });
 }
 
 /** The chunks that this Ready cycle sends to n3. */
@@ -130,7 +130,7 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
     it('a follower that is behind the log base does not block compaction', () => {
       const node = compactedLeader();
       takeSnapshot(node, 3);
-      expect(node.raft.snapshots.compactLog(8, { least: 0, isHeldFor: () => true }).index).to.equal(8);
+      expect(node.raft.snapshots.compactLog(8, { minIndex: 0, isHeldFor: () => true }).index).to.equal(8);
     });
   });
 
@@ -190,7 +190,7 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
       const node = start();
       node.raft.snapshots.acknowledgeChunks({ index: 9, term: 1 }, 100);
       node.raft.snapshots.restore({ index: 9, term: 1 }, node.state.configuration);
-      expect(node.turn()).to.deep.equal([]);
+      expect(node.runReady()).to.deep.equal([]);
     });
 
     it('a node that has become the leader neither accepts nor acknowledges a snapshot', () => {

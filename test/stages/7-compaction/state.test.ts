@@ -90,7 +90,7 @@ describe('stage 7: the state after a snapshot is installed (§7)', () => {
   it('the log reset after a snapshot is a separate batch, which the acknowledgement can wait for', () => {
     const state = follower();
     state.restore({ index: 9, term: 3 }, MEMBERS);
-    expect(state.ready()).to.deep.include({ mark: 1, begins: { index: 9, term: 3 } });
+    expect(state.ready()).to.deep.include({ mark: 1, resetTo: { index: 9, term: 3 } });
   });
 
   it('the configuration of a snapshot replaces those of the entries that it covers', () => {

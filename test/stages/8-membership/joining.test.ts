@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { InProcessCluster, NOWHERE } from '../../shared/in-process-cluster.ts';
+import { InProcessCluster, UNREACHABLE_ADDRESS } from '../../shared/in-process-cluster.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { allowWarnings } from '../../shared/warnings.ts';
 
@@ -16,7 +16,7 @@ describe('stage 8: adding a node', function () {
   afterEach(() => cluster.close());
 
   const rolesAt = async (id: string) => {
-    const { members } = await cluster.ask(id, { op: 'members' });
+    const { members } = await cluster.request(id, { op: 'members' });
     return Object.fromEntries(
       members.map(({ id: node, role }: { id: string; role: string }) => [node, role]),
     );
@@ -26,18 +26,18 @@ describe('stage 8: adding a node', function () {
     await cluster.set('n1', '/a', '1');
     await cluster.start('n3');
     expect(await cluster.status('n3')).to.include({ role: 'uninitialised' });
-    const reply = await cluster.add('n3', 'n2');
+    const reply = await cluster.addLearner('n3', 'n2');
     expect(reply.ok, JSON.stringify(reply)).to.equal(true);
     expect(reply.members).to.have.length(3);
     await eventually('it knows', async () => (await cluster.status('n3')).role === 'learner');
     await eventually('it has it', async () => {
-      const { value } = await cluster.ask('n3', { op: 'get', key: '/a', read: 'stale' });
+      const { value } = await cluster.request('n3', { op: 'get', key: '/a', read: 'stale' });
       return value === '1';
     });
-    expect((await cluster.ask('n3', { op: 'get', key: '/a' })).value).to.equal('1');
+    expect((await cluster.request('n3', { op: 'get', key: '/a' })).value).to.equal('1');
     expect(await rolesAt('n3')).to.deep.equal({ n1: 'voter', n2: 'voter', n3: 'learner' });
     expect(await cluster.set('n3', '/b', '2')).to.include({ ok: true });
-    await cluster.agree('n1', 'n2', 'n3');
+    await cluster.waitForEqualState('n1', 'n2', 'n3');
     const leader = await cluster.leader();
     const { members } = await cluster.status(leader);
     expect(members.find(({ id }: { id: string }) => id === 'n3')).to.include({
@@ -48,23 +48,23 @@ describe('stage 8: adding a node', function () {
 
   it('a leader that was itself added can add further nodes', async () => {
     await cluster.start('n3');
-    await cluster.add('n3');
-    await cluster.vote(['n1', 'n2', 'n3']);
+    await cluster.addLearner('n3');
+    await cluster.setVoters(['n1', 'n2', 'n3']);
     await eventually(
       'n3 leads',
-      async () => (await cluster.ask('n1', { op: 'transfer-leader', to: 'n3' })).ok,
+      async () => (await cluster.request('n1', { op: 'transfer-leader', to: 'n3' })).ok,
     );
     await cluster.start('n4');
-    expect((await cluster.add('n4', 'n3')).ok).to.equal(true);
-    const reply = await cluster.vote(['n1', 'n2', 'n3', 'n4'], 'n3');
+    expect((await cluster.addLearner('n4', 'n3')).ok).to.equal(true);
+    const reply = await cluster.setVoters(['n1', 'n2', 'n3', 'n4'], 'n3');
     expect(reply.ok, JSON.stringify(reply)).to.equal(true);
-    await cluster.agree('n1', 'n2', 'n3', 'n4');
+    await cluster.waitForEqualState('n1', 'n2', 'n3', 'n4');
   });
 
   it('a learner becomes a voter with change-membership, and then counts towards the majority', async () => {
     await cluster.start('n3');
-    await cluster.add('n3');
-    const reply = await cluster.vote(['n1', 'n2', 'n3'], 'n1');
+    await cluster.addLearner('n3');
+    const reply = await cluster.setVoters(['n1', 'n2', 'n3'], 'n1');
     expect(reply.ok, JSON.stringify(reply)).to.equal(true);
     expect(await rolesAt('n1')).to.deep.equal({ n1: 'voter', n2: 'voter', n3: 'voter' });
     const leader = await cluster.leader();
@@ -78,12 +78,12 @@ describe('stage 8: adding a node', function () {
     try {
       const before = (await cluster.status(await cluster.leader())).log.last;
       for (const [node, code] of [
-        [{ id: 'n3', address: NOWHERE }, 'NODE_UNREACHABLE'],
+        [{ id: 'n3', address: UNREACHABLE_ADDRESS }, 'NODE_UNREACHABLE'],
         [{ id: 'n4', address: cluster.address('n3') }, 'UNKNOWN_NODE'],
         [{ id: 'n4', address: cluster.address('n1') }, 'BAD_REQUEST'],
         [{ id: 'n9', address: other.address('n9') }, 'CLUSTER_MISMATCH'],
       ] as const) {
-        const { error } = await cluster.ask('n1', { op: 'add-learner', node });
+        const { error } = await cluster.request('n1', { op: 'add-learner', node });
         expect(error, JSON.stringify(node)).to.include({ code, definite: true });
       }
       expect((await cluster.status(await cluster.leader())).log.last).to.equal(before);
@@ -96,44 +96,44 @@ describe('stage 8: adding a node', function () {
 
   it('adding a node is idempotent', async () => {
     await cluster.start('n3');
-    await cluster.add('n3');
-    const again = await cluster.add('n3');
+    await cluster.addLearner('n3');
+    const again = await cluster.addLearner('n3');
     expect(again.ok, JSON.stringify(again)).to.equal(true);
     expect(again.members).to.have.length(3);
   });
 
   it('a learner that restarts with an empty log is still a learner', async () => {
     await cluster.start('n3');
-    await cluster.add('n3');
+    await cluster.addLearner('n3');
     await cluster.stop('n3');
     await cluster.start('n3');
     await eventually('it is back', async () => (await cluster.status('n3')).role === 'learner');
-    await cluster.agree('n1', 'n2', 'n3');
+    await cluster.waitForEqualState('n1', 'n2', 'n3');
   });
 
   it('a node that has lost its data is rejected under its id until it is removed', async () => {
     await cluster.start('n3');
-    await cluster.add('n3');
-    await cluster.vote(['n1', 'n2', 'n3']);
+    await cluster.addLearner('n3');
+    await cluster.setVoters(['n1', 'n2', 'n3']);
     await cluster.stop('n3');
     cluster.wipe('n3');
     await cluster.start('n3');
-    const { error } = await cluster.add('n3', 'n1');
+    const { error } = await cluster.addLearner('n3', 'n1');
     expect(error).to.include({ code: 'CLUSTER_MISMATCH', definite: true });
     expect(error?.message).to.contain('remove-node').and.to.contain('join again');
     expect(await cluster.status('n3')).to.include({ role: 'uninitialised' });
     await eventually('it knows', async () => /lost its data/.test((await cluster.status('n3')).notice));
     expect((await cluster.remove('n3', 'n1')).ok).to.equal(true);
     await cluster.start('n4');
-    expect((await cluster.add('n4', 'n1')).ok).to.equal(true);
-    expect((await cluster.vote(['n1', 'n2', 'n4'], 'n1')).ok).to.equal(true);
+    expect((await cluster.addLearner('n4', 'n1')).ok).to.equal(true);
+    expect((await cluster.setVoters(['n1', 'n2', 'n4'], 'n1')).ok).to.equal(true);
   });
 
   it('a node with data of an earlier cluster is rejected, even if both were bootstrapped with the same nodes', async () => {
     await cluster.start('n3');
-    await cluster.add('n3');
+    await cluster.addLearner('n3');
     await cluster.set('n1', '/a', 'of the earlier');
-    await cluster.agree('n1', 'n2', 'n3');
+    await cluster.waitForEqualState('n1', 'n2', 'n3');
     const nodes = ['n1', 'n2'].map(id => ({ id, address: cluster.address(id) }));
     await Promise.all(['n1', 'n2', 'n3'].map(id => cluster.stop(id)));
     for (const id of ['n1', 'n2']) {
@@ -143,7 +143,7 @@ describe('stage 8: adding a node', function () {
     await cluster.leader('n1', 'n2'); // before that, n3 would tell them that they have lost their data
     await cluster.start('n3');
     await cluster.set('n1', '/b', 'of the later');
-    const { error } = await cluster.add('n3', 'n1');
+    const { error } = await cluster.addLearner('n3', 'n1');
     expect(error).to.include({ code: 'CLUSTER_MISMATCH', definite: true });
     expect(error?.message).to.contain('another cluster').and.to.contain('keep its data directory');
     expect(error?.message, 'status takes it for one sentence').not.to.contain('; ');
@@ -152,25 +152,25 @@ describe('stage 8: adding a node', function () {
     await cluster.stop('n3');
     cluster.wipe('n3');
     await cluster.start('n3');
-    expect((await cluster.add('n3', 'n1')).ok).to.equal(true);
-    await cluster.agree('n1', 'n2', 'n3');
+    expect((await cluster.addLearner('n3', 'n1')).ok).to.equal(true);
+    await cluster.waitForEqualState('n1', 'n2', 'n3');
   });
 
   it('a member moves to a new address with add-learner', async () => {
     await cluster.start('n3');
-    await cluster.add('n3');
-    await cluster.vote(['n1', 'n2', 'n3']);
+    await cluster.addLearner('n3');
+    await cluster.setVoters(['n1', 'n2', 'n3']);
     await cluster.stop('n3');
     cluster.move('n3');
     await cluster.start('n3');
-    const reply = await cluster.add('n3', 'n1');
+    const reply = await cluster.addLearner('n3', 'n1');
     expect(reply.ok, JSON.stringify(reply)).to.equal(true);
     expect(reply.members).to.deep.include.members([
       { ...reply.members.find(({ id }: { id: string }) => id === 'n3'), address: cluster.address('n3') },
     ]);
     expect(await rolesAt('n1')).to.deep.equal({ n1: 'voter', n2: 'voter', n3: 'voter' });
     await cluster.set('n1', '/a', '1');
-    await cluster.agree('n1', 'n2', 'n3');
+    await cluster.waitForEqualState('n1', 'n2', 'n3');
   });
 
   it('an initial member that has lost its data does not vote, even after the others have restarted', async () => {
@@ -185,9 +185,9 @@ describe('stage 8: adding a node', function () {
     await eventually('n2 tells why', async () =>
       /^n2 has lost its data.* join again$/.test((await cluster.status('n2')).notice),
     );
-    const { error } = await cluster.ask('n1', { op: 'set', key: '/b', value: '1', timeout: 1_000 });
+    const { error } = await cluster.request('n1', { op: 'set', key: '/b', value: '1', timeout: 1_000 });
     expect(error?.code).to.be.oneOf(['NO_LEADER', 'TIMEOUT']);
-    expect((await cluster.ask('n1', { op: 'get', key: '/a', read: 'stale' })).value).to.equal('1');
+    expect((await cluster.request('n1', { op: 'get', key: '/a', read: 'stale' })).value).to.equal('1');
     expect(await cluster.status('n2')).to.include({ role: 'uninitialised', lost: true });
   });
 

@@ -53,7 +53,7 @@ describe('stage 8: removing a node', function () {
     let errors: Reply['error'][] = [];
     await eventually('it is left alone', async () => {
       const change = await cluster.set(gone, '/a', '1');
-      const read = await cluster.ask(gone, { op: 'get', key: '/a' });
+      const read = await cluster.request(gone, { op: 'get', key: '/a' });
       errors = [change.error, read.error];
       return errors.every(error => error?.code === 'NOT_LEADER');
     });
@@ -82,13 +82,13 @@ describe('stage 8: removing a node', function () {
     const limits = { entries: 1_000_000, bytes: 1_000_000_000, tail: 0 };
     await cluster.stop(gone);
     await cluster.start(gone, { limits });
-    expect((await cluster.ask(gone, { op: 'snapshot' })).ok).to.equal(true);
+    expect((await cluster.request(gone, { op: 'snapshot' })).ok).to.equal(true);
     expect(await cluster.status(gone)).to.include({ removed: true });
     await cluster.stop(gone);
     await cluster.start(gone, { limits });
     expect(await cluster.status(gone)).to.include({ removed: true });
-    expect((await cluster.add(gone, leader)).ok).to.equal(true);
-    expect((await cluster.vote(['n1', 'n2', 'n3'], leader)).ok).to.equal(true);
+    expect((await cluster.addLearner(gone, leader)).ok).to.equal(true);
+    expect((await cluster.setVoters(['n1', 'n2', 'n3'], leader)).ok).to.equal(true);
     await eventually('it votes again', async () => (await cluster.status(gone)).role === 'follower');
     expect(await cluster.status(gone)).to.not.have.property('removed');
   });
@@ -97,23 +97,23 @@ describe('stage 8: removing a node', function () {
     const leader = await cluster.leader();
     const [gone = ''] = others(leader);
     await cluster.set(leader, '/a', '1');
-    await cluster.agree('n1', 'n2', 'n3');
+    await cluster.waitForEqualState('n1', 'n2', 'n3');
     await cluster.stop(gone);
     cluster.wipe(gone);
     const nodes = ['n1', 'n2', 'n3'].map(id => ({ id, address: cluster.address(id) }));
     await cluster.start(gone, { nodes });
     // The id belongs to a member, but not to this node, although the node believes so.
-    const { error } = await cluster.add(gone, leader);
+    const { error } = await cluster.addLearner(gone, leader);
     expect(error).to.include({ code: 'CLUSTER_MISMATCH', definite: true });
     expect(error?.message).to.contain('remove-node');
     expect((await cluster.remove(gone, leader)).ok).to.equal(true);
     await cluster.stop(gone);
     cluster.wipe(gone);
     await cluster.start(gone);
-    expect((await cluster.add(gone, leader)).ok).to.equal(true);
-    const reply = await cluster.vote(['n1', 'n2', 'n3'], leader);
+    expect((await cluster.addLearner(gone, leader)).ok).to.equal(true);
+    const reply = await cluster.setVoters(['n1', 'n2', 'n3'], leader);
     expect(reply.ok, JSON.stringify(reply)).to.equal(true);
-    await cluster.agree('n1', 'n2', 'n3');
+    await cluster.waitForEqualState('n1', 'n2', 'n3');
   });
 
   it('removing a node is idempotent, and an unknown node is rejected', async () => {
@@ -126,7 +126,7 @@ describe('stage 8: removing a node', function () {
 
   it('the last voter cannot be removed', async () => {
     const leader = await cluster.leader();
-    expect((await cluster.vote([leader])).ok).to.equal(true);
+    expect((await cluster.setVoters([leader])).ok).to.equal(true);
     const { error } = await cluster.remove(leader, leader);
     expect(error).to.include({ code: 'BAD_REQUEST', definite: true });
     expect((await cluster.set(leader, '/a', '1')).ok).to.equal(true);
@@ -144,7 +144,7 @@ describe('stage 8: changing the voters', function () {
   afterEach(() => cluster.close());
 
   it('a voter must already be a member', async () => {
-    const { error } = await cluster.vote(['n1', 'n2', 'n8']);
+    const { error } = await cluster.setVoters(['n1', 'n2', 'n8']);
     expect(error).to.include({ code: 'UNKNOWN_NODE', definite: true });
     expect(error?.message).to.contain('add-learner');
   });
@@ -156,7 +156,7 @@ describe('stage 8: changing the voters', function () {
     [[1], 'node id'],
   ] as const) {
     it(`a change to the voters ${JSON.stringify(members)} is rejected`, async () => {
-      const { error } = await cluster.ask('n1', { op: 'change-membership', members });
+      const { error } = await cluster.request('n1', { op: 'change-membership', members });
       expect(error).to.include({ code: 'BAD_REQUEST', definite: true });
       expect(error?.message).to.contain(message);
     });
@@ -166,7 +166,7 @@ describe('stage 8: changing the voters', function () {
     // Entries from the bootstrap or an election may intervene once, but not every time.
     await eventually('it leaves no entry', async () => {
       const { last } = (await cluster.status(await cluster.leader())).log;
-      expect((await cluster.vote(['n3', 'n2', 'n1'])).ok).to.equal(true);
+      expect((await cluster.setVoters(['n3', 'n2', 'n1'])).ok).to.equal(true);
       return (await cluster.status(await cluster.leader())).log.last === last;
     });
   });
@@ -183,16 +183,16 @@ describe('stage 8: changing the voters', function () {
     expect(error).to.include({ code: 'NO_QUORUM', definite: true });
     expect(error?.message).to.contain(gone).and.to.contain('force');
     expect((await cluster.set(leader, '/a', '1')).ok).to.equal(true);
-    const forced = cluster.ask(leader, { op: 'remove-node', node: other, force: true, timeout: 15_000 });
+    const forced = cluster.request(leader, { op: 'remove-node', node: other, force: true, timeout: 15_000 });
     await eventually('it is under way', async () => {
-      const second = await cluster.ask(leader, { op: 'remove-node', node: gone });
+      const second = await cluster.request(leader, { op: 'remove-node', node: gone });
       return second.error?.code === 'CHANGE_IN_PROGRESS';
     });
     // The change cannot complete while the node is down. Whichever node leads when it returns completes it.
     await cluster.start(gone);
     await forced;
     await eventually('it is done', async () => {
-      const { members } = await cluster.ask(gone, { op: 'members' });
+      const { members } = await cluster.request(gone, { op: 'members' });
       return members.length === 2 && members.every(({ id }: { id: string }) => id !== other);
     });
     expect((await cluster.set(gone, '/a', '2')).ok).to.equal(true);
@@ -200,12 +200,12 @@ describe('stage 8: changing the voters', function () {
 
   it('a change waits until a new voter has caught up, and changes nothing if it times out', async () => {
     await cluster.start('n4');
-    await cluster.add('n4');
+    await cluster.addLearner('n4');
     await cluster.stop('n4');
     const leader = await cluster.leader();
     await cluster.set(leader, '/a', '1');
     const { last } = (await cluster.status(leader)).log;
-    const late = await cluster.ask(leader, {
+    const late = await cluster.request(leader, {
       op: 'change-membership',
       members: ['n1', 'n2', 'n3', 'n4'],
       timeout: 1_500,
@@ -213,15 +213,15 @@ describe('stage 8: changing the voters', function () {
     expect(late.error).to.include({ code: 'TIMEOUT', definite: true });
     expect(late.error?.message).to.contain('n4');
     expect((await cluster.status(leader)).log.last).to.equal(last);
-    const pending = cluster.vote(['n1', 'n2', 'n3', 'n4'], leader);
+    const pending = cluster.setVoters(['n1', 'n2', 'n3', 'n4'], leader);
     await cluster.start('n4');
     expect((await pending).ok).to.equal(true);
   });
 
   it('a learner cannot become the leader', async () => {
     await cluster.start('n4');
-    await cluster.add('n4');
-    const { error } = await cluster.ask('n1', { op: 'transfer-leader', to: 'n4' });
+    await cluster.addLearner('n4');
+    const { error } = await cluster.request('n1', { op: 'transfer-leader', to: 'n4' });
     expect(error).to.include({ code: 'UNKNOWN_NODE', definite: true });
   });
 });

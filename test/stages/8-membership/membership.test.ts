@@ -27,7 +27,7 @@ function startWith(configurations: readonly Configuration[], commit: number): No
 
 /** Commits the whole log with n2 and n3, and leaves the next Ready cycle to the test. */
 function commitAll(node: Node): void {
-  node.turn();
+  node.runReady();
   node.acknowledge('n2', 'n3');
 }
 
@@ -86,7 +86,7 @@ describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
     node.acknowledge('n4');
     node.raft.membership.proposeChange(five, false);
     node.propose();
-    node.turn();
+    node.runReady();
     node.tick(ticks, ['n2', 'n4']);
     return node.raft.membership.laggingVoters?.includes('n4');
   }
@@ -117,7 +117,7 @@ describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
     node.tick(2, ['n2', 'n4']);
     expect(node.raft.membership.laggingVoters).to.deep.equal(['n4']);
     node.acknowledge('n4');
-    node.turn();
+    node.runReady();
     expect(node.state.configuration.old).to.deep.equal(THREE.voters);
   });
 
@@ -143,7 +143,7 @@ describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
     const node = promoting();
     node.raft.election.transferLeadership('n2');
     node.acknowledge('n4');
-    node.turn();
+    node.runReady();
     expect(node.state.configuration.old).to.equal(undefined);
   });
 
@@ -167,7 +167,7 @@ describe('stage 8: removing a member (thesis §4.2.2)', () => {
     commitAll(node);
     commitAll(node);
     node.propose();
-    node.turn();
+    node.runReady();
     return node;
   }
 

@@ -57,23 +57,23 @@ describe('stage 8: replacing nodes during writes', function () {
   const checkAll = async (id: string, { written, open }: { written: number; open: number }) => {
     expect(written).to.be.greaterThan(0);
     expect(open).to.be.at.most(3);
-    const { removed } = await cluster.ask(id, { op: 'remove', prefix: '/w/' });
+    const { removed } = await cluster.request(id, { op: 'remove', prefix: '/w/' });
     expect(removed).to.be.within(written, written + open);
   };
 
   it('all three nodes of a cluster can be replaced in one change while a client writes', async () => {
     for (const id of ['n4', 'n5', 'n6']) {
       await cluster.start(id);
-      expect((await cluster.add(id)).ok).to.equal(true);
+      expect((await cluster.addLearner(id)).ok).to.equal(true);
     }
     const writing = writer(['n1', 'n2', 'n3', 'n4', 'n5', 'n6']);
-    const reply = await cluster.vote(['n4', 'n5', 'n6'], 'n2');
+    const reply = await cluster.setVoters(['n4', 'n5', 'n6'], 'n2');
     expect(reply.ok, JSON.stringify(reply)).to.equal(true);
     expect(reply.members.map(({ id }: { id: string }) => id)).to.have.members(['n4', 'n5', 'n6']);
     await cluster.leader('n4', 'n5', 'n6');
     for (const id of ['n1', 'n2', 'n3']) await cluster.stop(id);
     await checkAll('n5', await writing.stop());
-    await cluster.agree('n4', 'n5', 'n6');
+    await cluster.waitForEqualState('n4', 'n5', 'n6');
   });
 
   long.it('the nodes of a cluster can be replaced one by one while a client writes', async () => {
@@ -86,13 +86,13 @@ describe('stage 8: replacing nodes during writes', function () {
       ['n3', 'n6'],
     ] as const) {
       const via = voters.find(id => id !== old) ?? '';
-      expect((await cluster.add(fresh, via)).ok).to.equal(true);
+      expect((await cluster.addLearner(fresh, via)).ok).to.equal(true);
       voters = [...voters.filter(id => id !== old), fresh];
-      const reply = await cluster.vote(voters, via);
+      const reply = await cluster.setVoters(voters, via);
       expect(reply.ok, JSON.stringify(reply)).to.equal(true);
       await cluster.stop(old);
     }
     await checkAll('n5', await writing.stop());
-    await cluster.agree('n4', 'n5', 'n6');
+    await cluster.waitForEqualState('n4', 'n5', 'n6');
   });
 });

@@ -24,7 +24,7 @@ describe('the election service of etcd', () => {
   });
 
   const campaign = async (name: string, value: string) => {
-    const { lease } = await node.ask({ op: 'grant', ttl: 60 });
+    const { lease } = await node.request({ op: 'grant', ttl: 60 });
     const call = elections.call('Campaign', { name, value, lease });
     return { call, lease, won: call.then(({ leader }) => leader as Leader) };
   };
@@ -37,10 +37,11 @@ describe('the election service of etcd', () => {
       () => 'no error',
       ({ details }) => details,
     );
-  const candidates = async (name: string) => (await node.ask({ op: 'list', prefix: `${name}/` })).keys.length;
+  const candidates = async (name: string) =>
+    (await node.request({ op: 'list', prefix: `${name}/` })).keys.length;
 
   it('a client that runs its own election can win on an empty store', async () => {
-    expect((await node.ask({ op: 'ping' })).rev).to.equal(0);
+    expect((await node.request({ op: 'ping' })).rev).to.equal(0);
     const first = node.client().election('first', 10).campaign('one');
     await first.wait();
     await first.resign();
@@ -63,7 +64,7 @@ describe('the election service of etcd', () => {
     const leader = await won;
     await elections.call('Proclaim', { leader, value: 'new' });
     expect(await leaderOf('word')).to.equal('new');
-    const { lease } = await node.ask({ op: 'get', key: String(leader.key) });
+    const { lease } = await node.request({ op: 'get', key: String(leader.key) });
     expect(lease).to.equal(leader.lease);
     await elections.call('Resign', { leader });
     const late = elections.call('Proclaim', { leader, value: 'late' });
@@ -78,7 +79,7 @@ describe('the election service of etcd', () => {
     quitter.call.cancel();
     expect(await detailsOf(quitter.won)).to.include('ancelled');
     await eventually('its key is gone', async () => (await candidates('gone')) === 2);
-    await node.ask({ op: 'revoke', lease: removed.lease });
+    await node.request({ op: 'revoke', lease: removed.lease });
     expect(await detailsOf(removed.won)).to.equal('election: not leader');
     await elections.call('Resign', { leader });
   });
@@ -98,6 +99,6 @@ describe('the election service of etcd', () => {
     await sees('one', 'more', 'two');
     await elections.call('Resign', { leader: await next.won });
     observer.cancel();
-    await eventually('its watches end', async () => (await node.ask({ op: 'status' })).watches === 0);
+    await eventually('its watches end', async () => (await node.request({ op: 'status' })).watches === 0);
   });
 });

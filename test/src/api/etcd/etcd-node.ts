@@ -35,7 +35,7 @@ export class EtcdNode {
   }
 
   /** Sends a request line, and resolves with its reply. */
-  async ask(request: object): Promise<Reply> {
+  async request(request: object): Promise<Reply> {
     this.lines.send(request);
     return JSON.parse(await this.lines.readLine()) as Reply;
   }

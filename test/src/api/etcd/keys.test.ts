@@ -113,11 +113,11 @@ describe('the etcd KV service', () => {
 
   it('a key has the same revisions over the etcd API and the line protocol', async () => {
     const etcd = node.client();
-    await node.ask({ op: 'set', key: '/app/db', value: 'mysql' });
+    await node.request({ op: 'set', key: '/app/db', value: 'mysql' });
     const { header } = await etcd.put('/app/db').value('pg');
-    const entry = await node.ask({ op: 'get', key: '/app/db' });
+    const entry = await node.request({ op: 'get', key: '/app/db' });
     expect([entry.value, entry.mod, entry.version]).to.deep.equal(['pg', Number(header.revision), 2]);
-    await node.ask({ op: 'set', key: '/app/größe', value: '10' });
+    await node.request({ op: 'set', key: '/app/größe', value: '10' });
     expect(await etcd.getAll().prefix('/app/').strings()).to.deep.equal({
       '/app/db': 'pg',
       '/app/größe': '10',
@@ -145,9 +145,9 @@ describe('the etcd KV service', () => {
     };
     expect(await valuesOf()).to.deep.equal(values);
     expect(await valuesOf({ sortTarget: 4 }), 'in the order of their bytes').to.deep.equal(values.toSorted());
-    expect((await node.ask({ op: 'get', key: '/bytes/0' })).value).to.equal(url);
+    expect((await node.request({ op: 'get', key: '/bytes/0' })).value).to.equal(url);
 
-    await node.ask({ op: 'set', key: '/bytes/4', value: url });
+    await node.request({ op: 'set', key: '/bytes/4', value: url });
     const compare = { key: '/bytes/4', target: 3, value: '\xff\x00' };
     const success = [put('/bytes/4', { value: '\xfe', prevKv: true })];
     const { responses } = (await client.call('Txn', { compare: [compare], success })) as {
@@ -178,17 +178,17 @@ describe('the etcd KV service', () => {
 
   it('a transaction that only reads adds no entry to the log', async () => {
     await client.call('Put', { key: 'r', value: '1' });
-    const { commit } = await node.ask({ op: 'status' });
+    const { commit } = await node.request({ op: 'status' });
     const reads = [{ requestRange: { key: 'r' } }, { requestRange: { key: 'r', rangeEnd: 's' } }];
     const { responses } = (await client.call('Txn', { success: reads })) as Txn;
     expect(responses.map(({ responseRange }) => responseRange?.count)).to.deep.equal([1, 1]);
-    expect((await node.ask({ op: 'status' })).commit).to.equal(commit);
+    expect((await node.request({ op: 'status' })).commit).to.equal(commit);
   });
 
   it('lease ids stay exact, and can be compared', async () => {
     const lease = '7587862094990313479';
     const { kv } = node.client();
-    await node.ask({ op: 'grant', ttl: 600, lease });
+    await node.request({ op: 'grant', ttl: 600, lease });
     await kv.put({ key: Buffer.from('owned'), value: Buffer.from('1'), lease });
     const has = async (number: string) => {
       const compare = {
@@ -217,7 +217,7 @@ describe('the etcd KV service', () => {
     const first = await new Promise<string>(resolve => watcher.on('put', ({ value }) => resolve(`${value}`)));
     expect(first).to.equal('2');
     await watcher.cancel();
-    const watch = await node.ask({ op: 'watch', key: 'c', from: before });
+    const watch = await node.request({ op: 'watch', key: 'c', from: before });
     expect(watch.error).to.include({ code: 'COMPACTED', compacted: before });
     const { kvs } = (await client.call('Range', { key: 'c', revision })) as Range;
     expect(kvs).to.have.length(1);
@@ -233,7 +233,7 @@ describe('the etcd KV service', () => {
 
   it('the current revision can be read, whatever was compacted', async () => {
     const { revision: rev } = (await client.call('Put', { key: 'p', value: '1' })) as { revision: number };
-    await node.ask({ op: 'compact', rev });
+    await node.request({ op: 'compact', rev });
     const { kvs } = (await client.call('Range', { key: 'p', revision: rev })) as Range;
     expect(kvs).to.have.length(1);
   });

@@ -46,14 +46,14 @@ describe('the etcd Lease service', () => {
 
   it('TimeToLive returns the remaining seconds and the keys, and -1 for an expired lease', async () => {
     const { ID } = await leases.call('LeaseGrant', { TTL: 40 });
-    for (const key of ['/b', '/a']) await node.ask({ op: 'set', key, value: 'x', lease: ID });
+    for (const key of ['/b', '/a']) await node.request({ op: 'set', key, value: 'x', lease: ID });
     const { keys, ...times } = await leases.call('LeaseTimeToLive', { ID, keys: true });
     expect((keys as Buffer[]).map(String)).to.deep.equal(['/a', '/b']);
     expect(times).to.include({ ID, grantedTTL: 40 });
     expect(times.TTL).to.be.within(30, 40);
     expect((await leases.call('LeaseTimeToLive', { ID })).keys).to.deep.equal([]);
     await leases.call('LeaseRevoke', { ID });
-    expect((await node.ask({ op: 'get', key: '/a' })).value).to.equal(null);
+    expect((await node.request({ op: 'get', key: '/a' })).value).to.equal(null);
     expect(await leases.call('LeaseTimeToLive', { ID })).to.include({ ID, TTL: -1, grantedTTL: 0 });
     const again = leases.call('LeaseRevoke', { ID });
     expect(await detailsOf(again)).to.equal('5 etcdserver: requested lease not found');
@@ -64,15 +64,15 @@ describe('the etcd Lease service', () => {
     for (let count = 0; count < 20; count += 1) ids.push((await leases.call('LeaseGrant', { TTL: 30 })).ID);
     const answers: unknown[] = [];
     const streams = [...ids, 987_654, -1].map(ID => {
-      const stream = leases.talk('LeaseKeepAlive');
+      const stream = leases.duplex('LeaseKeepAlive');
       stream.on('data', answer => answers.push([answer.ID, answer.TTL]));
       return { ID, stream };
     });
-    const { applied } = await node.ask({ op: 'status' });
+    const { applied } = await node.request({ op: 'status' });
     for (const { ID, stream } of streams) stream.write({ ID });
     await eventually('all are answered', () => answers.length === 22);
     expect(answers).to.have.deep.members([...ids.map(ID => [ID, 30]), [987_654, 0], [-1, 0]]);
-    expect((await node.ask({ op: 'status' })).applied - applied).to.be.below(10);
+    expect((await node.request({ op: 'status' })).applied - applied).to.be.below(10);
     for (const { stream } of streams) stream.end();
   });
 
@@ -81,7 +81,7 @@ describe('the etcd Lease service', () => {
     const id = await lease.grant();
     const lost = new Promise(resolve => lease.on('lost', resolve));
     await new Promise(resolve => lease.once('keepaliveSucceeded', resolve));
-    await node.ask({ op: 'revoke', lease: Number(id) });
+    await node.request({ op: 'revoke', lease: Number(id) });
     expect(await lost).to.be.an('error');
   });
 });

@@ -58,7 +58,7 @@ describe('the etcd Cluster and Maintenance services', () => {
   it('MoveLeader transfers leadership, and works only at the leader', async () => {
     await eventually('n1 leads', async () => {
       const leader = await cluster.leader();
-      if (leader !== 'n1') await cluster.ask(leader, { op: 'transfer-leader', to: 'n1' });
+      if (leader !== 'n1') await cluster.request(leader, { op: 'transfer-leader', to: 'n1' });
       return leader === 'n1';
     });
     const { members } = await clientOf('n1').cluster.memberList({});
@@ -88,7 +88,7 @@ describe('the etcd Cluster and Maintenance services', () => {
       const client = new Etcd3({ hosts: pair.etcdAddress('a') });
       clients.push(client);
       // The node answers a read when it has waited for a leader long enough.
-      const answers = [pair.ask('a', { op: 'get', key: '/a' }), client.maintenance.status()];
+      const answers = [pair.request('a', { op: 'get', key: '/a' }), client.maintenance.status()];
       expect(await Promise.race<object>(answers)).to.include({ leader: '0' });
       // Revision 0 would mean "now" to a client that resumes from there.
       const read = await client

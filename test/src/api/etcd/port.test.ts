@@ -19,9 +19,9 @@ describe('the etcd port', () => {
   after(() => node.close());
 
   it('Maintenance.Status returns a header with the revision and the term', async () => {
-    await node.ask({ op: 'set', key: '/app/db', value: 'pg' });
+    await node.request({ op: 'set', key: '/app/db', value: 'pg' });
     const { header, version, leader, raftTerm } = await node.client().maintenance.status();
-    const { term } = await node.ask({ op: 'status' });
+    const { term } = await node.request({ op: 'status' });
     expect(version).to.match(/^3\.6\./);
     expect([header.revision, header.raft_term, raftTerm]).to.deep.equal(['1', String(term), String(term)]);
     expect(leader).to.equal(header.member_id);

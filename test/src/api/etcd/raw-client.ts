@@ -62,7 +62,7 @@ export class RawClient {
   }
 
   /** A call with streams in both directions. */
-  talk(method: string): ClientDuplexStream<Message, Message> {
+  duplex(method: string): ClientDuplexStream<Message, Message> {
     return this.#client[method]?.() as ClientDuplexStream<Message, Message>;
   }
 

@@ -89,7 +89,7 @@ describe('watches of etcd clients', () => {
     return stream;
   };
   const set = async (key: string, value = ''): Promise<number> =>
-    Number((await node.ask({ op: 'set', key, value })).rev);
+    Number((await node.request({ op: 'set', key, value })).rev);
   /** Writes this many values one after the other, and resolves with the first revision. */
   const setMany = async (count: number, prefix: string, value = ''): Promise<number> => {
     const keys = Array.from({ length: count }, (_, at) => `${prefix}${at}`);
@@ -97,7 +97,8 @@ describe('watches of etcd clients', () => {
     const [first] = await node.lines.readReplies(count);
     return Number(first?.rev);
   };
-  const remove = async (key: string): Promise<number> => Number((await node.ask({ op: 'remove', key })).rev);
+  const remove = async (key: string): Promise<number> =>
+    Number((await node.request({ op: 'remove', key })).rev);
 
   before(async () => {
     node = await EtcdNode.start({ history: { revisions: 300, characters: 50_000_000 } });
@@ -250,7 +251,7 @@ describe('watches of etcd clients', () => {
       const filtered = { key: Buffer.from('/many/1'), rangeEnd: Buffer.from('/many/3') };
       stream.create(everythingOf('/many/'), filtered, { ...everythingOf('/many/'), fragment: true });
       for (let created = 0; created < 3; created += 1) await stream.next();
-      const { rev } = await node.ask({ op: 'remove', prefix: '/many/' });
+      const { rev } = await node.request({ op: 'remove', prefix: '/many/' });
       await set('/many/1');
       const messages: Any[][] = [[], [], []];
       for (let later = 0; later < 3; ) {
@@ -271,7 +272,7 @@ describe('watches of etcd clients', () => {
     'a watch that resumes at a revision too large for a default client is cancelled as compacted',
     async () => {
       await setMany(20_001, '/many/', 'x'.repeat(200));
-      const { rev } = await node.ask({ op: 'remove', prefix: '/many/' });
+      const { rev } = await node.request({ op: 'remove', prefix: '/many/' });
       const stream = open();
       stream.create({ ...everythingOf('/many/'), prevKv: true, startRevision: rev });
       await stream.next();
@@ -335,7 +336,7 @@ describe('watches of etcd clients', () => {
     const range = { ...everythingOf('/whole/'), prevKv: true };
     stream.create(range, { ...range, fragment: true });
     for (const _ of [1, 2]) expect(await stream.next()).to.include({ created: true });
-    const { rev } = await node.ask({ op: 'remove', prefix: '/whole/' });
+    const { rev } = await node.request({ op: 'remove', prefix: '/whole/' });
     const messages = [await stream.next(), await stream.next(), await stream.next()];
     const received = messages.map(({ events, ...message }) => ({ ...message, events: events.length }));
     expect(received).to.deep.equal([
@@ -355,7 +356,7 @@ describe('watches of etcd clients', () => {
     const first = await setMany(count, '/slow/', 'x'.repeat(500_000));
     await eventually(
       'the stalled watch is closed',
-      async () => (await node.ask({ op: 'status' })).watches === 0,
+      async () => (await node.request({ op: 'status' })).watches === 0,
     );
     const events: number[] = [];
     const error = await (async () => {
@@ -381,7 +382,7 @@ describe('watches of etcd clients', () => {
         { op: 'auth', user: 'root', password: 'secret' },
         { op: 'access', on: true },
       ];
-      for (const step of steps) expect(await guarded.ask(step)).to.include({ ok: true });
+      for (const step of steps) expect(await guarded.request(step)).to.include({ ok: true });
       const { token } = await guarded.client().auth.authenticate({ name: 'ann', password: 'secret' });
       for (const known of [token, undefined]) clients.push(new Stream(guarded.address, known));
       const [ann, nobody] = clients as [Stream, Stream];
@@ -391,8 +392,8 @@ describe('watches of etcd clients', () => {
       expect(await ann.next()).to.include({ created: true });
       const cancelReason = 'etcdserver: permission denied';
       expect(await ann.next()).to.include({ watchId: -1, cancelReason });
-      await guarded.ask({ op: 'set-role', role: 'web', read: [] });
-      await guarded.ask({ op: 'set', key: '/app/db', value: 'x' });
+      await guarded.request({ op: 'set-role', role: 'web', read: [] });
+      await guarded.request({ op: 'set', key: '/app/db', value: 'x' });
       const { rev, ...ended } = await ann.next();
       expect(ended).to.deep.equal({ canceled: true, cancelReason });
     } finally {

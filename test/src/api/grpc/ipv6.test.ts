@@ -46,7 +46,7 @@ describe('two nodes on IPv6', () => {
         const { ok } = await lines.request({ op: 'set', key: '/a', value: '1' });
         return ok;
       });
-      expect((await grpc.ask('Get', { key: '/a' })).reply).to.include({ value: '1' });
+      expect((await grpc.call('Get', { key: '/a' })).reply).to.include({ value: '1' });
       expect(await lines.request({ op: 'get', key: '/a' })).to.include({ value: '1' });
       const { members: known } = await lines.request({ op: 'status' });
       expect(known).to.have.length(2);

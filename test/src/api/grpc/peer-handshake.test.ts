@@ -183,7 +183,7 @@ describe('peer calls over gRPC', () => {
     const lines = await LineClient.connect(node.address);
     lines.sendBytes('POST / HTTP/1.1\r\n\r\n{"op":"set","key":"/http","value":"1"}\n');
     await lines.waitForClose();
-    expect((await client.ask('Get', { key: '/http' })).reply.value).to.equal(null);
+    expect((await client.call('Get', { key: '/http' })).reply.value).to.equal(null);
   });
 
   it('an unfinished HTTP/2 preface times out', async () => {

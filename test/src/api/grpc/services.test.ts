@@ -15,7 +15,7 @@ import { freePort } from '../../../../tools/shared/free-ports.ts';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
 import { eventually, timeoutFactor } from '../../../shared/cluster.ts';
 import { GrpcClient, methodOf } from '../../../shared/grpc-client.ts';
-import { MuteService } from '../../../shared/mute-service.ts';
+import { ManualService } from '../../../shared/manual-service.ts';
 import { startNode } from '../../../shared/nodes.ts';
 import { skip } from '../../../shared/skip.ts';
 
@@ -35,7 +35,7 @@ describe('the gRPC services for clients', () => {
   });
 
   it('gRPC and the line protocol share one store', async () => {
-    const { reply } = await client.ask('Set', { key: '/shared', value: 'é' });
+    const { reply } = await client.call('Set', { key: '/shared', value: 'é' });
     expect(await LineClient.request(node.address, { op: 'get', key: '/shared' })).to.include({
       value: 'é',
       mod: reply.mod,
@@ -44,14 +44,14 @@ describe('the gRPC services for clients', () => {
 
   it('integers are exact up to 2^53 - 1, and larger ones are rejected', async () => {
     const if1 = [{ mod: Number.MAX_SAFE_INTEGER }];
-    const { reply } = await client.ask('Set', { key: '/numbers', value: '', if: if1 });
+    const { reply } = await client.call('Set', { key: '/numbers', value: '', if: if1 });
     expect(reply.error?.message).to.contain('9007199254740991');
-    const beyond = await client.ask('Set', { key: '/numbers', value: '', if: [{ mod: 2 ** 53 }] });
+    const beyond = await client.call('Set', { key: '/numbers', value: '', if: [{ mod: 2 ** 53 }] });
     expect(beyond.reply.error).to.include({ code: 'BAD_REQUEST' });
   });
 
   it('a failed call ends with a matching gRPC status, and with the error details in its trailing metadata', async () => {
-    const { reply, code } = await client.ask('Set', { key: '/ü', value: '', if: [{ mod: 41 }] });
+    const { reply, code } = await client.call('Set', { key: '/ü', value: '', if: [{ mod: 41 }] });
     expect(code).to.equal(status.ABORTED);
     expect(reply.error).to.deep.equal({
       code: 'CONFLICT',
@@ -79,16 +79,16 @@ describe('the gRPC services for clients', () => {
   ];
   for (const [title, name, fields, code, error] of rejections) {
     it(`${title} is rejected`, async () => {
-      const ended = await client.ask(name, fields as Record<string, unknown>);
+      const ended = await client.call(name, fields as Record<string, unknown>);
       expect(ended.code, ended.details).to.equal(code);
       expect(ended.reply.error?.code).to.equal(error);
     });
   }
 
   it('a request far beyond the size limit is rejected before it has arrived completely', async () => {
-    const { code } = await client.ask('Set', { key: '/a', value: 'x'.repeat(5_000_000) });
+    const { code } = await client.call('Set', { key: '/a', value: 'x'.repeat(5_000_000) });
     expect(code).to.equal(status.RESOURCE_EXHAUSTED);
-    expect((await client.ask('Ping')).code).to.equal(0);
+    expect((await client.call('Ping')).code).to.equal(0);
   });
 
   /** The field `key` with these bytes. */
@@ -96,23 +96,26 @@ describe('the gRPC services for clients', () => {
 
   it('text that is not UTF-8 is rejected, not replaced', async () => {
     for (const bytes of [[0xff], [0xc3], [0xed, 0xa0, 0x80], [0x2f, 0xc0, 0xaf]]) {
-      const { reply } = await client.bytes('Get', keyOf(...bytes));
+      const { reply } = await client.callEncoded('Get', keyOf(...bytes));
       expect(reply.error).to.include({ code: 'BAD_ENCODING', field: 'key' });
     }
     // In a condition, too: field 3 of a request, whose field 5 is the value.
-    const { reply } = await client.bytes('Set', Buffer.from([0x1a, 3, 0x2a, 1, 0xff]));
+    const { reply } = await client.callEncoded('Set', Buffer.from([0x1a, 3, 0x2a, 1, 0xff]));
     expect(reply.error).to.include({ code: 'BAD_ENCODING', field: 'value' });
   });
 
   it('a field that the schema lacks is rejected, not skipped', async () => {
-    const { reply } = await client.bytes('Get', Buffer.concat([keyOf(0x61), Buffer.from([0x98, 0x06, 1])]));
+    const { reply } = await client.callEncoded(
+      'Get',
+      Buffer.concat([keyOf(0x61), Buffer.from([0x98, 0x06, 1])]),
+    );
     expect(reply.error?.message).to.match(/GetRequest has no field number 99: its fields are key, read/);
   });
 
   it('bytes that are no valid message are rejected, and the server continues', async () => {
     const wrong = [[0x0a, 5, 0x61], [0x0a], [0x0b], [0x07], [0x09, 1], [0x0a, 0xff, 0xff, 0xff, 0xff, 0x7f]];
     for (const bytes of wrong) {
-      const { reply } = await client.bytes('Get', Buffer.from(bytes));
+      const { reply } = await client.callEncoded('Get', Buffer.from(bytes));
       expect(reply.error?.code, bytes.join()).to.equal('BAD_REQUEST');
     }
     let seed = 1;
@@ -123,7 +126,7 @@ describe('the gRPC services for clients', () => {
           return seed % 256;
         }),
       );
-      const { reply } = await client.bytes('Set', bytes);
+      const { reply } = await client.callEncoded('Set', bytes);
       expect(reply.ok, bytes.toString('hex')).to.equal(false);
       expect(reply.error?.code, bytes.toString('hex')).to.be.oneOf([
         'BAD_REQUEST',
@@ -131,7 +134,7 @@ describe('the gRPC services for clients', () => {
         'TOO_LARGE',
       ]);
     }
-    expect((await client.ask('Ping')).reply).to.include({ pong: true });
+    expect((await client.call('Ping')).reply).to.include({ pong: true });
   });
 
   it('the client address does not offer the peer service', async () => {
@@ -145,7 +148,7 @@ describe('the gRPC services for clients', () => {
   });
 
   it('status counts gRPC connections together with the others', async () => {
-    const { reply } = await client.ask('Status');
+    const { reply } = await client.call('Status');
     expect(reply.connections).to.equal(1);
     expect(await LineClient.request(node.address, 'status')).to.include({ connections: 2 });
   });
@@ -223,9 +226,9 @@ describe('the connection limit over gRPC', () => {
       const address = node.grpcAddress ?? node.address;
       const [first, second] = [new GrpcClient(address), new GrpcClient(address)];
       try {
-        expect((await first.ask('Ping')).code).to.equal(0);
-        expect((await second.ask('Status')).code).to.equal(0);
-        expect((await second.ask('Get', { key: '/a' })).reply.error).to.include({
+        expect((await first.call('Ping')).code).to.equal(0);
+        expect((await second.call('Status')).code).to.equal(0);
+        expect((await second.call('Get', { key: '/a' })).reply.error).to.include({
           code: 'BUSY',
           connections: 2,
         });
@@ -233,7 +236,7 @@ describe('the connection limit over gRPC', () => {
         first.close();
         await eventually(
           'it has the room of the first',
-          async () => (await second.ask('Get', { key: '/a' })).code === 0,
+          async () => (await second.call('Get', { key: '/a' })).code === 0,
         );
       } finally {
         first.close();
@@ -246,12 +249,12 @@ describe('the connection limit over gRPC', () => {
 });
 
 describe('a call over gRPC', () => {
-  let service: MuteService;
+  let service: ManualService;
   let client: GrpcClient;
   let address: string;
 
   beforeEach(async () => {
-    service = new MuteService();
+    service = new ManualService();
     const listener = new GrpcListener(service.server);
     address = formatAddress({ host: LOCAL.host, port: await listener.listen(LOCAL) });
     service.server.listeners.push(listener);
@@ -267,17 +270,17 @@ describe('a call over gRPC', () => {
   it('a call ends at its gRPC deadline, and the handler gets that deadline', async () => {
     const timeout = 300 * timeoutFactor();
     const startedAt = performance.now();
-    const { code } = await client.ask('Set', { key: '/a', value: '1' }, { deadline: Date.now() + timeout });
+    const { code } = await client.call('Set', { key: '/a', value: '1' }, { deadline: Date.now() + timeout });
     expect(code).to.equal(status.DEADLINE_EXCEEDED);
     const left = (service.pending[0]?.responder.deadline ?? 0) - startedAt;
     expect(left).to.be.within(0, performance.now() - startedAt + timeout);
   });
 
   it('a call ends after its timeout field, with the error of the line protocol', async () => {
-    const { reply, code } = await client.ask('Set', { key: '/a', value: '1', timeout: 200 });
+    const { reply, code } = await client.call('Set', { key: '/a', value: '1', timeout: 200 });
     expect(code).to.equal(status.DEADLINE_EXCEEDED);
     expect(reply.error).to.include({ code: 'TIMEOUT', definite: false, retry: true });
-    expect((await client.ask('Get', { key: '/a', timeout: 100 })).reply.error).to.include({
+    expect((await client.call('Get', { key: '/a', timeout: 100 })).reply.error).to.include({
       code: 'TIMEOUT',
       definite: true,
     });
@@ -325,14 +328,14 @@ describe('a call over gRPC', () => {
     const [{ responder } = { responder: { deadline: 0 } }] = service.pending;
     await eventually('it counts as given up', () => responder.deadline <= performance.now());
     service.reply(service.pending.findIndex(({ request }) => request.op === 'get'));
-    const ping = client.ask('Ping');
+    const ping = client.call('Ping');
     await eventually('the next one is asked', () => service.pending.length === 2);
     service.reply(service.pending.findIndex(({ request }) => request.op === 'ping'));
     expect((await ping).code).to.equal(0);
   });
 
   it('a node that stops completes its pending calls first', async () => {
-    const get = client.ask('Get', { key: '/a' });
+    const get = client.call('Get', { key: '/a' });
     await eventually('it is asked', () => service.pending.length === 1);
     const closed = service.server.close();
     service.reply(service.pending.findIndex(({ request }) => request.op === 'get'));
@@ -340,7 +343,7 @@ describe('a call over gRPC', () => {
     client.close();
     await closed;
     const late = new GrpcClient(address);
-    expect((await late.ask('Ping')).code).to.equal(status.UNAVAILABLE);
+    expect((await late.call('Ping')).code).to.equal(status.UNAVAILABLE);
     late.close();
   });
 
@@ -380,7 +383,7 @@ describe('a call over gRPC', () => {
       );
       expect(codes).to.deep.equal(['BUSY', 'BUSY']);
       expect(third?.closed).to.equal(false);
-      const ping = client.ask('Ping');
+      const ping = client.call('Ping');
       await eventually('another is asked', () => service.pending.length === 1);
       service.reply(service.pending.findIndex(({ request }) => request.op === 'ping'));
       expect((await ping).code).to.equal(0);

@@ -25,7 +25,7 @@ describe('watches over gRPC', function () {
     const nodes = [{ id: 'n1', address: `127.0.0.1:${listen.port}` }];
     node = await startNode(7, { nodes, data, listen, grpcListen: ANY, http: ANY });
     client = new GrpcClient(node.grpcAddress ?? '');
-    await eventually('it leads', async () => (await client.ask('Hello')).reply.role === 'leader');
+    await eventually('it leads', async () => (await client.call('Hello')).reply.role === 'leader');
   });
   afterEach(async () => {
     client.close();
@@ -33,8 +33,8 @@ describe('watches over gRPC', function () {
     rmSync(data, { recursive: true, force: true });
   });
 
-  const set = async (key: string, value: string) => (await client.ask('Set', { key, value })).reply.mod;
-  const watches = async () => (await client.ask('Status')).reply.watches;
+  const set = async (key: string, value: string) => (await client.call('Set', { key, value })).reply.mod;
+  const watches = async () => (await client.call('Status')).reply.watches;
 
   function collect(stream: ClientReadableStream<Message>): {
     messages: Message[];
@@ -55,7 +55,7 @@ describe('watches over gRPC', function () {
     expect(messages[0]).to.include({ watch: 1 });
     const mod = await set('/a/b', 'é');
     await set('/c', '');
-    await client.ask('Remove', { key: '/a/b' });
+    await client.call('Remove', { key: '/a/b' });
     await eventually('all is told', () => messages.length === 3);
     expect(messages[1]).to.deep.include({ rev: mod });
     expect(messages.flatMap(({ events = [] }) => events)).to.have.length(2);
@@ -93,7 +93,7 @@ describe('watches over gRPC', function () {
     for (const key of keys) await set(key, 'x'.repeat(400_000));
     const first = collect(client.stream('Watch', { prefix: '/long/', prev: true }));
     await eventually('it has begun', () => first.messages.length === 1);
-    const { rev = 0 } = (await client.ask('Remove', { prefix: '/long/' })).reply as { rev?: number };
+    const { rev = 0 } = (await client.call('Remove', { prefix: '/long/' })).reply as { rev?: number };
     expect((await first.ended).code).to.equal(status.RESOURCE_EXHAUSTED);
     const again = await collect(client.stream('Watch', { prefix: '/long/', prev: true, from: rev })).ended;
     expect(codeOf(again)).to.equal('COMPACTED');

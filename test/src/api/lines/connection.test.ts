@@ -5,17 +5,17 @@ import type { ServerOptions } from '../../../../src/net/frontend.ts';
 import { Notification } from '../../../../src/ports/requests.ts';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
 import { eventually, timeoutFactor } from '../../../shared/cluster.ts';
-import { MuteService } from '../../../shared/mute-service.ts';
+import { ManualService } from '../../../shared/manual-service.ts';
 
 const KIBIBYTE = 1_024;
 
 describe('a client connection whose handler replies late', () => {
-  let service: MuteService;
+  let service: ManualService;
   let address: string;
   const clients: LineClient[] = [];
 
   async function start(options: ServerOptions = {}): Promise<LineClient> {
-    service = new MuteService(options);
+    service = new ManualService(options);
     address = await service.listen();
     return connect();
   }

@@ -38,7 +38,7 @@ describe('what init tells the initial members about each other', function () {
     // No handshake gets through this proxy, at which nothing listens. `init` itself is sent by n1.
     const peerProxy = `http://x@${await freeAddress()}`;
     await Promise.all([start('n1'), start('n2', { peerProxy }), start('n3', { peerProxy })]);
-    const { cluster: id } = await cluster.ask('n1', { op: 'init', nodes });
+    const { cluster: id } = await cluster.request('n1', { op: 'init', nodes });
     const { instance } = await cluster.status('n3');
     await Promise.all(['n2', 'n3'].map(node => cluster.stop(node)));
     expect(new DataDirectory(REAL_FILE_SYSTEM, cluster.directory('n2')).readIdentity()?.peers).to.include({
@@ -46,13 +46,13 @@ describe('what init tells the initial members about each other', function () {
     });
 
     await start('n2');
-    const reply = await cluster.ask('n2', handshakeOfN3(id, 'n2', { instance: 'wiped' }));
+    const reply = await cluster.request('n2', handshakeOfN3(id, 'n2', { instance: 'wiped' }));
     expect(reply.error?.message).to.match(/^n3 has lost its data/);
   });
 
   it('a node rejects an init that was prepared for its previous data directory', async () => {
     await start('n2');
-    const reply = await cluster.ask('n2', {
+    const reply = await cluster.request('n2', {
       op: 'init',
       nodes,
       instances: { n2: 'previous' },
@@ -65,12 +65,14 @@ describe('what init tells the initial members about each other', function () {
   it('init rejects malformed instances', async () => {
     await start('n1');
     for (const instances of [[], { n1: 1 }, { n1: '' }, { 'not an id': 'a' }])
-      expect((await cluster.ask('n1', { op: 'init', nodes, instances })).error?.code).to.equal('BAD_REQUEST');
+      expect((await cluster.request('n1', { op: 'init', nodes, instances })).error?.code).to.equal(
+        'BAD_REQUEST',
+      );
   });
 
   it('after init --force without one node, the cluster has every feature and rejects an older version', async () => {
     await Promise.all([start('n1'), start('n2')]);
-    const { cluster: id } = await cluster.ask('n1', { op: 'init', nodes, force: true });
+    const { cluster: id } = await cluster.request('n1', { op: 'init', nodes, force: true });
     // Whichever node leads must know this from its disk.
     for (const node of ['n1', 'n2']) await cluster.stop(node);
     await Promise.all([start('n1'), start('n2')]);
@@ -80,16 +82,16 @@ describe('what init tells the initial members about each other', function () {
       ),
     );
     const user = { op: 'set-user', user: 'app', password: 'a long enough password' };
-    expect(await retryUntilFinal((node, request) => cluster.ask(node, request), 'n1', user)).to.include({
+    expect(await retryUntilFinal((node, request) => cluster.request(node, request), 'n1', user)).to.include({
       ok: true,
     });
 
-    const older = await cluster.ask(
+    const older = await cluster.request(
       'n1',
       handshakeOfN3(id, 'n1', { instance: 'late', level: MAX_FEATURE_LEVEL - 1 }),
     );
     expect(older.error?.message).to.match(/n3" runs an earlier version/);
     await start('n3', { nodes: Object.entries(nodes).map(([node, address]) => ({ id: node, address })) });
-    await cluster.agree('n1', 'n2', 'n3');
+    await cluster.waitForEqualState('n1', 'n2', 'n3');
   });
 });

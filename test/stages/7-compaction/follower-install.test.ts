@@ -51,13 +51,13 @@ describe('stage 7: installing a snapshot at a follower (§7)', () => {
   it('the log on disk restarts after the snapshot, unless the disk has the last entry of the snapshot', () => {
     const isWritten = follower();
     expect(isWritten.restore({ index: 3, term: 1 }, configurationWithVoters(THREE))).to.equal(true);
-    expect(isWritten.ready().begins).to.equal(undefined);
+    expect(isWritten.ready().resetTo).to.equal(undefined);
 
     const snapshot = { index: 4, term: 2 };
     const isAppended = follower();
     isAppended.append([{ ...snapshot, command: null, size: 32 }]);
     expect(isAppended.restore(snapshot, configurationWithVoters(THREE))).to.equal(false);
-    expect(isAppended.ready().begins).to.deep.equal(snapshot);
+    expect(isAppended.ready().resetTo).to.deep.equal(snapshot);
   });
 
   it('a node that is missing from the configuration in the snapshot remembers that it was a member', () => {

@@ -9,12 +9,12 @@ import { freePort } from '../../tools/shared/free-ports.ts';
 import { timeoutFactor } from '../shared/cluster.ts';
 import { startNode } from '../shared/nodes.ts';
 import { failureOf } from '../shared/scripted-server.ts';
-import { closingAfterEach } from './recipes/closing.ts';
+import { closeAfterEach } from './recipes/closing.ts';
 
 /** One name for several nodes, as that of a headless service is. */
 describe('a host name with several addresses', function () {
   this.timeout(30_000);
-  const closing = closingAfterEach();
+  const closing = closeAfterEach();
   const [FIRST, SECOND, THIRD] = ['127.0.0.2', '127.0.0.3', '127.0.0.4'] as const;
   let port: number;
 

@@ -4,9 +4,9 @@ import { expect } from 'chai';
 import { DataDirectoryError } from '../../../src/disk/disk-errors.ts';
 import { encodeRecord } from '../../../src/disk/record.ts';
 import { RUNS_LONG_TESTS } from '../../shared/long.ts';
-import { contents, entries, Scratch, segments, texts } from './journal-kit.ts';
+import { contents, entries, segments, summarize, TempJournals } from './journal-helpers.ts';
 
-const scratch = new Scratch();
+const scratch = new TempJournals();
 afterEach(() => scratch.clean());
 
 const vote = { term: 1, votedFor: 'n1' };
@@ -26,7 +26,7 @@ async function stopped(): Promise<string> {
 /** Why a directory cannot be opened; undefined if it can. */
 function problemOf(path: string): DataDirectoryError | undefined {
   try {
-    scratch.openAlone(path);
+    scratch.openUnlocked(path);
     return undefined;
   } catch (error) {
     expect(error).to.be.instanceOf(DataDirectoryError);
@@ -63,17 +63,17 @@ describe('the journal: corrupt files', () => {
     const whole = readFileSync(last);
     for (let length = 0; length < whole.length; length += STEP) {
       writeFileSync(last, whole.subarray(0, length));
-      const bench = scratch.openAlone(path);
+      const bench = scratch.openUnlocked(path);
       const kept = whole.subarray(0, lineAt(whole, length));
       expect(readFileSync(last, 'latin1'), 'cut back').to.equal(kept.toString('latin1'));
       const count = kept.toString().match(/ \[/g)?.length ?? 0;
-      expect(texts(bench.opened.recovered.entries)).to.deep.equal(texts(entries(1, 6 + count)));
+      expect(summarize(bench.opened.recovered.entries)).to.deep.equal(summarize(entries(1, 6 + count)));
       const isTorn = kept.length < length;
       expect(bench.warnings).to.have.length(isTorn ? 1 : 0);
       if (isTorn) expect(bench.warnings[0]).to.include(last).and.to.include(`byte ${kept.length}`);
       await bench.durable(bench.write({ entries: entries(7 + count, 7 + count, 1, 'again') }));
       await bench.close();
-      const again = scratch.openAlone(path);
+      const again = scratch.openUnlocked(path);
       expect(again.opened.recovered.entries.at(-1)?.command).to.include({ value: '1again' });
       await again.close();
     }
@@ -87,7 +87,7 @@ describe('the journal: corrupt files', () => {
       writeFileSync(last, Buffer.concat([whole.subarray(0, kept), Buffer.alloc(600)]));
       const bench = await scratch.open(path);
       expect(bench.warnings).to.have.length(1);
-      expect(texts(bench.opened.recovered.entries)).to.deep.equal(texts(entries(1, 9)));
+      expect(summarize(bench.opened.recovered.entries)).to.deep.equal(summarize(entries(1, 9)));
       await bench.close();
     }
   });

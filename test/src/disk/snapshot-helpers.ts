@@ -7,7 +7,7 @@ import { apply } from '../../../src/state/commands.ts';
 import { serializeStore } from '../../../src/state/image.ts';
 import { Store } from '../../../src/state/store.ts';
 import type { WriteRequest } from '../../../src/wire/ops.ts';
-import type { Bench } from './journal-kit.ts';
+import type { TestJournal } from './journal-helpers.ts';
 
 export const MEMBERS = configurationWithVoters(['n1', 'n2', 'n3']);
 
@@ -39,7 +39,7 @@ function applyTo(store: Store, { command }: Entry): void {
 
 /** Writes a snapshot of the state at an index, and keeps a tail of entries. Returns undefined if it was not written. */
 export function writeSnapshot(
-  { storage }: Bench,
+  { storage }: TestJournal,
   { index, term }: Position,
   tail = 2,
   termOf: (index: number) => number = () => 1,
@@ -53,7 +53,7 @@ export function writeSnapshot(
 
 /** Compacts the log as a node does after a snapshot, and keeps a tail. */
 export async function compact(
-  bench: Bench,
+  bench: TestJournal,
   position: Position,
   tail = 2,
   termOf: (index: number) => number = () => 1,
@@ -67,7 +67,7 @@ export async function compact(
 }
 
 /** The state of a node after it has applied all recovered committed entries. */
-export function stateOf({ opened }: Bench): Store {
+export function stateOf({ opened }: TestJournal): Store {
   const { state, recovered } = opened;
   const store = new Store(state);
   const { commit, entries, snapshot } = recovered;
@@ -83,7 +83,7 @@ export function snapshotsIn(path: string): string[] {
 }
 
 /** Flips a bit of a file. */
-export function flip(path: string, offset: number): void {
+export function corruptByte(path: string, offset: number): void {
   const bytes = readFileSync(path);
   bytes[offset] = (bytes[offset] ?? 0) ^ 0x04;
   writeFileSync(path, bytes);

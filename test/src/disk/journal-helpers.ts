@@ -14,9 +14,9 @@ import type { Batch, StorageListener } from '../../../src/ports/storage.ts';
 import type { Entry, Position, Vote } from '../../../src/raft/log.ts';
 
 /** The temporary directories of a test, and the journals that it leaves open. */
-export class Scratch {
+export class TempJournals {
   readonly #paths: string[] = [];
-  readonly #open: Bench[] = [];
+  readonly #open: TestJournal[] = [];
 
   directory(): string {
     const path = mkdtempSync(join(tmpdir(), 'raftline-journal-'));
@@ -25,8 +25,8 @@ export class Scratch {
   }
 
   /** Opens a directory as node n1, unless the options say otherwise. */
-  async open(path: string, options: BenchOptions = {}): Promise<Bench> {
-    const bench = await Bench.open(path, options);
+  async open(path: string, options: TestJournalOptions = {}): Promise<TestJournal> {
+    const bench = await TestJournal.open(path, options);
     this.#open.push(bench);
     return bench;
   }
@@ -35,8 +35,8 @@ export class Scratch {
    * Opens a directory that nobody else uses, without its lock. On Linux the lock takes a process, which costs more than
    * reading a small log.
    */
-  openAlone(path: string, options: BenchOptions = {}): Bench {
-    const bench = Bench.doomed(path, options);
+  openUnlocked(path: string, options: TestJournalOptions = {}): TestJournal {
+    const bench = TestJournal.openUnlocked(path, options);
     this.#open.push(bench);
     return bench;
   }
@@ -47,22 +47,22 @@ export class Scratch {
   }
 }
 
-export interface BenchOptions extends JournalOptions {
+export interface TestJournalOptions extends JournalOptions {
   readonly node?: string;
   readonly cluster?: string;
 }
 
 /** The contents of a batch. Omitted fields are not written. */
-export interface Written {
+export interface BatchContents {
   readonly vote?: Vote;
-  readonly begins?: Position;
+  readonly resetTo?: Position;
   readonly entries?: readonly Entry[];
   readonly commit?: number;
 }
 
 /** A journal with the marks and errors that it reported. Its disk enforces the file rules of Windows. */
-export class Bench implements StorageListener {
-  readonly reported: number[] = [];
+export class TestJournal implements StorageListener {
+  readonly durableMarks: number[] = [];
   readonly fatal: Error[] = [];
   readonly warnings: string[] = [];
   #opened: OpenedJournal | undefined;
@@ -71,8 +71,8 @@ export class Bench implements StorageListener {
   #waiting: { readonly mark: number; readonly resolve: () => void }[] = [];
 
   /** Opens a directory that is never closed, like a node that loses power. */
-  static doomed(path: string, options: BenchOptions): Bench {
-    const bench = new Bench();
+  static openUnlocked(path: string, options: TestJournalOptions): TestJournal {
+    const bench = new TestJournal();
     bench.#opened = openLocked(
       path,
       { node: 'n1' },
@@ -87,8 +87,11 @@ export class Bench implements StorageListener {
     return bench;
   }
 
-  static async open(path: string, { node = 'n1', cluster, ...options }: BenchOptions): Promise<Bench> {
-    const bench = new Bench();
+  static async open(
+    path: string,
+    { node = 'n1', cluster, ...options }: TestJournalOptions,
+  ): Promise<TestJournal> {
+    const bench = new TestJournal();
     const identity = cluster === undefined ? { node } : { node, cluster };
     bench.#opened = await openJournal(path, identity, {
       fatal: error => bench.fatal.push(error),
@@ -110,22 +113,22 @@ export class Bench implements StorageListener {
   }
 
   onDurable(mark: number): void {
-    this.reported.push(mark);
+    this.durableMarks.push(mark);
     for (const waiter of this.#waiting.filter(other => other.mark <= mark)) waiter.resolve();
     this.#waiting = this.#waiting.filter(other => other.mark > mark);
   }
 
   /** Writes a batch, and returns its mark. */
-  write({ vote, begins, entries = [], commit }: Written): number {
+  write({ vote, resetTo, entries = [], commit }: BatchContents): number {
     this.#mark += 1;
-    const whole: Batch = { mark: this.#mark, vote, begins, entries, commit };
+    const whole: Batch = { mark: this.#mark, vote, resetTo, entries, commit };
     this.storage.write(whole);
     return this.#mark;
   }
 
   /** Resolves when a mark is reported. */
   durable(mark: number): Promise<void> {
-    if ((this.reported.at(-1) ?? 0) >= mark) return Promise.resolve();
+    if ((this.durableMarks.at(-1) ?? 0) >= mark) return Promise.resolve();
     return new Promise(resolve => this.#waiting.push({ mark, resolve }));
   }
 
@@ -153,7 +156,7 @@ export function entries(from: number, to: number, term = 1, text = ''): Entry[] 
 }
 
 /** A summary of entries, for comparisons. */
-export function texts(list: readonly Entry[]): string[] {
+export function summarize(list: readonly Entry[]): string[] {
   return list.map(({ index, term, command }) => JSON.stringify([index, term, command]));
 }
 
@@ -177,6 +180,6 @@ export function contents(path: string): Record<string, string> {
 }
 
 /** Resolves when all callbacks that are due have run. */
-export function turn(): Promise<void> {
+export function flushCallbacks(): Promise<void> {
   return new Promise(resolve => setImmediate(() => setImmediate(resolve)));
 }

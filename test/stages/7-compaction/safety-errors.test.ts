@@ -17,7 +17,7 @@ describe('stage 7: the snapshot of a leader', () => {
       });
     expect(() => receive(2)).to.throw(CommittedEntryConflictError, /n2, has a conflicting entry 2 of term 2/);
     receive(1);
-    expect(state.ready().answers[0]?.message).to.include({ type: 'appended', match: 3 });
+    expect(state.ready().messagesAfterSync[0]?.message).to.include({ type: 'appended', match: 3 });
   });
 
   it('a follower gets a newer snapshot at once if the log was compacted beyond the first one', () => {
@@ -40,7 +40,7 @@ describe('stage 7: the snapshot of a leader', () => {
     cluster.compact('n1');
     // As for a follower that is too far behind for the log to be retained for it.
     const { state, snapshots } = cluster.core('n1');
-    snapshots?.compactLog(state.snapshot.index, { least: state.snapshot.index, isHeldFor: () => false });
+    snapshots?.compactLog(state.snapshot.index, { minIndex: state.snapshot.index, isHeldFor: () => false });
     cluster.deliverAll();
     expect(cluster.applied('n3')).to.deep.equal(cluster.applied('n1'));
   });

@@ -18,13 +18,13 @@ export const BUDGET_BYTES = (HEAP_MIB / 8) * 1_048_576;
 export type PortName = 'lines' | 'grpc' | 'etcd' | 'http';
 
 /** Opens raw connections to the ports of a node process with a small heap, and closes them on request. */
-export class SmallNode {
+export class SmallHeapNode {
   readonly #cluster: Cluster;
   readonly #addresses: Readonly<Record<PortName, string | undefined>>;
   readonly #connections: { destroy(): void }[] = [];
 
   /** Starts a cluster, and resolves when every node accepts all requests. */
-  static async startCluster(size: number): Promise<SmallNode[]> {
+  static async startCluster(size: number): Promise<SmallHeapNode[]> {
     const grpcAddresses = await freeAddresses(size);
     const grpcAddressOf = (id: string) => grpcAddresses[Number(id.slice(1)) - 1] ?? '';
     const cluster = await startCluster({
@@ -34,11 +34,11 @@ export class SmallNode {
       flagsOf: id => ['--grpc-listen', grpcAddressOf(id)],
     });
     await waitUntilReady(cluster);
-    return cluster.ids.map(id => new SmallNode(cluster, id, grpcAddressOf(id)));
+    return cluster.ids.map(id => new SmallHeapNode(cluster, id, grpcAddressOf(id)));
   }
 
-  static async start(): Promise<SmallNode> {
-    return (await SmallNode.startCluster(1))[0] as SmallNode;
+  static async start(): Promise<SmallHeapNode> {
+    return (await SmallHeapNode.startCluster(1))[0] as SmallHeapNode;
   }
 
   private constructor(cluster: Cluster, id: string, grpc: string) {

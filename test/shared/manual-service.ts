@@ -4,8 +4,8 @@ import type { Responder, Service } from '../../src/ports/requests.ts';
 import { formatAddress } from '../../src/wire/address.ts';
 import type { Request } from '../../src/wire/ops.ts';
 
-/** A service that never answers by itself. Its requests wait in `asked`, and the test answers them. */
-export class MuteService implements Service {
+/** A service that never answers by itself. Its requests wait in `pending`, and the test answers them. */
+export class ManualService implements Service {
   readonly stage = 0;
   readonly server: LineServer;
   readonly pending: { readonly request: Request; readonly responder: Responder }[] = [];

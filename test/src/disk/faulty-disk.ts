@@ -3,7 +3,7 @@ import { basename, join, relative } from 'node:path';
 import { type DoneCallback, type FileSystem, REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
 
 /** A sync that has begun. */
-interface Syncing {
+interface PendingSync {
   readonly fd: number;
   readonly path: string;
   readonly size: number;
@@ -21,35 +21,35 @@ export function systemError(code: string, call: string): NodeJS.ErrnoException {
 export class FaultyDisk implements FileSystem {
   /** The calls so far, as `CALL FILE`. */
   readonly calls: string[] = [];
-  /** Keeps syncs waiting for `finish`. */
-  isHolding = false;
+  /** Keeps syncs waiting for `finishSync`. */
+  holdsSyncs = false;
   /** Bytes that may still be written. */
-  room = Number.POSITIVE_INFINITY;
+  freeBytes = Number.POSITIVE_INFINITY;
   /** The next call of a kind, as in `calls`, fails with this code. */
   readonly failures = new Map<string, string>();
   /** The number of calls after which all further ones fail. */
   callsLeft = Number.POSITIVE_INFINITY;
   /** Descriptors beyond which `open` fails. */
-  mostOpen = Number.POSITIVE_INFINITY;
+  maxOpenFiles = Number.POSITIVE_INFINITY;
   readonly #paths = new Map<number, string>();
   /** Bytes of each file that would survive. */
   readonly #durable = new Map<string, number>();
   /** Names that might not survive, and for a rename, the copy of what was there before. */
   readonly #unsynced = new Map<string, string | undefined>();
-  readonly #syncing: Syncing[] = [];
+  readonly #syncing: PendingSync[] = [];
 
   get descriptors(): number {
     return this.#paths.size;
   }
 
-  /** Syncs that wait for `finish`. */
-  get waiting(): number {
+  /** Syncs that wait for `finishSync`. */
+  get pendingSyncs(): number {
     return this.#syncing.length;
   }
 
   open(path: string, flags: string, mode?: number): number {
     this.#note('open', path);
-    if (this.#paths.size >= this.mostOpen) throw systemError('EMFILE', 'open');
+    if (this.#paths.size >= this.maxOpenFiles) throw systemError('EMFILE', 'open');
     const isNew = !existsSync(path);
     const fd = REAL_FILE_SYSTEM.open(path, flags, mode);
     this.#paths.set(fd, path);
@@ -68,9 +68,9 @@ export class FaultyDisk implements FileSystem {
 
   write(fd: number, buffer: Buffer, offset: number, length: number, position: number): number {
     this.#note('write', this.#path(fd));
-    const size = Math.min(length, this.room);
+    const size = Math.min(length, this.freeBytes);
     if (size === 0 && length > 0) throw systemError('ENOSPC', 'write');
-    this.room -= size;
+    this.freeBytes -= size;
     return REAL_FILE_SYSTEM.write(fd, buffer, offset, size, position);
   }
 
@@ -124,7 +124,7 @@ export class FaultyDisk implements FileSystem {
   }
 
   /** Finishes a pending sync, by default the first. */
-  finish(at = 0): void {
+  finishSync(at = 0): void {
     const [sync] = this.#syncing.splice(at, 1);
     if (sync === undefined) return;
     this.#survives(sync.path, sync.size);
@@ -164,7 +164,7 @@ export class FaultyDisk implements FileSystem {
       return;
     }
     this.#syncing.push({ fd, path, size: fstatSync(fd).size, done });
-    if (!this.isHolding) setImmediate(() => this.finish());
+    if (!this.holdsSyncs) setImmediate(() => this.finishSync());
   }
 
   #survives(path: string, size: number): void {
