@@ -220,6 +220,14 @@ export class PasswordVerifier {
     }
   }
 
+  /** Rejects the queued attempts with BUSY. Otherwise a node that has stopped would keep hashing their passwords. */
+  dropQueuedAttempts(): void {
+    clearTimeout(this.#timer);
+    for (const attempts of this.#waiting.values()) for (const { done } of attempts) done(undefined);
+    this.#waiting.clear();
+    this.#waitingCount = 0;
+  }
+
   /** Hashes a new password. These hashes are also computed one at a time. */
   hash(password: string): Promise<string> {
     const hash = this.#hashQueue.then(() => hashPassword(password));

@@ -29,6 +29,24 @@ describe('logins', () => {
   });
   after(() => forget());
 
+  const verifiers: PasswordVerifier[] = [];
+  function createVerifier(): PasswordVerifier {
+    const verifier = new PasswordVerifier(() => access);
+    verifiers.push(verifier);
+    return verifier;
+  }
+  afterEach(() => {
+    for (const verifier of verifiers.splice(0)) verifier.dropQueuedAttempts();
+  });
+
+  it('dropped attempts get BUSY, and the one that is being checked gets its result', async () => {
+    const logins = createVerifier();
+    const attempts = ['a', 'b', 'c'].map(guess => logins.logIn('app', guess, '10.0.0.1'));
+    logins.dropQueuedAttempts();
+    const codes = (await Promise.all(attempts)).map(result => (result as { code: string }).code);
+    expect(codes).to.deep.equal(['UNAUTHENTICATED', 'BUSY', 'BUSY']);
+  });
+
   it('a request with a password times out after a minute, since hashing is slow on a busy node, and others after five seconds', () => {
     expect(timeoutOf({ op: 'auth' })).to.equal(60_000);
     expect(timeoutOf({ op: 'set-user', timeout: 100 })).to.equal(100);
@@ -36,7 +54,7 @@ describe('logins', () => {
   });
 
   it('a wrong password, a user without one and an unknown user get the same error', async () => {
-    const logins = new PasswordVerifier(() => access);
+    const logins = createVerifier();
     expect(await logins.logIn('app', 'app', '10.0.0.1')).to.equal(login);
     const answers = await Promise.all(
       ['app', 'nobody', ''].map(name => logins.logIn(name, 'wrong', '10.0.0.1')),
@@ -46,7 +64,7 @@ describe('logins', () => {
   });
 
   it('simultaneous logins of one user compute one password hash', async () => {
-    const logins = new PasswordVerifier(() => access);
+    const logins = createVerifier();
     const all = await Promise.all(
       Array.from({ length: 1_000 }, () => logins.logIn('app', 'app', '10.0.0.1')),
     );
@@ -54,7 +72,7 @@ describe('logins', () => {
   });
 
   it('wrong passwords from one network delay no other network', async () => {
-    const logins = new PasswordVerifier(() => access);
+    const logins = createVerifier();
     await logins.logIn('app', 'app', '2001:db8::1');
     let guesses = 0;
     const flood = Array.from({ length: 100 }, async (_, guess) => {
@@ -73,7 +91,7 @@ describe('logins', () => {
   });
 
   it('wrong passwords from many networks do not lock out a user from another network', async () => {
-    const logins = new PasswordVerifier(() => access);
+    const logins = createVerifier();
     for (let network = 0; network < 40; network += 1) {
       for (let guess = 0; guess < 30; guess += 1)
         void logins.logIn('app', `guess ${guess}`, `2001:db8:0:${network}::1`);
@@ -82,7 +100,7 @@ describe('logins', () => {
   });
 
   it('a correct password among many guesses gets BUSY, even if its user has logged in before', async () => {
-    const logins = new PasswordVerifier(() => access);
+    const logins = createVerifier();
     await logins.logIn('app', 'app', '10.0.0.1');
     for (let guess = 0; guess < 100; guess += 1) void logins.logIn('app', `guess ${guess}`, '10.0.0.1');
     expect(await logins.logIn('app', 'app', '10.0.0.1')).to.include({ code: 'BUSY' });
@@ -90,7 +108,7 @@ describe('logins', () => {
   });
 
   it('a guess does not share the result of a pending login with the same password', async () => {
-    const logins = new PasswordVerifier(() => access);
+    const logins = createVerifier();
     const guess = (n: number) => void logins.logIn('app', `guess ${n}`, '10.0.0.1');
     guess(0);
     const legitimate = logins.logIn('app', 'app', '10.0.0.1');
@@ -100,7 +118,7 @@ describe('logins', () => {
   });
 
   it('clients that repeat an outdated password delay nobody, not even at their own address', async () => {
-    const logins = new PasswordVerifier(() => access);
+    const logins = createVerifier();
     await logins.logIn('app', 'app', '10.0.0.1');
     let rejected = 0;
     for (let n = 0; n < 3_000; n += 1) {
@@ -127,7 +145,7 @@ describe('logins', () => {
   });
 
   long.it('repeated wrong passwords are reported with their address, but without the user', async () => {
-    const logins = new PasswordVerifier(() => access);
+    const logins = createVerifier();
     const source = '10.0.0.9';
     for (let guess = 0; !events.some(({ address }) => address === source); guess += 1) {
       expect(guess).to.be.below(21);
@@ -167,7 +185,7 @@ describe('logins', () => {
   it('a token cannot be forged from the password hash, and its length reveals nothing', async () => {
     const forged = decodeToken(access, createToken(access, login ?? 0, 'a guess') ?? '');
     const { user = '', password = '' } = forged ?? {};
-    const logins = new PasswordVerifier(() => access);
+    const logins = createVerifier();
     expect(await logins.logIn(user, password, '10.0.0.3')).to.include({ code: 'UNAUTHENTICATED' });
     const lengths = ['a', 'ä'.repeat(31)].map(text => createToken(access, login ?? 0, text)?.length);
     expect(lengths[0]).to.equal(lengths[1]);
