@@ -9,6 +9,7 @@ import type { RunningNode } from '../../src/node/options.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';
 import { eventually } from '../shared/cluster.ts';
+import { long } from '../shared/long.ts';
 import { startNode } from '../shared/nodes.ts';
 import { failureOf } from '../shared/scripted-server.ts';
 import { closeAfterEach } from './recipes/closing.ts';
@@ -90,30 +91,33 @@ describe('a client whose node now belongs to another cluster', function () {
     });
   }
 
-  it('after a restore from a backup, a watch resets to the restored keys, and fencing tokens keep increasing', async () => {
-    const user = closing(connect(address));
-    await user.set('/app/db', 'kept');
-    const { index, term } = await user.request('snapshot');
-    const heard = heardBy(user);
-    await eventually('the watch has begun', () => heard.length === 1);
-    const lock = await user.lock('job');
-    for (let n = 0; n < 5; n += 1) await user.set('/app/lost', String(n));
-    await eventually('it has heard all', () => heard.length === 6);
-    await node.close();
-    const position = { index: Number(index), term: Number(term) };
-    const backup = snapshotPath(join(directory, 'first', 'snapshots'), position);
-    await restore({ backup, data: join(directory, 'restored'), id: 'n1', nodes: [{ id: 'n1', address }] });
-    await begin('restored');
+  long.it(
+    'after a restore from a backup, a watch resets to the restored keys, and fencing tokens keep increasing',
+    async () => {
+      const user = closing(connect(address));
+      await user.set('/app/db', 'kept');
+      const { index, term } = await user.request('snapshot');
+      const heard = heardBy(user);
+      await eventually('the watch has begun', () => heard.length === 1);
+      const lock = await user.lock('job');
+      for (let n = 0; n < 5; n += 1) await user.set('/app/lost', String(n));
+      await eventually('it has heard all', () => heard.length === 6);
+      await node.close();
+      const position = { index: Number(index), term: Number(term) };
+      const backup = snapshotPath(join(directory, 'first', 'snapshots'), position);
+      await restore({ backup, data: join(directory, 'restored'), id: 'n1', nodes: [{ id: 'n1', address }] });
+      await begin('restored');
 
-    await eventually('the lock is lost', () => lock.lost.aborted);
-    const again = await user.lock('job');
-    expect(again.fence).to.be.above(lock.fence);
-    await eventually('what is there now is told', () => heard.length === 7);
-    expect(heard.at(-1)).to.deep.include({ type: 'reset' }).and.have.nested.property('entries.length', 1);
-    expect(heard.at(-1)?.rev).to.be.above(1_000_000_000_000);
-  });
+      await eventually('the lock is lost', () => lock.lost.aborted);
+      const again = await user.lock('job');
+      expect(again.fence).to.be.above(lock.fence);
+      await eventually('what is there now is told', () => heard.length === 7);
+      expect(heard.at(-1)).to.deep.include({ type: 'reset' }).and.have.nested.property('entries.length', 1);
+      expect(heard.at(-1)?.rev).to.be.above(1_000_000_000_000);
+    },
+  );
 
-  it('a transaction that has read from the old cluster runs again', async () => {
+  long.it('a transaction that has read from the old cluster runs again', async () => {
     const user = closing(connect(address));
     await user.set('/app/stock', '7');
     let runs = 0;

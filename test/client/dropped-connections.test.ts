@@ -36,7 +36,7 @@ for (const transport of TRANSPORTS)
         return one;
       };
 
-      it('the client replaces a dropped connection, and a pending write is applied once', async () => {
+      long.it('the client replaces a dropped connection, and a pending write is applied once', async () => {
         const user = client();
         await user.set('/forgotten/count', '0');
         const { version } = await user.get('/forgotten/count');

@@ -56,7 +56,7 @@ describe('the client over gRPC', function () {
     }
   });
 
-  it('commands use gRPC when the address begins with grpc://', async () => {
+  long.it('commands use gRPC when the address begins with grpc://', async () => {
     expect((await run('set', '/app/db', 'pg')).out).to.match(/^\/app\/db is set, mod \d+\n$/);
     expect(await run('get', '/app/db')).to.deep.equal({ status: 0, out: 'pg\n', err: '' });
     expect((await run('list', '/app/', '--values')).out).to.equal('/app/db\tpg\n');
@@ -96,7 +96,7 @@ describe('the client over gRPC', function () {
     }
   });
 
-  it('raftline backup works over gRPC', async () => {
+  long.it('raftline backup works over gRPC', async () => {
     const client = connect(address);
     const file = join(data, 'backup.ndjson');
     await client.set('/kept', 'é'.repeat(50_000));
@@ -109,7 +109,7 @@ describe('the client over gRPC', function () {
     await client.close();
   });
 
-  it('a command fails at once when no node listens at the gRPC address', async () => {
+  long.it('a command fails at once when no node listens at the gRPC address', async () => {
     const { status, err } = await raftline(['get', '/a', '--address', 'grpc://127.0.0.1:1']);
     expect(status).to.equal(3);
     expect(err).to.contain('127.0.0.1:1 refused the connection (ECONNREFUSED)');
@@ -148,7 +148,7 @@ describe('the client over gRPC', function () {
     expect(after.code).to.equal('SHUTTING_DOWN');
   });
 
-  it('the gRPC library is loaded only for grpc:// addresses', async () => {
+  long.it('the gRPC library is loaded only for grpc:// addresses', async () => {
     const script = `import { createRequire } from 'node:module';
       import { connect } from ${JSON.stringify(new URL('../../client/client.js', import.meta.url).href)};
       const client = connect(process.argv[1]);

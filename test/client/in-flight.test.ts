@@ -2,6 +2,7 @@ import { expect } from 'chai';
 import type { Call } from '../../client/call.ts';
 import { InFlightCalls } from '../../client/link.ts';
 import { withSeed } from '../../tools/shared/random.ts';
+import { RUNS_LONG_TESTS } from '../shared/long.ts';
 
 /** A placeholder: the table never looks inside a call. */
 function callOf(id: number): Call {
@@ -20,7 +21,7 @@ describe('the table of pending requests', () => {
       };
       let next = 1;
       let own = -1;
-      for (let step = 0; step < 100_000; step += 1) {
+      for (let step = 0; step < (RUNS_LONG_TESTS ? 100_000 : 20_000); step += 1) {
         // Other connections take ids too, now and then very many.
         if (random.chance(0.01)) next += random.below(100);
         if (random.chance(0.0002)) next += 40_000;

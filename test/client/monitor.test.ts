@@ -58,7 +58,7 @@ describe('the events of a client', function () {
     expect(leaders).to.have.length(length);
   });
 
-  it('DEBUG=raftline* prints the events of a client, without values and passwords', async () => {
+  long.it('DEBUG=raftline* prints the events of a client, without values and passwords', async () => {
     const program = `
       import { connect } from ${JSON.stringify(CLIENT)};
       const client = connect(process.argv[1], { shuffle: false, user: 'app', password: 'battery staple' });

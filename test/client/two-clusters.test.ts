@@ -61,7 +61,7 @@ describe('a client whose addresses lead to two clusters', function () {
     });
   }
 
-  it('commands fail and name both clusters', async () => {
+  long.it('commands fail and name both clusters', async () => {
     const file = join(directory, 'backup');
     const commands = [
       [['status'], 1],

@@ -102,7 +102,7 @@ describe('the client with a user and password', function () {
     });
   }
 
-  it('a wrong password fails with UNAUTHENTICATED, and is not retried in a loop', async () => {
+  long.it('a wrong password fails with UNAUTHENTICATED, and is not retried in a loop', async () => {
     const stranger = clientOf({ user: 'app', password: 'wrong' });
     const { code, message } = (await failureOf(stranger.get('/jobs/last'))) as ClientError;
     expect(code).to.equal('UNAUTHENTICATED');
@@ -137,7 +137,7 @@ describe('the client with a user and password', function () {
     }
   });
 
-  it('a request that was rejected for an old login is sent again after the new one', async () => {
+  long.it('a request that was rejected for an old login is sent again after the new one', async () => {
     const file = join(data, 'next-password');
     const ended = rejection('UNAUTHENTICATED', true, false);
     let password = '';
@@ -170,7 +170,7 @@ describe('the client with a user and password', function () {
   const run = (args: readonly string[], options: RunOptions) =>
     raftline([...args, '--timeout', '60000'], options);
 
-  it('users are managed from the command line, and a denied request exits with 4', async () => {
+  long.it('users are managed from the command line, and a denied request exits with 4', async () => {
     const env = { RAFTLINE_ADDRESS: node.address, RAFTLINE_USER: 'root', RAFTLINE_PASSWORD: 'root' };
     const made = await run(['user', 'set', 'new', '--roles', 'jobs'], { env, input: 'typed\n' });
     expect(made).to.deep.equal({ status: 0, out: 'user new is set\n', err: '' });
@@ -195,7 +195,7 @@ describe('the client with a user and password', function () {
     expect([listed, denied, who, wrong].map(({ err }) => err).join()).not.to.include('typed');
   });
 
-  it('whoami says that a login was rejected', async () => {
+  long.it('whoami says that a login was rejected', async () => {
     const env = { RAFTLINE_ADDRESS: node.address, RAFTLINE_PASSWORD: 'wrong' };
     const wrong = await run(['whoami', '--user', 'app'], { env });
     expect(wrong.out).to.equal('nobody: the login as app was refused; check the name and the password\n');
@@ -204,7 +204,7 @@ describe('the client with a user and password', function () {
     );
   });
 
-  it('a password is the same in any encoding of its file', async () => {
+  long.it('a password is the same in any encoding of its file', async () => {
     const env = { RAFTLINE_ADDRESS: node.address, RAFTLINE_USER: 'root', RAFTLINE_PASSWORD: 'root' };
     const file = join(data, 'saved-password');
     const set = (input: Buffer) => run(['user', 'set', 'saved', '--roles', 'jobs'], { env, input });

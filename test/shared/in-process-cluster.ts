@@ -35,7 +35,7 @@ export class InProcessCluster {
    */
   async initialise(...ids: string[]): Promise<string> {
     const nodes = Object.fromEntries(ids.map(id => [id, this.address(id)]));
-    const reply = await this.#requestWithRetry(ids[0] ?? '', { op: 'init', nodes });
+    const reply = await this.#requestWithRetry(ids[0] ?? '', { op: 'init', nodes, timeout: 60_000 });
     if (!reply.ok) throw new Error(JSON.stringify(reply));
     await eventually('all have the origin and the level of the cluster', async () => {
       const statuses = await Promise.all(ids.map(id => this.status(id)));

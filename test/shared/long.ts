@@ -1,6 +1,9 @@
 /** Whether the long tests run, too: `npm test -- --all`. */
 export const RUNS_LONG_TESTS = process.env.RAFTLINE_TEST === 'all';
 
+/** Whether `npm run mutate` runs the tests. It runs no long tests, except those that ask for it with this. */
+export const IS_MUTATION_RUN = process.env.RAFTLINE_TEST === 'mutation';
+
 /**
  * `long.it(…)` and `long.describe(…)` declare tests only with `npm test -- --all`. A test is long if it takes more than
  * about a second of CPU time, or waits for real timeouts. Every feature keeps at least one quick test.

@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { Cluster } from '../../lab/cluster/cluster.ts';
 import { eventually, requesterFor } from './cluster.ts';
+import { long } from './long.ts';
 
 /** Tests what naive replication can do, and what it breaks. Stages 2 and 3 differ only in the transport. */
 export function naiveReplication(stage: number): void {
@@ -46,7 +47,7 @@ export function naiveReplication(stage: number): void {
       await eventually('n2 has lost it', async () => (await valueAt('n2', '/brought/a')) === null);
     });
 
-    it('a node accepts writes at once after a long outage', async () => {
+    long.it('a node accepts writes at once after a long outage', async () => {
       for (const id of ['n1', 'n4']) {
         await cluster.node(id).kill();
         // Long enough for the reconnect backoff of the other nodes to grow.
@@ -59,7 +60,7 @@ export function naiveReplication(stage: number): void {
       }
     });
 
-    it('writes and reads work with two of five nodes down', async () => {
+    long.it('writes and reads work with two of five nodes down', async () => {
       await cluster.node('n2').kill();
       await cluster.node('n4').kill();
       expect(await ask('n5', { op: 'set', key: '/two-away', value: '1' })).to.include({ ok: true });
@@ -82,7 +83,7 @@ export function naiveReplication(stage: number): void {
       });
     });
 
-    it('without a leader, a write gets a definite NO_LEADER', async () => {
+    long.it('without a leader, a write gets a definite NO_LEADER', async () => {
       await cluster.node('n1').kill();
       await eventually('n2 has noticed', async () => {
         const { error } = await ask('n2', { op: 'set', key: '/unled', value: '1' });
@@ -91,7 +92,7 @@ export function naiveReplication(stage: number): void {
       expect(await valueAt('n2', '/unled')).to.equal(null);
     });
 
-    it('a write whose leader dies meanwhile has an unknown outcome', async () => {
+    long.it('a write whose leader dies meanwhile has an unknown outcome', async () => {
       await cluster.node('n1').pause();
       const reply = ask('n2', { op: 'set', key: '/open', value: '1', timeout: 10_000 });
       await eventually('the request is under way', async () => (await ask('n2', { op: 'ping' })).pong);

@@ -87,7 +87,11 @@ export async function runInProcess(args: readonly string[], env: RunOptions['env
     return { status, ...run };
   } finally {
     activeRuns -= 1;
-    if (activeRuns === 0) restoreEnvironment();
+    if (activeRuns === 0) {
+      restoreEnvironment();
+      // While it is enabled, every promise of this process is slower, in later test files too.
+      capturedOutput.disable();
+    }
   }
 }
 

@@ -93,25 +93,30 @@ function simulate(
 }
 
 describe('health is derived from progress', () => {
-  it('when fsync stalls on both followers, every node reports it, and logs once when it starts and when it ends', () => {
-    const { log, warnings } = simulate((cluster, _n1, n2, n3) => {
-      stallDisk(n2);
-      stallDisk(n3);
-      cluster.write();
-      const atFollower = ['disk', 'commit'];
-      expect(cluster.stalls).to.deep.equal({ n1: ['commit'], n2: atFollower, n3: atFollower });
-      expect(cluster.stuckMembers).to.deep.equal(['n2', 'n3']);
-      cluster.driver.recover();
-      cluster.driver.elapse(11_000);
-    });
-    expect(warnings).to.include.members([
-      'warn n1: the cluster cannot commit writes: its leader n1 has waited over 5 s for n2, n3 to store them',
-      'warn n2: the disk of n2 is stalled: a write has waited over 5 s for fsync, so check that disk',
-      'warn n3: the cluster cannot commit writes: see the status or the log of its leader n1',
-    ]);
-    expect(warnings).to.have.length(7);
-    expect(log).to.include.members(warnings.map(line => line.replace(/^warn (n\d): /, 'info $1: solved: ')));
-  });
+  long.it(
+    'when fsync stalls on both followers, every node reports it, and logs once when it starts and when it ends',
+    () => {
+      const { log, warnings } = simulate((cluster, _n1, n2, n3) => {
+        stallDisk(n2);
+        stallDisk(n3);
+        cluster.write();
+        const atFollower = ['disk', 'commit'];
+        expect(cluster.stalls).to.deep.equal({ n1: ['commit'], n2: atFollower, n3: atFollower });
+        expect(cluster.stuckMembers).to.deep.equal(['n2', 'n3']);
+        cluster.driver.recover();
+        cluster.driver.elapse(11_000);
+      });
+      expect(warnings).to.include.members([
+        'warn n1: the cluster cannot commit writes: its leader n1 has waited over 5 s for n2, n3 to store them',
+        'warn n2: the disk of n2 is stalled: a write has waited over 5 s for fsync, so check that disk',
+        'warn n3: the cluster cannot commit writes: see the status or the log of its leader n1',
+      ]);
+      expect(warnings).to.have.length(7);
+      expect(log).to.include.members(
+        warnings.map(line => line.replace(/^warn (n\d): /, 'info $1: solved: ')),
+      );
+    },
+  );
 
   long.it('one write that cannot be committed is enough to report a stall', () => {
     simulate((cluster, n1, n2, n3) => {
@@ -169,7 +174,7 @@ describe('health is derived from progress', () => {
     });
   });
 
-  it('a follower that gets heartbeats but no entries is stuck, and reports it', () => {
+  long.it('a follower that gets heartbeats but no entries is stuck, and reports it', () => {
     simulate((cluster, _n1, _n2, n3) => {
       cluster.driver.dropMessages((_from, to, { type }) => to === n3.id && type === 'append');
       cluster.write();

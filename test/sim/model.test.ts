@@ -7,7 +7,7 @@ import { UNBOUNDED_HISTORY } from '../../src/state/history.ts';
 import { readStore } from '../../src/state/queries.ts';
 import { Store } from '../../src/state/store.ts';
 import type { Outcome } from '../../src/wire/reply.ts';
-import { long } from '../shared/long.ts';
+import { IS_MUTATION_RUN, long } from '../shared/long.ts';
 import { applyLikeNode, LEVELS, startLog, type Workload } from './generated-log.ts';
 
 const COMMANDS_PER_STATE_CHECK = 20;
@@ -53,19 +53,25 @@ function compareWithModel(workload: Workload): Set<string> {
 
 describe('the store compared with the model', () => {
   for (const level of LEVELS) {
-    it(`random commands and reads get the replies of the model at feature level ${level}`, () => {
-      compareWithModel({ seed: level, length: 500, level });
-    });
+    long.unless(level === LEVELS.at(-1) || IS_MUTATION_RUN)(
+      `random commands and reads get the replies of the model at feature level ${level}`,
+      () => {
+        compareWithModel({ seed: level, length: 500, level });
+      },
+    );
   }
 
-  it('random commands reach every error of the store, and agree with the model', () => {
-    const codes = [11, 12, 13, 14].flatMap(seed => [...compareWithModel({ seed, length: 1_000 })]);
-    expect(codes).to.include.members([
-      ...['BAD_REQUEST', 'TOO_LARGE', 'CONFLICT', 'COMPACTED', 'FUTURE_REV', 'KEY_NOT_FOUND'],
-      ...['LEASE_EXISTS', 'LEASE_NOT_FOUND', 'SESSION_EXPIRED', 'UNAUTHENTICATED', 'DENIED'],
-      ...['keys', 'bytes', 'leases', 'sessions'].map(resource => `LIMIT_REACHED ${resource}`),
-    ]);
-  });
+  long.unless(IS_MUTATION_RUN)(
+    'random commands reach every error of the store, and agree with the model',
+    () => {
+      const codes = [11, 12, 13, 14].flatMap(seed => [...compareWithModel({ seed, length: 1_000 })]);
+      expect(codes).to.include.members([
+        ...['BAD_REQUEST', 'TOO_LARGE', 'CONFLICT', 'COMPACTED', 'FUTURE_REV', 'KEY_NOT_FOUND'],
+        ...['LEASE_EXISTS', 'LEASE_NOT_FOUND', 'SESSION_EXPIRED', 'UNAUTHENTICATED', 'DENIED'],
+        ...['keys', 'bytes', 'leases', 'sessions'].map(resource => `LIMIT_REACHED ${resource}`),
+      ]);
+    },
+  );
 
   long.it('values of up to 1 MB get the replies of the model', () => {
     compareWithModel({ seed: 21, length: 200, largeShare: 0.15 });

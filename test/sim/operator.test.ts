@@ -2,6 +2,7 @@ import { expect } from 'chai';
 import { Rng } from '../../sim/core/rng.ts';
 import { Operator } from '../../sim/operator.ts';
 import { World } from '../../sim/world.ts';
+import { long } from '../shared/long.ts';
 
 describe('the simulated operator', () => {
   it('no node is removed before the cluster has bootstrapped', () => {
@@ -16,7 +17,7 @@ describe('the simulated operator', () => {
     }
   });
 
-  it('a majority of every configuration stays intact', () => {
+  long.it('a majority of every configuration stays intact', () => {
     for (let seed = 1; seed <= 5; seed += 1) {
       const world = new World({ seed, size: 3 });
       for (const node of world.nodes) world.start(node);

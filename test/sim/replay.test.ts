@@ -11,7 +11,7 @@ import {
 } from '../../src/state/history.ts';
 import { ImageReader, serializeStore } from '../../src/state/image.ts';
 import { Store } from '../../src/state/store.ts';
-import { long } from '../shared/long.ts';
+import { IS_MUTATION_RUN, long } from '../shared/long.ts';
 import { applyLikeNode, generateLog, LEVELS, type Workload } from './generated-log.ts';
 
 const HISTORY_SETTINGS: readonly HistoryBounds[] = [
@@ -86,9 +86,12 @@ function trimmed(store: Store): Store {
 
 describe('replaying a log across snapshots', () => {
   for (const level of LEVELS) {
-    it(`replies and state do not depend on snapshots or local settings at feature level ${level}`, () => {
-      compareReplays({ seed: 30 + level, length: 700, level });
-    });
+    long.unless(level === LEVELS.at(-1) || IS_MUTATION_RUN)(
+      `replies and state do not depend on snapshots or local settings at feature level ${level}`,
+      () => {
+        compareReplays({ seed: 30 + level, length: 700, level });
+      },
+    );
   }
 
   long.it('replies and state do not depend on snapshots or local settings in a long log', () => {

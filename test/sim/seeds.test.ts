@@ -2,15 +2,15 @@ import { expect } from 'chai';
 import { runSeeds } from '../../sim/pool.ts';
 import { describeFinding, Summary } from '../../sim/summary.ts';
 import type { TaskResult } from '../../sim/worker.ts';
-import { RUNS_LONG_TESTS } from '../shared/long.ts';
+import { long } from '../shared/long.ts';
 
 /** How many worlds are simulated, and the seconds of fault injection in each. They are the same on every machine. */
-const SEEDS = RUNS_LONG_TESTS ? 60 : 1;
-const FAULT_SECONDS = RUNS_LONG_TESTS ? 60 : 5;
+const SEEDS = 60;
+const FAULT_SECONDS = 60;
 
 describe('random simulations', () => {
-  it('simulated clusters keep every invariant through random faults, and recover', async function () {
-    this.timeout(RUNS_LONG_TESTS ? 1_500_000 : 300_000).slow(60_000);
+  long.it('simulated clusters keep every invariant through random faults, and recover', async function () {
+    this.timeout(1_500_000).slow(60_000);
     const summary = new Summary();
     const onResult = (result: TaskResult) => {
       summary.add(result);

@@ -5,6 +5,7 @@ import { pathToFileURL } from 'node:url';
 import { expect } from 'chai';
 import { instrument } from '../../tools/mutation/instrument.ts';
 import { TestRunner, type Verdict } from '../../tools/mutation/test-runner.ts';
+import { long } from '../shared/long.ts';
 
 const namesIn = (source: string) => instrument(source, 0).mutants.map(({ name }) => name);
 
@@ -66,7 +67,7 @@ describe('mutation testing', () => {
     });
   });
 
-  it('state that one mutant has corrupted does not kill the next', async () => {
+  long.it('state that one mutant has corrupted does not kill the next', async () => {
     const found = await verdicts(
       `export let isBroken = false;
        export function touch() { isBroken ||= false; }
@@ -76,7 +77,7 @@ describe('mutation testing', () => {
     expect(found).to.include({ 'touch: false → true': 'killed', 'isPositive: n > 0 → n >= 0': 'survived' });
   });
 
-  it('a test that fails without a mutant stops the run', async () => {
+  long.it('a test that fails without a mutant stops the run', async () => {
     const error = await verdicts(
       'export const f = b => !b;',
       `it('is red', () => assert.ok(subject.f(true)));`,

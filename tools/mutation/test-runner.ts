@@ -110,7 +110,7 @@ export class TestRunner {
   async #request<Reply>(request: 'profile' | Trial, signal?: AbortSignal): Promise<Reply> {
     this.#worker ??= new Worker(new URL('worker.js', import.meta.url), {
       workerData: this.#setup,
-      env: { ...process.env, RAFTLINE_TEST: '', UPDATE_SCENARIOS: '', ...this.#setup.env },
+      env: { ...process.env, RAFTLINE_TEST: 'mutation', UPDATE_SCENARIOS: '', ...this.#setup.env },
       // Without --enable-source-maps, which makes every failure slow.
       execArgv: [],
       resourceLimits: { maxOldGenerationSizeMb: MAX_HEAP_MB },

@@ -54,7 +54,7 @@ describe('discovery through another cluster', function () {
     return Object.fromEntries(members.map(({ id, role }) => [id, role]));
   }
 
-  it('a node that has lost its data is not accepted again under its id', async () => {
+  long.it('a node that has lost its data is not accepted again under its id', async () => {
     const founders = ['a', 'b', 'c'].map((id, index) => discover(id, index + 1));
     await Promise.all(founders.map(program => program.waitForOutput(/begins a cluster of/)));
     await founders[0]?.end();
@@ -64,7 +64,7 @@ describe('discovery through another cluster', function () {
     expect(wiped.errors).to.contain('lost its data').and.contain('new --id');
   });
 
-  it('nodes that expect different numbers of initial members do not bootstrap a cluster', async () => {
+  long.it('nodes that expect different numbers of initial members do not bootstrap a cluster', async () => {
     await discover('a', 1).waitForOutput(/1 of 3/);
     const other = discover('b', 2, 5);
     expect((await other.exit).status).to.equal(2);

@@ -66,50 +66,53 @@ describe('raftline recover --survivor', function () {
     expect(unsaid.err).to.match(/--survivor/);
   });
 
-  it('recover --yes makes the node the only member of a new cluster, which ignores the old members', async () => {
-    await loseAll();
-    const before = readFileSync(join(data, 'n2', 'node.json'), 'utf8');
-    const { status, out } = await recover('--survivor', '--yes');
-    expect(status).to.equal(0);
-    expect(out).to.match(/n2 is the only member of cluster/);
+  long.it(
+    'recover --yes makes the node the only member of a new cluster, which ignores the old members',
+    async () => {
+      await loseAll();
+      const before = readFileSync(join(data, 'n2', 'node.json'), 'utf8');
+      const { status, out } = await recover('--survivor', '--yes');
+      expect(status).to.equal(0);
+      expect(out).to.match(/n2 is the only member of cluster/);
 
-    // With or without the list of nodes as it was.
-    await cluster.node('n2').start();
-    await leaderOf(['n2'], ask);
-    await cluster.node('n2').stop();
-    const { address } = cluster.node('n2');
-    survivor = new NodeProcess({ id: 'n2', address }, { flags: ['--data', join(data, 'n2')] });
-    await survivor.start();
-    await Promise.all(['n1', 'n3'].map(id => cluster.node(id).start()));
-    await leaderOf(['n2'], ask);
-    const client = connectWithLongTimeout(address);
-    for (let number = 0; number < 20; number += 1) {
-      expect((await client.get(`/kept/${number}`)).value).to.equal(`${number}`);
-    }
-    const { mod } = await client.set('/kept/on', 'yes');
-    expect(mod, 'beyond what the lost members may have given out').to.equal(1_000_000_000_021);
-    expect(await ask('n2', { op: 'watch', prefix: '/', from: 21 })).to.have.nested.property(
-      'error.code',
-      'COMPACTED',
-    );
-    expect((await client.grant(60)).lease).to.be.above(1_000_000_000_000);
-    await client.close();
-    const after = await ask('n2', { op: 'status' });
-    expect(after.members.map(({ id }: { id: string }) => id)).to.deep.equal(['n2']);
-    expect(before).not.to.include(after.cluster);
-    // The others still are a majority of the old cluster; it goes on without n2, and neither hears of the other.
-    await leaderOf(['n1', 'n3'], ask);
-    expect((await ask('n1', { op: 'get', key: '/kept/on' })).value).to.equal(null);
+      // With or without the list of nodes as it was.
+      await cluster.node('n2').start();
+      await leaderOf(['n2'], ask);
+      await cluster.node('n2').stop();
+      const { address } = cluster.node('n2');
+      survivor = new NodeProcess({ id: 'n2', address }, { flags: ['--data', join(data, 'n2')] });
+      await survivor.start();
+      await Promise.all(['n1', 'n3'].map(id => cluster.node(id).start()));
+      await leaderOf(['n2'], ask);
+      const client = connectWithLongTimeout(address);
+      for (let number = 0; number < 20; number += 1) {
+        expect((await client.get(`/kept/${number}`)).value).to.equal(`${number}`);
+      }
+      const { mod } = await client.set('/kept/on', 'yes');
+      expect(mod, 'beyond what the lost members may have given out').to.equal(1_000_000_000_021);
+      expect(await ask('n2', { op: 'watch', prefix: '/', from: 21 })).to.have.nested.property(
+        'error.code',
+        'COMPACTED',
+      );
+      expect((await client.grant(60)).lease).to.be.above(1_000_000_000_000);
+      await client.close();
+      const after = await ask('n2', { op: 'status' });
+      expect(after.members.map(({ id }: { id: string }) => id)).to.deep.equal(['n2']);
+      expect(before).not.to.include(after.cluster);
+      // The others still are a majority of the old cluster; it goes on without n2, and neither hears of the other.
+      await leaderOf(['n1', 'n3'], ask);
+      expect((await ask('n1', { op: 'get', key: '/kept/on' })).value).to.equal(null);
 
-    // In the new cluster an old id is as good as a new one, on an empty data directory.
-    await cluster.node('n1').kill();
-    const own = { id: 'n1', address: cluster.node('n1').address };
-    newNode = new NodeProcess(own, { flags: ['--data', join(data, 'n1 anew'), '--join', address] });
-    await newNode.start();
-    await eventually('it votes', async () => {
-      const { members } = await ask('n2', { op: 'status' });
-      return members.some(({ id, role }: { id: string; role: string }) => id === 'n1' && role === 'voter');
-    });
-    expect((await ask('n1', { op: 'get', key: '/kept/on' })).value).to.equal('yes');
-  });
+      // In the new cluster an old id is as good as a new one, on an empty data directory.
+      await cluster.node('n1').kill();
+      const own = { id: 'n1', address: cluster.node('n1').address };
+      newNode = new NodeProcess(own, { flags: ['--data', join(data, 'n1 anew'), '--join', address] });
+      await newNode.start();
+      await eventually('it votes', async () => {
+        const { members } = await ask('n2', { op: 'status' });
+        return members.some(({ id, role }: { id: string; role: string }) => id === 'n1' && role === 'voter');
+      });
+      expect((await ask('n1', { op: 'get', key: '/kept/on' })).value).to.equal('yes');
+    },
+  );
 });

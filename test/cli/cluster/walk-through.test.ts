@@ -118,7 +118,7 @@ describe('managing a cluster with processes and the command line', function () {
     },
   );
 
-  it('add-learner with a wrong address changes nothing', async () => {
+  long.it('add-learner with a wrong address changes nothing', async () => {
     await serve('1', 0, '--nodes', `1=${at(0)}`);
     await eventually(
       'it leads',
@@ -133,7 +133,7 @@ describe('managing a cluster with processes and the command line', function () {
     expect(unknown.err).to.contain('UNKNOWN_NODE').and.contain('7');
   });
 
-  it('serve --join adds two nodes as voters at the same time, and can be repeated', async () => {
+  long.it('serve --join adds two nodes as voters at the same time, and can be repeated', async () => {
     await serve('n1', 0, '--nodes', `n1=${at(0)}`);
     await eventually(
       'it leads',
@@ -156,7 +156,7 @@ describe('managing a cluster with processes and the command line', function () {
     expect((await again.exit).status).to.equal(0);
   });
 
-  it('serve --join contacts the members through --peer-proxy, even when it has to log in', async () => {
+  long.it('serve --join contacts the members through --peer-proxy, even when it has to log in', async () => {
     await serve('n1', 0, '--nodes', `n1=${at(0)}`);
     await eventually(
       'it leads',

@@ -113,7 +113,7 @@ describe('raftline lab', () => {
       await program.sendAndWait('whoami', /root may do everything/);
     });
 
-    it('the lab does not show passwords', async () => {
+    long.it('the lab does not show passwords', async () => {
       const output: string[] = [];
       const node = { id: 'n1', state: 'running', request: async () => '{"ok":true,"rev":1}' };
       const session = new Session({ nodes: [node] } as unknown as LabCluster, line => output.push(line));
@@ -121,7 +121,7 @@ describe('raftline lab', () => {
       expect(output).to.deep.equal(['{"op":"auth","user":"root","password":"…"}']);
     });
 
-    it('the lab prints a command for nc that works', async () => {
+    long.it('the lab prints a command for nc that works', async () => {
       const program = await lab(['0']);
       const [, text = '', host = '', port = ''] =
         /printf '(.*)' \| nc -N (\S+) (\d+)/.exec(program.output) ?? [];
@@ -138,7 +138,7 @@ describe('raftline lab', () => {
       expect(await response.json()).to.deep.equal({ health: 'true', reason: '' });
     });
 
-    it('kill and restart work on a single node, which loses its data at stage 0', async () => {
+    long.it('kill and restart work on a single node, which loses its data at stage 0', async () => {
       const program = await lab(['0']);
       const [node] = program.nodes;
       await program.sendAndWait('set /a 1', /"ok":true/);
@@ -318,7 +318,7 @@ describe('raftline lab', () => {
     });
   });
 
-  it('on non-default ports, the lab prints the flags that npx raftline needs', () => {
+  long.it('on non-default ports, the lab prints the flags that npx raftline needs', () => {
     const [setting] = connectionExamples(['127.0.0.1:7101', '127.0.0.1:7102'], {}, 'linux');
     expect(setting).to.equal('export RAFTLINE_ADDRESS=127.0.0.1:7101,127.0.0.1:7102    # for npx raftline');
   });
@@ -408,7 +408,7 @@ describe('raftline lab', () => {
       await program.sendAndWait('restart n2 n3', /n2 runs again .*\nn3 runs again/);
     });
 
-    it('a partitioned node shows the old value until the partition is healed', async () => {
+    long.it('a partitioned node shows the old value until the partition is healed', async () => {
       const program = await lab(['2', '--nodes', '3']);
       // At this stage a disconnected follower never catches up, so the write is repeated until n3 has it.
       const reaches = (text: string) =>

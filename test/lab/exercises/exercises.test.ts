@@ -135,7 +135,7 @@ describe('the exercises', () => {
     }
   });
 
-  it('every file that a learner gets compiles', function () {
+  long.it('every file that a learner gets compiles', function () {
     this.timeout(120_000);
     const directory = `.raftline/learn/types-${process.pid}`;
     const root = join(PROJECT_ROOT, directory);

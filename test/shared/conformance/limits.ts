@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { long } from '../long.ts';
 import { expectRejection, type Subject } from './subject.ts';
 
 const MAX_LINE_BYTES = 1_048_576;
@@ -80,7 +81,7 @@ export function limits({ connect, uniquePrefix }: Subject): void {
           expect(expectRejection(reply, 'TOO_LARGE')).to.include({ field: 'value' });
         });
 
-      it(`a value has at most 1 MB, in ${bytes}-byte characters`, async () => {
+      long.unless(bytes === 1)(`a value has at most 1 MB, in ${bytes}-byte characters`, async () => {
         const client = await connect();
         const key = `${uniquePrefix()}big`;
         const value = unit.repeat(MAX_VALUE_BYTES / bytes) + 'x'.repeat(MAX_VALUE_BYTES % bytes);

@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import type { LineClient, Reply } from '../../../tools/shared/line-client.ts';
+import { long } from '../long.ts';
 import { expectRejection, type Subject, setAll } from './subject.ts';
 
 /** `list`: order, depth, pages, values. */
@@ -202,7 +203,7 @@ export function lists({ connect, uniquePrefix, exceptions }: Subject): void {
       expect(pages).to.have.length.greaterThan(2);
     });
 
-    it('directories count towards the size of a page', async () => {
+    long.it('directories count towards the size of a page', async () => {
       const client = await connect();
       const keyPrefix = uniquePrefix();
       const name = 'x'.repeat(900);

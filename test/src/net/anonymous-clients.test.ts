@@ -109,7 +109,7 @@ describe('unauthenticated clients', function () {
     expect(await response.text()).to.include('too long');
   });
 
-  it('many clients can each send a large request right after their login', async () => {
+  long.it('many clients can each send a large request right after their login', async () => {
     await addUser('lines');
     const write = async () => {
       const client = await node.lines();
@@ -122,7 +122,7 @@ describe('unauthenticated clients', function () {
     expect(await Promise.all(Array.from({ length: 24 }, write))).to.not.include(false);
   });
 
-  it('the first calls of a gRPC connection can be large', async () => {
+  long.it('the first calls of a gRPC connection can be large', async () => {
     await addUser('grpc');
     const { path, requestSerialize } = methodOf('Set').definition;
     const request = framed(requestSerialize({ key: '/a', value: VALUE, timeout: DEADLINE_MS }));

@@ -5,6 +5,7 @@ import { expect } from 'chai';
 import type { Headers } from '../../../src/net/hpack.ts';
 import { Http2Session, type Stream } from '../../../src/net/http2.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 
 /** What the server has got on a stream. */
 interface Call {
@@ -158,7 +159,7 @@ describe('HTTP/2 for gRPC', () => {
     expect(body).to.have.length(12_000_000);
   });
 
-  it('a stream is notified each time it drains', async () => {
+  long.it('a stream is notified each time it drains', async () => {
     let left = 20;
     hasRoom = ({ stream }) => {
       for (; left > 0 && !stream.isFull; left -= 1) stream.write(Buffer.alloc(1_000_000));
@@ -210,7 +211,7 @@ describe('HTTP/2 for gRPC', () => {
     expect(decodeURIComponent(String(headers['grpc-message']))).to.match(/^ä{1000}/);
   });
 
-  it('a new call is accepted while thousands are pending', async () => {
+  long.it('a new call is accepted while thousands are pending', async () => {
     answer = ({ headers, stream }) => {
       if (headers.get(':path') !== '/wait') stream.end(0);
     };

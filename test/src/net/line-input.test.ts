@@ -6,6 +6,7 @@ import split2 from 'split2';
 import { MemoryBudget } from '../../../src/net/client-limits.ts';
 import { LineBuffer, LineInput, WholeLineStream } from '../../../src/net/line-input.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
+import { long } from '../../shared/long.ts';
 
 /** The combined output for these packets, and the framing error that ends it, if any. */
 function through(packets: readonly Buffer[], limit: number, budget?: MemoryBudget) {
@@ -189,7 +190,7 @@ describe('the input of a connection', () => {
     expect(seen).to.deep.equal(wanted);
   });
 
-  it('a long line that was processed uses no memory while later lines wait', () => {
+  long.it('a long line that was processed uses no memory while later lines wait', () => {
     const before = heap();
     const inputs = Array.from({ length: 40 }, () => {
       const input: LineInput = new LineInput(

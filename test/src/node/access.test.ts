@@ -8,6 +8,7 @@ import { TestCertificates } from '../../shared/certificates.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { GrpcClient } from '../../shared/grpc-client.ts';
 import { InProcessCluster } from '../../shared/in-process-cluster.ts';
+import { long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 
 /** One role for each permission. */
@@ -220,7 +221,7 @@ describe('access control on every interface', function () {
     await client.close();
   });
 
-  it('a follower accepts the login of a new user as soon as it has acknowledged the write', async () => {
+  long.it('a follower accepts the login of a new user as soon as it has acknowledged the write', async () => {
     const client = await connect(follower);
     const login = (user: string) => ({ op: 'auth', user, password: user });
     for (const user of ['first', 'second', 'third']) {
@@ -251,23 +252,26 @@ describe('access control on every interface', function () {
     expect(await hashFor('guest')).to.deep.equal([true, 'undefined']);
   });
 
-  it('a user without permission to set passwords cannot make the node compute password hashes', async () => {
-    const staff = await LineClient.connect(cluster.address(follower));
-    await staff.request({ op: 'auth', user: 'staff', password: 'staff' });
-    const attempts = Array.from({ length: 100 }, (_, id) => ({
-      id,
-      op: 'set-user',
-      user: 'x',
-      password: 'x',
-    }));
-    staff.send(...attempts);
-    const admin = await overLines(connect(follower), 'root');
-    expect(await admin.ask({ op: 'set-user', user: 'other', password: 'other' })).to.include({ ok: true });
-    const codes = (await staff.readReplies(attempts.length)).map(({ error }) => error?.code);
-    expect(new Set(codes)).to.deep.equal(new Set(['DENIED']));
-    admin.close();
-    await staff.close();
-  });
+  long.it(
+    'a user without permission to set passwords cannot make the node compute password hashes',
+    async () => {
+      const staff = await LineClient.connect(cluster.address(follower));
+      await staff.request({ op: 'auth', user: 'staff', password: 'staff' });
+      const attempts = Array.from({ length: 100 }, (_, id) => ({
+        id,
+        op: 'set-user',
+        user: 'x',
+        password: 'x',
+      }));
+      staff.send(...attempts);
+      const admin = await overLines(connect(follower), 'root');
+      expect(await admin.ask({ op: 'set-user', user: 'other', password: 'other' })).to.include({ ok: true });
+      const codes = (await staff.readReplies(attempts.length)).map(({ error }) => error?.code);
+      expect(new Set(codes)).to.deep.equal(new Set(['DENIED']));
+      admin.close();
+      await staff.close();
+    },
+  );
 
   it('a watch ends with DENIED when its user loses permission, before any later event is sent', async () => {
     const watcher = await LineClient.connect(cluster.address(follower));
@@ -347,7 +351,7 @@ describe('access control on every interface', function () {
         nobody.close();
       });
 
-      it('a wrong password gives the same error for known and unknown users', async () => {
+      long.it('a wrong password gives the same error for known and unknown users', async () => {
         for (const user of ['root', 'no-such-user']) {
           const stranger = await open(user, 'wrong');
           expect(await wrong(guarded.slice(0, 1), 'UNAUTHENTICATED', () => stranger)).to.deep.equal([]);

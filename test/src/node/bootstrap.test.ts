@@ -46,7 +46,7 @@ describe('bootstrapping a cluster with --nodes', function () {
     expect((await cluster.status('n1')).notice).to.equal(undefined);
   });
 
-  it('requests wait until the cluster has bootstrapped, and keep their order', async () => {
+  long.it('requests wait until the cluster has bootstrapped, and keep their order', async () => {
     await start('n1', { timing: SLOW_ELECTIONS });
     const client = await LineClient.connect(cluster.address('n1'));
     for (const value of ['1', '2']) client.send({ op: 'set', key: '/a', value, timeout: 60_000 });
@@ -74,7 +74,7 @@ describe('bootstrapping a cluster with --nodes', function () {
     await client.close();
   });
 
-  it('no request waits at a node whose cluster has bootstrapped without it', async () => {
+  long.it('no request waits at a node whose cluster has bootstrapped without it', async () => {
     await Promise.all(['n1', 'n2', 'n3'].map(id => start(id)));
     await Promise.all(['n1', 'n2', 'n3'].map(isMember));
     const address = await freeAddress();

@@ -49,7 +49,7 @@ describe('nodes with empty data directories', function () {
 
   const isLost = (id: string) => eventually(`${id} knows`, async () => (await statusOf(id)).lost === true);
 
-  it('nodes that have lost their data do not outvote the last node that has it', async () => {
+  long.it('nodes that have lost their data do not outvote the last node that has it', async () => {
     await Promise.all(['n2', 'n3'].map(wipe));
     await Promise.all(['n2', 'n3'].map(id => cluster.node(id).start()));
     await Promise.all(['n2', 'n3'].map(isLost));

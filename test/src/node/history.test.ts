@@ -10,6 +10,7 @@ import { LineClient } from '../../../tools/shared/line-client.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { InProcessCluster } from '../../shared/in-process-cluster.ts';
+import { long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { PROGRAM, raftline } from '../../shared/program.ts';
@@ -78,27 +79,30 @@ describe('point-in-time reads and the audit log', function () {
     expect(await keysAt('/large/', rev)).to.deep.equal([]);
   });
 
-  it('raftline export --rev and --at print the keys as they were, and raftline changes lists their history', async () => {
-    const address = ['--address', cluster.address(follower)];
-    const { mod } = await client.set('/told/a', 'before');
-    await new Promise(resolve => setTimeout(resolve, 150));
-    const time = new Date().toISOString();
-    await new Promise(resolve => setTimeout(resolve, 150));
-    await client.remove('/told/a');
-    const line = '{"key":"/told/a","value":"before"}\n';
-    expect((await raftline(['export', '/told/', '--rev', `${mod}`, ...address])).out).to.equal(line);
-    expect((await raftline(['export', '/told/', '--at', time, ...address])).out).to.equal(line);
-    expect((await raftline(['export', '/told/', ...address])).out).to.equal('');
-    const { out, status } = await raftline(['changes', '/told/', '--since', '1h', ...address]);
-    const rows = out.split('\n').map(row => row.split('\t').slice(1));
-    expect([status, ...rows.slice(0, 2)]).to.deep.equal([
-      0,
-      ['', `${mod}`, 'set', '/told/a', 'before', ''],
-      ['', `${mod + 1}`, 'remove', '/told/a', '', 'before'],
-    ]);
-  });
+  long.it(
+    'raftline export --rev and --at print the keys as they were, and raftline changes lists their history',
+    async () => {
+      const address = ['--address', cluster.address(follower)];
+      const { mod } = await client.set('/told/a', 'before');
+      await new Promise(resolve => setTimeout(resolve, 150));
+      const time = new Date().toISOString();
+      await new Promise(resolve => setTimeout(resolve, 150));
+      await client.remove('/told/a');
+      const line = '{"key":"/told/a","value":"before"}\n';
+      expect((await raftline(['export', '/told/', '--rev', `${mod}`, ...address])).out).to.equal(line);
+      expect((await raftline(['export', '/told/', '--at', time, ...address])).out).to.equal(line);
+      expect((await raftline(['export', '/told/', ...address])).out).to.equal('');
+      const { out, status } = await raftline(['changes', '/told/', '--since', '1h', ...address]);
+      const rows = out.split('\n').map(row => row.split('\t').slice(1));
+      expect([status, ...rows.slice(0, 2)]).to.deep.equal([
+        0,
+        ['', `${mod}`, 'set', '/told/a', 'before', ''],
+        ['', `${mod + 1}`, 'remove', '/told/a', '', 'before'],
+      ]);
+    },
+  );
 
-  it('at a terminal, raftline changes shortens a value with escaped characters, too', async function () {
+  long.it('at a terminal, raftline changes shortens a value with escaped characters, too', async function () {
     const run = promisify(execFile);
     const hasTerminals = await run('script', ['-qec', 'true', '/dev/null']).then(
       () => true,
@@ -113,45 +117,51 @@ describe('point-in-time reads and the audit log', function () {
     expect(values).to.deep.equal([`"${'\\u0000'.repeat(7)}…`, `${'a b '.repeat(10)}…`]);
   });
 
-  it('a read of a compacted revision is rejected, and the error names the oldest retained revision and the retention flag', async () => {
-    const { mod } = await client.set('/first', '1');
-    for (let count = 0; count < 11; count += 1)
-      await Promise.all(Array.from({ length: 50 }, () => client.set('/next', '1')));
-    const address = ['--address', cluster.address(follower)];
-    for (const flags of [
-      ['--rev', `${mod}`],
-      ['--at', '2020-01-01'],
-    ]) {
-      const { status, out, err } = await raftline(['export', ...flags, ...address]);
-      expect([status, out]).to.deep.equal([1, '']);
-      expect(err).to.match(/oldest .* revision \d+, of 20\d\d-\d\d-\d\d \d\d:\d\d:\d\d; .*--history-time/);
-    }
-    const { err } = await raftline(['changes', '/', '--since', 'yesterday', ...address]);
-    expect(err).to.match(/up to revision \d+, of .* has been compacted .*--history-time/);
-  });
+  long.it(
+    'a read of a compacted revision is rejected, and the error names the oldest retained revision and the retention flag',
+    async () => {
+      const { mod } = await client.set('/first', '1');
+      for (let count = 0; count < 11; count += 1)
+        await Promise.all(Array.from({ length: 50 }, () => client.set('/next', '1')));
+      const address = ['--address', cluster.address(follower)];
+      for (const flags of [
+        ['--rev', `${mod}`],
+        ['--at', '2020-01-01'],
+      ]) {
+        const { status, out, err } = await raftline(['export', ...flags, ...address]);
+        expect([status, out]).to.deep.equal([1, '']);
+        expect(err).to.match(/oldest .* revision \d+, of 20\d\d-\d\d-\d\d \d\d:\d\d:\d\d; .*--history-time/);
+      }
+      const { err } = await raftline(['changes', '/', '--since', 'yesterday', ...address]);
+      expect(err).to.match(/up to revision \d+, of .* has been compacted .*--history-time/);
+    },
+  );
 
-  it('a login rejected by any node is in the audit log, without the name if there is no such user', async () => {
-    await client.request('set-user', { user: 'ann', hash: cheapHash('ann') });
-    const stranger = await LineClient.connect(cluster.address(follower));
-    const guess = { op: 'auth', user: 'ann', password: 'a guess' };
-    stranger.send(guess, guess, guess, { op: 'auth', user: 'my-password', password: 'ann' });
-    expect((await stranger.readReplies(4)).map(({ ok }) => ok)).to.deep.equal([false, false, false, false]);
-    await stranger.close();
-    const rejected = async () => {
-      const logins: unknown[] = [];
-      for await (const change of client.changes('/', { since: new Date(Date.now() - 600_000) }))
-        if (change.type === 'access' && change.op === 'auth') logins.push([change.name, change.count]);
-      return JSON.stringify(logins);
-    };
-    let logins = '';
-    await eventually(
-      () => `all of them are listed: ${logins}`,
-      async () => {
-        logins = await rejected();
-        return logins === '[["ann",3],[null,1]]' || logins === '[[null,1],["ann",3]]';
-      },
-    );
-  });
+  long.it(
+    'a login rejected by any node is in the audit log, without the name if there is no such user',
+    async () => {
+      await client.request('set-user', { user: 'ann', hash: cheapHash('ann') });
+      const stranger = await LineClient.connect(cluster.address(follower));
+      const guess = { op: 'auth', user: 'ann', password: 'a guess' };
+      stranger.send(guess, guess, guess, { op: 'auth', user: 'my-password', password: 'ann' });
+      expect((await stranger.readReplies(4)).map(({ ok }) => ok)).to.deep.equal([false, false, false, false]);
+      await stranger.close();
+      const rejected = async () => {
+        const logins: unknown[] = [];
+        for await (const change of client.changes('/', { since: new Date(Date.now() - 600_000) }))
+          if (change.type === 'access' && change.op === 'auth') logins.push([change.name, change.count]);
+        return JSON.stringify(logins);
+      };
+      let logins = '';
+      await eventually(
+        () => `all of them are listed: ${logins}`,
+        async () => {
+          logins = await rejected();
+          return logins === '[["ann",3],[null,1]]' || logins === '[[null,1],["ann",3]]';
+        },
+      );
+    },
+  );
 
   it('a flood of rejected logins adds one short log entry per second', () => {
     let now = 0;

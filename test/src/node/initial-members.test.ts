@@ -6,6 +6,7 @@ import { parseAddress } from '../../../src/wire/address.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { eventually, retryUntilFinal } from '../../shared/cluster.ts';
 import { InProcessCluster } from '../../shared/in-process-cluster.ts';
+import { long } from '../../shared/long.ts';
 import { allowWarnings } from '../../shared/warnings.ts';
 
 describe('what init tells the initial members about each other', function () {
@@ -34,21 +35,24 @@ describe('what init tells the initial members about each other', function () {
     ...fields,
   });
 
-  it('initial members that have never met know the data directories of each other, so none can vote twice', async () => {
-    // No handshake gets through this proxy, at which nothing listens. `init` itself is sent by n1.
-    const peerProxy = `http://x@${await freeAddress()}`;
-    await Promise.all([start('n1'), start('n2', { peerProxy }), start('n3', { peerProxy })]);
-    const { cluster: id } = await cluster.request('n1', { op: 'init', nodes });
-    const { instance } = await cluster.status('n3');
-    await Promise.all(['n2', 'n3'].map(node => cluster.stop(node)));
-    expect(new DataDirectory(REAL_FILE_SYSTEM, cluster.directory('n2')).readIdentity()?.peers).to.include({
-      n3: instance,
-    });
+  long.it(
+    'initial members that have never met know the data directories of each other, so none can vote twice',
+    async () => {
+      // No handshake gets through this proxy, at which nothing listens. `init` itself is sent by n1.
+      const peerProxy = `http://x@${await freeAddress()}`;
+      await Promise.all([start('n1'), start('n2', { peerProxy }), start('n3', { peerProxy })]);
+      const { cluster: id } = await cluster.request('n1', { op: 'init', nodes, timeout: 60_000 });
+      const { instance } = await cluster.status('n3');
+      await Promise.all(['n2', 'n3'].map(node => cluster.stop(node)));
+      expect(new DataDirectory(REAL_FILE_SYSTEM, cluster.directory('n2')).readIdentity()?.peers).to.include({
+        n3: instance,
+      });
 
-    await start('n2');
-    const reply = await cluster.request('n2', handshakeOfN3(id, 'n2', { instance: 'wiped' }));
-    expect(reply.error?.message).to.match(/^n3 has lost its data/);
-  });
+      await start('n2');
+      const reply = await cluster.request('n2', handshakeOfN3(id, 'n2', { instance: 'wiped' }));
+      expect(reply.error?.message).to.match(/^n3 has lost its data/);
+    },
+  );
 
   it('a node rejects an init that was prepared for its previous data directory', async () => {
     await start('n2');
@@ -70,28 +74,33 @@ describe('what init tells the initial members about each other', function () {
       );
   });
 
-  it('after init --force without one node, the cluster has every feature and rejects an older version', async () => {
-    await Promise.all([start('n1'), start('n2')]);
-    const { cluster: id } = await cluster.request('n1', { op: 'init', nodes, force: true });
-    // Whichever node leads must know this from its disk.
-    for (const node of ['n1', 'n2']) await cluster.stop(node);
-    await Promise.all([start('n1'), start('n2')]);
-    await eventually('both are at the highest level', async () =>
-      (await Promise.all(['n1', 'n2'].map(node => cluster.status(node)))).every(
-        ({ level }) => level === MAX_FEATURE_LEVEL,
-      ),
-    );
-    const user = { op: 'set-user', user: 'app', password: 'a long enough password' };
-    expect(await retryUntilFinal((node, request) => cluster.request(node, request), 'n1', user)).to.include({
-      ok: true,
-    });
+  long.it(
+    'after init --force without one node, the cluster has every feature and rejects an older version',
+    async () => {
+      await Promise.all([start('n1'), start('n2')]);
+      const { cluster: id } = await cluster.request('n1', { op: 'init', nodes, force: true });
+      // Whichever node leads must know this from its disk.
+      for (const node of ['n1', 'n2']) await cluster.stop(node);
+      await Promise.all([start('n1'), start('n2')]);
+      await eventually('both are at the highest level', async () =>
+        (await Promise.all(['n1', 'n2'].map(node => cluster.status(node)))).every(
+          ({ level }) => level === MAX_FEATURE_LEVEL,
+        ),
+      );
+      const user = { op: 'set-user', user: 'app', password: 'a long enough password' };
+      expect(await retryUntilFinal((node, request) => cluster.request(node, request), 'n1', user)).to.include(
+        {
+          ok: true,
+        },
+      );
 
-    const older = await cluster.request(
-      'n1',
-      handshakeOfN3(id, 'n1', { instance: 'late', level: MAX_FEATURE_LEVEL - 1 }),
-    );
-    expect(older.error?.message).to.match(/n3" runs an earlier version/);
-    await start('n3', { nodes: Object.entries(nodes).map(([node, address]) => ({ id: node, address })) });
-    await cluster.waitForEqualState('n1', 'n2', 'n3');
-  });
+      const older = await cluster.request(
+        'n1',
+        handshakeOfN3(id, 'n1', { instance: 'late', level: MAX_FEATURE_LEVEL - 1 }),
+      );
+      expect(older.error?.message).to.match(/n3" runs an earlier version/);
+      await start('n3', { nodes: Object.entries(nodes).map(([node, address]) => ({ id: node, address })) });
+      await cluster.waitForEqualState('n1', 'n2', 'n3');
+    },
+  );
 });

@@ -22,7 +22,7 @@ describe('graceful shutdown of a cluster member', function () {
   after(() => cluster.stop());
 
   for (const role of ['leader', 'follower']) {
-    it(`a ${role} that stops completes its pending requests first`, async () => {
+    long.unless(role === 'leader')(`a ${role} that stops completes its pending requests first`, async () => {
       const id = role === 'leader' ? leader : follower;
       cluster.delay(leader, 100); // so that a request is in flight
       const client = await LineClient.connect(cluster.node(id).address);
@@ -73,7 +73,7 @@ describe('graceful shutdown of a cluster member', function () {
     },
   );
 
-  it('a follower redirects a request that must not be forwarded to the leader', async () => {
+  long.it('a follower redirects a request that must not be forwarded to the leader', async () => {
     const expected = {
       code: 'NOT_LEADER',
       definite: true,

@@ -1,7 +1,7 @@
 import { clusterConformance } from '../../shared/cluster-conformance.ts';
 import { long } from '../../shared/long.ts';
 
-// The stages before and after keep the same contract in npm test.
+// `npm test` runs these cases against stages 0 and 8.
 long.describe('the line protocol:', () =>
   clusterConformance({
     stage: 3,

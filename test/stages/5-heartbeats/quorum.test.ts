@@ -65,7 +65,7 @@ describe('heartbeats between real nodes', function () {
     await eventually('n2 hears it again', async () => (await ask('n2', { op: 'status' })).silence < 300);
   });
 
-  it('a write without a reachable leader gets a definite NO_LEADER at once', async () => {
+  long.it('a write without a reachable leader gets a definite NO_LEADER at once', async () => {
     await cluster.node('n1').kill();
     const removal = () => ask('n2', { op: 'remove', key: '/none' });
     await eventually('n2 has lost the connection', async () => (await removal()).error?.definite);

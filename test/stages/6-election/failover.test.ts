@@ -8,7 +8,7 @@ import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 
 /** For each peer transport, how often the leader is killed and at which stage. */
 const RUNS = {
-  lines: { stage: 6, kills: RUNS_LONG_TESTS ? 4 : 2 },
+  lines: { stage: 6, kills: RUNS_LONG_TESTS ? 4 : 1 },
   ...(RUNS_LONG_TESTS && { grpc: { stage: STAGES.at(-1)?.number ?? 6, kills: 2 } }),
 };
 
@@ -32,7 +32,7 @@ for (const [transport, { stage, kills }] of Object.entries(RUNS))
       });
     }
 
-    it(`no acknowledged write is lost while the leader is killed ${kills} times`, async () => {
+    it(`no acknowledged write is lost while the leader is killed ${kills === 1 ? 'once' : `${kills} times`}`, async () => {
       const client = connectWithLongTimeout(cluster.addresses);
       const acknowledged: number[] = [];
       let isDone = false;

@@ -24,7 +24,7 @@ describe('leadership transfer between real nodes', function () {
     expect(await leaderOf(cluster.ids, ask)).to.equal(other);
   });
 
-  it('writes of one connection keep their order during a leadership transfer', async () => {
+  long.it('writes of one connection keep their order during a leadership transfer', async () => {
     const leader = await leaderOf(cluster.ids, ask);
     const [other = '', asked = ''] = cluster.ids.filter(id => id !== leader);
     await eventually('they know each other', async () => (await ask(asked, { op: 'get', key: '/a' })).ok);

@@ -2,6 +2,7 @@ import { expect } from 'chai';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { InProcessCluster, UNREACHABLE_ADDRESS } from '../../shared/in-process-cluster.ts';
+import { long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { allowWarnings } from '../../shared/warnings.ts';
 
@@ -46,7 +47,7 @@ describe('stage 8: adding a node', function () {
     });
   });
 
-  it('a leader that was itself added can add further nodes', async () => {
+  long.it('a leader that was itself added can add further nodes', async () => {
     await cluster.start('n3');
     await cluster.addLearner('n3');
     await cluster.setVoters(['n1', 'n2', 'n3']);
@@ -72,7 +73,7 @@ describe('stage 8: adding a node', function () {
     await eventually('two of three are enough', async () => (await cluster.set('n3', '/a', '1')).ok);
   });
 
-  it('a node with a wrong address, id or cluster is rejected before the log changes', async () => {
+  long.it('a node with a wrong address, id or cluster is rejected before the log changes', async () => {
     await cluster.start('n3');
     const other = await InProcessCluster.of('n9');
     try {
@@ -102,7 +103,7 @@ describe('stage 8: adding a node', function () {
     expect(again.members).to.have.length(3);
   });
 
-  it('a learner that restarts with an empty log is still a learner', async () => {
+  long.it('a learner that restarts with an empty log is still a learner', async () => {
     await cluster.start('n3');
     await cluster.addLearner('n3');
     await cluster.stop('n3');
@@ -129,34 +130,37 @@ describe('stage 8: adding a node', function () {
     expect((await cluster.setVoters(['n1', 'n2', 'n4'], 'n1')).ok).to.equal(true);
   });
 
-  it('a node with data of an earlier cluster is rejected, even if both were bootstrapped with the same nodes', async () => {
-    await cluster.start('n3');
-    await cluster.addLearner('n3');
-    await cluster.set('n1', '/a', 'of the earlier');
-    await cluster.waitForEqualState('n1', 'n2', 'n3');
-    const nodes = ['n1', 'n2'].map(id => ({ id, address: cluster.address(id) }));
-    await Promise.all(['n1', 'n2', 'n3'].map(id => cluster.stop(id)));
-    for (const id of ['n1', 'n2']) {
-      cluster.wipe(id);
-      await cluster.start(id, { nodes });
-    }
-    await cluster.leader('n1', 'n2'); // before that, n3 would tell them that they have lost their data
-    await cluster.start('n3');
-    await cluster.set('n1', '/b', 'of the later');
-    const { error } = await cluster.addLearner('n3', 'n1');
-    expect(error).to.include({ code: 'CLUSTER_MISMATCH', definite: true });
-    expect(error?.message).to.contain('another cluster').and.to.contain('keep its data directory');
-    expect(error?.message, 'status takes it for one sentence').not.to.contain('; ');
-    expect(await rolesAt('n1')).to.deep.equal({ n1: 'voter', n2: 'voter' });
-    expect((await cluster.status('n1')).origin).to.not.equal((await cluster.status('n3')).origin);
-    await cluster.stop('n3');
-    cluster.wipe('n3');
-    await cluster.start('n3');
-    expect((await cluster.addLearner('n3', 'n1')).ok).to.equal(true);
-    await cluster.waitForEqualState('n1', 'n2', 'n3');
-  });
+  long.it(
+    'a node with data of an earlier cluster is rejected, even if both were bootstrapped with the same nodes',
+    async () => {
+      await cluster.start('n3');
+      await cluster.addLearner('n3');
+      await cluster.set('n1', '/a', 'of the earlier');
+      await cluster.waitForEqualState('n1', 'n2', 'n3');
+      const nodes = ['n1', 'n2'].map(id => ({ id, address: cluster.address(id) }));
+      await Promise.all(['n1', 'n2', 'n3'].map(id => cluster.stop(id)));
+      for (const id of ['n1', 'n2']) {
+        cluster.wipe(id);
+        await cluster.start(id, { nodes });
+      }
+      await cluster.leader('n1', 'n2'); // before that, n3 would tell them that they have lost their data
+      await cluster.start('n3');
+      await cluster.set('n1', '/b', 'of the later');
+      const { error } = await cluster.addLearner('n3', 'n1');
+      expect(error).to.include({ code: 'CLUSTER_MISMATCH', definite: true });
+      expect(error?.message).to.contain('another cluster').and.to.contain('keep its data directory');
+      expect(error?.message, 'status takes it for one sentence').not.to.contain('; ');
+      expect(await rolesAt('n1')).to.deep.equal({ n1: 'voter', n2: 'voter' });
+      expect((await cluster.status('n1')).origin).to.not.equal((await cluster.status('n3')).origin);
+      await cluster.stop('n3');
+      cluster.wipe('n3');
+      await cluster.start('n3');
+      expect((await cluster.addLearner('n3', 'n1')).ok).to.equal(true);
+      await cluster.waitForEqualState('n1', 'n2', 'n3');
+    },
+  );
 
-  it('a member moves to a new address with add-learner', async () => {
+  long.it('a member moves to a new address with add-learner', async () => {
     await cluster.start('n3');
     await cluster.addLearner('n3');
     await cluster.setVoters(['n1', 'n2', 'n3']);
@@ -173,25 +177,28 @@ describe('stage 8: adding a node', function () {
     await cluster.waitForEqualState('n1', 'n2', 'n3');
   });
 
-  it('an initial member that has lost its data does not vote, even after the others have restarted', async () => {
-    const nodes = ['n1', 'n2'].map(id => ({ id, address: cluster.address(id) }));
-    expect((await cluster.set('n1', '/a', '1')).ok).to.equal(true);
-    await cluster.stop('n2');
-    cluster.wipe('n2');
-    await cluster.stop('n1');
-    await cluster.start('n1');
-    await cluster.start('n2', { nodes });
-    // n1 remembers another n2.
-    await eventually('n2 tells why', async () =>
-      /^n2 has lost its data.* join again$/.test((await cluster.status('n2')).notice),
-    );
-    const { error } = await cluster.request('n1', { op: 'set', key: '/b', value: '1', timeout: 1_000 });
-    expect(error?.code).to.be.oneOf(['NO_LEADER', 'TIMEOUT']);
-    expect((await cluster.request('n1', { op: 'get', key: '/a', read: 'stale' })).value).to.equal('1');
-    expect(await cluster.status('n2')).to.include({ role: 'uninitialised', lost: true });
-  });
+  long.it(
+    'an initial member that has lost its data does not vote, even after the others have restarted',
+    async () => {
+      const nodes = ['n1', 'n2'].map(id => ({ id, address: cluster.address(id) }));
+      expect((await cluster.set('n1', '/a', '1')).ok).to.equal(true);
+      await cluster.stop('n2');
+      cluster.wipe('n2');
+      await cluster.stop('n1');
+      await cluster.start('n1');
+      await cluster.start('n2', { nodes });
+      // n1 remembers another n2.
+      await eventually('n2 tells why', async () =>
+        /^n2 has lost its data.* join again$/.test((await cluster.status('n2')).notice),
+      );
+      const { error } = await cluster.request('n1', { op: 'set', key: '/b', value: '1', timeout: 1_000 });
+      expect(error?.code).to.be.oneOf(['NO_LEADER', 'TIMEOUT']);
+      expect((await cluster.request('n1', { op: 'get', key: '/a', read: 'stale' })).value).to.equal('1');
+      expect(await cluster.status('n2')).to.include({ role: 'uninitialised', lost: true });
+    },
+  );
 
-  it('with access control on, a node that cannot authenticate cannot be added', async () => {
+  long.it('with access control on, a node that cannot authenticate cannot be added', async () => {
     const leader = await cluster.leader();
     const id = leader === 'n1' ? 'n2' : 'n1';
     const client = await LineClient.connect(cluster.address(leader));

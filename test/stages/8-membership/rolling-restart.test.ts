@@ -17,45 +17,48 @@ for (const transport of RUNS_LONG_TESTS ? TRANSPORTS : ['lines'])
     });
     after(() => cluster.stop());
 
-    it('a leader transfers its leadership before it stops, so that no client gets an error', async () => {
-      await leaderOf(cluster.ids, ask);
-      // Without a session, a write with an unknown outcome is not retried, so every reply must be definite.
-      const client = connectWithLongTimeout(cluster.addresses, { session: false });
-      let isOver = false;
-      let written = 0;
-      const writing = (async () => {
-        while (!isOver) {
-          await client.set(`/w/${written}`, String(written));
-          expect((await client.get(`/w/${written}`)).value).to.equal(String(written));
-          written += 1;
-          await pause(5);
+    long.it(
+      'a leader transfers its leadership before it stops, so that no client gets an error',
+      async () => {
+        await leaderOf(cluster.ids, ask);
+        // Without a session, a write with an unknown outcome is not retried, so every reply must be definite.
+        const client = connectWithLongTimeout(cluster.addresses, { session: false });
+        let isOver = false;
+        let written = 0;
+        const writing = (async () => {
+          while (!isOver) {
+            await client.set(`/w/${written}`, String(written));
+            expect((await client.get(`/w/${written}`)).value).to.equal(String(written));
+            written += 1;
+            await pause(5);
+          }
+        })();
+        writing.catch(() => {});
+        try {
+          for (const id of cluster.ids) {
+            const leader = await leaderOf(cluster.ids, ask);
+            const next = id === cluster.ids.at(-1) ? leader : id;
+            const others = cluster.ids.filter(other => other !== next);
+            const { term } = await ask(leader, { op: 'status' });
+            await cluster.node(next).stop();
+            const after = await ask(await leaderOf(others, ask), { op: 'status' });
+            if (next === leader) expect(after.term).to.equal(term + 1);
+            else expect(after).to.include({ node: leader, term });
+            await cluster.node(next).start();
+            await eventually(`${next} is back`, async () => {
+              const { members } = await ask(after.node, { op: 'status' });
+              return members.every(({ active }: { active: boolean }) => active);
+            });
+          }
+        } finally {
+          isOver = true;
+          await writing.finally(() => client.close());
         }
-      })();
-      writing.catch(() => {});
-      try {
-        for (const id of cluster.ids) {
-          const leader = await leaderOf(cluster.ids, ask);
-          const next = id === cluster.ids.at(-1) ? leader : id;
-          const others = cluster.ids.filter(other => other !== next);
-          const { term } = await ask(leader, { op: 'status' });
-          await cluster.node(next).stop();
-          const after = await ask(await leaderOf(others, ask), { op: 'status' });
-          if (next === leader) expect(after.term).to.equal(term + 1);
-          else expect(after).to.include({ node: leader, term });
-          await cluster.node(next).start();
-          await eventually(`${next} is back`, async () => {
-            const { members } = await ask(after.node, { op: 'status' });
-            return members.every(({ active }: { active: boolean }) => active);
-          });
-        }
-      } finally {
-        isOver = true;
-        await writing.finally(() => client.close());
-      }
-      expect(written).to.be.greaterThan(10);
-      const [any = ''] = cluster.ids;
-      expect((await ask(any, { op: 'remove', prefix: '/w/' })).removed).to.equal(written);
-    });
+        expect(written).to.be.greaterThan(10);
+        const [any = ''] = cluster.ids;
+        expect((await ask(any, { op: 'remove', prefix: '/w/' })).removed).to.equal(written);
+      },
+    );
 
     long.it('restarting all nodes at once loses nothing', async () => {
       const leader = await leaderOf(cluster.ids, ask);

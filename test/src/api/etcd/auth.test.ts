@@ -2,8 +2,9 @@ import { Client, credentials, Metadata } from '@grpc/grpc-js';
 import { expect } from 'chai';
 import { Etcd3, type IOptions } from 'etcd3';
 import { eventually } from '../../../shared/cluster.ts';
+import { long, RUNS_LONG_TESTS } from '../../../shared/long.ts';
 import { cheapHash } from '../../../shared/passwords.ts';
-import { TestCluster } from '../../../shared/test-cluster.ts';
+import { SINGLE_NODE_IF_QUICK, TestCluster } from '../../../shared/test-cluster.ts';
 
 /** The message of the error that a call ends with. */
 async function messageOf(call: Promise<unknown>): Promise<string> {
@@ -15,7 +16,7 @@ async function messageOf(call: Promise<unknown>): Promise<string> {
 
 describe('etcd Auth: users and roles', function () {
   this.timeout(60_000);
-  const real = TestCluster.withoutReset({ hasEtcd: true });
+  const real = TestCluster.withoutReset({ ...SINGLE_NODE_IF_QUICK, hasEtcd: true });
   let client: Etcd3;
 
   before(async () => {
@@ -55,7 +56,7 @@ describe('etcd Auth: users and roles', function () {
     await role.delete();
   });
 
-  it('parallel grants to one role are all kept, whichever nodes get them', async () => {
+  long.it('parallel grants to one role are all kept, whichever nodes get them', async () => {
     const role = await client.role('many').create();
     const prefixes = ['/a/', '/b/', '/c/', '/d/', '/e/', '/f/'];
     const ranges = prefixes.map(prefix => client.range({ prefix }));
@@ -91,78 +92,79 @@ describe('etcd Auth: users and roles', function () {
     await user.delete();
   });
 
-  describe('while access control is on', () => {
-    const login = { auth: { username: 'root', password: 'secret' } };
-    let root: Etcd3;
+  if (RUNS_LONG_TESTS)
+    describe('while access control is on', () => {
+      const login = { auth: { username: 'root', password: 'secret' } };
+      let root: Etcd3;
 
-    before(async () => {
-      const passwords = { root: 'secret', ann: 'first' };
-      for (const [user, password] of Object.entries(passwords))
-        await real.request('n1', { op: 'set-user', user, hash: cheapHash(password) });
-      await client.user('root').addRole('root');
-      await client.auth.authEnable();
-      root = etcdClient('n1', login);
-    });
-
-    after(async () => {
-      await root.auth.authDisable();
-      for (const name of ['root', 'ann']) await client.user(name).delete();
-    });
-
-    /** Looks up the user `name` at a node, authenticated by a token. */
-    const ask = (id: string, token?: string, name = 'ann') => {
-      const metadata = new Metadata();
-      if (token !== undefined) metadata.set('token', token);
-      const asker = new Client(real.etcdAddress(id), credentials.createInsecure());
-      const request = Buffer.from([0x0a, name.length, ...Buffer.from(name)]);
-      const bytes = (each: Buffer) => each;
-      return new Promise<string>(resolve => {
-        asker.makeUnaryRequest('/etcdserverpb.Auth/UserGet', bytes, bytes, request, metadata, error => {
-          asker.close();
-          resolve(error === null ? 'answered' : `${error.code} ${error.details}`);
-        });
+      before(async () => {
+        const passwords = { root: 'secret', ann: 'first' };
+        for (const [user, password] of Object.entries(passwords))
+          await real.request('n1', { op: 'set-user', user, hash: cheapHash(password) });
+        await client.user('root').addRole('root');
+        await client.auth.authEnable();
+        root = etcdClient('n1', login);
       });
-    };
-    const everywhere = (token?: string, name?: string) =>
-      Promise.all(['n1', 'n2', 'n3'].map(id => ask(id, token, name)));
-    const all = (answer: string) => [answer, answer, answer];
 
-    it('every node accepts a token, until the user has a new password', async () => {
-      const { token } = await client.auth.authenticate({ name: 'ann', password: 'first' });
-      expect(await everywhere(token)).to.deep.equal(all('answered'));
-      await root.auth.userChangePassword({ name: 'ann', password: 'second' });
-      await eventually('the token has ended', async () => (await ask('n3', token)) !== 'answered');
-      expect(await everywhere(token)).to.deep.equal(all('16 etcdserver: invalid auth token'));
-      const again = await client.auth.authenticate({ name: 'ann', password: 'second' });
-      expect(await everywhere(again.token)).to.deep.equal(all('answered'));
-    });
+      after(async () => {
+        await root.auth.authDisable();
+        for (const name of ['root', 'ann']) await client.user(name).delete();
+      });
 
-    it('a call without a token, with a wrong one or without permission gets etcd’s error', async () => {
-      const { token } = await client.auth.authenticate({ name: 'root', password: 'secret' });
-      expect(await everywhere()).to.deep.equal(all('3 etcdserver: user name is empty'));
-      expect(await everywhere('lol')).to.deep.equal(all('16 etcdserver: invalid auth token'));
-      expect(await everywhere(`${token}x`)).to.deep.equal(all('16 etcdserver: invalid auth token'));
-      const ann = etcdClient('n2', { auth: { username: 'ann', password: 'second' } });
-      expect(await messageOf(ann.getUsers())).to.include('etcdserver: permission denied');
-      expect(await messageOf(root.user('root').delete())).to.include('etcdserver: invalid auth management');
-    });
+      /** Looks up the user `name` at a node, authenticated by a token. */
+      const ask = (id: string, token?: string, name = 'ann') => {
+        const metadata = new Metadata();
+        if (token !== undefined) metadata.set('token', token);
+        const asker = new Client(real.etcdAddress(id), credentials.createInsecure());
+        const request = Buffer.from([0x0a, name.length, ...Buffer.from(name)]);
+        const bytes = (each: Buffer) => each;
+        return new Promise<string>(resolve => {
+          asker.makeUnaryRequest('/etcdserverpb.Auth/UserGet', bytes, bytes, request, metadata, error => {
+            asker.close();
+            resolve(error === null ? 'answered' : `${error.code} ${error.details}`);
+          });
+        });
+      };
+      const everywhere = (token?: string, name?: string) =>
+        Promise.all(['n1', 'n2', 'n3'].map(id => ask(id, token, name)));
+      const all = (answer: string) => [answer, answer, answer];
 
-    it('users see themselves and their own roles, and no others', async () => {
-      for (const role of ['own', 'other']) await root.role(role).create();
-      await root.user('ann').addRole('own');
-      const ann = etcdClient('n3', { auth: { username: 'ann', password: 'second' } });
-      expect((await ann.user('ann').roles()).map(({ name }) => name)).to.deep.equal(['own']);
-      expect(await ann.role('own').permissions()).to.deep.equal([]);
-      const denied = 'etcdserver: permission denied';
-      expect(await messageOf(ann.role('other').permissions())).to.include(denied);
-      expect(await messageOf(ann.user('root').roles())).to.include(denied);
-    });
+      it('every node accepts a token, until the user has a new password', async () => {
+        const { token } = await client.auth.authenticate({ name: 'ann', password: 'first' });
+        expect(await everywhere(token)).to.deep.equal(all('answered'));
+        await root.auth.userChangePassword({ name: 'ann', password: 'second' });
+        await eventually('the token has ended', async () => (await ask('n3', token)) !== 'answered');
+        expect(await everywhere(token)).to.deep.equal(all('16 etcdserver: invalid auth token'));
+        const again = await client.auth.authenticate({ name: 'ann', password: 'second' });
+        expect(await everywhere(again.token)).to.deep.equal(all('answered'));
+      });
 
-    it('a wrong password and an unknown user get the same error', async () => {
-      for (const name of ['ann', 'nobody']) {
-        const message = await messageOf(client.auth.authenticate({ name, password: 'wrong' }));
-        expect(message).to.include('authentication failed, invalid user ID or password');
-      }
+      it('a call without a token, with a wrong one or without permission gets etcd’s error', async () => {
+        const { token } = await client.auth.authenticate({ name: 'root', password: 'secret' });
+        expect(await everywhere()).to.deep.equal(all('3 etcdserver: user name is empty'));
+        expect(await everywhere('lol')).to.deep.equal(all('16 etcdserver: invalid auth token'));
+        expect(await everywhere(`${token}x`)).to.deep.equal(all('16 etcdserver: invalid auth token'));
+        const ann = etcdClient('n2', { auth: { username: 'ann', password: 'second' } });
+        expect(await messageOf(ann.getUsers())).to.include('etcdserver: permission denied');
+        expect(await messageOf(root.user('root').delete())).to.include('etcdserver: invalid auth management');
+      });
+
+      it('users see themselves and their own roles, and no others', async () => {
+        for (const role of ['own', 'other']) await root.role(role).create();
+        await root.user('ann').addRole('own');
+        const ann = etcdClient('n3', { auth: { username: 'ann', password: 'second' } });
+        expect((await ann.user('ann').roles()).map(({ name }) => name)).to.deep.equal(['own']);
+        expect(await ann.role('own').permissions()).to.deep.equal([]);
+        const denied = 'etcdserver: permission denied';
+        expect(await messageOf(ann.role('other').permissions())).to.include(denied);
+        expect(await messageOf(ann.user('root').roles())).to.include(denied);
+      });
+
+      it('a wrong password and an unknown user get the same error', async () => {
+        for (const name of ['ann', 'nobody']) {
+          const message = await messageOf(client.auth.authenticate({ name, password: 'wrong' }));
+          expect(message).to.include('authentication failed, invalid user ID or password');
+        }
+      });
     });
-  });
 });

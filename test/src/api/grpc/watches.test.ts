@@ -9,6 +9,7 @@ import { failureFromTrailers, type Message } from '../../../../src/wire/grpc.ts'
 import { freePort } from '../../../../tools/shared/free-ports.ts';
 import { eventually } from '../../../shared/cluster.ts';
 import { GrpcClient } from '../../../shared/grpc-client.ts';
+import { long } from '../../../shared/long.ts';
 import { startNode } from '../../../shared/nodes.ts';
 
 const ANY = { host: '127.0.0.1', port: 0 };
@@ -88,7 +89,7 @@ describe('watches over gRPC', function () {
     expect(codeOf(wrong)).to.equal('BAD_REQUEST');
   });
 
-  it('a watch can resume after a revision that exceeds the message limit of the client', async () => {
+  long.it('a watch can resume after a revision that exceeds the message limit of the client', async () => {
     const keys = Array.from({ length: 11 }, (_, number) => `/long/${number}`);
     for (const key of keys) await set(key, 'x'.repeat(400_000));
     const first = collect(client.stream('Watch', { prefix: '/long/', prev: true }));
@@ -103,27 +104,30 @@ describe('watches over gRPC', function () {
     await eventually('the next revision is told', () => next.messages.length > 1);
   });
 
-  it('a watch whose client does not read ends with SLOW_CONSUMER, and delays no other watch', async () => {
-    const stream = client.stream('Watch', { prefix: '/slow/' });
-    stream.on('error', () => {});
-    await once(stream, 'data');
-    stream.pause();
-    const value = 'v'.repeat(500_000);
-    const quick = collect(client.stream('Watch', { prefix: '/slow/' }));
-    await eventually('both have begun', async () => (await watches()) === 2);
-    let last = 0;
-    // A paused reader still takes a few messages, and both the connection and the node buffer some more.
-    for (let count = 0; count < 80; count += 1) last = await set(`/slow/${count}`, value);
-    await eventually('the other one is told all', () => quick.messages.at(-1)?.rev === last);
-    await eventually('the slow one is closed', async () => (await watches()) === 1);
-    const slow = collect(stream);
-    stream.resume();
-    const error = await slow.ended;
-    expect(codeOf(error)).to.equal('SLOW_CONSUMER');
-    const failure = failureFromTrailers(error.details, name => error.metadata.get(name)[0]?.toString());
-    const received = slow.messages.filter(({ events }) => events !== undefined);
-    expect(failure?.resume).to.equal(Number(received.at(-1)?.rev) + 1);
-  });
+  long.it(
+    'a watch whose client does not read ends with SLOW_CONSUMER, and delays no other watch',
+    async () => {
+      const stream = client.stream('Watch', { prefix: '/slow/' });
+      stream.on('error', () => {});
+      await once(stream, 'data');
+      stream.pause();
+      const value = 'v'.repeat(500_000);
+      const quick = collect(client.stream('Watch', { prefix: '/slow/' }));
+      await eventually('both have begun', async () => (await watches()) === 2);
+      let last = 0;
+      // A paused reader still takes a few messages, and both the connection and the node buffer some more.
+      for (let count = 0; count < 80; count += 1) last = await set(`/slow/${count}`, value);
+      await eventually('the other one is told all', () => quick.messages.at(-1)?.rev === last);
+      await eventually('the slow one is closed', async () => (await watches()) === 1);
+      const slow = collect(stream);
+      stream.resume();
+      const error = await slow.ended;
+      expect(codeOf(error)).to.equal('SLOW_CONSUMER');
+      const failure = failureFromTrailers(error.details, name => error.metadata.get(name)[0]?.toString());
+      const received = slow.messages.filter(({ events }) => events !== undefined);
+      expect(failure?.resume).to.equal(Number(received.at(-1)?.rev) + 1);
+    },
+  );
 
   it('WatchCluster sends the leader and the members', async () => {
     const { messages } = collect(client.stream('WatchCluster'));
