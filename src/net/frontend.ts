@@ -171,7 +171,7 @@ export abstract class Frontend {
   }
 
   get #http2Listener(): ProtocolListener | undefined {
-    return this.listeners.find(each => each.accept !== undefined);
+    return this.listeners.find(listener => listener.accept !== undefined);
   }
 
   /** Negative while the connection limit is exceeded. */

@@ -39,8 +39,8 @@ export class PasswordCache {
 
   /** The caller must rate-limit this check. */
   has(login: number, fingerprint: Buffer): boolean {
-    const known = this.#fingerprints.get(login);
-    return known !== undefined && timingSafeEqual(known, fingerprint);
+    const cached = this.#fingerprints.get(login);
+    return cached !== undefined && timingSafeEqual(cached, fingerprint);
   }
 
   /** Like `has`, but always false while the rate limit is exceeded. `now` is in monotonic milliseconds. */

@@ -54,11 +54,11 @@ export function resetUser(node: RaftNode, id: string, dataDirectory: string): ()
       const request = checkRequest(JSON.parse(text), node.stage);
       // The audit log attributes the write to this node, if the feature level supports that.
       const level = node.replica?.store.level ?? 0;
-      const who = level < FEATURE_LEVEL.auditLog ? undefined : nodeDnsName(id);
+      const author = level < FEATURE_LEVEL.auditLog ? undefined : nodeDnsName(id);
       node.requests.execute(request, {
         deadline: performance.now() + ATTEMPT_TIMEOUT_MS,
         login: OWNER_LOGIN,
-        who,
+        who: author,
         reply,
       });
     } catch (error) {

@@ -61,9 +61,9 @@ export class EventSerializer {
       } else if (index % EVENTS_PER_STEP === EVENTS_PER_STEP - 1) yield;
     }
     parts.push(`${part}]`);
-    const fieldsOf = (some: readonly KeyEvent[]) => ({
+    const fieldsOf = (events: readonly KeyEvent[]) => ({
       ...header,
-      events: some.map(event => fieldsOfEvent(event, withPrev)),
+      events: events.map(event => fieldsOfEvent(event, withPrev)),
     });
     const chunks = () => chunksOf(events, fieldsOf);
     return new Notification(() => fieldsOf(events), parts, { rev, events: events.length, chunks });
@@ -89,7 +89,7 @@ export class EventSerializer {
 
 function* chunksOf<Chunk>(
   events: readonly KeyEvent[],
-  convert: (some: readonly KeyEvent[]) => Chunk,
+  convert: (events: readonly KeyEvent[]) => Chunk,
 ): Generator<Chunk> {
   for (let index = 0; index < events.length; index += EVENTS_PER_CHUNK)
     yield convert(events.slice(index, index + EVENTS_PER_CHUNK));

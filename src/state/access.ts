@@ -356,7 +356,7 @@ function changedRole(existing: AccessRole | undefined, request: RequestOf<'set-r
   };
   const permissions =
     hasPermissions || limitChanges === undefined ? requestedPermissions : previousPermissions;
-  const limits = Object.entries({ ...previousLimits, ...limitChanges }).filter(([, most]) => most > 0);
+  const limits = Object.entries({ ...previousLimits, ...limitChanges }).filter(([, limit]) => limit > 0);
   return limits.length === 0 ? permissions : { ...permissions, limits: Object.fromEntries(limits) };
 }
 
@@ -364,8 +364,8 @@ function changedRole(existing: AccessRole | undefined, request: RequestOf<'set-r
 function mergeLimits(roles: readonly (readonly [name: string, AccessRole])[]): UserLimits | undefined {
   const limits: Record<string, { readonly most: number; readonly role: string }> = {};
   for (const [role, { limits: roleLimits = {} }] of roles) {
-    for (const [name, most] of Object.entries(roleLimits))
-      if (most > (limits[name]?.most ?? 0)) limits[name] = { most, role };
+    for (const [name, limit] of Object.entries(roleLimits))
+      if (limit > (limits[name]?.most ?? 0)) limits[name] = { most: limit, role };
   }
   return Object.keys(limits).length === 0 ? undefined : limits;
 }

@@ -203,7 +203,7 @@ function* firstMatches(
  */
 function* firstSorted(
   keys: readonly KeyEntryPair[],
-  by: Exclude<RangeParams['by'], 'key' | undefined>,
+  sortField: Exclude<RangeParams['by'], 'key' | undefined>,
   isDescending: boolean,
   count: number,
   meter: WorkMeter,
@@ -212,7 +212,8 @@ function* firstSorted(
     if (a === b) return 0;
     const entryA = (keys[a] as KeyEntryPair)[1];
     const entryB = (keys[b] as KeyEntryPair)[1];
-    const order = by === 'value' ? byCodePoint(entryA.value, entryB.value) : entryA[by] - entryB[by];
+    const order =
+      sortField === 'value' ? byCodePoint(entryA.value, entryB.value) : entryA[sortField] - entryB[sortField];
     return (isDescending ? -order : order) || a - b;
   };
   const selected = new BTree<number, undefined>(undefined, compare);
@@ -222,7 +223,7 @@ function* firstSorted(
       selected.set(index, undefined);
       if (last !== undefined) selected.delete(last);
     }
-    if (meter.endsStep(SORTING_COST, by === 'value' ? SORTING_COST * value.length : 0)) yield;
+    if (meter.endsStep(SORTING_COST, sortField === 'value' ? SORTING_COST * value.length : 0)) yield;
   }
   return selected.keysArray().map(index => keys[index] as KeyEntryPair);
 }

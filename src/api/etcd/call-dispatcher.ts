@@ -71,11 +71,11 @@ export class CallDispatcher {
   }
 
   async #identify(connection: HttpConnection, token: string): Promise<Identity> {
-    const bare = token.replace(/^Bearer +/i, '');
+    const rawToken = token.replace(/^Bearer +/i, '');
     // The request keeps arriving while the password in the token is checked, and may be too large for an anonymous client.
-    if (connection.account.isAnonymous && this.#node.server.service.recognizes?.(bare))
+    if (connection.account.isAnonymous && this.#node.server.service.recognizes?.(rawToken))
       connection.account.logIn();
-    const identity = await connection.identify(`Bearer ${bare}`);
+    const identity = await connection.identify(`Bearer ${rawToken}`);
     if ('code' in identity)
       throw identity.code === 'UNAUTHENTICATED' ? invalidToken() : errorFromFailure(identity);
     // Without access control a token is ignored, but it may matter later, so it is not cached.

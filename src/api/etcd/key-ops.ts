@@ -26,8 +26,8 @@ export function toRangeOp(request: RangeRequest): Op<'range'> {
   const op: Writable<Op<'range'>> = { op: 'range', ...toKeyRange(request.key, request.rangeEnd) };
   if (!(sortTarget in SORT_TARGETS) || sortOrder < SORT_ORDER.NONE || sortOrder > SORT_ORDER.DESCEND)
     throw invalidArgument('etcdserver: invalid sort option');
-  const by = SORT_TARGETS[sortTarget];
-  if (by !== undefined) op.by = by;
+  const sortField = SORT_TARGETS[sortTarget];
+  if (sortField !== undefined) op.by = sortField;
   if (sortOrder === SORT_ORDER.DESCEND) op.desc = true;
   if (typeof limit === 'number' && limit > 0) op.limit = limit;
   if (request.countOnly) op.only = 'count';

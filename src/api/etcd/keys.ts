@@ -146,15 +146,15 @@ export function createKvService(node: EtcdNode) {
   /** Sorts here, incrementally, because the node would block the event loop for the whole sort. */
   async function readSorted(
     query: RequestOf<'range'>,
-    by: SortField,
+    sortField: SortField,
     call: Call,
     countBytes: ByteCounter,
   ): Promise<RangeResponse> {
     const { by: _, desc = false, limit = Number.POSITIVE_INFINITY, only, ...unsortedQuery } = query;
     // Sorting by value needs the values, even for a keys-only request.
-    const stripsValues = only === 'keys' && by === 'value';
+    const stripsValues = only === 'keys' && sortField === 'value';
     const sortAndLimit = async (keys: readonly KeyValue[]) =>
-      ((await runInSteps(sortInSteps(keys, by, desc))) ?? []).slice(0, limit);
+      ((await runInSteps(sortInSteps(keys, sortField, desc))) ?? []).slice(0, limit);
     let kvs: KeyValue[] = [];
     let header: ResponseHeader | undefined;
     let [found, total, size] = [0, 0, 0];

@@ -29,10 +29,10 @@ const KEYS_PER_STEP = 2_048;
  */
 export function* sortInSteps(
   keys: readonly KeyValue[],
-  by: SortField,
+  sortField: SortField,
   isReversed: boolean,
 ): Work<KeyValue[]> {
-  const ascending = COMPARATORS[by];
+  const ascending = COMPARATORS[sortField];
   const compare: Comparator = isReversed ? (a, b) => ascending(b, a) : ascending;
   let runs: KeyValue[][] = [];
   for (let index = 0; index < keys.length; index += KEYS_PER_STEP) {

@@ -62,7 +62,7 @@ const GAUGES: Readonly<
 
 /** Values that warn before something goes wrong (see examples/alerts.yaml). A value that is not known is NaN. */
 const VITALS_GAUGES: Readonly<
-  Record<string, readonly [help: string, read: (vitals: HealthMetrics) => number]>
+  Record<string, readonly [help: string, read: (metrics: HealthMetrics) => number]>
 > = {
   raftline_heap_used_bytes: [
     'Bytes of the heap in use, without garbage; the memory counts as full at 65 % of the limit',
