@@ -181,11 +181,11 @@ export class Call {
     // Rounding can leave a fraction more than the timeout.
     const remainingMs = Math.max(1, Math.min(this.timeout, Math.ceil(this.deadline - now)));
     const { sessionStamp } = this;
-    const answered = sessionStamp?.answered === undefined ? '' : `,"answered":${sessionStamp.answered}`;
+    const ackField = sessionStamp?.answered === undefined ? '' : `,"answered":${sessionStamp.answered}`;
     const sessionFields =
       sessionStamp === undefined
         ? ''
-        : `,"session":${sessionStamp.session},"seq":${sessionStamp.seq}${answered}`;
+        : `,"session":${sessionStamp.session},"seq":${sessionStamp.seq}${ackField}`;
     return `{"id":${id},"op":${this.#traits.quotedName},"timeout":${remainingMs}${sessionFields}${this.#body}\n`;
   }
 

@@ -18,9 +18,9 @@ export function clusterIdOf({ cluster, origin, stage }: Success): ClusterId | un
   return typeof cluster !== 'string' || lacksOrigin ? undefined : { cluster, origin };
 }
 
-export function isSameCluster(one: ClusterId, other: ClusterId): boolean {
-  const isSameOrigin = one.origin === other.origin || one.origin === undefined || other.origin === undefined;
-  return one.cluster === other.cluster && isSameOrigin;
+export function isSameCluster(a: ClusterId, other: ClusterId): boolean {
+  const isSameOrigin = a.origin === other.origin || a.origin === undefined || other.origin === undefined;
+  return a.cluster === other.cluster && isSameOrigin;
 }
 
 /** The highest feature level that matters to this client. */

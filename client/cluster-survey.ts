@@ -24,12 +24,16 @@ export function sightingOf(address: string, status: Reply): Sighting | undefined
  * unless it has a notice, which it does if one of them rejects it. So a client of one healthy cluster opens no extra
  * connection.
  */
-export function unvouchedAddresses(addresses: AddressList, own: string, status: Reply): DialledAddress[] {
+export function unvouchedAddresses(
+  addresses: AddressList,
+  ownAddress: string,
+  status: Reply,
+): DialledAddress[] {
   const members: readonly ({ readonly address?: unknown; readonly active?: unknown } | null)[] =
     status.ok && Array.isArray(status.members) ? status.members : [];
   const hasNotice = status.ok && status.notice !== undefined;
-  const vouched = members.filter(member => member?.active ?? !hasNotice);
-  return addresses.except([own, ...vouched.map(member => String(member?.address))]);
+  const activeMembers = members.filter(member => member?.active ?? !hasNotice);
+  return addresses.except([ownAddress, ...activeMembers.map(member => String(member?.address))]);
 }
 
 /** What a client does after it has compared the node that it is connected to with its other addresses. */
@@ -43,21 +47,27 @@ export type Verdict =
   /** Two clusters accept writes, and nothing says which one is meant. */
   | { readonly kind: 'reject'; readonly other: Sighting };
 
-/** `known`: the cluster that the client has used so far. */
-export function verdictOn(own: Sighting, others: readonly Sighting[], known: ClusterId | undefined): Verdict {
-  const rivals = others.filter(other => !isSameCluster(own, other));
-  const working = rivals.filter(({ hasLeader }) => hasLeader);
-  const previous = working.find(other => known !== undefined && isSameCluster(known, other));
+/** `knownCluster`: the cluster that the client has used so far. */
+export function verdictOn(
+  ownSighting: Sighting,
+  others: readonly Sighting[],
+  knownCluster: ClusterId | undefined,
+): Verdict {
+  const otherClusters = others.filter(other => !isSameCluster(ownSighting, other));
+  const withLeader = otherClusters.filter(({ hasLeader }) => hasLeader);
+  const previous = withLeader.find(other => knownCluster !== undefined && isSameCluster(knownCluster, other));
   if (previous !== undefined) return { kind: 'return', other: previous };
-  const hasLeader = [own, ...others].some(each => each.hasLeader && isSameCluster(own, each));
-  if (hasLeader && working[0] !== undefined) return { kind: 'reject', other: working[0] };
-  return rivals[0] === undefined ? { kind: 'proceed' } : { kind: 'warn', other: rivals[0] };
+  const hasLeader = [ownSighting, ...others].some(
+    sighting => sighting.hasLeader && isSameCluster(ownSighting, sighting),
+  );
+  if (hasLeader && withLeader[0] !== undefined) return { kind: 'reject', other: withLeader[0] };
+  return otherClusters[0] === undefined ? { kind: 'proceed' } : { kind: 'warn', other: otherClusters[0] };
 }
 
-export function describeClusters(one: Sighting, other: Sighting): string {
+export function describeClusters(first: Sighting, other: Sighting): string {
   const describe = ({ address, cluster, origin, hasLeader }: Sighting): string =>
     `${address} belongs to cluster ${cluster} (${origin === undefined ? '' : `origin ${origin}, `}${hasLeader ? 'has a leader' : 'no leader'})`;
-  return `the addresses lead to two clusters: ${describe(one)}, and ${describe(other)}`;
+  return `the addresses lead to two clusters: ${describe(first)}, and ${describe(other)}`;
 }
 
 /** Asks several addresses for their status, each over a connection of its own. */

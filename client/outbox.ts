@@ -122,8 +122,8 @@ export class Outbox {
 
   /** Removes and returns all calls. */
   takeAll(): Call[] {
-    const all = [...this.takeQueue(), ...this.#paused];
+    const calls = [...this.takeQueue(), ...this.#paused];
     this.#paused.clear();
-    return all;
+    return calls;
   }
 }

@@ -115,11 +115,11 @@ export class Session {
   #assignSeq(call: Call, session: number): void {
     this.#seq += 1;
     this.#lastUsedAt = performance.now();
-    const answered = (this.#numbered.size > 0 ? this.#numbered.firstIndex : this.#seq) - 1;
+    const ackedSeq = (this.#numbered.size > 0 ? this.#numbered.firstIndex : this.#seq) - 1;
     const shouldAck =
-      this.#cluster.level >= FEATURE_LEVEL.sessionAck && answered - this.#lastAcked >= ACK_BATCH_SIZE;
-    if (shouldAck) this.#lastAcked = answered;
-    call.sessionStamp = { session, seq: this.#seq, ...(shouldAck && { answered }) };
+      this.#cluster.level >= FEATURE_LEVEL.sessionAck && ackedSeq - this.#lastAcked >= ACK_BATCH_SIZE;
+    if (shouldAck) this.#lastAcked = ackedSeq;
+    call.sessionStamp = { session, seq: this.#seq, ...(shouldAck && { answered: ackedSeq }) };
     this.#numbered.set(this.#seq, call);
   }
 

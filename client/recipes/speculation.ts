@@ -69,12 +69,12 @@ export class SpeculativeReads {
 
   #joinChain(key: string): ChainLink {
     let pass: ChainLink['pass'] = () => {};
-    const own = new Promise<ExpectedValue>(resolve => {
+    const ownResult = new Promise<ExpectedValue>(resolve => {
       pass = resolve;
     });
     const existing = this.#chains.get(key);
-    const link = { chain: existing ?? { last: own }, before: existing?.last, own, pass };
-    link.chain.last = own;
+    const link = { chain: existing ?? { last: ownResult }, before: existing?.last, own: ownResult, pass };
+    link.chain.last = ownResult;
     this.#chains.set(key, link.chain);
     this.#links.set(key, link);
     return link;
