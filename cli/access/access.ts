@@ -218,12 +218,12 @@ export const access = commandGroup(
 );
 
 async function setAccessControl(
-  on: boolean,
+  isOn: boolean,
   invocation: Invocation,
   context: CommandContext,
 ): Promise<number> {
-  await sendRequest('access', { on }, invocation, context);
-  const description = on
+  await sendRequest('access', { on: isOn }, invocation, context);
+  const description = isOn
     ? 'on: every request needs a user'
     : 'off: anyone who can reach a node may do everything';
   await printConfirmation(invocation, `access control is ${description}`);
@@ -269,9 +269,9 @@ export const roles = clientCommand({
   flags: {},
   arity: [0, 0],
   async perform(invocation, context) {
-    await printAllPages<RoleStatus>('roles', {}, invocation, context, ({ limits, ...rights }) => [
-      rights.role,
-      describePermissions(rights),
+    await printAllPages<RoleStatus>('roles', {}, invocation, context, ({ limits, ...permissions }) => [
+      permissions.role,
+      describePermissions(permissions),
       ...(limits === undefined ? [] : [describeLimits(limits)]),
     ]);
     return 0;

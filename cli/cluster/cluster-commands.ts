@@ -155,15 +155,15 @@ A single node is upgraded in one step, so start it with RAFTLINE_HOLD_LEVEL=yes.
   },
 );
 
-async function setLevelHold(on: boolean, invocation: Invocation, context: CommandContext): Promise<number> {
-  const { level } = await sendRequest<HoldLevelReply>('hold-level', { on }, invocation, context).catch(
+async function setLevelHold(isOn: boolean, invocation: Invocation, context: CommandContext): Promise<number> {
+  const { level } = await sendRequest<HoldLevelReply>('hold-level', { on: isOn }, invocation, context).catch(
     (error: unknown) => {
       if (!(error instanceof ClientError) || error.code !== 'UNKNOWN_OP') throw error;
       const message = `${context.client.address} runs an earlier version`;
       throw new UsageError(`hold-level: ${message}: send this to an upgraded node (--address)`);
     },
   );
-  const message = on
+  const message = isOn
     ? `is held at ${level}: raftline hold-level off releases it`
     : `is ${level}, and nobody holds it`;
   await printConfirmation(invocation, `the level of the cluster ${message}`);

@@ -248,12 +248,12 @@ With --ttl, a newly created key expires after that time, which restarts the coun
   arity: [1, 2],
   async perform(invocation, context) {
     const [key = '', arg = '1'] = invocation.args;
-    const by = /^[+-]?\d+$/.test(arg) ? Number(arg) : Number.NaN;
-    if (!Number.isSafeInteger(by))
+    const delta = /^[+-]?\d+$/.test(arg) ? Number(arg) : Number.NaN;
+    if (!Number.isSafeInteger(delta))
       throw new UsageError(`add: BY must be an integer within ±(2^53-1), not ${quoteIfNeeded(arg)}`);
     const { value } = await sendRequest<Entry>(
       'add',
-      { key, by, ttl: invocation.flags.ttl },
+      { key, by: delta, ttl: invocation.flags.ttl },
       invocation,
       context,
     );
@@ -329,12 +329,12 @@ async function confirmPrefixRemoval(
 async function promptYesNo(question: string): Promise<boolean> {
   const { createInterface } = await import('node:readline'); // loaded only here, since it would slow down every command
   const lines = createInterface({ input: process.stdin, output: process.stderr });
-  const answer = await new Promise<string>(resolve => {
+  const input = await new Promise<string>(resolve => {
     lines.once('close', () => resolve(''));
     lines.question(question, resolve);
   });
   lines.close();
-  return /^y(es)?$/i.test(answer.trim());
+  return /^y(es)?$/i.test(input.trim());
 }
 
 export const list = clientCommand({

@@ -130,10 +130,10 @@ class KeyMover {
         );
       names.add(name);
     }
-    const taken: string[] = [];
+    const consumed: string[] = [];
     if (names.size > 0)
-      for await (const { key } of this.#listEntries(this.to, false)) if (names.has(key)) taken.push(key);
-    return { keys: names.size, taken };
+      for await (const { key } of this.#listEntries(this.to, false)) if (names.has(key)) consumed.push(key);
+    return { keys: names.size, taken: consumed };
   }
 
   /** Renames all keys. Yields each revision, with the number of keys in it. */

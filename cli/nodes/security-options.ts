@@ -98,7 +98,7 @@ function readTls(flags: Invocation['flags']): TlsOptions | undefined {
 }
 
 function rejectUnprotectedListener(address: string, hasPeers: boolean): never {
-  const danger = hasPeers
+  const risk = hasPeers
     ? 'and anyone there could pretend to be a node'
     : 'and anyone there could read and change everything';
   const hint = hasPeers
@@ -108,7 +108,7 @@ function rejectUnprotectedListener(address: string, hasPeers: boolean): never {
   const upgradeHint = hasPeers
     ? '. To upgrade a running cluster that has neither, start each node with --secret-file and --insecure first (docs/guides/upgrades.md, "Upgrading from 0.1.0")'
     : '';
-  const message = `other machines can reach ${address}, ${danger}`;
+  const message = `other machines can reach ${address}, ${risk}`;
   rejectRequest(
     'BAD_REQUEST',
     `${message}: ${hint}; or start it with --insecure, if you trust everyone who can reach it${upgradeHint}`,

@@ -32,8 +32,8 @@ function wrap(text: string, width: number): string[] {
 
 /** Formats two columns. An overlong left cell gets a line of its own. */
 export function formatColumns(rows: readonly (readonly [string, string])[]): string {
-  const fitting = rows.map(([left]) => left.length).filter(length => length <= MAX_LEFT_COLUMN_WIDTH);
-  const width = Math.max(0, ...fitting);
+  const fittingWidths = rows.map(([left]) => left.length).filter(length => length <= MAX_LEFT_COLUMN_WIDTH);
+  const width = Math.max(0, ...fittingWidths);
   const indent = ' '.repeat(width + 4);
   return rows
     .map(([left, right]) => {

@@ -45,8 +45,8 @@ export function withoutComment(line: string): string {
 function readSegment(rest: string): [text: string, length: number] {
   const quote = rest[0];
   if (quote !== '"' && quote !== "'") {
-    const [bare = ''] = /^[^\s'"]+/.exec(rest) ?? [];
-    return [bare, bare.length];
+    const [unquoted = ''] = /^[^\s'"]+/.exec(rest) ?? [];
+    return [unquoted, unquoted.length];
   }
   const match = QUOTED.exec(rest);
   if (match === null) throw new UsageError(`unterminated quote ${quote}`);
