@@ -44,10 +44,10 @@ export class AppRequests {
   nextWrite(now: number): WriteRequest {
     const rng = this.#rng;
     const timeout = rng.pick(TIMEOUTS_MS);
-    for (const [lease, held] of this.#leases) {
-      if (now > held.renewUntil) this.#leases.delete(lease);
-      else if (now > held.renewAt) {
-        held.renewAt = now + (held.ttl * 1_000 * MS) / 2;
+    for (const [lease, entry] of this.#leases) {
+      if (now > entry.renewUntil) this.#leases.delete(lease);
+      else if (now > entry.renewAt) {
+        entry.renewAt = now + (entry.ttl * 1_000 * MS) / 2;
         return { op: 'renew', lease, timeout };
       }
     }
@@ -89,8 +89,8 @@ export class AppRequests {
   /** Sometimes the key is new and gets a lease, and sometimes the sum overflows. */
   #addOp(key: string): Extract<KeyOp, { op: 'add' }> {
     const rng = this.#rng;
-    const by = rng.chance(0.05) ? rng.pick([1, -1]) * Number.MAX_SAFE_INTEGER : rng.between(-2, 5);
-    return { op: 'add', key, by, ...(rng.chance(0.5) && { ttl: rng.between(1, 4) }) };
+    const delta = rng.chance(0.05) ? rng.pick([1, -1]) * Number.MAX_SAFE_INTEGER : rng.between(-2, 5);
+    return { op: 'add', key, by: delta, ...(rng.chance(0.5) && { ttl: rng.between(1, 4) }) };
   }
 
   #singleKeyWrite(timeout: number): WriteRequest {

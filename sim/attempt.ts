@@ -123,13 +123,13 @@ export class RequestSender {
     return this.#isStopped;
   }
 
-  /** Calls `act` until the client is stopped, with random pauses in between. */
-  repeat(meanPauseUs: number, act: () => void): void {
+  /** Calls `action` until the client is stopped, with random pauses in between. */
+  repeat(meanPauseUs: number, action: () => void): void {
     const { timeline, rng } = this.#context;
     timeline.after(rng.exponential(meanPauseUs), () => {
       if (this.#isStopped) return;
-      act();
-      this.repeat(meanPauseUs, act);
+      action();
+      this.repeat(meanPauseUs, action);
     });
   }
 

@@ -117,17 +117,17 @@ export class EventLoop {
     let isStopped = false;
     const fire = () => {
       if (isStopped) return;
-      if (isRepeated) arm();
+      if (isRepeated) scheduleNext();
       run();
     };
-    const arm = () => {
+    const scheduleNext = () => {
       timeline.after((delayMs / rate) * MS + rng.below(1_000), () => {
         if (isStopped || this.#isStopped) return;
         if (this.#isPaused) this.#deferredTimers.push(fire);
         else this.#run(fire);
       });
     };
-    arm();
+    scheduleNext();
     return {
       stop: () => {
         isStopped = true;

@@ -111,10 +111,10 @@ export class FaultSchedule {
         return;
       case 'lose all power':
       case 'kill all':
-        for (const one of world.nodes) {
-          if (fault === 'kill all') world.kill(one);
-          else world.losePower(one);
-          this.#startLater(one, rng.exponential(300));
+        for (const member of world.nodes) {
+          if (fault === 'kill all') world.kill(member);
+          else world.losePower(member);
+          this.#startLater(member, rng.exponential(300));
         }
         return;
       case 'pause':
@@ -152,7 +152,9 @@ export class FaultSchedule {
     const rng = this.#rng;
     const others = nodes.filter(other => other !== node);
     const pathsBetween = (from: readonly SimNode[], to: readonly SimNode[]) =>
-      from.flatMap(one => to.flatMap(other => (one === other ? [] : [this.#world.path(one.id, other.id)])));
+      from.flatMap(source =>
+        to.flatMap(other => (source === other ? [] : [this.#world.path(source.id, other.id)])),
+      );
     const cut = (cuts: ReturnType<typeof pathsBetween>) => {
       const buffersMessages = rng.chance(0.3);
       for (const link of cuts) link.cut(buffersMessages);
@@ -170,8 +172,8 @@ export class FaultSchedule {
         return;
       case 'split': {
         const shuffled = rng.shuffled(nodes);
-        const [one, two] = [shuffled.slice(0, nodes.length >> 1), shuffled.slice(nodes.length >> 1)];
-        cut([...pathsBetween(one, two), ...pathsBetween(two, one)]);
+        const [sideA, sideB] = [shuffled.slice(0, nodes.length >> 1), shuffled.slice(nodes.length >> 1)];
+        cut([...pathsBetween(sideA, sideB), ...pathsBetween(sideB, sideA)]);
         return;
       }
       case 'one way':

@@ -42,12 +42,12 @@ export class History {
     if (mark === undefined) return operation;
     const committed = ledger.firstCommitOf(mark);
     if (committed === undefined) return { ...operation, result: { kind: 'failed' } };
-    const { effect, at: returned } = committed;
+    const { effect, at: returnedAt } = committed;
     const { code, fields } = effect.reply;
-    if (code === 'CONFLICT') return { ...operation, returned, result: { kind: 'conflict' } };
+    if (code === 'CONFLICT') return { ...operation, returned: returnedAt, result: { kind: 'conflict' } };
     if (code !== undefined) return { ...operation, result: { kind: 'failed' } };
     const { op } = operation.action;
     const result = op === 'set' ? { mod: Number(fields.mod) } : { removed: Number(fields.removed) };
-    return { ...operation, returned, result: { kind: 'ok', ...result } };
+    return { ...operation, returned: returnedAt, result: { kind: 'ok', ...result } };
   }
 }

@@ -301,7 +301,7 @@ export class Invariants {
   /** At the end of a run: checks that every committed entry is on the disks of a majority. */
   checkAllDurable(): void {
     const { lastIndex: last } = this.#ledger;
-    const terms = Array.from({ length: last }, (_, at) => this.#ledger.entryAt(at + 1)?.term ?? 0);
+    const terms = Array.from({ length: last }, (_, index) => this.#ledger.entryAt(index + 1)?.term ?? 0);
     const configuration = this.#configurationIn(terms);
     for (let index = 1; index <= last; index += 1) this.#checkDurable('the cluster', index, configuration);
   }
@@ -321,7 +321,7 @@ export class Invariants {
   get configuration(): Configuration {
     const { lastIndex: last } = this.#ledger;
     if (this.#committed.last !== last) {
-      const terms = Array.from({ length: last }, (_, at) => this.#ledger.entryAt(at + 1)?.term ?? 0);
+      const terms = Array.from({ length: last }, (_, index) => this.#ledger.entryAt(index + 1)?.term ?? 0);
       this.#committed = { last, configuration: this.#configurationIn(terms) };
     }
     return this.#committed.configuration;

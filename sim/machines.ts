@@ -44,7 +44,7 @@ export class Machines {
   }
 
   createInitialNodes(size: number): void {
-    const list = Array.from({ length: size }, (_, at) => addressOf(at + 1));
+    const list = Array.from({ length: size }, (_, index) => addressOf(index + 1));
     for (const node of list) this.#add(node, list);
   }
 

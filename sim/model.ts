@@ -104,9 +104,9 @@ export class Model {
       return { lease, ttl, left, keys: this.#keysOf(lease).length };
     };
     if (id === undefined) {
-      const all = [...this.leases].filter(([lease]) => compareLeaseIds(lease, from) >= 0);
-      all.sort(([a], [b]) => compareLeaseIds(a, b));
-      return { leases: all.slice(0, limit).map(describe), next: all[limit]?.[0] ?? null };
+      const leases = [...this.leases].filter(([lease]) => compareLeaseIds(lease, from) >= 0);
+      leases.sort(([a], [b]) => compareLeaseIds(a, b));
+      return { leases: leases.slice(0, limit).map(describe), next: leases[limit]?.[0] ?? null };
     }
     const lease = this.leases.get(id);
     const readsAllKeys = this.#rejectionOf({ op: 'list' }, login) === undefined;

@@ -44,9 +44,9 @@ export class NetworkPath {
 
   heal(): void {
     this.#isCut = false;
-    const held = this.#held ?? [];
+    const callbacks = this.#held ?? [];
     this.#held = undefined;
-    for (const resend of held) resend();
+    for (const resend of callbacks) resend();
   }
 
   breakConnection(): void {

@@ -65,7 +65,7 @@ export class Operator {
 
   /** The machines that have not lost their data. */
   get #intactNodes(): readonly SimNode[] {
-    return this.#world.nodes.filter(({ isDecommissioned: isGone, isWiped: isLost }) => !isGone && !isLost);
+    return this.#world.nodes.filter(({ isDecommissioned, isWiped: isLost }) => !isDecommissioned && !isLost);
   }
 
   #perform(action: OperatorAction): void {

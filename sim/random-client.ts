@@ -60,11 +60,11 @@ export class RandomClient {
     }
     // Occasionally it reuses a sequence number for a different write.
     if (session.lastSeq === 0 || rng.chance(0.97)) session.lastSeq += 1;
-    const once = { ...write, session: session.id, seq: session.lastSeq };
-    const acknowledging = { ...once, answered: session.lastSeq - rng.between(1, 8) };
+    const sessionWrite = { ...write, session: session.id, seq: session.lastSeq };
+    const acknowledging = { ...sessionWrite, answered: session.lastSeq - rng.between(1, 8) };
     const { timeout: _timeout, ...logged } = acknowledging;
     const mayAcknowledge = acknowledging.answered > 0 && requiredFeatureLevel(logged) <= this.#model.level;
-    this.#send(mayAcknowledge && rng.chance(0.3) ? acknowledging : once, login, MAX_ATTEMPTS);
+    this.#send(mayAcknowledge && rng.chance(0.3) ? acknowledging : sessionWrite, login, MAX_ATTEMPTS);
   }
 
   /** Most of the bytes are in conditions, which fill the log but not every later snapshot. */

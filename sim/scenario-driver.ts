@@ -119,28 +119,28 @@ export class ScenarioDriver {
 
   /** From now on, delays the messages for which this returns true. */
   holdMessages(isHeld: (from: string, to: string, message: NodeMessage) => boolean): HeldMessages {
-    const held: { readonly from: string; readonly to: string; readonly message: NodeMessage }[] = [];
+    const heldMessages: { readonly from: string; readonly to: string; readonly message: NodeMessage }[] = [];
     const filter: MessageFilter = (from, to, message) => {
       if (!isHeld(from, to, message)) return true;
-      held.push({ from, to, message });
+      heldMessages.push({ from, to, message });
       return false;
     };
     this.#filters.push(filter);
-    const deliver = (some: typeof held) => {
-      for (const { from, to, message } of some) {
+    const deliver = (messages: typeof heldMessages) => {
+      for (const { from, to, message } of messages) {
         const node = this.world.node(to);
         this.world.trace(() => `${to} gets a delayed message of ${from}: ${message.type}`);
         node.runIoCallback(() => node.onMessage(from, message));
       }
     };
     return {
-      count: () => held.length,
-      some: test => held.some(({ message }) => test(message)),
+      count: () => heldMessages.length,
+      some: test => heldMessages.some(({ message }) => test(message)),
       release: () => {
         this.#filters = this.#filters.filter(other => other !== filter);
-        deliver(held.splice(0));
+        deliver(heldMessages.splice(0));
       },
-      deliverCopies: (maxCount = held.length) => deliver(held.slice(0, maxCount)),
+      deliverCopies: (maxCount = heldMessages.length) => deliver(heldMessages.slice(0, maxCount)),
     };
   }
 

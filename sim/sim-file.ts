@@ -85,10 +85,10 @@ export class SimFile {
       this.#size = this.#oldDurableBytes.length;
     } else {
       const unsynced = this.#size - this.#synced;
-      const kept = rng.pick([0, unsynced, rng.below(unsynced + 1), rng.below(unsynced + 1)]);
-      const zeros = rng.chance(0.3) ? rng.below(unsynced - kept + 1) : 0;
-      this.#bytes.fill(0, this.#synced + kept, this.#size);
-      this.#size = this.#synced + kept + zeros;
+      const keptBytes = rng.pick([0, unsynced, rng.below(unsynced + 1), rng.below(unsynced + 1)]);
+      const zeros = rng.chance(0.3) ? rng.below(unsynced - keptBytes + 1) : 0;
+      this.#bytes.fill(0, this.#synced + keptBytes, this.#size);
+      this.#size = this.#synced + keptBytes + zeros;
     }
     this.#synced = this.#size;
     this.#oldDurableBytes = undefined;

@@ -56,8 +56,8 @@ export class SimWatcher {
   }
 
   get description(): string {
-    const where = this.#connection === undefined ? 'nowhere' : this.#connection.node.id;
-    return `${this.#options.name} watches ${this.#options.prefix} at ${where}, received up to ${this.#lastRev ?? 'nothing'}`;
+    const target = this.#connection === undefined ? 'nowhere' : this.#connection.node.id;
+    return `${this.#options.name} watches ${this.#options.prefix} at ${target}, received up to ${this.#lastRev ?? 'nothing'}`;
   }
 
   /** From now on, uses only members. A node that was removed while it was down cannot serve, and may not know it. */

@@ -37,8 +37,8 @@ export function withWindowsRules(files: FileSystem): FileSystem {
   const checkRename = (from: string, to: string) => {
     if (isOpen(to)) throw permissionError('rename', `${to} is open`);
     if (isDirectory(to)) throw permissionError('rename', `${to} is a directory`);
-    const inside = [...open.values()].find(({ path }) => path.startsWith(`${from}/`));
-    if (inside !== undefined) throw permissionError('rename', `${inside.path} is open`);
+    const openChild = [...open.values()].find(({ path }) => path.startsWith(`${from}/`));
+    if (openChild !== undefined) throw permissionError('rename', `${openChild.path} is open`);
   };
   const trackRename = (from: string, to: string) => {
     for (const file of open.values()) if (file.path === from) file.path = to;

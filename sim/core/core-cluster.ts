@@ -490,9 +490,9 @@ export class CoreCluster {
 /** Adds the content to a snapshot chunk, as a host does before sending it. */
 function withChunkData(message: Message): Message {
   if (message.type !== 'install') return message;
-  const piece =
+  const chunk =
     message.offset < CHUNKS_PER_SNAPSHOT ? [`piece ${message.offset + 1} of ${CHUNKS_PER_SNAPSHOT}`] : [];
-  return { ...message, piece, bytes: CHUNKS_PER_SNAPSHOT, hash: `${message.lastIndex}` };
+  return { ...message, piece: chunk, bytes: CHUNKS_PER_SNAPSHOT, hash: `${message.lastIndex}` };
 }
 
 function snapshotFields({

@@ -222,23 +222,28 @@ class MemorySnapshots implements SnapshotStorage<Store> {
   }
 
   #storeFile(head: SnapshotHeader, lines: readonly string[]): SnapshotInfo {
-    const extent = { index: head.index, term: head.term, bytes: totalChars(lines), hash: snapshotName(head) };
-    this.#files.set(snapshotName(head), { head, lines, extent });
-    return extent;
+    const snapshotInfo = {
+      index: head.index,
+      term: head.term,
+      bytes: totalChars(lines),
+      hash: snapshotName(head),
+    };
+    this.#files.set(snapshotName(head), { head, lines, extent: snapshotInfo });
+    return snapshotInfo;
   }
 
   cancelWrite(): void {
     this.#writeGeneration += 1;
   }
 
-  promote(extent: SnapshotInfo): void {
-    this.latest = extent;
+  promote(snapshotInfo: SnapshotInfo): void {
+    this.latest = snapshotInfo;
   }
 
   prune(needed: readonly Position[]): void {
-    const kept = [this.latest, ...needed].map(position => position && snapshotName(position));
+    const retained = [this.latest, ...needed].map(position => position && snapshotName(position));
     for (const [name, { extent }] of this.#files)
-      if (!kept.includes(name) && extent.index <= (this.latest?.index ?? 0)) this.#files.delete(name);
+      if (!retained.includes(name) && extent.index <= (this.latest?.index ?? 0)) this.#files.delete(name);
   }
 
   readChunk(position: Position, offset: number, maxBytes: number): SnapshotChunk | undefined {
@@ -260,7 +265,7 @@ class MemorySnapshots implements SnapshotStorage<Store> {
     return this.#incoming;
   }
 
-  save(incoming: MemoryIncoming, done: (extent: SnapshotInfo) => void): void {
+  save(incoming: MemoryIncoming, done: (snapshotInfo: SnapshotInfo) => void): void {
     const { loaded, lines } = incoming;
     if (loaded === undefined) throw new Error('broken invariant: an incomplete snapshot is saved');
     incoming.isSaving = true;

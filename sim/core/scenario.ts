@@ -131,9 +131,9 @@ export class Scenario {
         this.#savedMessages.set(`${a} ${b}`, cluster.queue(a, b));
         return cluster.queue(a, b).map(message => `kept: ${this.#formatMessage(a, b, message)}`);
       case 'replay': {
-        const kept = this.#savedMessages.get(`${a} ${b}`) ?? [];
-        for (const message of kept) cluster.step(a, b, message);
-        return kept.map(message => `again: ${this.#formatMessage(a, b, message)}`);
+        const saved = this.#savedMessages.get(`${a} ${b}`) ?? [];
+        for (const message of saved) cluster.step(a, b, message);
+        return saved.map(message => `again: ${this.#formatMessage(a, b, message)}`);
       }
       case 'cut':
         cluster.cut(a, b);

@@ -80,7 +80,7 @@ export class TimedCluster {
   constructor({ stage, size, seed }: TimedOptions) {
     this.scene = new Scene(stage, TICK_MS);
     this.#rng = new Rng(seed);
-    const ids = Array.from({ length: size }, (_, at) => `n${at + 1}`);
+    const ids = Array.from({ length: size }, (_, index) => `n${index + 1}`);
     for (const id of ids) this.#slots.set(id, { process: 'starting', incarnation: 1, deferred: [] });
     const { make } = webStage(stage);
     const world = this.#createEnvironment();
@@ -190,13 +190,13 @@ export class TimedCluster {
   #after(id: string, milliseconds: number, run: () => void): void {
     const slot = this.#slots.get(id);
     const incarnation = slot?.incarnation;
-    const act = () => {
+    const action = () => {
       if (slot?.incarnation !== incarnation || this.#slots.get(id) !== slot || !this.#nodes.isRunning(id))
         return;
-      if (slot?.process === 'paused') slot.deferred.push(act);
+      if (slot?.process === 'paused') slot.deferred.push(action);
       else this.#guard(id, run);
     };
-    this.#timeline.after(milliseconds * MS, act);
+    this.#timeline.after(milliseconds * MS, action);
   }
 
   /** An exception stops the node. */

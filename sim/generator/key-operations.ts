@@ -115,11 +115,11 @@ export class KeyOperations {
   add(): OpOf<'add'> {
     const rng = this.#rng;
     const key = rng.chance(0.5) ? `${this.#root}a/count/${rng.below(3)}` : this.key();
-    const by = rng.chance(0.1) ? rng.pick(EXTREME_INTEGERS) : rng.between(-2, 5);
+    const delta = rng.chance(0.1) ? rng.pick(EXTREME_INTEGERS) : rng.between(-2, 5);
     return {
       op: 'add',
       key,
-      by,
+      by: delta,
       ...sometimes(rng, 0.5, () => ({ ttl: this.ttl() })),
       ...this.#writeOptions(key),
     };
@@ -276,13 +276,13 @@ export class KeyOperations {
   #tests(key: string): Condition {
     const rng = this.#rng;
     const { value, mod, create, version, lease = 0 } = this.#model.keys.get(key);
-    const near = (number: number): number => Math.max(0, number + rng.pick([0, 0, 0, 1, -1]));
+    const jitter = (number: number): number => Math.max(0, number + rng.pick([0, 0, 0, 1, -1]));
     const isCopyable = value !== null && value.length < 5_000 && this.largeValues === 0;
     const test = (): Condition =>
       weighted<Condition>(rng, [
-        [2, () => ({ mod: near(mod) })],
-        [2, () => ({ create: near(create) })],
-        [2, () => ({ version: near(version) })],
+        [2, () => ({ mod: jitter(mod) })],
+        [2, () => ({ create: jitter(create) })],
+        [2, () => ({ version: jitter(version) })],
         [3, () => ({ value: isCopyable && rng.chance(0.6) ? value : this.#value() })],
         [2, () => ({ lease: rng.chance(0.6) ? lease : this.lease() })],
         [1, () => ({ absent: true })],

@@ -69,10 +69,10 @@ export class LogGenerator {
     const last = this.#lastSeq.get(session) ?? 0;
     const seq = Math.max(1, last + rng.pick([1, 1, 1, 1, 1, 1, 3, 0, -1]));
     this.#lastSeq.set(session, Math.max(last, seq));
-    const answered = sometimes(rng, seq > 1 ? 0.2 : 0, () => ({
+    const ackField = sometimes(rng, seq > 1 ? 0.2 : 0, () => ({
       answered: Math.max(1, seq - rng.between(1, 4)),
     }));
-    const sessionWrite = { ...write, session, seq, ...answered };
+    const sessionWrite = { ...write, session, seq, ...ackField };
     this.#retryable.push({ write: sessionWrite, login });
     if (this.#retryable.length > MAX_RETRYABLE_WRITES) this.#retryable.shift();
     return this.#asCommand(sessionWrite, login);

@@ -73,11 +73,11 @@ function set({ keys, owner, work, hasLease }: WriteContext, op: OpOf<'set'>): Fi
   if (lease !== undefined && !hasLease(lease)) throw new Rejection('LEASE_NOT_FOUND', { lease });
   const before = keys.get(key);
   if (keep !== undefined && before.value === null) throw new Rejection('KEY_NOT_FOUND', { key });
-  const kept = keep === 'value' || keep === 'both' ? before.value : null;
-  work.charge('characters', KEPT_VALUE_COST * (kept?.length ?? 0));
+  const keptValue = keep === 'value' || keep === 'both' ? before.value : null;
+  work.charge('characters', KEPT_VALUE_COST * (keptValue?.length ?? 0));
   const { mod } = keys.put(
     key,
-    kept ?? op.value,
+    keptValue ?? op.value,
     keep === 'lease' || keep === 'both' ? before.lease : lease,
     owner,
   );

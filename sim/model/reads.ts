@@ -74,14 +74,14 @@ export function filtered(entries: readonly KeyEntry[], request: RequestOf<'range
     .filter(({ create }) => create >= minCreate && create <= (maxCreate ?? create));
 }
 
-function range(all: readonly KeyEntry[], request: RequestOf<'range'>, maxBytes: number): Fields {
+function range(allEntries: readonly KeyEntry[], request: RequestOf<'range'>, maxBytes: number): Fields {
   const { by = 'key', desc, only, limit } = request;
-  if (only === 'count') return { entries: [], count: all.length, more: false };
+  if (only === 'count') return { entries: [], count: allEntries.length, more: false };
   const order = (a: KeyEntry, b: KeyEntry): number =>
     by === 'key' || by === 'value' ? compareStrings(a[by] ?? '', b[by] ?? '') : a[by] - b[by];
-  const matching = filtered(all, request)
+  const matching = filtered(allEntries, request)
     .sort((a, b) => (desc ? order(b, a) : order(a, b)))
     .map(entry => (only === 'keys' ? { ...entry, value: null } : entry));
   const entries = firstPage(matching.slice(0, limit), maxBytes, itemBytes);
-  return { entries, count: all.length, more: entries.length < matching.length };
+  return { entries, count: allEntries.length, more: entries.length < matching.length };
 }

@@ -373,30 +373,30 @@ function snapshotDuringRemoval(driver: ScenarioDriver): void {
 
 /** While no majority has free memory, only writes that remove keys are accepted. */
 function fullMemory(driver: ScenarioDriver): void {
-  const [leader, one, two] = [driver.node(1), driver.node(2), driver.node(3)];
+  const [leader, n2, n3] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
   driver.establishLeader(leader);
   driver.expectOk(driver.set(leader, '/a', 'there'), 'a change');
-  one.memory.isFull = true;
+  n2.memory.isFull = true;
   driver.elapse(500);
-  driver.expectOk(driver.set(one, '/b', 'there'), 'a change while one of three is full');
-  two.memory.isFull = true;
+  driver.expectOk(driver.set(n2, '/b', 'there'), 'a change while one of three is full');
+  n3.memory.isFull = true;
   driver.elapse(500);
   const rejected = [
-    driver.set(one, '/c', 'never'),
+    driver.set(n2, '/c', 'never'),
     driver.transact(leader, [{ op: 'set', key: '/c', value: 'never' }]),
     driver.request(leader, { op: 'grant', ttl: 10 }),
   ];
   for (const handle of rejected) driver.expectRejected(handle, 'NO_SPACE', 'what adds');
   driver.expectOk(driver.request(leader, { op: 'get', key: '/a' }), 'a read');
-  driver.expectOk(driver.write(two, { op: 'remove', key: '/a' }), 'a removal');
+  driver.expectOk(driver.write(n3, { op: 'remove', key: '/a' }), 'a removal');
   // The client library opens a session before its first write, whatever that is.
-  const session = driver.openSession(two, 60);
+  const session = driver.openSession(n3, 60);
   const removal = { op: 'remove', key: '/b', session, seq: 1 } as const;
-  driver.expectOk(driver.request(two, removal), 'a removal under a new session');
-  two.memory.isFull = false;
+  driver.expectOk(driver.request(n3, removal), 'a removal under a new session');
+  n3.memory.isFull = false;
   driver.elapse(500);
-  driver.expectOk(driver.set(two, '/c', 'there'), 'a change when memory is free again');
+  driver.expectOk(driver.set(n3, '/c', 'there'), 'a change when memory is free again');
   driver.recover();
 }
 

@@ -45,32 +45,32 @@ function lateHeartbeatReplies(driver: ScenarioDriver): void {
 
 /** A leader is deposed and re-elected. Heartbeat responses in the new term must not confirm a read from the old one. */
 function readOfAnEarlierTerm(driver: ScenarioDriver): void {
-  const [one, two, three] = [driver.node(1), driver.node(2), driver.node(3)];
+  const [n1, n2, n3] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
-  driver.establishLeader(one);
-  driver.expectOk(driver.set(one, '/a', 'old'), 'a change');
+  driver.establishLeader(n1);
+  driver.expectOk(driver.set(n1, '/a', 'old'), 'a change');
   driver.elapse(300);
   // All nodes have the next write, but the leader gets no acknowledgement.
-  driver.dropMessages((_from, to, { type }) => to === one.id && type === 'appended');
-  const index = lastIndexOf(one) + 1;
-  driver.set(one, '/a', 'new');
-  driver.waitUntil(() => [two, three].every(({ durable }) => durable.last === index), 'all have the write');
-  driver.world.pause(one, 3_600_000);
-  const appends = driver.holdMessages((_from, to, message) => to === one.id && isAppend(message));
-  driver.dropMessages((_from, to) => to === one.id);
-  driver.establishLeader(two);
-  driver.expectOk(driver.request(two, { op: 'get', key: '/a' }), 'a read that shows the change');
+  driver.dropMessages((_from, to, { type }) => to === n1.id && type === 'appended');
+  const index = lastIndexOf(n1) + 1;
+  driver.set(n1, '/a', 'new');
+  driver.waitUntil(() => [n2, n3].every(({ durable }) => durable.last === index), 'all have the write');
+  driver.world.pause(n1, 3_600_000);
+  const appends = driver.holdMessages((_from, to, message) => to === n1.id && isAppend(message));
+  driver.dropMessages((_from, to) => to === n1.id);
+  driver.establishLeader(n2);
+  driver.expectOk(driver.request(n2, { op: 'get', key: '/a' }), 'a read that shows the change');
   // It resumes, and gets a read and then the first message of the new leader, which has committed nothing yet.
-  one.process?.loop.resume();
-  const read = driver.request(one, { op: 'get', key: '/a' });
+  n1.process?.loop.resume();
+  const read = driver.request(n1, { op: 'get', key: '/a' });
   driver.elapse(5);
   appends.deliverCopies(1);
-  driver.waitUntil(() => one.raft?.state.leader === two.id, 'the old leader follows the new one');
-  driver.world.kill(two);
+  driver.waitUntil(() => n1.raft?.state.leader === n2.id, 'the old leader follows the new one');
+  driver.world.kill(n2);
   driver.elapse(20);
   driver.clearFilters();
-  driver.dropMessages((_from, to, { type }) => to === one.id && type === 'appended');
-  driver.elect(one);
+  driver.dropMessages((_from, to, { type }) => to === n1.id && type === 'appended');
+  driver.elect(n1);
   driver.elapse(200);
   driver.expect(read.outcome === undefined, 'the read waits until the no-op is committed');
   driver.clearFilters();
@@ -169,26 +169,26 @@ function adoptedProposal(driver: ScenarioDriver): void {
 
 /** A node proposes, is deposed and is re-elected. Its new proposal gets the index of the old one. */
 function proposalAtSameIndex(driver: ScenarioDriver): void {
-  const [one, two] = [driver.node(1), driver.node(2)];
+  const [n1, n2] = [driver.node(1), driver.node(2)];
   driver.start();
-  driver.establishLeader(one);
+  driver.establishLeader(n1);
   driver.elapse(300);
-  driver.dropMessages((from, _to, message) => from === one.id && message.type === 'append');
-  const lost = [1, 2, 3, 4, 5].map(count => driver.set(one, '/a', `lost ${count}`));
+  driver.dropMessages((from, _to, message) => from === n1.id && message.type === 'append');
+  const lost = [1, 2, 3, 4, 5].map(count => driver.set(n1, '/a', `lost ${count}`));
   driver.elapse(20);
   driver.clearFilters();
-  const first = (one.raft?.state.log.last.index ?? 0) - 4;
+  const first = (n1.raft?.state.log.last.index ?? 0) - 4;
   // The other node leads just long enough to truncate the entry, and its own no-op is not replicated further.
-  driver.dropMessages((from, to, message) => from === two.id && to !== one.id && message.type === 'append');
-  driver.dropMessages((from, _to, message) => from === one.id && message.type === 'append');
-  driver.dropMessages((from, to, message) => from === one.id && to === two.id && message.type === 'appended');
-  driver.elect(two);
-  driver.waitUntil(() => one.raft?.state.log.termAt(first) === two.raft?.state.term, 'the entry is replaced');
-  driver.world.kill(two);
+  driver.dropMessages((from, to, message) => from === n2.id && to !== n1.id && message.type === 'append');
+  driver.dropMessages((from, _to, message) => from === n1.id && message.type === 'append');
+  driver.dropMessages((from, to, message) => from === n1.id && to === n2.id && message.type === 'appended');
+  driver.elect(n2);
+  driver.waitUntil(() => n1.raft?.state.log.termAt(first) === n2.raft?.state.term, 'the entry is replaced');
+  driver.world.kill(n2);
   driver.elapse(20);
   driver.clearFilters();
-  driver.establishLeader(one);
-  for (const { length } of ['1', '22', '333', '4444']) driver.set(one, '/a', `kept ${length}`);
+  driver.establishLeader(n1);
+  for (const { length } of ['1', '22', '333', '4444']) driver.set(n1, '/a', `kept ${length}`);
   driver.elapse(200);
   driver.expect(
     lost.every(({ outcome }) => outcome !== undefined),
@@ -227,21 +227,21 @@ function writesAcrossLeaders(driver: ScenarioDriver): void {
 
 /** A forwarded write arrives long after it failed, at a node that has since been deposed and re-elected. */
 function writeOfAnEarlierTerm(driver: ScenarioDriver): void {
-  const [one, two, entryNode] = [driver.node(1), driver.node(2), driver.node(3)];
+  const [n1, n2, entryNode] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
-  driver.establishLeader(one);
+  driver.establishLeader(n1);
   driver.elapse(300);
   const connection = driver.connect(entryNode);
   const heldForwards = driver.holdMessages(
-    (from, to, { type }) => from === entryNode.id && to === one.id && type === 'forward',
+    (from, to, { type }) => from === entryNode.id && to === n1.id && type === 'forward',
   );
   const first = driver.sendInOrder(connection, { key: '/a', value: 'first' });
   driver.waitUntil(() => heldForwards.count() === 1, 'it is forwarded');
-  driver.expectOk(driver.request(one, { op: 'transfer-leader', to: two.id }), 'the transfer');
+  driver.expectOk(driver.request(n1, { op: 'transfer-leader', to: n2.id }), 'the transfer');
   const second = driver.sendInOrder(connection, { key: '/a', value: 'second' });
   driver.expectOk(second, 'the write after it');
   driver.expect(first.outcome?.ok === false, 'the first write fails');
-  driver.expectOk(driver.request(two, { op: 'transfer-leader', to: one.id }), 'the transfer back');
+  driver.expectOk(driver.request(n2, { op: 'transfer-leader', to: n1.id }), 'the transfer back');
   heldForwards.release();
   driver.elapse(200);
   driver.recover();

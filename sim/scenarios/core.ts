@@ -49,13 +49,13 @@ function figure8(driver: ScenarioDriver): void {
 
 /** Two candidates of one term request the same node's vote, one before and one after it restarts. */
 function voteAcrossRestart(driver: ScenarioDriver): void {
-  const [one, voter, other] = [driver.node(1), driver.node(2), driver.node(3)];
+  const [n1, voter, other] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.dropMessages(
-    (from, to) => (from === one.id && to === other.id) || (from === other.id && to === one.id),
+    (from, to) => (from === n1.id && to === other.id) || (from === other.id && to === n1.id),
   );
   const isVoteRequest = (message: NodeMessage) => message.type === 'request-vote' && !message.pre;
   const first = driver.holdMessages(
-    (from, to, message) => from === one.id && to === voter.id && isVoteRequest(message),
+    (from, to, message) => from === n1.id && to === voter.id && isVoteRequest(message),
   );
   const second = driver.holdMessages(
     (from, to, message) => from === other.id && to === voter.id && isVoteRequest(message),
@@ -64,19 +64,19 @@ function voteAcrossRestart(driver: ScenarioDriver): void {
   driver.start();
   const termOf = ({ raft }: SimNode) => raft?.state.term ?? 0;
   const areBothCandidates = () =>
-    one.raft?.state.role === 'candidate' && other.raft?.state.role === 'candidate';
+    n1.raft?.state.role === 'candidate' && other.raft?.state.role === 'candidate';
   const isOfCurrentTerm = (message: NodeMessage) =>
-    message.type === 'request-vote' && message.term === termOf(one);
+    message.type === 'request-vote' && message.term === termOf(n1);
   const haveBothRequestedVotes = () =>
     areBothCandidates() &&
-    termOf(one) === termOf(other) &&
+    termOf(n1) === termOf(other) &&
     first.some(isOfCurrentTerm) &&
     second.some(isOfCurrentTerm);
   driver.waitUntil(haveBothRequestedVotes, 'two candidates campaign in one term', 60_000);
-  const term = termOf(one);
-  driver.dropMessages((from, to) => from === one.id && to === voter.id); // the voter never hears from the leader
+  const term = termOf(n1);
+  driver.dropMessages((from, to) => from === n1.id && to === voter.id); // the voter never hears from the leader
   first.release();
-  driver.waitUntil(() => voter.durable.voteIn(term) === one.id, 'the voter has voted');
+  driver.waitUntil(() => voter.durable.voteIn(term) === n1.id, 'the voter has voted');
   second.deliverCopies();
   driver.elapse(20);
   driver.world.kill(voter);

@@ -40,8 +40,8 @@ function fullDisk(driver: ScenarioDriver): void {
   for (const node of driver.nodes) node.disk.freeBytes = Number.POSITIVE_INFINITY;
   driver.waitUntil(() => world.leader?.replica !== undefined, 'somebody leads', 10_000);
   driver.elapse(3_000);
-  const again = driver.set(driver.node(2), '/a', 'after');
-  driver.expectOk(again, 'a write when space is free again');
+  const laterWrite = driver.set(driver.node(2), '/a', 'after');
+  driver.expectOk(laterWrite, 'a write when space is free again');
   driver.recover();
 }
 
@@ -96,9 +96,9 @@ function failingSync(driver: ScenarioDriver): void {
 /** Power fails at every moment of a cluster's bootstrap. */
 function powerLossAtBootstrap(driver: ScenarioDriver): void {
   const { world } = driver;
-  for (let moment = 0; moment < 120; moment += 1) {
+  for (let time = 0; time < 120; time += 1) {
     driver.start();
-    driver.elapse(moment % 40 === 0 ? 1_500 : (moment % 40) / 4);
+    driver.elapse(time % 40 === 0 ? 1_500 : (time % 40) / 4);
     for (const node of driver.nodes) world.losePower(node);
   }
   driver.recover();

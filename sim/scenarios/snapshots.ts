@@ -161,10 +161,10 @@ function sessionsInSnapshot(driver: ScenarioDriver): void {
   driver.waitForConvergence();
   world.kill(leader);
   world.start(leader);
-  for (const one of [leader, node]) {
+  for (const member of [leader, node]) {
     driver.waitForConvergence();
-    driver.establishLeader(one);
-    driver.expectOk(driver.request(one, request), 'the same write again');
+    driver.establishLeader(member);
+    driver.expectOk(driver.request(member, request), 'the same write again');
   }
   driver.recover();
 }
@@ -252,12 +252,14 @@ function catchUpFromLeaderDisk(driver: ScenarioDriver): void {
     (leader.raft?.state.log.firstCachedIndex ?? 0) > last + 1,
     'what it lacks is only on the disk',
   );
-  const held = driver.holdMessages((_from, to, message) => to === node.id && message.type === 'append');
+  const heldMessages = driver.holdMessages(
+    (_from, to, message) => to === node.id && message.type === 'append',
+  );
   world.start(node);
-  driver.waitUntil(() => held.count() > 0, 'it is back');
+  driver.waitUntil(() => heldMessages.count() > 0, 'it is back');
   compact(driver, leader);
   write();
-  held.release();
+  heldMessages.release();
   driver.waitForConvergence();
   driver.expect(node.raft?.state.snapshot.index === 0, 'it needs no snapshot');
   driver.recover();
@@ -300,23 +302,23 @@ function boundedLogRetention(driver: ScenarioDriver): void {
 
 /** A node that was away gets the new voters with a snapshot. Two nodes are a majority of the old three, not of the five. */
 function votersInSnapshot(driver: ScenarioDriver): void {
-  const [leader, second, away] = [driver.node(1), driver.node(2), driver.node(3)];
+  const [leader, second, isolated] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
   driver.establishLeader(leader);
   const newVoters = [driver.joinLearner(leader), driver.joinLearner(leader)];
-  driver.world.kill(away);
+  driver.world.kill(isolated);
   driver.elapse(INACTIVE_AFTER_MS);
   driver.expectOk(
-    driver.changeVoters(leader, [leader, second, away, ...newVoters]),
+    driver.changeVoters(leader, [leader, second, isolated, ...newVoters]),
     'the change to five voters',
   );
   compact(driver, leader);
-  driver.world.start(away);
-  driver.waitUntil(() => (away.raft?.state.snapshot.index ?? 0) > 0, 'the snapshot is installed');
+  driver.world.start(isolated);
+  driver.waitUntil(() => (isolated.raft?.state.snapshot.index ?? 0) > 0, 'the snapshot is installed');
   driver.waitForConvergence();
   for (const node of [leader, ...newVoters]) driver.isolate(node);
   driver.elapse(5_000);
-  const leaders = [second, away].filter(({ raft }) => raft?.state.role === 'leader');
+  const leaders = [second, isolated].filter(({ raft }) => raft?.state.role === 'leader');
   driver.expect(leaders.length === 0, 'two of five voters elect nobody');
   driver.recover();
 }
