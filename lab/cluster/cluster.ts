@@ -268,14 +268,14 @@ export class Cluster implements LabCluster {
 
   get #reportSettings(): ReportRequest {
     const isSlow = this.#pace < 1;
-    const every = this.#isWatched ? (isSlow ? SLOW_MOTION_REPORT_INTERVAL_MS : REPORT_INTERVAL_MS) : 0;
-    return { raftline: 'look', every, isDetailed: isSlow, pace: this.#pace };
+    const intervalMs = this.#isWatched ? (isSlow ? SLOW_MOTION_REPORT_INTERVAL_MS : REPORT_INTERVAL_MS) : 0;
+    return { raftline: 'look', every: intervalMs, isDetailed: isSlow, pace: this.#pace };
   }
 
   /** Milliseconds that a message from one node to another takes now. */
   delayOf(from: string, to: string): number {
-    const { delay, slowMotionDelay: slowness } = this.#switchboard.link(from, to);
-    return delay + slowness;
+    const { delay, slowMotionDelay } = this.#switchboard.link(from, to);
+    return delay + slowMotionDelay;
   }
 
   /** The directions that are cut now. */

@@ -271,10 +271,10 @@ export const KV_COMMANDS: Readonly<Record<string, KvCommand>> = {
     usage: 'add /KEY [BY]',
     about: 'adds 1, or BY, to the number in a key',
     flags: {},
-    request: ([key, by = '1', ...extra]) =>
+    request: ([key, delta = '1', ...extra]) =>
       key === undefined || extra.length > 0
         ? undefined
-        : { op: 'add', key, by: /^-?\d+$/.test(by) ? Number(by) : by },
+        : { op: 'add', key, by: /^-?\d+$/.test(delta) ? Number(delta) : delta },
   },
   remove: {
     usage: 'remove KEY [--prefix]',

@@ -85,8 +85,8 @@ function printVerdict(exercise: Exercise, verdict: Verdict): void {
     return;
   }
   print(colourise('bad', tests === 1 ? 'The test fails.' : `${failures.length} of ${tests} tests fail.`));
-  const shown = mostInformative(failures).slice(0, MAX_FAILURES_SHOWN);
-  for (const failure of shown) {
+  const shownFailures = mostInformative(failures).slice(0, MAX_FAILURES_SHOWN);
+  for (const failure of shownFailures) {
     const rule = ruleOf(failure);
     print();
     printParagraph(rule ?? failure.title, '  ');
@@ -96,7 +96,7 @@ function printVerdict(exercise: Exercise, verdict: Verdict): void {
     );
     if (rule !== undefined) printParagraph(`test: ${failure.title}`, '    ');
   }
-  if (failures.length > shown.length) print(`\n  and ${failures.length - shown.length} more`);
+  if (failures.length > shownFailures.length) print(`\n  and ${failures.length - shownFailures.length} more`);
 }
 
 /** The beginning of a message, without the dump of two objects that an assertion may add. */
@@ -190,7 +190,7 @@ async function watchAndJudge(exercise: Exercise): Promise<void> {
       else if (word === 'film') {
         const last = replayServer;
         replayServer =
-          last?.then(shown => shown?.close()).then(() => startReplay(exercise)) ?? startReplay(exercise);
+          last?.then(replay => replay?.close()).then(() => startReplay(exercise)) ?? startReplay(exercise);
       } else if (word === 'quit') resolve();
       else if (word !== '') print('Type "hint", "film" or "quit".');
     });
@@ -229,8 +229,8 @@ async function main(args: readonly string[]): Promise<number> {
   printIntroduction(exercise);
   if (flags.includes('--once')) return (await judgeOnce(exercise)) ? 0 : 1;
   if (flags.includes('--film')) {
-    const shown = await startReplay(exercise);
-    if (shown === undefined) return 0;
+    const replay = await startReplay(exercise);
+    if (replay === undefined) return 0;
     await new Promise(() => {}); // Ctrl-C ends the process
   }
   await watchAndJudge(exercise);

@@ -263,7 +263,7 @@ function hasSplitVote(scene: Scene, { term }: Baseline): boolean {
   const nodes = runningNodes(scene);
   const latestTerm = Math.max(...nodes.map(({ view }) => view?.term ?? 0));
   if (latestTerm <= term) return false;
-  const rivals = nodes.filter(({ id, view }) => view?.term === latestTerm && view.votedFor === id);
-  const hasGivenUp = rivals.some(({ view }) => view?.role === 'pre-candidate');
-  return rivals.length > 1 && hasGivenUp && scene.leaders.length === 0;
+  const candidates = nodes.filter(({ id, view }) => view?.term === latestTerm && view.votedFor === id);
+  const hasGivenUp = candidates.some(({ view }) => view?.role === 'pre-candidate');
+  return candidates.length > 1 && hasGivenUp && scene.leaders.length === 0;
 }

@@ -50,10 +50,10 @@ export class VoteGame implements SceneSource {
     const [{ id: first, votes: leadingVotes }, { id: second, votes: trailingVotes }] = this.#ranking;
     const unused = VOTERS.filter(voter => CANDIDATES.every(candidate => !this.has(voter, candidate)));
     if (this.doubleVoters.length > 0) {
-      const who = `${this.doubleVoters.join(' and ')} would have to vote twice`;
+      const explanation = `${this.doubleVoters.join(' and ')} would have to vote twice`;
       return trailingVotes >= QUORUM
-        ? `Both would lead, but ${who}. So it cannot be: two leaders need six votes, and there are five.`
-        : `${who}. Raft forbids it: each node writes its vote of a term to its disk, and keeps to it.`;
+        ? `Both would lead, but ${explanation}. So it cannot be: two leaders need six votes, and there are five.`
+        : `${explanation}. Raft forbids it: each node writes its vote of a term to its disk, and keeps to it.`;
     }
     if (leadingVotes >= QUORUM) {
       const rest = `${second} has ${trailingVotes}, and ${unused.length === 0 ? 'no vote is left' : `${unused.length} ${unused.length === 1 ? 'vote is' : 'votes are'} left`}`;

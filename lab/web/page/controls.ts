@@ -188,11 +188,11 @@ export class ActionBar {
 
   /** Presses the button that has this key. */
   pressShortcut(key: string): boolean {
-    const pressed = [...this.#bar.querySelectorAll('button')].find(
+    const pressedButton = [...this.#bar.querySelectorAll('button')].find(
       candidate => candidate.querySelector('kbd')?.textContent === key,
     );
-    pressed?.click();
-    return pressed !== undefined;
+    pressedButton?.click();
+    return pressedButton !== undefined;
   }
 }
 

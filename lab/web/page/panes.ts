@@ -251,7 +251,9 @@ export class EventsPane {
       latest.every((item, position) => item === this.#renderedEvents[position])
     )
       return;
-    const existingRows = new Map(this.#renderedEvents.map((event, at) => [event, this.#list.children[at]]));
+    const existingRows = new Map(
+      this.#renderedEvents.map((event, index) => [event, this.#list.children[index]]),
+    );
     this.#renderedEvents = latest;
     this.#list.replaceChildren(...latest.map(item => existingRows.get(item) ?? renderEvent(item, actions)));
   }
@@ -264,7 +266,7 @@ function renderEvent(event: SceneEvent, { goTo, show }: EventActions): HTMLEleme
     goTo?.(at);
     show(event);
   };
-  const moment =
+  const timeLabel =
     goTo === undefined ? html('time', {}, time) : button(time, onClick, { title: 'go back to this moment' });
-  return html('li', { class: kind }, moment, html('span', {}, text));
+  return html('li', { class: kind }, timeLabel, html('span', {}, text));
 }

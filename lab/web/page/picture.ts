@@ -139,13 +139,13 @@ export class Picture {
     );
     const text = await this.#source.execute?.(command);
     if (text === undefined) return;
-    const shown = `${head}\n${text}`;
-    this.#showReply(shown);
+    const content = `${head}\n${text}`;
+    this.#showReply(content);
     // A short answer disappears by itself. A table stays until it is closed.
     const hide = () => {
-      if (elementById('answer').textContent === shown) this.#showReply('');
+      if (elementById('answer').textContent === content) this.#showReply('');
     };
-    if (shown.length < SHORT_REPLY_MAX_LINES * 100 && shown.split('\n').length <= SHORT_REPLY_MAX_LINES)
+    if (content.length < SHORT_REPLY_MAX_LINES * 100 && content.split('\n').length <= SHORT_REPLY_MAX_LINES)
       setTimeout(hide, SHORT_REPLY_VISIBLE_MS);
   }
 

@@ -2,7 +2,7 @@ import type { InFlightMessage, Scene, SceneNode } from '../../../sim/core/scene.
 import { elementById, html, setAttributes, setText, svg, termClass } from './dom.ts';
 
 /** The area for the centres of the nodes. The rest of the drawing is for their labels. */
-const BOX = { left: 76, right: 444, top: 78, bottom: 372 };
+const LAYOUT_BOX = { left: 76, right: 444, top: 78, bottom: 372 };
 /** The distance from the centre of a node to the end of its links. */
 const NODE_RIM_PX = 46;
 /** Each link has a lane for each direction. This is the distance of a lane from the centre line. */
@@ -117,7 +117,7 @@ export class Ring {
 
   /** Places the nodes in a ring that fills the area. */
   #layOutNodes(ids: readonly string[]): void {
-    const angles = ids.map((_, at) => ((at / ids.length) * 2 - 0.5) * Math.PI);
+    const angles = ids.map((_, index) => ((index / ids.length) * 2 - 0.5) * Math.PI);
     const scaleToRange = (min: number, max: number, coordinates: readonly number[]) => {
       const [low, high] = [Math.min(...coordinates), Math.max(...coordinates)];
       const isFlat = high - low < 0.01;
@@ -125,8 +125,8 @@ export class Ring {
         isFlat ? (min + max) / 2 : min + ((fraction - low) / (high - low)) * (max - min),
       );
     };
-    const xs = scaleToRange(BOX.left, BOX.right, angles.map(Math.cos));
-    const ys = scaleToRange(BOX.top, BOX.bottom, angles.map(Math.sin));
+    const xs = scaleToRange(LAYOUT_BOX.left, LAYOUT_BOX.right, angles.map(Math.cos));
+    const ys = scaleToRange(LAYOUT_BOX.top, LAYOUT_BOX.bottom, angles.map(Math.sin));
     this.#positions = new Map(ids.map((id, index) => [id, { x: xs[index] ?? 0, y: ys[index] ?? 0 }]));
   }
 
@@ -176,7 +176,7 @@ export class Ring {
     setText(elements.id, `${id} `);
     setText(elements.term, `${term} `);
     setText(elements.caption, caption);
-    setAttributes(elements.caption, { y: y === BOX.top && !isLeader ? -52 : 62 });
+    setAttributes(elements.caption, { y: y === LAYOUT_BOX.top && !isLeader ? -52 : 62 });
   }
 
   #makeNode(id: string): NodeElements {
@@ -393,11 +393,11 @@ function drawTimer(
   const { elapsed = 0, timeout = 0 } = node?.view?.timer ?? {};
   const isOn = timeout > 0 && node?.process === 'running';
   const sinceReportMs = scene.now - (node?.seenAt ?? 0);
-  const waited = elapsed + Math.min(MAX_TICKS_AHEAD, sinceReportMs / scene.tick);
-  const remainingPercent = isOn ? Math.max(0, 1 - waited / timeout) * 100 : 0;
-  const shown = isReducedMotion ? Math.round(remainingPercent / 10) * 10 : remainingPercent;
+  const waitedTicks = elapsed + Math.min(MAX_TICKS_AHEAD, sinceReportMs / scene.tick);
+  const remainingPercent = isOn ? Math.max(0, 1 - waitedTicks / timeout) * 100 : 0;
+  const displayedPercent = isReducedMotion ? Math.round(remainingPercent / 10) * 10 : remainingPercent;
   setAttributes(timer, {
-    'stroke-dasharray': `${shown.toFixed(1)} 100`,
+    'stroke-dasharray': `${displayedPercent.toFixed(1)} 100`,
     visibility: isOn ? undefined : 'hidden',
   });
 }

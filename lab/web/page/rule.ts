@@ -25,26 +25,26 @@ const sourceMaps = new Map<string, Promise<SourceMap | undefined>>();
 /** Shows the line of code that made the last decision. */
 export class RulePane {
   readonly #pane = elementById('rule');
-  #shown: SceneEvent | undefined;
+  #shownEvent: SceneEvent | undefined;
 
   /** Shows the line that caused an event. If the core runs in this browser, the line comes from its stack. */
   async show(event: SceneEvent): Promise<void> {
-    if (event === this.#shown) return;
-    this.#shown = event;
+    if (event === this.#shownEvent) return;
+    this.#shownEvent = event;
     const { rule, kind, text } = event;
     const location = (await locationFromStack(rule)) ?? (await defaultLocationOf(kind));
-    if (this.#shown !== event || location === undefined) return; // or there is a newer event by now
+    if (this.#shownEvent !== event || location === undefined) return; // or there is a newer event by now
     const { file, line, lines } = location;
     const directory = /^stages\/([^/]+)\//.exec(file)?.[1];
     const contextLines = innerHeight >= TALL_PAGE_PX ? TALL_CONTEXT_LINES : CONTEXT_LINES;
     const first = Math.max(1, line - contextLines);
-    const shown = lines.slice(first - 1, line + contextLines);
+    const excerpt = lines.slice(first - 1, line + contextLines);
     const indent = Math.min(
-      ...shown
+      ...excerpt
         .filter(sourceLine => sourceLine.trim() !== '')
         .map(sourceLine => /^ */.exec(sourceLine)?.[0].length ?? 0),
     );
-    const code = shown.map((sourceLine, index) => {
+    const code = excerpt.map((sourceLine, index) => {
       const isDecisionLine = first + index === line;
       return html('span', { class: isDecisionLine ? 'it' : undefined }, `${sourceLine.slice(indent)}\n`);
     });

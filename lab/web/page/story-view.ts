@@ -46,9 +46,11 @@ function showStory(play: ScenarioPlayer, name: string): void {
   // A comment in a scenario comes before the commands that it explains.
   const before = play.lines.slice(0, play.line);
   const last = before.findLastIndex(({ isComment }) => isComment);
-  const first = before.findLastIndex(({ isComment }, at) => at < last && !isComment) + 1;
+  const first = before.findLastIndex(({ isComment }, index) => index < last && !isComment) + 1;
   const comments = before.slice(first, last + 1).map(({ text }) => text);
-  const commands = play.lines.map((line, at) => ({ ...line, at })).filter(({ isComment }) => !isComment);
+  const commands = play.lines
+    .map((line, index) => ({ ...line, at: index }))
+    .filter(({ isComment }) => !isComment);
   const currentIndex = commands.findIndex(({ at }) => at === play.line);
   const lines = commands
     .slice(Math.max(0, currentIndex - 2), currentIndex + 4)

@@ -117,9 +117,9 @@ function renderStageStep(
     const repeat = next && [
       button(`Repeat this at stage ${next.stage}`, () => restartTour(true), { class: 'main' }),
     ];
-    const why = paragraph(tour.why ?? '');
-    why.prepend(html('b', {}, 'Why? '));
-    return [why, actionRow(...(repeat ?? []), restart)];
+    const reason = paragraph(tour.why ?? '');
+    reason.prepend(html('b', {}, 'Why? '));
+    return [reason, actionRow(...(repeat ?? []), restart)];
   }
   const stepCounter = html('small', {}, `${index + 1} of ${tour.steps.length}`);
   if (phase === 'seen') {
@@ -241,10 +241,10 @@ function renderQuestion(
 
 /** What has happened, and whether the reader predicted it. */
 function renderOutcome(
-  { question: { answers, correctIndex: right }, outcome: seen }: TourStep,
+  { question: { answers, correctIndex: right }, outcome }: TourStep,
   { guess }: TourProgress,
 ): HTMLElement {
-  const text = paragraph(seen, { class: 'seen' });
+  const text = paragraph(outcome, { class: 'seen' });
   const verdict = guess === right ? 'As you said.' : `Not quite. The answer is: ${answers[right]}.`;
   text.prepend(html('b', { class: 'verdict' }, verdict), ' ');
   return text;
