@@ -68,8 +68,8 @@ function cells(measured: Measurement): string[] {
 }
 
 /** Explains the marks in the tables, if there are any. */
-export function printRemarks(all: readonly MeasuredTable[]): void {
-  const measurements = all.flatMap(({ measurements: tableMeasurements }) => tableMeasurements);
+export function printRemarks(tables: readonly MeasuredTable[]): void {
+  const measurements = tables.flatMap(({ measurements: tableMeasurements }) => tableMeasurements);
   if (measurements.some(({ loadCpu }) => loadCpu > MAX_LOAD_CPU_SHARE)) {
     console.log(
       '\n! in the column "load": the load generator was the bottleneck, so the server may be faster than this',
@@ -98,11 +98,11 @@ function figureRange(measured: FigureLine): string {
 
 /** All tables and figures as Markdown. */
 export function toMarkdown(
-  all: readonly MeasuredTable[],
+  tables: readonly MeasuredTable[],
   figures: readonly MeasuredFigure[],
   head: string,
 ): string {
-  return [head, ...all.map(tableInMarkdown), ...figures.map(figureInMarkdown)].join('\n\n').concat('\n');
+  return [head, ...tables.map(tableInMarkdown), ...figures.map(figureInMarkdown)].join('\n\n').concat('\n');
 }
 
 function figureInMarkdown({ figure: { title, about }, lines }: MeasuredFigure): string {

@@ -114,9 +114,11 @@ export function checkAgreement(a: WatchRecord, b: WatchRecord, verdicts: Verdict
   for (const [rev, changes] of a.events) {
     const others = b.events.get(rev);
     if (others === undefined) continue;
-    const [mine, theirs] = [changes, others].map(revisionEvents => JSON.stringify([...revisionEvents]));
-    const message = `at revision ${rev}, ${a.name} received ${mine}, and ${b.name} received ${theirs}`;
-    verdicts.check('watches at different nodes receive the same', mine === theirs, message);
+    const [expected, otherEvents] = [changes, others].map(revisionEvents =>
+      JSON.stringify([...revisionEvents]),
+    );
+    const message = `at revision ${rev}, ${a.name} received ${expected}, and ${b.name} received ${otherEvents}`;
+    verdicts.check('watches at different nodes receive the same', expected === otherEvents, message);
   }
 }
 

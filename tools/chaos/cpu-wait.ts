@@ -11,8 +11,8 @@ export function readCpuWaits(nodes: readonly NodeProcess[]): CpuWaits {
     if (pid === undefined) continue;
     try {
       // The second number is nanoseconds spent waiting on a run queue.
-      const [, waited] = readFileSync(`/proc/${pid}/schedstat`, 'utf8').split(' ');
-      waits.set(pid, Number(waited) / 1_000_000);
+      const [, waitNanos] = readFileSync(`/proc/${pid}/schedstat`, 'utf8').split(' ');
+      waits.set(pid, Number(waitNanos) / 1_000_000);
     } catch {
       // Not every system has this file, and the process may have ended.
     }
@@ -22,5 +22,5 @@ export function readCpuWaits(nodes: readonly NodeProcess[]): CpuWaits {
 
 /** The longest time that one process waited between two measurements, in milliseconds. */
 export function maxCpuWait(before: CpuWaits, after: CpuWaits): number {
-  return Math.max(0, ...[...after].map(([pid, waited]) => waited - (before.get(pid) ?? 0)));
+  return Math.max(0, ...[...after].map(([pid, waitNanos]) => waitNanos - (before.get(pid) ?? 0)));
 }

@@ -5,11 +5,11 @@ const MAX_EXHAUSTIVE_RUN = 8;
 
 /** A random sample of these points, in order. */
 export function samplePoints(
-  all: readonly number[],
+  allPoints: readonly number[],
   rng: Random,
   maxPoints = Number.POSITIVE_INFINITY,
 ): number[] {
-  const remaining = [...all];
+  const remaining = [...allPoints];
   const points: number[] = [];
   while (points.length < maxPoints && remaining.length > 0)
     points.push(...remaining.splice(rng.below(remaining.length), 1));

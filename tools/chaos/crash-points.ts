@@ -97,12 +97,18 @@ export async function crashAtEveryPoint(options: CrashOptions): Promise<void> {
     const template = join(options.directory, 'template');
     rmSync(template, { recursive: true, force: true });
     await workload.prepare?.(options, template);
-    const all = await findPoints(options, workload, template);
+    const allPoints = await findPoints(options, workload, template);
     const runs = CRASH_KINDS.map(kind =>
-      crashAtPoints(options, workload, kind, template, samplePoints(all, options.rng, options.maxPoints)),
+      crashAtPoints(
+        options,
+        workload,
+        kind,
+        template,
+        samplePoints(allPoints, options.rng, options.maxPoints),
+      ),
     );
     const counts = await Promise.all(runs);
-    options.print(`${workload.name}: ${counts.join(' + ')} crashes, at ${all.length} points`);
+    options.print(`${workload.name}: ${counts.join(' + ')} crashes, at ${allPoints.length} points`);
   }
 }
 

@@ -91,9 +91,9 @@ async function awaitSymptom(world: World, msSinceLastWrite: () => number): Promi
       world.ids.map(id => world.request(id, { op: 'status' }, REQUEST_TIMEOUT_MS)),
     );
     const now = performance.now();
-    for (const [at, id] of world.ids.entries()) {
-      const applied = statuses[at]?.applied;
-      const term = statuses[at]?.term ?? 0;
+    for (const [index, id] of world.ids.entries()) {
+      const applied = statuses[index]?.applied;
+      const term = statuses[index]?.term ?? 0;
       if (term > election.term) election = { term, at: now };
       // A node that runs, and was too slow to reply, may well have made progress.
       const isUnknown = applied === undefined && world.node(id).state === 'running';

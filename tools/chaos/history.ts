@@ -49,11 +49,12 @@ export class History {
     kind: RevisionObservation['kind'],
     invoked: number,
     reply: RequestOutcome,
-    what: string,
+    source: string,
   ): void {
     if (typeof reply === 'string' || !reply.ok) return;
     const rev = Number(kind === 'change' ? reply.mod : reply.rev);
-    if (Number.isSafeInteger(rev)) this.observations.push({ kind, invoked, returned: this.now(), rev, what });
+    if (Number.isSafeInteger(rev))
+      this.observations.push({ kind, invoked, returned: this.now(), rev, what: source });
   }
 
   /** Writes the operations and the revisions to files in a directory. */

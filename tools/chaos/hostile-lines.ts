@@ -34,7 +34,7 @@ export async function sendHostileLines(world: World, lines: number, seed: number
   const growth = new Map<string, number>(world.ids.map(id => [id, 0]));
   let remaining = lines;
   let isFinished = false;
-  const watching = (async () => {
+  const watchLoop = (async () => {
     while (!isFinished) {
       await pause(MEMORY_POLL_INTERVAL_MS);
       for (const [id, before] of initialMemory) {
@@ -57,7 +57,7 @@ export async function sendHostileLines(world: World, lines: number, seed: number
   };
   await Promise.all(Array.from({ length: CONNECTION_COUNT }, (_, index) => send(index)));
   isFinished = true;
-  await watching;
+  await watchLoop;
   for (const [id, mebibytes] of growth) {
     const message = `${id} has grown by ${mebibytes} MiB`;
     world.check(`memory grows by no more than ${MAX_GROWTH_MIB} MiB`, mebibytes <= MAX_GROWTH_MIB, message);

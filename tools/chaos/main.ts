@@ -66,13 +66,13 @@ function parseFaultKinds(
   text: string | undefined,
   { stage, nodes }: Omit<RunOptions, 'directory'>,
 ): FaultKind[] {
-  const all = kindsFor(stage, nodes);
-  if (text === undefined) return all;
+  const allKinds = kindsFor(stage, nodes);
+  if (text === undefined) return allKinds;
   return text.split(',').map(name => {
-    const kind = all.find(candidate => candidate === name);
+    const kind = allKinds.find(candidate => candidate === name);
     if (kind === undefined)
       throw new Error(
-        `unknown fault "${name}" for this stage and cluster size; expected one of ${all.join(', ')}`,
+        `unknown fault "${name}" for this stage and cluster size; expected one of ${allKinds.join(', ')}`,
       );
     return kind;
   });

@@ -28,11 +28,11 @@ export interface ScheduleOptions {
 export function drawSchedule({ seed, length, ids, kinds }: ScheduleOptions): Episode[] {
   const rng = new Random(seed);
   const episodes: Episode[] = [];
-  let deck: FaultKind[] = [];
+  let remainingKinds: FaultKind[] = [];
   // Every kind of fault happens once before any kind happens again.
   const draw = (): FaultKind => {
-    if (deck.length === 0) deck = [...kinds];
-    return deck.splice(rng.below(deck.length), 1)[0] as FaultKind;
+    if (remainingKinds.length === 0) remainingKinds = [...kinds];
+    return remainingKinds.splice(rng.below(remainingKinds.length), 1)[0] as FaultKind;
   };
   for (let remainingMs = length; remainingMs > 0; ) {
     const count = rng.pick([1, 1, 2, 2, 3]);
@@ -48,9 +48,9 @@ export function drawSchedule({ seed, length, ids, kinds }: ScheduleOptions): Epi
     const groups = faults.some(({ kind }) => isLasting(kind)) ? faults.map(fault => [fault]) : [faults];
     for (const group of groups) {
       if (remainingMs <= 0) break;
-      const quiet = 1_500 + rng.below(2_000);
-      episodes.push({ faults: group, quiet });
-      remainingMs -= quiet + Math.max(...group.map(({ after, hold }) => after + hold));
+      const quietMs = 1_500 + rng.below(2_000);
+      episodes.push({ faults: group, quiet: quietMs });
+      remainingMs -= quietMs + Math.max(...group.map(({ after, hold }) => after + hold));
     }
   }
   return episodes;
@@ -72,9 +72,9 @@ export function describePlan({
   sparesLeader,
 }: ScheduledFault): string {
   const names = links.map(link => link.join('→')).join(' ');
-  const where = links.length > MAX_LINKS_NAMED ? `(${links.length} links)` : names;
+  const linkSummary = links.length > MAX_LINKS_NAMED ? `(${links.length} links)` : names;
   const part = swapLeaderWith === undefined ? '' : `with the leader in place of ${swapLeaderWith}`;
-  return [kind, on.length > 1 ? '' : on.join(''), where, part, sparesLeader ? 'except the leader' : '']
+  return [kind, on.length > 1 ? '' : on.join(''), linkSummary, part, sparesLeader ? 'except the leader' : '']
     .filter(part => part !== '')
     .join(' ');
 }

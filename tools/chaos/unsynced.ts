@@ -85,8 +85,8 @@ export class UnsyncedTracker {
   simulatePowerLoss(seed: number, isAllLost = false): void {
     const rng = new Random(seed);
     for (const [path, { durable, written }] of this.#tails) {
-      const kept = isAllLost ? 0 : rng.below(written - durable + 1);
-      if (written > durable) discardTail(path, durable + kept, written);
+      const keptBytes = isAllLost ? 0 : rng.below(written - durable + 1);
+      if (written > durable) discardTail(path, durable + keptBytes, written);
     }
     for (const { from, to, replaced } of this.#pendingRenames.reverse()) {
       if (!isAllLost && rng.chance(0.5)) continue;
@@ -109,7 +109,7 @@ export class UnsyncedTracker {
   }
 }
 
-/** Removes the bytes from `kept` to `written` from a file. If the file was extended in advance, they become zeros. */
+/** Removes the bytes from `keptBytes` to `written` from a file. If the file was extended in advance, they become zeros. */
 function discardTail(path: string, kept: number, written: number): void {
   if (!existsSync(path)) return;
   if (statSync(path).size <= written) truncateSync(path, kept);

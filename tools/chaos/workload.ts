@@ -115,8 +115,8 @@ export class Workload {
     const stalled = this.#availability.stalledMs;
     const before = readCpuWaits(this.#world.cluster.nodes);
     return () => {
-      const waited = maxCpuWait(before, readCpuWaits(this.#world.cluster.nodes));
-      return Math.max(waited, this.#availability.stalledMs - stalled);
+      const cpuWait = maxCpuWait(before, readCpuWaits(this.#world.cluster.nodes));
+      return Math.max(cpuWait, this.#availability.stalledMs - stalled);
     };
   }
 

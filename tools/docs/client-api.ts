@@ -11,7 +11,9 @@ function section(title: string, overloads: readonly Declaration[]): string[] {
 
 export function clientApiPage(declarationsDir: string): string[] {
   const find = (file: string, name: string): Declaration => {
-    const found = readDeclarations(join(declarationsDir, file)).find(each => each.name === name);
+    const found = readDeclarations(join(declarationsDir, file)).find(
+      declaration => declaration.name === name,
+    );
     if (found === undefined) throw new Error(`${file} does not declare ${name}`);
     return found;
   };

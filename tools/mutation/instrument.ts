@@ -61,7 +61,9 @@ export function instrument(source: string, firstId: number): Instrumented {
     if (ids.length === 0) return code;
     const isMutated = `$reach(${ids[0]}, ${ids.length})`;
     if (replacements[0] === DELETED) return `{ if (!${isMutated}) ${code} }`;
-    const choices = replacements.map((replacement, at) => `$isActive(${ids[at]}) ? (${replacement}) : `);
+    const choices = replacements.map(
+      (replacement, index) => `$isActive(${ids[index]}) ? (${replacement}) : `,
+    );
     return `(${isMutated} ? ${choices.join('')}undefined : (${code}))`;
   }
 

@@ -6,8 +6,8 @@ export type Modules = ReadonlyMap<string, string>;
 
 let modules: Modules;
 
-export const initialize: InitializeHook<Modules> = given => {
-  modules = given;
+export const initialize: InitializeHook<Modules> = options => {
+  modules = options;
 };
 
 export const load: LoadHook = (url, context, nextLoad) => {

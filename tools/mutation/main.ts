@@ -42,8 +42,8 @@ function readEquivalents({ sources }: Target): Set<string> {
   );
 }
 
-function select(target: Target, all: readonly SourceMutant[], options: Options): SourceMutant[] {
-  let mutants = all.filter(({ file }) => file.includes(options.file));
+function select(target: Target, allMutants: readonly SourceMutant[], options: Options): SourceMutant[] {
+  let mutants = allMutants.filter(({ file }) => file.includes(options.file));
   if (options.survivors) {
     const path = survivorsFile(target);
     if (!existsSync(path)) throw new UsageError(`--survivors needs an earlier run of ${target.name}`);
@@ -66,11 +66,11 @@ function select(target: Target, all: readonly SourceMutant[], options: Options):
 
 /** Returns whether the target is met, or undefined if the options select none of its mutants. */
 async function mutate(target: Target, options: Options): Promise<boolean | undefined> {
-  const { mutants: all, setup } = prepare(target);
+  const { mutants: allMutants, setup } = prepare(target);
   const equivalents = readEquivalents(target);
-  const allKeys = new Set(all.map(keyOf));
+  const allKeys = new Set(allMutants.map(keyOf));
   for (const key of equivalents) if (!allKeys.has(key)) print(`stale entry in ${EQUIVALENTS_FILE}: ${key}`);
-  const mutants = select(target, all, options);
+  const mutants = select(target, allMutants, options);
   if (mutants.length === 0) return undefined;
 
   const counts: Record<Verdict | 'equivalent', number> = {
@@ -84,7 +84,9 @@ async function mutate(target: Target, options: Options): Promise<boolean | undef
   let isListCorrect = true;
   const runner = new TestRunner(setup);
   try {
-    print(`${target.name}: ${mutants.length} of ${all.length} mutants, ${await runner.profile()} tests`);
+    print(
+      `${target.name}: ${mutants.length} of ${allMutants.length} mutants, ${await runner.profile()} tests`,
+    );
     for (const [done, mutant] of mutants.entries()) {
       if (done > 0 && done % PROGRESS_INTERVAL === 0) print(`${target.name}: ${done} mutants done`);
       const isEquivalent = equivalents.has(keyOf(mutant));

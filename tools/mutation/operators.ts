@@ -105,9 +105,9 @@ function alteredCalls({ callee, start, end }: CallExpression, source: string): s
     return [];
   const { object, property } = callee;
   if (OMITTABLE_METHODS.has(property.name)) return [source.slice(object.start, object.end)];
-  const opposite = OPPOSITE_METHODS.get(property.name);
-  if (opposite === undefined) return [];
-  return [source.slice(start, property.start) + opposite + source.slice(property.end, end)];
+  const oppositeMethod = OPPOSITE_METHODS.get(property.name);
+  if (oppositeMethod === undefined) return [];
+  return [source.slice(start, property.start) + oppositeMethod + source.slice(property.end, end)];
 }
 
 function isConcatenation({ operator, left, right }: BinaryExpression): boolean {

@@ -44,7 +44,7 @@ export function linksBetween(ids: readonly string[]): DirectedLink[] {
 }
 
 /** A random choice of at least one. */
-export function randomSubset<T>(rng: Random, all: readonly T[], probability: number): T[] {
-  const chosen = all.filter(() => rng.chance(probability));
-  return chosen.length > 0 ? chosen : [rng.pick(all)];
+export function randomSubset<T>(rng: Random, items: readonly T[], probability: number): T[] {
+  const chosen = items.filter(() => rng.chance(probability));
+  return chosen.length > 0 ? chosen : [rng.pick(items)];
 }

@@ -88,7 +88,7 @@ export const processFaults = {
       if (id === undefined) return undefined;
       const node = world.node(id);
       let isHealed = false;
-      const stutter = (async () => {
+      const pauseLoop = (async () => {
         while (!isHealed) {
           node.pause();
           await pause(200);
@@ -98,7 +98,7 @@ export const processFaults = {
       })();
       return async () => {
         isHealed = true;
-        await stutter;
+        await pauseLoop;
         world.release(id);
       };
     },
@@ -165,7 +165,7 @@ export const processFaults = {
       const missed = writeLargeValues(world, written => written >= MISSED_WRITES);
       return async () => {
         await missed;
-        const writing = writeLargeValues(world, () => isHealed);
+        const writeLoop = writeLargeValues(world, () => isHealed);
         await world.restartNodes([id]);
         // Another fault may prevent this. The checks at the end show whether the node caught up at last.
         await world.waitUntil(async () => {
@@ -176,7 +176,7 @@ export const processFaults = {
           return Number(ownStatus?.applied ?? 0) > last - MISSED_WRITES;
         }, CATCH_UP_TIMEOUT_MS);
         isHealed = true;
-        await writing;
+        await writeLoop;
       };
     },
   },
