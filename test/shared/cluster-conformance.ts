@@ -25,7 +25,7 @@ export function clusterConformance({
 }: ClusterConformanceOptions): void {
   describe(['a cluster of stage', stage, ...flags].join(' '), () => {
     let cluster: Cluster;
-    const ask = requesterFor(() => cluster);
+    const request = requesterFor(() => cluster);
 
     before(async function () {
       this.timeout(60_000);
@@ -35,10 +35,10 @@ export function clusterConformance({
 
     for (const role of roles) {
       const start = async () => {
-        const node = cluster.node(ROLES[role](await leaderOf(cluster.ids, ask), cluster.ids));
+        const node = cluster.node(ROLES[role](await leaderOf(cluster.ids, request), cluster.ids));
         await eventually(
           'it takes changes',
-          async () => (await ask(node.id, { op: 'remove', key: '/none' })).ok,
+          async () => (await request(node.id, { op: 'remove', key: '/none' })).ok,
         );
         return { address: node.address, close: async () => {} };
       };

@@ -73,14 +73,14 @@ export function requesterFor(cluster: () => Cluster): (id: string, request: obje
 
 /** Waits until a condition holds. The timeout is for an idle machine. */
 export async function eventually(
-  what: string | (() => string),
+  label: string | (() => string),
   condition: () => unknown | Promise<unknown>,
   timeoutMs = 45_000,
 ): Promise<void> {
   let pollIntervalMs = 10;
   for (const deadline = new Deadline(timeoutMs); !(await condition()); ) {
     if (deadline.remainingMs === 0) {
-      const description = typeof what === 'string' ? what : what();
+      const description = typeof label === 'string' ? label : label();
       throw new Error(`timed out after ${deadline.elapsedText}, waiting until ${description}`);
     }
     // Each poll costs CPU time, often in several processes, and so delays the awaited event.
@@ -94,7 +94,7 @@ export async function eventually(
  * be applied twice.
  */
 export async function retryUntilFinal(
-  ask: (id: string, request: object) => Promise<Reply>,
+  sendRequest: (id: string, request: object) => Promise<Reply>,
   id: string,
   request: object,
 ): Promise<Reply> {
@@ -102,7 +102,7 @@ export async function retryUntilFinal(
   await eventually(
     () => `${id} has a final answer to ${JSON.stringify(request)}, not ${JSON.stringify(reply)}`,
     async () => {
-      reply = await ask(id, request).catch(() => undefined);
+      reply = await sendRequest(id, request).catch(() => undefined);
       return reply !== undefined && (reply.ok || reply.error?.retry === false);
     },
   );
@@ -112,11 +112,11 @@ export async function retryUntilFinal(
 /** Waits until one of these nodes leads, and returns it. */
 export async function leaderOf(
   ids: readonly string[],
-  ask: (id: string, request: object) => Promise<Reply>,
+  request: (id: string, request: object) => Promise<Reply>,
 ): Promise<string> {
   let leader = '';
   await eventually('a leader is elected', async () => {
-    const statuses = await Promise.all(ids.map(id => ask(id, { op: 'status' }).catch(() => undefined)));
+    const statuses = await Promise.all(ids.map(id => request(id, { op: 'status' }).catch(() => undefined)));
     const leading = statuses.filter(status => status?.role === 'leader').sort((a, b) => b?.term - a?.term);
     leader = leading[0]?.node ?? '';
     return leader !== '';

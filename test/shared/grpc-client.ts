@@ -66,8 +66,8 @@ export class GrpcClient {
         } else resolve(resultFromError(error));
       };
       const { path, responseDeserialize } = definition;
-      const plain = (content: Buffer) => content;
-      this.client.makeUnaryRequest(path, plain, responseDeserialize, bytes, metadata, options, done);
+      const identity = (content: Buffer) => content;
+      this.client.makeUnaryRequest(path, identity, responseDeserialize, bytes, metadata, options, done);
     });
   }
 
@@ -91,14 +91,14 @@ export class GrpcClient {
 
 /** A decoded message with its 64-bit integers converted to numbers, at any depth. */
 export function plain(content: unknown): unknown {
-  const known = decodeInt64(content);
-  if (Array.isArray(known)) return known.map(plain);
-  if (typeof known !== 'object' || known === null || Buffer.isBuffer(known)) return known;
-  return Object.fromEntries(Object.entries(known).map(([name, each]) => [name, plain(each)]));
+  const decoded = decodeInt64(content);
+  if (Array.isArray(decoded)) return decoded.map(plain);
+  if (typeof decoded !== 'object' || decoded === null || Buffer.isBuffer(decoded)) return decoded;
+  return Object.fromEntries(Object.entries(decoded).map(([name, value]) => [name, plain(value)]));
 }
 
 export function methodOf(name: string): Method {
-  const method = METHODS.find(each => each.name === name);
+  const method = METHODS.find(candidate => candidate.name === name);
   if (method === undefined) throw new Error(`there is no method ${name}`);
   return method;
 }

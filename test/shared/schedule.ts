@@ -42,16 +42,16 @@ interface StepThresholds {
 
 /** Some schedules have many faults and some few, some much load and some little. Each kind finds other bugs. */
 function randomThresholds(random: Random): StepThresholds {
-  const [deliver, round, tick, ask, disk, links] = [0.9, 0.2, 0.5, 0.2, 0.15, 0.15].map(
+  const [deliver, round, tick, request, disk, links] = [0.9, 0.2, 0.5, 0.2, 0.15, 0.15].map(
     maxWeight => maxWeight * (0.1 + random.next()),
   ) as [number, number, number, number, number, number];
-  const totalWeight = deliver + round + tick + ask + disk + links;
+  const totalWeight = deliver + round + tick + request + disk + links;
   return {
     deliver: deliver / totalWeight,
     round: (deliver + round) / totalWeight,
     tick: (deliver + round + tick) / totalWeight,
-    request: (deliver + round + tick + ask) / totalWeight,
-    disk: (deliver + round + tick + ask + disk) / totalWeight,
+    request: (deliver + round + tick + request) / totalWeight,
+    disk: (deliver + round + tick + request + disk) / totalWeight,
   };
 }
 

@@ -36,7 +36,7 @@ export function rejection(code: string, definite: boolean, retry: boolean, detai
  * the first stages do. Neither kind of request is recorded.
  */
 export async function startScriptedServer(
-  handler: ((request: ReceivedRequest, socket: Socket, nth: number) => void) | null,
+  handler: ((request: ReceivedRequest, socket: Socket, requestNumber: number) => void) | null,
   { hasSessions = false, greets = true, level = (): number => 0 } = {},
 ): Promise<ScriptedServer> {
   const received: ReceivedRequest[] = [];

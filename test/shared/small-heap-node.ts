@@ -95,14 +95,14 @@ export class SmallHeapNode {
 
 /** Opens a gRPC call without sending its request. */
 export function openCall(session: ClientHttp2Session, path: string, headers: object = {}): ClientHttp2Stream {
-  const all = {
+  const allHeaders = {
     ':method': 'POST',
     ':path': path,
     'content-type': 'application/grpc',
     te: 'trailers',
     ...headers,
   };
-  return session.request(all).on('error', () => {});
+  return session.request(allHeaders).on('error', () => {});
 }
 
 /** A gRPC message with its prefix. */
@@ -128,8 +128,8 @@ export function replySize(call: ClientHttp2Stream): Promise<number> {
 /** A protobuf message whose fields 1, 2, … are these strings. */
 export function stringFields(...fields: readonly string[]): Buffer {
   return Buffer.concat(
-    fields.flatMap((text, at) => {
-      const head = [((at + 1) << 3) | 2];
+    fields.flatMap((text, index) => {
+      const head = [((index + 1) << 3) | 2];
       let length = Buffer.byteLength(text);
       for (; length > 127; length >>>= 7) head.push((length & 127) | 128);
       return [Buffer.from([...head, length]), Buffer.from(text)];

@@ -39,11 +39,11 @@ export function counters({ connect, uniquePrefix }: Subject, stage: number): voi
     it('concurrent adds lose no increment', async () => {
       const key = `${uniquePrefix()}a`;
       const others = await Promise.all(Array.from({ length: 10 }, () => connect()));
-      const all = others.map(async other => {
+      const writes = others.map(async other => {
         other.send(...Array.from({ length: 20 }, () => ({ op: 'add', key, by: 1 })));
         return (await other.readReplies(20)).map(({ value }) => Number(value));
       });
-      const sums = (await Promise.all(all)).flat().sort((a, b) => a - b);
+      const sums = (await Promise.all(writes)).flat().sort((a, b) => a - b);
       expect(sums).to.deep.equal(Array.from({ length: 200 }, (_, n) => n + 1));
     });
 
@@ -81,8 +81,8 @@ export function counters({ connect, uniquePrefix }: Subject, stage: number): voi
         expect(error).to.include({ key, limit: MAX_INTEGER });
         expect(await client.request({ op: 'add', key, by: -extreme })).to.include({ value: '0' });
       }
-      for (const by of [1.5, '1', null, MAX_INTEGER + 1])
-        expectRejection(await client.request({ op: 'add', key, by }), 'BAD_REQUEST');
+      for (const delta of [1.5, '1', null, MAX_INTEGER + 1])
+        expectRejection(await client.request({ op: 'add', key, by: delta }), 'BAD_REQUEST');
       expectRejection(await client.request({ op: 'add', key }), 'BAD_REQUEST');
     });
 
@@ -97,7 +97,7 @@ export function counters({ connect, uniquePrefix }: Subject, stage: number): voi
 
     it('adds in a transaction see each other, and are undone if the transaction fails', async () => {
       const keyPrefix = uniquePrefix();
-      const add = (key: string, by: number) => ({ op: 'add', key: keyPrefix + key, by });
+      const add = (key: string, delta: number) => ({ op: 'add', key: keyPrefix + key, by: delta });
       const reply = await client.request(txn([add('a', 1), add('a', 1), add('b', 5)]));
       expect(reply.results.map(({ value }: { value: string }) => value)).to.deep.equal(['1', '2', '5']);
       await client.request({ op: 'set', key: `${keyPrefix}c`, value: 'text' });

@@ -25,7 +25,7 @@ export function leases({ connect, uniquePrefix }: Subject): void {
       });
       const listed = await client.request({ op: 'leases' });
       expect(listed).to.have.all.keys('ok', 'rev', 'leases', 'next');
-      const ownLease = listed.leases.find((one: { lease: number }) => one.lease === lease);
+      const ownLease = listed.leases.find((status: { lease: number }) => status.lease === lease);
       expect(ownLease).to.include({ lease, ttl: 60, keys: 1 });
       expect(ownLease.left).to.be.within(50, 60);
       const revoked = await client.request({ op: 'revoke', lease });
@@ -35,7 +35,7 @@ export function leases({ connect, uniquePrefix }: Subject): void {
         rev: rev + 2,
       });
       const { leases: remaining } = await client.request({ op: 'leases', from: lease, limit: 1 });
-      expect(remaining.map((one: { lease: number }) => one.lease)).to.not.include(lease);
+      expect(remaining.map((status: { lease: number }) => status.lease)).to.not.include(lease);
     });
 
     it('a key that is set without a lease loses its lease', async () => {
@@ -101,8 +101,8 @@ export function leases({ connect, uniquePrefix }: Subject): void {
           lease,
           ttl: 60,
         });
-        const again = await client.request({ op: 'grant', ttl: 60, lease });
-        expect(expectRejection(again, 'LEASE_EXISTS')).to.include({ lease });
+        const duplicateGrant = await client.request({ op: 'grant', ttl: 60, lease });
+        expect(expectRejection(duplicateGrant, 'LEASE_EXISTS')).to.include({ lease });
         expect(await client.request({ op: 'set', key, value: 'v', lease })).to.include({ ok: true });
         expect(await client.request({ op: 'get', key })).to.include({ lease });
         expect((await client.request(txn([], { if: { key, lease } }))).succeeded).to.equal(true);
@@ -122,15 +122,15 @@ export function leases({ connect, uniquePrefix }: Subject): void {
 
     it('one request renews several leases, and reports which of them no longer exist', async () => {
       const client = await connect();
-      const { lease: one } = await client.request({ op: 'grant', ttl: 60 });
+      const { lease: firstLease } = await client.request({ op: 'grant', ttl: 60 });
       const { lease: other } = await client.request({ op: 'grant', ttl: 70 });
-      const leases = [other, 2 ** 53 - 1, one];
+      const leases = [other, 2 ** 53 - 1, firstLease];
       const reply = await client.request({ op: 'renew', leases });
       expect(reply).to.deep.equal({ ok: true, rev: reply.rev, ttls: [70, 0, 60] });
-      for (const invalid of [{ leases: one }, { leases, lease: one }, { leases: [0] }]) {
+      for (const invalid of [{ leases: firstLease }, { leases, lease: firstLease }, { leases: [0] }]) {
         expectRejection(await client.request({ op: 'renew', ...invalid }), 'BAD_REQUEST');
       }
-      for (const lease of [one, other]) await client.request({ op: 'revoke', lease });
+      for (const lease of [firstLease, other]) await client.request({ op: 'revoke', lease });
     });
 
     it('a lease lasts from one second to one year, and its id is an integer', async () => {

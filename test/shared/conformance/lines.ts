@@ -46,12 +46,12 @@ export function lines({ connect, uniquePrefix }: Subject): void {
 
     it('requests without an id are answered in the order sent', async () => {
       const client = await connect();
-      const at = uniquePrefix();
+      const keyPrefix = uniquePrefix();
       const requests = Array.from({ length: 60 }, (_, n) =>
         n % 3 === 0
-          ? { op: 'set', key: `${at}k`, value: String(n) }
+          ? { op: 'set', key: `${keyPrefix}k`, value: String(n) }
           : n % 3 === 1
-            ? { op: 'get', key: `${at}k` }
+            ? { op: 'get', key: `${keyPrefix}k` }
             : `not json ${n}`,
       );
       client.send(...requests);
@@ -92,13 +92,13 @@ export function lines({ connect, uniquePrefix }: Subject): void {
 
     it('every request with an id is answered exactly once', async () => {
       const client = await connect();
-      const at = uniquePrefix();
+      const keyPrefix = uniquePrefix();
       const ids = Array.from({ length: 500 }, (_, n) => n);
       client.send(
         ...ids.map(id => ({
           op: id % 2 ? 'get' : 'set',
           id,
-          key: `${at}${id}`,
+          key: `${keyPrefix}${id}`,
           ...(id % 2 ? {} : { value: '' }),
         })),
       );
@@ -109,9 +109,13 @@ export function lines({ connect, uniquePrefix }: Subject): void {
 
     it('a client that half-closes its connection gets every pending reply', async () => {
       const client = await connect();
-      const at = uniquePrefix();
-      const sets = Array.from({ length: 200 }, (_, n) => ({ op: 'set', key: `${at}${n}`, value: String(n) }));
-      client.send(...sets, { op: 'list', prefix: at });
+      const keyPrefix = uniquePrefix();
+      const sets = Array.from({ length: 200 }, (_, n) => ({
+        op: 'set',
+        key: `${keyPrefix}${n}`,
+        value: String(n),
+      }));
+      client.send(...sets, { op: 'list', prefix: keyPrefix });
       client.end();
       const replies = (await client.readUntilClosed()).map(line => JSON.parse(line));
       expect(replies).to.have.length(201);
@@ -149,9 +153,9 @@ export function lines({ connect, uniquePrefix }: Subject): void {
       const [pong = '', ...lines] = await client.readUntilClosed();
       expect(pong).to.include('"pong":true');
       const { ops } = JSON.parse(lines.pop() ?? '');
-      const examples = lines.filter((_, at) => at % 2 === 0).map(line => JSON.parse(line).op);
+      const examples = lines.filter((_, index) => index % 2 === 0).map(line => JSON.parse(line).op);
       expect(examples).to.deep.equal(Object.keys(ops));
-      for (const [at, line] of lines.entries()) if (at % 2 === 1) expect(line).to.match(/^ {4}\w/);
+      for (const [index, line] of lines.entries()) if (index % 2 === 1) expect(line).to.match(/^ {4}\w/);
     });
 
     it('an invalid line gets an error with the id null, and the connection stays open', async () => {

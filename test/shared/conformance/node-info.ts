@@ -127,8 +127,8 @@ export function nodeInfo({ connect, address }: Subject): void {
         const before = await client.request('status');
         const other = await connect();
         await other.request('ping');
-        const during = await client.request('status');
-        return during.connections === before.connections + 1;
+        const statusDuring = await client.request('status');
+        return statusDuring.connections === before.connections + 1;
       });
     });
 

@@ -92,20 +92,20 @@ export function ranges({ connect, uniquePrefix, exceptions }: Subject): void {
     it('set can keep the value of a key that exists', async () => {
       const client = await connect();
       const key = `${uniquePrefix()}a`;
-      const keep = { op: 'set', key, value: '', keep: 'value' };
-      expect(expectRejection(await client.request(keep), 'KEY_NOT_FOUND')).to.include({ key });
+      const keepValue = { op: 'set', key, value: '', keep: 'value' };
+      expect(expectRejection(await client.request(keepValue), 'KEY_NOT_FOUND')).to.include({ key });
       const mod = await setAll(client, [key]);
-      expect(await client.request(keep)).to.deep.equal({ ok: true, rev: mod + 1, mod: mod + 1 });
+      expect(await client.request(keepValue)).to.deep.equal({ ok: true, rev: mod + 1, mod: mod + 1 });
       expect(await client.request({ op: 'get', key })).to.include({ value: 'v', version: 2 });
-      expectRejection(await client.request({ ...keep, value: 'new' }), 'BAD_REQUEST');
-      expectRejection(await client.request({ ...keep, keep: 'nothing' }), 'BAD_REQUEST');
+      expectRejection(await client.request({ ...keepValue, value: 'new' }), 'BAD_REQUEST');
+      expectRejection(await client.request({ ...keepValue, keep: 'nothing' }), 'BAD_REQUEST');
     });
 
     it('a transaction compares keys, and whole ranges of them', async () => {
       const client = await connect();
       const keyPrefix = uniquePrefix();
       const mod = await setAll(client, [`${keyPrefix}a`, `${keyPrefix}b`]);
-      const all = { key: keyPrefix, to: `${keyPrefix}~` };
+      const wholeRange = { key: keyPrefix, to: `${keyPrefix}~` };
       for (const [condition, holds] of [
         [{ key: `${keyPrefix}a`, is: '<', mod }, true],
         [{ key: `${keyPrefix}b`, is: '<', mod }, false],
@@ -114,17 +114,17 @@ export function ranges({ connect, uniquePrefix, exceptions }: Subject): void {
         [{ key: `${keyPrefix}b`, lease: 0 }, true],
         [{ key: `${keyPrefix}none`, is: '!=', value: 'w' }, false],
         [{ key: `${keyPrefix}none`, is: '<', mod: 1 }, true],
-        [{ ...all, is: '>', mod: mod - 2 }, true],
-        [{ ...all, is: '>', mod: mod - 1 }, false],
-        [{ ...all, value: 'v' }, true],
+        [{ ...wholeRange, is: '>', mod: mod - 2 }, true],
+        [{ ...wholeRange, is: '>', mod: mod - 1 }, false],
+        [{ ...wholeRange, value: 'v' }, true],
         [{ key: `${keyPrefix}x`, to: `${keyPrefix}y`, version: 0 }, true],
         [{ key: `${keyPrefix}x`, to: `${keyPrefix}y`, is: '!=', value: 'v' }, false],
       ] as const) {
         const reply = await client.request(txn([], { if: condition }));
         expect(reply.succeeded, JSON.stringify(condition)).to.equal(holds);
       }
-      const one = { op: 'set', key: `${keyPrefix}a`, value: '', if: { ...all, mod: 0 } };
-      expect(expectRejection(await client.request(one), 'BAD_REQUEST').message).to.contain('"to"');
+      const guardedSet = { op: 'set', key: `${keyPrefix}a`, value: '', if: { ...wholeRange, mod: 0 } };
+      expect(expectRejection(await client.request(guardedSet), 'BAD_REQUEST').message).to.contain('"to"');
     });
 
     it('the conditions of an nested transaction are checked before the first write', async () => {

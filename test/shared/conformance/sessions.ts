@@ -24,8 +24,8 @@ export function sessions({ connect, uniquePrefix }: Subject): void {
       const first = await client.request(write);
       expect(first).to.include({ ok: true, prev: null });
       expect(await client.request({ ...write, id: 'again' })).to.deep.equal({ ...first, id: 'again' });
-      const [one, other] = [await connect(), await connect()];
-      expect(await one.request({ ...write, timeout: 2_000 })).to.deep.equal(first);
+      const [firstClient, other] = [await connect(), await connect()];
+      expect(await firstClient.request({ ...write, timeout: 2_000 })).to.deep.equal(first);
       expect(await other.request({ seq: 1, session, prev: true, value: 'v', key, op: 'set' })).to.deep.equal(
         first,
       );
@@ -85,7 +85,7 @@ export function sessions({ connect, uniquePrefix }: Subject): void {
       const { lease } = await client.request({ op: 'grant', ttl });
       for (let remaining = [lease]; remaining.length > 0; await sleep(20)) {
         const { leases } = await client.request({ op: 'leases', from: lease });
-        remaining = leases.filter((one: { lease: number }) => one.lease === lease);
+        remaining = leases.filter((status: { lease: number }) => status.lease === lease);
       }
       expectRejection(await client.request(write), 'SESSION_EXPIRED');
       expect((await client.request({ op: 'get', key })).version).to.equal(1);

@@ -64,34 +64,34 @@ export function strings({ connect, uniquePrefix }: Subject): void {
 
     it('composed and decomposed characters differ, and so do upper and lower case', async () => {
       const client = await connect();
-      const at = uniquePrefix();
-      const keys = ['\u00e9', 'e\u0301', 'E', 'e'].map(key => at + key);
+      const keyPrefix = uniquePrefix();
+      const keys = ['\u00e9', 'e\u0301', 'E', 'e'].map(key => keyPrefix + key);
       for (const key of keys) await client.request({ op: 'set', key, value: key });
       for (const key of keys) expect((await client.request({ op: 'get', key })).value).to.equal(key);
     });
 
     it('a lone surrogate is rejected in every field', async () => {
       const client = await connect();
-      const at = uniquePrefix();
-      for (const lone of ['\ud800', 'a\udc00', '\udc00\ud800', '\ud83dx']) {
+      const keyPrefix = uniquePrefix();
+      for (const loneSurrogate of ['\ud800', 'a\udc00', '\udc00\ud800', '\ud83dx']) {
         for (const request of [
-          { op: 'set', key: at + lone, value: '' },
-          { op: 'set', key: at, value: lone },
-          { op: 'get', key: at + lone },
-          { op: 'list', prefix: at + lone },
-          { op: 'list', after: at + lone },
-          { op: 'remove', key: at + lone },
-          { op: 'remove', prefix: at + lone },
-          { op: 'set', key: at, value: '', if: { value: lone } },
-          { op: 'set', key: at, value: '', if: { key: at + lone, absent: true } },
+          { op: 'set', key: keyPrefix + loneSurrogate, value: '' },
+          { op: 'set', key: keyPrefix, value: loneSurrogate },
+          { op: 'get', key: keyPrefix + loneSurrogate },
+          { op: 'list', prefix: keyPrefix + loneSurrogate },
+          { op: 'list', after: keyPrefix + loneSurrogate },
+          { op: 'remove', key: keyPrefix + loneSurrogate },
+          { op: 'remove', prefix: keyPrefix + loneSurrogate },
+          { op: 'set', key: keyPrefix, value: '', if: { value: loneSurrogate } },
+          { op: 'set', key: keyPrefix, value: '', if: { key: keyPrefix + loneSurrogate, absent: true } },
         ]) {
           expectRejection(await client.request(request), 'BAD_REQUEST');
         }
-        const reply = await client.request({ op: 'ping', id: lone });
+        const reply = await client.request({ op: 'ping', id: loneSurrogate });
         expectRejection(reply, 'BAD_REQUEST');
         expect(reply.id).to.equal(null);
       }
-      expect((await client.request({ op: 'list', prefix: at })).keys).to.deep.equal([]);
+      expect((await client.request({ op: 'list', prefix: keyPrefix })).keys).to.deep.equal([]);
     });
 
     it('an empty key is rejected', async () => {
@@ -111,8 +111,8 @@ export function strings({ connect, uniquePrefix }: Subject): void {
       const key = `${uniquePrefix()}cut`;
       const value = 'é€\u{1f600}\uffff';
       const bytes = Buffer.from(`${JSON.stringify({ op: 'set', key, value })}\n`);
-      for (let at = 0; at < bytes.length; at += 1) {
-        client.sendBytes(bytes.subarray(at, at + 1));
+      for (let index = 0; index < bytes.length; index += 1) {
+        client.sendBytes(bytes.subarray(index, index + 1));
         await new Promise(resolve => setImmediate(resolve)); // a packet of its own for each byte
       }
       expect((await client.readReply()).ok).to.equal(true);

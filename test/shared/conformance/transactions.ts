@@ -48,13 +48,13 @@ export function transactions({ connect, uniquePrefix }: Subject): void {
           { key: `${keyPrefix}b`, exists: true },
         ],
       };
-      const never = [{ op: 'set', key: `${keyPrefix}never`, value: '' }];
+      const unreachedOps = [{ op: 'set', key: `${keyPrefix}never`, value: '' }];
       const reply = await client.request(
-        txn(never, { ...conditions, else: [{ op: 'get', key: `${keyPrefix}never` }] }),
+        txn(unreachedOps, { ...conditions, else: [{ op: 'get', key: `${keyPrefix}never` }] }),
       );
       expect(reply).to.include({ ok: true, rev: mod, succeeded: false });
       expect(reply.results[0]).to.include({ value: null });
-      expect(await client.request(txn(never, conditions))).to.deep.equal({
+      expect(await client.request(txn(unreachedOps, conditions))).to.deep.equal({
         ...{ ok: true, rev: mod, succeeded: false, results: [] },
       });
     });

@@ -72,10 +72,10 @@ export function watches({ connect, uniquePrefix, exceptions }: Subject): void {
       const [first, second, third] = (await readPushesUntil(client, create + 4)).map(
         ({ events }) => events[0],
       );
-      const one = { value: 'one', create, mod: create, version: 1 };
-      const two = { value: 'two', create, mod: create + 2, version: 2 };
-      expect(first).to.deep.equal({ type: 'set', key, ...two, prev: one });
-      expect(second).to.deep.equal({ type: 'remove', key, prev: two });
+      const firstEntry = { value: 'one', create, mod: create, version: 1 };
+      const secondEntry = { value: 'two', create, mod: create + 2, version: 2 };
+      expect(first).to.deep.equal({ type: 'set', key, ...secondEntry, prev: firstEntry });
+      expect(second).to.deep.equal({ type: 'remove', key, prev: secondEntry });
       expect(third).to.include({ value: 'three', version: 1, prev: null });
     });
 
@@ -94,8 +94,8 @@ export function watches({ connect, uniquePrefix, exceptions }: Subject): void {
         expect(revs).to.deep.equal(Array.from({ length: last + 1 - from }, (_, n) => from + n));
       }
       await client.request({ op: 'watch', prefix: keyPrefix, from: last });
-      const more = await setAll(writer, [`${keyPrefix}more`]);
-      expect((await readPushesUntil(client, more)).map(({ rev }) => rev)).to.deep.equal([last, more]);
+      const lastRev = await setAll(writer, [`${keyPrefix}more`]);
+      expect((await readPushesUntil(client, lastRev)).map(({ rev }) => rev)).to.deep.equal([last, lastRev]);
     });
 
     it('a transaction is one push, with one event for each key', async () => {
@@ -160,8 +160,8 @@ export function watches({ connect, uniquePrefix, exceptions }: Subject): void {
       await setAll(writer, [`${keyPrefix}a`]);
       const pushes = await client.readReplies(2);
       expect(pushes.map(({ watch }) => watch)).to.have.members([1, 2]);
-      const ended = await client.request({ op: 'unwatch', watch: 1 });
-      expect(ended).to.deep.equal({ ok: true, rev: ended.rev });
+      const unwatched = await client.request({ op: 'unwatch', watch: 1 });
+      expect(unwatched).to.deep.equal({ ok: true, rev: unwatched.rev });
       await setAll(writer, [`${keyPrefix}b`, `${keyPrefix}a`]);
       expect((await client.readReply()).watch).to.equal(2);
       expectRejection(await client.request({ op: 'unwatch', watch: 1 }), 'BAD_REQUEST');

@@ -31,11 +31,11 @@ export function byteLevelTests({ node, connect }: Target): void {
         client.sendBytes(Buffer.from(invalidBytes));
         client.sendBytes(tail);
         client.end();
-        const [first, second, ...more] = (await client.readUntilClosed()).map(line => JSON.parse(line));
+        const [first, second, ...rest] = (await client.readUntilClosed()).map(line => JSON.parse(line));
         expect(first).to.include({ id: 1, ok: true });
         expect(second).to.deep.include({ id: null, ok: false });
         expect(second.error).to.include({ code: 'BAD_ENCODING', definite: true, retry: false });
-        expect(more).to.deep.equal([]);
+        expect(rest).to.deep.equal([]);
       }
       const { keys } = await (await connect()).request({ op: 'list' });
       expect(keys).to.not.include('/behind');
@@ -66,8 +66,8 @@ export function byteLevelTests({ node, connect }: Target): void {
 
   it('an HTTP request after valid lines closes the connection after their replies', async () => {
     const client = await connect();
-    const good = ['{"op":"set","key":"/good","value":"1","id":1}', '{"op":"ping"}'];
-    client.sendBytes([...good, 'POST / HTTP/1.1', REMOVE_ALL, ''].join('\n'));
+    const validLines = ['{"op":"set","key":"/good","value":"1","id":1}', '{"op":"ping"}'];
+    client.sendBytes([...validLines, 'POST / HTTP/1.1', REMOVE_ALL, ''].join('\n'));
     const replies = (await client.readUntilClosed()).map(line => JSON.parse(line));
     expect(replies.map(({ ok }) => ok)).to.deep.equal([true, true]);
     expect((await (await connect()).request({ op: 'get', key: '/good' })).value).to.equal('1');

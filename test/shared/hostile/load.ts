@@ -82,17 +82,17 @@ export function loadTests({ node, connect }: Target): void {
 
   it('a client that sends requests without a pause does not delay others', async () => {
     const bystander = await connect();
-    const greedy = await connect();
-    greedy.socket.resume();
-    greedy.socket.removeAllListeners('data');
+    const nonReader = await connect();
+    nonReader.socket.resume();
+    nonReader.socket.removeAllListeners('data');
     const sets = '{"op":"set","key":"/greedy","value":"x"}\n'.repeat(2_000);
     const feed = () => {
-      while (greedy.socket.write(sets));
+      while (nonReader.socket.write(sets));
     };
-    greedy.socket.on('drain', feed);
+    nonReader.socket.on('drain', feed);
     feed();
     for (let round = 0; round < 50; round += 1) expect((await bystander.request('ping')).pong).to.equal(true);
-    greedy.reset();
+    nonReader.reset();
   });
 }
 
