@@ -15,7 +15,7 @@ import { closeAfterEach } from './recipes/closing.ts';
 describe('a host name with several addresses', function () {
   this.timeout(30_000);
   const closing = closeAfterEach();
-  const [FIRST, SECOND, THIRD] = ['127.0.0.2', '127.0.0.3', '127.0.0.4'] as const;
+  const [FIRST_HOST, SECOND, THIRD_HOST] = ['127.0.0.2', '127.0.0.3', '127.0.0.4'] as const;
   let port: number;
 
   beforeEach(async () => {
@@ -24,7 +24,7 @@ describe('a host name with several addresses', function () {
 
   /** A node of stage 1 at an address of its own, at the same port as all others. */
   const nodeAt = async (host: string) => closing(await startNode(1, { listen: { host, port } }));
-  const named = (hosts: () => readonly string[], options = {}) =>
+  const connectByName = (hosts: () => readonly string[], options = {}) =>
     closing(connect(`nodes.test:${port}`, { lookup: async () => hosts(), ...options }));
 
   it('the client tries the next address if one refuses connections or does not respond', async () => {
@@ -37,31 +37,33 @@ describe('a host name with several addresses', function () {
       },
     });
     await once(mute, 'listening');
-    await nodeAt(THIRD);
-    const user = named(() => [FIRST, SECOND, THIRD], { failFast: true });
-    expect(await user.set('/a', '1')).to.include({ rev: 1 });
-    expect(user.address).to.equal(`${THIRD}:${port}`);
+    await nodeAt(THIRD_HOST);
+    const client = connectByName(() => [FIRST_HOST, SECOND, THIRD_HOST], { failFast: true });
+    expect(await client.set('/a', '1')).to.include({ rev: 1 });
+    expect(client.address).to.equal(`${THIRD_HOST}:${port}`);
   });
 
   it('the client tries the next address if one belongs to a node without a cluster', async () => {
     const data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     closing({ close: () => rmSync(data, { recursive: true }) });
-    closing(await startNode(8, { listen: { host: FIRST, port }, data }));
+    closing(await startNode(8, { listen: { host: FIRST_HOST, port }, data }));
     await nodeAt(SECOND);
-    const user = named(() => [FIRST, SECOND], { failFast: true });
-    expect((await user.get('/a')).value).to.equal(null);
+    const client = connectByName(() => [FIRST_HOST, SECOND], { failFast: true });
+    expect((await client.get('/a')).value).to.equal(null);
   });
 
   it('the name is resolved again for each round, and the error lists all its addresses', async () => {
-    let hosts: readonly string[] = [FIRST, SECOND];
-    const user = named(() => hosts);
-    const error = await failureOf<ClientError>(user.get('/a', { timeout: Math.ceil(200 * timeoutFactor()) }));
+    let hosts: readonly string[] = [FIRST_HOST, SECOND];
+    const client = connectByName(() => hosts);
+    const error = await failureOf<ClientError>(
+      client.get('/a', { timeout: Math.ceil(200 * timeoutFactor()) }),
+    );
     expect(error.message)
-      .to.include(`${FIRST}:${port} (nodes.test:${port}) refused the connection`)
+      .to.include(`${FIRST_HOST}:${port} (nodes.test:${port}) refused the connection`)
       .and.include(`${SECOND}:${port} (nodes.test:${port}) refused the connection`);
-    await nodeAt(THIRD);
-    const asked = user.get('/a');
-    hosts = [THIRD];
-    expect((await asked).value).to.equal(null);
+    await nodeAt(THIRD_HOST);
+    const pendingGet = client.get('/a');
+    hosts = [THIRD_HOST];
+    expect((await pendingGet).value).to.equal(null);
   });
 });

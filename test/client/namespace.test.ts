@@ -5,12 +5,12 @@ import type { ClientContext } from '../../client/recipes/context.ts';
 
 describe('a namespace', () => {
   it('a range never leaves the namespace, and keeps its order there', async () => {
-    const asked: Fields[] = [];
+    const requests: Fields[] = [];
     const request = async (_op: string, fields: Fields) => {
-      asked.push(fields);
+      requests.push(fields);
       return { ok: true, rev: 1, removed: 0 };
     };
-    const inside = new Namespace({ request } as unknown as ClientContext, '/app/');
+    const namespace = new Namespace({ request } as unknown as ClientContext, '/app/');
     for (const [key, to, from, end] of [
       ['a', 'c', '/app/a', '/app/c'],
       ['/a', '/c', '/app/a', '/app/c'],
@@ -18,8 +18,8 @@ describe('a namespace', () => {
       ['/a', '0', '/app/a', '/app0'],
       ['b', 'a', '/app/b', '/app/b'],
     ] as const) {
-      await inside.request('remove', { key, to });
-      expect(asked.pop(), `${key} to ${to}`).to.include({ key: from, to: end });
+      await namespace.request('remove', { key, to });
+      expect(requests.pop(), `${key} to ${to}`).to.include({ key: from, to: end });
     }
   });
 });

@@ -17,7 +17,7 @@ import {
 } from '../shared/scripted-server.ts';
 
 /** What a stream has emitted. */
-interface Emitted {
+interface RecordedStream {
   readonly stream: Stream;
   readonly replies: Success[];
   readonly pushes: Push[];
@@ -27,20 +27,23 @@ interface Emitted {
 describe('streams of pushes in the client', () => {
   const open: { close(): Promise<void> }[] = [];
 
-  function closing<T extends { close(): Promise<void> }>(what: T): T {
-    open.push(what);
-    return what;
+  function closing<T extends { close(): Promise<void> }>(resource: T): T {
+    open.push(resource);
+    return resource;
   }
 
   afterEach(async () => {
-    for (const one of open.splice(0).reverse()) await one.close();
+    for (const resource of open.splice(0).reverse()) await resource.close();
   });
 
   const server = async (
-    act: (request: ReceivedRequest, socket: Socket, nth: number) => void,
-  ): Promise<ScriptedServer> => closing(await startScriptedServer(act));
+    handler: (request: ReceivedRequest, socket: Socket, requestNumber: number) => void,
+  ): Promise<ScriptedServer> => closing(await startScriptedServer(handler));
   /** `options`: for a test of the checks, a shorter time between them. Others do not expect one among their requests. */
-  const exchange = (addresses: string | string[], options: { readonly checkEvery?: number } = {}): Exchange =>
+  const newExchange = (
+    addresses: string | string[],
+    options: { readonly checkEvery?: number } = {},
+  ): Exchange =>
     closing(
       new Exchange(parseAddresses(addresses), {
         dial: (address, owner) => new LineLink(address, owner),
@@ -51,11 +54,11 @@ describe('streams of pushes in the client', () => {
     );
   const push = (socket: Socket, body: object) => socket.write(`${JSON.stringify(body)}\n`);
 
-  function follow(user: Exchange): Emitted {
+  function follow(exchange: Exchange): RecordedStream {
     const emitted = { replies: [] as Success[], pushes: [] as Push[], ends: [] as ClientError[] };
-    const stream = user.open('watch', { prefix: '/a/' }, 5_000, {
-      onOpen: answer => emitted.replies.push(answer),
-      onPush: one => emitted.pushes.push(one),
+    const stream = exchange.open('watch', { prefix: '/a/' }, 5_000, {
+      onOpen: reply => emitted.replies.push(reply),
+      onPush: push => emitted.pushes.push(push),
       onEnd: error => emitted.ends.push(error),
     });
     return { stream, ...emitted };
@@ -64,23 +67,23 @@ describe('streams of pushes in the client', () => {
   const HELLO = { ok: true, rev: 1, leader: { id: 'n1', address: '127.0.0.1:1' } };
 
   it('a stream gets its reply first, and then only its own pushes', async () => {
-    const node = await server((request, socket, nth) => {
+    const node = await server((request, socket, requestNumber) => {
       const lines = [
-        { id: request.id, ok: true, rev: 4, watch: nth },
-        { watch: nth, rev: 5, events: [] },
+        { id: request.id, ok: true, rev: 4, watch: requestNumber },
+        { watch: requestNumber, rev: 5, events: [] },
         { watch: 99, rev: 5, events: [] },
-        { watch: nth, rev: 6, progress: true },
+        { watch: requestNumber, rev: 6, progress: true },
       ];
       socket.write(lines.map(line => `${JSON.stringify(line)}\n`).join(''));
     });
-    const user = exchange(node.address);
-    const both = [follow(user), follow(user)];
-    await eventually('all has come', () => both.every(({ pushes }) => pushes.length === 2));
-    for (const [at, { replies, pushes, ends }] of both.entries()) {
-      expect(replies[0]).to.include({ watch: at + 1, rev: 4 });
+    const exchange = newExchange(node.address);
+    const watches = [follow(exchange), follow(exchange)];
+    await eventually('all has come', () => watches.every(({ pushes }) => pushes.length === 2));
+    for (const [index, { replies, pushes, ends }] of watches.entries()) {
+      expect(replies[0]).to.include({ watch: index + 1, rev: 4 });
       expect(pushes.map(({ watch, rev }) => [watch, rev])).to.deep.equal([
-        [at + 1, 5],
-        [at + 1, 6],
+        [index + 1, 5],
+        [index + 1, 6],
       ]);
       expect(ends).to.deep.equal([]);
     }
@@ -92,7 +95,7 @@ describe('streams of pushes in the client', () => {
       push(socket, { watch: 1, closed: { code: 'SLOW_CONSUMER', message: 'too slow', resume: 5 } });
       push(socket, { watch: 1, rev: 6, events: [] });
     });
-    const { ends, pushes } = follow(exchange(node.address));
+    const { ends, pushes } = follow(newExchange(node.address));
     await eventually('it has ended', () => ends.length > 0);
     expect(ends).to.have.length(1);
     expect(ends[0]?.failure).to.include({ code: 'SLOW_CONSUMER', resume: 5 });
@@ -103,7 +106,7 @@ describe('streams of pushes in the client', () => {
     const node = await server((request, socket) =>
       reply(socket, request.id, rejection('COMPACTED', true, false, { compacted: 9 })),
     );
-    const { ends, replies } = follow(exchange(node.address));
+    const { ends, replies } = follow(newExchange(node.address));
     await eventually('it has ended', () => ends.length > 0);
     expect(ends[0]?.failure).to.include({ code: 'COMPACTED', compacted: 9 });
     expect(replies).to.deep.equal([]);
@@ -115,40 +118,40 @@ describe('streams of pushes in the client', () => {
       sockets.push(socket);
       reply(socket, request.id, { ok: true, rev: 4, watch: 1 });
     });
-    const user = exchange(node.address);
-    const cut = follow(user);
-    await eventually('it is open', () => cut.replies.length === 1);
+    const exchange = newExchange(node.address);
+    const interrupted = follow(exchange);
+    await eventually('it is open', () => interrupted.replies.length === 1);
     sockets[0]?.destroy();
-    await eventually('it has ended', () => cut.ends.length === 1);
-    expect(cut.ends[0]).to.include({ code: 'LEADER_LOST', retry: true });
-    const left = follow(user);
+    await eventually('it has ended', () => interrupted.ends.length === 1);
+    expect(interrupted.ends[0]).to.include({ code: 'LEADER_LOST', retry: true });
+    const left = follow(exchange);
     await eventually('it is open', () => left.replies.length === 1);
-    await user.close();
+    await exchange.close();
     expect(left.ends[0]).to.include({ code: 'SHUTTING_DOWN', retry: false });
-    const late = follow(user);
+    const late = follow(exchange);
     expect(late.ends[0]).to.include({ code: 'SHUTTING_DOWN' });
   });
 
   it('closing a stream ends its watch at the node, even if the reply is still pending', async () => {
-    const held: (() => void)[] = [];
+    const heldReplies: (() => void)[] = [];
     const node = await server((request, socket) => {
       if (request.op === 'watch') {
         const watch = node.received.length;
-        const answer = () => reply(socket, request.id, { ok: true, rev: 4, watch });
-        if (watch === 1) answer();
-        else held.push(answer);
+        const sendReply = () => reply(socket, request.id, { ok: true, rev: 4, watch });
+        if (watch === 1) sendReply();
+        else heldReplies.push(sendReply);
       }
     });
-    const user = exchange(node.address);
-    const first = follow(user);
+    const exchange = newExchange(node.address);
+    const first = follow(exchange);
     await eventually('it is open', () => first.replies.length === 1);
     first.stream.close();
     await node.waitForRequests(2);
     expect(node.received[1]).to.include({ op: 'unwatch', watch: 1 });
-    const second = follow(user);
+    const second = follow(exchange);
     await node.waitForRequests(3);
     second.stream.close();
-    for (const answer of held) answer();
+    for (const sendReply of heldReplies) sendReply();
     await node.waitForRequests(4);
     expect(node.received[3]).to.include({ op: 'unwatch', watch: 3 });
     expect([first.ends, second.ends, second.replies]).to.deep.equal([[], [], []]);
@@ -160,24 +163,24 @@ describe('streams of pushes in the client', () => {
       else reply(socket, request.id, { ok: true, rev: 4, watch: 1 });
     });
     const other = await server((request, socket) => reply(socket, request.id, { ...HELLO, watch: 1 }));
-    const user = exchange([lost.address, other.address], { checkEvery: 100 });
-    const { ends } = follow(user);
+    const exchange = newExchange([lost.address, other.address], { checkEvery: 100 });
+    const { ends } = follow(exchange);
     await eventually('it has ended', () => ends.length > 0);
     expect(ends[0]).to.include({ code: 'LEADER_LOST', retry: true });
-    expect(user.address).to.equal(other.address);
+    expect(exchange.address).to.equal(other.address);
     await eventually('the connection is closed', () => lost.sockets.size === 0);
   });
 
   it('a stream leaves a node that does not respond', async () => {
-    const hung = await server((request, socket) => {
+    const hangingServer = await server((request, socket) => {
       if (request.op === 'watch') reply(socket, request.id, { ok: true, rev: 4, watch: 1 });
     });
     const other = await server((request, socket) => reply(socket, request.id, HELLO));
-    const user = exchange([hung.address, other.address], { checkEvery: 100 });
-    const { ends } = follow(user);
+    const exchange = newExchange([hangingServer.address, other.address], { checkEvery: 100 });
+    const { ends } = follow(exchange);
     await eventually('it has ended', () => ends.length > 0);
     expect(ends[0]).to.include({ code: 'LEADER_LOST', retry: true });
-    expect(user.address).to.equal(other.address);
+    expect(exchange.address).to.equal(other.address);
   });
 
   it('an open stream does not delay other requests', async () => {
@@ -185,15 +188,15 @@ describe('streams of pushes in the client', () => {
       if (request.op === 'watch') reply(socket, request.id, { ok: true, rev: 4, watch: 1 });
       else reply(socket, request.id);
     });
-    const user = exchange(node.address);
-    const { ends } = follow(user);
-    const answer = await new Promise(resolve =>
-      user.submit(
+    const exchange = newExchange(node.address);
+    const { ends } = follow(exchange);
+    const response = await new Promise(resolve =>
+      exchange.submit(
         new Call({ op: 'get', fields: { key: '/k' }, timeout: 1_000 }, resolve, resolve),
         undefined,
       ),
     );
-    expect(answer).to.include({ ok: true });
+    expect(response).to.include({ ok: true });
     expect(ends).to.deep.equal([]);
   });
 });

@@ -57,9 +57,9 @@ describe('startStore: a store for application tests', function () {
   }
 
   it('a new store accepts writes at once, and several stores have separate data', async () => {
-    const both = await Promise.all([start(), start()]);
-    for (const [at, store] of both.entries()) await clientOf(store).set('/which', String(at));
-    const values = both.map(async store => (await clientOf(store).get('/which')).value);
+    const stores = await Promise.all([start(), start()]);
+    for (const [index, store] of stores.entries()) await clientOf(store).set('/which', String(index));
+    const values = stores.map(async store => (await clientOf(store).get('/which')).value);
     expect(await Promise.all(values)).to.deep.equal(['0', '1']);
   });
 
@@ -101,7 +101,7 @@ describe('startStore: a store for application tests', function () {
   });
 
   /** A process that starts a store and never closes it. */
-  async function forgetful(after: string) {
+  async function runWithoutStop(after: string) {
     const script = `import { startStore } from '${MODULE}'; console.log((await startStore()).address); ${after}`;
     const child = spawn(process.execPath, ['--input-type=module', '--eval', script], {
       cwd: ROOT,
@@ -113,22 +113,22 @@ describe('startStore: a store for application tests', function () {
     return { child, exit, address: line.toString().trim() };
   }
 
-  async function isGone(address: string): Promise<void> {
+  async function waitUntilClosed(address: string): Promise<void> {
     await eventually('its data is removed', () => readdirSync(directory).length === 0);
     expect(await failureOf(clientOf({ address }).ping())).to.include({ code: 'NODE_UNREACHABLE' });
   }
 
   long.it('a store that is never closed does not keep its process alive, and exits with it', async () => {
-    const { exit, address } = await forgetful('');
+    const { exit, address } = await runWithoutStop('');
     expect(await exit).to.deep.equal([0, null]);
-    await isGone(address);
+    await waitUntilClosed(address);
   });
 
   long.it('a store exits when the process that has started it is killed', async () => {
-    const { child, exit, address } = await forgetful('setInterval(() => {}, 1_000);');
+    const { child, exit, address } = await runWithoutStop('setInterval(() => {}, 1_000);');
     await clientOf({ address }).set('/a', '1');
     child.kill('SIGKILL');
     await exit;
-    await isGone(address);
+    await waitUntilClosed(address);
   });
 });

@@ -15,28 +15,28 @@ const HISTORY = 1_000;
 
 describe('caches and watches of a real cluster', function () {
   this.timeout(120_000).slow(30_000);
-  const real = TestCluster.forSuite({
+  const fixture = TestCluster.forSuite({
     ...SINGLE_NODE_IF_QUICK,
     flags: ['--history-revisions', String(HISTORY)],
   });
 
   it('a cache has the current keys, and follows every change', async () => {
-    const user = real.client();
-    await user.set('/c/a', '1');
-    await user.set('/c/b', '2');
-    const cache = real.client().cached('/c/');
+    const client = fixture.client();
+    await client.set('/c/a', '1');
+    await client.set('/c/b', '2');
+    const cache = fixture.client().cached('/c/');
     expect(cache.get('/c/a'), 'not yet').to.equal(undefined);
     await cache.ready;
-    expect(cache.entries()).to.deep.equal(await collect(user.list('/c/', { values: true })));
-    const heard: (readonly CacheChange[])[] = [];
-    const stop = cache.onChange(changes => heard.push(changes));
-    await user.set('/c/a', '10');
-    await user.transaction(tx => {
+    expect(cache.entries()).to.deep.equal(await collect(client.list('/c/', { values: true })));
+    const received: (readonly CacheChange[])[] = [];
+    const stop = cache.onChange(changes => received.push(changes));
+    await client.set('/c/a', '10');
+    await client.transaction(tx => {
       tx.remove('/c/b');
       tx.set('/c/0', 'new');
     });
-    await user.set('/elsewhere', '1');
-    const { rev } = await user.txn({
+    await client.set('/elsewhere', '1');
+    const { rev } = await client.txn({
       // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
       then: [
         { op: 'set', key: '/c/moment', value: '1' },
@@ -44,19 +44,19 @@ describe('caches and watches of a real cluster', function () {
       ],
     });
     await eventually('it has heard', () => cache.rev === rev);
-    expect(heard, 'what came and went changed nothing').to.have.length(2);
-    expect(heard[0]?.map(({ key, before, entry }) => [key, before?.value, entry?.value])).to.deep.equal([
+    expect(received, 'what came and went changed nothing').to.have.length(2);
+    expect(received[0]?.map(({ key, before, entry }) => [key, before?.value, entry?.value])).to.deep.equal([
       ['/c/a', '1', '10'],
     ]);
-    expect(heard[1], 'one revision, all at once').to.have.length(2);
-    expect(cache.entries()).to.deep.equal(await collect(user.list('/c/', { values: true })));
+    expect(received[1], 'one revision, all at once').to.have.length(2);
+    expect(cache.entries()).to.deep.equal(await collect(client.list('/c/', { values: true })));
     expect(cache.size).to.equal(2);
     expect(cache.get('/c/b')).to.equal(undefined);
     stop();
     cache.close();
-    await user.set('/c/a', '11');
+    await client.set('/c/a', '11');
     expect(cache.get('/c/a'), 'what was there when it was closed').to.equal('10');
-    const late = real.client().cached('/c/');
+    const late = fixture.client().cached('/c/');
     late.close();
     expect(await failureOf<ClientError>(late.ready)).to.include({ code: 'SHUTTING_DOWN' });
   });
@@ -64,56 +64,56 @@ describe('caches and watches of a real cluster', function () {
   long.it(
     'a watch gets every revision once and in order, although all nodes are killed and restarted',
     async () => {
-      const user = real.client();
-      const { rev } = await user.set('/every/0', '0');
-      const heard: WatchUpdate[] = [];
+      const client = fixture.client();
+      const { rev } = await client.set('/every/0', '0');
+      const updates: WatchUpdate[] = [];
       const abort = new AbortController();
-      const watching = (async () => {
-        for await (const update of real.client().watch('/every/', { from: rev, signal: abort.signal })) {
-          heard.push(update);
+      const watchLoop = (async () => {
+        for await (const update of fixture.client().watch('/every/', { from: rev, signal: abort.signal })) {
+          updates.push(update);
         }
       })();
       const written: number[] = [rev];
       const write = async (times: number) => {
         const replies = await Promise.all(
-          Array.from({ length: times }, (_, n) => user.txn(both(n), { timeout: 60_000 })),
+          Array.from({ length: times }, (_, n) => client.txn(twoKeyTxn(n), { timeout: 60_000 })),
         );
         for (const reply of replies) written.push(reply.rev);
       };
       await write(50);
-      await Promise.all(real.cluster.nodes.map(node => node.kill()));
-      await Promise.all(real.cluster.nodes.map(node => node.start()));
+      await Promise.all(fixture.cluster.nodes.map(node => node.kill()));
+      await Promise.all(fixture.cluster.nodes.map(node => node.start()));
       await write(50);
-      await eventually('all has been heard', () => heard.length === written.length);
-      expect(heard.map(update => update.rev)).to.deep.equal(written.sort((a, b) => a - b));
-      for (const update of heard.slice(1)) {
+      await eventually('all has been heard', () => updates.length === written.length);
+      expect(updates.map(update => update.rev)).to.deep.equal(written.sort((a, b) => a - b));
+      for (const update of updates.slice(1)) {
         expect(update.type === 'events' && update.events.length, 'both keys of each').to.equal(2);
       }
       abort.abort();
-      expect(await failureOf<ClientError>(watching)).to.include({ name: 'AbortError' });
+      expect(await failureOf<ClientError>(watchLoop)).to.include({ name: 'AbortError' });
     },
   );
 
   /** Makes more revisions than the nodes keep. */
-  const compactThePast = (user: Client) =>
+  const compactHistory = (client: Client) =>
     Promise.all(
       Array.from({ length: HISTORY + 100 }, (_, n) =>
-        user.set(`/filler/${n % 100}`, '', { timeout: 60_000 }),
+        client.set(`/filler/${n % 100}`, '', { timeout: 60_000 }),
       ),
     );
 
   it('a watch whose revision was compacted resets to the current keys', async () => {
-    const user = real.client();
-    await user.remove({ prefix: '/past/' });
-    const { rev } = await user.set('/past/kept', 'yes');
-    await user.set('/past/gone', 'soon');
-    await compactThePast(user);
-    await user.remove('/past/gone');
-    const updates = user.watch('/past/', { from: rev });
+    const client = fixture.client();
+    await client.remove({ prefix: '/past/' });
+    const { rev } = await client.set('/past/kept', 'yes');
+    await client.set('/past/gone', 'soon');
+    await compactHistory(client);
+    await client.remove('/past/gone');
+    const updates = client.watch('/past/', { from: rev });
     const first = (await updates.next()).value as WatchUpdate;
     expect(first).to.include({ type: 'reset' });
     expect(first.type === 'reset' && first.entries.map(({ key }) => key)).to.deep.equal(['/past/kept']);
-    await user.set('/past/new', '1');
+    await client.set('/past/new', '1');
     const second = (await updates.next()).value as WatchUpdate;
     expect(second.type === 'events' && second.events.map(({ key }) => key)).to.deep.equal(['/past/new']);
     await updates.return();
@@ -122,37 +122,38 @@ describe('caches and watches of a real cluster', function () {
   long.it(
     'a watch of a process that was paused resumes by itself after its node has closed it as too slow',
     async () => {
-      const user = real.client();
-      const [id = ''] = real.cluster.ids;
-      const node = real.client([id]);
-      const { rev } = await user.set('/slow/begin', '');
-      const args = [READER, real.cluster.node(id).address, '/slow/', String(rev)];
+      const client = fixture.client();
+      const [id = ''] = fixture.cluster.ids;
+      const node = fixture.client([id]);
+      const { rev } = await client.set('/slow/begin', '');
+      const args = [READER, fixture.cluster.node(id).address, '/slow/', String(rev)];
       const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'inherit'], timeout: 90_000 });
       try {
-        const heard: { readonly type: string; readonly rev: number; readonly keys: readonly string[] }[] = [];
-        child.stdout.pipe(split2()).on('data', (line: string) => heard.push(JSON.parse(line)));
-        await eventually('it reads', () => heard.length === 1);
+        const received: { readonly type: string; readonly rev: number; readonly keys: readonly string[] }[] =
+          [];
+        child.stdout.pipe(split2()).on('data', (line: string) => received.push(JSON.parse(line)));
+        await eventually('it reads', () => received.length === 1);
         const written = [rev];
-        const pauseReader = async (meanwhile?: () => Promise<unknown>) => {
+        const pauseReader = async (whilePaused?: () => Promise<unknown>) => {
           child.kill('SIGSTOP');
           while ((await node.status()).watches > 0) {
-            written.push((await user.set('/slow/large', 'x'.repeat(500_000))).rev);
+            written.push((await client.set('/slow/large', 'x'.repeat(500_000))).rev);
           }
-          await meanwhile?.();
+          await whilePaused?.();
           child.kill('SIGCONT');
         };
         await pauseReader();
-        await eventually('it has caught up', () => heard.at(-1)?.rev === written.at(-1));
-        expect(heard.map(update => update.rev)).to.deep.equal(written);
+        await eventually('it has caught up', () => received.at(-1)?.rev === written.at(-1));
+        expect(received.map(update => update.rev)).to.deep.equal(written);
 
-        await pauseReader(() => compactThePast(user));
-        await eventually('it has begun anew', () => heard.at(-1)?.type === 'reset');
-        expect(heard.at(-1)?.keys).to.deep.equal(['/slow/begin', '/slow/large']);
-        const before = heard.slice(0, -1).map(update => update.rev);
+        await pauseReader(() => compactHistory(client));
+        await eventually('it has begun anew', () => received.at(-1)?.type === 'reset');
+        expect(received.at(-1)?.keys).to.deep.equal(['/slow/begin', '/slow/large']);
+        const before = received.slice(0, -1).map(update => update.rev);
         expect(before, 'what it had been sent by then').to.deep.equal(written.slice(0, before.length));
-        const last = await user.set('/slow/last', '');
-        await eventually('it goes on', () => heard.at(-1)?.rev === last.rev);
-        expect(heard.filter(({ type }) => type === 'reset')).to.have.length(1);
+        const last = await client.set('/slow/last', '');
+        await eventually('it goes on', () => received.at(-1)?.rev === last.rev);
+        expect(received.filter(({ type }) => type === 'reset')).to.have.length(1);
       } finally {
         child.kill('SIGKILL');
       }
@@ -161,5 +162,5 @@ describe('caches and watches of a real cluster', function () {
 
   const set = (key: string) => ({ op: 'set', key, value: '1' }) as const;
   // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-  const both = (n: number) => ({ then: [set(`/every/${n}`), set('/every/both')] });
+  const twoKeyTxn = (n: number) => ({ then: [set(`/every/${n}`), set('/every/both')] });
 });

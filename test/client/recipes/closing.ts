@@ -1,11 +1,11 @@
 /** Closes resources after each test, in reverse order. */
-export function closeAfterEach(): <T extends { close(): Promise<void> | void }>(what: T) => T {
+export function closeAfterEach(): <T extends { close(): Promise<void> | void }>(resource: T) => T {
   const open: { close(): Promise<void> | void }[] = [];
   afterEach(async () => {
-    for (const one of open.splice(0).reverse()) await one.close();
+    for (const resource of open.splice(0).reverse()) await resource.close();
   });
-  return what => {
-    open.push(what);
-    return what;
+  return resource => {
+    open.push(resource);
+    return resource;
   };
 }

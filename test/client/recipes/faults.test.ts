@@ -11,7 +11,7 @@ const FAULTS = {
 } as const;
 
 /** Over gRPC, the faults that affect connections are enough. */
-const STRIKES: Readonly<Record<TransportName, readonly (keyof typeof FAULTS)[]>> = {
+const FAULTS_BY_TRANSPORT: Readonly<Record<TransportName, readonly (keyof typeof FAULTS)[]>> = {
   lines: ['is killed', 'is cut off', 'stands still'],
   grpc: ['is killed', 'is cut off'],
 };
@@ -24,24 +24,24 @@ for (const transport of TRANSPORTS)
     this.timeout(120_000).slow(20_000);
     // The timing is not scaled with the machine's load, so that a failover stays well within the TTL.
     const flags = ['--heartbeat', '100', '--election-timeout', '500'];
-    const real = TestCluster.withoutReset({ transport, flags });
+    const fixture = TestCluster.withoutReset({ transport, flags });
 
-    for (const fault of STRIKES[transport])
+    for (const fault of FAULTS_BY_TRANSPORT[transport])
       describe(`when the leader ${fault}`, () => {
         const expected = new Map<string, () => Promise<void>>();
 
         // All recipes run at once, so that one fault tests them all.
         before(async () => {
-          const [leader = '', ...others] = await real.idsFromLeader();
-          await real.client().remove({ prefix: '/trial/' });
-          const strike = new AbortController();
+          const [leader = '', ...others] = await fixture.idsFromLeader();
+          await fixture.client().remove({ prefix: '/trial/' });
+          const faultController = new AbortController();
           let victim: string | undefined;
           let outlasted: Promise<void> | undefined;
           const setting = {
             victim: () => victim,
-            near: () => real.client([leader, ...others], { timeout: TIMEOUT }),
-            far: () => real.client([...others, leader], { timeout: TIMEOUT }),
-            struck: strike.signal,
+            near: () => fixture.client([leader, ...others], { timeout: TIMEOUT }),
+            far: () => fixture.client([...others, leader], { timeout: TIMEOUT }),
+            struck: faultController.signal,
             outlasted: async () => outlasted,
           };
           const started = Object.entries(TRIALS).map(async ([title, testCase]) => {
@@ -49,14 +49,14 @@ for (const transport of TRANSPORTS)
           });
           await Promise.all(started);
           // On a busy machine another node may lead by now.
-          [victim = leader] = await real.idsFromLeader();
-          await FAULTS[fault](real.cluster, victim);
+          [victim = leader] = await fixture.idsFromLeader();
+          await FAULTS[fault](fixture.cluster, victim);
           outlasted = new Promise(resolve => setTimeout(resolve, (TTL + 0.5) * 1_000));
-          strike.abort();
+          faultController.abort();
         });
 
         for (const title of Object.keys(TRIALS)) it(title, () => expected.get(title)?.());
 
-        after(() => real.reset());
+        after(() => fixture.reset());
       });
   });

@@ -8,43 +8,43 @@ import { SINGLE_NODE_IF_QUICK, TestCluster } from '../../shared/test-cluster.ts'
 
 describe('leases in the client', function () {
   this.timeout(90_000).slow(20_000);
-  const real = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
+  const fixture = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
 
   it('a lease can be granted, renewed, listed and revoked, and its keys are removed with it', async () => {
-    const user = real.client();
-    const { lease, ttl } = await user.grant(60);
+    const client = fixture.client();
+    const { lease, ttl } = await client.grant(60);
     expect(ttl).to.equal(60);
-    await user.set('/l/a', '1', { lease });
-    expect(await user.get('/l/a')).to.include({ lease });
-    expect(await user.renew(lease)).to.include({ lease, ttl: 60 });
-    const mine = (await collect<LeaseStatus>(user.leases())).find(one => one.lease === lease);
-    expect(mine).to.include({ ttl: 60, keys: 1 });
-    await user.revoke(lease);
-    expect((await user.get('/l/a')).value).to.equal(null);
-    expect(await failureOf<ClientError>(user.renew(lease))).to.include({ code: 'LEASE_NOT_FOUND' });
+    await client.set('/l/a', '1', { lease });
+    expect(await client.get('/l/a')).to.include({ lease });
+    expect(await client.renew(lease)).to.include({ lease, ttl: 60 });
+    const ownLease = (await collect<LeaseStatus>(client.leases())).find(status => status.lease === lease);
+    expect(ownLease).to.include({ ttl: 60, keys: 1 });
+    await client.revoke(lease);
+    expect((await client.get('/l/a')).value).to.equal(null);
+    expect(await failureOf<ClientError>(client.renew(lease))).to.include({ code: 'LEASE_NOT_FOUND' });
   });
 
   it('leases() returns the leases of all pages', async () => {
-    const user = real.client();
-    const granted = await Promise.all(Array.from({ length: 1_100 }, () => user.grant(60)));
-    const found = new Set((await collect<LeaseStatus>(user.leases())).map(({ lease }) => lease));
+    const client = fixture.client();
+    const granted = await Promise.all(Array.from({ length: 1_100 }, () => client.grant(60)));
+    const found = new Set((await collect<LeaseStatus>(client.leases())).map(({ lease }) => lease));
     expect(granted.every(({ lease }) => found.has(lease))).to.equal(true);
-    await Promise.all(granted.map(({ lease }) => user.revoke(lease)));
+    await Promise.all(granted.map(({ lease }) => client.revoke(lease)));
   });
 
   long.it('a lease that is not renewed expires, but not before its time', async () => {
-    const [owner, user] = [real.client(), real.client()];
+    const [owner, client] = [fixture.client(), fixture.client()];
     const startedAt = performance.now();
     const { lease } = await owner.grant(2);
     await owner.set('/l/left', '1', { lease });
-    await eventually('the key is gone', async () => (await user.get('/l/left')).value === null);
+    await eventually('the key is gone', async () => (await client.get('/l/left')).value === null);
     expect(performance.now() - startedAt).to.be.above(2_000);
   });
 
   long.it('a lease is renewed at another node if its own node answers the renewal with errors', async () => {
     const closing: { close(): Promise<void> }[] = [];
     try {
-      const useless = await startScriptedServer(({ op, id }, socket) =>
+      const rejectingServer = await startScriptedServer(({ op, id }, socket) =>
         reply(
           socket,
           id,
@@ -54,27 +54,27 @@ describe('leases in the client', function () {
       const other = await startScriptedServer(({ id }, socket) =>
         reply(socket, id, { ok: true, lease: 1, ttl: 3 }),
       );
-      closing.push(useless, other);
-      const user = connect([useless.address, other.address], { shuffle: false });
-      closing.unshift(user);
-      const lease = await user.lease(3);
+      closing.push(rejectingServer, other);
+      const client = connect([rejectingServer.address, other.address], { shuffle: false });
+      closing.unshift(client);
+      const lease = await client.lease(3);
       await other.waitForRequests(1);
       expect(other.received[0]).to.include({ op: 'renew', lease: 1 });
-      expect(useless.received.map(({ op }) => op)).to.deep.equal(['grant', 'renew']);
+      expect(rejectingServer.received.map(({ op }) => op)).to.deep.equal(['grant', 'renew']);
       expect(lease.isHeld).to.equal(true);
     } finally {
-      for (const one of closing) await one.close();
+      for (const resource of closing) await resource.close();
     }
   });
 
   long.it('a lease is reported as lost before it can expire if no node can be reached', async () => {
-    const user = real.client();
-    const lease = await user.lease(3);
+    const client = fixture.client();
+    const lease = await client.lease(3);
     const lost = new Promise<number>(resolve =>
       lease.lost.addEventListener('abort', () => resolve(performance.now())),
     );
     const paused = performance.now();
-    for (const node of real.cluster.nodes) node.pause();
+    for (const node of fixture.cluster.nodes) node.pause();
     expect((await lost) - paused, 'from the last renewal on, which was before').to.be.below(
       3_000 * slowdownFactor(),
     );
@@ -83,19 +83,19 @@ describe('leases in the client', function () {
   });
 
   it('a lease that another client has revoked is reported as lost', async () => {
-    const [owner, user] = [real.client(), real.client()];
+    const [owner, client] = [fixture.client(), fixture.client()];
     const lease = await owner.lease(2);
-    await user.revoke(lease.id);
+    await client.revoke(lease.id);
     await eventually('it is lost', () => lease.lost.aborted);
     expect(lease.isHeld).to.equal(false);
     await lease.revoke();
   });
 
   it('closing a client ends its leases', async () => {
-    const [owner, user] = [real.client(), real.client()];
+    const [owner, client] = [fixture.client(), fixture.client()];
     const lease = await owner.lease(60);
     await owner.set('/l/closed', '1', { lease: lease.id });
     await owner.close();
-    expect((await user.get('/l/closed')).value).to.equal(null);
+    expect((await client.get('/l/closed')).value).to.equal(null);
   });
 });

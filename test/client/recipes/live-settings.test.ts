@@ -19,10 +19,10 @@ function validator<Value>(check: (value: Value) => string | undefined): Validato
 
 describe('live settings in the client', function () {
   this.timeout(90_000).slow(20_000);
-  const real = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
+  const fixture = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
 
   it('a setting has the type of its default, and follows its key', async () => {
-    const client = real.client();
+    const client = fixture.client();
     const defaults = {
       pageSize: 20,
       isOpen: true,
@@ -59,7 +59,7 @@ describe('live settings in the client', function () {
   });
 
   it('a setting keeps its last valid value when its key becomes invalid, and reports the problem', async () => {
-    const client = real.client();
+    const client = fixture.client();
     const problems: SettingProblem[] = [];
     const settings = client.settings(
       '/checked',
@@ -90,13 +90,13 @@ describe('live settings in the client', function () {
   });
 
   it('a default of an unsupported type and a reserved name are rejected', () => {
-    const client = real.client();
+    const client = fixture.client();
     for (const defaults of [{ id: 1n }, { run: () => {} }, { $ready: 1 }])
       expect(() => client.settings('/wrong/', defaults)).to.throw(/^the setting "/);
   });
 
   it('an application cannot assign to a setting', async () => {
-    const settings = real.client().settings('/fixed/', { size: 1 }) as { size: number };
+    const settings = fixture.client().settings('/fixed/', { size: 1 }) as { size: number };
     const change = async () => {
       settings.size = 2;
     };

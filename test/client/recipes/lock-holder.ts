@@ -4,7 +4,7 @@ import split2 from 'split2';
 import { ClientError, connect } from '../../../client/client.ts';
 
 const [addresses = '', name = '', ttl = ''] = process.argv.slice(2);
-const print = (what: object) => process.stdout.write(`${JSON.stringify(what)}\n`);
+const print = (fields: object) => process.stdout.write(`${JSON.stringify(fields)}\n`);
 
 const client = connect(addresses);
 const lock = await client.lock(name, { ttl: Number(ttl) });

@@ -20,7 +20,7 @@ const HOLDER = fileURLToPath(new URL('lock-holder.js', import.meta.url));
 
 describe('locks and elections in the client', function () {
   this.timeout(90_000).slow(20_000);
-  const real = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
+  const fixture = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
   const children: ChildProcess[] = [];
 
   afterEach(() => {
@@ -29,93 +29,94 @@ describe('locks and elections in the client', function () {
 
   /** A process that competes for the lock, and its output so far. */
   function holder(name: string, ttl: number) {
-    const child = spawn(process.execPath, [HOLDER, real.cluster.addresses.join(','), name, String(ttl)], {
+    const child = spawn(process.execPath, [HOLDER, fixture.cluster.addresses.join(','), name, String(ttl)], {
       stdio: ['pipe', 'pipe', 'inherit'],
     });
     children.push(child);
-    const said: Record<string, unknown>[] = [];
-    child.stdout.pipe(split2()).on('data', (line: string) => said.push(JSON.parse(line)));
-    const hears = async (field: string): Promise<Record<string, unknown>> => {
-      await eventually(`the holder says "${field}"`, () => said.some(one => field in one));
-      return said.find(one => field in one) ?? {};
+    const messages: Record<string, unknown>[] = [];
+    child.stdout.pipe(split2()).on('data', (line: string) => messages.push(JSON.parse(line)));
+    const waitForField = async (field: string): Promise<Record<string, unknown>> => {
+      await eventually(`the holder says "${field}"`, () => messages.some(message => field in message));
+      return messages.find(message => field in message) ?? {};
     };
-    return { child, said, hears };
+    return { child, said: messages, hears: waitForField };
   }
 
-  const waiting = async (user: Client, name: string) => (await collect(user.list(`/locks/${name}/`))).length;
+  const waiting = async (client: Client, name: string) =>
+    (await collect(client.list(`/locks/${name}/`))).length;
 
   it('a lock is held by one client at a time, in the order of the requests, with increasing fencing tokens', async () => {
-    const users = Array.from({ length: 6 }, () => real.client());
+    const clients = Array.from({ length: 6 }, () => fixture.client());
     const order: number[] = [];
     const fences: number[] = [];
-    let inside = 0;
-    const turns: Promise<void>[] = [];
-    for (const [at, user] of users.entries()) {
-      turns.push(
+    let holderCount = 0;
+    const attempts: Promise<void>[] = [];
+    for (const [index, client] of clients.entries()) {
+      attempts.push(
         (async () => {
-          const lock = await user.lock('fair');
-          inside += 1;
-          expect(inside).to.equal(1);
+          const lock = await client.lock('fair');
+          holderCount += 1;
+          expect(holderCount).to.equal(1);
           expect(lock.isHeld).to.equal(true);
           expect(lock.guard).to.deep.equal({ key: lock.key, create: lock.fence });
-          order.push(at);
+          order.push(index);
           fences.push(lock.fence);
-          if (at === 0)
-            await eventually('all the others wait', async () => (await waiting(user, 'fair')) === 6);
-          await user.set('/locks-test/fair', String(at), { if: lock.guard });
-          inside -= 1;
+          if (index === 0)
+            await eventually('all the others wait', async () => (await waiting(client, 'fair')) === 6);
+          await client.set('/locks-test/fair', String(index), { if: lock.guard });
+          holderCount -= 1;
           await lock.release();
           expect(lock.isHeld).to.equal(false);
           expect(lock.lost.aborted).to.equal(false);
         })(),
       );
       await eventually('it stands in the queue', async () => {
-        return order.includes(at) || (await waiting(users[0] as Client, 'fair')) > at;
+        return order.includes(index) || (await waiting(clients[0] as Client, 'fair')) > index;
       });
     }
-    await Promise.all(turns);
+    await Promise.all(attempts);
     expect(order).to.deep.equal([0, 1, 2, 3, 4, 5]);
     expect(fences).to.deep.equal([...fences].sort((a, b) => a - b));
-    expect(await waiting(users[0] as Client, 'fair')).to.equal(0);
+    expect(await waiting(clients[0] as Client, 'fair')).to.equal(0);
   });
 
   it('withLock releases the lock after its function, whose result or error it returns', async () => {
-    const user = real.client();
-    const held = await user.withLock('work', async lock => {
-      await user.set('/locks-test/work', 'done', { if: lock.guard });
+    const client = fixture.client();
+    const result = await client.withLock('work', async lock => {
+      await client.set('/locks-test/work', 'done', { if: lock.guard });
       return lock;
     });
-    expect(held.isHeld).to.equal(false);
+    expect(result.isHeld).to.equal(false);
     const failed = new Error('the migration is wrong');
-    const work = user.withLock('work', () => {
+    const work = client.withLock('work', () => {
       throw failed;
     });
     expect(await failureOf(work)).to.equal(failed);
-    expect(await waiting(user, 'work')).to.equal(0);
+    expect(await waiting(client, 'work')).to.equal(0);
   });
 
   long.it('an error of the protected work is not hidden by a failed release', async () => {
     const failed = new Error('the migration is wrong');
     const work = async () => {
-      await Promise.all(real.cluster.nodes.map(node => node.kill()));
+      await Promise.all(fixture.cluster.nodes.map(node => node.kill()));
       throw failed;
     };
-    const user = real.client(undefined, { timeout: Math.ceil(300 * timeoutFactor()) });
-    expect(await failureOf(user.withLock('outage', work, { ttl: 2 }))).to.equal(failed);
-    await Promise.all(real.cluster.nodes.map(node => node.start()));
-    await real.idsFromLeader();
+    const client = fixture.client(undefined, { timeout: Math.ceil(300 * timeoutFactor()) });
+    expect(await failureOf(client.withLock('outage', work, { ttl: 2 }))).to.equal(failed);
+    await Promise.all(fixture.cluster.nodes.map(node => node.start()));
+    await fixture.idsFromLeader();
     const inBlock = async () => {
-      await using _lock = await user.lock('outage', { ttl: 2 });
+      await using _lock = await client.lock('outage', { ttl: 2 });
       await work();
     };
     expect(await failureOf(inBlock())).to.equal(failed);
   });
 
   it('await using releases locks, leases, registrations and clients at the end of their block', async () => {
-    const other = real.client();
+    const other = fixture.client();
     const keys = async () => (await collect(other.list('/'))).filter(key => key.includes('block'));
     {
-      await using client = real.client();
+      await using client = fixture.client();
       await using lock = await client.lock('block');
       await using leadership = await client.elect('block', 'me');
       await using registration = await client.register('block', { id: 'me', address: 'a' });
@@ -128,14 +129,14 @@ describe('locks and elections in the client', function () {
   });
 
   it('a lock that is not acquired within its timeout fails with its name and its holder', async () => {
-    const [first, second] = [real.client(), real.client()];
+    const [first, second] = [fixture.client(), fixture.client()];
     const lock = await first.lock('taken', { value: 'machine 1' });
-    const asked = await failureOf<ClientError>(second.lock('taken', { wait: 0 }));
-    expect(asked).to.include({ code: 'CONFLICT', definite: true, retry: true });
-    expect(asked.message).to.equal('the lock "taken" is not free: "machine 1" has it');
-    expect(asked.failure.holder).to.equal('machine 1');
-    const waited = await failureOf<ClientError>(second.lock('taken', { wait: 2 }));
-    expect(waited.message).to.equal(
+    const noWaitError = await failureOf<ClientError>(second.lock('taken', { wait: 0 }));
+    expect(noWaitError).to.include({ code: 'CONFLICT', definite: true, retry: true });
+    expect(noWaitError.message).to.equal('the lock "taken" is not free: "machine 1" has it');
+    expect(noWaitError.failure.holder).to.equal('machine 1');
+    const timeoutError = await failureOf<ClientError>(second.lock('taken', { wait: 2 }));
+    expect(timeoutError.message).to.equal(
       'the lock "taken" is not free, and was not within 2 s: "machine 1" has it',
     );
     const stop = new AbortController();
@@ -150,73 +151,78 @@ describe('locks and elections in the client', function () {
   });
 
   it('locks whose names share a prefix are independent', async () => {
-    const user = real.client();
-    const locks = await Promise.all(['a', 'a/b', 'a/b/c', 'ab'].map(name => user.lock(name)));
+    const client = fixture.client();
+    const locks = await Promise.all(['a', 'a/b', 'a/b/c', 'ab'].map(name => client.lock(name)));
     expect(locks.every(({ isHeld }) => isHeld)).to.equal(true);
     await Promise.all(locks.map(lock => lock.release()));
-    expect(await failureOf<ClientError>(user.lock(''))).to.include({ code: 'BAD_REQUEST' });
+    expect(await failureOf<ClientError>(client.lock(''))).to.include({ code: 'BAD_REQUEST' });
   });
 
   it('a key without a lease does not hold a lock', async () => {
-    const user = real.client();
+    const client = fixture.client();
     for (const key of ['/locks/hand/README', '/locks/hand/17', '/elections/hand/17'])
-      await user.set(key, 'x');
-    expect(await user.leader('hand')).to.equal(null);
-    const lock = await user.lock('hand');
-    const leads = await user.elect('hand', 'me');
-    expect((await user.leader('hand'))?.value).to.equal('me');
+      await client.set(key, 'x');
+    expect(await client.leader('hand')).to.equal(null);
+    const lock = await client.lock('hand');
+    const leadership = await client.elect('hand', 'me');
+    expect((await client.leader('hand'))?.value).to.equal('me');
     // Nobody would take away what was held if this were still a place.
-    await user.set(lock.key, 'x', { if: lock.guard });
+    await client.set(lock.key, 'x', { if: lock.guard });
     await eventually('it is lost', () => lock.lost.aborted);
-    await leads.resign();
+    await leadership.resign();
   });
 
   long.it(
     'a release that no node receives is retried, and its error says when the lock expires',
     async () => {
-      const user = real.client(undefined, { timeout: Math.ceil(500 * timeoutFactor()) });
-      const lock = await user.lock('unheard', { ttl: 60 });
-      for (const node of real.cluster.nodes) node.pause();
+      const client = fixture.client(undefined, { timeout: Math.ceil(500 * timeoutFactor()) });
+      const lock = await client.lock('unheard', { ttl: 60 });
+      for (const node of fixture.cluster.nodes) node.pause();
       const startedAt = Date.now();
       const error = await failureOf<ClientError>(lock.release());
       expect(error).to.include({ definite: false, retry: true });
       expect(error.message).to.include('not released yet').and.include(String(error.failure.until));
       expect(Date.parse(String(error.failure.until))).to.be.within(startedAt + 60_000, Date.now() + 62_000);
-      const closing = connect(real.cluster.addresses);
-      for (const node of real.cluster.nodes) node.resume();
+      const closing = connect(fixture.cluster.addresses);
+      for (const node of fixture.cluster.nodes) node.resume();
       await eventually('it is released', async () => (await waiting(closing, 'unheard')) === 0);
       await closing.lock('unclosed', { ttl: 60 });
-      for (const node of real.cluster.nodes) node.pause();
+      for (const node of fixture.cluster.nodes) node.pause();
       await closing.close();
       expect(closing.unreleased?.failure).to.have.property('until');
     },
   );
 
   it('a waiting client leaves the queue when it aborts or closes', async () => {
-    const [one, two, three, four] = [real.client(), real.client(), real.client(), real.client()];
-    const first = await one.lock('left');
+    const [firstClient, secondClient, thirdClient, four] = [
+      fixture.client(),
+      fixture.client(),
+      fixture.client(),
+      fixture.client(),
+    ];
+    const first = await firstClient.lock('left');
     const abort = new AbortController();
-    const second = failureOf<ClientError>(two.lock('left', { signal: abort.signal }));
-    await eventually('it waits', async () => (await waiting(one, 'left')) === 2);
-    const third = failureOf<ClientError>(three.lock('left'));
-    await eventually('it waits', async () => (await waiting(one, 'left')) === 3);
+    const second = failureOf<ClientError>(secondClient.lock('left', { signal: abort.signal }));
+    await eventually('it waits', async () => (await waiting(firstClient, 'left')) === 2);
+    const third = failureOf<ClientError>(thirdClient.lock('left'));
+    await eventually('it waits', async () => (await waiting(firstClient, 'left')) === 3);
     const fourth = four.lock('left');
-    await eventually('it waits', async () => (await waiting(one, 'left')) === 4);
+    await eventually('it waits', async () => (await waiting(firstClient, 'left')) === 4);
     abort.abort('enough');
     expect(await second).to.include({ name: 'AbortError', cause: 'enough' });
-    await eventually('its place is gone', async () => (await waiting(one, 'left')) === 3);
-    await three.close();
+    await eventually('its place is gone', async () => (await waiting(firstClient, 'left')) === 3);
+    await thirdClient.close();
     expect(await third).to.be.instanceOf(Error);
-    await one.close();
+    await firstClient.close();
     expect(first.lost.aborted).to.equal(false);
     expect((await fourth).isHeld).to.equal(true);
   });
 
   it('onWait is called only for a client that has to wait', async () => {
-    const [one, two] = [real.client(), real.client()];
+    const [firstClient, secondClient] = [fixture.client(), fixture.client()];
     const events: string[] = [];
-    const first = await one.lock('told', { onWait: () => events.push('first') });
-    const second = two.lock('told', { onWait: () => events.push('second') });
+    const first = await firstClient.lock('told', { onWait: () => events.push('first') });
+    const second = secondClient.lock('told', { onWait: () => events.push('second') });
     await eventually('the second is told', () => events.includes('second'));
     await first.release();
     await (await second).release();
@@ -225,23 +231,23 @@ describe('locks and elections in the client', function () {
 
   long.it('a paused holder loses its lock, and its late write is rejected', async function () {
     if (process.platform === 'win32') skip(this, 'does not run on Windows'); // it cannot pause a process
-    const still = holder('paused', Math.ceil(2 * timeoutFactor()));
-    const { fence } = await still.hears('fence');
-    still.child.stdin?.write('before\n');
-    expect(await still.hears('wrote')).to.include({ wrote: 'before', isHeld: true });
-    still.child.kill('SIGSTOP');
+    const pausedHolder = holder('paused', Math.ceil(2 * timeoutFactor()));
+    const { fence } = await pausedHolder.hears('fence');
+    pausedHolder.child.stdin?.write('before\n');
+    expect(await pausedHolder.hears('wrote')).to.include({ wrote: 'before', isHeld: true });
+    pausedHolder.child.kill('SIGSTOP');
 
-    const user = real.client();
-    const next = await user.lock('paused', { ttl: 5 });
+    const client = fixture.client();
+    const next = await client.lock('paused', { ttl: 5 });
     expect(next.fence).to.be.above(Number(fence));
-    await user.set('/guarded', 'of the next', { if: next.guard });
+    await client.set('/guarded', 'of the next', { if: next.guard });
 
     // Once resumed, it handles the queued write before it notices that time has passed.
-    still.child.stdin?.write('late\n');
-    still.child.kill('SIGCONT');
-    expect(await still.hears('refused')).to.include({ refused: 'late', code: 'CONFLICT' });
-    expect(await still.hears('lost')).to.include({ isHeld: false });
-    expect((await user.get('/guarded')).value).to.equal('of the next');
+    pausedHolder.child.stdin?.write('late\n');
+    pausedHolder.child.kill('SIGCONT');
+    expect(await pausedHolder.hears('refused')).to.include({ refused: 'late', code: 'CONFLICT' });
+    expect(await pausedHolder.hears('lost')).to.include({ isHeld: false });
+    expect((await client.get('/guarded')).value).to.equal('of the next');
   });
 
   long.it('the lock of a killed process passes to the next client when its lease expires', async () => {
@@ -249,38 +255,38 @@ describe('locks and elections in the client', function () {
     await killed.hears('fence');
     killed.child.kill('SIGKILL');
     await once(killed.child, 'exit');
-    const next = await real.client().lock('killed');
+    const next = await fixture.client().lock('killed');
     expect(next.isHeld).to.equal(true);
   });
 
   it('a lock is lost at once if its key is removed or its lease is revoked', async () => {
-    const [one, two] = [real.client(), real.client()];
-    const removed = await one.lock('removed', { ttl: 60 });
-    await two.remove(removed.key);
+    const [first, second] = [fixture.client(), fixture.client()];
+    const removed = await first.lock('removed', { ttl: 60 });
+    await second.remove(removed.key);
     await eventually('it is lost', () => removed.lost.aborted);
     expect(removed.isHeld).to.equal(false);
     expect(String(removed.lost.reason)).to.include('was removed');
-    const revoked = await one.lock('revoked', { ttl: 60 });
-    const { lease } = await two.get(revoked.key);
-    await two.revoke(Number(lease));
+    const revoked = await first.lock('revoked', { ttl: 60 });
+    const { lease } = await second.get(revoked.key);
+    await second.revoke(Number(lease));
     await eventually('it is lost', () => revoked.lost.aborted);
   });
 
-  for (const [how, end] of Object.entries({
-    'its key was removed': (user: Client, { key }: Entry) => user.remove(key),
-    'its lease was revoked': (user: Client, { lease = 0 }: Entry) => user.revoke(lease),
+  for (const [cause, end] of Object.entries({
+    'its key was removed': (client: Client, { key }: Entry) => client.remove(key),
+    'its lease was revoked': (client: Client, { lease = 0 }: Entry) => client.revoke(lease),
   })) {
-    long.it(`a waiting client joins the end of the queue again if ${how}`, async () => {
-      const users = [real.client(), real.client(), real.client()] as const;
-      const [one, two, three] = users;
-      const queue = () => collect(one.list('/locks/again/', { values: true }));
-      const first = await one.lock('again', { ttl: 60 });
-      const second = two.lock('again', { ttl: 60 });
+    long.it(`a waiting client joins the end of the queue again if ${cause}`, async () => {
+      const clients = [fixture.client(), fixture.client(), fixture.client()] as const;
+      const [firstClient, secondClient, thirdClient] = clients;
+      const queue = () => collect(firstClient.list('/locks/again/', { values: true }));
+      const first = await firstClient.lock('again', { ttl: 60 });
+      const second = secondClient.lock('again', { ttl: 60 });
       await eventually('it waits', async () => (await queue()).length === 2);
       const [ticket] = (await queue()).filter(({ key }) => key !== first.key);
-      const third = three.lock('again', { ttl: 60 });
+      const third = thirdClient.lock('again', { ttl: 60 });
       await eventually('it waits', async () => (await queue()).length === 3);
-      await end(one, ticket as Entry);
+      await end(firstClient, ticket as Entry);
       await eventually('it waits again', async () => {
         const keys = (await queue()).map(({ key }) => key);
         return keys.length === 3 && !keys.includes(ticket?.key ?? '');
@@ -294,28 +300,28 @@ describe('locks and elections in the client', function () {
   }
 
   it('a released lock wakes only the next waiting client', async () => {
-    const exchange = new Exchange(parseAddresses(real.cluster.addresses), {
+    const exchange = new Exchange(parseAddresses(fixture.cluster.addresses), {
       dial: (address, owner) => new LineLink(address, owner),
       failFast: false,
       session: {},
     });
-    const asked = { list: 0, watch: 0, entries: 0 };
+    const requestCounts = { list: 0, watch: 0, entries: 0 };
     const context: ClientContext = {
       timeout: 5_000,
       failFast: false,
       request: (op, fields, { timeout = 5_000, signal } = {}) => {
-        if (op === 'list') asked.list += 1;
+        if (op === 'list') requestCounts.list += 1;
         return new Promise((resolve, reject) => {
-          const answered = (reply: Success | string) => {
+          const summarizeReply = (reply: Success | string) => {
             const { entries = [] } = reply as { entries?: readonly Entry[] };
-            asked.entries += entries.length;
+            requestCounts.entries += entries.length;
             resolve(reply as Success);
           };
-          exchange.submit(new Call({ op, fields, timeout }, answered, reject), signal);
+          exchange.submit(new Call({ op, fields, timeout }, summarizeReply, reject), signal);
         });
       },
       open: (op, fields, listener) => {
-        asked.watch += 1;
+        requestCounts.watch += 1;
         return exchange.open(op, fields, 5_000, listener);
       },
       canonicalKey: key => key,
@@ -331,53 +337,57 @@ describe('locks and elections in the client', function () {
     const queue = new LockQueue(context, '/locks/herd/');
     // Clients from before version 0.3.0 read the whole queue. They wait in the same one.
     const earlier = new LockQueue({ ...context, clusterLevel: 3 }, '/locks/herd/');
-    const held: QueueEntry[] = [];
+    const heldEntries: QueueEntry[] = [];
     /** The queue positions of clients that read only their neighbours. */
-    const modest = new Set<QueueEntry>();
+    const limitedEntries = new Set<QueueEntry>();
     const entering = Array.from({ length: 20 }, async (_, n) => {
       const isEarlier = n % 3 === 0;
       const ticket = await (isEarlier ? earlier : queue).acquire(String(n), { ttl: 60 });
-      if (!isEarlier) modest.add(ticket);
-      held.push(ticket);
+      if (!isEarlier) limitedEntries.add(ticket);
+      heldEntries.push(ticket);
     });
-    const user = real.client();
+    const client = fixture.client();
     const keys = async () => {
-      const { keys: found } = await user.request('list', { prefix: '/locks/herd/' });
+      const { keys: found } = await client.request('list', { prefix: '/locks/herd/' });
       return (found as string[]).length;
     };
-    await eventually('all stand in it', async () => (await keys()) === 20 && held.length === 1);
+    await eventually('all stand in it', async () => (await keys()) === 20 && heldEntries.length === 1);
     // Each watches its own key, and all but the head the one before.
-    await eventually('each watches two keys', () => asked.watch === 39);
-    const before = { ...asked };
-    await held[0]?.release();
-    await eventually('the next has it', () => held.length === 2);
-    expect(asked.list - before.list, 'one has looked').to.equal(1);
-    expect(asked.watch - before.watch, 'and watches what it watched').to.equal(0);
-    for (let at = 1; at < 20; at += 1) {
-      asked.entries = 0;
-      await held[at]?.release();
-      await eventually('the next has it', () => held.length > at + 1 || at === 19);
-      const next = held[at + 1];
-      if (next !== undefined && modest.has(next)) expect(asked.entries).to.equal(1);
+    await eventually('each watches two keys', () => requestCounts.watch === 39);
+    const before = { ...requestCounts };
+    await heldEntries[0]?.release();
+    await eventually('the next has it', () => heldEntries.length === 2);
+    expect(requestCounts.list - before.list, 'one has looked').to.equal(1);
+    expect(requestCounts.watch - before.watch, 'and watches what it watched').to.equal(0);
+    for (let index = 1; index < 20; index += 1) {
+      requestCounts.entries = 0;
+      await heldEntries[index]?.release();
+      await eventually('the next has it', () => heldEntries.length > index + 1 || index === 19);
+      const next = heldEntries[index + 1];
+      if (next !== undefined && limitedEntries.has(next)) expect(requestCounts.entries).to.equal(1);
     }
     await Promise.all(entering);
-    expect(held.map(({ create }) => create)).to.deep.equal(
-      held.map(({ create }) => create).sort((a, b) => a - b),
+    expect(heldEntries.map(({ create }) => create)).to.deep.equal(
+      heldEntries.map(({ create }) => create).sort((a, b) => a - b),
     );
     await exchange.close();
   });
 
   it('an election has one leader at a time, whose value other clients can read', async () => {
-    const [one, two] = [real.client(), real.client()];
-    expect(await one.leader('e')).to.equal(null);
-    const first = await one.elect('e', 'one');
-    expect(await two.leader('e')).to.deep.equal({ value: 'one', key: first.key, fence: first.fence });
+    const [firstClient, secondClient] = [fixture.client(), fixture.client()];
+    expect(await firstClient.leader('e')).to.equal(null);
+    const first = await firstClient.elect('e', 'one');
+    expect(await secondClient.leader('e')).to.deep.equal({
+      value: 'one',
+      key: first.key,
+      fence: first.fence,
+    });
     expect(first).to.include({ name: 'e', value: 'one', isHeld: true });
-    const second = two.elect('e', 'two');
+    const second = secondClient.elect('e', 'two');
     await first.resign();
     expect((await second).fence).to.be.above(first.fence);
-    expect((await one.leader('e'))?.value).to.equal('two');
+    expect((await firstClient.leader('e'))?.value).to.equal('two');
     await (await second).resign();
-    expect(await one.leader('e')).to.equal(null);
+    expect(await firstClient.leader('e')).to.equal(null);
   });
 });

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { connect } from '../../../client/client.ts';
 
 const [addresses = '', name = '', id = '', ttl = ''] = process.argv.slice(2);
-const print = (what: object) => process.stdout.write(`${JSON.stringify(what)}\n`);
+const print = (fields: object) => process.stdout.write(`${JSON.stringify(fields)}\n`);
 
 const client = connect(addresses);
 const done = await client.once(

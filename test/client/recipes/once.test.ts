@@ -17,7 +17,7 @@ const aborted = (signal: AbortSignal) =>
 
 describe('once: work that is done by one instance', function () {
   this.timeout(90_000).slow(20_000);
-  const real = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
+  const fixture = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
   const children: ChildProcess[] = [];
 
   afterEach(() => {
@@ -26,39 +26,39 @@ describe('once: work that is done by one instance', function () {
 
   /** Another process that does the work, and its output so far. */
   function worker(name: string, ttl = 2) {
-    const args = [WORKER, real.cluster.addresses.join(','), name, 'run', String(ttl)];
+    const args = [WORKER, fixture.cluster.addresses.join(','), name, 'run', String(ttl)];
     const child = spawn(process.execPath, args, { stdio: ['pipe', 'pipe', 'inherit'] });
     children.push(child);
-    const said: Record<string, unknown>[] = [];
-    child.stdout.pipe(split2()).on('data', (line: string) => said.push(JSON.parse(line)));
-    const says = (field: string) =>
-      eventually(`the worker says "${field}"`, () => said.some(one => field in one));
-    return { child, said, says };
+    const messages: Record<string, unknown>[] = [];
+    child.stdout.pipe(split2()).on('data', (line: string) => messages.push(JSON.parse(line)));
+    const waitForField = (field: string) =>
+      eventually(`the worker says "${field}"`, () => messages.some(message => field in message));
+    return { child, said: messages, says: waitForField };
   }
 
-  const waiting = async (user: Client, name: string) =>
-    (await collect(user.list(`/locks/once/${name}/run/`))).length;
+  const waiting = async (client: Client, name: string) =>
+    (await collect(client.list(`/locks/once/${name}/run/`))).length;
 
   it('exactly one of several instances does the work, and later ones skip it', async () => {
-    const users = Array.from({ length: 5 }, () => real.client());
+    const clients = Array.from({ length: 5 }, () => fixture.client());
     let runs = 0;
     const work = async () => {
       runs += 1;
-      await eventually('all instances wait', async () => (await waiting(real.client(), 'shared')) === 5);
+      await eventually('all instances wait', async () => (await waiting(fixture.client(), 'shared')) === 5);
     };
-    const results = await Promise.all(users.map(user => user.once('shared', 'run', work)));
+    const results = await Promise.all(clients.map(client => client.once('shared', 'run', work)));
     expect(results.filter(Boolean)).to.have.length(1);
-    expect(await real.client().once('shared', 'run', work)).to.equal(false);
+    expect(await fixture.client().once('shared', 'run', work)).to.equal(false);
     expect(runs).to.equal(1);
-    expect(await real.client().once('shared', 'next run', async () => {})).to.equal(true);
+    expect(await fixture.client().once('shared', 'next run', async () => {})).to.equal(true);
   });
 
   long.it('another instance takes over when the process that does the work is killed', async () => {
     const first = worker('killed');
     await first.says('began');
     const fences: number[] = [];
-    const second = real.client().once('killed', 'run', async ({ fence }) => fences.push(fence));
-    await eventually('the second waits', async () => (await waiting(real.client(), 'killed')) === 2);
+    const second = fixture.client().once('killed', 'run', async ({ fence }) => fences.push(fence));
+    await eventually('the second waits', async () => (await waiting(fixture.client(), 'killed')) === 2);
     expect(fences).to.deep.equal([]);
     first.child.kill('SIGKILL');
     expect(await second).to.equal(true);
@@ -66,7 +66,7 @@ describe('once: work that is done by one instance', function () {
   });
 
   long.it('the lock is renewed while the work takes longer than its ttl', async () => {
-    const user = real.client();
+    const client = fixture.client();
     const ttl = Math.ceil(timeoutFactor());
     const startedAt = performance.now();
     const work = ({ signal }: Turn) =>
@@ -74,9 +74,9 @@ describe('once: work that is done by one instance', function () {
         expect(signal.aborted).to.equal(false);
         return performance.now() - startedAt > 2_000 * ttl;
       });
-    const both = [user, real.client()].map(each => each.once('long', 'run', work, { ttl }));
-    expect((await Promise.all(both)).filter(Boolean)).to.have.length(1);
-    expect((await user.get('/once/long/run')).value).to.match(/^done by /);
+    const calls = [client, fixture.client()].map(client => client.once('long', 'run', work, { ttl }));
+    expect((await Promise.all(calls)).filter(Boolean)).to.have.length(1);
+    expect((await client.get('/once/long/run')).value).to.match(/^done by /);
   });
 
   long.it('a paused instance cannot write after another one has taken over', async function () {
@@ -84,167 +84,169 @@ describe('once: work that is done by one instance', function () {
     const first = worker('paused', 1);
     await first.says('began');
     first.child.kill('SIGSTOP');
-    const user = real.client();
-    const work = ({ guard, fence }: Turn) => user.set('/done/paused', String(fence), { if: guard });
-    expect(await user.once('paused', 'run', work)).to.equal(true);
-    const { value } = await user.get('/done/paused');
+    const client = fixture.client();
+    const work = ({ guard, fence }: Turn) => client.set('/done/paused', String(fence), { if: guard });
+    expect(await client.once('paused', 'run', work)).to.equal(true);
+    const { value } = await client.get('/done/paused');
     first.child.stdin.write('end\n');
     first.child.kill('SIGCONT');
     await first.says('done');
     expect(first.said.slice(1)).to.deep.equal([{ aborted: true }, { done: false }]);
-    expect((await user.get('/done/paused')).value).to.equal(value);
+    expect((await client.get('/done/paused')).value).to.equal(value);
   });
 
   long.it('work that is completed after its lock was lost is not done again', async () => {
-    const user = real.client(undefined, { timeout: Math.ceil(1_000 * timeoutFactor()) });
+    const client = fixture.client(undefined, { timeout: Math.ceil(1_000 * timeoutFactor()) });
     let runs = 0;
     const work = async ({ signal }: Turn) => {
       runs += 1;
-      for (const node of real.cluster.nodes) node.pause();
+      for (const node of fixture.cluster.nodes) node.pause();
       await aborted(signal);
-      for (const node of real.cluster.nodes) node.resume();
+      for (const node of fixture.cluster.nodes) node.resume();
     };
-    expect(await user.once('outage', 'run', work, { ttl: Math.ceil(timeoutFactor()) })).to.equal(true);
-    expect(await user.once('outage', 'run', work)).to.equal(false);
+    expect(await client.once('outage', 'run', work, { ttl: Math.ceil(timeoutFactor()) })).to.equal(true);
+    expect(await client.once('outage', 'run', work)).to.equal(false);
     expect(runs).to.equal(1);
   });
 
   it('work that fails is tried by the next instance until all attempts are used', async () => {
-    const users = Array.from({ length: 4 }, () => real.client());
+    const clients = Array.from({ length: 4 }, () => fixture.client());
     let runs = 0;
     const work = async () => {
       runs += 1;
       throw new Error(`fault ${runs}`);
     };
     const errors = await Promise.all(
-      users.map(user => failureOf(user.once('faulty', 'run', work, { attempts: 2 }))),
+      clients.map(client => failureOf(client.once('faulty', 'run', work, { attempts: 2 }))),
     );
     const messages = errors.map(({ message }) => message).sort();
     expect(messages.slice(0, 2)).to.deep.equal(['fault 1', 'fault 2']);
     for (const message of messages.slice(2)) expect(message).to.contain('has begun 2 times');
     expect(runs).to.equal(2);
-    const [user] = users as [Client];
-    expect(await failureOf<ClientError>(user.once('faulty', 'run', work, { attempts: 2 }))).to.include({
+    const [client] = clients as [Client];
+    expect(await failureOf<ClientError>(client.once('faulty', 'run', work, { attempts: 2 }))).to.include({
       code: 'CONFLICT',
       definite: true,
       retry: false,
     });
-    await user.remove('/once/faulty/run');
-    expect(await user.once('faulty', 'run', async () => {})).to.equal(true);
+    await client.remove('/once/faulty/run');
+    expect(await client.once('faulty', 'run', async () => {})).to.equal(true);
   });
 
   it('the record of the work is removed after the time given by keep', async () => {
-    const user = real.client();
-    expect(await user.once('forgotten', 'run', async () => {}, { keep: 1 })).to.equal(true);
+    const client = fixture.client();
+    expect(await client.once('forgotten', 'run', async () => {}, { keep: 1 })).to.equal(true);
     await eventually(
       'the record is gone',
-      async () => (await user.get('/once/forgotten/run')).value === null,
+      async () => (await client.get('/once/forgotten/run')).value === null,
     );
-    expect(await collect(user.list('/locks/once/forgotten/'))).to.deep.equal([]);
-    expect(await user.once('forgotten', 'run', async () => {})).to.equal(true);
+    expect(await collect(client.list('/locks/once/forgotten/'))).to.deep.equal([]);
+    expect(await client.once('forgotten', 'run', async () => {})).to.equal(true);
   });
 
   it('work is skipped if its record was written by hand', async () => {
-    const user = real.client();
-    await user.set('/once/skipped/run', 'not this year');
-    expect(await user.once('skipped', 'run', () => expect.fail('it was skipped'))).to.equal(false);
+    const client = fixture.client();
+    await client.set('/once/skipped/run', 'not this year');
+    expect(await client.once('skipped', 'run', () => expect.fail('it was skipped'))).to.equal(false);
   });
 
   it('a missing name or id and an unknown option are rejected', async () => {
-    const user = real.client();
+    const client = fixture.client();
     for (const [name, id] of [
       ['', 'run'],
       ['name', ''],
     ] as const)
-      expect(await failureOf<ClientError>(user.once(name, id, async () => {}))).to.include({
+      expect(await failureOf<ClientError>(client.once(name, id, async () => {}))).to.include({
         code: 'BAD_REQUEST',
       });
     for (const options of [{ keep: 0 }, { attempts: 0 }, { attempts: 1.5 }])
-      expect(await failureOf<ClientError>(user.once('a', 'b', async () => {}, options))).to.include({
+      expect(await failureOf<ClientError>(client.once('a', 'b', async () => {}, options))).to.include({
         code: 'BAD_REQUEST',
       });
     const misspelt = { kept: 5 } as object;
-    expect((await failureOf(user.once('a', 'b', async () => {}, misspelt))).message).to.contain('kept');
+    expect((await failureOf(client.once('a', 'b', async () => {}, misspelt))).message).to.contain('kept');
   });
 });
 
 describe('lead: work that is done by the leader', function () {
   this.timeout(90_000).slow(20_000);
-  const real = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
+  const fixture = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
 
   it('the work restarts with a higher fencing token each time the leadership is lost, until it returns', async () => {
-    const user = real.client();
+    const client = fixture.client();
     const fences: number[] = [];
     const work = async ({ signal, fence, guard }: Turn) => {
       fences.push(fence);
       if (fences.length === 3) return 'finished';
-      await user.remove(guard.key);
+      await client.remove(guard.key);
       await aborted(signal);
       if (fences.length === 2) throw signal.reason;
       return 'stopped';
     };
-    expect(await user.lead('lost', 'me', work)).to.equal('finished');
+    expect(await client.lead('lost', 'me', work)).to.equal('finished');
     expect(fences).to.deep.equal([...new Set(fences)].sort((a, b) => a - b));
     expect(fences).to.have.length(3);
-    expect(await user.leader('lost')).to.equal(null);
+    expect(await client.leader('lost')).to.equal(null);
   });
 
   it('the work restarts after a guarded write fails because the leadership is lost', async () => {
-    const user = real.client();
+    const client = fixture.client();
     let runs = 0;
     const work = async ({ guard }: Turn) => {
       runs += 1;
-      if (runs === 1) await user.remove(guard.key);
-      await user.set('/lead-test/guarded', String(runs), { if: guard });
+      if (runs === 1) await client.remove(guard.key);
+      await client.set('/lead-test/guarded', String(runs), { if: guard });
     };
-    await user.lead('guarded', 'me', work);
-    expect((await user.get('/lead-test/guarded')).value).to.equal('2');
+    await client.lead('guarded', 'me', work);
+    expect((await client.get('/lead-test/guarded')).value).to.equal('2');
   });
 
   long.it('the work restarts after an outage that is longer than the timeout of a request', async () => {
-    const user = real.client(undefined, { timeout: Math.ceil(600 * timeoutFactor()) });
+    const client = fixture.client(undefined, { timeout: Math.ceil(600 * timeoutFactor()) });
     let runs = 0;
     const work = async ({ signal }: Turn) => {
       runs += 1;
       if (runs === 2) return;
-      for (const node of real.cluster.nodes) node.pause();
+      for (const node of fixture.cluster.nodes) node.pause();
       await aborted(signal);
-      const failed = await failureOf<ClientError>(user.get('/any'));
+      const failed = await failureOf<ClientError>(client.get('/any'));
       expect(failed).to.include({ code: 'TIMEOUT' });
-      for (const node of real.cluster.nodes) node.resume();
+      for (const node of fixture.cluster.nodes) node.resume();
     };
-    await user.lead('outage', 'me', work, { ttl: Math.ceil(timeoutFactor()) });
+    await client.lead('outage', 'me', work, { ttl: Math.ceil(timeoutFactor()) });
     expect(runs).to.equal(2);
   });
 
   it('an exception in the work ends the leadership, and another client takes over', async () => {
-    const [one, two] = [real.client(), real.client()];
-    const first = one.lead('faulty', 'one', async () => {
+    const [firstClient, second] = [fixture.client(), fixture.client()];
+    const first = firstClient.lead('faulty', 'one', async () => {
       throw new Error('a fault');
     });
     expect((await failureOf(first)).message).to.equal('a fault');
-    expect(await two.lead('faulty', 'two', async () => (await two.leader('faulty'))?.value)).to.equal('two');
+    expect(await second.lead('faulty', 'two', async () => (await second.leader('faulty'))?.value)).to.equal(
+      'two',
+    );
   });
 
   it('closing the client ends lead without an error, for a leader and for a candidate', async () => {
-    const [one, two] = [real.client(), real.client()];
-    const leads = one.lead('closed', 'one', async ({ signal }) => {
+    const [first, second] = [fixture.client(), fixture.client()];
+    const leading = first.lead('closed', 'one', async ({ signal }) => {
       await aborted(signal);
       throw signal.reason;
     });
-    await eventually('the first leads', async () => (await two.leader('closed'))?.value === 'one');
-    const waits = two.lead('closed', 'two', () => expect.fail('it leads'));
-    const queueEntries = () => collect(real.client().list('/elections/closed/'));
+    await eventually('the first leads', async () => (await second.leader('closed'))?.value === 'one');
+    const waits = second.lead('closed', 'two', () => expect.fail('it leads'));
+    const queueEntries = () => collect(fixture.client().list('/elections/closed/'));
     await eventually('the second waits', async () => (await queueEntries()).length === 2);
-    await two.close();
-    await one.close();
-    expect(await Promise.all([leads, waits])).to.deep.equal([undefined, undefined]);
+    await second.close();
+    await first.close();
+    expect(await Promise.all([leading, waits])).to.deep.equal([undefined, undefined]);
   });
 
   it('lead ends when it is aborted', async () => {
-    const user = real.client();
+    const client = fixture.client();
     const stop = new AbortController();
-    await user.lead(
+    await client.lead(
       'told',
       'me',
       async ({ signal }) => {
@@ -253,8 +255,8 @@ describe('lead: work that is done by the leader', function () {
       },
       { signal: stop.signal },
     );
-    expect(await user.leader('told')).to.equal(null);
-    expect(await failureOf(user.lead('told', 'me', aborted as never, { signal: stop.signal }))).to.include({
+    expect(await client.leader('told')).to.equal(null);
+    expect(await failureOf(client.lead('told', 'me', aborted as never, { signal: stop.signal }))).to.include({
       name: 'AbortError',
     });
   });

@@ -9,17 +9,17 @@ import { SINGLE_NODE_IF_QUICK, TestCluster } from '../../shared/test-cluster.ts'
 
 describe('service discovery in the client', function () {
   this.timeout(90_000).slow(20_000);
-  const real = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
+  const fixture = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
 
   it('services() lists each instance while it is registered', async () => {
-    const [one, two, user] = [real.client(), real.client(), real.client()];
-    const services = user.services('web');
+    const [firstClient, second, client] = [fixture.client(), fixture.client(), fixture.client()];
+    const services = client.services('web');
     await services.ready;
     const lists: (readonly Instance[])[] = [];
     services.onChange(list => lists.push(list));
     expect(services.list()).to.deep.equal([]);
-    await two.register('web', { id: 'b', address: '10.0.0.2:80' });
-    const first = await one.register('web', { id: 'a', address: '10.0.0.1:80', meta: { zone: 'x' } });
+    await second.register('web', { id: 'b', address: '10.0.0.2:80' });
+    const first = await firstClient.register('web', { id: 'a', address: '10.0.0.1:80', meta: { zone: 'x' } });
     expect(first.isThere).to.equal(true);
     await eventually('both are there', () => services.list().length === 2);
     expect(services.list()).to.deep.equal([
@@ -28,20 +28,20 @@ describe('service discovery in the client', function () {
     ]);
     await first.withdraw();
     expect(first.isThere).to.equal(false);
-    await two.close();
+    await second.close();
     await eventually('both are gone', () => services.list().length === 0);
     expect(lists.map(list => list.map(({ id }) => id))).to.deep.equal([['b'], ['a', 'b'], ['b'], []]);
   });
 
   it('services() skips invalid entries, and register() rejects invalid names', async () => {
-    const user = real.client();
-    const services = user.services('odd');
+    const client = fixture.client();
+    const services = client.services('odd');
     await services.ready;
-    await user.set('/services/odd/text', 'not JSON');
-    await user.set('/services/odd/none', '{"meta":1}');
-    await user.set('/services/odd/deeper/x', '{"address":"a"}');
-    await user.set('/services/odd/byhand', '{"address":"a"}'); // without a lease it would never expire
-    await user.register('odd', { id: 'good', address: 'a' });
+    await client.set('/services/odd/text', 'not JSON');
+    await client.set('/services/odd/none', '{"meta":1}');
+    await client.set('/services/odd/deeper/x', '{"address":"a"}');
+    await client.set('/services/odd/byhand', '{"address":"a"}'); // without a lease it would never expire
+    await client.register('odd', { id: 'good', address: 'a' });
     await eventually('it is there', () => services.list().length === 1);
     expect(services.list()).to.deep.equal([{ id: 'good', address: 'a' }]);
     for (const [service, id] of [
@@ -49,13 +49,13 @@ describe('service discovery in the client', function () {
       ['odd', ''],
       ['odd', 'a/b'],
     ] as const) {
-      const error = await failureOf<ClientError>(user.register(service, { id, address: 'a' }));
+      const error = await failureOf<ClientError>(client.register(service, { id, address: 'a' }));
       expect(error).to.include({ code: 'BAD_REQUEST' });
     }
   });
 
   long.it('an instance of a killed process disappears when its lease expires', async () => {
-    const services = real.client().services('killed');
+    const services = fixture.client().services('killed');
     await services.ready;
     const args = [
       'register',
@@ -65,7 +65,7 @@ describe('service discovery in the client', function () {
       '--ttl',
       '2',
       '--address',
-      real.cluster.addresses.join(','),
+      fixture.cluster.addresses.join(','),
     ];
     const child = spawn(process.execPath, [PROGRAM, ...args], { stdio: 'ignore', timeout: 60_000 });
     await eventually('it is there', () => services.list().length === 1);
@@ -74,41 +74,41 @@ describe('service discovery in the client', function () {
   });
 
   long.it('an instance is registered again after a long failure of the cluster', async () => {
-    const services = real.client().services('back');
+    const services = fixture.client().services('back');
     await services.ready;
-    const registration = await real.client().register('back', { id: 'me', address: 'a' }, { ttl: 2 });
+    const registration = await fixture.client().register('back', { id: 'me', address: 'a' }, { ttl: 2 });
     await eventually('it is there', () => services.list().length === 1);
-    for (const node of real.cluster.nodes) node.pause();
+    for (const node of fixture.cluster.nodes) node.pause();
     await eventually('it is lost', () => !registration.isThere);
-    for (const node of real.cluster.nodes) node.resume();
+    for (const node of fixture.cluster.nodes) node.resume();
     await eventually('it is back', () => registration.isThere);
-    const other = connect(real.cluster.addresses);
+    const other = connect(fixture.cluster.addresses);
     await eventually('others find it', async () => (await other.get('/services/back/me')).value !== null);
     await other.close();
     await eventually('it is in the list', () => services.list().length === 1);
   });
 
   it('an instance that is registered a second time is replaced, and returns when its successor leaves', async () => {
-    const [one, two, three] = [real.client(), real.client(), real.client()];
-    const services = two.services('over');
+    const [firstClient, secondClient, thirdClient] = [fixture.client(), fixture.client(), fixture.client()];
+    const services = secondClient.services('over');
     await services.ready;
-    const first = await one.register('over', { id: 'me', address: 'old' });
+    const first = await firstClient.register('over', { id: 'me', address: 'old' });
     const events: (string | undefined)[] = [];
     first.onChange(() => events.push(first.isThere ? 'there' : first.successor?.address));
-    const second = await two.register('over', { id: 'me', address: 'new' });
+    const second = await secondClient.register('over', { id: 'me', address: 'new' });
     await eventually('the first is told', () => events.length === 1);
     expect(first.isThere).to.equal(false);
     await eventually('the new one is there', () => services.list()[0]?.address === 'new');
-    const third = await three.register('over', { id: 'me', address: 'newest' });
+    const third = await thirdClient.register('over', { id: 'me', address: 'newest' });
     await eventually('both are told', () => events.length === 2 && second.successor?.address === 'newest');
     await second.withdraw();
-    expect((await two.get('/services/over/me')).value).to.equal('{"address":"newest"}');
+    expect((await secondClient.get('/services/over/me')).value).to.equal('{"address":"newest"}');
     await third.withdraw();
     await eventually('the first is there again', () => first.isThere);
     expect(events).to.deep.equal(['new', 'newest', 'there']);
     await eventually('others find it', () => services.list()[0]?.address === 'old');
-    await one.remove('/services/over/me');
-    await eventually('it is there again', async () => (await one.get(first.key)).value !== null);
+    await firstClient.remove('/services/over/me');
+    await eventually('it is there again', async () => (await firstClient.get(first.key)).value !== null);
     expect(events).to.have.length(3);
     await first.withdraw();
     await eventually('it is gone', () => services.list().length === 0);

@@ -4,12 +4,12 @@ import { sleep } from '../../../client/recipes/context.ts';
 describe('sleeps beyond the longest timer of Node.js', () => {
   it('a sleep of 30 days does not return early, and ends when its signal is aborted', async () => {
     const abort = new AbortController();
-    let isOver = false;
+    let isDone = false;
     const pause = sleep(30 * 86_400_000, abort.signal).then(() => {
-      isOver = true;
+      isDone = true;
     });
     await sleep(20, undefined); // a timer that fires at once is over long before
-    expect(isOver).to.equal(false);
+    expect(isDone).to.equal(false);
     abort.abort();
     await pause;
   });

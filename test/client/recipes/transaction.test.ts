@@ -7,13 +7,13 @@ import { SINGLE_NODE_IF_QUICK, TestCluster } from '../../shared/test-cluster.ts'
 
 describe('transactions in the client', function () {
   this.timeout(90_000).slow(20_000);
-  const real = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
+  const fixture = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
 
   it('a transaction is applied in one revision, and reads its own writes', async () => {
-    const user = real.client();
-    await user.remove({ prefix: '/t/' });
-    await user.set('/t/a', '1');
-    const result = await user.transaction(async tx => {
+    const client = fixture.client();
+    await client.remove({ prefix: '/t/' });
+    await client.set('/t/a', '1');
+    const result = await client.transaction(async tx => {
       expect(await tx.get('/t/a')).to.equal('1');
       expect(await tx.get('/t/none')).to.equal(null);
       tx.set('/t/a', '2');
@@ -25,7 +25,7 @@ describe('transactions in the client', function () {
       return 'done';
     });
     expect(result).to.equal('done');
-    const entries = await collect(user.list('/t/', { values: true }));
+    const entries = await collect(client.list('/t/', { values: true }));
     expect(entries.map(({ key, value }) => [key, value])).to.deep.equal([
       ['/t/a', '2'],
       ['/t/c', 'too'],
@@ -34,52 +34,54 @@ describe('transactions in the client', function () {
   });
 
   long.it('add counts without a transaction, and its key expires with its ttl', async () => {
-    const user = real.client();
-    await user.remove({ prefix: '/count/' });
-    const sums = await Promise.all(Array.from({ length: 100 }, () => user.add('/count/a', 1, { ttl: 600 })));
+    const client = fixture.client();
+    await client.remove({ prefix: '/count/' });
+    const sums = await Promise.all(
+      Array.from({ length: 100 }, () => client.add('/count/a', 1, { ttl: 600 })),
+    );
     expect(sums.map(({ value }) => value).sort((a, b) => a - b)).to.deep.equal(
       Array.from({ length: 100 }, (_, n) => n + 1),
     );
-    const { lease = 0 } = await user.get('/count/a');
-    await user.revoke(lease);
-    expect(await user.add('/count/a', -5, { if: { absent: true }, prev: true })).to.include({
+    const { lease = 0 } = await client.get('/count/a');
+    await client.revoke(lease);
+    expect(await client.add('/count/a', -5, { if: { absent: true }, prev: true })).to.include({
       value: -5,
       prev: null,
     });
-    expect((await user.add('/count/a')).value).to.equal(-4);
-    await user.set('/count/a', 'text');
-    expect(await failureOf<ClientError>(user.add('/count/a'))).to.include({ code: 'BAD_REQUEST' });
+    expect((await client.add('/count/a')).value).to.equal(-4);
+    await client.set('/count/a', 'text');
+    expect(await failureOf<ClientError>(client.add('/count/a'))).to.include({ code: 'BAD_REQUEST' });
   });
 
   it('a transaction adds to a number without reading it, so concurrent adds do not conflict with it', async () => {
-    const user = real.client();
-    await user.remove({ prefix: '/adds/' });
-    await user.set('/adds/a', '1');
+    const client = fixture.client();
+    await client.remove({ prefix: '/adds/' });
+    await client.set('/adds/a', '1');
     let runs = 0;
-    await user.transaction(async tx => {
+    await client.transaction(async tx => {
       runs += 1;
       for (let count = 0; count < 200; count += 1) tx.add('/adds/a');
       tx.add('/adds/new', -2, { ttl: 600 });
       tx.set('/adds/set', '5');
       tx.add('/adds/set', 2);
-      await user.add('/adds/a', 10);
+      await client.add('/adds/a', 10);
       expect(await tx.get('/adds/set')).to.equal('7');
       expect(await tx.get('/adds/new')).to.equal('-2');
     });
     expect(runs).to.equal(1);
-    const found = await user.getMany(['/adds/a', '/adds/new', '/adds/set']);
+    const found = await client.getMany(['/adds/a', '/adds/new', '/adds/set']);
     expect(found.map(({ value }) => value)).to.deep.equal(['211', '-2', '7']);
     expect(found[1]?.lease).to.be.a('number');
-    const sum = await user.transaction(async tx => {
+    const sum = await client.transaction(async tx => {
       tx.add('/adds/a', 3);
       return tx.get('/adds/a');
     });
-    expect([sum, (await user.get('/adds/a')).value]).to.deep.equal(['214', '214']);
+    expect([sum, (await client.get('/adds/a')).value]).to.deep.equal(['214', '214']);
   });
 
   it('a transaction removes a prefix, and what it writes there later stays', async () => {
-    const user = real.client();
-    for (const app of [user, user.namespace('/prefixes/')]) {
+    const client = fixture.client();
+    for (const app of [client, client.namespace('/prefixes/')]) {
       for (const key of ['/in/a', '/in/b', '/out']) await app.set(key, 'old');
       await app.transaction(async tx => {
         tx.set('/in/c', 'lost');
@@ -96,7 +98,7 @@ describe('transactions in the client', function () {
   });
 
   it('a key of a namespace that begins with a slash of its own is the same inside a transaction', async () => {
-    const app = real.client().namespace('/slashes/');
+    const app = fixture.client().namespace('/slashes/');
     for (const key of ['a', '//a', '//b']) await app.set(key, key);
     await app.transaction(async tx => {
       expect(await tx.get('//a')).to.equal('//a');
@@ -108,99 +110,99 @@ describe('transactions in the client', function () {
   });
 
   it('100 transactions of one client that collide all succeed, in whatever order they read their keys', async () => {
-    const user = real.client();
+    const client = fixture.client();
     const keys = ['/collide/a', '/collide/b'] as const;
-    await user.txn({
+    await client.txn({
       // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
       then: keys.map(key => ({ op: 'set', key, value: '1000' }) as const),
     });
-    const transfer = async (_: unknown, nth: number) => {
-      const [from, to] = nth % 2 === 0 ? keys : ([keys[1], keys[0]] as const);
-      await user.transaction(
+    const transfer = async (_: unknown, requestNumber: number) => {
+      const [from, to] = requestNumber % 2 === 0 ? keys : ([keys[1], keys[0]] as const);
+      await client.transaction(
         async tx => {
-          tx.set(from, String(Number(await tx.get(from)) - (nth + 1)));
-          tx.set(to, String(Number(await tx.get(to)) + (nth + 1)));
+          tx.set(from, String(Number(await tx.get(from)) - (requestNumber + 1)));
+          tx.set(to, String(Number(await tx.get(to)) + (requestNumber + 1)));
         },
         { timeout: 60_000 },
       );
     };
     await Promise.all(Array.from({ length: 100 }, transfer));
     // 1 goes to b, 2 go to a, 3 to b …: of each pair, a gets one more than it gives.
-    const entries = await collect(user.list('/collide/', { values: true }));
+    const entries = await collect(client.list('/collide/', { values: true }));
     expect(entries.map(({ value }) => value)).to.deep.equal(['1050', '950']);
   });
 
   it('a transaction never fails because of another transaction’s uncommitted value', async () => {
     let txns = 0;
-    let held: (() => void) | undefined;
+    let heldReply: (() => void) | undefined;
     const server = await startScriptedServer(({ op, id }, socket) => {
-      held?.();
-      held = undefined;
+      heldReply?.();
+      heldReply = undefined;
       if (op === 'get') reply(socket, id, { ok: true, rev: 1, key: '/stock', value: '1', mod: 1 });
       else {
         txns += 1;
-        const answer = () => reply(socket, id, { ok: true, rev: 2, succeeded: txns > 3, results: [] });
+        const sendReply = () => reply(socket, id, { ok: true, rev: 2, succeeded: txns > 3, results: [] });
         // The first two collide. Then one is sent, and the other finds what it will leave behind.
-        if (txns === 3) held = answer;
-        else answer();
+        if (txns === 3) heldReply = sendReply;
+        else sendReply();
       }
     });
-    const user = connect(server.address, { session: false });
-    const buy = () =>
-      user.transaction(async tx => {
+    const client = connect(server.address, { session: false });
+    const purchase = () =>
+      client.transaction(async tx => {
         if ((await tx.get('/stock')) === '0') throw new Error('sold out');
         tx.set('/stock', '0');
       });
-    await Promise.all([buy(), buy()]);
-    await user.close();
+    await Promise.all([purchase(), purchase()]);
+    await client.close();
     await server.close();
     expect(txns).to.be.at.least(4);
   });
 
   it('a transaction with a misspelt condition is rejected', async () => {
-    const user = real.client();
+    const client = fixture.client();
     // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
     const misspelt = { iff: { key: '/x', mod: 7 }, then: [{ op: 'set', key: '/x', value: '1' }] };
-    expect(await failureOf<ClientError>(user.txn(misspelt as never))).to.include({ code: 'BAD_REQUEST' });
-    expect((await user.get('/x')).value).to.equal(null);
+    expect(await failureOf<ClientError>(client.txn(misspelt as never))).to.include({ code: 'BAD_REQUEST' });
+    expect((await client.get('/x')).value).to.equal(null);
   });
 
   it('a transaction whose function throws changes nothing', async () => {
-    const user = real.client();
-    await user.set('/fail/a', '1');
+    const client = fixture.client();
+    await client.set('/fail/a', '1');
     const error = await failureOf(
-      user.transaction(tx => {
+      client.transaction(tx => {
         tx.set('/fail/a', '2');
         throw new Error('changed my mind');
       }),
     );
     expect(error.message).to.equal('changed my mind');
-    expect((await user.get('/fail/a')).value).to.equal('1');
+    expect((await client.get('/fail/a')).value).to.equal('1');
   });
 
   it('a transaction runs again if a key that it has read was changed', async () => {
-    const user = real.client();
-    await user.set('/again/a', '1');
+    const client = fixture.client();
+    await client.set('/again/a', '1');
     let runs = 0;
-    await user.transaction(async tx => {
+    await client.transaction(async tx => {
       runs += 1;
       const value = await tx.get('/again/a');
-      if (runs === 1) await user.set('/again/a', '10');
+      if (runs === 1) await client.set('/again/a', '10');
       tx.set('/again/b', `saw ${value}`);
     });
     expect(runs).to.equal(2);
-    expect((await user.get('/again/b')).value).to.equal('saw 10');
+    expect((await client.get('/again/b')).value).to.equal('saw 10');
   });
 
   it('a transaction that reads several keys sees them as of one revision', async () => {
-    const user = real.client();
-    await user.set('/read/a', '1');
+    const client = fixture.client();
+    await client.set('/read/a', '1');
     let runs = 0;
-    const read = await user.transaction(async tx => {
+    const read = await client.transaction(async tx => {
       runs += 1;
       const a = await tx.get('/read/a');
       if (runs === 1) {
-        await user.transaction(other => {
+        await client.transaction(other => {
           other.set('/read/a', '2');
           other.set('/read/b', '2');
         });
@@ -211,24 +213,24 @@ describe('transactions in the client', function () {
   });
 
   it('a transaction ends at its timeout or when it is aborted, and changes nothing', async () => {
-    const user = real.client();
-    await user.set('/late/a', '1');
-    const never = new Promise<never>(() => {});
-    const works = [
-      () => never,
+    const client = fixture.client();
+    await client.set('/late/a', '1');
+    const hanging = new Promise<never>(() => {});
+    const bodies = [
+      () => hanging,
       async (tx: Transaction) => {
         tx.set('/late/a', '2');
         await new Promise(resolve => setTimeout(resolve, 400));
       },
     ];
-    for (const work of works) {
-      const late = await failureOf<ClientError>(user.transaction(work, { timeout: 100 }));
+    for (const work of bodies) {
+      const late = await failureOf<ClientError>(client.transaction(work, { timeout: 100 }));
       expect(late).to.include({ code: 'TIMEOUT', definite: true });
-      const raised = await failureOf(user.transaction(work, { signal: AbortSignal.timeout(100) }));
-      expect(raised.name).to.equal('AbortError');
+      const abortError = await failureOf(client.transaction(work, { signal: AbortSignal.timeout(100) }));
+      expect(abortError.name).to.equal('AbortError');
     }
     await new Promise(resolve => setTimeout(resolve, 500));
-    expect((await user.get('/late/a')).value).to.equal('1');
+    expect((await client.get('/late/a')).value).to.equal('1');
   });
 
   it('a transaction that cannot read fails with the reason, and its timeout may be longer than any timer', async () => {
@@ -239,24 +241,24 @@ describe('transactions in the client', function () {
     });
     await lost.close();
     const slow = () => new Promise<string>(resolve => setTimeout(resolve, 50, 'done'));
-    expect(await real.client().transaction(slow, { timeout: 3_000_000_000 })).to.equal('done');
+    expect(await fixture.client().transaction(slow, { timeout: 3_000_000_000 })).to.equal('done');
   });
 
   it('a transaction that always conflicts ends at its timeout, or when it is aborted', async () => {
-    const user = real.client();
+    const client = fixture.client();
     const work = async (tx: {
       get(key: string): Promise<string | null>;
       set(key: string, value: string): void;
     }) => {
       await tx.get('/busy/a');
-      await user.set('/busy/a', 'again');
+      await client.set('/busy/a', 'again');
       tx.set('/busy/b', '1');
     };
     const timeout = Math.ceil(400 * timeoutFactor());
-    const late = await failureOf<ClientError>(user.transaction(work, { timeout }));
+    const late = await failureOf<ClientError>(client.transaction(work, { timeout }));
     expect(late).to.include({ code: 'CONFLICT', definite: true, retry: true });
     const abort = new AbortController();
-    const running = failureOf<ClientError>(user.transaction(work, { signal: abort.signal }));
+    const running = failureOf<ClientError>(client.transaction(work, { signal: abort.signal }));
     abort.abort();
     expect(await running).to.include({ name: 'AbortError' });
   });
@@ -268,11 +270,11 @@ describe('transactions in the client', function () {
       if (op === 'txn') reply(socket, id, { ok: true, rev: 2, succeeded: false, results: [] });
       else if (reads === 1) reply(socket, id, { ok: true, rev: 1, key: '/a', value: '1', mod: 1 });
     });
-    const user = connect(server.address, { session: false });
+    const client = connect(server.address, { session: false });
     const work = async (tx: Transaction) => tx.set('/a', `${await tx.get('/a')}1`);
     const timeout = Math.ceil(400 * timeoutFactor());
-    const late = await failureOf<ClientError>(user.transaction(work, { timeout }));
-    await user.close();
+    const late = await failureOf<ClientError>(client.transaction(work, { timeout }));
+    await client.close();
     await server.close();
     expect(late).to.include({ code: 'CONFLICT', definite: true, retry: true });
     // The last read may be sent again over another connection, since it gets no answer.
@@ -280,16 +282,16 @@ describe('transactions in the client', function () {
   });
 
   it('a transaction whose own condition fails is rejected, and does not run again', async () => {
-    const user = real.client();
-    await user.set('/guard/a', '1');
+    const client = fixture.client();
+    await client.set('/guard/a', '1');
     let runs = 0;
     const work = (tx: { set(key: string, value: string): void }) => {
       runs += 1;
       tx.set('/guard/b', '1');
     };
-    await user.transaction(work, { if: { key: '/guard/a', value: '1' } });
+    await client.transaction(work, { if: { key: '/guard/a', value: '1' } });
     const rejected = await failureOf<ClientError>(
-      user.transaction(work, {
+      client.transaction(work, {
         if: [
           { key: '/guard/a', exists: true },
           { key: '/guard/a', value: '2' },
@@ -302,9 +304,9 @@ describe('transactions in the client', function () {
   });
 
   it('a transaction with too many writes is rejected with the limit', async () => {
-    const user = real.client();
+    const client = fixture.client();
     const error = await failureOf<ClientError>(
-      user.transaction(tx => {
+      client.transaction(tx => {
         for (let n = 0; n < 129; n += 1) tx.set(`/many/${n}`, '');
       }),
     );

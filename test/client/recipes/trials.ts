@@ -32,15 +32,15 @@ export interface Setting {
 export type Trial = (setting: Setting) => Promise<() => Promise<void>>;
 
 /** Repeats an action until it has completed a given number of times after the fault. */
-function again(struck: AbortSignal, times: number, work: (nth: number) => Promise<unknown>) {
-  let begin = () => {};
+function again(struck: AbortSignal, times: number, work: (iteration: number) => Promise<unknown>) {
+  let signalStarted = () => {};
   const started = new Promise<void>(resolve => {
-    begin = resolve;
+    signalStarted = resolve;
   });
   const done = (async () => {
-    for (let nth = 0, left = times; left > 0; nth += 1) {
-      await work(nth);
-      begin();
+    for (let iteration = 0, left = times; left > 0; iteration += 1) {
+      await work(iteration);
+      signalStarted();
       if (struck.aborted) left -= 1;
     }
   })();
@@ -61,17 +61,17 @@ function follow<T>(items: AsyncIterable<T>): { readonly heard: T[]; failure?: un
 }
 
 async function keepsItsLock({ near, far, outlasted }: Setting): Promise<() => Promise<void>> {
-  const [one, two] = [near(), far()];
-  const first = await one.lock('trial', { ttl: TTL });
+  const [firstClient, secondClient] = [near(), far()];
+  const first = await firstClient.lock('trial', { ttl: TTL });
   let second: Lock | undefined;
-  const waiter = two.lock('trial', { ttl: TTL }).then(lock => {
+  const waiter = secondClient.lock('trial', { ttl: TTL }).then(lock => {
     second = lock;
     return lock;
   });
   waiter.catch(() => {});
-  await eventually('it waits', async () => (await collect(one.list('/locks/trial/'))).length === 2);
+  await eventually('it waits', async () => (await collect(firstClient.list('/locks/trial/'))).length === 2);
   return async () => {
-    await one.set('/trial/lock', 'one', { if: first.guard });
+    await firstClient.set('/trial/lock', 'one', { if: first.guard });
     await outlasted();
     expect(first.lost.aborted, String(first.lost.reason)).to.equal(false);
     expect(first.isHeld).to.equal(true);
@@ -79,7 +79,7 @@ async function keepsItsLock({ near, far, outlasted }: Setting): Promise<() => Pr
     await first.release();
     const next = await waiter;
     expect(next.fence).to.be.above(first.fence);
-    await two.set('/trial/lock', 'two', { if: next.guard });
+    await secondClient.set('/trial/lock', 'two', { if: next.guard });
   };
 }
 
@@ -87,12 +87,12 @@ async function hasOneLeader({ near, far, struck }: Setting): Promise<() => Promi
   const observer = far();
   let leading = 0;
   let terms = 0;
-  const candidates = [near(), far(), far()].map((user, at) =>
+  const candidates = [near(), far(), far()].map((client, index) =>
     again(struck, 3, async () => {
-      const leadership = await user.elect('trial', String(at), { ttl: 60 });
+      const leadership = await client.elect('trial', String(index), { ttl: 60 });
       leading += 1;
       expect(leading).to.equal(1);
-      await user.set('/trial/elected', String(at), { if: leadership.guard });
+      await client.set('/trial/elected', String(index), { if: leadership.guard });
       expect(leadership.isHeld).to.equal(true);
       terms += 1;
       leading -= 1;
@@ -112,16 +112,16 @@ async function hearsEachRevisionOnce({ near, far, struck }: Setting): Promise<()
   const prefix = '/trial/watched/';
   const { rev } = await writer.set(`${prefix}both`, '');
   const written = [rev];
-  const watches = [near(), far()].map(user => follow<WatchUpdate>(user.watch(prefix, { from: rev })));
+  const watches = [near(), far()].map(client => follow<WatchUpdate>(client.watch(prefix, { from: rev })));
   const set = (key: string) => ({ op: 'set', key: `${prefix}${key}`, value: '' }) as const;
-  const writing = again(struck, 20, async nth => {
+  const writeLoop = again(struck, 20, async iteration => {
     // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-    const reply = await writer.txn({ then: [set(String(nth)), set('both')] });
+    const reply = await writer.txn({ then: [set(String(iteration)), set('both')] });
     written.push(reply.rev);
   });
-  await writing.begun;
+  await writeLoop.begun;
   return async () => {
-    await writing.done;
+    await writeLoop.done;
     for (const watch of watches) {
       await eventually('all has been heard', () => watch.failure || watch.heard.length >= written.length);
       expect(watch.failure).to.equal(undefined);
@@ -137,15 +137,15 @@ async function cacheConverges({ near, far, struck }: Setting): Promise<() => Pro
   const writer = near();
   const prefix = '/trial/cached/';
   await writer.set(`${prefix}0`, 'begin');
-  const caches = [near(), far()].map(user => user.cached(prefix));
+  const caches = [near(), far()].map(client => client.cached(prefix));
   await Promise.all(caches.map(({ ready }) => ready));
-  const writing = again(struck, 20, async nth => {
-    await writer.set(`${prefix}${nth % 17}`, String(nth));
-    if (nth % 5 === 0) await writer.remove(`${prefix}${(nth * 7) % 17}`);
+  const writeLoop = again(struck, 20, async iteration => {
+    await writer.set(`${prefix}${iteration % 17}`, String(iteration));
+    if (iteration % 5 === 0) await writer.remove(`${prefix}${(iteration * 7) % 17}`);
   });
-  await writing.begun;
+  await writeLoop.begun;
   return async () => {
-    await writing.done;
+    await writeLoop.done;
     const { rev } = await writer.set(`${prefix}last`, 'yes');
     const entries = await collect<Entry>(writer.list(prefix, { values: true }));
     for (const cache of caches) {
@@ -156,66 +156,66 @@ async function cacheConverges({ near, far, struck }: Setting): Promise<() => Pro
 }
 
 async function losesNothingAndMakesNothing({ near, far, struck }: Setting): Promise<() => Promise<void>> {
-  const users = [near(), far()];
-  const [user = near()] = users;
+  const clients = [near(), far()];
+  const [client = near()] = clients;
   const names = ['a', 'b', 'c', 'd', 'e', 'f', 'g'] as const;
-  await Promise.all(names.map(name => user.set(`/trial/bank/${name}`, '100')));
-  const transfer = (client: Client, name: string, nth: number) => {
-    const at = (place: number) => names[place % names.length];
-    const [from, to] = [at(nth * nth), at(nth * nth + 1 + (nth % 2))];
+  await Promise.all(names.map(name => client.set(`/trial/bank/${name}`, '100')));
+  const transfer = (client: Client, name: string, iteration: number) => {
+    const at = (index: number) => names[index % names.length];
+    const [from, to] = [at(iteration * iteration), at(iteration * iteration + 1 + (iteration % 2))];
     return client.transaction(async (tx: Transaction) => {
       const [a, b] = [Number(await tx.get(`/trial/bank/${from}`)), Number(await tx.get(`/trial/bank/${to}`))];
       tx.set(`/trial/bank/${from}`, String(a - 1));
       tx.set(`/trial/bank/${to}`, String(b + 1));
-      tx.set(`/trial/log/${name}-${nth}`, `${from} to ${to}`);
+      tx.set(`/trial/log/${name}-${iteration}`, `${from} to ${to}`);
     });
   };
   let count = 0;
-  const transfers = users.map((client, at) =>
-    again(struck, 10, async nth => {
-      await transfer(client, String(at), nth);
+  const transfers = clients.map((client, index) =>
+    again(struck, 10, async iteration => {
+      await transfer(client, String(index), iteration);
       count += 1;
     }),
   );
   await Promise.all(transfers.map(({ begun }) => begun));
   return async () => {
     await Promise.all(transfers.map(({ done }) => done));
-    const log = await collect<Entry>(user.list('/trial/log/', { values: true }));
+    const log = await collect<Entry>(client.list('/trial/log/', { values: true }));
     expect(log).to.have.length(count);
     for (const { key, version } of log) expect(version, key).to.equal(1);
     for (const name of names) {
-      const paid = log.filter(({ value }) => value?.startsWith(`${name} to`)).length;
-      const got = log.filter(({ value }) => value?.endsWith(`to ${name}`)).length;
-      const { value } = await user.get(`/trial/bank/${name}`);
-      expect(Number(value), `what ${name} has is what the log says`).to.equal(100 - paid + got);
+      const debited = log.filter(({ value }) => value?.startsWith(`${name} to`)).length;
+      const credited = log.filter(({ value }) => value?.endsWith(`to ${name}`)).length;
+      const { value } = await client.get(`/trial/bank/${name}`);
+      expect(Number(value), `what ${name} has is what the log says`).to.equal(100 - debited + credited);
     }
   };
 }
 
 async function happensOnce({ near, far, struck }: Setting): Promise<() => Promise<void>> {
   let count = 0;
-  const users = [near(), far()];
-  const writes = Array.from({ length: 8 }, (_, at) =>
-    again(struck, 10, async nth => {
-      await users[at % 2]?.set('/trial/once', `${at} ${nth}`);
+  const clients = [near(), far()];
+  const writes = Array.from({ length: 8 }, (_, index) =>
+    again(struck, 10, async iteration => {
+      await clients[index % 2]?.set('/trial/once', `${index} ${iteration}`);
       count += 1;
     }),
   );
   await Promise.all(writes.map(({ begun }) => begun));
   return async () => {
     await Promise.all(writes.map(({ done }) => done));
-    const { version } = (await users[0]?.get('/trial/once')) ?? {};
+    const { version } = (await clients[0]?.get('/trial/once')) ?? {};
     expect(version, 'one version for each write').to.equal(count);
   };
 }
 
 async function keepsItsLease({ near, far, outlasted }: Setting): Promise<() => Promise<void>> {
-  const [one, two] = [far(), near()];
-  const users = [one, two];
-  const keys = () => collect(one.list('/trial/leased/'));
-  const leases = await Promise.all(users.map(user => user.lease(TTL)));
+  const [first, second] = [far(), near()];
+  const clients = [first, second];
+  const keys = () => collect(first.list('/trial/leased/'));
+  const leases = await Promise.all(clients.map(client => client.lease(TTL)));
   await Promise.all(
-    leases.map((lease, at) => users[at]?.set(`/trial/leased/${at}`, '', { lease: lease.id })),
+    leases.map((lease, index) => clients[index]?.set(`/trial/leased/${index}`, '', { lease: lease.id })),
   );
   return async () => {
     await outlasted();
@@ -233,11 +233,11 @@ async function keepsItsLease({ near, far, outlasted }: Setting): Promise<() => P
 async function staysRegistered({ near, far, outlasted }: Setting): Promise<() => Promise<void>> {
   const ids = ['a', 'b'];
   const registrations = await Promise.all(
-    [near(), far()].map((user, at) =>
-      user.register('trial', { id: ids[at] ?? '', address: 'x' }, { ttl: TTL }),
+    [near(), far()].map((client, index) =>
+      client.register('trial', { id: ids[index] ?? '', address: 'x' }, { ttl: TTL }),
     ),
   );
-  const lists = [near(), far()].map(user => user.services('trial'));
+  const lists = [near(), far()].map(client => client.services('trial'));
   await Promise.all(lists.map(({ ready }) => ready));
   const changes: (readonly Instance[])[] = [];
   for (const list of lists) list.onChange(instances => changes.push(instances));

@@ -14,10 +14,10 @@ import { closeAfterEach } from './closing.ts';
 
 describe('watches in the client', () => {
   const closing = closeAfterEach();
-  const client = (...args: Parameters<typeof connect>): Client => closing(connect(...args));
+  const newClient = (...args: Parameters<typeof connect>): Client => closing(connect(...args));
   const server = async (
-    act: (request: ReceivedRequest, socket: Socket, nth: number) => void,
-  ): Promise<ScriptedServer> => closing(await startScriptedServer(act));
+    handler: (request: ReceivedRequest, socket: Socket, requestNumber: number) => void,
+  ): Promise<ScriptedServer> => closing(await startScriptedServer(handler));
 
   const event = (key: string, mod: number) => ({ type: 'set', key, value: `of ${mod}`, mod, version: 1 });
   /** A push of one event. */
@@ -39,12 +39,18 @@ describe('watches in the client', () => {
       opened(socket, request, 41);
       push(socket, request.from === undefined ? 42 : Number(request.from));
     });
-    const user = client(node.address);
-    expect(revs(await take(user.watch('/a/'), 1))).to.deep.equal([42]);
-    expect(revs(await take(user.watch({ key: '/a/k' }, { from: 7, prev: true }), 1))).to.deep.equal([7]);
-    const asked = node.received.map(({ op, key, prefix, from, prev }) => ({ op, key, prefix, from, prev }));
-    expect(asked[0]).to.include({ op: 'watch', prefix: '/a/', from: undefined });
-    expect(asked[1]).to.include({ op: 'watch', key: '/a/k', from: 7, prev: true });
+    const client = newClient(node.address);
+    expect(revs(await take(client.watch('/a/'), 1))).to.deep.equal([42]);
+    expect(revs(await take(client.watch({ key: '/a/k' }, { from: 7, prev: true }), 1))).to.deep.equal([7]);
+    const requests = node.received.map(({ op, key, prefix, from, prev }) => ({
+      op,
+      key,
+      prefix,
+      from,
+      prev,
+    }));
+    expect(requests[0]).to.include({ op: 'watch', prefix: '/a/', from: undefined });
+    expect(requests[1]).to.include({ op: 'watch', key: '/a/k', from: 7, prev: true });
   });
 
   it('a watch ends without an error when its client is closed, and a new one is rejected', async () => {
@@ -52,20 +58,20 @@ describe('watches in the client', () => {
       opened(socket, request, 10);
       push(socket, 11);
     });
-    const user = client(node.address);
-    const heard: number[] = [];
-    for await (const { rev } of user.watch('/a/')) {
-      heard.push(rev);
-      void user.close();
+    const client = newClient(node.address);
+    const received: number[] = [];
+    for await (const { rev } of client.watch('/a/')) {
+      received.push(rev);
+      void client.close();
     }
-    expect(heard).to.deep.equal([11]);
-    expect(await failureOf<ClientError>(user.watch('/a/').next())).to.include({ code: 'SHUTTING_DOWN' });
+    expect(received).to.deep.equal([11]);
+    expect(await failureOf<ClientError>(client.watch('/a/').next())).to.include({ code: 'SHUTTING_DOWN' });
   });
 
   it('a watch resumes after its last revision when its connection is lost', async () => {
-    const node = await server((request, socket, nth) => {
+    const node = await server((request, socket, requestNumber) => {
       opened(socket, request, 10);
-      if (nth === 1) {
+      if (requestNumber === 1) {
         push(socket, 11);
         push(socket, 13);
         socket.end();
@@ -74,18 +80,18 @@ describe('watches in the client', () => {
         push(socket, 14);
       }
     });
-    expect(revs(await take(client(node.address).watch('/a/'), 3))).to.deep.equal([11, 13, 14]);
+    expect(revs(await take(newClient(node.address).watch('/a/'), 3))).to.deep.equal([11, 13, 14]);
     expect(node.received.map(({ from }) => from)).to.deep.equal([undefined, 14]);
   });
 
   it('a watch resumes after the last progress message, or from its start revision', async () => {
-    const node = await server((request, socket, nth) => {
-      opened(socket, request, 10 * nth);
-      if (nth === 2) socket.write('{"watch":1,"rev":500,"progress":true}\n');
-      if (nth < 3) socket.end();
+    const node = await server((request, socket, requestNumber) => {
+      opened(socket, request, 10 * requestNumber);
+      if (requestNumber === 2) socket.write('{"watch":1,"rev":500,"progress":true}\n');
+      if (requestNumber < 3) socket.end();
       else push(socket, 501);
     });
-    expect(revs(await take(client(node.address).watch('/a/'), 1))).to.deep.equal([501]);
+    expect(revs(await take(newClient(node.address).watch('/a/'), 1))).to.deep.equal([501]);
     expect(node.received.map(({ from }) => from)).to.deep.equal([undefined, 11, 501]);
   });
 
@@ -99,7 +105,7 @@ describe('watches in the client', () => {
       push(socket, 11);
       void first.close();
     });
-    const updates = client([first.address, other.address], { shuffle: false }).watch('/a/');
+    const updates = newClient([first.address, other.address], { shuffle: false }).watch('/a/');
     expect(revs(await take(updates, 2))).to.deep.equal([11, 12]);
     expect(other.received[0]).to.include({ from: 12 });
   });
@@ -116,60 +122,61 @@ describe('watches in the client', () => {
         setTimeout(() => socket.destroy(), 1_100);
       }
     });
-    const user = client(node.address, { failFast: true });
-    const watching = take(user.watch('/a/'), 1);
+    const client = newClient(node.address, { failFast: true });
+    const updates = take(client.watch('/a/'), 1);
     await eventually('it has tried many times', () => attempts.length >= 14);
     expect((attempts[13] ?? 0) - (attempts[1] ?? 0)).to.be.greaterThan(500);
-    await user.close();
-    await watching;
+    await client.close();
+    await updates;
   });
 
   it('a watch that was cancelled as too slow resumes at the revision that the node reports', async () => {
-    const node = await server((request, socket, nth) => {
+    const node = await server((request, socket, requestNumber) => {
       opened(socket, request, 10);
-      if (nth === 2) push(socket, 12);
+      if (requestNumber === 2) push(socket, 12);
       else {
         push(socket, 11);
         const closed = { code: 'SLOW_CONSUMER', message: 'slow', resume: 12 };
         socket.write(`${JSON.stringify({ watch: 1, closed })}\n`);
       }
     });
-    expect(revs(await take(client(node.address).watch('/a/'), 2))).to.deep.equal([11, 12]);
+    expect(revs(await take(newClient(node.address).watch('/a/'), 2))).to.deep.equal([11, 12]);
     expect(node.received[1]).to.include({ from: 12 });
   });
 
   for (const code of ['SHUTTING_DOWN', 'SLOW_CONSUMER', 'A_CODE_OF_TOMORROW']) {
     it(`a watch resumes when the node closes it with ${code}`, async () => {
-      const node = await server((request, socket, nth) => {
+      const node = await server((request, socket, requestNumber) => {
         opened(socket, request, 10);
-        push(socket, 10 + nth);
-        if (nth === 1)
+        push(socket, 10 + requestNumber);
+        if (requestNumber === 1)
           socket.write(`${JSON.stringify({ watch: 1, closed: { code, message: 'so it is' } })}\n`);
       });
-      expect(revs(await take(client(node.address).watch('/a/'), 2))).to.deep.equal([11, 12]);
+      expect(revs(await take(newClient(node.address).watch('/a/'), 2))).to.deep.equal([11, 12]);
       expect(node.received[1]).to.include({ from: 12 });
     });
   }
 
   it('an interrupted watch waits if its user is at the watch quota, and a new one is rejected', async () => {
     const full = rejection('LIMIT_REACHED', true, false, { resource: 'watches' });
-    const node = await server((request, socket, nth) => {
-      if (nth === 2 || nth === 3 || request.prefix === '/new/') reply(socket, request.id, full);
+    const node = await server((request, socket, requestNumber) => {
+      if (requestNumber === 2 || requestNumber === 3 || request.prefix === '/new/')
+        reply(socket, request.id, full);
       else {
         opened(socket, request, 10);
-        push(socket, 10 + nth);
-        if (nth === 1) socket.end();
+        push(socket, 10 + requestNumber);
+        if (requestNumber === 1) socket.end();
       }
     });
-    const user = client(node.address);
-    expect(revs(await take(user.watch('/a/'), 2))).to.deep.equal([11, 14]);
-    expect(await failureOf<ClientError>(user.watch('/new/').next())).to.include({ code: 'LIMIT_REACHED' });
+    const client = newClient(node.address);
+    expect(revs(await take(client.watch('/a/'), 2))).to.deep.equal([11, 14]);
+    expect(await failureOf<ClientError>(client.watch('/new/').next())).to.include({ code: 'LIMIT_REACHED' });
   });
 
   const ENTRY = { key: '/a/k', value: 'now', create: 3, mod: 60, version: 4 };
 
-  for (const how of ['as a refusal', 'as a push'] as const) {
-    it(`a watch whose revision was compacted resets to the current keys, reported ${how}`, async () => {
+  for (const delivery of ['as a refusal', 'as a push'] as const) {
+    it(`a watch whose revision was compacted resets to the current keys, reported ${delivery}`, async () => {
       let isLost = false;
       const node = await server((request, socket) => {
         const error = { code: 'COMPACTED', message: 'gone', definite: true, retry: false, compacted: 50 };
@@ -180,7 +187,7 @@ describe('watches in the client', () => {
           push(socket, 61);
         } else {
           isLost = true;
-          if (how === 'as a refusal') reply(socket, request.id, { ok: false, error });
+          if (delivery === 'as a refusal') reply(socket, request.id, { ok: false, error });
           else {
             opened(socket, request, 40);
             const { definite, retry, ...closed } = error;
@@ -188,7 +195,7 @@ describe('watches in the client', () => {
           }
         }
       });
-      const [reset, after] = await take(client(node.address).watch('/a/', { from: 5 }), 2);
+      const [reset, after] = await take(newClient(node.address).watch('/a/', { from: 5 }), 2);
       expect(reset).to.deep.equal({ type: 'reset', rev: 60, entries: [ENTRY] });
       expect(after).to.include({ type: 'events', rev: 61 });
       expect(node.received.at(-1)).to.include({ op: 'watch', from: 61 });
@@ -196,8 +203,8 @@ describe('watches in the client', () => {
   }
 
   it('initial and from cannot be combined', async () => {
-    const both = client('127.0.0.1:1').watch('/a/', { initial: true, from: 1 });
-    expect(await failureOf(both.next())).to.include({ code: 'BAD_REQUEST' });
+    const conflicting = newClient('127.0.0.1:1').watch('/a/', { initial: true, from: 1 });
+    expect(await failureOf(conflicting.next())).to.include({ code: 'BAD_REQUEST' });
   });
 
   it('a watch with initial: true begins with the current keys', async () => {
@@ -208,7 +215,7 @@ describe('watches in the client', () => {
         push(socket, 61);
       }
     });
-    const updates = await take(client(node.address).watch({ key: '/a/k' }, { initial: true }), 2);
+    const updates = await take(newClient(node.address).watch({ key: '/a/k' }, { initial: true }), 2);
     expect(updates[0]).to.deep.equal({ type: 'reset', rev: 60, entries: [ENTRY] });
     expect(updates[1]).to.include({ type: 'events', rev: 61 });
   });
@@ -231,16 +238,16 @@ describe('watches in the client', () => {
           push(socket, rev, key);
       }
     });
-    const updates = await take(client(node.address).watch('/a/', { initial: true }), 3);
+    const updates = await take(newClient(node.address).watch('/a/', { initial: true }), 3);
     expect(revs(updates)).to.deep.equal([60, 62, 66]);
     expect(node.received.at(-1)).to.include({ from: 61 });
   });
 
   it('a watch waits for a node that is behind, and resets if the whole cluster stays behind', async () => {
-    const node = await server((request, socket, nth) => {
+    const node = await server((request, socket, requestNumber) => {
       if (request.op === 'list') {
         reply(socket, request.id, { ok: true, rev: 2, entries: [], next: null });
-      } else if (nth === 1) {
+      } else if (requestNumber === 1) {
         opened(socket, request, 10);
         push(socket, 11);
         socket.end();
@@ -251,7 +258,7 @@ describe('watches in the client', () => {
         push(socket, 3);
       }
     });
-    const updates = await take(client(node.address, { timeout: 300 }).watch('/a/'), 3);
+    const updates = await take(newClient(node.address, { timeout: 300 }).watch('/a/'), 3);
     expect(revs(updates)).to.deep.equal([11, 2, 3]);
     expect(updates[1]).to.include({ type: 'reset' });
   });
@@ -260,25 +267,25 @@ describe('watches in the client', () => {
     const rejecting = await server((request, socket) =>
       reply(socket, request.id, rejection('WRONG_STAGE', true, false)),
     );
-    const error = await failureOf<ClientError>(take(client(rejecting.address).watch('/a/'), 1));
+    const error = await failureOf<ClientError>(take(newClient(rejecting.address).watch('/a/'), 1));
     expect(error).to.include({ code: 'WRONG_STAGE' });
     const future = await server((request, socket) =>
       reply(socket, request.id, rejection('FUTURE_REV', true, false)),
     );
-    const user = client(future.address, { timeout: 200 });
-    const beyond = await failureOf<ClientError>(take(user.watch('/a/', { from: 9 }), 1));
+    const client = newClient(future.address, { timeout: 200 });
+    const beyond = await failureOf<ClientError>(take(client.watch('/a/', { from: 9 }), 1));
     expect(beyond).to.include({ code: 'FUTURE_REV' });
     const silent = await server(() => {});
-    const mute = client(silent.address, { timeout: 100, failFast: true });
+    const mute = newClient(silent.address, { timeout: 100, failFast: true });
     expect(await failureOf<ClientError>(take(mute.watch('/a/'), 1))).to.include({ code: 'TIMEOUT' });
-    const denying = await server((request, socket, nth) => {
-      if (nth === 1) {
+    const denying = await server((request, socket, requestNumber) => {
+      if (requestNumber === 1) {
         opened(socket, request, 10);
         push(socket, 11);
         socket.end();
       } else reply(socket, request.id, rejection('DENIED', true, false));
     });
-    const updates = client(denying.address).watch('/a/');
+    const updates = newClient(denying.address).watch('/a/');
     await take(updates, 1);
     expect(await failureOf<ClientError>(take(updates, 1))).to.include({ code: 'DENIED' });
   });
@@ -289,26 +296,26 @@ describe('watches in the client', () => {
       opened(socket, request, 10);
       push(socket, 11);
     });
-    const user = client(node.address);
+    const client = newClient(node.address);
     const abort = new AbortController();
-    const updates = user.watch('/a/', { signal: abort.signal });
+    const updates = client.watch('/a/', { signal: abort.signal });
     await take(updates, 1);
     const next = failureOf<ClientError>(take(updates, 1));
     abort.abort('enough');
     expect(await next).to.include({ name: 'AbortError', cause: 'enough', definite: true });
     await node.waitForRequests(2);
     expect(node.received[1]).to.include({ op: 'unwatch', watch: 1 });
-    for await (const update of user.watch('/a/')) {
+    for await (const update of client.watch('/a/')) {
       expect(update.rev).to.equal(11);
       break;
     }
     await node.waitForRequests(4);
     expect(node.received[3]).to.include({ op: 'unwatch' });
-    const last = user.watch('/a/');
+    const last = client.watch('/a/');
     await take(last, 1);
-    const ended = last.next();
-    await user.close();
-    expect(await ended).to.deep.equal({ value: undefined, done: true });
+    const lastUpdate = last.next();
+    await client.close();
+    expect(await lastUpdate).to.deep.equal({ value: undefined, done: true });
   });
 
   it('a watch with a slow reader buffers little, delays no other request, and loses nothing', async () => {
@@ -327,10 +334,10 @@ describe('watches in the client', () => {
         max = Math.max(max, rev - first);
       } else if (request.op === 'get') reply(socket, request.id);
     });
-    const user = client(node.address);
-    const updates = user.watch('/a/');
+    const client = newClient(node.address);
+    const updates = client.watch('/a/');
     expect(revs(await take(updates, 1))).to.deep.equal([1]);
-    expect((await user.get('/k')).ok, 'while the rest is there and nobody takes it').to.equal(true);
+    expect((await client.get('/k')).ok, 'while the rest is there and nobody takes it').to.equal(true);
     const others = await take(updates, COUNT - 1);
     expect(revs(others)).to.deep.equal(Array.from({ length: COUNT - 1 }, (_, n) => n + 2));
     const watches = node.received.filter(({ op }) => op === 'watch');
