@@ -81,13 +81,13 @@ describe('raftline certs', () => {
     afterEach(() => rmSync(dir, { recursive: true }));
 
     it('new certificates are signed by the CA whose key is present, wherever it is in ca.crt', async () => {
-      const own = files('ca.crt');
+      const ownCa = files('ca.crt');
       const earlier = readFileSync(join(directory, 'ca.crt'));
-      for (const both of [`${earlier}${own}`, `${own}${earlier}`]) {
-        writeFileSync(join(dir, 'ca.crt'), both);
+      for (const bundle of [`${earlier}${ownCa}`, `${ownCa}${earlier}`]) {
+        writeFileSync(join(dir, 'ca.crt'), bundle);
         await make();
         const certificate = new X509Certificate(files('n1.crt'));
-        expect(certificate.verify(new X509Certificate(own).publicKey)).to.equal(true);
+        expect(certificate.verify(new X509Certificate(ownCa).publicKey)).to.equal(true);
       }
     });
 
@@ -136,36 +136,40 @@ describe('raftline certs', () => {
       ['--nodes', 'n1=127.0.0.1:7001'],
       ['--user', 'app'],
     ]) {
-      const made = new Program(['certs', dir, ...args], 'ignore', variables);
-      expect((await made.exit).status, made.errors).to.equal(0);
+      const certs = new Program(['certs', dir, ...args], 'ignore', variables);
+      expect((await certs.exit).status, certs.errors).to.equal(0);
     }
     expect(readdirSync(dir)).to.include('app.crt');
   });
 
   long.it('the printed commands begin with npx if certs was started with it', async () => {
     const dir = join(directory, '..', 'clone');
-    const made = new Program(['certs', dir, '--nodes', 'n1=127.0.0.1:7001'], 'ignore', {
+    const certs = new Program(['certs', dir, '--nodes', 'n1=127.0.0.1:7001'], 'ignore', {
       npm_command: 'exec',
     });
-    expect((await made.exit).status).to.equal(0);
-    expect(made.output).to.include('\n  npx raftline serve --id n1 ').and.include('\n  npx raftline status ');
+    expect((await certs.exit).status).to.equal(0);
+    expect(certs.output)
+      .to.include('\n  npx raftline serve --id n1 ')
+      .and.include('\n  npx raftline status ');
   });
 
   long.it('the printed commands work when they are pasted into a shell', async () => {
     const dir = join(directory, '..', 'pasted');
     // An npx that runs these tests would make the commands begin with npx.
-    const made = new Program(['certs', dir, '--nodes', `n1=${await freeAddress()}`], 'ignore', {
+    const certs = new Program(['certs', dir, '--nodes', `n1=${await freeAddress()}`], 'ignore', {
       npm_command: '',
     });
-    expect((await made.exit).status).to.equal(0);
-    const [start = '', ask = ''] = made.output.split('\n').filter(line => line.startsWith('  raftline '));
+    expect((await certs.exit).status).to.equal(0);
+    const [start = '', statusCommand = ''] = certs.output
+      .split('\n')
+      .filter(line => line.startsWith('  raftline '));
     const argsOf = (line: string) => line.trim().split(' ').slice(1);
     const node = new Program([...argsOf(start).map(word => word.replace('./n1', join(dir, 'data')))]);
     try {
       await eventually('it listens', () => node.output.includes('listens on'));
       await eventually('it leads', async () => {
-        const asked = new Program(argsOf(ask));
-        return (await asked.exit).status === 0;
+        const statusProgram = new Program(argsOf(statusCommand));
+        return (await statusProgram.exit).status === 0;
       });
     } finally {
       await node.end();

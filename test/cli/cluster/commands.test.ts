@@ -39,9 +39,9 @@ describe('managing a cluster from the command line', function () {
         return status === 0 && out === `${to} at ${address(to === 'a' ? 0 : 1)} leads\n`;
       });
     }
-    const again = await run(['init', '--address', address(0), '--nodes', list]);
-    expect(again.status).to.equal(1);
-    expect(again.err).to.contain('ALREADY_INITIALISED');
+    const retried = await run(['init', '--address', address(0), '--nodes', list]);
+    expect(retried.status).to.equal(1);
+    expect(retried.err).to.contain('ALREADY_INITIALISED');
   });
 
   it('init rejects an invalid list of nodes, and says why', async () => {
@@ -57,9 +57,15 @@ describe('managing a cluster from the command line', function () {
     const other = await run(['init', '--address', address(0), '--nodes', 'a=127.0.0.1:1']);
     expect(other).to.include({ status: 2 });
     expect(other.err).to.contain(`a listens on ${address(0)}`);
-    const away = await run(['init', '--address', address(0), '--nodes', `a=${address(0)},b=127.0.0.1:1`]);
-    expect(away.status).to.equal(3);
-    expect(away.err).to.contain('NODE_UNREACHABLE');
+    const unreachable = await run([
+      'init',
+      '--address',
+      address(0),
+      '--nodes',
+      `a=${address(0)},b=127.0.0.1:1`,
+    ]);
+    expect(unreachable.status).to.equal(3);
+    expect(unreachable.err).to.contain('NODE_UNREACHABLE');
     expect((await run(['init', '--address', address(0)])).status).to.equal(2);
     expect((await run(['get', '/a', '--address', address(0)])).err).to.contain('NOT_INITIALISED');
   });

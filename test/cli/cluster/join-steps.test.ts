@@ -17,8 +17,8 @@ describe('joining a cluster with --join', () => {
     let role: 'none' | 'learner' | 'voter' = 'none';
     cluster = await startScriptedServer((request: ReceivedRequest, socket) => {
       if (request.op === 'members') {
-        const own = role === 'none' ? [] : [{ ...self, role }];
-        const members = [{ id: 'n1', address: cluster.address, role: 'voter' }, ...own];
+        const selfMember = role === 'none' ? [] : [{ ...self, role }];
+        const members = [{ id: 'n1', address: cluster.address, role: 'voter' }, ...selfMember];
         reply(socket, request.id, { ok: true, rev: 0, members });
         return;
       }

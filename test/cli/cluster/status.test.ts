@@ -41,7 +41,7 @@ function statusOf(id: string, changes: Partial<StatusReply> = {}): StatusReply {
   };
 }
 
-function seen(statuses: Readonly<Record<string, StatusReply | string>>): MemberProbe[] {
+function probesOf(statuses: Readonly<Record<string, StatusReply | string>>): MemberProbe[] {
   return Object.entries(statuses).map(([id, status]) => {
     const member: MemberStatus = { id, address: address(id), role: 'voter' };
     return typeof status === 'string' ? { member, why: status } : { member, status };
@@ -51,16 +51,16 @@ function seen(statuses: Readonly<Record<string, StatusReply | string>>): MemberP
 const n1 = statusOf('n1');
 const n2 = statusOf('n2');
 const n3 = statusOf('n3');
-const refused = (id: string) => `${address(id)} refused the connection (ECONNREFUSED)`;
+const refusedMessage = (id: string) => `${address(id)} refused the connection (ECONNREFUSED)`;
 
 describe('the output of raftline status', () => {
   it('status at a removed node says only to stop it', () => {
     const notice = 'n2 was removed from its cluster: stop it';
-    expect(collectFindings({ ...n2, removed: true, notice }, seen({ n2 }))).to.deep.equal([notice]);
+    expect(collectFindings({ ...n2, removed: true, notice }, probesOf({ n2 }))).to.deep.equal([notice]);
   });
 
   it('status prints a table with a row for every member', () => {
-    const text = describeStatus(n1, seen({ n1, n2, n3: refused('n3') }));
+    const text = describeStatus(n1, probesOf({ n1, n2, n3: refusedMessage('n3') }));
     expect(text.split('\n')).to.deep.equal([
       'n1 at 10.0.0.1:7001 of cluster c1: revision 12, 1,234 keys; stage 6, version 0.1.0, up 1 d 2 h',
       '',
@@ -77,19 +77,19 @@ describe('the output of raftline status', () => {
   it('status fails when the leader cannot commit, even if the leader hides its status', () => {
     const notice = 'the cluster cannot commit writes';
     const leader = statusOf('n1', { stalled: ['commit'], notice });
-    expect(isClusterAvailable(n2, seen({ n1: leader, n2, n3 }))).to.equal(false);
-    expect(collectFindings(n2, seen({ n1: leader, n2, n3 }))).to.deep.equal([`${notice}.`]);
+    expect(isClusterAvailable(n2, probesOf({ n1: leader, n2, n3 }))).to.equal(false);
+    expect(collectFindings(n2, probesOf({ n1: leader, n2, n3 }))).to.deep.equal([`${notice}.`]);
     const follower = statusOf('n2', { stalled: ['commit'], notice });
-    const hidden = seen({ n1: 'log in first', n2: follower, n3 }).map(each =>
-      each.status === undefined ? { ...each, isUp: true as const } : each,
+    const withoutStatus = probesOf({ n1: 'log in first', n2: follower, n3 }).map(probe =>
+      probe.status === undefined ? { ...probe, isUp: true as const } : probe,
     );
-    expect(isClusterAvailable(follower, hidden)).to.equal(false);
+    expect(isClusterAvailable(follower, withoutStatus)).to.equal(false);
   });
 
   it('a stuck voter does not count towards the majority', () => {
     const members = n1.members.map(member => (member.id === 'n3' ? { ...member, stuck: true } : member));
     const leader = statusOf('n1', { members });
-    const statuses = seen({ n1: leader, n2, n3 });
+    const statuses = probesOf({ n1: leader, n2, n3 });
     expect(isClusterAvailable(leader, statuses)).to.equal(true);
     expect(collectFindings(leader, statuses)).to.deep.equal([
       'n3 does not count towards the majority: one more failure, and writes stop.',
@@ -98,7 +98,7 @@ describe('the output of raftline status', () => {
 
   it('status fails when most disks are stalled, although a leader of an older version reports nothing', () => {
     const stalled = (id: string) => statusOf(id, { stalled: ['disk'] });
-    const statuses = seen({ n1, n2: stalled('n2'), n3: stalled('n3') });
+    const statuses = probesOf({ n1, n2: stalled('n2'), n3: stalled('n3') });
     expect(isClusterAvailable(n1, statuses)).to.equal(false);
     expect(collectFindings(n1, statuses)).to.deep.equal([
       'n2, n3 do not count towards the majority: the cluster cannot commit writes.',
@@ -107,7 +107,7 @@ describe('the output of raftline status', () => {
 
   it('status names what is rejected while the feature level is held', () => {
     const hold = { since: Date.UTC(2026, 11, 24, 2, 10), refused: ['add', 'set-role limits'] };
-    const statuses = seen({ n1, n2: statusOf('n2', { level: 3, hold }), n3 });
+    const statuses = probesOf({ n1, n2: statusOf('n2', { level: 3, hold }), n3 });
     expect(collectFindings(n1, statuses)).to.deep.equal([
       'All is well: all 3 members answer, and n1 leads.',
       'The level is held at 3 since 2026-12-24 02:10 UTC, so every node can go back to the earlier version. raftline hold-level off releases it. Refused until then: add, set-role limits.',
@@ -115,10 +115,14 @@ describe('the output of raftline status', () => {
   });
 
   it('a member that has lost its data does not count as an available voter', () => {
-    const one = statusOf('n1', { origin: 'o1' });
+    const first = statusOf('n1', { origin: 'o1' });
     const notice = 'n3 has lost its data';
-    const statuses = seen({ n1: one, n2: refused('n2'), n3: statusOf('n3', { notice, leader: null }) });
-    const findings = collectFindings({ ...one, role: 'candidate', leader: null }, statuses);
+    const statuses = probesOf({
+      n1: first,
+      n2: refusedMessage('n2'),
+      n3: statusOf('n3', { notice, leader: null }),
+    });
+    const findings = collectFindings({ ...first, role: 'candidate', leader: null }, statuses);
     expect(findings).to.include(`${notice}.`);
     expect(findings.join('\n')).to.match(
       /Only 1 of 3 voters answers, and 2 are needed.* raftline recover --help\./,
@@ -126,37 +130,39 @@ describe('the output of raftline status', () => {
   });
 
   it('status reports members with different states after the same entry', () => {
-    const one = statusOf('n1', { hash: 'a-12' });
+    const first = statusOf('n1', { hash: 'a-12' });
     const same = statusOf('n2', { hash: 'a-12' });
     const other = statusOf('n3', { hash: 'b-12' });
-    expect(collectFindings(one, seen({ n1: one, n2: same, n3: other }))).to.deep.equal([
+    expect(collectFindings(first, probesOf({ n1: first, n2: same, n3: other }))).to.deep.equal([
       'n3 and n1, n2 hold different states after entry 40, as no two members may: keep a copy of each data directory ' +
         'before anything else, and compare them with raftline log --data DIR.',
     ]);
-    const behindIt = statusOf('n3', { hash: 'b-11', applied: 39 });
-    expect(collectFindings(one, seen({ n1: one, n2: same, n3: behindIt }))[0]).to.match(/^All is well/);
+    const laggingN3 = statusOf('n3', { hash: 'b-11', applied: 39 });
+    expect(collectFindings(first, probesOf({ n1: first, n2: same, n3: laggingN3 }))[0]).to.match(
+      /^All is well/,
+    );
   });
 
   const former = statusOf('n2', { role: 'leader', term: 3, leader: { id: 'n2', address: address('n2') } });
-  const behind = statusOf('n1', {
+  const withLaggard = statusOf('n1', {
     members: n1.members.map(member => (member.id === 'n3' ? { ...member, lag: 5_210 } : member)),
   });
-  const elsewhere = statusOf('n2', {
+  const otherCluster = statusOf('n2', {
     role: 'leader',
     cluster: 'c2',
     leader: { id: 'n2', address: address('n2') },
   });
-  const adrift = statusOf('n2', { role: 'candidate', term: 5, leader: null });
+  const candidate = statusOf('n2', { role: 'candidate', term: 5, leader: null });
   const lost = 'n3 has lost its data, and so its votes: remove it with remove-node';
   const wiped = statusOf('n3', { role: 'candidate', leader: null, notice: lost });
-  const deafTo3 = statusOf('n1', {
+  const leaderWithoutN3 = statusOf('n1', {
     notice: lost,
     members: n1.members.map(member => ({ ...member, active: member.id !== 'n3' })),
   });
   for (const [title, statuses, findings] of [
     [
       'a member has lost its data, and is not listened to',
-      { n1: deafTo3, n2, n3: wiped },
+      { n1: leaderWithoutN3, n2, n3: wiped },
       [
         `${lost}.`,
         'n3 knows no leader; n1 leads in term 4.',
@@ -179,7 +185,7 @@ describe('the output of raftline status', () => {
     ['all is well', { n1, n2, n3 }, ['All is well: all 3 members answer, and n1 leads.']],
     [
       'a majority is lost',
-      { n1, n2: refused('n2'), n3: refused('n3') },
+      { n1, n2: refusedMessage('n2'), n3: refusedMessage('n3') },
       [
         'n2 does not answer: 10.0.0.2:7001 refused the connection (ECONNREFUSED).',
         'n3 does not answer: 10.0.0.3:7001 refused the connection (ECONNREFUSED).',
@@ -204,13 +210,13 @@ describe('the output of raftline status', () => {
       { n1, n2: former, n3 },
       ['n2 takes n2 for the leader; n1 leads in term 4.'],
     ],
-    ['a member knows no leader', { n1, n2: adrift, n3 }, ['n2 knows no leader; n1 leads in term 4.']],
+    ['a member knows no leader', { n1, n2: candidate, n3 }, ['n2 knows no leader; n1 leads in term 4.']],
     [
       'no member leads',
-      { n2: adrift },
+      { n2: candidate },
       ['No member that answers is the leader: writes wait until there is one.'],
     ],
-    ['a member is far behind', { n1: behind, n2, n3 }, ['n3 is 5,210 entries behind the leader.']],
+    ['a member is far behind', { n1: withLaggard, n2, n3 }, ['n3 is 5,210 entries behind the leader.']],
     [
       'another node answers at the address of a member',
       { n1, n2: n3, n3 },
@@ -221,7 +227,7 @@ describe('the output of raftline status', () => {
     ],
     [
       'a member belongs to another cluster, and its leader does not count',
-      { n1: statusOf('n1', { role: 'follower' }), n2: elsewhere, n3 },
+      { n1: statusOf('n1', { role: 'follower' }), n2: otherCluster, n3 },
       [
         'n2 belongs to another cluster (c2), and does not count in this one.',
         'There are two clusters, and each may have data that the other lacks. n1 has revision 12 and 1,234 keys of cluster c1. n2 has revision 12 and 1,234 keys of cluster c2. Keep every data directory, and choose one: raftline recover --help tells how.',
@@ -240,57 +246,61 @@ describe('the output of raftline status', () => {
     ],
   ] as const) {
     it(`status reports that ${title}`, () => {
-      const [asked = n1] = Object.values(statuses).filter(one => typeof one === 'object');
-      expect(collectFindings(asked, seen(statuses))).to.deep.equal(findings);
+      const [contacted = n1] = Object.values(statuses).filter(status => typeof status === 'object');
+      expect(collectFindings(contacted, probesOf(statuses))).to.deep.equal(findings);
     });
   }
 
   it('a removed node or one of another cluster appears without log indexes', () => {
-    const text = describeStatus(n1, seen({ n1, n2: elsewhere, n3: statusOf('n3', { removed: true }) }));
+    const text = describeStatus(
+      n1,
+      probesOf({ n1, n2: otherCluster, n3: statusOf('n3', { removed: true }) }),
+    );
     expect(text).to.match(/^n2 +10.0.0.2:7001 +another cluster +– +– +– +0 {2}yes$/m);
     expect(text).to.match(/^n3 +10.0.0.3:7001 +removed +– +– +– +0 {2}yes$/m);
   });
 
   it('a cluster is healthy with a leader that hears a majority', () => {
-    const deaf = statusOf('n1', {
+    const isolatedLeader = statusOf('n1', {
       members: n1.members.map(member => ({ ...member, active: member.id === 'n1' })),
     });
     for (const [statuses, expected] of [
       [{ n1, n2, n3 }, true],
-      [{ n1, n2, n3: refused('n3') }, true],
-      [{ n1, n2: refused('n2'), n3: refused('n3') }, false],
-      [{ n2, n3, n1: refused('n1') }, false],
-      [{ n1: deaf, n2, n3 }, false],
-      [{ n1, n2: elsewhere, n3: elsewhere }, false],
+      [{ n1, n2, n3: refusedMessage('n3') }, true],
+      [{ n1, n2: refusedMessage('n2'), n3: refusedMessage('n3') }, false],
+      [{ n2, n3, n1: refusedMessage('n1') }, false],
+      [{ n1: isolatedLeader, n2, n3 }, false],
+      [{ n1, n2: otherCluster, n3: otherCluster }, false],
       [{ n1: statusOf('n1', { role: 'single' }) }, true],
     ] as const) {
-      const [asked = n1] = Object.values(statuses).filter(one => typeof one === 'object');
-      expect(isClusterAvailable(asked, seen(statuses)), JSON.stringify(Object.keys(statuses))).to.equal(
-        expected,
-      );
+      const [contacted = n1] = Object.values(statuses).filter(status => typeof status === 'object');
+      expect(
+        isClusterAvailable(contacted, probesOf(statuses)),
+        JSON.stringify(Object.keys(statuses)),
+      ).to.equal(expected);
     }
   });
 
   it('a member that hides its status from remote clients still counts as available', () => {
-    const why = 'without access control, this node serves only clients on its own machine';
-    const hidden = (id: string): MemberProbe => {
-      return { member: { id, address: address(id), role: 'voter' }, why, isUp: true };
+    const reason = 'without access control, this node serves only clients on its own machine';
+    const deniedProbe = (id: string): MemberProbe => {
+      return { member: { id, address: address(id), role: 'voter' }, why: reason, isUp: true };
     };
-    const statuses = [hidden('n1'), ...seen({ n2 }), hidden('n3')];
+    const statuses = [deniedProbe('n1'), ...probesOf({ n2 }), deniedProbe('n3')];
     expect(isClusterAvailable(n2, statuses)).to.equal(true);
     expect(collectFindings(n2, statuses)).to.deep.equal([
       'All is well: all 3 members answer, and n1 leads.',
-      `n1, n3 show no more from here: ${why}.`,
+      `n1, n3 show no more from here: ${reason}.`,
     ]);
     const leaderless = statusOf('n2', { leader: null, role: 'candidate' });
     expect(
-      isClusterAvailable(leaderless, [hidden('n1'), ...seen({ n2: leaderless }), hidden('n3')]),
+      isClusterAvailable(leaderless, [deniedProbe('n1'), ...probesOf({ n2: leaderless }), deniedProbe('n3')]),
     ).to.equal(false);
   });
 
   it('status reports two clusters that were bootstrapped with the same list of nodes as a fault', () => {
     const [first, second] = [statusOf('n1', { origin: 'o1' }), statusOf('n2', { origin: 'o2' })];
-    const statuses = seen({ n1: first, n2: second, n3: statusOf('n3', { origin: 'o1' }) });
+    const statuses = probesOf({ n1: first, n2: second, n3: statusOf('n3', { origin: 'o1' }) });
     expect(isClusterAvailable(first, statuses)).to.equal(false);
     const findings = collectFindings(first, statuses).join('\n');
     expect(findings)
@@ -300,51 +310,55 @@ describe('the output of raftline status', () => {
   });
 
   it('when most voters have lost their data, status recommends recover, not remove-node', () => {
-    const alone = statusOf('n1', { role: 'candidate', leader: null });
+    const isolated = statusOf('n1', { role: 'candidate', leader: null });
     const wipedAt = (id: string) =>
       statusOf(id, {
         ...{ role: 'uninitialised', cluster: null, leader: null, lost: true },
         notice: `${id} has lost its data, and so its votes: run raftline remove-node ${id}`,
       });
-    const statuses = seen({ n1: alone, n2: wipedAt('n2'), n3: wipedAt('n3') });
-    const findings = collectFindings(alone, statuses).join('\n');
+    const statuses = probesOf({ n1: isolated, n2: wipedAt('n2'), n3: wipedAt('n3') });
+    const findings = collectFindings(isolated, statuses).join('\n');
     expect(findings).to.match(
       /^n2, n3 have lost their data\. n1 still has it.*recover --data DIR --survivor/,
     );
     expect(findings).not.to.include('remove-node');
-    expect(isClusterAvailable(alone, statuses)).to.equal(false);
+    expect(isClusterAvailable(isolated, statuses)).to.equal(false);
   });
 
   it('status of a single node does not mention majorities', () => {
     const single = statusOf('n1', { role: 'single' });
-    expect(collectFindings(single, seen({ n1: single }))).to.deep.equal([
+    expect(collectFindings(single, probesOf({ n1: single }))).to.deep.equal([
       'This is a single node with one copy of the data: no other node can take over when it fails.',
     ]);
     const waiting = statusOf('n1', { role: 'uninitialised', members: [] });
-    expect(collectFindings(waiting, seen({ n1: waiting }))[0]).to.include('belongs to no cluster yet');
+    expect(collectFindings(waiting, probesOf({ n1: waiting }))[0]).to.include('belongs to no cluster yet');
   });
 
   it('status queries every member, and names one that does not respond', async () => {
     const dead = await freeAddress();
     const members: MemberStatus[] = [];
-    const statusHere = (id: string) => statusOf(id, { members, address: '' });
-    const one = await startScriptedServer((request, socket) => reply(socket, request.id, statusHere('n1')));
-    const two = await startScriptedServer((request, socket) => reply(socket, request.id, statusHere('n2')));
+    const localStatus = (id: string) => statusOf(id, { members, address: '' });
+    const first = await startScriptedServer((request, socket) =>
+      reply(socket, request.id, localStatus('n1')),
+    );
+    const second = await startScriptedServer((request, socket) =>
+      reply(socket, request.id, localStatus('n2')),
+    );
     members.push(
-      { id: 'n1', address: one.address, role: 'voter', lag: 0 },
-      { id: 'n2', address: two.address, role: 'voter', lag: 3 },
+      { id: 'n1', address: first.address, role: 'voter', lag: 0 },
+      { id: 'n2', address: second.address, role: 'voter', lag: 3 },
       { id: 'n3', address: dead, role: 'voter', lag: 9 },
     );
-    const { status, out } = await raftline(['status', '--address', one.address]);
+    const { status, out } = await raftline(['status', '--address', first.address]);
     expect(status).to.equal(0);
     expect(out).to.match(/^n2 .* 3 {2}yes$/m);
     expect(out).to.match(/^n3 .* 9 {2}NO$/m);
     expect(out).to.include(`n3 does not answer: ${dead} refused the connection (ECONNREFUSED).`);
-    expect(one.received, 'the node that was asked is not asked twice').to.have.length(1);
-    await two.close();
+    expect(first.received, 'the node that was asked is not asked twice').to.have.length(1);
+    await second.close();
     // Only a minority is left, and the exit status reports that.
-    expect((await raftline(['status', '--address', one.address])).status).to.equal(1);
-    expect((await raftline(['status', '--json', '--address', one.address])).status).to.equal(0);
-    await one.close();
+    expect((await raftline(['status', '--address', first.address])).status).to.equal(1);
+    expect((await raftline(['status', '--json', '--address', first.address])).status).to.equal(0);
+    await first.close();
   });
 });

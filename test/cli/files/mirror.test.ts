@@ -60,7 +60,7 @@ class Store {
 }
 
 /** A mirror that runs in this process. */
-class Running {
+class RunningMirror {
   readonly mirror: Mirror;
   readonly told: string[] = [];
   readonly ended: Promise<void>;
@@ -73,7 +73,7 @@ class Running {
     { from = '/app/', to, overwrites = false }: { from?: string; to?: string; overwrites?: boolean } = {},
   ) {
     this.#clients = [source, target].map(({ address }) => connect(address, { user: '', failFast: true }));
-    const [one, other] = this.#clients as [Client, Client];
+    const [first, other] = this.#clients as [Client, Client];
     const events: MirrorEvents = {
       onWaiting: () => this.told.push('waits'),
       onResumed: () => this.told.push('continues'),
@@ -81,7 +81,7 @@ class Running {
       onRetry: () => this.told.push('interrupted'),
     };
     const prefix = new PrefixMapping(from, to ?? from);
-    this.mirror = new Mirror({ source: one, target: other, prefix, overwrites, events });
+    this.mirror = new Mirror({ source: first, target: other, prefix, overwrites, events });
     this.ended = this.mirror.run(this.#stop.signal);
     this.ended.catch(() => {});
   }
@@ -97,7 +97,7 @@ describe('raftline mirror', function () {
   this.timeout(120_000);
   let source: Store;
   let target: Store;
-  const running: Running[] = [];
+  const running: RunningMirror[] = [];
 
   before(async () => {
     source = await Store.start('--temporary', '--history-revisions', '20');
@@ -105,10 +105,10 @@ describe('raftline mirror', function () {
   });
   after(() => Promise.all([source.close(), target.close()]));
   beforeEach(() => Promise.all([source, target].map(({ client }) => client.remove({ prefix: '' }))));
-  afterEach(() => Promise.all(running.splice(0).map(each => each.stop())));
+  afterEach(() => Promise.all(running.splice(0).map(mirror => mirror.stop())));
 
-  function mirror(...args: ConstructorParameters<typeof Running>): Running {
-    const started = new Running(...args);
+  function mirror(...args: ConstructorParameters<typeof RunningMirror>): RunningMirror {
+    const started = new RunningMirror(...args);
     running.push(started);
     return started;
   }
@@ -175,16 +175,16 @@ describe('raftline mirror', function () {
     const second = mirror(source, target);
     await copied({ '/app/0': '10', '/app/1': '9' });
     expect(second.told).to.deep.equal(['continues']);
-    const seen: string[] = [];
+    const observed: string[] = [];
     for await (const update of target.client.watch('/app/', { from: rev + 1 })) {
       if (update.type === 'reset') throw new Error('the changes are no longer known');
       for (const event of update.events)
-        seen.push(event.type === 'set' ? `${event.key} ${event.value}` : 'removed');
-      if (seen.includes('removed')) break; // the last change
+        observed.push(event.type === 'set' ? `${event.key} ${event.value}` : 'removed');
+      if (observed.includes('removed')) break; // the last change
     }
     // Several changes may have been written together. Then only the last of each key is seen.
-    expect(seen).to.include.members(['/app/0 10', '/app/1 9']);
-    expect(new Set(seen).size, seen.join()).to.equal(seen.length);
+    expect(observed).to.include.members(['/app/0 10', '/app/1 9']);
+    expect(new Set(observed).size, observed.join()).to.equal(observed.length);
   });
 
   long.it(
@@ -223,8 +223,8 @@ describe('raftline mirror', function () {
     async () => {
       await source.client.set('/app/a', '1');
       await target.client.set('/app/mine', 'x');
-      const expectRejected = async (running: Running) => {
-        const error = await running.ended.catch((why: unknown) => why);
+      const expectRejected = async (running: RunningMirror) => {
+        const error = await running.ended.catch((error: unknown) => error);
         expect(error).to.be.instanceOf(MirrorConfigError);
       };
       await expectRejected(mirror(source, target));
@@ -248,8 +248,8 @@ describe('raftline mirror', function () {
   it('a mirror target cannot lie inside the target of another source, since each mirror would remove the other’s keys', async () => {
     const { client } = source;
     for (const key of ['/app/a', '/web/b']) await client.set(key, '1');
-    const expectRejected = async ({ ended }: Running, message: string) => {
-      const error = await ended.catch((why: unknown) => why);
+    const expectRejected = async ({ ended }: RunningMirror, message: string) => {
+      const error = await ended.catch((error: unknown) => error);
       expect(error).to.be.instanceOf(MirrorConfigError).with.property('message').that.includes(message);
     };
     const outer = mirror(source, target);
@@ -300,21 +300,21 @@ describe('raftline mirror', function () {
   });
 
   long.it('each cluster has its own user, who needs permissions only for the keys', async () => {
-    const own = await Promise.all([Store.start('--temporary'), Store.start('--temporary')]);
-    const [one, other] = own;
+    const ownStores = await Promise.all([Store.start('--temporary'), Store.start('--temporary')]);
+    const [first, other] = ownStores;
     const permissions = [{ read: ['/app/'] }, { write: ['/copy/', '/mirrors/copy/'] }];
     let program: Program | undefined;
     try {
-      await one.client.set('/app/a', '1');
-      for (const [at, { client }] of own.entries()) {
-        await client.request('set-role', { role: 'mirror', ...permissions[at] });
-        const hash = cheapHash(`secret-${at}`);
-        await client.request('set-user', { user: `user-${at}`, hash, roles: ['mirror'] });
+      await first.client.set('/app/a', '1');
+      for (const [index, { client }] of ownStores.entries()) {
+        await client.request('set-role', { role: 'mirror', ...permissions[index] });
+        const hash = cheapHash(`secret-${index}`);
+        await client.request('set-user', { user: `user-${index}`, hash, roles: ['mirror'] });
         await client.request('set-user', { user: 'root', hash, all: true });
         await client.request('access', { on: true });
       }
       const env = {
-        RAFTLINE_ADDRESS: `raftline://user-0@${one.address}`,
+        RAFTLINE_ADDRESS: `raftline://user-0@${first.address}`,
         RAFTLINE_PASSWORD: 'secret-0',
         RAFTLINE_TO_PASSWORD: 'secret-1',
       };
@@ -327,32 +327,32 @@ describe('raftline mirror', function () {
       expect(denied.err, 'names the cluster that refuses').to.include(`--to ${other.address}: `);
     } finally {
       await program?.end();
-      await Promise.all(own.map(store => store.close()));
+      await Promise.all(ownStores.map(store => store.close()));
     }
   });
 
   long.it(
     'a mirror with limited permissions refuses to copy into a larger copy, or warns that there may be one',
     async () => {
-      const own = await Store.start('--temporary');
+      const ownStore = await Store.start('--temporary');
       let program: Program | undefined;
       try {
         await source.client.set('/app/a', '1');
         await source.client.set('/web/b', '2');
-        const outer = mirror(source, own, { to: '/copy/' });
+        const outer = mirror(source, ownStore, { to: '/copy/' });
         await eventually('it copies', () => outer.told.length > 0);
         await outer.stop();
         const hash = cheapHash('secret');
         const role = { role: 'copier', write: ['/copy/', '/mirrors/copy/'] };
-        await own.client.request('set-role', role);
-        await own.client.request('set-user', { user: 'copier', hash, roles: ['copier'] });
-        await own.client.request('set-user', { user: 'root', hash, all: true });
-        const root = connect(`raftline://root@${own.address}`, { password: 'secret' });
+        await ownStore.client.request('set-role', role);
+        await ownStore.client.request('set-user', { user: 'copier', hash, roles: ['copier'] });
+        await ownStore.client.request('set-user', { user: 'root', hash, all: true });
+        const root = connect(`raftline://root@${ownStore.address}`, { password: 'secret' });
         await root.request('access', { on: true });
         const env = { RAFTLINE_ADDRESS: source.address, RAFTLINE_TO_PASSWORD: 'secret' };
         const rejection = async () => {
           program = new Program(
-            ['mirror', '/web', '--as', '/copy/web', '--to', `raftline://copier@${own.address}`],
+            ['mirror', '/web', '--as', '/copy/web', '--to', `raftline://copier@${ownStore.address}`],
             'ignore',
             env,
           );
@@ -373,7 +373,7 @@ describe('raftline mirror', function () {
         await root.close();
       } finally {
         await program?.end();
-        await own.close();
+        await ownStore.close();
       }
     },
   );
@@ -381,20 +381,20 @@ describe('raftline mirror', function () {
   long.it('a mirror and nodes that are killed while others write lose and repeat nothing', async () => {
     const directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     const stores = await Promise.all(['a', 'b'].map(name => Store.start('--data', join(directory, name))));
-    const [one, other] = stores as [Store, Store];
-    const args = ['mirror', '/app/', '--address', one.address, '--to', other.address];
+    const [first, other] = stores as [Store, Store];
+    const args = ['mirror', '/app/', '--address', first.address, '--to', other.address];
     let program = new Program(args, 'ignore');
-    let isOver = false;
+    let isDone = false;
     let count = 0;
-    const writing = (async () => {
-      for (; !isOver; count += 1) {
-        if (count % 90 === 0) await one.client.remove({ prefix: '/app/1' });
-        else await one.client.set(`/app/${count % 40}`, String(count));
+    const writeLoop = (async () => {
+      for (; !isDone; count += 1) {
+        if (count % 90 === 0) await first.client.remove({ prefix: '/app/1' });
+        else await first.client.set(`/app/${count % 40}`, String(count));
       }
     })();
     const stop = new AbortController();
     const backwards: string[] = [];
-    const watching = (async () => {
+    const watchLoop = (async () => {
       const last = new Map<string, number>();
       for await (const update of other.client.watch('/app/', { from: 1, signal: stop.signal })) {
         if (update.type === 'reset') continue;
@@ -426,17 +426,17 @@ describe('raftline mirror', function () {
           await hasAdvanced();
         }
       }
-      isOver = true;
-      await writing;
+      isDone = true;
+      await writeLoop;
       await eventually(
         'the copy is equal',
         async () => (await runInProcess([...args, '--compare'])).status === 0,
       );
       expect(backwards).to.deep.equal([]);
     } finally {
-      isOver = true;
+      isDone = true;
       stop.abort();
-      await watching;
+      await watchLoop;
       await program.end();
       await Promise.all(stores.map(store => store.close()));
       rmSync(directory, { recursive: true, force: true });
@@ -447,15 +447,15 @@ describe('raftline mirror', function () {
     const directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     const data = join(directory, 'data');
     const backup = join(directory, 'all.ndjson.gz');
-    const one = await Store.start('--data', data);
+    const first = await Store.start('--data', data);
     try {
-      await one.client.set('/app/a', 'old');
-      expect((await runInProcess(['backup', backup, '--address', one.address])).status).to.equal(0);
-      await one.client.set('/app/a', 'new');
-      await one.client.set('/app/b', 'new');
-      const started = mirror(one, target);
+      await first.client.set('/app/a', 'old');
+      expect((await runInProcess(['backup', backup, '--address', first.address])).status).to.equal(0);
+      await first.client.set('/app/a', 'new');
+      await first.client.set('/app/b', 'new');
+      const started = mirror(first, target);
       await copied({ '/app/a': 'new', '/app/b': 'new' });
-      await one.kill();
+      await first.kill();
       rmSync(data, { recursive: true });
       const restored = await runInProcess([
         'restore',
@@ -463,19 +463,19 @@ describe('raftline mirror', function () {
         '--data',
         data,
         '--nodes',
-        `n1=${one.address}`,
+        `n1=${first.address}`,
       ]);
       expect(restored.status, restored.err).to.equal(0);
-      await one.again();
+      await first.again();
       await copied({ '/app/a': 'old' });
       await eventually('it has compared', () => started.told.at(-1) === '1 written, 1 removed');
       await eventually('a client that knew the earlier cluster writes again', async () => {
-        const written = await one.client.set('/app/c', '1').catch(({ code }) => code);
+        const written = await first.client.set('/app/c', '1').catch(({ code }) => code);
         return written !== 'CLUSTER_MISMATCH';
       });
       await copied({ '/app/a': 'old', '/app/c': '1' });
     } finally {
-      await one.close();
+      await first.close();
       rmSync(directory, { recursive: true, force: true });
     }
   });

@@ -70,25 +70,25 @@ describe('raftline move', function () {
   long.it(
     'a move that is killed and run again loses no key, and no change that others make meanwhile',
     async () => {
-      const names = Array.from({ length: 600 }, (_, at) => String(at));
+      const names = Array.from({ length: 600 }, (_, index) => String(index));
       await Promise.all(names.map(name => client.set(`/a/${name}`, '0')));
       let added = 0;
-      let isOver = false;
+      let isDone = false;
       /** Keeps incrementing the old keys, like an application that does not know the new names yet. */
       const counting = (async () => {
-        for (; !isOver; added += 1) await client.add(`/a/${(added * 7) % 50}`, 1);
+        for (; !isDone; added += 1) await client.add(`/a/${(added * 7) % 50}`, 1);
       })();
       const killed = startProgram(['move', '/a/', '/b/', '--address', store.address]);
       await eventually('some are renamed', async () => (await client.get('/b/10')).value !== null);
       killed.kill('SIGKILL');
       await once(killed, 'exit');
-      isOver = true;
+      isDone = true;
       await counting;
-      const sum = async () => Object.values(await entries()).reduce((all, value) => all + Number(value), 0);
+      const sum = async () => Object.values(await entries()).reduce((sum, value) => sum + Number(value), 0);
       expect(await sum()).to.equal(added);
       // Neither the keys that were rewritten under the old names nor those under the new names are discarded.
-      const again = await move('/a/', '/b/');
-      if (again.status !== 0) expect(again.err).to.include('would be replaced');
+      const retried = await move('/a/', '/b/');
+      if (retried.status !== 0) expect(retried.err).to.include('would be replaced');
       expect(await sum()).to.equal(added);
       const found = new Set(Object.keys(await entries()).map(key => key.slice('/a/'.length)));
       expect(found.size).to.equal(names.length);

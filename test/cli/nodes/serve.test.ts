@@ -163,11 +163,11 @@ describe('raftline serve', () => {
         stdio: ['ignore', 'pipe', 'ignore'],
         detached: true,
       });
-      const ended = once(npm, 'close'); // with the last process that has its standard output
+      const exited = once(npm, 'close'); // with the last process that has its standard output
       try {
         await once(npm.stdout, 'data');
         npm.kill(signal);
-        await ended;
+        await exited;
       } finally {
         endGroup(npm);
       }
@@ -241,7 +241,7 @@ describe('raftline serve', () => {
   });
 
   const cluster = 'n1=127.0.0.1:7001,n2=127.0.0.1:7002';
-  const wrong: [title: string, flags: string[], words: RegExp][] = [
+  const invalidCases: [title: string, flags: string[], words: RegExp][] = [
     ['a stage that does not exist yet', ['--stage', '99'], /unknown stage/],
     ['both --temporary and --data', ['--stage', '8', '--temporary', '--data', 'x'], /are mutually exclusive/],
     [
@@ -286,7 +286,7 @@ describe('raftline serve', () => {
       /--peer-proxy: .*is not http:\/\/ID@host:port/,
     ],
   ];
-  for (const [index, [title, flags, message]] of wrong.entries()) {
+  for (const [index, [title, flags, message]] of invalidCases.entries()) {
     long.unless(index === 0)(`serve rejects ${title} with exit status 2`, async () => {
       const node = serve(...flags);
       expect((await node.exit).status).to.equal(2);
@@ -303,17 +303,17 @@ describe('raftline serve', () => {
       const board = new Switchboard();
       await board.open();
       try {
-        const [one, two] = (await freePorts(2)).map(port => `127.0.0.1:${port}`) as [string, string];
-        board.register('n1', one);
-        board.register('n2', two);
+        const [first, second] = (await freePorts(2)).map(port => `127.0.0.1:${port}`) as [string, string];
+        board.register('n1', first);
+        board.register('n2', second);
         board.partition([['n1'], ['n2']]);
         const start = async (id: string) => {
-          const own = ['--id', id, '--data', join(directory, id), '--peer-proxy', board.proxyOf(id)];
-          const node = new Program(['serve', '--nodes', `n1=${one},n2=${two}`, ...own]);
+          const nodeFlags = ['--id', id, '--data', join(directory, id), '--peer-proxy', board.proxyOf(id)];
+          const node = new Program(['serve', '--nodes', `n1=${first},n2=${second}`, ...nodeFlags]);
           started.push(node);
           await node.waitForOutput(/listens on/);
         };
-        const status = async () => JSON.parse(await requestOnce(one, 'status', 30_000));
+        const status = async () => JSON.parse(await requestOnce(first, 'status', 30_000));
         await start('n2');
         await start('n1');
         await eventually('n1 gets no answer', async () => /waits for n2/.test((await status()).notice));

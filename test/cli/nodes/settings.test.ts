@@ -10,15 +10,15 @@ import { eventually } from '../../shared/cluster.ts';
 import { Program, runInProcess } from '../../shared/program.ts';
 
 describe('the settings of serve', () => {
-  let folder: string;
+  let directory: string;
   let file: string;
 
   beforeEach(() => {
-    folder = mkdtempSync(join(tmpdir(), 'raftline-settings-'));
-    file = join(folder, 'raftline.conf');
+    directory = mkdtempSync(join(tmpdir(), 'raftline-settings-'));
+    file = join(directory, 'raftline.conf');
   });
 
-  afterEach(() => rmSync(folder, { recursive: true }));
+  afterEach(() => rmSync(directory, { recursive: true }));
 
   const flags = (args: readonly string[], env: NodeJS.ProcessEnv = {}) =>
     withSettings(serve, parseInvocation(serve, args), env).flags;
@@ -47,7 +47,7 @@ describe('the settings of serve', () => {
     ).to.deep.equal(flags([]));
   });
 
-  for (const [text, words] of [
+  for (const [text, message] of [
     ['tick = soon', /line 1: serve: --tick must be a number of milliseconds \(at least 1/],
     ['tick = 1\ntick = 2', /line 2: tick is given twice/],
     ['\nnodez = n1', /line 2: .*did you mean nodes\?/],
@@ -55,7 +55,7 @@ describe('the settings of serve', () => {
   ] as const) {
     it(`the error for an invalid settings file names the line: ${JSON.stringify(text)}`, () => {
       writeFileSync(file, text);
-      expect(() => flags(['--config', file])).to.throw(words);
+      expect(() => flags(['--config', file])).to.throw(message);
     });
   }
 
@@ -94,14 +94,14 @@ describe('the settings of serve', () => {
     ]),
     ['RAFTLINE_INSECURE=0\ntls-optional = no', { insecure: false, 'tls-optional': false }],
   ];
-  for (const [text, meant] of written)
-    it(`a settings file with ${JSON.stringify(String(text))} means ${JSON.stringify(meant)}`, () => {
+  for (const [text, expected] of written)
+    it(`a settings file with ${JSON.stringify(String(text))} means ${JSON.stringify(expected)}`, () => {
       writeFileSync(file, text);
       const { config, ...found } = flags(['--config', file]);
-      expect(found).to.deep.equal(meant);
+      expect(found).to.deep.equal(expected);
     });
 
-  for (const [text, words] of [
+  for (const [text, message] of [
     ['data = "./data', /line 1: put the whole value between two "/],
     ['id = n1\ndata = "./data" 2', /line 2: put the whole value between two "/],
     ['data = “./data”', /line 1: “ is not a valid quote/],
@@ -114,17 +114,17 @@ describe('the settings of serve', () => {
   ] as const)
     it(`an ambiguous line in a settings file is refused: ${JSON.stringify(String(text))}`, () => {
       writeFileSync(file, text);
-      expect(() => flags(['--config', file])).to.throw(UsageError, words);
+      expect(() => flags(['--config', file])).to.throw(UsageError, message);
     });
 
   it('a line without a value in the settings file has no effect, and the operator is told so', () => {
     writeFileSync(file, 'id = n1\netcd =\nhttp = "" # later\ntick =\n');
     const settled = withSettings(serve, parseInvocation(serve, ['--config', file]), { RAFTLINE_TICK: '10' });
     expect(settled.flags).to.deep.equal({ config: file, id: 'n1', tick: 10 });
-    const words = 'has no value, so this line has no effect: add the value, or remove the line';
+    const message = 'has no value, so this line has no effect: add the value, or remove the line';
     expect(settled.notices).to.deep.equal([
-      `${file}, line 2: etcd ${words}`,
-      `${file}, line 3: http ${words}`,
+      `${file}, line 2: etcd ${message}`,
+      `${file}, line 3: http ${message}`,
     ]);
   });
 
@@ -142,22 +142,22 @@ describe('the settings of serve', () => {
   });
 
   it('a data directory that an earlier version named with a trailing comment is still found', () => {
-    const meant = join(folder, 'data');
-    const earlier = `${meant} ; of n1`;
+    const expectedPath = join(directory, 'data');
+    const earlier = `${expectedPath} ; of n1`;
     writeFileSync(file, `data = ${earlier}\n`);
     const settled = () => withSettings(serve, parseInvocation(serve, ['--config', file]), {});
     const store = (path: string) => {
       mkdirSync(path);
       writeFileSync(join(path, 'node.json'), '');
     };
-    expect(settled()).to.deep.include({ notices: [], flags: { config: file, data: meant } });
+    expect(settled()).to.deep.include({ notices: [], flags: { config: file, data: expectedPath } });
     store(earlier);
     expect(settled().flags.data).to.equal(earlier);
     expect(settled().notices.join()).to.match(
       /conf, line 1: the data is in ".* ; of n1": stop the node, and rename/,
     );
-    store(meant);
-    expect(settled()).to.deep.include({ notices: [], flags: { config: file, data: meant } });
+    store(expectedPath);
+    expect(settled()).to.deep.include({ notices: [], flags: { config: file, data: expectedPath } });
   });
 
   it('the error names an invalid variable, and a settings file that does not exist', () => {
@@ -180,24 +180,24 @@ describe('the settings of serve', () => {
   });
 
   it('variables alone can start a node, which notifies systemd when it listens', async () => {
-    const told = join(folder, 'told');
+    const logFile = join(directory, 'told');
     writeFileSync(
-      join(folder, 'systemd-notify'),
-      `#!/bin/sh\necho "$@" > '${told}.new' && mv '${told}.new' '${told}'\n`,
+      join(directory, 'systemd-notify'),
+      `#!/bin/sh\necho "$@" > '${logFile}.new' && mv '${logFile}.new' '${logFile}'\n`,
       { mode: 0o755 },
     );
     const env = {
       RAFTLINE_STAGE: '0',
       RAFTLINE_LISTEN: '127.0.0.1:0',
       NOTIFY_SOCKET: '/none',
-      PATH: `${folder}:${process.env.PATH}`,
+      PATH: `${directory}:${process.env.PATH}`,
     };
     const node = new Program(['serve'], 'ignore', env);
     try {
       await node.waitForOutput(/stage 0/);
       await eventually('systemd is told', () => {
         try {
-          return readFileSync(told, 'utf8') === '--ready\n';
+          return readFileSync(logFile, 'utf8') === '--ready\n';
         } catch {
           return false;
         }

@@ -60,10 +60,10 @@ describe('the timing flags of serve', function () {
     const data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     const flags = ['--election-timeout', '600000'];
     const cluster = await Cluster.start({ stage: 6, nodes: 3, data, flags });
-    const ask = requesterFor(() => cluster);
-    const { error } = await ask('n1', { op: 'set', key: '/a', value: '1' });
+    const request = requesterFor(() => cluster);
+    const { error } = await request('n1', { op: 'set', key: '/a', value: '1' });
     expect(error).to.include({ code: 'NO_LEADER', definite: true });
-    expect(await ask('n1', { op: 'status' })).to.include({ role: 'follower', term: 1 });
+    expect(await request('n1', { op: 'status' })).to.include({ role: 'follower', term: 1 });
     await cluster.stop();
     rmSync(data, { recursive: true, force: true });
   });

@@ -5,7 +5,7 @@ import { type Command, UsageError } from '../../../cli/program/command-spec.ts';
 import { splitWords } from '../../../cli/program/split-words.ts';
 
 describe('parsing the arguments of a command', () => {
-  for (const [args, words, flags] of [
+  for (const [args, positionals, flags] of [
     [['/n', '007'], ['/n', '007'], {}],
     [['/n', '0x10'], ['/n', '0x10'], {}],
     [['/n', '1e3'], ['/n', '1e3'], {}],
@@ -30,7 +30,7 @@ describe('parsing the arguments of a command', () => {
     [['__proto__', 'constructor'], ['__proto__', 'constructor'], {}],
   ] as const) {
     it(`set ${args.map(arg => JSON.stringify(arg)).join(' ')} is parsed into its arguments and flags`, () => {
-      expect(parseInvocation(set, args)).to.deep.equal({ args: words, flags, childArgv: [] });
+      expect(parseInvocation(set, args)).to.deep.equal({ args: positionals, flags, childArgv: [] });
     });
   }
 

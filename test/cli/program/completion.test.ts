@@ -28,7 +28,7 @@ describe('shell completion', () => {
     // A person waits half a second for the keys. This machine may have much else to do.
     expect(script).to.include('--timeout 500');
     const out = script.replace('--timeout 500', '--timeout 30000');
-    const [begin, program] = {
+    const [prelude, program] = {
       fish: ['function raftline; ', '"$NODE" "$PROGRAM" $argv; end'],
       powershell: ['function raftline { ', '& $env:NODE $env:PROGRAM @args }'],
     }[shell] ?? ['raftline() { ', '"$NODE" "$PROGRAM" "$@"; }'];
@@ -36,7 +36,7 @@ describe('shell completion', () => {
     // The node is in this process, which must not block.
     const child = spawn(
       shell === 'powershell' ? 'pwsh' : shell,
-      ['-c', `${out}\n${begin}${program}\n${lines}`],
+      ['-c', `${out}\n${prelude}${program}\n${lines}`],
       { env },
     );
     const texts = Promise.all([text(child.stdout), text(child.stderr)]);

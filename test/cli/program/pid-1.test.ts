@@ -11,11 +11,11 @@ import { PROGRAM } from '../../shared/program.ts';
 import { skip } from '../../shared/skip.ts';
 
 /** Runs a program as the first process of its own process namespace, as in a container. */
-const AS_FIRST = ['--pid', '--fork', '--mount-proc', '--kill-child'];
+const UNSHARE_AS_PID_1 = ['--pid', '--fork', '--mount-proc', '--kill-child'];
 
 describe('raftline as PID 1 of a container', () => {
   before(function () {
-    if (spawnSync('unshare', [...AS_FIRST, 'true']).status === 0) return;
+    if (spawnSync('unshare', [...UNSHARE_AS_PID_1, 'true']).status === 0) return;
     skip(this, 'needs the program unshare, and the right to make namespaces');
   });
 
@@ -25,15 +25,17 @@ describe('raftline as PID 1 of a container', () => {
     await once(server, 'listening');
     const { port } = server.address() as AddressInfo;
     const args = [process.execPath, PROGRAM, 'get', '/a', '--address', `127.0.0.1:${port}`];
-    const container = spawn('unshare', [...AS_FIRST, ...args, '--timeout', '600000'], { stdio: 'ignore' });
-    const ended = once(container, 'exit');
+    const container = spawn('unshare', [...UNSHARE_AS_PID_1, ...args, '--timeout', '600000'], {
+      stdio: 'ignore',
+    });
+    const exited = once(container, 'exit');
     try {
       const [socket] = await once(server, 'connection');
       const { pid } = container;
       const [first] = readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8').split(' ');
       process.kill(Number(first), 'SIGTERM');
       await eventually('the process has ended', () => container.exitCode !== null);
-      expect(await ended).to.deep.equal([143, null]);
+      expect(await exited).to.deep.equal([143, null]);
       socket.destroy();
     } finally {
       container.kill('SIGKILL');
@@ -47,7 +49,7 @@ describe('raftline as PID 1 of a container', () => {
     try {
       const argv = [process.execPath, PROGRAM, 'env', '/', '--address', node.address, '--'];
       const errorsOf = async (script: string) => {
-        const container = spawn('unshare', [...AS_FIRST, ...argv, 'sh', '-c', script], {
+        const container = spawn('unshare', [...UNSHARE_AS_PID_1, ...argv, 'sh', '-c', script], {
           stdio: ['ignore', 'ignore', 'pipe'],
         });
         return (await container.stderr.setEncoding('utf8').toArray()).join('');

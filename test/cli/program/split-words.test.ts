@@ -3,7 +3,7 @@ import { splitWords, withoutComment } from '../../../cli/program/split-words.ts'
 
 describe('comments at the prompt', () => {
   it('a comment starts at a # that starts a word outside quotes', () => {
-    for (const [line, words] of [
+    for (const [line, expectedArgs] of [
       ['set /a pg   # note', ['set', '/a', 'pg']],
       ['# nothing', []],
       ['set /a#b c#d', ['set', '/a#b', 'c#d']],
@@ -11,7 +11,7 @@ describe('comments at the prompt', () => {
       ['set /a "# \\" q" # z', ['set', '/a', '# " q']],
       [`a'#'b # c`, ['a#b']],
     ] as const) {
-      expect(splitWords(line), line).to.deep.equal(words);
+      expect(splitWords(line), line).to.deep.equal(expectedArgs);
     }
     expect(withoutComment('kill n1 # it')).to.equal('kill n1 ');
     expect(() => splitWords('set /a "open # x')).to.throw('unterminated quote');

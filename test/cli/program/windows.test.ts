@@ -60,8 +60,8 @@ describe('the command line on Windows', () => {
     const script = `@"${process.execPath}" -p "JSON.stringify(process.argv.slice(1))" -- %*\r\n`;
     writeFileSync(join(directory, 'args.cmd'), script);
     const argv = ['a b', '', 'c"d', '"&echo x', 'a\\', 'a b\\', '\\"', '^&|<>()!', '--a=b', 'ü'];
-    const { file, args, ...how } = toSpawnSpec(['args', ...argv], directory);
-    const { stdout } = spawnSync(file, args, { ...how, encoding: 'utf8' });
+    const { file, args, ...spawnOptions } = toSpawnSpec(['args', ...argv], directory);
+    const { stdout } = spawnSync(file, args, { ...spawnOptions, encoding: 'utf8' });
     expect(JSON.parse(stdout)).to.deep.equal(argv);
   });
 
@@ -74,10 +74,10 @@ describe('the command line on Windows', () => {
     const inUse = (code: string) => () => {
       throw Object.assign(new Error(code), { code });
     };
-    const answers = [inUse('EBUSY'), inUse('EPERM'), () => {}];
-    const rename = () => answers.shift()?.();
+    const behaviours = [inUse('EBUSY'), inUse('EPERM'), () => {}];
+    const rename = () => behaviours.shift()?.();
     replaceFile('draft', 'file', { rename, platform: 'win32' });
-    expect(answers).to.have.length(0);
+    expect(behaviours).to.have.length(0);
     const rejected = () => replaceFile('draft', 'file', { rename: inUse('EPERM'), platform: 'win32' });
     expect(rejected).to.throw(UsageError, 'another program has it open');
     expect(() => replaceFile('draft', 'file', { rename: inUse('EPERM'), platform: 'linux' })).to.throw(

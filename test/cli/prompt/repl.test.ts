@@ -170,9 +170,9 @@ describe('the prompt', () => {
     for (const line of ['get /a', '  ', 'set /b "x y"']) history.add(line);
     expect(new History(path).load()).to.deep.equal(['set /b "x y"', 'get /a']);
     expect(statSync(path).mode & 0o777).to.equal(0o600);
-    const nowhere = new History(join(path, 'below a file'));
-    nowhere.add('get /a');
-    expect(nowhere.load()).to.deep.equal([]);
+    const unwritable = new History(join(path, 'below a file'));
+    unwritable.add('get /a');
+    expect(unwritable.load()).to.deep.equal([]);
   });
 
   long.it(
@@ -191,50 +191,50 @@ describe('the prompt', () => {
         screen += chunk;
       });
       /** Waits until the terminal shows something, and discards the output before it. */
-      const shows = async (text: string) => {
+      const waitForScreen = async (text: string) => {
         await eventually(
           () => `the terminal shows ${JSON.stringify(text)} in ${JSON.stringify(screen)}`,
           () => screen.includes(text),
         );
         screen = screen.slice(screen.indexOf(text) + text.length);
       };
-      await shows('n1 answers (stage 0, single)');
-      await shows(`${node.address}> `);
+      await waitForScreen('n1 answers (stage 0, single)');
+      await waitForScreen(`${node.address}> `);
       terminal.stdin.write('set /app/db "my host"\r');
-      await shows('/app/db is set, mod 1');
-      await shows(`${node.address}> `);
+      await waitForScreen('/app/db is set, mod 1');
+      await waitForScreen(`${node.address}> `);
       terminal.stdin.write('ge');
-      await shows('ge');
+      await waitForScreen('ge');
       terminal.stdin.write('\t');
-      await shows('t ');
+      await waitForScreen('t ');
       terminal.stdin.write('/a');
-      await shows('/a');
+      await waitForScreen('/a');
       terminal.stdin.write('\t');
-      await shows('pp/');
+      await waitForScreen('pp/');
       terminal.stdin.write('\t');
-      await shows('db ');
+      await waitForScreen('db ');
       terminal.stdin.write('\r');
-      await shows('my host');
-      await shows(`${node.address}> `);
+      await waitForScreen('my host');
+      await waitForScreen(`${node.address}> `);
       terminal.stdin.write('half a line');
-      await shows('half a line');
+      await waitForScreen('half a line');
       terminal.stdin.write('\u0003');
-      await shows(`${node.address}> `);
+      await waitForScreen(`${node.address}> `);
       terminal.stdin.write('\u0003');
-      await shows('use quit or Ctrl-D to exit');
-      await shows(`${node.address}> `);
+      await waitForScreen('use quit or Ctrl-D to exit');
+      await waitForScreen(`${node.address}> `);
       terminal.stdin.write('status --watch\r');
-      await shows('REACHABLE');
+      await waitForScreen('REACHABLE');
       terminal.stdin.write('\u0003');
-      await shows(`${node.address}> `);
+      await waitForScreen(`${node.address}> `);
       terminal.stdin.write('get /none\r');
-      await shows('there is no such key');
-      await shows(`${node.address}> `);
+      await waitForScreen('there is no such key');
+      await waitForScreen(`${node.address}> `);
       terminal.stdin.write('\u0004');
       const [status] = await once(terminal, 'close');
       expect(status, 'the status of the last line').to.equal(1);
-      const kept = readFileSync(join(directory, 'raftline', 'history'), 'utf8');
-      expect(kept).to.equal('set /app/db "my host"\nget /app/db \nstatus --watch\nget /none\n');
+      const savedHistory = readFileSync(join(directory, 'raftline', 'history'), 'utf8');
+      expect(savedHistory).to.equal('set /app/db "my host"\nget /app/db \nstatus --watch\nget /none\n');
     },
   );
 });
