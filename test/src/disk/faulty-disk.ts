@@ -82,11 +82,11 @@ export class FaultyDisk implements FileSystem {
   }
 
   fdatasync(fd: number, done: DoneCallback): void {
-    this.#begin('fdatasync', fd, done);
+    this.#startSync('fdatasync', fd, done);
   }
 
   fsync(fd: number, done: DoneCallback): void {
-    this.#begin('fsync', fd, done);
+    this.#startSync('fsync', fd, done);
   }
 
   fsyncNow(fd: number): void {
@@ -156,7 +156,7 @@ export class FaultyDisk implements FileSystem {
     this.#paths.clear();
   }
 
-  #begin(call: string, fd: number, done: DoneCallback): void {
+  #startSync(call: string, fd: number, done: DoneCallback): void {
     const path = this.#path(fd);
     const code = this.#failureOf(call, path);
     if (code !== undefined) {

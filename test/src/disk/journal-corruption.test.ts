@@ -6,27 +6,27 @@ import { encodeRecord } from '../../../src/disk/record.ts';
 import { RUNS_LONG_TESTS } from '../../shared/long.ts';
 import { contents, entries, segments, summarize, TempJournals } from './journal-helpers.ts';
 
-const scratch = new TempJournals();
-afterEach(() => scratch.clean());
+const journals = new TempJournals();
+afterEach(() => journals.clean());
 
 const vote = { term: 1, votedFor: 'n1' };
 
 /** A stopped node with a small log: three segments of three entries, and commit indexes. */
 async function stopped(): Promise<string> {
-  const path = scratch.directory();
-  const bench = await scratch.open(path, { segmentBytes: 100 });
-  bench.write({ vote });
+  const path = journals.directory();
+  const journal = await journals.open(path, { segmentBytes: 100 });
+  journal.write({ vote });
   for (let first = 1; first <= 7; first += 3) {
-    await bench.durable(bench.write({ entries: entries(first, first + 2), commit: first }));
+    await journal.durable(journal.write({ entries: entries(first, first + 2), commit: first }));
   }
-  await bench.close();
+  await journal.close();
   return path;
 }
 
 /** Why a directory cannot be opened; undefined if it can. */
 function problemOf(path: string): DataDirectoryError | undefined {
   try {
-    scratch.openUnlocked(path);
+    journals.openUnlocked(path);
     return undefined;
   } catch (error) {
     expect(error).to.be.instanceOf(DataDirectoryError);
@@ -60,35 +60,35 @@ describe('the journal: corrupt files', () => {
   it('a torn last record is dropped with a warning, and the log continues there', async () => {
     const path = await stopped();
     const last = segments(path).at(-1) ?? '';
-    const whole = readFileSync(last);
-    for (let length = 0; length < whole.length; length += STEP) {
-      writeFileSync(last, whole.subarray(0, length));
-      const bench = scratch.openUnlocked(path);
-      const kept = whole.subarray(0, lineAt(whole, length));
-      expect(readFileSync(last, 'latin1'), 'cut back').to.equal(kept.toString('latin1'));
-      const count = kept.toString().match(/ \[/g)?.length ?? 0;
-      expect(summarize(bench.opened.recovered.entries)).to.deep.equal(summarize(entries(1, 6 + count)));
-      const isTorn = kept.length < length;
-      expect(bench.warnings).to.have.length(isTorn ? 1 : 0);
-      if (isTorn) expect(bench.warnings[0]).to.include(last).and.to.include(`byte ${kept.length}`);
-      await bench.durable(bench.write({ entries: entries(7 + count, 7 + count, 1, 'again') }));
-      await bench.close();
-      const again = scratch.openUnlocked(path);
-      expect(again.opened.recovered.entries.at(-1)?.command).to.include({ value: '1again' });
-      await again.close();
+    const original = readFileSync(last);
+    for (let length = 0; length < original.length; length += STEP) {
+      writeFileSync(last, original.subarray(0, length));
+      const journal = journals.openUnlocked(path);
+      const intact = original.subarray(0, lineAt(original, length));
+      expect(readFileSync(last, 'latin1'), 'cut back').to.equal(intact.toString('latin1'));
+      const count = intact.toString().match(/ \[/g)?.length ?? 0;
+      expect(summarize(journal.opened.recovered.entries)).to.deep.equal(summarize(entries(1, 6 + count)));
+      const isTorn = intact.length < length;
+      expect(journal.warnings).to.have.length(isTorn ? 1 : 0);
+      if (isTorn) expect(journal.warnings[0]).to.include(last).and.to.include(`byte ${intact.length}`);
+      await journal.durable(journal.write({ entries: entries(7 + count, 7 + count, 1, 'again') }));
+      await journal.close();
+      const reopened = journals.openUnlocked(path);
+      expect(reopened.opened.recovered.entries.at(-1)?.command).to.include({ value: '1again' });
+      await reopened.close();
     }
   });
 
   it('NUL bytes at the end of the log are dropped as a block that was never written', async () => {
     const path = await stopped();
     const last = segments(path).at(-1) ?? '';
-    const whole = readFileSync(last);
-    for (const kept of [whole.length, whole.length - 1, whole.length - 10]) {
-      writeFileSync(last, Buffer.concat([whole.subarray(0, kept), Buffer.alloc(600)]));
-      const bench = await scratch.open(path);
-      expect(bench.warnings).to.have.length(1);
-      expect(summarize(bench.opened.recovered.entries)).to.deep.equal(summarize(entries(1, 9)));
-      await bench.close();
+    const original = readFileSync(last);
+    for (const keptBytes of [original.length, original.length - 1, original.length - 10]) {
+      writeFileSync(last, Buffer.concat([original.subarray(0, keptBytes), Buffer.alloc(600)]));
+      const journal = await journals.open(path);
+      expect(journal.warnings).to.have.length(1);
+      expect(summarize(journal.opened.recovered.entries)).to.deep.equal(summarize(entries(1, 9)));
+      await journal.close();
     }
   });
 
@@ -96,41 +96,44 @@ describe('the journal: corrupt files', () => {
     const path = await stopped();
     const files = [join(path, 'node.json'), join(path, 'vote.ndjson'), ...segments(path)];
     for (const file of files) {
-      const whole = readFileSync(file);
-      for (let at = 0; at < whole.length; at += STEP) {
-        const broken = Buffer.from(whole);
-        broken[at] = (whole[at] ?? 0) ^ (1 << (at % 8));
+      const original = readFileSync(file);
+      for (let index = 0; index < original.length; index += STEP) {
+        const broken = Buffer.from(original);
+        broken[index] = (original[index] ?? 0) ^ (1 << (index % 8));
         writeFileSync(file, broken);
-        expectCorrupt(path, file, lineAt(whole, at));
+        expectCorrupt(path, file, lineAt(original, index));
       }
-      writeFileSync(file, whole);
+      writeFileSync(file, original);
     }
-    expect((await scratch.open(path)).opened.recovered.entries).to.have.length(9);
+    expect((await journals.open(path)).opened.recovered.entries).to.have.length(9);
   });
 
   it('NUL bytes before a valid record are reported as corruption, since that record may be acknowledged', async () => {
     const path = await stopped();
     const last = segments(path).at(-1) ?? '';
-    const whole = readFileSync(last);
-    whole.fill(0, 20, 40);
-    writeFileSync(last, whole);
+    const original = readFileSync(last);
+    original.fill(0, 20, 40);
+    writeFileSync(last, original);
     expectCorrupt(path, last, 0);
   });
 
   it('an incomplete record at the end of a segment that is not the last is reported as corruption', async () => {
     const path = await stopped();
     const [first = ''] = segments(path);
-    const whole = readFileSync(first);
-    truncateSync(first, whole.length - 5);
-    expectCorrupt(path, first, lineAt(whole, whole.length - 5));
+    const original = readFileSync(first);
+    truncateSync(first, original.length - 5);
+    expectCorrupt(path, first, lineAt(original, original.length - 5));
   });
 
-  for (const which of [0, 1]) {
-    it(`the missing segment ${which + 1} of three is reported as corruption`, async () => {
+  for (const segmentIndex of [0, 1]) {
+    it(`the missing segment ${segmentIndex + 1} of three is reported as corruption`, async () => {
       const path = await stopped();
-      const gone = segments(path)[which] ?? '';
-      rmSync(gone);
-      const message = expectCorrupt(path, which === 0 ? gone : (segments(path)[1] ?? '')).message;
+      const missingSegment = segments(path)[segmentIndex] ?? '';
+      rmSync(missingSegment);
+      const message = expectCorrupt(
+        path,
+        segmentIndex === 0 ? missingSegment : (segments(path)[1] ?? ''),
+      ).message;
       expect(message).to.include('missing');
     });
   }
@@ -149,7 +152,7 @@ describe('the journal: corrupt files', () => {
     expectCorrupt(path, second, 0);
   });
 
-  for (const [what, record] of [
+  for (const [description, record] of [
     ['a gap in the indexes', [11, 1, null]],
     ['an entry of an earlier term than the one before', [10, 0, null]],
     ['an entry in the place of a committed one', [7, 1, null]],
@@ -159,12 +162,12 @@ describe('the journal: corrupt files', () => {
     ['an entry without a command', [10, 1]],
     ['an index that is no number', ['10', 1, null]],
   ] as const) {
-    it(`${what} is reported as corruption`, async () => {
+    it(`${description} is reported as corruption`, async () => {
       const path = await stopped();
       const last = segments(path).at(-1) ?? '';
       const size = readFileSync(last).length;
       appendFileSync(last, `${encodeRecord(record)}\n`);
-      const isVote = what.includes('vote');
+      const isVote = description.includes('vote');
       const vote = join(path, 'vote.ndjson');
       expectCorrupt(path, isVote ? vote : last, isVote ? readFileSync(vote).length : size);
     });
@@ -181,21 +184,21 @@ describe('the journal: corrupt files', () => {
   it('a torn last vote is dropped, and any other corruption of the vote file is reported', async () => {
     const path = await stopped();
     const file = join(path, 'vote.ndjson');
-    const whole = readFileSync(file, 'utf8');
-    writeFileSync(file, `${whole}${encodeRecord({ term: 2, vote: 'n2' }).slice(0, 20)}`);
-    const bench = await scratch.open(path);
-    expect(bench.opened.recovered.vote).to.deep.equal(vote);
-    expect(bench.warnings).to.have.length(1);
-    await bench.close();
-    expect(readFileSync(file, 'utf8')).to.equal(whole);
+    const original = readFileSync(file, 'utf8');
+    writeFileSync(file, `${original}${encodeRecord({ term: 2, vote: 'n2' }).slice(0, 20)}`);
+    const journal = await journals.open(path);
+    expect(journal.opened.recovered.vote).to.deep.equal(vote);
+    expect(journal.warnings).to.have.length(1);
+    await journal.close();
+    expect(readFileSync(file, 'utf8')).to.equal(original);
     for (const record of [
       { term: 1, vote: 'n2' },
       { term: 0, vote: null },
       { term: '2', vote: null },
       [2, 'n2'],
     ]) {
-      writeFileSync(file, `${whole}${encodeRecord(record)}\n`);
-      expectCorrupt(path, file, whole.length);
+      writeFileSync(file, `${original}${encodeRecord(record)}\n`);
+      expectCorrupt(path, file, original.length);
     }
     rmSync(file);
     expectCorrupt(path, file, 0);
@@ -209,13 +212,13 @@ describe('the journal: corrupt files', () => {
 
   it('corruption that is found when an old entry is read from the disk is reported with its position', async () => {
     const path = await stopped();
-    const bench = await scratch.open(path);
+    const journal = await journals.open(path);
     const [first = ''] = segments(path);
-    const whole = readFileSync(first);
-    const at = lineAt(whole, 60);
-    whole[at + 20] = 0x21;
-    writeFileSync(first, whole);
-    expect(() => bench.storage.read(1, 9, 1e9)).to.throw(
+    const original = readFileSync(first);
+    const at = lineAt(original, 60);
+    original[at + 20] = 0x21;
+    writeFileSync(first, original);
+    expect(() => journal.storage.read(1, 9, 1e9)).to.throw(
       DataDirectoryError,
       `${first} is damaged at byte ${at}`,
     );

@@ -9,8 +9,8 @@ import { skip } from '../../shared/skip.ts';
 import { FaultyDisk } from './faulty-disk.ts';
 import { entry, flushCallbacks, summarize, TempJournals, type TestJournal } from './journal-helpers.ts';
 
-const scratch = new TempJournals();
-afterEach(() => scratch.clean());
+const journals = new TempJournals();
+afterEach(() => journals.clean());
 
 /** Numbers from a seed (mulberry32), each from 0 to n. */
 function seededRandom(seed: number): (n: number) => number {
@@ -64,21 +64,25 @@ class Model {
 }
 
 /** Writes a batch that a core might write: at random a new term, new entries, a replaced suffix, a commit index. */
-function writeSomething(bench: TestJournal, model: Model, roll: (n: number) => number): void {
+function writeRandomBatch(journal: TestJournal, model: Model, randomBelow: (n: number) => number): void {
   let vote: Vote | undefined;
-  if (model.term === 0 || roll(9) === 0) {
-    vote = { term: model.term + 1, votedFor: roll(1) === 0 ? 'n1' : null };
+  if (model.term === 0 || randomBelow(9) === 0) {
+    vote = { term: model.term + 1, votedFor: randomBelow(1) === 0 ? 'n1' : null };
     model.cast(vote);
   }
-  const isReplacing = roll(9) === 0;
-  const first = isReplacing ? model.commit + 1 + roll(model.log.length - model.commit) : model.log.length + 1;
+  const isReplacing = randomBelow(9) === 0;
+  const first = isReplacing
+    ? model.commit + 1 + randomBelow(model.log.length - model.commit)
+    : model.log.length + 1;
   const before = model.log[first - 2]?.term ?? 1;
-  const term = Math.max(before, model.term - roll(1));
-  const batch = Array.from({ length: roll(4) }, (_, at) => entry(first + at, term, 'x'.repeat(roll(60))));
+  const term = Math.max(before, model.term - randomBelow(1));
+  const batch = Array.from({ length: randomBelow(4) }, (_, index) =>
+    entry(first + index, term, 'x'.repeat(randomBelow(60))),
+  );
   model.append(batch);
-  if (roll(2) === 0) model.commit += roll(model.log.length - model.commit);
+  if (randomBelow(2) === 0) model.commit += randomBelow(model.log.length - model.commit);
   model.marked();
-  bench.write({ ...(vote ? { vote } : {}), entries: batch, commit: model.commit });
+  journal.write({ ...(vote ? { vote } : {}), entries: batch, commit: model.commit });
 }
 
 /** Checks that the recovered state is no older than the last one reported durable. */
@@ -107,36 +111,36 @@ describe('the journal: power loss', () => {
   it('a power loss at any moment loses nothing that was reported durable', async () => {
     let torn = 0;
     for (let seed = 1; seed <= (RUNS_LONG_TESTS ? 25 : 8); seed += 1) {
-      const roll = seededRandom(seed);
-      let path = scratch.directory();
+      const randomBelow = seededRandom(seed);
+      let path = journals.directory();
       let model = new Model();
       for (let run = 1; run <= 5; run += 1) {
         const disk = new FaultyDisk();
-        const bench = await scratch.open(path, { files: disk, segmentBytes: 700, voteFileBytes: 150 });
-        torn += bench.warnings.length;
+        const journal = await journals.open(path, { files: disk, segmentBytes: 700, voteFileBytes: 150 });
+        torn += journal.warnings.length;
         disk.holdsSyncs = true;
-        for (let steps = roll(60); steps >= 0; steps -= 1) {
-          if (roll(2) > 0) writeSomething(bench, model, roll);
-          else if (disk.pendingSyncs > 0) disk.finishSync(roll(disk.pendingSyncs - 1));
-          if (roll(3) === 0) await flushCallbacks();
+        for (let steps = randomBelow(60); steps >= 0; steps -= 1) {
+          if (randomBelow(2) > 0) writeRandomBatch(journal, model, randomBelow);
+          else if (disk.pendingSyncs > 0) disk.finishSync(randomBelow(disk.pendingSyncs - 1));
+          if (randomBelow(3) === 0) await flushCallbacks();
         }
-        const next = scratch.directory();
-        disk.crash(path, next, roll);
-        const promised = bench.durableMarks.at(-1) ?? 0;
+        const next = journals.directory();
+        disk.crash(path, next, randomBelow);
+        const promised = journal.durableMarks.at(-1) ?? 0;
         disk.holdsSyncs = false;
         while (disk.pendingSyncs > 0) {
           disk.finishSync();
           await flushCallbacks();
         }
-        await bench.close();
+        await journal.close();
         const context = `seed ${seed}, life ${run}`;
-        expect(bench.fatal, context).to.deep.equal([]);
+        expect(journal.fatal, context).to.deep.equal([]);
         path = next;
-        const again = await scratch.open(path, { segmentBytes: 700, voteFileBytes: 150 });
-        const { recovered } = again.opened;
+        const reopened = await journals.open(path, { segmentBytes: 700, voteFileBytes: 150 });
+        const { recovered } = reopened.opened;
         check(recovered, model, promised, context);
-        torn += again.warnings.length;
-        await again.close();
+        torn += reopened.warnings.length;
+        await reopened.close();
         model = Model.after(recovered);
       }
     }
@@ -151,7 +155,7 @@ describe('the journal: real processes and system calls', () => {
     if (spawnSync('strace', ['-V']).error !== undefined) {
       skip(this, 'strace is not installed, and shows what a process asks of its disk');
     }
-    const path = scratch.directory();
+    const path = journals.directory();
     const trace = join(dirname(path), 'trace');
     const calls = 'trace=write,pwrite64,fdatasync,fsync';
     const run = spawnSync('strace', [
@@ -194,7 +198,7 @@ describe('the journal: real processes and system calls', () => {
   });
 
   it('a process whose disk fails prints an error and exits with status 1', async () => {
-    const path = scratch.directory();
+    const path = journals.directory();
     const child = spawn(process.execPath, [writer, path, '3', 'EIO'], { stdio: ['ignore', 'pipe', 'pipe'] });
     let output = '';
     let reported = '';

@@ -14,15 +14,15 @@ import { skip } from '../../shared/skip.ts';
 import { FaultyDisk } from './faulty-disk.ts';
 import { contents, entries, entry, TempJournals, type TestJournalOptions } from './journal-helpers.ts';
 
-const scratch = new TempJournals();
-afterEach(() => scratch.clean());
+const journals = new TempJournals();
+afterEach(() => journals.clean());
 
 const writer = fileURLToPath(new URL('./journal-writer.js', import.meta.url));
 
 /** Opening must fail and change nothing. Returns the error message. */
 async function rejectionOf(path: string, options: TestJournalOptions = {}): Promise<DataDirectoryError> {
   const before = contents(path);
-  const error = await scratch.open(path, options).then(
+  const error = await journals.open(path, options).then(
     () => undefined,
     (problem: unknown) => problem,
   );
@@ -33,30 +33,30 @@ async function rejectionOf(path: string, options: TestJournalOptions = {}): Prom
 
 describe('the data directory: its owner and its creation', () => {
   it('a node rejects the data directory of another node', async () => {
-    const path = scratch.directory();
-    await (await scratch.open(path)).close();
+    const path = journals.directory();
+    await (await journals.open(path)).close();
     const error = await rejectionOf(path, { node: 'n2' });
     expect(error.problem).to.equal('foreign');
     expect(error.message).to.include(path).and.to.include('n1').and.to.include('n2');
   });
 
   it('a node rejects the data directory of another cluster', async () => {
-    const path = scratch.directory();
-    const bench = await scratch.open(path);
-    expect(bench.opened.cluster).to.equal(null);
-    bench.opened.directory.joinCluster('c1');
-    await bench.close();
-    const again = await scratch.open(path);
-    expect(again.opened.cluster).to.equal('c1');
-    expect(() => again.opened.directory.joinCluster('c2')).to.throw(DataDirectoryError, 'c1');
-    await again.close();
+    const path = journals.directory();
+    const journal = await journals.open(path);
+    expect(journal.opened.cluster).to.equal(null);
+    journal.opened.directory.joinCluster('c1');
+    await journal.close();
+    const reopened = await journals.open(path);
+    expect(reopened.opened.cluster).to.equal('c1');
+    expect(() => reopened.opened.directory.joinCluster('c2')).to.throw(DataDirectoryError, 'c1');
+    await reopened.close();
     const error = await rejectionOf(path, { cluster: 'c2' });
     expect(error.problem).to.equal('foreign');
     expect(error.message).to.include('c1').and.to.include('c2');
     expect(error.message).to.include('start n1 without --nodes').and.not.to.include('empty');
-    const other = scratch.directory();
-    await (await scratch.open(other)).close();
-    const fresh = await scratch.open(other, { cluster: 'c3' });
+    const other = journals.directory();
+    await (await journals.open(other)).close();
+    const fresh = await journals.open(other, { cluster: 'c3' });
     expect(fresh.opened.cluster, 'a node without data has not begun a cluster').to.equal(null);
     await fresh.close();
   });
@@ -65,8 +65,8 @@ describe('the data directory: its owner and its creation', () => {
     if (process.getuid?.() === 0) {
       skip(this, 'root may make files in any directory');
     }
-    const path = scratch.directory();
-    await (await scratch.open(path)).close();
+    const path = journals.directory();
+    await (await journals.open(path)).close();
     chmodSync(join(path, 'snapshots'), 0o500);
     const error = await rejectionOf(path);
     expect(error.problem).to.equal('unusable');
@@ -76,8 +76,8 @@ describe('the data directory: its owner and its creation', () => {
   });
 
   it('a data directory of a newer format is rejected and left unchanged', async () => {
-    const path = scratch.directory();
-    await (await scratch.open(path)).close();
+    const path = journals.directory();
+    await (await journals.open(path)).close();
     const file = join(path, 'node.json');
     writeFileSync(
       file,
@@ -91,15 +91,15 @@ describe('the data directory: its owner and its creation', () => {
   });
 
   it('a log with a command of a newer version is rejected and left unchanged', async () => {
-    const path = scratch.directory();
-    const bench = await scratch.open(path);
+    const path = journals.directory();
+    const journal = await journals.open(path);
     const command = { op: 'rename', key: '/a', to: '/b' };
-    const mark = bench.write({
+    const mark = journal.write({
       vote: { term: 1, votedFor: null },
       entries: [entry(1), { ...entry(2), command, line: undefined }],
     });
-    await bench.durable(mark);
-    await bench.close();
+    await journal.durable(mark);
+    await journal.close();
     const error = await rejectionOf(path);
     expect(error.problem).to.equal('future');
     expect(error.message).to.match(
@@ -108,19 +108,19 @@ describe('the data directory: its owner and its creation', () => {
   });
 
   it('the other files of a new directory are durable before node.json is renamed into place', async () => {
-    const path = scratch.directory();
+    const path = journals.directory();
     const disk = new FaultyDisk();
-    await (await scratch.open(path, { files: disk })).close();
-    const named = disk.calls.indexOf('rename node.json');
-    expect(named).to.be.greaterThan(0);
-    expect(disk.calls.slice(0, named)).to.include(`fsyncNow ${basename(path)}`);
+    await (await journals.open(path, { files: disk })).close();
+    const renameIndex = disk.calls.indexOf('rename node.json');
+    expect(renameIndex).to.be.greaterThan(0);
+    expect(disk.calls.slice(0, renameIndex)).to.include(`fsyncNow ${basename(path)}`);
   });
 
   it('missing parent directories are created, and a failure to create them is reported', async () => {
-    const path = join(scratch.directory(), 'a', 'b', 'c');
-    await (await scratch.open(path)).close();
+    const path = join(journals.directory(), 'a', 'b', 'c');
+    await (await journals.open(path)).close();
     if (process.platform !== 'linux') return;
-    const error = await scratch.open('/proc/raftline/n1').then(
+    const error = await journals.open('/proc/raftline/n1').then(
       () => undefined,
       (problem: unknown) => problem,
     );
@@ -128,7 +128,7 @@ describe('the data directory: its owner and its creation', () => {
   });
 
   it('two nodes can create the same parent directory at the same moment', async () => {
-    const path = join(scratch.directory(), 'n1');
+    const path = join(journals.directory(), 'n1');
     const { mkdirSync: make } = fs;
     fs.mkdirSync = ((directory: string, mode: number) => {
       try {
@@ -140,7 +140,7 @@ describe('the data directory: its owner and its creation', () => {
     }) as typeof make;
     syncBuiltinESMExports();
     try {
-      await (await scratch.open(path)).close();
+      await (await journals.open(path)).close();
     } finally {
       fs.mkdirSync = make;
       syncBuiltinESMExports();
@@ -148,7 +148,7 @@ describe('the data directory: its owner and its creation', () => {
   });
 
   it('the names of new parent directories are synced', async () => {
-    const path = scratch.directory();
+    const path = journals.directory();
     const { open } = REAL_FILE_SYSTEM;
     const opened: string[] = [];
     REAL_FILE_SYSTEM.open = (file, flags, mode) => {
@@ -156,7 +156,7 @@ describe('the data directory: its owner and its creation', () => {
       return open(file, flags, mode);
     };
     try {
-      await (await scratch.open(join(path, 'x', 'y', 'z'))).close();
+      await (await journals.open(join(path, 'x', 'y', 'z'))).close();
     } finally {
       REAL_FILE_SYSTEM.open = open;
     }
@@ -164,27 +164,27 @@ describe('the data directory: its owner and its creation', () => {
   });
 
   it('a data directory may be below a directory that its user cannot list', async () => {
-    const path = scratch.directory();
+    const path = journals.directory();
     const disk = new FaultyDisk();
     disk.failures.set(`open ${basename(dirname(path))}`, 'EACCES');
-    await (await scratch.open(path, { files: disk })).close();
+    await (await journals.open(path, { files: disk })).close();
     expect(disk.failures.size, 'failures that did not happen').to.equal(0);
   });
 
   it('a path that is a file is rejected with a hint', async () => {
-    const path = scratch.directory();
+    const path = journals.directory();
     writeFileSync(path, 'a file');
-    const error = await scratch.open(path).catch((problem: unknown) => problem);
+    const error = await journals.open(path).catch((problem: unknown) => problem);
     expect(error).to.be.instanceOf(DataDirectoryError).and.to.have.property('problem', 'unusable');
     expect((error as DataDirectoryError).message).to.include('already exists (EEXIST): choose another path');
   });
 
   it('a disk that fails while the directory is opened is reported with a hint', async () => {
-    const path = scratch.directory();
-    await (await scratch.open(path)).close();
+    const path = journals.directory();
+    await (await journals.open(path)).close();
     const disk = new FaultyDisk();
     disk.failures.set('fsyncNow vote.ndjson', 'EIO');
-    const error = await scratch.open(path, { files: disk }).catch((problem: unknown) => problem);
+    const error = await journals.open(path, { files: disk }).catch((problem: unknown) => problem);
     expect(error).to.be.instanceOf(DataDirectoryError).and.to.have.property('problem', 'unusable');
     expect((error as DataDirectoryError).message)
       .to.include(path)
@@ -194,24 +194,24 @@ describe('the data directory: its owner and its creation', () => {
 
   it('the next start completes a directory whose creation was interrupted at any moment', async () => {
     const counting = new FaultyDisk();
-    await scratch.open(scratch.directory(), { files: counting });
-    for (let at = 0; at < counting.calls.length; at += 1) {
-      const path = scratch.directory();
+    await journals.open(journals.directory(), { files: counting });
+    for (let index = 0; index < counting.calls.length; index += 1) {
+      const path = journals.directory();
       const disk = new FaultyDisk();
-      disk.callsLeft = at;
-      const error = await scratch.open(path, { files: disk }).catch((problem: Error) => problem);
+      disk.callsLeft = index;
+      const error = await journals.open(path, { files: disk }).catch((problem: Error) => problem);
       expect(error).to.be.instanceOf(Error).and.to.have.property('message', 'the power is gone');
-      const bench = await scratch.open(path);
-      expect(bench.opened.recovered.entries).to.deep.equal([]);
-      await bench.close();
+      const journal = await journals.open(path);
+      expect(journal.opened.recovered.entries).to.deep.equal([]);
+      await journal.close();
     }
   });
 });
 
 describe('the data directory: its lock', () => {
   it('a data directory cannot be opened twice at once, even through a symbolic link', async () => {
-    const path = scratch.directory();
-    const bench = await scratch.open(path);
+    const path = journals.directory();
+    const journal = await journals.open(path);
     const link = join(dirname(path), 'link');
     symlinkSync(path, link);
     for (const name of [path, link]) {
@@ -219,12 +219,12 @@ describe('the data directory: its lock', () => {
       expect(error.problem).to.equal('in use');
       expect(error.message).to.include(name);
     }
-    await bench.close();
-    await scratch.open(link);
+    await journal.close();
+    await journals.open(link);
   });
 
   it('a lock that cannot be opened is reported as an unusable directory', async () => {
-    const path = scratch.directory();
+    const path = journals.directory();
     mkdirSync(join(path, 'lock'), { recursive: true });
     const error = await rejectionOf(path);
     expect(error.problem).to.equal('unusable');
@@ -232,14 +232,14 @@ describe('the data directory: its lock', () => {
   });
 
   it('a directory can be locked although its path is longer than a socket name may be', async () => {
-    const path = join(scratch.directory(), 'x'.repeat(120), 'y'.repeat(120));
+    const path = join(journals.directory(), 'x'.repeat(120), 'y'.repeat(120));
     mkdirSync(path, { recursive: true });
-    await scratch.open(path);
+    await journals.open(path);
     expect((await rejectionOf(path)).problem).to.equal('in use');
   });
 
   it('a second process exits with an error, and the lock is free at once after kill -9', async () => {
-    const path = scratch.directory();
+    const path = journals.directory();
     const first = spawn(process.execPath, [writer, path], { stdio: ['ignore', 'pipe', 'inherit'] });
     try {
       await new Promise(resolve => first.stdout.once('data', resolve));
@@ -252,23 +252,23 @@ describe('the data directory: its lock', () => {
       expect(status).to.equal(1);
       expect(output).to.include(`${path} is in use by another process`);
     } finally {
-      const ended = new Promise(resolve => first.once('close', resolve));
+      const exited = new Promise(resolve => first.once('close', resolve));
       first.kill('SIGKILL');
-      await ended;
+      await exited;
     }
-    await scratch.open(path);
+    await journals.open(path);
   });
 
   long.it('only one of several containers that share a volume can open the directory', async function () {
     // Separate network and PID namespaces, as in containers.
-    const apart = ['--map-root-user', '--net', '--pid', '--fork', '--kill-child'];
-    if (spawnSync('unshare', [...apart, 'true']).status !== 0) {
+    const UNSHARE = ['--map-root-user', '--net', '--pid', '--fork', '--kill-child'];
+    if (spawnSync('unshare', [...UNSHARE, 'true']).status !== 0) {
       skip(this, 'this system does not let us make namespaces');
     }
-    const path = scratch.directory();
+    const path = journals.directory();
     for (let round = 0; round < 2; round += 1) {
       const started = Array.from({ length: 5 }, () => {
-        const args = [...apart, process.execPath, writer, path];
+        const args = [...UNSHARE, process.execPath, writer, path];
         const child = spawn('unshare', args, { stdio: ['ignore', 'pipe', 'pipe'] });
         const holds = once(child.stdout, 'data').then(() => true);
         const isRejected = once(child.stderr, 'data').then(([output]) => {
@@ -291,12 +291,12 @@ describe('the data directory: its lock', () => {
 
 describe('the journal: real processes', () => {
   long.it('kill -9 loses nothing that was reported durable', async () => {
-    const path = scratch.directory();
-    let known = 0;
+    const path = journals.directory();
+    let acknowledged = 0;
     for (let round = 0; round < 4; round += 1) {
       const child = spawn(process.execPath, [writer, path], { stdio: ['ignore', 'pipe', 'inherit'] });
       let output = '';
-      const ended = new Promise(resolve => child.once('close', resolve));
+      const exited = new Promise(resolve => child.once('close', resolve));
       await new Promise<void>(resolve => {
         child.stdout.on('data', (chunk: Buffer) => {
           output += chunk.toString();
@@ -305,22 +305,22 @@ describe('the journal: real processes', () => {
         child.once('close', () => resolve());
       });
       child.kill('SIGKILL');
-      await ended;
+      await exited;
       const last = output.trimEnd().split('\n').at(-1) ?? '';
-      known = Math.max(known, Number(/^durable (\d+)$/.exec(last)?.[1] ?? known));
-      expect(known).to.be.greaterThan(0);
-      const bench = await scratch.open(path, { segmentBytes: 2_000 });
-      const { recovered } = bench.opened;
-      expect(recovered.entries.length).to.be.at.least(known);
+      acknowledged = Math.max(acknowledged, Number(/^durable (\d+)$/.exec(last)?.[1] ?? acknowledged));
+      expect(acknowledged).to.be.greaterThan(0);
+      const journal = await journals.open(path, { segmentBytes: 2_000 });
+      const { recovered } = journal.opened;
+      expect(recovered.entries.length).to.be.at.least(acknowledged);
       expect(recovered.commit).to.be.at.most(recovered.entries.length);
       expect(readFileSync(join(path, 'vote.ndjson'), 'utf8')).to.include(`{"term":${recovered.vote.term},`);
-      await bench.durable(
-        bench.write({
+      await journal.durable(
+        journal.write({
           entries: entries(recovered.entries.length + 1, recovered.entries.length + 1, recovered.vote.term),
         }),
       );
-      known = recovered.entries.length + 1;
-      await bench.close();
+      acknowledged = recovered.entries.length + 1;
+      await journal.close();
     }
   });
 });

@@ -26,9 +26,9 @@ export class TempJournals {
 
   /** Opens a directory as node n1, unless the options say otherwise. */
   async open(path: string, options: TestJournalOptions = {}): Promise<TestJournal> {
-    const bench = await TestJournal.open(path, options);
-    this.#open.push(bench);
-    return bench;
+    const journal = await TestJournal.open(path, options);
+    this.#open.push(journal);
+    return journal;
   }
 
   /**
@@ -36,13 +36,13 @@ export class TempJournals {
    * reading a small log.
    */
   openUnlocked(path: string, options: TestJournalOptions = {}): TestJournal {
-    const bench = TestJournal.openUnlocked(path, options);
-    this.#open.push(bench);
-    return bench;
+    const journal = TestJournal.openUnlocked(path, options);
+    this.#open.push(journal);
+    return journal;
   }
 
   async clean(): Promise<void> {
-    for (const bench of this.#open.splice(0)) await bench.close();
+    for (const journal of this.#open.splice(0)) await journal.close();
     for (const path of this.#paths.splice(0)) rmSync(path, { recursive: true, force: true });
   }
 }
@@ -72,35 +72,35 @@ export class TestJournal implements StorageListener {
 
   /** Opens a directory that is never closed, like a node that loses power. */
   static openUnlocked(path: string, options: TestJournalOptions): TestJournal {
-    const bench = new TestJournal();
-    bench.#opened = openLocked(
+    const journal = new TestJournal();
+    journal.#opened = openLocked(
       path,
       { node: 'n1' },
       {
-        fatal: error => bench.fatal.push(error),
-        warn: message => bench.warnings.push(message),
+        fatal: error => journal.fatal.push(error),
+        warn: message => journal.warnings.push(message),
         ...options,
         files: withWindowsRules(options.files ?? REAL_FILE_SYSTEM),
       },
     );
-    bench.#opened.storage.listener = bench;
-    return bench;
+    journal.#opened.storage.listener = journal;
+    return journal;
   }
 
   static async open(
     path: string,
     { node = 'n1', cluster, ...options }: TestJournalOptions,
   ): Promise<TestJournal> {
-    const bench = new TestJournal();
+    const journal = new TestJournal();
     const identity = cluster === undefined ? { node } : { node, cluster };
-    bench.#opened = await openJournal(path, identity, {
-      fatal: error => bench.fatal.push(error),
-      warn: message => bench.warnings.push(message),
+    journal.#opened = await openJournal(path, identity, {
+      fatal: error => journal.fatal.push(error),
+      warn: message => journal.warnings.push(message),
       ...options,
       files: withWindowsRules(options.files ?? REAL_FILE_SYSTEM),
     });
-    bench.#opened.storage.listener = bench;
-    return bench;
+    journal.#opened.storage.listener = journal;
+    return journal;
   }
 
   get opened(): OpenedJournal {
@@ -121,8 +121,8 @@ export class TestJournal implements StorageListener {
   /** Writes a batch, and returns its mark. */
   write({ vote, resetTo, entries = [], commit }: BatchContents): number {
     this.#mark += 1;
-    const whole: Batch = { mark: this.#mark, vote, resetTo, entries, commit };
-    this.storage.write(whole);
+    const batch: Batch = { mark: this.#mark, vote, resetTo, entries, commit };
+    this.storage.write(batch);
     return this.#mark;
   }
 
@@ -141,18 +141,18 @@ export class TestJournal implements StorageListener {
 
 /** An entry whose command identifies it. */
 export function entry(index: number, term = 1, text = ''): Entry {
-  const made: Entry = {
+  const result: Entry = {
     index,
     term,
     command: { op: 'set', key: `/${index}`, value: `${term}${text}` },
     size: 40,
   };
-  encodeEntryLine(made);
-  return made;
+  encodeEntryLine(result);
+  return result;
 }
 
 export function entries(from: number, to: number, term = 1, text = ''): Entry[] {
-  return Array.from({ length: to - from + 1 }, (_, at) => entry(from + at, term, text));
+  return Array.from({ length: to - from + 1 }, (_, index) => entry(from + index, term, text));
 }
 
 /** A summary of entries, for comparisons. */

@@ -14,8 +14,8 @@ import {
   type TestJournalOptions,
 } from './journal-helpers.ts';
 
-const scratch = new TempJournals();
-afterEach(() => scratch.clean());
+const journals = new TempJournals();
+afterEach(() => journals.clean());
 
 const vote = { term: 1, votedFor: 'n1' };
 const SEGMENT = '0000000000000001.ndjson';
@@ -25,13 +25,13 @@ async function held(
   options: TestJournalOptions = {},
 ): Promise<{ disk: FaultyDisk; bench: TestJournal; path: string }> {
   const disk = new FaultyDisk();
-  const path = scratch.directory();
-  const bench = await scratch.open(path, { files: disk, ...options });
-  await bench.durable(bench.write({ vote }));
-  bench.durableMarks.length = 0;
+  const path = journals.directory();
+  const journal = await journals.open(path, { files: disk, ...options });
+  await journal.durable(journal.write({ vote }));
+  journal.durableMarks.length = 0;
   disk.calls.length = 0;
   disk.holdsSyncs = true;
-  return { disk, bench, path };
+  return { disk, bench: journal, path };
 }
 
 /** Lets everything finish, so that the journal can close. */
@@ -157,10 +157,10 @@ describe('the journal: when writes are durable', () => {
 
   it('a vote file that has grown is replaced, and no vote is lost', async () => {
     const disk = new FaultyDisk();
-    const path = scratch.directory();
-    const bench = await scratch.open(path, { files: disk, voteFileBytes: 200 });
+    const path = journals.directory();
+    const journal = await journals.open(path, { files: disk, voteFileBytes: 200 });
     for (let term = 1; term <= 40; term += 1) {
-      await bench.durable(bench.write({ vote: { term, votedFor: `n${term}` } }));
+      await journal.durable(journal.write({ vote: { term, votedFor: `n${term}` } }));
       expect(readFileSync(join(path, 'vote.ndjson'), 'utf8')).to.include(
         `{"term":${term},"vote":"n${term}"}\n`,
       );
@@ -173,8 +173,8 @@ describe('the journal: when writes are durable', () => {
       'rename vote.ndjson',
       'fsync data',
     ]);
-    await bench.close();
-    const { recovered } = (await scratch.open(path)).opened;
+    await journal.close();
+    const { recovered } = (await journals.open(path)).opened;
     expect(recovered.vote).to.deep.equal({ term: 40, votedFor: 'n40' });
   });
 
@@ -188,8 +188,8 @@ describe('the journal: when writes are durable', () => {
     ],
     ['write of a vote', 'write vote.ndjson', { vote: { term: 2, votedFor: null } }],
   ];
-  for (const [what, call, batch] of failures) {
-    it(`after a failed ${what}, the journal reports one fatal error, and writes nothing more`, async () => {
+  for (const [description, call, batch] of failures) {
+    it(`after a failed ${description}, the journal reports one fatal error, and writes nothing more`, async () => {
       const { disk, bench } = await held();
       disk.holdsSyncs = false;
       disk.failures.set(call, 'EIO');
@@ -235,7 +235,7 @@ describe('the journal: when writes are durable', () => {
     await closed;
     expect(bench.durableMarks).to.include(mark);
     expect(disk.descriptors).to.equal(0);
-    expect(summarize((await scratch.open(path)).opened.recovered.entries)).to.deep.equal(
+    expect(summarize((await journals.open(path)).opened.recovered.entries)).to.deep.equal(
       summarize(entries(1, 5, 2)),
     );
   });
@@ -280,16 +280,16 @@ describe('the journal: a full disk', () => {
     expect(bench.storage.isFull).to.equal(false);
     expect(bench.fatal).to.deep.equal([]);
     await bench.close();
-    const { recovered } = (await scratch.open(path)).opened;
+    const { recovered } = (await journals.open(path)).opened;
     expect(summarize(recovered.entries)).to.deep.equal(summarize([...entries(1, 4), ...entries(5, 8, 2)]));
     expect(recovered.vote).to.deep.equal({ term: 2, votedFor: 'n2' });
   });
 
-  for (const [what, call] of [
+  for (const [description, call] of [
     ['a vote', 'write vote.ndjson'],
     ['a new segment', 'open 0000000000000004.ndjson'],
   ] as const) {
-    it(`${what} waits for free space on a full disk`, async () => {
+    it(`${description} waits for free space on a full disk`, async () => {
       const { disk, bench, path } = await held({ segmentBytes: 100 });
       disk.holdsSyncs = false;
       await bench.durable(bench.write({ entries: entries(1, 3) }));
@@ -299,7 +299,7 @@ describe('the journal: a full disk', () => {
       expect(bench.storage.isFull).to.equal(true);
       await bench.durable(mark);
       await bench.close();
-      expect((await scratch.open(path)).opened.recovered.entries).to.have.length(4);
+      expect((await journals.open(path)).opened.recovered.entries).to.have.length(4);
     });
   }
 
@@ -310,6 +310,6 @@ describe('the journal: a full disk', () => {
     bench.write({ entries: entries(1, 3) });
     await bench.close();
     expect(bench.durableMarks).to.deep.equal([]);
-    expect((await scratch.open(path)).opened.recovered.entries).to.deep.equal([]);
+    expect((await journals.open(path)).opened.recovered.entries).to.deep.equal([]);
   });
 });

@@ -7,8 +7,8 @@ import { systemError } from './faulty-disk.ts';
 import { segments, TempJournals, type TestJournal } from './journal-helpers.ts';
 import { compact, keyedEntries, snapshotsIn, stateOf } from './snapshot-helpers.ts';
 
-const scratch = new TempJournals();
-afterEach(() => scratch.clean());
+const journals = new TempJournals();
+afterEach(() => journals.clean());
 
 /** A disk on which a virus scanner opens every closed file. Windows then fails two calls for that file. */
 function scannedDisk(): FileSystem {
@@ -43,46 +43,46 @@ function scannedDisk(): FileSystem {
   return { ...REAL_FILE_SYSTEM, ...calls, close };
 }
 
-async function write(bench: TestJournal, from: number, to: number): Promise<void> {
+async function write(journal: TestJournal, from: number, to: number): Promise<void> {
   for (let at = from; at <= to; at += 5) {
     const vote = { term: at, votedFor: 'n1' };
-    await bench.durable(bench.write({ vote, entries: keyedEntries(at, at + 4), commit: at + 4 }));
+    await journal.durable(journal.write({ vote, entries: keyedEntries(at, at + 4), commit: at + 4 }));
   }
 }
 
 describe('the journal on Windows', () => {
   it('a node works while a virus scanner opens every file for a moment', async () => {
-    const path = scratch.directory();
+    const path = journals.directory();
     const options = { files: scannedDisk(), segmentBytes: 700, voteFileBytes: 150 };
     for (let run = 0; run < 3; run += 1) {
-      const bench = await scratch.open(path, options);
-      const last = bench.storage.extent.last;
+      const journal = await journals.open(path, options);
+      const last = journal.storage.extent.last;
       for (const end of [last + 20, last + 40]) {
-        await write(bench, end - 19, end);
-        await compact(bench, { index: end, term: 1 });
+        await write(journal, end - 19, end);
+        await compact(journal, { index: end, term: 1 });
       }
-      await bench.close();
-      expect(bench.fatal).to.deep.equal([]);
+      await journal.close();
+      expect(journal.fatal).to.deep.equal([]);
     }
-    const bench = await scratch.open(path, options);
-    expect(stateOf(bench).get('/19')?.value).to.equal('119 in 1');
+    const journal = await journals.open(path, options);
+    expect(stateOf(journal).get('/19')?.value).to.equal('119 in 1');
   });
 
   it('a segment and a snapshot that another process has open are removed later', async () => {
-    const path = scratch.directory();
+    const path = journals.directory();
     let isHeld = true;
     const remove = (file: string) => !isHeld && REAL_FILE_SYSTEM.remove(file);
-    const bench = await scratch.open(path, { files: { ...REAL_FILE_SYSTEM, remove }, segmentBytes: 700 });
+    const journal = await journals.open(path, { files: { ...REAL_FILE_SYSTEM, remove }, segmentBytes: 700 });
     for (const end of [20, 40, 60, 80]) {
       isHeld = end < 80;
-      await write(bench, end - 19, end);
-      await compact(bench, { index: end, term: 1 });
+      await write(journal, end - 19, end);
+      await compact(journal, { index: end, term: 1 });
       if (isHeld) expect(existsSync(segments(path)[0] ?? '')).to.equal(true);
     }
     expect(snapshotsIn(path)).to.deep.equal(['60-1.ndjson', '80-1.ndjson']);
-    expect(bench.storage.extent.first).to.equal(79);
+    expect(journal.storage.extent.first).to.equal(79);
     expect(segments(path)[0]).to.not.match(/0001\.ndjson$/);
-    expect(bench.fatal).to.deep.equal([]);
+    expect(journal.fatal).to.deep.equal([]);
   });
 
   it('a permission error is reported at once', () => {
@@ -102,7 +102,7 @@ describe('the journal on Windows', () => {
 describe('Windows file semantics emulated in tests', () => {
   it('an open file cannot be replaced, removed or moved with its directory, and only writable files can be synced', () => {
     const files = withWindowsRules(REAL_FILE_SYSTEM);
-    const path = scratch.directory();
+    const path = journals.directory();
     const file = join(path, 'file');
     const other = join(path, 'other');
     mkdirSync(path);

@@ -14,13 +14,13 @@ const [path = '', max = 'Infinity', failure] = process.argv.slice(2);
 const MAX_PENDING_BATCHES = 16;
 
 /** The last index of each mark. */
-const lasts: number[] = [0];
+const lastIndexes: number[] = [0];
 let durable = 0;
 let whenDurable = () => {};
 
 const listener: StorageListener = {
   onDurable(mark) {
-    writeSync(1, `durable ${lasts[mark]}\n`);
+    writeSync(1, `durable ${lastIndexes[mark]}\n`);
     durable = mark;
     whenDurable();
   },
@@ -37,13 +37,13 @@ const { storage, recovered } = await openJournal(path, { node: 'n1' }, options).
 storage.listener = listener;
 const term = recovered.vote.term + 1;
 let last = recovered.entries.length;
-lasts.push(last);
+lastIndexes.push(last);
 storage.write({ mark: 1, vote: { term, votedFor: 'n1' }, entries: [], commit: undefined });
 for (let mark = 2; mark < Number(max) + 2; mark += 1) {
   const count = 1 + (mark % 3);
   storage.write({ mark, vote: undefined, entries: entries(last + 1, last + count, term), commit: last });
   last += count;
-  lasts.push(last);
+  lastIndexes.push(last);
   await new Promise(resolve => setImmediate(resolve));
   while (mark - durable > MAX_PENDING_BATCHES) {
     await new Promise<void>(resolve => {

@@ -5,22 +5,22 @@ import { REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
 import { salvage } from '../../../src/disk/salvage.ts';
 import { contents, entries, segments, summarize, TempJournals } from './journal-helpers.ts';
 
-const scratch = new TempJournals();
-afterEach(() => scratch.clean());
+const journals = new TempJournals();
+afterEach(() => journals.clean());
 
 /** A stopped node with three segments of three entries, and a commit index after each three. */
 async function stopped(): Promise<string> {
-  const path = scratch.directory();
-  const bench = await scratch.open(path, { segmentBytes: 100 });
-  bench.write({ vote: { term: 3, votedFor: 'n1' } });
+  const path = journals.directory();
+  const journal = await journals.open(path, { segmentBytes: 100 });
+  journal.write({ vote: { term: 3, votedFor: 'n1' } });
   for (let first = 1; first <= 7; first += 3)
-    await bench.durable(bench.write({ entries: entries(first, first + 2), commit: first }));
-  await bench.close();
+    await journal.durable(journal.write({ entries: entries(first, first + 2), commit: first }));
+  await journal.close();
   return path;
 }
 
 /** What can be salvaged from a directory. Reading it must change nothing. */
-function leftOf(path: string) {
+function salvageOf(path: string) {
   const before = contents(path);
   const { replay, loss, term, end } = salvage(REAL_FILE_SYSTEM, new DataDirectory(REAL_FILE_SYSTEM, path));
   expect(contents(path)).to.deep.equal(before);
@@ -29,52 +29,52 @@ function leftOf(path: string) {
 
 describe('recovering the entries of a corrupt log', () => {
   it('an intact log is recovered completely', async () => {
-    const all = { entries: summarize(entries(1, 9)), lost: undefined, commit: undefined, term: 3, end: 9 };
-    expect(leftOf(await stopped())).to.deep.equal(all);
+    const intact = { entries: summarize(entries(1, 9)), lost: undefined, commit: undefined, term: 3, end: 9 };
+    expect(salvageOf(await stopped())).to.deep.equal(intact);
   });
 
-  for (const [which, last] of [
+  for (const [segmentIndex, last] of [
     [0, 1],
     [1, 4],
     [2, 7],
   ] as const) {
-    it(`recovery keeps the entries before the first corrupt record, here in segment ${which + 1} of three`, async () => {
+    it(`recovery keeps the entries before the first corrupt record, here in segment ${segmentIndex + 1} of three`, async () => {
       const path = await stopped();
-      const segment = segments(path)[which] ?? '';
+      const segment = segments(path)[segmentIndex] ?? '';
       const bytes = readFileSync(segment);
       const second = bytes.indexOf('\n') + 1;
       bytes.fill(0, second, second + 20);
       writeFileSync(segment, bytes);
       const left = { entries: summarize(entries(1, last)), lost: 9, commit: 7, term: 3, end: 9 };
-      expect(leftOf(path)).to.deep.equal(left);
+      expect(salvageOf(path)).to.deep.equal(left);
     });
   }
 
   it('recovery keeps the entries before a missing segment', async () => {
     const path = await stopped();
     rmSync(segments(path)[1] ?? '');
-    expect(leftOf(path)).to.deep.include({ entries: summarize(entries(1, 3)), lost: 9, end: 9 });
+    expect(salvageOf(path)).to.deep.include({ entries: summarize(entries(1, 3)), lost: 9, end: 9 });
   });
 
   it('corruption within the last write is known to affect no committed entry', async () => {
-    const path = scratch.directory();
-    const bench = await scratch.open(path);
-    bench.write({ vote: { term: 1, votedFor: 'n1' } });
-    await bench.durable(bench.write({ entries: entries(1, 3) }));
-    await bench.durable(bench.write({ entries: entries(4, 9), commit: 3 }));
-    await bench.close();
+    const path = journals.directory();
+    const journal = await journals.open(path);
+    journal.write({ vote: { term: 1, votedFor: 'n1' } });
+    await journal.durable(journal.write({ entries: entries(1, 3) }));
+    await journal.durable(journal.write({ entries: entries(4, 9), commit: 3 }));
+    await journal.close();
     const [segment = ''] = segments(path);
     const bytes = readFileSync(segment);
     bytes.fill(0, bytes.indexOf('"/4"'), bytes.indexOf('"/6"'));
     writeFileSync(segment, bytes);
-    expect(leftOf(path)).to.deep.include({ entries: summarize(entries(1, 3)), lost: 9, commit: 3 });
+    expect(salvageOf(path)).to.deep.include({ entries: summarize(entries(1, 3)), lost: 9, commit: 3 });
   });
 
   it('no entry can be recovered if the beginning of the log is missing', async () => {
     const path = await stopped();
     truncateSync(segments(path)[0] ?? '', 0);
-    expect(leftOf(path)).to.deep.include({ entries: [], lost: 9, end: 9 });
+    expect(salvageOf(path)).to.deep.include({ entries: [], lost: 9, end: 9 });
     rmSync(segments(path)[0] ?? '');
-    expect(() => leftOf(path)).to.throw(/the segment that begins at or before entry 1 is missing/);
+    expect(() => salvageOf(path)).to.throw(/the segment that begins at or before entry 1 is missing/);
   });
 });

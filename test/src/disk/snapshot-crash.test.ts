@@ -8,25 +8,25 @@ import { FaultyDisk } from './faulty-disk.ts';
 import { flushCallbacks, TempJournals, TestJournal } from './journal-helpers.ts';
 import { compact, keyedEntries, stateAt, stateOf, termOfEntry, writeSnapshot } from './snapshot-helpers.ts';
 
-const scratch = new TempJournals();
-afterEach(() => scratch.clean());
+const journals = new TempJournals();
+afterEach(() => journals.clean());
 
 /** The power failed before the awaited event. */
-const GONE = Symbol('gone');
+const POWER_LOST = Symbol('gone');
 
 /** What a node has acknowledged, and so must still have after a crash. */
-interface Promised {
+interface DurablePosition {
   index: number;
 }
 
 /** One run of a node on a disk that loses power after a given number of calls. */
 class Incarnation {
-  readonly promised: Promised = { index: 0 };
-  readonly #bench: TestJournal;
+  readonly promised: DurablePosition = { index: 0 };
+  readonly #journal: TestJournal;
   readonly #lines: ReadonlyMap<string, { readonly lines: readonly string[]; readonly hash: string }>;
 
-  constructor(bench: TestJournal, lines: Incarnation['linesOf']) {
-    this.#bench = bench;
+  constructor(journal: TestJournal, lines: Incarnation['linesOf']) {
+    this.#journal = journal;
     this.#lines = lines;
   }
 
@@ -35,7 +35,7 @@ class Incarnation {
   }
 
   /** Waits for an event, or for the power loss. */
-  async #unlessGone<T>(awaited: Promise<T>): Promise<T> {
+  async #untilPowerLoss<T>(awaited: Promise<T>): Promise<T> {
     let result: { readonly value: T } | undefined;
     let thrown: unknown;
     awaited.then(
@@ -47,46 +47,48 @@ class Incarnation {
       },
     );
     while (result === undefined) {
-      if (this.#bench.fatal.length > 0 || thrown !== undefined) throw GONE;
+      if (this.#journal.fatal.length > 0 || thrown !== undefined) throw POWER_LOST;
       await flushCallbacks();
     }
     return result.value;
   }
 
   async vote(term: number): Promise<void> {
-    await this.#unlessGone(this.#bench.durable(this.#bench.write({ vote: { term, votedFor: null } })));
+    await this.#untilPowerLoss(
+      this.#journal.durable(this.#journal.write({ vote: { term, votedFor: null } })),
+    );
   }
 
   async fill(from: number, to: number, term: number, isCommitted = true): Promise<void> {
     let mark = 0;
     for (let first = from; first <= to; first += 5) {
       const last = Math.min(first + 4, to);
-      mark = this.#bench.write({ entries: keyedEntries(first, last, term) });
+      mark = this.#journal.write({ entries: keyedEntries(first, last, term) });
     }
-    if (isCommitted) mark = this.#bench.write({ commit: to });
-    await this.#unlessGone(this.#bench.durable(mark));
+    if (isCommitted) mark = this.#journal.write({ commit: to });
+    await this.#untilPowerLoss(this.#journal.durable(mark));
     if (isCommitted) this.promised.index = to;
   }
 
   async compact(position: Position): Promise<void> {
-    await this.#unlessGone(compact(this.#bench, position, 2, termOfEntry));
+    await this.#untilPowerLoss(compact(this.#journal, position, 2, termOfEntry));
   }
 
   async receive(position: Position, fits: boolean): Promise<void> {
     const { index, term } = position;
-    const { snapshots } = this.#bench.storage;
+    const { snapshots } = this.#journal.storage;
     const { lines, hash } = this.#lines.get(`${index}-${term}`) ?? { lines: [], hash: '' };
     const incoming = snapshots.receive(position, hash);
     if (incoming === undefined) throw new Error('no room');
-    for (let at = 0; at < lines.length; at += 20) incoming.append(lines.slice(at, at + 20));
-    const extent = await this.#unlessGone(
+    for (let index = 0; index < lines.length; index += 20) incoming.append(lines.slice(index, index + 20));
+    const snapshotInfo = await this.#untilPowerLoss(
       new Promise<Parameters<typeof snapshots.promote>[0]>(resolve => snapshots.save(incoming, resolve)),
     );
-    snapshots.promote(extent, false);
-    if (fits) this.#bench.storage.compact(position);
-    const mark = this.#bench.write(fits ? { commit: index } : { resetTo: position, commit: index });
+    snapshots.promote(snapshotInfo, false);
+    if (fits) this.#journal.storage.compact(position);
+    const mark = this.#journal.write(fits ? { commit: index } : { resetTo: position, commit: index });
     snapshots.prune([]);
-    await this.#unlessGone(this.#bench.durable(mark));
+    await this.#untilPowerLoss(this.#journal.durable(mark));
     this.promised.index = index;
   }
 }
@@ -119,31 +121,31 @@ describe('snapshots: power loss between any two disk operations', () => {
 
   before(async () => {
     for (const position of [70, 120, 130].map(index => ({ index, term: 2 }))) {
-      const path = scratch.directory();
-      const bench = await scratch.open(path);
-      const extent = await writeSnapshot(bench, position, 2, termOfEntry);
+      const path = journals.directory();
+      const journal = await journals.open(path);
+      const snapshotInfo = await writeSnapshot(journal, position, 2, termOfEntry);
       const name = `${position.index}-${position.term}`;
       const text = readFileSync(join(path, 'snapshots', `${name}.ndjson`), 'utf8');
-      lines.set(name, { lines: text.trimEnd().split('\n'), hash: extent?.hash ?? '' });
+      lines.set(name, { lines: text.trimEnd().split('\n'), hash: snapshotInfo?.hash ?? '' });
     }
   });
 
   async function crashAfter(calls: number): Promise<boolean> {
-    const path = scratch.directory();
+    const path = journals.directory();
     const disk = new FaultyDisk();
-    const bench = TestJournal.openUnlocked(path, { files: disk, segmentBytes: 700 });
+    const journal = TestJournal.openUnlocked(path, { files: disk, segmentBytes: 700 });
     disk.callsLeft = calls;
-    const incarnation = new Incarnation(bench, lines);
-    let isOver = true;
+    const incarnation = new Incarnation(journal, lines);
+    let isDone = true;
     try {
       await live(incarnation);
     } catch (error) {
-      if (error !== GONE && !/the power is gone/.test(String(error))) throw error;
-      isOver = false;
+      if (error !== POWER_LOST && !/the power is gone/.test(String(error))) throw error;
+      isDone = false;
     }
-    for (const [at, random] of [new Random(calls), undefined, new Random(calls + 1)].entries()) {
-      const next = scratch.directory();
-      disk.crash(path, next, n => (random === undefined ? n * (at - 1) : random.below(n + 1)));
+    for (const [index, random] of [new Random(calls), undefined, new Random(calls + 1)].entries()) {
+      const next = journals.directory();
+      disk.crash(path, next, n => (random === undefined ? n * (index - 1) : random.below(n + 1)));
       // Real syncs are unnecessary here, and there are hundreds of these copies.
       const reader = new FaultyDisk();
       check(
@@ -156,15 +158,15 @@ describe('snapshots: power loss between any two disk operations', () => {
     }
     disk.abandon();
     rmSync(dirname(path), { recursive: true });
-    return isOver;
+    return isDone;
   }
 
-  function check(bench: TestJournal, promised: Promised, context: string): void {
-    const { recovered } = bench.opened;
+  function check(journal: TestJournal, promised: DurablePosition, context: string): void {
+    const { recovered } = journal.opened;
     const last = Math.max(recovered.entries.at(-1)?.index ?? 0, recovered.snapshot?.index ?? 0);
     expect(last, `${context}: promised entries are gone`).to.be.at.least(promised.index);
     expect(recovered.base.index, context).to.be.at.most(recovered.snapshot?.index ?? 0);
-    expect(stateOf(bench).hash, `${context}: another state`).to.equal(
+    expect(stateOf(journal).hash, `${context}: another state`).to.equal(
       stateAt(recovered.commit, termOfEntry).hash,
     );
     for (const { index, term } of recovered.entries) {

@@ -19,7 +19,7 @@ export function termOfEntry(index: number): number {
 /** The state after the first entries up to an index, each of which sets one of twenty keys. */
 export function stateAt(index: number, term: (index: number) => number = () => 1): Store {
   const store = new Store();
-  for (let at = 1; at <= index; at += 1) applyTo(store, keyed(at, term(at)));
+  for (let position = 1; position <= index; position += 1) applyTo(store, keyed(position, term(position)));
   return store;
 }
 
@@ -30,7 +30,7 @@ function keyed(index: number, term = 1): Entry {
 }
 
 export function keyedEntries(from: number, to: number, term = 1): Entry[] {
-  return Array.from({ length: to - from + 1 }, (_, at) => keyed(from + at, term));
+  return Array.from({ length: to - from + 1 }, (_, index) => keyed(from + index, term));
 }
 
 function applyTo(store: Store, { command }: Entry): void {
@@ -53,15 +53,15 @@ export function writeSnapshot(
 
 /** Compacts the log as a node does after a snapshot, and keeps a tail. */
 export async function compact(
-  bench: TestJournal,
+  journal: TestJournal,
   position: Position,
   tail = 2,
   termOf: (index: number) => number = () => 1,
 ): Promise<void> {
-  const extent = await writeSnapshot(bench, position, tail, termOf);
-  if (extent === undefined) return;
-  const { storage } = bench;
-  storage.snapshots.promote(extent, true);
+  const snapshotInfo = await writeSnapshot(journal, position, tail, termOf);
+  if (snapshotInfo === undefined) return;
+  const { storage } = journal;
+  storage.snapshots.promote(snapshotInfo, true);
   storage.compact({ index: Math.max(0, position.index - tail), term: position.term });
   storage.snapshots.prune([]);
 }

@@ -13,8 +13,11 @@ function outputOf(threshold: FlushThreshold) {
       done();
     },
   });
-  const taker = { disconnectSlowClient: () => {} };
-  return { output: new ReplyWriter(socket as Socket, taker, new ReplyBacklog(1_000_000), threshold), writes };
+  const slowClient = { disconnectSlowClient: () => {} };
+  return {
+    output: new ReplyWriter(socket as Socket, slowClient, new ReplyBacklog(1_000_000), threshold),
+    writes,
+  };
 }
 
 describe('the replies of one event-loop iteration', () => {
@@ -42,7 +45,7 @@ describe('the replies of one event-loop iteration', () => {
 
   it('every iteration with many replies begins with a small early write', () => {
     const { output, writes } = outputOf(new FlushThreshold());
-    for (let turn = 0; turn < 2; turn += 1) {
+    for (let iteration = 0; iteration < 2; iteration += 1) {
       for (let count = 0; count < 10; count += 1) output.add(LINE);
       output.flush();
     }
@@ -55,14 +58,14 @@ describe('the backlog of unread replies', () => {
     const backlog = new ReplyBacklog(1_000_000);
     const disconnected: string[] = [];
     const clientOf = (name: string) => ({ disconnectSlowClient: () => void disconnected.push(name) });
-    const [reader, trickler] = [clientOf('reader'), clientOf('trickler')];
+    const [reader, slowReader] = [clientOf('reader'), clientOf('trickler')];
     for (let sweep = 0; sweep < 50; sweep += 1) {
       backlog.setUnread(reader, 500_000);
-      backlog.setUnread(trickler, 400_000 - sweep);
+      backlog.setUnread(slowReader, 400_000 - sweep);
       backlog.setUnread(reader, 400_000);
       backlog.sweep();
     }
-    expect([backlog.isStalled(reader), backlog.isStalled(trickler)]).to.deep.equal([false, true]);
+    expect([backlog.isStalled(reader), backlog.isStalled(slowReader)]).to.deep.equal([false, true]);
     backlog.setUnread(reader, 700_000);
     expect(disconnected).to.deep.equal(['trickler']);
   });

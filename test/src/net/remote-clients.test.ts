@@ -8,7 +8,7 @@ import type { Outcome } from '../../../src/wire/reply.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
 
 /** The server's reply to a client with this identity, if the service itself accepts everything. */
-function answered(
+function outcomeFor(
   identity: Identity,
   options: { isAccessControlOn?: boolean; isInsecure?: boolean; security?: Security },
   op = 'get',
@@ -24,8 +24,8 @@ function answered(
   const responder: Responder = {
     deadline: 0,
     identity,
-    reply: answer => {
-      outcome = answer;
+    reply: result => {
+      outcome = result;
     },
   };
   server.serve({ op, key: '/a' } as Request, responder);
@@ -34,23 +34,23 @@ function answered(
 
 describe('a node without access control', () => {
   it('only clients on the same machine are served, unless the node runs with --insecure', () => {
-    const away: Identity = { address: '10.0.0.2', isRemote: true };
-    expect(answered(away, {})).to.equal('UNAUTHENTICATED');
-    expect(answered(away, {}, 'ping')).to.equal('ok');
-    expect(answered(away, {}, 'auth')).to.equal('UNAUTHENTICATED');
-    expect(answered(away, { isInsecure: true })).to.equal('ok');
-    expect(answered(away, { isAccessControlOn: true }), 'then the rights decide').to.equal('ok');
-    expect(answered({ ...away, node: 'n2' }, {}), 'another node').to.equal('ok');
-    expect(answered({ address: '127.0.0.1', isRemote: false }, {})).to.equal('ok');
+    const remote: Identity = { address: '10.0.0.2', isRemote: true };
+    expect(outcomeFor(remote, {})).to.equal('UNAUTHENTICATED');
+    expect(outcomeFor(remote, {}, 'ping')).to.equal('ok');
+    expect(outcomeFor(remote, {}, 'auth')).to.equal('UNAUTHENTICATED');
+    expect(outcomeFor(remote, { isInsecure: true })).to.equal('ok');
+    expect(outcomeFor(remote, { isAccessControlOn: true }), 'then the rights decide').to.equal('ok');
+    expect(outcomeFor({ ...remote, node: 'n2' }, {}), 'another node').to.equal('ok');
+    expect(outcomeFor({ address: '127.0.0.1', isRemote: false }, {})).to.equal('ok');
   });
 
   it('a remote client with a certificate is served, and one without is rejected while TLS is optional', async () => {
     const certificates = await TestCertificates.make();
     const security = certificates.security('n1', { clientAuth: true, isOptional: true });
     try {
-      const away: Identity = { address: '10.0.0.2', isRemote: true };
-      expect(answered({ ...away, user: 'app' }, { security })).to.equal('ok');
-      expect(answered(away, { security })).to.equal('UNAUTHENTICATED');
+      const remote: Identity = { address: '10.0.0.2', isRemote: true };
+      expect(outcomeFor({ ...remote, user: 'app' }, { security })).to.equal('ok');
+      expect(outcomeFor(remote, { security })).to.equal('UNAUTHENTICATED');
     } finally {
       security.close();
       certificates.remove();
@@ -59,7 +59,7 @@ describe('a node without access control', () => {
 });
 
 describe('a remote client', () => {
-  const away: Identity = { address: '10.0.0.2', isRemote: true };
+  const remote: Identity = { address: '10.0.0.2', isRemote: true };
 
   const node: Service = {
     stage: 8,
@@ -70,8 +70,8 @@ describe('a remote client', () => {
   /** The reply of a server with this service to a remote request. */
   async function replyOf(service: Service, op = 'get'): Promise<string> {
     const server = new LineServer(service, { security: new Security('n1') });
-    const outcome = await new Promise<Outcome>(answer => {
-      server.serve({ op, key: '/a' } as Request, { deadline: 0, identity: away, reply: answer });
+    const outcome = await new Promise<Outcome>(outcome => {
+      server.serve({ op, key: '/a' } as Request, { deadline: 0, identity: remote, reply: outcome });
     });
     return outcome.ok ? 'ok' : outcome.error.code;
   }

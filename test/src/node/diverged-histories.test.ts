@@ -17,7 +17,7 @@ describe('two histories after an old copy of a data directory was restored', fun
   this.timeout(120_000);
   let directory: string;
   let cluster: Cluster;
-  const ask = requesterFor(() => cluster);
+  const request = requesterFor(() => cluster);
   const dataOf = (id: string) => join(directory, id);
 
   beforeEach(async () => {
@@ -35,13 +35,16 @@ describe('two histories after an old copy of a data directory was restored', fun
   /** Two nodes elect a leader and set a key. Then both are killed. Returns where the change is in the log. */
   async function write(ids: readonly [string, string], value: string): Promise<string> {
     await start(...ids);
-    const leader = await leaderOf(ids, ask);
-    expect(await ask(leader, { op: 'set', key: '/which', value })).to.include({ ok: true });
+    const leader = await leaderOf(ids, request);
+    expect(await request(leader, { op: 'set', key: '/which', value })).to.include({ ok: true });
     let position = '';
     await eventually('both have it', async () => {
-      const [one, other] = (await Promise.all(ids.map(id => ask(id, { op: 'status' })))) as [Reply, Reply];
-      position = `${one.term} ${one.applied}`;
-      return one.hash === other.hash && position === `${other.term} ${other.applied}`;
+      const [first, other] = (await Promise.all(ids.map(id => request(id, { op: 'status' })))) as [
+        Reply,
+        Reply,
+      ];
+      position = `${first.term} ${first.applied}`;
+      return first.hash === other.hash && position === `${other.term} ${other.applied}`;
     });
     await stop(...ids);
     return position;
@@ -52,9 +55,9 @@ describe('two histories after an old copy of a data directory was restored', fun
    * Otherwise each half would choose another one later, and nodes of two clusters do not compare their states.
    */
   async function copyAll(): Promise<void> {
-    await leaderOf(cluster.ids, ask);
+    await leaderOf(cluster.ids, request);
     await eventually('all have the same state', async () => {
-      const statuses = await Promise.all(cluster.ids.map(id => ask(id, { op: 'status' })));
+      const statuses = await Promise.all(cluster.ids.map(id => request(id, { op: 'status' })));
       const states = new Set(statuses.map(({ origin, applied, hash }) => `${origin} ${applied} ${hash}`));
       return states.size === 1 && statuses[0]?.origin !== undefined;
     });
@@ -62,7 +65,7 @@ describe('two histories after an old copy of a data directory was restored', fun
     for (const id of cluster.ids) cpSync(dataOf(id), `${dataOf(id)}.copy`, { recursive: true });
   }
 
-  function putBack(id: string): void {
+  function restoreOldCopy(id: string): void {
     rmSync(dataOf(id), { recursive: true });
     cpSync(`${dataOf(id)}.copy`, dataOf(id), { recursive: true });
   }
@@ -74,9 +77,9 @@ describe('two histories after an old copy of a data directory was restored', fun
     for (;;) {
       await copyAll();
       const first = await write(['n1', 'n3'], 'A');
-      putBack('n3');
+      restoreOldCopy('n3');
       if ((await write(['n2', 'n3'], 'B')) === first) return;
-      for (const id of cluster.ids) putBack(id);
+      for (const id of cluster.ids) restoreOldCopy(id);
       await start(...cluster.ids);
     }
   }
@@ -88,19 +91,20 @@ describe('two histories after an old copy of a data directory was restored', fun
     await eventually('n1 stops for good', async () => {
       // If a node is slow to respond, no state has a majority. Then a node stops, and asks for all nodes to be started.
       const isTied = ({ stderr }: NodeProcess) => stderr.some(line => line.includes('Start every node'));
-      const ended = cluster.nodes.filter(({ state }) => state === 'ended');
-      await Promise.all(ended.filter(isTied).map(one => one.start()));
+      const exited = cluster.nodes.filter(({ state }) => state === 'ended');
+      await Promise.all(exited.filter(isTied).map(node => node.start()));
       return node.exit !== undefined;
     });
     expect(node.stderr.join('\n'))
       .to.include('n1 is stopping with its data intact: it has diverged')
       .and.not.include('bug');
-    const leader = await leaderOf(['n2', 'n3'], ask);
+    const leader = await leaderOf(['n2', 'n3'], request);
     await eventually(
       'the others work',
-      async () => (await ask(leader, { op: 'set', key: '/on', value: 'x' })).ok,
+      async () => (await request(leader, { op: 'set', key: '/on', value: 'x' })).ok,
     );
-    for (const id of ['n2', 'n3']) expect((await ask(id, { op: 'get', key: '/which' })).value).to.equal('B');
+    for (const id of ['n2', 'n3'])
+      expect((await request(id, { op: 'get', key: '/which' })).value).to.equal('B');
 
     const rejection = await node.start().catch((error: Error) => error.message);
     expect(rejection)

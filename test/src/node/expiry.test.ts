@@ -18,22 +18,28 @@ describe('leases and sessions of real nodes', function () {
   this.timeout(120_000);
   let cluster: Cluster;
   let leader: string;
-  const ask = requesterFor(() => cluster);
+  const sendRequest = requesterFor(() => cluster);
   /** The factor for lease TTLs: election timeouts were scaled by the load when the cluster started. */
   const ttlFactor = () => Math.max(atStart, timeoutFactor());
   let atStart = 1;
   const others = () => cluster.ids.filter(id => id !== leader);
 
-  const answered = (id: string, request: object) => retryUntilFinal(ask, id, request);
+  const requestUntilFinal = (id: string, request: object) => retryUntilFinal(sendRequest, id, request);
 
   /** Waits until a key is gone; returns when it was last seen, and first missed, on the clock of this process. */
-  async function gone(id: string, key: string): Promise<{ readonly seen: number; readonly missed: number }> {
-    for (let seen = performance.now(); ; await pause(20)) {
-      const asked = performance.now();
-      const { ok, value } = await ask(id, { op: 'get', key }).catch(() => ({ ok: false, value: undefined }));
+  async function waitForExpiry(
+    id: string,
+    key: string,
+  ): Promise<{ readonly seen: number; readonly missed: number }> {
+    for (let lastSeenAt = performance.now(); ; await pause(20)) {
+      const sentAt = performance.now();
+      const { ok, value } = await sendRequest(id, { op: 'get', key }).catch(() => ({
+        ok: false,
+        value: undefined,
+      }));
       if (!ok) continue;
-      if (value === null) return { seen, missed: performance.now() };
-      seen = asked;
+      if (value === null) return { seen: lastSeenAt, missed: performance.now() };
+      lastSeenAt = sentAt;
     }
   }
 
@@ -48,7 +54,7 @@ describe('leases and sessions of real nodes', function () {
 
   async function hashesAgree(): Promise<void> {
     await eventually('all have applied the same, to the same effect', async () => {
-      const [first, ...rest] = await Promise.all(cluster.ids.map(id => ask(id, { op: 'hash' })));
+      const [first, ...rest] = await Promise.all(cluster.ids.map(id => sendRequest(id, { op: 'hash' })));
       return rest.every(({ applied, hash }) => applied === first?.applied && hash === first?.hash);
     });
   }
@@ -56,16 +62,16 @@ describe('leases and sessions of real nodes', function () {
   long.it('a lease keeps its remaining TTL when the leader dies, and expires afterwards', async () => {
     const [survivor = ''] = others();
     const ttl = Math.round(TTL * ttlFactor());
-    const { lease } = await answered(leader, { op: 'grant', ttl });
-    await answered(leader, { op: 'set', key: '/leased', value: '', lease });
+    const { lease } = await requestUntilFinal(leader, { op: 'grant', ttl });
+    await requestUntilFinal(leader, { op: 'set', key: '/leased', value: '', lease });
     const sent = performance.now();
-    expect(await answered(survivor, { op: 'renew', lease })).to.include({ ok: true });
+    expect(await requestUntilFinal(survivor, { op: 'renew', lease })).to.include({ ok: true });
     const renewed = performance.now();
     await cluster.node(leader).kill();
-    await answered(survivor, { op: 'get', key: '/leased' });
+    await requestUntilFinal(survivor, { op: 'get', key: '/leased' });
     // Without a leader no lease expires, and several elections may be necessary.
     const due = Math.max(renewed + ttl * 1_000, performance.now());
-    const { seen, missed } = await gone(survivor, '/leased');
+    const { seen, missed } = await waitForExpiry(survivor, '/leased');
     expect(missed - sent, 'too early').to.be.at.least(ttl * 1_000);
     expect(seen - due, 'too late').to.be.lessThan(2_000 * slowdownFactor());
     await cluster.node(leader).restart();
@@ -78,21 +84,24 @@ describe('leases and sessions of real nodes', function () {
       const [survivor = ''] = others();
       // Long enough for an election on a machine that is busy.
       const ttl = Math.ceil(2 * TTL * ttlFactor());
-      const { lease } = await answered(survivor, { op: 'grant', ttl });
-      await answered(survivor, { op: 'set', key: '/leased', value: '', lease });
+      const { lease } = await requestUntilFinal(survivor, { op: 'grant', ttl });
+      await requestUntilFinal(survivor, { op: 'set', key: '/leased', value: '', lease });
       cluster.node(leader).pause();
       const end = performance.now() + ttl * 1_000 + 2_000;
       // A request that is forwarded to a paused leader gets no reply, so it must be retried before the lease expires.
       const renewal = { op: 'renew', lease, timeout: 500 };
       for (; performance.now() < end; await pause(100))
-        expect(await answered(survivor, renewal)).to.include({ ok: true });
+        expect(await requestUntilFinal(survivor, renewal)).to.include({ ok: true });
       cluster.node(leader).resume();
       for (const id of cluster.ids) {
-        expect(await answered(id, { op: 'get', key: '/leased' }), id).to.include({ value: '', lease });
+        expect(await requestUntilFinal(id, { op: 'get', key: '/leased' }), id).to.include({
+          value: '',
+          lease,
+        });
       }
       const sent = performance.now();
-      await answered(leader, renewal);
-      const { missed } = await gone(leader, '/leased');
+      await requestUntilFinal(leader, renewal);
+      const { missed } = await waitForExpiry(leader, '/leased');
       expect(missed - sent, 'too early').to.be.at.least(ttl * 1_000);
       await hashesAgree();
     },
@@ -100,35 +109,40 @@ describe('leases and sessions of real nodes', function () {
 
   long.it('a lease expires only when a majority is available', async () => {
     const ttl = Math.round(ttlFactor());
-    const { lease } = await answered(leader, { op: 'grant', ttl });
-    expect(await answered(leader, { op: 'set', key: '/leased', value: '', lease })).to.include({ ok: true });
+    const { lease } = await requestUntilFinal(leader, { op: 'grant', ttl });
+    expect(await requestUntilFinal(leader, { op: 'set', key: '/leased', value: '', lease })).to.include({
+      ok: true,
+    });
     for (const id of others()) cluster.node(id).pause();
     const due = performance.now() + ttl * 1_000;
     await eventually('the lease has outlived its time', async () => {
-      const { role } = await ask(leader, { op: 'status' });
+      const { role } = await sendRequest(leader, { op: 'status' });
       return role !== 'leader' && performance.now() > due;
     });
-    expect(await ask(leader, { op: 'get', key: '/leased', read: 'stale' })).to.include({ value: '', lease });
+    expect(await sendRequest(leader, { op: 'get', key: '/leased', read: 'stale' })).to.include({
+      value: '',
+      lease,
+    });
     for (const id of others()) cluster.node(id).resume();
-    await gone(leader, '/leased');
+    await waitForExpiry(leader, '/leased');
     await hashesAgree();
   });
 
   long.it(
     'a write in a session is applied once, whichever nodes get it and whichever node leads',
     async () => {
-      const { session } = await answered(leader, { op: 'session' });
+      const { session } = await requestUntilFinal(leader, { op: 'session' });
       const change = { op: 'set', key: '/once', value: 'v', prev: true, session, seq: 1 };
-      const first = await answered(leader, change);
+      const first = await requestUntilFinal(leader, change);
       expect(first).to.include({ ok: true, prev: null });
-      for (const id of cluster.ids) expect(await answered(id, change), id).to.deep.equal(first);
+      for (const id of cluster.ids) expect(await requestUntilFinal(id, change), id).to.deep.equal(first);
       await cluster.node(leader).kill();
-      for (const id of others()) expect(await answered(id, change), id).to.deep.equal(first);
+      for (const id of others()) expect(await requestUntilFinal(id, change), id).to.deep.equal(first);
       await cluster.node(leader).restart();
       await Promise.all(cluster.nodes.map(node => node.kill()));
       await Promise.all(cluster.nodes.map(node => node.restart()));
-      expect(await answered('n1', change)).to.deep.equal(first);
-      expect(await answered('n1', { op: 'get', key: '/once' })).to.include({ version: 1 });
+      expect(await requestUntilFinal('n1', change)).to.deep.equal(first);
+      expect(await requestUntilFinal('n1', { op: 'get', key: '/once' })).to.include({ version: 1 });
       await hashesAgree();
     },
   );

@@ -54,7 +54,7 @@ async function expectWholeHistory(address: string): Promise<void> {
     after = page.next ?? undefined;
   } while (after !== undefined);
   expect(values.length).to.equal(WRITES);
-  expect(values).to.deep.equal(values.map((_, at) => [at, at < 100 ? undefined : at - 100]));
+  expect(values).to.deep.equal(values.map((_, index) => [index, index < 100 ? undefined : index - 100]));
 }
 
 describe('the history of real nodes', function () {

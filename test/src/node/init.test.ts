@@ -83,8 +83,8 @@ describe('nodes that wait for a cluster', function () {
     expect(error).to.include({ code: 'NODE_UNREACHABLE', definite: true, node: 'c' });
     const swapped = await LineClient.request(a, { op: 'init', nodes: { a, c: b } });
     expect(swapped.error).to.include({ code: 'UNKNOWN_NODE', definite: true });
-    const without = await LineClient.request(a, { op: 'init', nodes: { b } });
-    expect(without.error).to.include({ code: 'BAD_REQUEST' });
+    const missingSelf = await LineClient.request(a, { op: 'init', nodes: { b } });
+    expect(missingSelf.error).to.include({ code: 'BAD_REQUEST' });
     for (const address of [a, b])
       expect((await LineClient.request(address, { op: 'hello' })).role).to.equal('uninitialised');
   });
@@ -99,14 +99,14 @@ describe('nodes that wait for a cluster', function () {
 
   it('the error of a partly completed init names the nodes that have bootstrapped', async () => {
     const [n1, n2] = [await waiting('n1'), await waiting('n2')];
-    const quicker = await startScriptedServer(({ op }, socket) => {
+    const fastServer = await startScriptedServer(({ op }, socket) => {
       const hello = { ok: true, rev: 0, node: 'n3', role: 'uninitialised', cluster: null };
       socket.write(
         `${JSON.stringify(op === 'hello' ? hello : rejection('ALREADY_INITIALISED', true, false))}\n`,
       );
     });
-    const { error } = await LineClient.request(n1, { op: 'init', nodes: { n1, n2, n3: quicker.address } });
-    await quicker.close();
+    const { error } = await LineClient.request(n1, { op: 'init', nodes: { n1, n2, n3: fastServer.address } });
+    await fastServer.close();
     expect(error).to.deep.include({
       code: 'ALREADY_INITIALISED',
       definite: false,

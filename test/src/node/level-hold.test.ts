@@ -16,9 +16,9 @@ import { PROGRAM, runInProcess } from '../../shared/program.ts';
  * The two versions: this one, and the next with an operation of its own. With RAFTLINE_EARLIER=dist/raftline.cjs of a
  * clone of the last release: that release, and this version.
  */
-const EARLIER = process.env.RAFTLINE_EARLIER;
-const NEW =
-  EARLIER === undefined
+const PREVIOUS_RELEASE = process.env.RAFTLINE_EARLIER;
+const UNSUPPORTED_REQUEST =
+  PREVIOUS_RELEASE === undefined
     ? { op: 'put', key: '/new', value: 'by a new operation' }
     : { op: 'add', key: '/new', by: 1 };
 
@@ -26,16 +26,16 @@ const IDS = ['n1', 'n2', 'n3'];
 
 describe('propagating a feature level hold', () => {
   /**
-   * The nodes that n1 notifies. `known`: the feature levels of those connected to it. `up`: those that it is connected
+   * The nodes that n1 notifies. `levels`: the feature levels of those connected to it. `up`: those that it is connected
    * to.
    */
-  function notifiedNodes(known: Readonly<Record<string, number>>, up: readonly string[]): string[] {
+  function notifiedNodes(levels: Readonly<Record<string, number>>, up: readonly string[]): string[] {
     const nodes = { n1: 'a:1', n2: 'a:2', n3: 'a:3' };
     const hold = { level: 3, since: 1 };
     const level = new ClusterFeatureLevel({
       store: { level: 3 },
       state: { id: 'n1', role: 'follower', term: 1, leader: 'n2', configuration: { nodes } },
-      levelOf: (id: string) => known[id],
+      levelOf: (id: string) => levels[id],
       holds: { latest: () => hold, hold: () => true },
       transport: { isUp: (id: string) => up.includes(id) },
     } as unknown as ConstructorParameters<typeof ClusterFeatureLevel>[0]);
@@ -64,21 +64,21 @@ it('a hold that is overtaken by a raise to the older version’s feature level h
     state: { id: 'n1', role: 'leader', term: 1, configuration: { nodes: { n1: 'a:1' } } },
     holds: {
       latest: () => hold,
-      hold: (held: number) => {
-        hold = { level: held, since: 1 };
+      hold: (heldLevel: number) => {
+        hold = { level: heldLevel, since: 1 };
         return true;
       },
     },
   } as unknown as ConstructorParameters<typeof ClusterFeatureLevel>[0]);
-  const answers: unknown[] = [];
+  const replies: unknown[] = [];
   const reads = {
     confirm(_: object, run: () => void) {
       store.level = MAX_FEATURE_LEVEL - 1;
       run();
     },
   };
-  level.holdEverywhere({}, { deadline: 0, reply: outcome => answers.push(outcome) }, { reads } as never);
-  expect(answers).to.deep.equal([{ ok: true, rev: 0, level: MAX_FEATURE_LEVEL - 1 }]);
+  level.holdEverywhere({}, { deadline: 0, reply: outcome => replies.push(outcome) }, { reads } as never);
+  expect(replies).to.deep.equal([{ ok: true, rev: 0, level: MAX_FEATURE_LEVEL - 1 }]);
   expect(hold?.level).to.equal(MAX_FEATURE_LEVEL - 1);
 });
 
@@ -91,10 +91,10 @@ long.describe('stage 8: an upgrade with a held feature level', function () {
   /** The level of the earlier version. */
   let level: number;
   const written: string[] = [];
-  const ask = requesterFor(() => cluster);
+  const sendRequest = requesterFor(() => cluster);
 
   before(() => {
-    if (EARLIER !== undefined) return;
+    if (PREVIOUS_RELEASE !== undefined) return;
     const tree = makeVariant(next, ['bin', 'src', 'stages', 'client', 'cli', 'lab'], NEXT_VERSION_PATCHES);
     later = join(tree, 'bin/raftline.js');
   });
@@ -102,10 +102,10 @@ long.describe('stage 8: an upgrade with a held feature level', function () {
   beforeEach(async () => {
     data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     written.length = 0;
-    cluster = await startCluster({ stage: 8, nodes: 3, data, program: EARLIER ?? PROGRAM });
+    cluster = await startCluster({ stage: 8, nodes: 3, data, program: PREVIOUS_RELEASE ?? PROGRAM });
     // Access control needs the highest level of every released version.
     await done('n1', { op: 'set-user', user: 'ann' });
-    level = (await ask('n1', { op: 'status' })).level;
+    level = (await sendRequest('n1', { op: 'status' })).level;
   });
   afterEach(async () => {
     await cluster.stop();
@@ -118,7 +118,7 @@ long.describe('stage 8: an upgrade with a held feature level', function () {
     await eventually(
       () => `${id} does ${JSON.stringify(request)}: ${JSON.stringify(reply)}`,
       async () => {
-        reply = await ask(id, request).catch(() => undefined);
+        reply = await sendRequest(id, request).catch(() => undefined);
         if (reply?.error?.retry === false) throw new Error(reply.error.message);
         return reply?.ok === true;
       },
@@ -137,8 +137,8 @@ long.describe('stage 8: an upgrade with a held feature level', function () {
     written.push(key);
   }
 
-  const hold = (how: 'on' | 'off', id: string) =>
-    runInProcess(['hold-level', how, '--address', cluster.node(id).address]);
+  const hold = (mode: 'on' | 'off', id: string) =>
+    runInProcess(['hold-level', mode, '--address', cluster.node(id).address]);
 
   /** The later version with RAFTLINE_HOLD_LEVEL. */
   function holding(): string {
@@ -157,7 +157,7 @@ long.describe('stage 8: an upgrade with a held feature level', function () {
     }
     for (const id of ['n2', 'n3']) await restart(id, later);
     await eventually('the leader knows that all members know a higher level', async () => {
-      const statuses = await Promise.all(IDS.map(id => ask(id, { op: 'status' })));
+      const statuses = await Promise.all(IDS.map(id => sendRequest(id, { op: 'status' })));
       const leader = statuses.find(({ role }) => role === 'leader');
       return leader?.members.every((member: { level?: number }) => Number(member.level) > level) === true;
     });
@@ -168,32 +168,32 @@ long.describe('stage 8: an upgrade with a held feature level', function () {
     for (const id of IDS) {
       await eventually(
         `${id} leads`,
-        async () => (await ask(id, { op: 'transfer-leader', to: id })).leader?.id === id,
+        async () => (await sendRequest(id, { op: 'transfer-leader', to: id })).leader?.id === id,
       );
-      const { error } = await ask(id, NEW);
+      const { error } = await sendRequest(id, UNSUPPORTED_REQUEST);
       expect(error).to.include({ code: 'CHANGE_IN_PROGRESS', definite: true, retry: false });
       expect(error?.message).to.match(/the level is held.*raftline hold-level off releases it/);
-      const status = await ask(id, { op: 'status' });
+      const status = await sendRequest(id, { op: 'status' });
       expect(status.level).to.equal(level);
-      expect(status.hold.refused).to.include(NEW.op);
+      expect(status.hold.refused).to.include(UNSUPPORTED_REQUEST.op);
       expect(status.hold.since).to.be.within(Date.now() - 3_600_000, Date.now());
     }
-    const shown = await runInProcess(['status', '--address', cluster.node('n1').address]);
-    expect(shown.out).to.match(
-      new RegExp(`The level is held at ${level} since .* Refused until then: .*${NEW.op}`),
+    const status = await runInProcess(['status', '--address', cluster.node('n1').address]);
+    expect(status.out).to.match(
+      new RegExp(`The level is held at ${level} since .* Refused until then: .*${UNSUPPORTED_REQUEST.op}`),
     );
     const message = `the level of the cluster is ${level + 1}, and nobody holds it\n`;
     expect(await hold('off', 'n1')).to.deep.equal({ status: 0, out: message, err: '' });
-    await done('n3', NEW);
-    expect((await ask('n2', { op: 'status' })).hold).to.equal(undefined);
-    const { error } = await ask('n1', { op: 'hold-level', on: true });
+    await done('n3', UNSUPPORTED_REQUEST);
+    expect((await sendRequest('n2', { op: 'status' })).hold).to.equal(undefined);
+    const { error } = await sendRequest('n1', { op: 'hold-level', on: true });
     expect(error?.message).to.match(/already.*restore a backup/);
   });
 
   it('one node that is started with RAFTLINE_HOLD_LEVEL holds the feature level of the whole cluster', async () => {
     await upgrade(true);
     for (const id of IDS) {
-      const { error } = await ask(id, NEW);
+      const { error } = await sendRequest(id, UNSUPPORTED_REQUEST);
       expect(error?.message, id).to.match(/the level is held/);
     }
   });
@@ -212,14 +212,17 @@ long.describe('stage 8: an upgrade with a held feature level', function () {
     await done('n1', { op: 'txn', if: condition, then: [removal] });
     await done('n2', { op: 'set-role', role: 'web', read: ['/written/'] });
     for (const id of IDS) await done(id, { op: 'snapshot' });
-    for (const id of IDS) await restart(id, EARLIER ?? PROGRAM);
+    for (const id of IDS) await restart(id, PREVIOUS_RELEASE ?? PROGRAM);
     for (const id of IDS) {
-      expect((await ask(id, NEW)).error?.code, 'the operation of the later version').to.equal('UNKNOWN_OP');
+      expect(
+        (await sendRequest(id, UNSUPPORTED_REQUEST)).error?.code,
+        'the operation of the later version',
+      ).to.equal('UNKNOWN_OP');
       for (const key of written) expect((await done(id, { op: 'get', key })).value, key).to.be.a('string');
       expect((await done(id, { op: 'get', key: '/leased' })).lease).to.equal(lease);
     }
     await eventually('all nodes have the same state', async () => {
-      const hashes = await Promise.all(IDS.map(id => ask(id, { op: 'hash' })));
+      const hashes = await Promise.all(IDS.map(id => sendRequest(id, { op: 'hash' })));
       return new Set(hashes.map(({ applied, hash }) => `${applied} ${hash}`)).size === 1;
     });
   });

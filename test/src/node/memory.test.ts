@@ -70,7 +70,9 @@ describe('a node with little memory', function () {
     rmSync(data, { recursive: true, force: true });
   });
 
-  async function within<T>(use: (ask: (request: object) => Promise<Reply>) => Promise<T>): Promise<T> {
+  async function withConnection<T>(
+    use: (request: (request: object) => Promise<Reply>) => Promise<T>,
+  ): Promise<T> {
     const client = await LineClient.connect(node.address);
     try {
       return await use(async request => {
@@ -84,7 +86,11 @@ describe('a node with little memory', function () {
 
   /** Sends a request again until its reply is final. */
   function final(request: object): Promise<Reply> {
-    return retryUntilFinal((_id, each) => within(ask => ask({ ...each, timeout: 50_000 })), 'n1', request);
+    return retryUntilFinal(
+      (_id, attempt) => withConnection(request => request({ ...attempt, timeout: 50_000 })),
+      'n1',
+      request,
+    );
   }
 
   async function restart(): Promise<void> {
@@ -114,15 +120,19 @@ describe('a node with little memory', function () {
 
   long.it('read-only transactions are rejected before their retained results exhaust the heap', async () => {
     for (let batch = 0; batch < 80; batch += 1) {
-      const then = Array.from({ length: 128 }, (_, at) => ({ op: 'set', key: `/${batch}/${at}`, value: '' }));
+      const then = Array.from({ length: 128 }, (_, index) => ({
+        op: 'set',
+        key: `/${batch}/${index}`,
+        value: '',
+      }));
       await final({ op: 'txn', then });
     }
     const range = { op: 'range', key: '/', to: '' };
     const sessions: number[] = [];
     while (sessions.length < 200) sessions.push((await final({ op: 'session' })).session);
-    const code = await within(async ask => {
+    const code = await withConnection(async request => {
       for (const session of sessions) {
-        const { error } = await ask({ ...txnOf(range, session), timeout: 50_000 });
+        const { error } = await request({ ...txnOf(range, session), timeout: 50_000 });
         if (error !== undefined) return error.code;
       }
       return 'none';
@@ -152,9 +162,9 @@ describe('a node with little memory', function () {
   long.it(
     'a node with little memory rejects new data before its heap is full, and restarts with all its data',
     async () => {
-      const { count, refusal } = await within(async ask => {
+      const { count, refusal } = await withConnection(async request => {
         for (let number = 0; ; number += 1) {
-          const reply = await ask({ op: 'set', key: `/k/${number}`, value: `${number}${VALUE}` });
+          const reply = await request({ op: 'set', key: `/k/${number}`, value: `${number}${VALUE}` });
           if (!reply.ok) return { count: number, refusal: reply.error };
         }
       });
@@ -164,20 +174,20 @@ describe('a node with little memory', function () {
         await node.kill();
         await node.start();
       }
-      await within(async ask => {
+      await withConnection(async request => {
         let reply: Reply;
         // It has to be elected again first, and then waits until everything that was acknowledged is applied.
-        do reply = await ask({ op: 'get', key: `/k/${count - 1}` });
+        do reply = await request({ op: 'get', key: `/k/${count - 1}` });
         while (reply.error?.retry === true);
         expect(reply.value).to.have.length.greaterThan(VALUE.length);
-        let status = await ask({ op: 'status' });
+        let status = await request({ op: 'status' });
         expect(status.keys).to.equal(count);
-        expect(await ask({ op: 'remove', prefix: '/k/' })).to.include({ ok: true });
+        expect(await request({ op: 'remove', prefix: '/k/' })).to.include({ ok: true });
         // The node notices the freed memory at its next check.
-        do reply = await ask({ op: 'set', key: '/new', value: VALUE });
+        do reply = await request({ op: 'set', key: '/new', value: VALUE });
         while (reply.error?.code === 'NO_SPACE');
         expect(reply).to.include({ ok: true });
-        do status = await ask({ op: 'status' });
+        do status = await request({ op: 'status' });
         while (status.notice !== undefined);
       });
     },

@@ -27,13 +27,13 @@ describe('a user with quotas alongside one without', function () {
     leader = await cluster.initialise('n1', 'n2');
     follower = leader === 'n1' ? 'n2' : 'n1';
     root = await LineClient.connect(cluster.address(leader));
-    await must({ op: 'set-role', role: 'writer', write: [''] });
-    await must({ op: 'set-role', role: 'limited' });
-    await must({ op: 'set-user', user: 'root', hash: cheapHash('root'), all: true });
-    await must({ op: 'set-user', user: 'noisy', hash: cheapHash('noisy'), roles: ['writer', 'limited'] });
-    await must({ op: 'set-user', user: 'calm', hash: cheapHash('calm'), roles: ['writer'] });
-    await must({ op: 'access', on: true });
-    await must({ op: 'auth', user: 'root', password: 'root' });
+    await expectOk({ op: 'set-role', role: 'writer', write: [''] });
+    await expectOk({ op: 'set-role', role: 'limited' });
+    await expectOk({ op: 'set-user', user: 'root', hash: cheapHash('root'), all: true });
+    await expectOk({ op: 'set-user', user: 'noisy', hash: cheapHash('noisy'), roles: ['writer', 'limited'] });
+    await expectOk({ op: 'set-user', user: 'calm', hash: cheapHash('calm'), roles: ['writer'] });
+    await expectOk({ op: 'access', on: true });
+    await expectOk({ op: 'auth', user: 'root', password: 'root' });
   });
   afterEach(async () => {
     await Promise.all(clients.splice(0).map(client => client.close()));
@@ -43,11 +43,11 @@ describe('a user with quotas alongside one without', function () {
     await cluster.close();
   });
 
-  async function must(request: object): Promise<void> {
+  async function expectOk(request: object): Promise<void> {
     expect(await root.request(request), JSON.stringify(request)).to.include({ ok: true });
   }
 
-  async function as(user: string, node = leader): Promise<LineClient> {
+  async function connectAs(user: string, node = leader): Promise<LineClient> {
     const client = await LineClient.connect(cluster.address(node));
     clients.push(client);
     expect(await client.request({ op: 'auth', user, password: user })).to.include({ ok: true });
@@ -62,15 +62,19 @@ describe('a user with quotas alongside one without', function () {
   }
 
   it('a user’s watches share one quota at a node, which is released when they end', async () => {
-    await must({ op: 'set-role', role: 'limited', limits: { rate: 0, watches: 3 } });
+    await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 0, watches: 3 } });
     const watch = { op: 'watch', key: '/never' };
-    const [first, second, calm] = [await as('noisy'), await as('noisy'), await as('calm')];
+    const [first, second, quietClient] = [
+      await connectAs('noisy'),
+      await connectAs('noisy'),
+      await connectAs('calm'),
+    ];
     first.send(...Array.from({ length: 3 }, () => watch));
     expect(codesIn(await first.readReplies(3))).to.deep.equal({ ok: 3 });
     const rejected = await second.request(watch);
     expect(rejected.error).to.include({ code: 'LIMIT_REACHED', resource: 'watches', limit: 3, retry: false });
-    calm.send(...Array.from({ length: 9 }, () => watch));
-    expect(codesIn(await calm.readReplies(9))).to.deep.equal({ ok: 9 });
+    quietClient.send(...Array.from({ length: 9 }, () => watch));
+    expect(codesIn(await quietClient.readReplies(9))).to.deep.equal({ ok: 9 });
     expect(await first.request({ op: 'unwatch', watch: 1 })).to.include({ ok: true });
     second.send(watch, { op: 'watch', cluster: true });
     expect(codesIn(await second.readReplies(2))).to.deep.equal({ ok: 1, LIMIT_REACHED: 1 });
@@ -82,13 +86,13 @@ describe('a user with quotas alongside one without', function () {
   });
 
   it('a rate-limited user gets an error that says when to retry, and other users are unaffected', async () => {
-    await must({ op: 'set-role', role: 'limited', limits: { rate: 5, watches: 0 } });
-    const [noisy, calm] = [await as('noisy'), await as('calm')];
+    await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 5, watches: 0 } });
+    const [noisy, quietClient] = [await connectAs('noisy'), await connectAs('calm')];
     const requests = (user: string) =>
       Array.from({ length: 200 }, (_, id) => ({ op: 'set', key: `/${user}/${id}`, value: 'x' }));
     noisy.send(...requests('noisy'));
-    calm.send(...requests('calm'));
-    const [rejected, served] = await Promise.all([noisy.readReplies(200), calm.readReplies(200)]);
+    quietClient.send(...requests('calm'));
+    const [rejected, served] = await Promise.all([noisy.readReplies(200), quietClient.readReplies(200)]);
     expect(codesIn(served)).to.deep.equal({ ok: 200 });
     expect(codesIn(rejected)).to.have.all.keys('ok', 'LIMIT_REACHED');
     const errors = rejected.flatMap(({ error }) => error ?? []);
@@ -110,23 +114,23 @@ describe('a user with quotas alongside one without', function () {
   });
 
   it('a forwarded request counts only at the node that got it from its client', async () => {
-    await must({ op: 'set-role', role: 'limited', limits: { rate: 8, watches: 0 } });
-    await must({ op: 'set-user', user: 'other', hash: cheapHash('other'), roles: ['writer', 'limited'] });
-    const [there, here] = [await as('other', follower), await as('other', leader)];
+    await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 8, watches: 0 } });
+    await expectOk({ op: 'set-user', user: 'other', hash: cheapHash('other'), roles: ['writer', 'limited'] });
+    const [atFollower, atLeader] = [await connectAs('other', follower), await connectAs('other', leader)];
     const send = async (client: LineClient, count: number) => {
       client.send(...Array.from({ length: count }, () => ({ op: 'set', key: '/a', value: 'x' })));
       return codesIn(await client.readReplies(count));
     };
     await eventually('the follower knows the limit, and refuses some', async () => {
-      const { LIMIT_REACHED = 0 } = await send(there, 50);
+      const { LIMIT_REACHED = 0 } = await send(atFollower, 50);
       return LIMIT_REACHED > 0;
     });
-    expect(await send(here, 8), 'at the leader').to.deep.equal({ ok: 8 });
+    expect(await send(atLeader, 8), 'at the leader').to.deep.equal({ ok: 8 });
   });
 
   it('clients lists who is connected to each node, over the line protocol, gRPC and HTTP', async () => {
-    await must({ op: 'set-role', role: 'limited', limits: { rate: 0, watches: 0 } });
-    const noisy = await as('noisy', leader);
+    await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 0, watches: 0 } });
+    const noisy = await connectAs('noisy', leader);
     noisy.send({ op: 'watch', key: '/never' }, { op: 'watch', cluster: true });
     expect((await noisy.readReply()).ok).to.equal(true);
     const grpc = new GrpcClient(cluster.address(follower));
@@ -152,8 +156,8 @@ describe('a user with quotas alongside one without', function () {
       await eventually('all three are listed with their watches', async () => {
         const rows = await list();
         const found = rows.map(([node, , user, , , watches]) => [node, user, watches].join(' '));
-        const calm = found.filter(row => row === `${follower} calm 1`);
-        return found.includes(`${leader} noisy 2`) && calm.length === 2;
+        const quietRows = found.filter(row => row === `${follower} calm 1`);
+        return found.includes(`${leader} noisy 2`) && quietRows.length === 2;
       });
       const { port } = noisy.socket.address() as AddressInfo;
       const [, , , since = '', rate] = (await list()).find(row => row[1] === `127.0.0.1:${port}`) ?? [];
@@ -164,7 +168,7 @@ describe('a user with quotas alongside one without', function () {
       expect((await root.request({ op: 'clients', from: reply.next })).clients[0].client).to.equal(
         reply.next,
       );
-      expect((await (await as('calm')).request({ op: 'clients' })).error).to.include({
+      expect((await (await connectAs('calm')).request({ op: 'clients' })).error).to.include({
         code: 'DENIED',
         right: 'cluster',
       });
@@ -177,12 +181,12 @@ describe('a user with quotas alongside one without', function () {
   });
 
   it('the client library backs off when its user is rate-limited, and reports every other quota at once', async () => {
-    await must({ op: 'set-role', role: 'limited', limits: { rate: 100, keys: 300 } });
+    await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 100, keys: 300 } });
     const client = connectWithLongTimeout(cluster.address(follower), { user: 'noisy', password: 'noisy' });
     clients.push(client);
     await client.remove({ prefix: '/' });
     await Promise.all(Array.from({ length: 130 }, (_, id) => client.set(`/kept/${id}`, 'x')));
-    await must({ op: 'set-role', role: 'limited', limits: { keys: 130 } });
+    await expectOk({ op: 'set-role', role: 'limited', limits: { keys: 130 } });
     const error = await failureOf(client.set('/more', 'x'));
     expect(error).to.include({ code: 'LIMIT_REACHED', definite: true, retry: false });
     const env = { RAFTLINE_USER: 'root', RAFTLINE_PASSWORD: 'root' };
@@ -191,8 +195,8 @@ describe('a user with quotas alongside one without', function () {
   });
 
   it('a client whose user may open no more sessions writes without one', async () => {
-    await must({ op: 'set-role', role: 'limited', limits: { rate: 0, keys: 0, sessions: 1 } });
-    await must({ op: 'set-user', user: 'busy', hash: cheapHash('busy'), roles: ['writer', 'limited'] });
+    await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 0, keys: 0, sessions: 1 } });
+    await expectOk({ op: 'set-user', user: 'busy', hash: cheapHash('busy'), roles: ['writer', 'limited'] });
     for (const key of ['/one', '/two']) {
       const client = connectWithLongTimeout(cluster.address(leader), { user: 'busy', password: 'busy' });
       clients.push(client);
@@ -206,8 +210,8 @@ describe('a user with quotas alongside one without', function () {
   long.it(
     'a lost leadership or registration waits for a new lease while its user is at the lease quota',
     async () => {
-      await must({ op: 'set-role', role: 'limited', limits: { sessions: 0, leases: 4 } });
-      await must({
+      await expectOk({ op: 'set-role', role: 'limited', limits: { sessions: 0, leases: 4 } });
+      await expectOk({
         op: 'set-user',
         user: 'lasting',
         hash: cheapHash('lasting'),
@@ -219,43 +223,43 @@ describe('a user with quotas alongside one without', function () {
       });
       clients.push(client);
       const stop = new AbortController();
-      let turns = 0;
+      let iterations = 0;
       const leading = client.lead(
         'limits',
         'me',
         ({ signal }) => {
-          turns += 1;
+          iterations += 1;
           return new Promise<void>(resolve => signal.addEventListener('abort', () => resolve()));
         },
         { signal: stop.signal },
       );
-      const ended = leading.then(
+      const outcome = leading.then(
         () => undefined,
         (error: unknown) => error,
       );
       const registration = await client.register('limits', { id: 'a', address: '127.0.0.1:1' });
-      await eventually('it leads', () => turns === 1);
-      const line = await as('lasting');
+      await eventually('it leads', () => iterations === 1);
+      const line = await connectAs('lasting');
       const others = [
         await line.request({ op: 'grant', ttl: 600 }),
         await line.request({ op: 'grant', ttl: 600 }),
       ];
-      await must({ op: 'set-role', role: 'limited', limits: { leases: 2 } });
+      await expectOk({ op: 'set-role', role: 'limited', limits: { leases: 2 } });
       const { leases } = await root.request({ op: 'leases' });
-      const held = leases.filter(({ keys }: { readonly keys: number }) => keys > 0);
-      expect(held).to.have.length(2);
-      for (const { lease } of held) await must({ op: 'revoke', lease });
+      const leasesWithKeys = leases.filter(({ keys }: { readonly keys: number }) => keys > 0);
+      expect(leasesWithKeys).to.have.length(2);
+      for (const { lease } of leasesWithKeys) await expectOk({ op: 'revoke', lease });
       await eventually('both are refused a new lease', async () => {
         const metrics = await (await fetch(`http://${cluster.httpAddress(leader)}/metrics`)).text();
         const [, rejected = 0] =
           /^raftline_requests_total\{op="grant",code="LIMIT_REACHED"\} (\d+)/m.exec(metrics) ?? [];
         return Number(rejected) >= 2;
       });
-      for (const { lease } of others) await must({ op: 'revoke', lease });
-      await eventually('both are back', () => registration.isThere && turns === 2);
+      for (const { lease } of others) await expectOk({ op: 'revoke', lease });
+      await eventually('both are back', () => registration.isThere && iterations === 2);
       expect(registration.failure).to.equal(undefined);
       stop.abort();
-      await ended;
+      await outcome;
     },
   );
 });

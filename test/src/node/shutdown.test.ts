@@ -9,7 +9,7 @@ describe('graceful shutdown of a cluster member', function () {
   let cluster: Cluster;
   let leader = '';
   let follower = '';
-  const ask = requesterFor(() => cluster);
+  const sendRequest = requesterFor(() => cluster);
 
   before(async () => {
     cluster = await startCluster({ stage: 6, nodes: 3 });
@@ -17,7 +17,7 @@ describe('graceful shutdown of a cluster member', function () {
   beforeEach(async () => {
     leader = await healCluster(cluster);
     follower = cluster.ids.find(id => id !== leader) ?? '';
-    await eventually('it is known', async () => (await ask(follower, { op: 'get', key: '/a' })).ok);
+    await eventually('it is known', async () => (await sendRequest(follower, { op: 'get', key: '/a' })).ok);
   });
   after(() => cluster.stop());
 
@@ -86,13 +86,13 @@ describe('graceful shutdown of a cluster member', function () {
       { op: 'remove', key: '/a' },
       { op: 'transfer-leader' },
     ]) {
-      const { error } = await ask(follower, { ...request, forward: false });
+      const { error } = await sendRequest(follower, { ...request, forward: false });
       expect(error, request.op).to.deep.include(expected);
     }
-    expect(await ask(follower, { op: 'get', key: '/a', read: 'stale', forward: false })).to.include({
+    expect(await sendRequest(follower, { op: 'get', key: '/a', read: 'stale', forward: false })).to.include({
       ok: true,
     });
-    expect(await ask(leader, { op: 'get', key: '/a', forward: false })).to.include({ ok: true });
+    expect(await sendRequest(leader, { op: 'get', key: '/a', forward: false })).to.include({ ok: true });
   });
 
   long.it('a leader keeps its leadership while a client requests more pages than it reads', async () => {
@@ -100,12 +100,13 @@ describe('graceful shutdown of a cluster member', function () {
     const value = 'x'.repeat(500);
     for (let key = 0; key < 2_000; key += 1) client.send({ id: key, op: 'set', key: `/k/${key}`, value });
     for (let key = 0; key < 2_000; key += 1) await client.readLine();
-    const { term } = await ask(leader, { op: 'status' });
+    const { term } = await sendRequest(leader, { op: 'status' });
     client.socket.pause();
     for (let id = 0; id < 500; id += 1) client.send({ id, op: 'list', values: true, limit: 10_000 });
-    for (let ping = 0; ping < 20; ping += 1) expect((await ask(leader, { op: 'ping' })).ok).to.equal(true);
-    await eventually('time passes', async () => (await ask(leader, { op: 'get', key: '/k/1' })).ok);
-    expect(await ask(leader, { op: 'status' })).to.include({ role: 'leader', term });
+    for (let ping = 0; ping < 20; ping += 1)
+      expect((await sendRequest(leader, { op: 'ping' })).ok).to.equal(true);
+    await eventually('time passes', async () => (await sendRequest(leader, { op: 'get', key: '/k/1' })).ok);
+    expect(await sendRequest(leader, { op: 'status' })).to.include({ role: 'leader', term });
     client.reset();
   });
 });

@@ -5,27 +5,25 @@ import { systemClock } from '../../../src/ports/clock.ts';
 import { failure } from '../../../src/wire/errors.ts';
 import { failed, type Outcome } from '../../../src/wire/reply.ts';
 
-const [OLDER, OWN, NEWER] = [1_000, 2_000, 3_000].map(time => newInstanceId(time)) as [
-  string,
-  string,
-  string,
-];
+const [OLDER_INSTANCE, OWN_INSTANCE, NEWER_INSTANCE] = [1_000, 2_000, 3_000].map(time =>
+  newInstanceId(time),
+) as [string, string, string];
 const CALLER = { id: 'n2', address: '127.0.0.1:7002' };
 
 /** The differences from a working first cluster that claims a wiped n1. */
-interface Situation {
+interface GuardInputs {
   readonly local?: Partial<LocalCluster>;
   readonly handshake?: object;
   readonly status?: object;
 }
 
-function outcomeIn({ local, handshake, status }: Situation): 'fenced' | 'reported' | 'ignored' {
+function outcomeIn({ local, handshake, status }: GuardInputs): 'fenced' | 'reported' | 'ignored' {
   let isFenced = false;
   const members = [{ id: 'n1' }, CALLER];
   const reply = { ok: true, rev: 1, node: 'n2', cluster: 'c', leader: CALLER, members, ...status } as Outcome;
   const guard = new SplitBrainGuard({
     id: 'n1',
-    instance: OWN,
+    instance: OWN_INSTANCE,
     clock: systemClock,
     ask: (_node, _timeout, done) => done(reply),
     local: () => ({ cluster: 'c', origin: 'second', isSuccessor: false, isUnconfirmed: false, ...local }),
@@ -39,7 +37,7 @@ function outcomeIn({ local, handshake, status }: Situation): 'fenced' | 'reporte
     from: 'n2',
     to: 'n1',
     address: CALLER.address,
-    expects: OLDER,
+    expects: OLDER_INSTANCE,
   };
   guard.inspect({ ...hello, ...handshake });
   if (isFenced) return 'fenced';
@@ -49,7 +47,7 @@ function outcomeIn({ local, handshake, status }: Situation): 'fenced' | 'reporte
 describe('a node that another cluster claims as its member', () => {
   const otherId = { handshake: { cluster: 'd' }, status: { cluster: 'd' } };
   const unconfirmed = { isUnconfirmed: true };
-  const cases: [string, Situation, ReturnType<typeof outcomeIn>][] = [
+  const cases: [string, GuardInputs, ReturnType<typeof outcomeIn>][] = [
     ['the first cluster has a leader', {}, 'fenced'],
     ['the first cluster has another id', otherId, 'fenced'],
     ['its previous directory is from 0.3.0', { handshake: { expects: 'ffffffffffffffff' } }, 'fenced'],
@@ -68,12 +66,12 @@ describe('a node that another cluster claims as its member', () => {
     ['the caller is from before a restore', { ...otherId, local: { isSuccessor: true } }, 'reported'],
     [
       'its own directory is the original one',
-      { local: unconfirmed, handshake: { expects: NEWER } },
+      { local: unconfirmed, handshake: { expects: NEWER_INSTANCE } },
       'reported',
     ],
     [
       'the caller knows its present directory',
-      { local: unconfirmed, handshake: { expects: OWN } },
+      { local: unconfirmed, handshake: { expects: OWN_INSTANCE } },
       'reported',
     ],
     ['the caller has never met it', { handshake: { expects: undefined } }, 'reported'],
@@ -89,9 +87,9 @@ describe('a node that another cluster claims as its member', () => {
       'ignored',
     ],
   ];
-  for (const [condition, situation, outcome] of cases)
+  for (const [condition, inputs, outcome] of cases)
     it(`the claim is ${outcome === 'fenced' ? 'obeyed' : outcome} if ${condition}`, () => {
-      expect(outcomeIn(situation)).to.equal(outcome);
+      expect(outcomeIn(inputs)).to.equal(outcome);
     });
 
   it('a directory from 0.3.0 never counts as the newer one, so an upgrade stops no node', () => {

@@ -17,18 +17,19 @@ describe('an initial member that loses its disk, on real processes', function ()
   const addresses = new Map<string, string>();
   const running = new Map<string, Program>();
   const addressOf = (id: string): string => addresses.get(id) ?? '';
-  const ask = (id: string, request: object): Promise<Reply> => LineClient.request(addressOf(id), request);
-  const statusOf = (id: string): Promise<Reply> => ask(id, { op: 'status' });
+  const sendRequest = (id: string, request: object): Promise<Reply> =>
+    LineClient.request(addressOf(id), request);
+  const statusOf = (id: string): Promise<Reply> => sendRequest(id, { op: 'status' });
   const lock = (id: string, value: string): Promise<Reply> =>
-    retryUntilFinal(ask, id, { op: 'set', key: '/lock', value });
+    retryUntilFinal(sendRequest, id, { op: 'set', key: '/lock', value });
   const holderAt = async (id: string): Promise<unknown> =>
-    (await retryUntilFinal(ask, id, { op: 'get', key: '/lock' })).value;
+    (await retryUntilFinal(sendRequest, id, { op: 'get', key: '/lock' })).value;
 
-  function usualFlags(id: string): string[] {
+  function defaultFlags(id: string): string[] {
     return id === 'n1' ? ['--nodes', `n1=${addressOf('n1')}`] : ['--join', addressOf('n1')];
   }
 
-  async function start(id: string, flags = usualFlags(id), directory = id): Promise<Program> {
+  async function start(id: string, flags = defaultFlags(id), directory = id): Promise<Program> {
     const args = ['serve', '--id', id, '--listen', addressOf(id), '--data', join(root, directory)];
     const program = new Program([...args, '--stop-with-stdin', ...flags, ...extraFlags]);
     running.set(id, program);
@@ -101,7 +102,7 @@ describe('an initial member that loses its disk, on real processes', function ()
         await wipe('n1');
         await start('n1');
         await waitUntilStopped('n1');
-        expect((await ask('n1', { op: 'set', key: '/lock', value: 'B' })).error?.code).to.equal(
+        expect((await sendRequest('n1', { op: 'set', key: '/lock', value: 'B' })).error?.code).to.equal(
           'NOT_INITIALISED',
         );
         const { status, out } = await raftline(['status', '--address', addressOf('n1')]);
@@ -110,7 +111,9 @@ describe('an initial member that loses its disk, on real processes', function ()
           .to.match(/remove-node n1/)
           .and.to.match(/--join/);
 
-        expect(await retryUntilFinal(ask, 'n2', { op: 'remove-node', node: 'n1' })).to.include({ ok: true });
+        expect(await retryUntilFinal(sendRequest, 'n2', { op: 'remove-node', node: 'n1' })).to.include({
+          ok: true,
+        });
         await kill('n1');
         await start('n1', ['--join', addressOf('n2')], 'n1-new');
         await waitForVoters(IDS);
@@ -144,7 +147,7 @@ describe('an initial member that loses its disk, on real processes', function ()
     expect((await statusOf('n1')).notice).to.match(/^n1 has stopped serving/);
     const init = { op: 'init', nodes: { n1: addressOf('n1') }, force: true };
     for (const request of [{ op: 'get', key: '/lock', read: 'stale' }, init])
-      expect(await ask('n1', request)).to.include({ ok: false });
+      expect(await sendRequest('n1', request)).to.include({ ok: false });
     expect(readdirSync(join(root, 'n1', 'log'))).to.deep.equal(segments);
 
     // The operator chooses the second cluster. A member of the first cannot stop it again.
@@ -183,7 +186,7 @@ describe('an initial member that loses its disk, on real processes', function ()
   long.it('the original disk restores the initial member after a second cluster was stopped', async () => {
     await form();
     await kill(...IDS);
-    await start('n1', usualFlags('n1'), 'not-mounted');
+    await start('n1', defaultFlags('n1'), 'not-mounted');
     await lock('n1', 'B');
     await start('n2');
     await waitUntilStopped('n1');

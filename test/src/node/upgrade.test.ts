@@ -16,8 +16,8 @@ const addressOf = (node: number) => `10.77.0.${node}:7001`;
 const NODES = IDS.map(node => `n${node}=${addressOf(node)}`).join(',');
 
 /** The machines of the nodes and of the programs: two network namespaces with a cable between them. */
-const [MACHINES, ELSEWHERE] = [`raftline-${process.pid}-a`, `raftline-${process.pid}-b`];
-const CABLE = `set -e; a=$1; b=$2; ip netns add $a; ip netns add $b
+const [MACHINES, REMOTE_NAMESPACE] = [`raftline-${process.pid}-a`, `raftline-${process.pid}-b`];
+const VETH_SETUP_SCRIPT = `set -e; a=$1; b=$2; ip netns add $a; ip netns add $b
   ip -n $a link add cable type veth peer name cable netns $b
   for i in 1 2 3; do ip -n $a addr add 10.77.0.$i/24 dev cable; done; ip -n $b addr add 10.77.0.9/24 dev cable
   for n in $a $b; do ip -n $n link set lo up; ip -n $n link set cable up; done`;
@@ -33,7 +33,7 @@ long.describe(
 
     before(function () {
       writeFileSync(secret, 'the secret that all nodes share\n');
-      if (spawnSync('sh', ['-c', CABLE, 'sh', MACHINES, ELSEWHERE]).status === 0) return;
+      if (spawnSync('sh', ['-c', VETH_SETUP_SCRIPT, 'sh', MACHINES, REMOTE_NAMESPACE]).status === 0) return;
       skip(this, 'needs the program ip, and the right to make network namespaces');
     });
     after(async () => {
@@ -42,12 +42,16 @@ long.describe(
         child.kill('SIGKILL');
         await once(child, 'exit');
       }
-      for (const name of [MACHINES, ELSEWHERE]) spawnSync('ip', ['netns', 'del', name]);
+      for (const name of [MACHINES, REMOTE_NAMESPACE]) spawnSync('ip', ['netns', 'del', name]);
       rmSync(home, { recursive: true, force: true });
     });
 
-    function start(where: string, args: readonly string[], env: Record<string, string> = {}): ChildProcess {
-      const child = spawn('ip', ['netns', 'exec', where, process.execPath, ...args], {
+    function start(
+      namespace: string,
+      args: readonly string[],
+      env: Record<string, string> = {},
+    ): ChildProcess {
+      const child = spawn('ip', ['netns', 'exec', namespace, process.execPath, ...args], {
         stdio: ['ignore', 'pipe', 'ignore'],
         env: { ...process.env, ...env },
       });
@@ -67,8 +71,8 @@ long.describe(
       const before = nodes.get(node);
       before?.kill('SIGTERM');
       if (before !== undefined) await once(before, 'exit');
-      const own = ['--id', `n${node}`, '--listen', addressOf(node), '--data', join(home, `n${node}`)];
-      nodes.set(node, start(MACHINES, [PROGRAM, 'serve', ...own, '--nodes', NODES, ...flags]));
+      const nodeFlags = ['--id', `n${node}`, '--listen', addressOf(node), '--data', join(home, `n${node}`)];
+      nodes.set(node, start(MACHINES, [PROGRAM, 'serve', ...nodeFlags, '--nodes', NODES, ...flags]));
       if (nodes.size < IDS.length) return;
       await eventually(`all members answer after the start of n${node}`, () =>
         IDS.some(id => {
@@ -84,16 +88,16 @@ long.describe(
 
     /** An application on another machine, with its successful and failed writes. */
     function program(env: Record<string, string> = {}) {
-      const child = start(ELSEWHERE, [WRITER, IDS.map(addressOf).join(',')], env);
+      const child = start(REMOTE_NAMESPACE, [WRITER, IDS.map(addressOf).join(',')], env);
       let output = '';
       child.stdout?.on('data', text => {
         output += text;
       });
       const lines = () => output.split('\n').length;
-      const isServed = async (when: string) => {
-        const seen = lines();
-        await eventually(`the program writes ${when}: ${output.slice(-200)}`, () => lines() > seen + 5);
-        expect(output, when).to.not.include('refused');
+      const isServed = async (phase: string) => {
+        const logged = lines();
+        await eventually(`the program writes ${phase}: ${output.slice(-200)}`, () => lines() > logged + 5);
+        expect(output, phase).to.not.include('refused');
       };
       return { isServed, end: () => child.kill('SIGKILL') };
     }

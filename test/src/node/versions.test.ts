@@ -19,7 +19,7 @@ describe('stage 8: a mixed-version cluster', function () {
   let program: string;
   let cluster: Cluster;
   let data: string;
-  const ask = requesterFor(() => cluster);
+  const request = requesterFor(() => cluster);
 
   before(() => {
     const tree = makeVariant(next, ['bin', 'src', 'stages', 'client', 'cli', 'lab'], NEXT_VERSION_PATCHES);
@@ -42,9 +42,9 @@ describe('stage 8: a mixed-version cluster', function () {
     await cluster.node(id).start();
   }
 
-  async function lead(id: string): Promise<void> {
+  async function makeLeader(id: string): Promise<void> {
     await eventually(`${id} leads`, async () => {
-      const { leader } = await ask(id, { op: 'transfer-leader', to: id });
+      const { leader } = await request(id, { op: 'transfer-leader', to: id });
       return leader?.id === id;
     });
   }
@@ -52,7 +52,7 @@ describe('stage 8: a mixed-version cluster', function () {
   function hasLevel(id: string, level: number): Promise<void> {
     return eventually(
       `${id} is at level ${level}`,
-      async () => (await ask(id, { op: 'status' })).level === level,
+      async () => (await request(id, { op: 'status' })).level === level,
     );
   }
 
@@ -60,27 +60,30 @@ describe('stage 8: a mixed-version cluster', function () {
     'a new operation is accepted once every member supports it, and then works under any leader',
     async () => {
       await upgrade('n1');
-      await lead('n1');
+      await makeLeader('n1');
       await hasLevel('n2', MAX_FEATURE_LEVEL);
       await eventually('status at n1 says which nodes run an earlier version', async () =>
-        /^n2, n3 run an earlier version/.test((await ask('n1', { op: 'status' })).notice),
+        /^n2, n3 run an earlier version/.test((await request('n1', { op: 'status' })).notice),
       );
-      const { error } = await ask('n1', PUT);
+      const { error } = await request('n1', PUT);
       expect(error).to.include({ code: 'CHANGE_IN_PROGRESS', definite: true, retry: true });
       expect(error?.nodes).to.deep.equal(['n2', 'n3']);
-      expect((await ask('n1', { op: 'set', key: '/old', value: '1' })).ok).to.equal(true);
+      expect((await request('n1', { op: 'set', key: '/old', value: '1' })).ok).to.equal(true);
       await upgrade('n2');
-      await lead('n3');
-      expect((await ask('n1', PUT)).error, 'through a follower that knows more than its leader').to.include({
+      await makeLeader('n3');
+      expect(
+        (await request('n1', PUT)).error,
+        'through a follower that knows more than its leader',
+      ).to.include({
         code: 'CHANGE_IN_PROGRESS',
         definite: true,
       });
       await upgrade('n3');
       await hasLevel('n1', MAX_FEATURE_LEVEL + 1);
-      expect((await retryUntilFinal(ask, 'n1', PUT)).ok).to.equal(true);
+      expect((await retryUntilFinal(request, 'n1', PUT)).ok).to.equal(true);
       for (const id of MEMBERS) {
-        await lead(id);
-        expect((await ask(id, { op: 'get', key: PUT.key })).value).to.equal(PUT.value);
+        await makeLeader(id);
+        expect((await request(id, { op: 'get', key: PUT.key })).value).to.equal(PUT.value);
       }
     },
   );
@@ -89,18 +92,18 @@ describe('stage 8: a mixed-version cluster', function () {
     'a member or a new node whose version is too old for the feature level of the cluster is rejected',
     async () => {
       const [node, newNode] = [cluster.node('n3'), cluster.node('n4')];
-      const { program: outgrown } = node;
+      const { program: oldProgram } = node;
       for (const id of MEMBERS) await upgrade(id);
       for (const id of MEMBERS) await hasLevel(id, MAX_FEATURE_LEVEL + 1);
       const add = { op: 'add-learner', node: { id: newNode.id, address: newNode.address } };
-      const { error } = await retryUntilFinal(ask, 'n1', add);
+      const { error } = await retryUntilFinal(request, 'n1', add);
       expect(error?.code).to.equal('CLUSTER_MISMATCH');
       expect(error?.message).to.match(
         /n4.*earlier version.*start it with the version that the other nodes run/,
       );
       await node.stop();
       const before = contents(join(data, 'n3'));
-      node.program = outgrown;
+      node.program = oldProgram;
       const failure = await node.start().catch((reason: Error) => reason.message);
       expect(failure).to.match(/use the version of raftline that wrote .* Nothing was changed/);
       expect(contents(join(data, 'n3'))).to.deep.equal(before);
@@ -108,7 +111,7 @@ describe('stage 8: a mixed-version cluster', function () {
       await newNode.stop();
       newNode.program = program;
       await newNode.start();
-      const added = await retryUntilFinal(ask, 'n1', add);
+      const added = await retryUntilFinal(request, 'n1', add);
       expect(added.ok, `the newcomer with the new version: ${JSON.stringify(added)}`).to.equal(true);
     },
   );

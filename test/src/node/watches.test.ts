@@ -12,7 +12,7 @@ describe('watches of real nodes', function () {
   let cluster: Cluster;
   let leader: string;
   const clients: LineClient[] = [];
-  const ask = requesterFor(() => cluster);
+  const request = requesterFor(() => cluster);
 
   async function connect(id: string): Promise<LineClient> {
     const client = await LineClient.connect(cluster.node(id).address);
@@ -27,7 +27,7 @@ describe('watches of real nodes', function () {
     let rev = 0;
     await eventually(`${key} is set`, async () => {
       for (const id of ids) {
-        const reply = await ask(id, { op: 'set', key, value }).catch(() => undefined);
+        const reply = await request(id, { op: 'set', key, value }).catch(() => undefined);
         if (reply?.ok === true) rev = reply.mod;
         if (rev > 0) return true;
       }
@@ -51,7 +51,7 @@ describe('watches of real nodes', function () {
   });
   beforeEach(async () => {
     leader = await healCluster(cluster);
-    await eventually('all is removed', async () => (await ask(leader, { op: 'remove', prefix: '/' })).ok);
+    await eventually('all is removed', async () => (await request(leader, { op: 'remove', prefix: '/' })).ok);
   });
   afterEach(() => Promise.all(clients.splice(0).map(client => client.close())));
   after(() => cluster.stop());
@@ -64,10 +64,10 @@ describe('watches of real nodes', function () {
     }
     let last = first;
     for (let n = 1; n <= 50; n += 1) last = await set(cluster.ids, '/a', String(n));
-    const seen = await Promise.all(watchers.map(watcher => eventsUpTo(watcher, last)));
-    for (const pushes of seen) {
+    const received = await Promise.all(watchers.map(watcher => eventsUpTo(watcher, last)));
+    for (const pushes of received) {
       expect(pushes.map(({ rev }) => rev)).to.deep.equal(Array.from({ length: 50 }, (_, n) => first + 1 + n));
-      expect(pushes).to.deep.equal(seen[0]);
+      expect(pushes).to.deep.equal(received[0]);
     }
   });
 
@@ -78,22 +78,22 @@ describe('watches of real nodes', function () {
       const watcher = await connect(leader);
       await watcher.request({ op: 'watch', prefix: '/a', from: first });
       for (let n = 0; n < 20; n += 1) await set([leader], `/a/${n}`, '');
-      const seen = await eventsUpTo(watcher, first + 5);
+      const received = await eventsUpTo(watcher, first + 5);
       const rest = others();
-      const writing = (async () => {
+      const writeLoop = (async () => {
         let last = 0;
         for (let n = 20; n < 40; n += 1) last = await set(rest, `/a/${n}`, '');
         return last;
       })();
       await cluster.node(leader).kill();
       const resumed = await connect(rest[0] ?? '');
-      const from = (seen.at(-1)?.rev ?? 0) + 1;
+      const from = (received.at(-1)?.rev ?? 0) + 1;
       expect(await resumed.request({ op: 'watch', prefix: '/a', from }, TIMEOUT_MS)).to.include({ ok: true });
-      seen.push(...(await eventsUpTo(resumed, await writing)));
-      const revs = seen.map(({ rev }) => rev ?? 0);
+      received.push(...(await eventsUpTo(resumed, await writeLoop)));
+      const revs = received.map(({ rev }) => rev ?? 0);
       expect(revs).to.deep.equal(Array.from({ length: revs.length }, (_, n) => first + n));
       expect(
-        seen.flatMap(({ events }) => events).filter(({ version }) => version === 1).length,
+        received.flatMap(({ events }) => events).filter(({ version }) => version === 1).length,
       ).to.be.at.least(41);
     },
   );
@@ -103,7 +103,7 @@ describe('watches of real nodes', function () {
     const last = await set([leader], '/a', 'two');
     await Promise.all(cluster.nodes.map(node => node.kill()));
     await Promise.all(cluster.nodes.map(node => node.restart()));
-    leader = await leaderOf(cluster.ids, ask);
+    leader = await leaderOf(cluster.ids, request);
     for (const id of cluster.ids) {
       const watcher = await connect(id);
       expect(await watcher.request({ op: 'watch', key: '/a', from: first }, TIMEOUT_MS)).to.include({
@@ -138,22 +138,22 @@ describe('watches of real nodes', function () {
     }
     for (const watcher of watchers) watcher.send({ op: 'watch', prefix: '/a/' });
     for (const watcher of watchers) expect((await watcher.readReply(TIMEOUT_MS)).ok).to.equal(true);
-    expect((await ask(id, { op: 'status' })).watches).to.equal(WATCHERS);
+    expect((await request(id, { op: 'status' })).watches).to.equal(WATCHERS);
     let last = 0;
     for (let n = 0; n < 20; n += 1) last = await set([id], `/a/${n}`, 'x'.repeat(100));
-    const seen = await Promise.all(watchers.map(watcher => eventsUpTo(watcher, last)));
-    for (const pushes of seen)
-      expect(pushes.map(({ rev }) => rev)).to.deep.equal(seen[0]?.map(({ rev }) => rev));
-    expect(seen[0]).to.have.length(20);
+    const received = await Promise.all(watchers.map(watcher => eventsUpTo(watcher, last)));
+    for (const pushes of received)
+      expect(pushes.map(({ rev }) => rev)).to.deep.equal(received[0]?.map(({ rev }) => rev));
+    expect(received[0]).to.have.length(20);
   });
 
   long.it(
     'a watch whose client does not read ends with SLOW_CONSUMER, and delays no other watch',
     async () => {
       const [id = ''] = others();
-      const [deaf, quick] = [await connect(id), await connect(id)];
-      for (const watcher of [deaf, quick]) await watcher.request({ op: 'watch', prefix: '/a' });
-      deaf.socket.pause();
+      const [nonReader, quick] = [await connect(id), await connect(id)];
+      for (const watcher of [nonReader, quick]) await watcher.request({ op: 'watch', prefix: '/a' });
+      nonReader.socket.pause();
       const first = await set([leader], '/a', '');
       const value = 'x'.repeat(400_000);
       const values = 100;
@@ -162,24 +162,24 @@ describe('watches of real nodes', function () {
       expect(await eventsUpTo(quick, last)).to.have.length(values + 1);
       await eventually(
         'the stalled watch is closed',
-        async () => (await ask(id, { op: 'status' })).watches === 1,
+        async () => (await request(id, { op: 'status' })).watches === 1,
       );
       // Data that has reached the client's socket is still delivered, and then the watch ends.
-      deaf.socket.resume();
-      const seen: Reply[] = [];
-      while (seen.at(-1)?.closed === undefined) seen.push(await deaf.readReply(TIMEOUT_MS));
-      const { code, resume } = seen.pop()?.closed ?? {};
+      nonReader.socket.resume();
+      const received: Reply[] = [];
+      while (received.at(-1)?.closed === undefined) received.push(await nonReader.readReply(TIMEOUT_MS));
+      const { code, resume } = received.pop()?.closed ?? {};
       expect(code).to.equal('SLOW_CONSUMER');
-      expect(seen.map(({ rev }) => rev)).to.deep.equal(
-        Array.from({ length: seen.length }, (_, n) => first + n),
+      expect(received.map(({ rev }) => rev)).to.deep.equal(
+        Array.from({ length: received.length }, (_, n) => first + n),
       );
-      expect(resume).to.equal(first + seen.length);
-      expect(await deaf.request({ op: 'get', key: '/a' })).to.include({ mod: last });
-      expect(await deaf.request({ op: 'watch', prefix: '/a', from: resume })).to.include({
+      expect(resume).to.equal(first + received.length);
+      expect(await nonReader.request({ op: 'get', key: '/a' })).to.include({ mod: last });
+      expect(await nonReader.request({ op: 'watch', prefix: '/a', from: resume })).to.include({
         ok: true,
         watch: 2,
       });
-      expect(await eventsUpTo(deaf, last)).to.have.length(last - resume + 1);
+      expect(await eventsUpTo(nonReader, last)).to.have.length(last - resume + 1);
     },
   );
 
@@ -202,7 +202,7 @@ describe('watches of real nodes', function () {
       nodes: 1,
       flags: ['--history-revisions', '5'],
     });
-    leader = await leaderOf(cluster.ids, ask);
+    leader = await leaderOf(cluster.ids, request);
     let last = 0;
     for (let n = 0; n < 20; n += 1) last = await set([leader], '/a', String(n));
     const watcher = await connect(leader);

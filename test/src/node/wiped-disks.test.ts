@@ -70,8 +70,8 @@ class Deployment {
     if (this.flags === '--join' && !isFounder)
       entering = joinCluster({ ...common, cluster, seeds: this.node('n1').address, wantsVote: true });
     if (this.flags === '--discovery') {
-      const rendezvous = { addresses: this.registry?.address ?? '', token: 'test' };
-      entering = formCluster({ ...common, discoveryTarget: rendezvous, size: IDS.length, data });
+      const discovery = { addresses: this.registry?.address ?? '', token: 'test' };
+      entering = formCluster({ ...common, discoveryTarget: discovery, size: IDS.length, data });
     }
     // `serve` exits when it is rejected. Here the node keeps running, which is the harder case.
     const entered = entering?.catch(() => {});
@@ -118,7 +118,7 @@ class Deployment {
 }
 
 /** The ways of forming a cluster. */
-const WAYS: Readonly<Record<string, (deployment: Deployment) => Promise<void>>> = {
+const BOOTSTRAP_METHODS: Readonly<Record<string, (deployment: Deployment) => Promise<void>>> = {
   '--nodes': deployment => deployment.startAll('--nodes'),
   init: deployment => deployment.startAll('none'),
   '--join': deployment => deployment.startAll('--join'),
@@ -155,8 +155,8 @@ const WAYS: Readonly<Record<string, (deployment: Deployment) => Promise<void>>> 
   },
 };
 
-for (const [way, form] of Object.entries(WAYS)) {
-  long.describe(`wiped disks in a cluster formed by ${way}`, function () {
+for (const [method, form] of Object.entries(BOOTSTRAP_METHODS)) {
+  long.describe(`wiped disks in a cluster formed by ${method}`, function () {
     this.timeout(120_000);
     allowWarnings('refused');
     let deployment: Deployment;
@@ -206,13 +206,13 @@ for (const [way, form] of Object.entries(WAYS)) {
 
     for (const wiped of SUBSETS) {
       const survivors = IDS.filter(id => !wiped.includes(id));
-      const hasSoleFounder = way === '--join' || way === 'recover';
+      const hasSoleFounder = method === '--join' || method === 'recover';
 
       if (survivors.length === 0) {
         it('with all disks wiped, the nodes wait or form one new cluster, which has another origin', async () => {
           deployment.wipe(...wiped);
           await deployment.start(...wiped);
-          const waits = way === 'init' || way === 'discovery';
+          const waits = method === 'init' || method === 'discovery';
           if (!waits) await deployment.waitForVoters(...IDS);
           const origins = new Set(
             await Promise.all(IDS.map(async id => (await deployment.status(id)).origin)),

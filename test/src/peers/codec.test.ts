@@ -30,8 +30,8 @@ describe('the peer message codec', () => {
   });
 
   it('long entries are written as bytes, and arrive like others', () => {
-    const entries = ['é'.repeat(3_000), '', 'a'.repeat(3_000)].map((text, at) => ({
-      ...entry(at + 1, 1, text),
+    const entries = ['é'.repeat(3_000), '', 'a'.repeat(3_000)].map((text, index) => ({
+      ...entry(index + 1, 1, text),
       size: text.length,
     }));
     const frame = raftCodec.encode({ ...APPEND, type: 'append', entries });
@@ -48,9 +48,9 @@ describe('the peer message codec', () => {
     withSeed(random => {
       const parts = ['x', ' ', '{"a":1}', '\\', '\n', '\u0000', 'é', '😀', '":"', '~'];
       for (let round = 0; round < 40; round += 1) {
-        const some = random.chance(0.5) ? parts : parts.slice(0, 2);
-        const text = () => random.text(some, 8).repeat(random.pick([1, 1, 700, 3_000]));
-        const entries = Array.from({ length: 1 + random.below(4) }, (_, at) => {
+        const selected = random.chance(0.5) ? parts : parts.slice(0, 2);
+        const text = () => random.text(selected, 8).repeat(random.pick([1, 1, 700, 3_000]));
+        const entries = Array.from({ length: 1 + random.below(4) }, (_, index) => {
           const command = {
             op: 'txn',
             if: [{ key: text(), mod: 1 }, null],
@@ -60,12 +60,12 @@ describe('the peer message codec', () => {
               { value: text(), on: true },
             ],
           };
-          return { index: at + 1, term: 1, command, size: JSON.stringify(command).length };
+          return { index: index + 1, term: 1, command, size: JSON.stringify(command).length };
         });
         const chunks = [encodeFrame(raftCodec.encode({ ...APPEND, type: 'append', entries }))].flat();
         const bytes = Buffer.concat(chunks.map(chunk => Buffer.from(chunk as Uint8Array)));
-        const whole = bytes.at(-1) === 0x0a ? bytes : Buffer.concat([bytes, Buffer.from('\n')]);
-        const received = receivedFrom(whole, 1 + random.below(random.pick([100, 70_000])));
+        const terminated = bytes.at(-1) === 0x0a ? bytes : Buffer.concat([bytes, Buffer.from('\n')]);
+        const received = receivedFrom(terminated, 1 + random.below(random.pick([100, 70_000])));
         expect(received.map(({ index, command }) => [index, command])).to.deep.equal(
           entries.map(({ index, command }) => [index, command]),
         );
@@ -86,10 +86,11 @@ function receivedFrom(bytes: Buffer, size: number): AppendEntries['entries'] {
   const source = { pause: () => {}, resume: () => {} };
   const input = new LineInput(source, { onLine, onEnd: () => {} }, 10_000_000, new MemoryBudget(100_000_000));
   input.trustSender(10_000_000);
-  for (let at = 0; at < bytes.length; at += size) input.receive(Buffer.from(bytes.subarray(at, at + size)));
+  for (let index = 0; index < bytes.length; index += size)
+    input.receive(Buffer.from(bytes.subarray(index, index + size)));
   return message?.entries ?? [];
 }
 
-function recordOf(one: Entry): string {
-  return Buffer.from(encodeEntryBytes({ ...one })).toString();
+function recordOf(entry: Entry): string {
+  return Buffer.from(encodeEntryBytes({ ...entry })).toString();
 }

@@ -11,15 +11,15 @@ import { FaultyDisk } from '../disk/faulty-disk.ts';
 import { TempJournals } from '../disk/journal-helpers.ts';
 
 describe('stage 8: the first handshake between two nodes', () => {
-  const scratch = new TempJournals();
+  const journals = new TempJournals();
   let node: RaftNode;
   let disk: FaultyDisk;
   let path: string;
 
   beforeEach(async () => {
     disk = new FaultyDisk();
-    path = scratch.directory();
-    const bench = await scratch.open(path, { files: disk });
+    path = journals.directory();
+    const journal = await journals.open(path, { files: disk });
     node = new RaftNode(
       {
         id: 'n1',
@@ -27,7 +27,7 @@ describe('stage 8: the first handshake between two nodes', () => {
           number: 8,
           makeCore: (initialState, timing, random) => new Raft(initialState, timing, random),
         },
-        journal: bench.opened,
+        journal: journal.opened,
         dial: () => ({ isUp: false, send: () => false, redial: () => {}, reset: () => {}, close: () => {} }),
         codec: raftCodec,
         ask: () => {},
@@ -40,18 +40,18 @@ describe('stage 8: the first handshake between two nodes', () => {
   });
   afterEach(async () => {
     node.stop();
-    await scratch.clean();
+    await journals.clean();
   });
 
   /** n1 bootstraps a cluster with n2. */
-  const begin = () =>
+  const bootstrap = () =>
     node.startCluster([
       { id: 'n1', address: '127.0.0.1:7001' },
       { id: 'n2', address: '127.0.0.1:7002' },
     ]);
-  const greet = (cluster: string, more: object = {}) => {
+  const greet = (cluster: string, extraFields: object = {}) => {
     const hello = { op: 'peer', protocol: 1, cluster, from: 'n2', to: 'n1', instance: 'two', member: 0 };
-    return node.accept({ ...hello, ...more }, { destroy: () => {} }).outcome;
+    return node.accept({ ...hello, ...extraFields }, { destroy: () => {} }).outcome;
   };
   const isWritten = () => readFileSync(join(path, 'node.json'), 'utf8').includes('"two"');
   const cause = {
@@ -62,7 +62,7 @@ describe('stage 8: the first handshake between two nodes', () => {
       disk.maxOpenFiles = disk.descriptors;
     },
   };
-  const relieve = () => {
+  const freeDisk = () => {
     disk.freeBytes = Number.POSITIVE_INFINITY;
     disk.maxOpenFiles = Number.POSITIVE_INFINITY;
   };
@@ -72,15 +72,15 @@ describe('stage 8: the first handshake between two nodes', () => {
     ['no file descriptor is free', 'BUSY'],
   ] as const) {
     it(`a handshake is rejected temporarily when ${description}, and accepted once the id of the other node is on disk`, () => {
-      begin();
+      bootstrap();
       const cluster = node.status.cluster ?? '';
       cause[description]();
-      for (let tries = 0; tries < 2; tries += 1) {
+      for (let attempts = 0; attempts < 2; attempts += 1) {
         const rejected = greet(cluster);
         expect(rejected.ok ? undefined : rejected.error).to.include({ code, retry: true, definite: true });
       }
       expect(isWritten()).to.equal(false);
-      relieve();
+      freeDisk();
       expect(greet(cluster)).to.include({ ok: true });
       expect(isWritten()).to.equal(true);
     });
@@ -91,7 +91,7 @@ describe('stage 8: the first handshake between two nodes', () => {
       const rejected = greet('c', { expects: instance, address: '127.0.0.1:7002' });
       expect(rejected.ok ? undefined : rejected.error).to.include({ code, retry: true });
       expect(node.replica).to.equal(undefined);
-      relieve();
+      freeDisk();
       expect(greet('c', { expects: instance, address: '127.0.0.1:7002' })).to.include({ ok: true });
     });
   }
@@ -101,13 +101,13 @@ describe('stage 8: the first handshake between two nodes', () => {
     expect(node.status.notice).to.equal(undefined);
     disk.freeBytes = 0; // it has yet to vote for itself
     await eventually('it says so', () => /^n1 accepts no writes, since its disk is full/.test(notice()));
-    relieve();
+    freeDisk();
     await eventually('it says so no more', () => notice() === '');
   });
   const notice = () => node.status.notice ?? '';
 
   it('a disk error during a handshake is fatal', () => {
-    begin();
+    bootstrap();
     disk.failures.set('open node.json', 'EIO');
     expect(() => greet(node.status.cluster ?? '')).to.throw('EIO');
   });

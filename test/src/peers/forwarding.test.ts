@@ -6,12 +6,12 @@ import type { Request } from '../../../src/wire/ops.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
 
 describe('requests that were forwarded to this node', () => {
-  const asked: Responder[] = [];
+  const responders: Responder[] = [];
   const sent: ForwardMessage[] = [];
   let forwarding: RequestForwarder;
 
   beforeEach(() => {
-    asked.length = 0;
+    responders.length = 0;
     sent.length = 0;
     const transport = {
       send: (_to: string, message: ForwardMessage) => sent.push(message) > 0,
@@ -19,22 +19,22 @@ describe('requests that were forwarded to this node', () => {
     };
     const service = {
       stage: 4,
-      execute: (_request: object, responder: Responder) => void asked.push(responder),
+      execute: (_request: object, responder: Responder) => void responders.push(responder),
     };
     forwarding = new RequestForwarder(transport, service, systemClock, 0);
   });
 
-  const forward = (number: number, patience: number, request: object = { op: 'get', key: '/a' }) =>
-    forwarding.step('n2', { type: 'forward', number, patience, request } as ForwardMessage);
+  const forward = (number: number, timeoutMs: number, request: object = { op: 'get', key: '/a' }) =>
+    forwarding.step('n2', { type: 'forward', number, patience: timeoutMs, request } as ForwardMessage);
 
   it('a forwarded request is pending until it is answered, and a node that stops waits for it', () => {
     expect(forwarding.hasPendingReplies).to.equal(false);
     forward(1, 10_000);
     forward(2, 10_000);
     expect(forwarding.hasPendingReplies).to.equal(true);
-    asked[1]?.reply({ ok: true, rev: 1 });
+    responders[1]?.reply({ ok: true, rev: 1 });
     expect(forwarding.hasPendingReplies).to.equal(true);
-    asked[0]?.reply({ ok: true, rev: 1 });
+    responders[0]?.reply({ ok: true, rev: 1 });
     expect(forwarding.hasPendingReplies).to.equal(false);
     expect(sent.map(({ number }) => number)).to.deep.equal([2, 1]);
   });
@@ -45,7 +45,7 @@ describe('requests that were forwarded to this node', () => {
     expect(forwarding.hasPendingReplies).to.equal(false);
     expect(sent).to.have.length(1);
     forwarding.sweep('n1');
-    asked[0]?.reply({ ok: true, rev: 1 });
+    responders[0]?.reply({ ok: true, rev: 1 });
     expect(sent).to.have.length(2);
   });
 });
@@ -71,10 +71,10 @@ describe('requests that this node forwarded to the leader', () => {
     forwarding = new RequestForwarder(transport, service, { ...systemClock, now: () => now }, 0);
   });
 
-  function ask(request: Request): Outcome[] {
-    const answers: Outcome[] = [];
-    forwarding.forward(request, { deadline: 30_000, reply: outcome => void answers.push(outcome) }, LEADER);
-    return answers;
+  function forward(request: Request): Outcome[] {
+    const outcomes: Outcome[] = [];
+    forwarding.forward(request, { deadline: 30_000, reply: outcome => void outcomes.push(outcome) }, LEADER);
+    return outcomes;
   }
 
   /** Advances time, and checks the leader every 100 ms. */
@@ -83,8 +83,8 @@ describe('requests that this node forwarded to the leader', () => {
   }
 
   it('a forwarded request fails with LEADER_LOST soon after its leader steps down, not at the deadline', () => {
-    const change = ask({ op: 'set', key: '/a', value: '1' });
-    const other = ask({ op: 'transfer-leader' });
+    const change = forward({ op: 'set', key: '/a', value: '1' });
+    const other = forward({ op: 'transfer-leader' });
     pass(20_000, 'n2');
     expect([change, other]).to.deep.equal([[], []]);
     pass(500, null);
@@ -92,29 +92,29 @@ describe('requests that this node forwarded to the leader', () => {
     expect(change, 'it leads again, and may yet answer').to.deep.equal([]);
     pass(500, null);
     pass(700, 'n3');
-    for (const [answer] of [change, other]) {
-      expect(answer).to.have.property('error').that.includes({ code: 'LEADER_LOST', definite: false });
+    for (const [reply] of [change, other]) {
+      expect(reply).to.have.property('error').that.includes({ code: 'LEADER_LOST', definite: false });
     }
   });
 
   it('requests wait, in order, while large replies are outstanding', () => {
-    for (let n = 0; n < 5; n += 1) ask({ op: 'remove', prefix: '/large/', prev: true });
-    ask({ op: 'set', key: '/a', value: '1' });
-    const answer = (number: number) =>
+    for (let n = 0; n < 5; n += 1) forward({ op: 'remove', prefix: '/large/', prev: true });
+    forward({ op: 'set', key: '/a', value: '1' });
+    const deliverReply = (number: number) =>
       forwarding.step('n2', { type: 'forwarded', number, op: 'remove', outcome: { ok: true, rev: 1 } });
     expect(sent).to.have.length(4);
-    answer(1);
+    deliverReply(1);
     expect(sent).to.have.length(5);
-    answer(2);
+    deliverReply(2);
     expect(sent.map(({ number }) => number)).to.deep.equal([1, 2, 3, 4, 5, 6]);
   });
 
   it('a former leader can still answer a forwarded request for a short time', () => {
     const [change, late] = [
-      ask({ op: 'set', key: '/a', value: '1' }),
-      ask({ op: 'set', key: '/a', value: '2' }),
+      forward({ op: 'set', key: '/a', value: '1' }),
+      forward({ op: 'set', key: '/a', value: '2' }),
     ];
-    const answer = (at: number): void =>
+    const deliverReply = (at: number): void =>
       forwarding.step('n2', {
         type: 'forwarded',
         number: sent[at]?.number ?? 0,
@@ -122,22 +122,22 @@ describe('requests that this node forwarded to the leader', () => {
         outcome: { ok: true, rev: 1, mod: 1 },
       });
     pass(500, 'n3');
-    answer(0);
+    deliverReply(0);
     pass(2_000, 'n3');
-    answer(1);
+    deliverReply(1);
     expect(change).to.deep.equal([{ ok: true, rev: 1, mod: 1 }]);
     expect(late, 'one answer each').to.have.length(1);
     expect(late[0]).to.have.property('ok', false);
   });
 
   it('a forwarded request that never left its node fails with a definite error', () => {
-    const waited = ask({ op: 'set', key: '/a', value: '1' });
+    const pendingWrite = forward({ op: 'set', key: '/a', value: '1' });
     forwarding.onLinkDown('n3', false);
-    expect(waited).to.deep.equal([]);
+    expect(pendingWrite).to.deep.equal([]);
     forwarding.onLinkDown('n2', false);
-    const forwarded = ask({ op: 'set', key: '/a', value: '2' });
+    const forwarded = forward({ op: 'set', key: '/a', value: '2' });
     forwarding.onLinkDown('n2', true);
-    expect(waited[0]).to.have.property('error').that.includes({ code: 'NO_LEADER', definite: true });
+    expect(pendingWrite[0]).to.have.property('error').that.includes({ code: 'NO_LEADER', definite: true });
     expect(forwarded[0]).to.have.property('error').that.includes({ code: 'LEADER_LOST', definite: false });
   });
 });

@@ -8,7 +8,7 @@ import {
 } from '../../../src/peers/handshake.ts';
 
 /** n1 of cluster c, whose committed configuration came with entry 20; n3 was added with a directory that is known. */
-function here(facts: Partial<MembershipView> = {}) {
+function localNode(overrides: Partial<MembershipView> = {}) {
   const membershipView: MembershipView = {
     address: '127.0.0.1:7001',
     member: 20,
@@ -22,7 +22,7 @@ function here(facts: Partial<MembershipView> = {}) {
     storeInstance: () => {},
     hold: undefined,
     storeHold: () => {},
-    ...facts,
+    ...overrides,
   };
   return { id: 'n1', cluster: 'c', membershipView };
 }
@@ -37,7 +37,7 @@ describe('stage 8: handshakes between nodes', () => {
     ['another data directory', { expects: 'lost' }],
   ] as const) {
     it(`a handshake for ${description} is rejected permanently`, () => {
-      expect(targetMismatch({ ...hello, ...change }, here())).to.include({
+      expect(targetMismatch({ ...hello, ...change }, localNode())).to.include({
         code: 'CLUSTER_MISMATCH',
         retry: false,
       });
@@ -45,22 +45,24 @@ describe('stage 8: handshakes between nodes', () => {
   }
 
   it('a handshake is accepted if it expects the data directory that is there, or none', () => {
-    expect(targetMismatch({ ...hello, expects: 'own' }, here())).to.equal(undefined);
-    expect(targetMismatch(hello, here())).to.equal(undefined);
+    expect(targetMismatch({ ...hello, expects: 'own' }, localNode())).to.equal(undefined);
+    expect(targetMismatch(hello, localNode())).to.equal(undefined);
   });
 
   it('a handshake from another cluster with the same list of nodes is rejected permanently', () => {
-    expect(targetMismatch({ ...hello, origin: 'first' }, here())).to.equal(undefined);
-    const rejection = targetMismatch({ ...hello, origin: 'second' }, here());
+    expect(targetMismatch({ ...hello, origin: 'first' }, localNode())).to.equal(undefined);
+    const rejection = targetMismatch({ ...hello, origin: 'second' }, localNode());
     expect(rejection).to.include({ code: 'CLUSTER_MISMATCH', retry: false });
     expect(rejection?.message).to.contain('n2').and.to.contain('keep its data directory');
     // A node that has not learned its cluster's origin yet may belong to this cluster.
-    expect(targetMismatch(hello, here())).to.equal(undefined);
-    expect(targetMismatch({ ...hello, origin: 'second' }, here({ origin: undefined }))).to.equal(undefined);
+    expect(targetMismatch(hello, localNode())).to.equal(undefined);
+    expect(targetMismatch({ ...hello, origin: 'second' }, localNode({ origin: undefined }))).to.equal(
+      undefined,
+    );
   });
 
   it('a handshake that expects an earlier data directory of this node is rejected', () => {
-    const added = here({ instances: { n1: 'own' } });
+    const added = localNode({ instances: { n1: 'own' } });
     expect(targetMismatch({ ...hello, member: 3 }, added)).to.include({ retry: true });
     expect(targetMismatch({ ...hello, member: 3, expects: 'earlier' }, added)?.message).to.contain(
       'lost its data',
@@ -68,31 +70,36 @@ describe('stage 8: handshakes between nodes', () => {
   });
 
   it('a handshake from a node without members is accepted, since that node may be a new learner', () => {
-    expect(targetMismatch({ ...hello, member: 0 }, here({ instances: { n1: 'own' } }))).to.equal(undefined);
+    expect(targetMismatch({ ...hello, member: 0 }, localNode({ instances: { n1: 'own' } }))).to.equal(
+      undefined,
+    );
   });
 
   it('a removed node is told of its removal, unless it may know a later configuration', () => {
-    expect(membershipMismatch({ from: 'n4', member: 20 }, here())).to.include({
+    expect(membershipMismatch({ from: 'n4', member: 20 }, localNode())).to.include({
       removed: true,
       retry: false,
     });
-    expect(membershipMismatch({ from: 'n4', member: 5 }, here())).to.include({ removed: true });
-    expect(membershipMismatch({ from: 'n4', member: 21 }, here())).to.equal(undefined);
+    expect(membershipMismatch({ from: 'n4', member: 5 }, localNode())).to.include({ removed: true });
+    expect(membershipMismatch({ from: 'n4', member: 21 }, localNode())).to.equal(undefined);
   });
 
   it('a handshake from an unknown node is rejected temporarily', () => {
-    expect(membershipMismatch({ from: 'n4', member: 0 }, here()))
+    expect(membershipMismatch({ from: 'n4', member: 0 }, localNode()))
       .to.include({ retry: true })
       .and.not.have.property('removed');
-    const behind = here({ committedConfigIndex: 10 });
-    expect(membershipMismatch({ from: 'n4', member: 15 }, behind)).to.include({ retry: true });
+    const lagging = localNode({ committedConfigIndex: 10 });
+    expect(membershipMismatch({ from: 'n4', member: 15 }, lagging)).to.include({ retry: true });
   });
 
   it('a node without a configuration, or that was removed, accepts a handshake from any node', () => {
     expect(
-      membershipMismatch({ from: 'n4', member: 3 }, here({ latestConfigIndex: 0, committedConfigIndex: 0 })),
+      membershipMismatch(
+        { from: 'n4', member: 3 },
+        localNode({ latestConfigIndex: 0, committedConfigIndex: 0 }),
+      ),
     ).to.equal(undefined);
-    expect(membershipMismatch({ from: 'n4', member: 3 }, here({ isRemoved: true }))).to.equal(undefined);
+    expect(membershipMismatch({ from: 'n4', member: 3 }, localNode({ isRemoved: true }))).to.equal(undefined);
   });
 
   it('an unknown node is rejected permanently in stages without membership changes', () => {
@@ -102,17 +109,20 @@ describe('stage 8: handshakes between nodes', () => {
   });
 
   it('a node that returns with another data directory is rejected, since it has lost its data', () => {
-    const met: Record<string, string> = {};
-    const remember = (id: string, instance: string) => {
-      met[id] = instance;
+    const knownInstances: Record<string, string> = {};
+    const recordInstance = (id: string, instance: string) => {
+      knownInstances[id] = instance;
     };
     expect(
-      directoryMismatch({ from: 'n2', instance: 'two', member: 1 }, here({ storeInstance: remember })),
+      directoryMismatch(
+        { from: 'n2', instance: 'two', member: 1 },
+        localNode({ storeInstance: recordInstance }),
+      ),
     ).to.equal(undefined);
-    expect(met).to.deep.equal({ n2: 'two' });
-    const known = here({ instances: met });
-    expect(directoryMismatch({ from: 'n2', instance: 'two', member: 1 }, known)).to.equal(undefined);
-    const lost = directoryMismatch({ from: 'n2', instance: 'fresh', member: 1 }, known);
+    expect(knownInstances).to.deep.equal({ n2: 'two' });
+    const withInstances = localNode({ instances: knownInstances });
+    expect(directoryMismatch({ from: 'n2', instance: 'two', member: 1 }, withInstances)).to.equal(undefined);
+    const lost = directoryMismatch({ from: 'n2', instance: 'fresh', member: 1 }, withInstances);
     expect(lost).to.include({ code: 'CLUSTER_MISMATCH', retry: false });
     expect(lost?.message)
       .to.contain('remove-node')
@@ -120,20 +130,23 @@ describe('stage 8: handshakes between nodes', () => {
   });
 
   it('a new data directory is accepted from a node that has a later configuration', () => {
-    expect(directoryMismatch({ from: 'n3', instance: 'anew', member: 21 }, here())).to.equal(undefined);
+    expect(directoryMismatch({ from: 'n3', instance: 'anew', member: 21 }, localNode())).to.equal(undefined);
   });
 
   for (const name of ['constructor', '__proto__']) {
     it(`a node may be called ${name}`, () => {
-      const named = { ...here(), id: name };
-      expect(targetMismatch({ ...hello, to: name, member: 3 }, named)).to.equal(undefined);
-      const met = new Map<string, string>();
-      const remember = (id: string, instance: string) => met.set(id, instance);
+      const local = { ...localNode(), id: name };
+      expect(targetMismatch({ ...hello, to: name, member: 3 }, local)).to.equal(undefined);
+      const knownInstances = new Map<string, string>();
+      const recordInstance = (id: string, instance: string) => knownInstances.set(id, instance);
       expect(
-        directoryMismatch({ from: name, instance: 'two', member: 1 }, here({ storeInstance: remember })),
+        directoryMismatch(
+          { from: name, instance: 'two', member: 1 },
+          localNode({ storeInstance: recordInstance }),
+        ),
       ).to.equal(undefined);
-      expect(met.get(name)).to.equal('two');
-      const { membershipView } = here();
+      expect(knownInstances.get(name)).to.equal('two');
+      const { membershipView } = localNode();
       const fixed = { ...hello, from: 'n1', to: name };
       const first = memberHandshake(
         fixed,
@@ -146,7 +159,7 @@ describe('stage 8: handshakes between nodes', () => {
 
   it('a handshake names the expected data directory, as last reported or as in the configuration', () => {
     const fixed = { ...hello, from: 'n1', to: 'n3' };
-    const { membershipView } = here();
+    const { membershipView } = localNode();
     expect(
       memberHandshake(
         fixed,

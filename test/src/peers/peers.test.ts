@@ -3,9 +3,9 @@ import type { Handshake, MembershipView } from '../../../src/peers/handshake.ts'
 import { type Dial, Peers, type PeersOptions } from '../../../src/peers/peers.ts';
 import type { Frame } from '../../../src/ports/transport.ts';
 
-/** The peers of n1, which n2 calls; `heard` is what reaches the node, `isClosed` whether the connection was closed. */
-function calledBy(options: Partial<PeersOptions>) {
-  const heard: unknown[] = [];
+/** The peers of n1, which n2 calls; `received` is what reaches the node, `isClosed` whether the connection was closed. */
+function peersWithLog(options: Partial<PeersOptions>) {
+  const received: unknown[] = [];
   let isClosed = false;
   let greeting: Handshake | undefined;
   const link = { isUp: true, send: () => true, redial: () => {}, reset: () => {}, close: () => {} };
@@ -14,7 +14,7 @@ function calledBy(options: Partial<PeersOptions>) {
     decode: (header: unknown): unknown => (header as { message: unknown }).message,
   };
   const listener = {
-    onMessage: (_from: string, message: unknown) => heard.push(message),
+    onMessage: (_from: string, message: unknown) => received.push(message),
     onLinkUp: () => {},
     onLinkDown: () => {},
   };
@@ -33,7 +33,7 @@ function calledBy(options: Partial<PeersOptions>) {
   const { outcome, session } = peers.accept(hello, connection);
   return {
     outcome,
-    heard,
+    heard: received,
     isClosed: () => isClosed,
     /** The data-directory id that n1 expects when it calls n2. */
     expected: () => greeting?.expects,
@@ -44,7 +44,7 @@ function calledBy(options: Partial<PeersOptions>) {
 describe('stage 8: connections from nodes that were added again', () => {
   it('a connection is closed when its node is added again with another data directory', () => {
     let directoryId: string | undefined;
-    const node = calledBy({ directoryIdOf: () => directoryId });
+    const node = peersWithLog({ directoryIdOf: () => directoryId });
     node.say('first');
     directoryId = 'two';
     node.say('second');
@@ -59,7 +59,7 @@ describe('stage 8: connections from nodes that were added again', () => {
 
   it('a connection from a new data directory is accepted before its log entry has arrived', () => {
     let directoryId = 'earlier';
-    const node = calledBy({ directoryIdOf: () => directoryId });
+    const node = peersWithLog({ directoryIdOf: () => directoryId });
     node.say('first');
     directoryId = 'two';
     node.say('second');
@@ -82,7 +82,7 @@ describe('stage 8: connections from nodes that were added again', () => {
       hold: undefined,
       storeHold: () => {},
     });
-    const node = calledBy({ directoryIdOf: () => directoryId, membershipView });
+    const node = peersWithLog({ directoryIdOf: () => directoryId, membershipView });
     expect(node.expected()).to.equal('two');
     directoryId = 'anew';
     expect(node.isClosed()).to.equal(false);

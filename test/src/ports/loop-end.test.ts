@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { decideSoon, sendSoon } from '../../../src/ports/clock.ts';
 
 /** Resolves in the next event-loop iteration. */
-const nextTurn = () => new Promise(resolve => setImmediate(resolve));
+const nextIteration = () => new Promise(resolve => setImmediate(resolve));
 
 describe('the end of an event-loop iteration', () => {
   it('callbacks for decisions run before callbacks for sending, at most one round per iteration', async () => {
@@ -16,9 +16,9 @@ describe('the end of an event-loop iteration', () => {
     });
     decideSoon(() => done.push('decide 2'));
     expect(done).to.deep.equal([]);
-    await nextTurn();
+    await nextIteration();
     expect(done).to.deep.equal(['decide 1', 'decide 2', 'send 1', 'send 2']);
-    await nextTurn();
+    await nextIteration();
     expect(done.slice(4)).to.deep.equal(['decide 3']);
   });
 
@@ -35,7 +35,7 @@ describe('the end of an event-loop iteration', () => {
       sendSoon(() => done.push('send'));
       const [error] = (await caught) as [Error];
       expect(error.message).to.equal('a fault');
-      await nextTurn();
+      await nextIteration();
       expect(done).to.deep.equal(['decide', 'send']);
     } finally {
       for (const listener of listeners) process.on('uncaughtException', listener);

@@ -7,7 +7,7 @@ import { Store } from '../../../src/state/store.ts';
 const NOON = Date.UTC(2026, 11, 22, 12);
 
 /** A node with a manual clock that has applied its whole log. */
-class Watched {
+class TestLeaderClock {
   clock = 0;
   readonly state = { role: 'follower', term: 1, termStartIndex: 1, lastApplied: 1, hasQuorum: true };
   readonly time: ClusterTime;
@@ -26,7 +26,7 @@ class Watched {
 
 describe('cluster time', () => {
   it('a fast clock at a follower does not put cluster time ahead when that node leads', () => {
-    const follower = new Watched();
+    const follower = new TestLeaderClock();
     for (let second = 1; second <= 1_000; second += 1) {
       follower.clock = second * 1_010;
       follower.time.onTimeApplied(1, second * 1_000);
@@ -38,7 +38,7 @@ describe('cluster time', () => {
   });
 
   it('a new leader continues cluster time from the last message of the previous one', () => {
-    const follower = new Watched();
+    const follower = new TestLeaderClock();
     follower.clock = 5_000;
     follower.time.onTimeApplied(1, 90_000);
     follower.clock = 8_000;
@@ -48,7 +48,7 @@ describe('cluster time', () => {
 
   it('a leader writes the time to the log only while the history has revisions that can expire', () => {
     const store = new Store(undefined, { revisions: 10, characters: 1_000, time: 60_000 });
-    const leader = new Watched(store);
+    const leader = new TestLeaderClock(store);
     leader.lead();
     const timeEntries = () => {
       const times: number[] = [];
@@ -70,7 +70,7 @@ describe('cluster time', () => {
   it('a write with a later timestamp expires no lease, so that renewals queued after it still succeed', () => {
     const store = new Store();
     store.leases.grant(1, 0);
-    const leader = new Watched(store);
+    const leader = new TestLeaderClock(store);
     leader.lead();
     store.advanceTime(5_000);
     leader.time.onTimeApplied(2, 5_000);
@@ -82,7 +82,7 @@ describe('cluster time', () => {
   it('a lease’s TTL does not run down while its leader is paused', () => {
     const store = new Store();
     store.leases.grant(10, 0);
-    const leader = new Watched(store);
+    const leader = new TestLeaderClock(store);
     leader.lead();
     const run = (until: number) => {
       for (; leader.clock < until; leader.clock += 100) store.advanceTime(leader.time.dueTime() ?? 0);
@@ -98,10 +98,10 @@ describe('cluster time', () => {
   it('the wall-clock time of a write stays correct after a short pause of the leader', () => {
     const store = new Store();
     store.raiseFeatureLevel(MAX_FEATURE_LEVEL);
-    const leader = new Watched(store);
+    const leader = new TestLeaderClock(store);
     leader.lead();
     for (const pause of [100, 550, 700, 740, 2_000]) {
-      for (let beat = 0; beat < 10; beat += 1, leader.clock += 100) leader.time.dueTime();
+      for (let heartbeats = 0; heartbeats < 10; heartbeats += 1, leader.clock += 100) leader.time.dueTime();
       leader.clock += pause;
       leader.time.dueTime();
       const at = leader.time.now();
@@ -114,14 +114,14 @@ describe('cluster time', () => {
   it('a lease expires even if its leader is slow all the time', () => {
     const store = new Store();
     store.leases.grant(10, 0);
-    const leader = new Watched(store);
+    const leader = new TestLeaderClock(store);
     leader.lead();
     for (; leader.clock < 30_000; leader.clock += 700) store.advanceTime(leader.time.dueTime() ?? 0);
     expect(store.time).to.be.at.least(10_000);
   });
 
   it('applying an old time entry does not set the clock of the leader back', () => {
-    const leader = new Watched();
+    const leader = new TestLeaderClock();
     leader.time.onTimeApplied(1, 1_000);
     leader.lead();
     expect(leader.time.now()).to.equal(1_000);

@@ -9,7 +9,7 @@ import { apply } from '../../../src/state/commands.ts';
 import { Store } from '../../../src/state/store.ts';
 
 /** The last committed entry. */
-const LAST = 7;
+const LAST_INDEX = 7;
 
 interface Member {
   readonly id: string;
@@ -28,16 +28,16 @@ class Members {
   readonly all: readonly Member[];
   #now = 0;
 
-  constructor(answers: Readonly<Record<string, string | undefined>>, learners: readonly string[] = []) {
-    const ids = Object.keys(answers);
+  constructor(statusById: Readonly<Record<string, string | undefined>>, learners: readonly string[] = []) {
+    const ids = Object.keys(statusById);
     const nodes = Object.fromEntries(ids.map(id => [id, `${id}:1`]));
     const configuration = configurationOf({ nodes, voters: ids.filter(id => !learners.includes(id)) });
     const clock = { now: () => this.#now } as Clock;
-    const running = Object.entries(answers).filter(([, value]) => value !== undefined);
+    const running = Object.entries(statusById).filter(([, value]) => value !== undefined);
     this.all = running.map(([id, value = '']) => {
-      const last = { index: LAST, term: 2 };
+      const last = { index: LAST_INDEX, term: 2 };
       const vote = { term: 2, votedFor: null };
-      const state = new State({ id, configuration, vote, base: last, entries: [], commit: LAST });
+      const state = new State({ id, configuration, vote, base: last, entries: [], commit: LAST_INDEX });
       state.leader = ids[0] ?? null;
       if (id === ids[0]) state.role = 'leader';
       const store = new Store();
@@ -47,7 +47,7 @@ class Members {
         state,
         store,
         consistency: new ConsistencyChecker({ state, store, clock }, index => {
-          expect(index).to.equal(LAST);
+          expect(index).to.equal(LAST_INDEX);
           member.stopped = 'outvoted';
         }),
       };
@@ -77,20 +77,20 @@ class Members {
 
   /** Lets this many seconds pass, with ten heartbeats in each. */
   pass(seconds: number): this {
-    for (let beat = 0; beat < seconds * 10; beat += 1) {
+    for (let heartbeats = 0; heartbeats < seconds * 10; heartbeats += 1) {
       const [leader, ...followers] = this.all;
       if (leader?.stopped !== undefined) return this;
       this.#now += 100;
       for (const member of this.#running) this.#run(member, consistency => consistency.sweep());
       for (const follower of followers) {
-        if (leader !== undefined) this.#carry(leader, follower);
-        if (leader !== undefined) this.#carry(follower, leader);
+        if (leader !== undefined) this.#deliver(leader, follower);
+        if (leader !== undefined) this.#deliver(follower, leader);
       }
     }
     return this;
   }
 
-  #carry(from: Member, to: Member): void {
+  #deliver(from: Member, to: Member): void {
     if (from.stopped !== undefined) return;
     const note: Partial<StateHashCheck> = from.consistency.annotate(to.id, {});
     this.#run(to, consistency => consistency.onHashCheck(from.id, note));
@@ -135,12 +135,12 @@ describe('comparing the states of members after the same entry', () => {
     const members = new Members({ n1: 'B', n2: 'B', n3: 'A' });
     const [, , late] = members.all;
     if (late === undefined) return;
-    late.state.lastApplied = LAST - 1;
+    late.state.lastApplied = LAST_INDEX - 1;
     expect(members.pass(3).stopped, 'behind').to.deep.equal({});
-    late.state.lastApplied = LAST + 1;
+    late.state.lastApplied = LAST_INDEX + 1;
     late.consistency.captureHash();
     expect(members.pass(3).stopped, 'ahead').to.deep.equal({});
-    late.state.lastApplied = LAST;
+    late.state.lastApplied = LAST_INDEX;
     expect(members.pass(3).stopped).to.deep.equal({ n3: 'outvoted' });
   });
 
@@ -150,7 +150,7 @@ describe('comparing the states of members after the same entry', () => {
     if (leader === undefined || follower === undefined) return;
     leader.consistency.sweep();
     const question = leader.consistency.annotate('n2', {});
-    expect(question).to.deep.equal({ at: LAST });
+    expect(question).to.deep.equal({ at: LAST_INDEX });
     follower.consistency.onHashCheck('n1', question);
     follower.state.setTermAndVote(3, 'n2');
     expect(follower.consistency.annotate('n1', {})).to.deep.equal({});
@@ -161,16 +161,16 @@ describe('comparing the states of members after the same entry', () => {
     const [first, , third] = members.all;
     if (first === undefined || third === undefined) return;
     for (const { state, store } of members.all) {
-      state.lastApplied = LAST + 1;
+      state.lastApplied = LAST_INDEX + 1;
       apply(store, { op: 'set', key: '/later', value: '' });
     }
     first.state.setTermAndVote(3, 'n2');
     first.state.role = 'follower';
     first.state.leader = 'n2';
-    first.consistency.onHashCheck('n2', { at: LAST + 1 });
+    first.consistency.onHashCheck('n2', { at: LAST_INDEX + 1 });
     first.state.setTermAndVote(4, 'n1');
     first.state.role = 'leader';
     // It was meant for n2, and comes late.
-    first.consistency.onHashCheck('n3', { at: LAST + 1, hash: third.store.hash });
+    first.consistency.onHashCheck('n3', { at: LAST_INDEX + 1, hash: third.store.hash });
   });
 });

@@ -52,7 +52,7 @@ for (const transport of ['lines', 'grpc'] as const) {
     let leader: string;
     let follower: string;
     const write = async (request: object) => {
-      const reply = await retryUntilFinal((id, each) => cluster.request(id, each), leader, request);
+      const reply = await retryUntilFinal((id, attempt) => cluster.request(id, attempt), leader, request);
       expect(reply.error).to.equal(undefined);
     };
 

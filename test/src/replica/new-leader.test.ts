@@ -9,15 +9,15 @@ import type { Outcome } from '../../../src/wire/reply.ts';
 import { Raft } from '../../../stages/8-membership/raft.ts';
 
 /** A cluster of one node, whose Ready cycles and disk the test drives. */
-class OneNode {
+class SingleNode {
   readonly replica: Replica;
-  readonly #turns: (() => void)[] = [];
+  readonly #callbacks: (() => void)[] = [];
   readonly #timers: (() => void)[] = [];
   #now = 0;
   #written = 0;
 
   constructor() {
-    const never = () => ({ stop: () => {} });
+    const noopTimer = () => ({ stop: () => {} });
     const write = ({ mark }: Pick<Ready, 'mark'>) => {
       this.#written = mark;
     };
@@ -46,8 +46,8 @@ class OneNode {
       clock: {
         date: () => 0,
         now: () => this.#now,
-        soon: run => void this.#turns.push(run),
-        after: never,
+        soon: run => void this.#callbacks.push(run),
+        after: noopTimer,
         every: (_interval, run) => {
           this.#timers.push(run);
           return { stop: () => {} };
@@ -65,7 +65,7 @@ class OneNode {
   }
 
   turn(): void {
-    for (const turn of this.#turns.splice(0)) turn();
+    for (const callback of this.#callbacks.splice(0)) callback();
   }
 
   /** Lets a tenth of a second pass. */
@@ -109,7 +109,7 @@ class OneNode {
 
 describe('a new leader whose first entry is slow', () => {
   it('a write that has timed out before the first commit of a new leader is not executed', () => {
-    const node = new OneNode();
+    const node = new SingleNode();
     node.elect();
     const grant = (timeout: number) =>
       node.replica.requests.route(
@@ -127,7 +127,7 @@ describe('a new leader whose first entry is slow', () => {
 
 describe('stage 8: replies to membership changes', () => {
   it('a membership change is answered even if the next one starts before it is applied', () => {
-    const node = new OneNode();
+    const node = new SingleNode();
     node.pass();
     expect(node.replica.core.state.role).to.equal('leader');
     const first = node.add('n2');

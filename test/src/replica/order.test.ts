@@ -12,7 +12,7 @@ const CONFIGURATION = initialConfiguration(['n1', 'n2'].map(id => ({ id, address
 
 describe('stage 4: requests that a node answers from its own store', () => {
   it('a node answers reads and watches in the order sent, so that no reply shows an earlier revision', () => {
-    const never = () => ({ stop: () => {} });
+    const noopTimer = () => ({ stop: () => {} });
     const { requests } = new Replica({
       id: 'n2',
       stage: { number: 4, makeCore: initialState => withDefaultChapters(new Raft(initialState, 'n1')) },
@@ -29,14 +29,14 @@ describe('stage 4: requests that a node answers from its own store', () => {
         snapshots: {},
       } as unknown as Storage<Store>,
       transport: { send: () => true, isUp: () => true },
-      clock: { date: () => 0, now: () => 0, soon: () => {}, after: never, every: never },
+      clock: { date: () => 0, now: () => 0, soon: () => {}, after: noopTimer, every: noopTimer },
       random: () => 0.5,
     });
-    const answered: string[] = [];
+    const outcomes: string[] = [];
     const client = { setListener: () => {} } as unknown as Client;
-    const responderFor = (op: string) => ({ client, deadline: 1_000, reply: () => void answered.push(op) });
+    const responderFor = (op: string) => ({ client, deadline: 1_000, reply: () => void outcomes.push(op) });
     requests.route({ op: 'watch', prefix: '/' }, responderFor('watch'));
     requests.route({ op: 'get', key: '/a' }, responderFor('get'));
-    expect(answered).to.deep.equal(['watch', 'get']);
+    expect(outcomes).to.deep.equal(['watch', 'get']);
   });
 });

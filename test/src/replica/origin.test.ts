@@ -10,14 +10,19 @@ describe('the origin of a cluster', () => {
   const marked = configurationOf({ nodes, voters: ['n1'], origin: 'first' });
 
   /** What a leader does for each of the configurations in its log. */
-  function given(...configurations: readonly Configuration[]): Configuration | undefined {
-    const entries = configurations.map((command, at) => ({ index: at + 1, term: 1, command, size: 64 }));
+  function configurationAfter(...configurations: readonly Configuration[]): Configuration | undefined {
+    const entries = configurations.map((command, index) => ({
+      index: index + 1,
+      term: 1,
+      command,
+      size: 64,
+    }));
     const vote = { term: 1, votedFor: 'n1' };
     const base = { index: 0, term: 0 };
     const state = new State({ id: 'n1', configuration, vote, base, entries, commit: entries.length });
-    let made: Configuration | undefined;
+    let result: Configuration | undefined;
     const change = (to: Configuration) => {
-      made = to;
+      result = to;
     };
     state.role = 'leader';
     const core = {
@@ -25,18 +30,18 @@ describe('the origin of a cluster', () => {
       membership: { changeBlocker: undefined, proposeChange: change },
     } as unknown as Core;
     new ClusterOrigin({ core, scheduleReadyCycle: () => {} }, () => 0.5).proposeIfMissing();
-    return made;
+    return result;
   }
 
   it('a cluster without an origin gets a random one', () => {
-    expect(given(configuration)).to.deep.equal({ ...configuration, origin: '8000000080000000' });
+    expect(configurationAfter(configuration)).to.deep.equal({ ...configuration, origin: '8000000080000000' });
   });
 
   it('an existing origin does not change', () => {
-    expect(given(configuration, marked)).to.equal(undefined);
+    expect(configurationAfter(configuration, marked)).to.equal(undefined);
   });
 
   it('an origin that a leader of an older version has left out is restored', () => {
-    expect(given(marked, configuration)).to.deep.equal(marked);
+    expect(configurationAfter(marked, configuration)).to.deep.equal(marked);
   });
 });

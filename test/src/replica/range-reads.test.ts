@@ -100,12 +100,12 @@ describe('expensive reads', () => {
 
   it('a full queue rejects long ranges with BUSY, and drops those of a client that has disconnected', () => {
     const node = new Node(0);
-    const [leaving, staying] = [{ isClosed: false }, { isClosed: false }];
-    for (let count = 0; count < MAX_QUEUED_READS; count += 1) node.sort(leaving, 1);
-    node.sort(staying, 2);
-    leaving.isClosed = true;
+    const [closedConnection, openConnection] = [{ isClosed: false }, { isClosed: false }];
+    for (let count = 0; count < MAX_QUEUED_READS; count += 1) node.sort(closedConnection, 1);
+    node.sort(openConnection, 2);
+    closedConnection.isClosed = true;
     node.runLoop();
-    node.sort(staying, 3);
+    node.sort(openConnection, 3);
     node.runLoop();
     expect(node.results).to.deep.equal(['BUSY', 3]);
   }).timeout(30_000);

@@ -33,8 +33,8 @@ describe('the progress of a snapshot', () => {
 describe('the progress of the state machine', () => {
   /** A node with 100 committed entries, and a function that lets time pass while it applies some each second. */
   function nodeWithBacklog(role: State['role']) {
-    const entries = Array.from({ length: 100 }, (_, at) => {
-      return { index: at + 1, term: 1, command: null, size: 1, line: undefined, bytes: undefined };
+    const entries = Array.from({ length: 100 }, (_, index) => {
+      return { index: index + 1, term: 1, command: null, size: 1, line: undefined, bytes: undefined };
     });
     const state = new State({
       id: 'n1',

@@ -22,7 +22,7 @@ interface Addresses {
 }
 
 /** What a watch has received. */
-class Received {
+class ReceivedEvents {
   isOpen = false;
   readonly revs: number[] = [];
   events = 0;
@@ -42,7 +42,7 @@ class Received {
 }
 
 /** Starts a watch of `PREFIX` with previous values, and returns a function that closes it. */
-type StartWatch = (addresses: Addresses, received: Received) => Promise<() => unknown>;
+type StartWatch = (addresses: Addresses, received: ReceivedEvents) => Promise<() => unknown>;
 
 const PROTOCOLS: Readonly<Record<string, StartWatch>> = {
   async lines({ lines }, received) {
@@ -139,8 +139,8 @@ describe('watches of real nodes under load', function () {
     return { cluster, leader, addressesOf };
   }
 
-  async function watch(startWatch: StartWatch, addresses: Addresses): Promise<Received> {
-    const received = new Received();
+  async function watch(startWatch: StartWatch, addresses: Addresses): Promise<ReceivedEvents> {
+    const received = new ReceivedEvents();
     cleanups.push(await startWatch(addresses, received));
     await eventually('the watch is open', () => received.isOpen);
     return received;
@@ -203,15 +203,15 @@ describe('watches of real nodes under load', function () {
       cleanups.push(() => client.socket.destroy());
       const keys = 30_000;
       for (let first = 0; first < keys; first += 100) {
-        const sets = Array.from({ length: 100 }, (_, at) => ({
+        const sets = Array.from({ length: 100 }, (_, index) => ({
           op: 'set',
-          key: `${PREFIX}${first + at}`,
+          key: `${PREFIX}${first + index}`,
           value: 'v',
         }));
         // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
         expect(await client.request({ op: 'txn', then: sets })).to.include({ ok: true });
       }
-      const watches: Received[] = [];
+      const watches: ReceivedEvents[] = [];
       for (const startWatch of Object.values(PROTOCOLS))
         watches.push(await watch(startWatch, addressesOf(leader)));
       const { rev = 0 } = await client.request({ op: 'remove', prefix: PREFIX });

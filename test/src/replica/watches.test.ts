@@ -35,12 +35,12 @@ class ManualClock {
 
   /** Runs all due callbacks and those that they schedule, and returns the number of iterations. */
   run(): number {
-    let turns = 0;
+    let iterations = 0;
     for (let next = this.due.shift(); next !== undefined; next = this.due.shift()) {
-      turns += 1;
+      iterations += 1;
       next();
     }
-    return turns;
+    return iterations;
   }
 }
 
@@ -51,8 +51,8 @@ class Reader implements Client {
   room: number;
   #listener: ClientListener | undefined;
 
-  constructor(room = Number.POSITIVE_INFINITY) {
-    this.room = room;
+  constructor(capacity = Number.POSITIVE_INFINITY) {
+    this.room = capacity;
   }
 
   push(notifications: Notification, watch?: number): void {
@@ -68,8 +68,8 @@ class Reader implements Client {
     this.#listener = listener;
   }
 
-  read(room: number): void {
-    this.room = room;
+  read(capacity: number): void {
+    this.room = capacity;
     this.#listener?.onDrain();
   }
 
@@ -90,7 +90,7 @@ class Reader implements Client {
   }
 }
 
-class Scene {
+class WatchFixture {
   readonly hands = new ManualClock();
   readonly clock = this.hands.clock;
   readonly store: Store;
@@ -130,8 +130,8 @@ class Scene {
     const responder = {
       client,
       deadline: Number.POSITIVE_INFINITY,
-      reply: (answer: Outcome, onSent?: () => void) => {
-        outcome = answer;
+      reply: (result: Outcome, onSent?: () => void) => {
+        outcome = result;
         onSent?.();
       },
     };
@@ -141,48 +141,52 @@ class Scene {
   }
 }
 
-const all = { op: 'watch', prefix: '' } as const;
+const watchAll = { op: 'watch', prefix: '' } as const;
 
 describe('watches', () => {
   it('events are sent in separate event-loop iterations, after the write is applied', () => {
-    const scene = new Scene();
+    const fixture = new WatchFixture();
     const reader = new Reader();
-    scene.ask(reader, all);
-    scene.set('/a');
+    fixture.ask(reader, watchAll);
+    fixture.set('/a');
     expect(reader.lines).to.deep.equal([]);
-    scene.hands.run();
+    fixture.hands.run();
     expect(reader.revs).to.deep.equal([1]);
   });
 
   it('a watch gets every revision of its keys once and in order, however slowly its client reads', () =>
     withSeed(random => {
       for (let game = 0; game < 30; game += 1) {
-        const scene = new Scene({ revisions: 100_000, characters: 100_000_000 });
-        scene.hands.cost = random.pick([0, 1, 4, 20]); // 20: one step takes longer than a turn
-        const watching: { reader: Reader; key?: string; prefix?: string; from: number }[] = [];
+        const fixture = new WatchFixture({ revisions: 100_000, characters: 100_000_000 });
+        fixture.hands.cost = random.pick([0, 1, 4, 20]); // 20: one step takes longer than a turn
+        const watches: { reader: Reader; key?: string; prefix?: string; from: number }[] = [];
         for (let step = 0; step < 400; step += 1) {
           const key = random.pick(['/a', '/a/b', '/a/b/c', '/b', '/\u{1f600}']);
-          if (random.chance(0.1) && watching.length < 12) {
-            const what = random.chance(0.5) ? { key } : { prefix: random.pick(['', '/', '/a', '/a/', key]) };
-            const from = 1 + random.below(scene.store.rev + 1);
+          if (random.chance(0.1) && watches.length < 12) {
+            const selection = random.chance(0.5)
+              ? { key }
+              : { prefix: random.pick(['', '/', '/a', '/a/', key]) };
+            const from = 1 + random.below(fixture.store.rev + 1);
             const reader = new Reader(random.chance(0.5) ? random.below(5) : Number.POSITIVE_INFINITY);
-            expect(scene.ask(reader, { op: 'watch', ...what, from, prev: random.chance(0.5) }).ok).to.equal(
-              true,
-            );
-            watching.push({ reader, from, ...what });
-          } else if (random.chance(0.1)) scene.do({ op: 'remove', prefix: key });
-          else scene.set(key, String(step));
-          if (random.chance(0.3)) scene.hands.due.shift()?.();
-          if (random.chance(0.2) && watching.length > 0) random.pick(watching).reader.read(random.below(20));
+            expect(
+              fixture.ask(reader, { op: 'watch', ...selection, from, prev: random.chance(0.5) }).ok,
+            ).to.equal(true);
+            watches.push({ reader, from, ...selection });
+          } else if (random.chance(0.1)) fixture.do({ op: 'remove', prefix: key });
+          else fixture.set(key, String(step));
+          if (random.chance(0.3)) fixture.hands.due.shift()?.();
+          if (random.chance(0.2) && watches.length > 0) random.pick(watches).reader.read(random.below(20));
         }
-        for (const { reader } of watching) reader.read(Number.POSITIVE_INFINITY);
-        scene.hands.run();
-        for (const { reader, key, prefix = '', from } of watching) {
+        for (const { reader } of watches) reader.read(Number.POSITIVE_INFINITY);
+        fixture.hands.run();
+        for (const { reader, key, prefix = '', from } of watches) {
           const expected: object[] = [];
-          for (let rev = from; rev <= scene.store.rev; rev += 1) {
-            const keys = (scene.store.history.at(rev) ?? []).map(event => event.key);
-            const mine = keys.filter(name => (key === undefined ? name.startsWith(prefix) : name === key));
-            if (mine.length > 0) expected.push({ rev, keys: mine });
+          for (let rev = from; rev <= fixture.store.rev; rev += 1) {
+            const keys = (fixture.store.history.at(rev) ?? []).map(event => event.key);
+            const matchingKeys = keys.filter(name =>
+              key === undefined ? name.startsWith(prefix) : name === key,
+            );
+            if (matchingKeys.length > 0) expected.push({ rev, keys: matchingKeys });
           }
           const notifications = reader.lines.filter(({ progress }) => progress !== true);
           const received = notifications.map(({ rev, events }) => ({
@@ -195,7 +199,7 @@ describe('watches', () => {
     }));
 
   it('the JSON text of an event is created once for all watches', () => {
-    const scene = new Scene();
+    const fixture = new WatchFixture();
     let written = 0;
     const value = {
       toJSON: () => {
@@ -205,157 +209,157 @@ describe('watches', () => {
     } as unknown as string;
     const readers = Array.from({ length: 1_000 }, () => new Reader());
     const set = { op: 'set', key: '/a/b', value } as const;
-    scene.do(set);
-    for (const [at, reader] of readers.entries()) {
-      scene.ask(reader, { op: 'watch', prefix: '/a/b'.slice(0, at % 5), from: 1 });
+    fixture.do(set);
+    for (const [index, reader] of readers.entries()) {
+      fixture.ask(reader, { op: 'watch', prefix: '/a/b'.slice(0, index % 5), from: 1 });
     }
-    scene.hands.run();
-    scene.do(set);
-    scene.hands.run();
+    fixture.hands.run();
+    fixture.do(set);
+    fixture.hands.run();
     expect(written).to.equal(2);
     for (const { revs } of readers) expect(revs).to.deep.equal([1, 2]);
   });
 
   it('a thousand watches with different prefixes share the memory of a large event', () => {
-    const scene = new Scene({ revisions: 1_000, characters: 2_000_000 });
+    const fixture = new WatchFixture({ revisions: 1_000, characters: 2_000_000 });
     const reader = new Reader();
     reader.push = () => {};
     const key = 'x'.repeat(1_000);
     for (let length = 1; length <= 1_000; length += 1)
-      scene.ask(reader, { op: 'watch', prefix: key.slice(0, length) });
+      fixture.ask(reader, { op: 'watch', prefix: key.slice(0, length) });
     const before = process.memoryUsage().heapUsed;
     for (let rev = 0; rev < 5; rev += 1) {
-      scene.set(key, 'y'.repeat(400_000));
-      scene.hands.run();
+      fixture.set(key, 'y'.repeat(400_000));
+      fixture.hands.run();
     }
     expect(process.memoryUsage().heapUsed - before).to.be.lessThan(256 * 1_048_576);
   });
 
   it('sending to many watches is split into slices of a few milliseconds', () => {
-    const scene = new Scene();
+    const fixture = new WatchFixture();
     const readers = Array.from({ length: 200 }, () => new Reader());
-    for (const reader of readers) scene.ask(reader, all);
-    scene.hands.run();
-    scene.hands.cost = 1;
-    scene.set('/a');
-    expect(scene.hands.run()).to.be.greaterThan(10);
+    for (const reader of readers) fixture.ask(reader, watchAll);
+    fixture.hands.run();
+    fixture.hands.cost = 1;
+    fixture.set('/a');
+    expect(fixture.hands.run()).to.be.greaterThan(10);
     for (const { revs } of readers) expect(revs).to.deep.equal([1]);
   });
 
   it('a removal of many keys is one revision for a watch, even beyond the limit of the history', () => {
-    const scene = new Scene({ revisions: 1_000, characters: 200_000 });
-    const [whole, prefix, late] = [new Reader(), new Reader(), new Reader(1)];
-    for (let n = 0; n < 5_000; n += 1) apply(scene.store, { op: 'set', key: `/big/${n}`, value: 'x' });
-    scene.do();
-    scene.ask(whole, all);
-    scene.ask(prefix, { op: 'watch', prefix: '/big/1', prev: true });
-    scene.ask(late, all);
-    scene.hands.run();
-    scene.hands.cost = 1;
-    scene.set('/before');
-    scene.do({ op: 'remove', prefix: '/big/' }, { op: 'set', key: '/after', value: '' });
-    expect(scene.hands.run()).to.be.greaterThan(10);
+    const fixture = new WatchFixture({ revisions: 1_000, characters: 200_000 });
+    const [allKeys, prefix, late] = [new Reader(), new Reader(), new Reader(1)];
+    for (let n = 0; n < 5_000; n += 1) apply(fixture.store, { op: 'set', key: `/big/${n}`, value: 'x' });
+    fixture.do();
+    fixture.ask(allKeys, watchAll);
+    fixture.ask(prefix, { op: 'watch', prefix: '/big/1', prev: true });
+    fixture.ask(late, watchAll);
+    fixture.hands.run();
+    fixture.hands.cost = 1;
+    fixture.set('/before');
+    fixture.do({ op: 'remove', prefix: '/big/' }, { op: 'set', key: '/after', value: '' });
+    expect(fixture.hands.run()).to.be.greaterThan(10);
     late.read(10);
-    scene.hands.run();
-    expect(whole.revs).to.deep.equal([5_001, 5_002, 5_003]);
-    expect(whole.lines[1]?.events).to.have.length(5_000);
+    fixture.hands.run();
+    expect(allKeys.revs).to.deep.equal([5_001, 5_002, 5_003]);
+    expect(allKeys.lines[1]?.events).to.have.length(5_000);
     expect(prefix.lines.map(({ rev, events }) => [rev, events.length])).to.deep.equal([[5_002, 1_111]]);
     expect(prefix.lines[0]?.events[0]).to.deep.include({ type: 'remove', key: '/big/1' });
-    expect(late.revs).to.deep.equal(whole.revs);
-    expect(scene.store.history.characters).to.be.at.most(200_000);
+    expect(late.revs).to.deep.equal(allKeys.revs);
+    expect(fixture.store.history.characters).to.be.at.most(200_000);
   });
 
   it('watches that resume together before a large removal share its text', () => {
-    const scene = new Scene();
-    for (let n = 0; n < 5_000; n += 1) apply(scene.store, { op: 'set', key: `/big/${n}`, value: 'x' });
-    scene.do({ op: 'remove', prefix: '/big/' });
+    const fixture = new WatchFixture();
+    for (let n = 0; n < 5_000; n += 1) apply(fixture.store, { op: 'set', key: `/big/${n}`, value: 'x' });
+    fixture.do({ op: 'remove', prefix: '/big/' });
     const received = new Set<Notification>();
-    const come = () => {
+    const addReader = () => {
       const reader = new Reader();
       reader.push = notifications => void received.add(notifications);
-      scene.ask(reader, { ...all, from: 5_001 });
+      fixture.ask(reader, { ...watchAll, from: 5_001 });
     };
-    for (let n = 0; n < 50; n += 1) come();
-    scene.hands.run();
-    come();
-    scene.hands.run();
+    for (let n = 0; n < 50; n += 1) addReader();
+    fixture.hands.run();
+    addReader();
+    fixture.hands.run();
     expect(received.size).to.equal(1);
     const [text] = received;
-    scene.hands.time += 60_000;
-    scene.watches.sweep();
+    fixture.hands.time += 60_000;
+    fixture.watches.sweep();
     received.clear();
-    come();
-    scene.hands.run();
+    addReader();
+    fixture.hands.run();
     expect([...received], 'it is not kept for ever').to.not.include(text);
   });
 
   it('a watch whose revision exceeds the line limit ends with COMPACTED, and other watches continue', () => {
-    const scene = new Scene();
-    const [whole, part, past] = [new Reader(), new Reader(), new Reader()];
+    const fixture = new WatchFixture();
+    const [allKeys, part, fromHistory] = [new Reader(), new Reader(), new Reader()];
     // Each of these characters takes six in a line.
     const value = '\u0001'.repeat(500_000);
-    for (let n = 0; n < 30; n += 1) scene.set(`/big/${n}`, value);
-    scene.ask(whole, { ...all, prev: true });
-    scene.ask(part, { op: 'watch', prefix: '/big/1' });
-    scene.hands.run();
-    scene.do({ op: 'remove', prefix: '/big/' });
-    scene.hands.run();
-    expect(whole.revs).to.deep.equal([]);
-    expect(whole.closed).to.include({ code: 'COMPACTED', compacted: 31 });
+    for (let n = 0; n < 30; n += 1) fixture.set(`/big/${n}`, value);
+    fixture.ask(allKeys, { ...watchAll, prev: true });
+    fixture.ask(part, { op: 'watch', prefix: '/big/1' });
+    fixture.hands.run();
+    fixture.do({ op: 'remove', prefix: '/big/' });
+    fixture.hands.run();
+    expect(allKeys.revs).to.deep.equal([]);
+    expect(allKeys.closed).to.include({ code: 'COMPACTED', compacted: 31 });
     expect(part.revs).to.deep.equal([31]);
-    scene.ask(past, { ...all, prev: true, from: 31 });
-    scene.hands.run();
-    expect(past.closed).to.include({ code: 'COMPACTED', compacted: 31 });
-    expect(scene.watches.count).to.equal(1);
+    fixture.ask(fromHistory, { ...watchAll, prev: true, from: 31 });
+    fixture.hands.run();
+    expect(fromHistory.closed).to.include({ code: 'COMPACTED', compacted: 31 });
+    expect(fixture.watches.count).to.equal(1);
   });
 
   it('a slow client delays no other watch, and gets every event later', () => {
-    const scene = new Scene();
+    const fixture = new WatchFixture();
     const [quick, slow] = [new Reader(), new Reader(2)];
-    for (const reader of [quick, slow]) scene.ask(reader, all);
-    for (let rev = 1; rev <= 100; rev += 1) scene.set('/a', 'x');
-    scene.hands.run();
+    for (const reader of [quick, slow]) fixture.ask(reader, watchAll);
+    for (let rev = 1; rev <= 100; rev += 1) fixture.set('/a', 'x');
+    fixture.hands.run();
     expect([quick.revs.length, slow.revs.length]).to.deep.equal([100, 2]);
     slow.read(3);
-    scene.hands.run();
+    fixture.hands.run();
     expect(slow.revs).to.deep.equal([1, 2, 3, 4, 5]);
     slow.read(1_000);
-    scene.hands.run();
-    scene.set('/a', 'y');
-    scene.hands.run();
+    fixture.hands.run();
+    fixture.set('/a', 'y');
+    fixture.hands.run();
     expect(slow.revs).to.deep.equal(quick.revs);
   });
 
   it('a stalled watch with too much unsent data ends with SLOW_CONSUMER and the revision at which to resume', () => {
-    const scene = new Scene();
+    const fixture = new WatchFixture();
     const [quick, slow] = [new Reader(), new Reader(1)];
-    for (const reader of [quick, slow]) scene.ask(reader, all);
+    for (const reader of [quick, slow]) fixture.ask(reader, watchAll);
     for (let rev = 1; rev <= 20; rev += 1) {
-      scene.set('/a', 'x'.repeat(500_000));
-      scene.hands.run();
+      fixture.set('/a', 'x'.repeat(500_000));
+      fixture.hands.run();
     }
-    scene.watches.sweep();
+    fixture.watches.sweep();
     expect(slow.closed, 'a short hiccup is no stall').to.equal(undefined);
-    scene.hands.time += 4_000;
-    scene.watches.sweep();
+    fixture.hands.time += 4_000;
+    fixture.watches.sweep();
     expect(slow.revs).to.deep.equal([1]);
     expect(slow.closed).to.include({ code: 'SLOW_CONSUMER', resume: 2 });
     expect(slow.closed).to.have.all.keys('code', 'message', 'resume');
     expect(quick.revs).to.have.length(20);
-    expect(scene.watches.count).to.equal(1);
+    expect(fixture.watches.count).to.equal(1);
     slow.read(100);
-    expect(scene.ask(slow, { ...all, from: slow.closed?.resume })).to.include({ ok: true, watch: 2 });
-    scene.hands.run();
+    expect(fixture.ask(slow, { ...watchAll, from: slow.closed?.resume })).to.include({ ok: true, watch: 2 });
+    fixture.hands.run();
     expect(slow.revs).to.deep.equal(quick.revs);
   });
 
   it('a watch that starts at an earlier revision gets a progress message when it has caught up', () => {
-    const scene = new Scene();
-    for (const key of ['/a', '/b', '/a', '/c']) scene.set(key);
+    const fixture = new WatchFixture();
+    for (const key of ['/a', '/b', '/a', '/c']) fixture.set(key);
     const received = (key: string, from: number) => {
       const reader = new Reader();
-      scene.ask(reader, { op: 'watch', key, from });
-      scene.hands.run();
+      fixture.ask(reader, { op: 'watch', key, from });
+      fixture.hands.run();
       return reader.lines.map(({ rev, progress = false }) => [rev, progress]);
     };
     expect(received('/a', 1)).to.deep.equal([
@@ -369,60 +373,60 @@ describe('watches', () => {
   });
 
   it('a watch that starts far in the past does not count as slow', () => {
-    const scene = new Scene();
-    for (let rev = 1; rev <= 50; rev += 1) scene.set('/a', 'x'.repeat(500_000));
+    const fixture = new WatchFixture();
+    for (let rev = 1; rev <= 50; rev += 1) fixture.set('/a', 'x'.repeat(500_000));
     const reader = new Reader(1);
-    scene.ask(reader, { ...all, from: 1 });
+    fixture.ask(reader, { ...watchAll, from: 1 });
     for (let rev = 51; rev <= 100; rev += 1) {
-      scene.set('/a', 'x'.repeat(500_000));
-      scene.hands.run();
+      fixture.set('/a', 'x'.repeat(500_000));
+      fixture.hands.run();
     }
-    for (let reading = 0; reading < 99; reading += 1) {
+    for (let readCount = 0; readCount < 99; readCount += 1) {
       reader.read(1);
-      scene.hands.run();
+      fixture.hands.run();
     }
     expect(reader.revs).to.have.length(100);
     expect(reader.closed).to.equal(undefined);
   });
 
   it('a slow watch ends with SLOW_CONSUMER when the history no longer has its next revision', () => {
-    const scene = new Scene({ revisions: 10, characters: 1_000_000 });
+    const fixture = new WatchFixture({ revisions: 10, characters: 1_000_000 });
     const reader = new Reader(1);
-    scene.ask(reader, all);
+    fixture.ask(reader, watchAll);
     for (let rev = 1; rev <= 50; rev += 1) {
-      scene.set('/a');
-      scene.hands.run();
+      fixture.set('/a');
+      fixture.hands.run();
     }
     reader.read(10);
-    scene.hands.run();
+    fixture.hands.run();
     expect(reader.revs).to.deep.equal([1]);
     expect(reader.closed).to.include({ code: 'SLOW_CONSUMER', resume: 2 });
-    const rejected = scene.ask(reader, { ...all, from: 2 });
+    const rejected = fixture.ask(reader, { ...watchAll, from: 2 });
     expect(rejected).to.have.property('error').that.includes({ code: 'COMPACTED', compacted: 40 });
-    expect(scene.ask(reader, { ...all, from: 41 }).ok).to.equal(true);
+    expect(fixture.ask(reader, { ...watchAll, from: 41 }).ok).to.equal(true);
   });
 
   it('a watch gets all revisions of one event-loop iteration, even beyond the limit of the history', () => {
-    const scene = new Scene({ revisions: 100, characters: 1_000_000 });
+    const fixture = new WatchFixture({ revisions: 100, characters: 1_000_000 });
     const reader = new Reader();
-    scene.ask(reader, all);
-    scene.hands.run();
-    scene.do(...Array.from({ length: 1_000 }, (): Command => ({ op: 'set', key: '/a', value: '' })));
-    scene.hands.run();
-    expect(reader.revs).to.deep.equal(Array.from({ length: 1_000 }, (_, at) => at + 1));
+    fixture.ask(reader, watchAll);
+    fixture.hands.run();
+    fixture.do(...Array.from({ length: 1_000 }, (): Command => ({ op: 'set', key: '/a', value: '' })));
+    fixture.hands.run();
+    expect(reader.revs).to.deep.equal(Array.from({ length: 1_000 }, (_, index) => index + 1));
   });
 
   it('a node delays applying its next entry while its watches are far behind', () => {
-    const scene = new Scene({ revisions: 10, characters: 1_000_000 });
+    const fixture = new WatchFixture({ revisions: 10, characters: 1_000_000 });
     const readers = Array.from({ length: 20 }, () => new Reader());
-    for (const reader of readers) scene.ask(reader, all);
-    scene.hands.run();
-    for (let rev = 1; rev <= 9; rev += 1) apply(scene.store, { op: 'set', key: '/a', value: '' });
-    scene.hands.cost = 1;
-    let turns = 1;
-    for (; !scene.watches.dispatchBeforeApply(); turns += 1)
-      expect(scene.hands.time).to.be.at.most(turns * 12);
-    expect(turns).to.be.greaterThan(5);
+    for (const reader of readers) fixture.ask(reader, watchAll);
+    fixture.hands.run();
+    for (let rev = 1; rev <= 9; rev += 1) apply(fixture.store, { op: 'set', key: '/a', value: '' });
+    fixture.hands.cost = 1;
+    let iterations = 1;
+    for (; !fixture.watches.dispatchBeforeApply(); iterations += 1)
+      expect(fixture.hands.time).to.be.at.most(iterations * 12);
+    expect(iterations).to.be.greaterThan(5);
     for (const { revs } of readers) expect(revs).to.include(4);
   });
 
@@ -431,16 +435,16 @@ describe('watches', () => {
       [5, 'COMPACTED'],
       [50, undefined],
     ] as const) {
-      const scene = new Scene();
+      const fixture = new WatchFixture();
       const reader = new Reader();
-      scene.ask(reader, all);
-      scene.set('/a');
-      scene.hands.run();
+      fixture.ask(reader, watchAll);
+      fixture.set('/a');
+      fixture.hands.run();
       const other = new Store(undefined, { revisions, characters: 1_000_000 });
       for (let rev = 1; rev <= 20; rev += 1) apply(other, { op: 'set', key: '/a', value: '' });
-      scene.store.replaceWith(other);
-      scene.watches.afterReadyCycle();
-      scene.hands.run();
+      fixture.store.replaceWith(other);
+      fixture.watches.afterReadyCycle();
+      fixture.hands.run();
       expect(reader.closed?.code).to.equal(expected);
       if (expected === undefined) expect(reader.revs).to.have.length(20);
       else expect(reader.closed).to.include({ compacted: 15 });
@@ -448,26 +452,26 @@ describe('watches', () => {
   });
 
   it('an idle watch gets a progress message every ten seconds', () => {
-    const scene = new Scene();
-    const [idle, busy, behind] = [new Reader(), new Reader(), new Reader(0)];
-    scene.set('/before');
-    scene.ask(idle, { op: 'watch', key: '/none' });
-    scene.ask(busy, all);
-    scene.ask(behind, { ...all, from: 1 });
+    const fixture = new WatchFixture();
+    const [idle, busy, lagging] = [new Reader(), new Reader(), new Reader(0)];
+    fixture.set('/before');
+    fixture.ask(idle, { op: 'watch', key: '/none' });
+    fixture.ask(busy, watchAll);
+    fixture.ask(lagging, { ...watchAll, from: 1 });
     const cluster = new Reader();
-    scene.ask(cluster, { op: 'watch', cluster: true });
+    fixture.ask(cluster, { op: 'watch', cluster: true });
     for (let second = 0; second < 25; second += 1) {
-      scene.set('/a');
-      scene.hands.run();
-      scene.hands.time += 1_000;
-      scene.watches.sweep();
+      fixture.set('/a');
+      fixture.hands.run();
+      fixture.hands.time += 1_000;
+      fixture.watches.sweep();
     }
     expect(idle.lines).to.deep.equal([
       { watch: 1, rev: 11, progress: true },
       { watch: 1, rev: 21, progress: true },
     ]);
     expect(busy.lines).to.have.length(25);
-    expect(behind.lines).to.have.length(0);
+    expect(lagging.lines).to.have.length(0);
     expect(cluster.lines).to.deep.equal([
       { watch: 1, events: [{ type: 'leader', id: 'n1', address: 'a', term: 1 }] },
       ...idle.lines,
@@ -475,108 +479,111 @@ describe('watches', () => {
   });
 
   it('a watch from a future revision is rejected only after the leader has confirmed the latest revision', () => {
-    const scene = new Scene();
+    const fixture = new WatchFixture();
     const reader = new Reader();
-    scene.isConfirmed = false;
-    expect(() => scene.ask(reader, { ...all, from: 5 })).to.throw('no answer');
-    expect(() => scene.ask(reader, all)).to.throw('no answer');
-    expect(scene.ask(reader, { ...all, from: 1 }).ok).to.equal(true);
-    scene.isConfirmed = true;
-    const rejected = scene.ask(reader, { ...all, from: 5 });
+    fixture.isConfirmed = false;
+    expect(() => fixture.ask(reader, { ...watchAll, from: 5 })).to.throw('no answer');
+    expect(() => fixture.ask(reader, watchAll)).to.throw('no answer');
+    expect(fixture.ask(reader, { ...watchAll, from: 1 }).ok).to.equal(true);
+    fixture.isConfirmed = true;
+    const rejected = fixture.ask(reader, { ...watchAll, from: 5 });
     const future = { code: 'FUTURE_REV', definite: true, rev: 0 };
     expect(rejected)
       .to.have.property('error')
       .that.includes({ ...future, retry: false });
-    scene.hasHeartbeats = false;
-    const early = scene.ask(reader, { ...all, from: 5 });
-    expect(early)
+    fixture.hasHeartbeats = false;
+    const earlyWatch = fixture.ask(reader, { ...watchAll, from: 5 });
+    expect(earlyWatch)
       .to.have.property('error')
       .that.includes({ ...future, retry: true });
   });
 
   it('watches end when their client disconnects, and free their memory', () => {
-    const scene = new Scene();
+    const fixture = new WatchFixture();
     const readers = Array.from({ length: 10 }, () => new Reader(1));
     for (const reader of readers) {
-      scene.ask(reader, all);
-      scene.ask(reader, { op: 'watch', key: '/a' });
-      scene.ask(reader, { op: 'watch', cluster: true });
+      fixture.ask(reader, watchAll);
+      fixture.ask(reader, { op: 'watch', key: '/a' });
+      fixture.ask(reader, { op: 'watch', cluster: true });
     }
-    expect(scene.watches.count).to.equal(30);
-    for (let rev = 0; rev < 5; rev += 1) scene.set('/a');
-    scene.hands.run();
+    expect(fixture.watches.count).to.equal(30);
+    for (let rev = 0; rev < 5; rev += 1) fixture.set('/a');
+    fixture.hands.run();
     for (const reader of readers) reader.leave();
-    scene.set('/a');
-    scene.hands.run();
-    expect(scene.watches.count).to.equal(0);
-    expect(scene.ask(new Reader(), all)).to.include({ watch: 1 });
+    fixture.set('/a');
+    fixture.hands.run();
+    expect(fixture.watches.count).to.equal(0);
+    expect(fixture.ask(new Reader(), watchAll)).to.include({ watch: 1 });
   });
 
   it('a node that stops cancels its watches with the revision at which to resume', () => {
-    const scene = new Scene();
-    const [level, behind] = [new Reader(), new Reader(1)];
-    for (const reader of [level, behind]) scene.ask(reader, all);
-    for (let rev = 1; rev <= 5; rev += 1) scene.set('/a');
-    scene.hands.run();
-    for (const reader of [level, behind]) reader.shutDown();
-    expect(level.closed).to.include({ code: 'SHUTTING_DOWN', resume: 6 });
-    expect(behind.closed).to.include({ code: 'SHUTTING_DOWN', resume: 2 });
-    expect(scene.watches.count).to.equal(0);
+    const fixture = new WatchFixture();
+    const [caughtUp, lagging] = [new Reader(), new Reader(1)];
+    for (const reader of [caughtUp, lagging]) fixture.ask(reader, watchAll);
+    for (let rev = 1; rev <= 5; rev += 1) fixture.set('/a');
+    fixture.hands.run();
+    for (const reader of [caughtUp, lagging]) reader.shutDown();
+    expect(caughtUp.closed).to.include({ code: 'SHUTTING_DOWN', resume: 6 });
+    expect(lagging.closed).to.include({ code: 'SHUTTING_DOWN', resume: 2 });
+    expect(fixture.watches.count).to.equal(0);
   });
 
   it('a removed node cancels its watches with NOT_LEADER, and accepts no new ones', () => {
-    const scene = new Scene();
-    const [level, behind] = [new Reader(), new Reader(1)];
-    for (const reader of [level, behind]) scene.ask(reader, all);
-    scene.ask(level, { op: 'watch', cluster: true });
-    for (let rev = 1; rev <= 5; rev += 1) scene.set('/a');
-    scene.hands.run();
-    scene.watches.sweep();
-    expect(scene.watches.count).to.equal(3);
-    scene.core.membership.isRemoved = true;
-    scene.watches.sweep();
-    expect(level.closed).to.include({ code: 'NOT_LEADER', removed: true, resume: 6 });
-    expect(behind.closed).to.include({ code: 'NOT_LEADER', removed: true, resume: 2 });
-    expect(scene.watches.count).to.equal(0);
-    for (const request of [{ ...all, from: 2 }, { op: 'watch', cluster: true } as const])
-      expect(scene.ask(new Reader(), request)).to.have.nested.property('error.code', 'NOT_LEADER');
+    const fixture = new WatchFixture();
+    const [caughtUp, lagging] = [new Reader(), new Reader(1)];
+    for (const reader of [caughtUp, lagging]) fixture.ask(reader, watchAll);
+    fixture.ask(caughtUp, { op: 'watch', cluster: true });
+    for (let rev = 1; rev <= 5; rev += 1) fixture.set('/a');
+    fixture.hands.run();
+    fixture.watches.sweep();
+    expect(fixture.watches.count).to.equal(3);
+    fixture.core.membership.isRemoved = true;
+    fixture.watches.sweep();
+    expect(caughtUp.closed).to.include({ code: 'NOT_LEADER', removed: true, resume: 6 });
+    expect(lagging.closed).to.include({ code: 'NOT_LEADER', removed: true, resume: 2 });
+    expect(fixture.watches.count).to.equal(0);
+    for (const request of [{ ...watchAll, from: 2 }, { op: 'watch', cluster: true } as const])
+      expect(fixture.ask(new Reader(), request)).to.have.nested.property('error.code', 'NOT_LEADER');
   });
 
   it('a progress request gets its reply once all watches of the connection have caught up', () => {
-    const scene = new Scene();
-    const [slow, level] = [new Reader(2), new Reader()];
+    const fixture = new WatchFixture();
+    const [slow, caughtUp] = [new Reader(2), new Reader()];
     const progressOf = (client: Reader) => {
-      const answers: Outcome[] = [];
-      const answer = (outcome: Outcome) => void answers.push(outcome);
-      scene.watches.watch({ op: 'progress' }, { client, deadline: Number.POSITIVE_INFINITY, reply: answer });
-      return answers;
+      const outcomes: Outcome[] = [];
+      const recordOutcome = (outcome: Outcome) => void outcomes.push(outcome);
+      fixture.watches.watch(
+        { op: 'progress' },
+        { client, deadline: Number.POSITIVE_INFINITY, reply: recordOutcome },
+      );
+      return outcomes;
     };
     expect(progressOf(slow)).to.deep.equal([{ ok: true, rev: 0 }]);
-    for (const reader of [slow, level]) scene.ask(reader, all);
-    scene.ask(slow, { op: 'watch', key: '/b' });
-    for (const key of ['/a', '/b', '/a']) scene.set(key);
-    const [ofSlow, ofLevel] = [progressOf(slow), progressOf(level)];
-    scene.hands.run();
-    expect(ofLevel).to.deep.equal([{ ok: true, rev: 3 }]);
-    expect(ofSlow).to.deep.equal([]);
+    for (const reader of [slow, caughtUp]) fixture.ask(reader, watchAll);
+    fixture.ask(slow, { op: 'watch', key: '/b' });
+    for (const key of ['/a', '/b', '/a']) fixture.set(key);
+    const [slowProgress, caughtUpProgress] = [progressOf(slow), progressOf(caughtUp)];
+    fixture.hands.run();
+    expect(caughtUpProgress).to.deep.equal([{ ok: true, rev: 3 }]);
+    expect(slowProgress).to.deep.equal([]);
     slow.read(2);
-    scene.set('/a');
-    scene.hands.run();
-    expect(ofSlow).to.deep.equal([]);
+    fixture.set('/a');
+    fixture.hands.run();
+    expect(slowProgress).to.deep.equal([]);
     slow.read(10);
-    scene.hands.run();
-    expect(ofSlow).to.deep.equal([{ ok: true, rev: 4 }]);
+    fixture.hands.run();
+    expect(slowProgress).to.deep.equal([{ ok: true, rev: 4 }]);
     expect(slow.lines).to.have.length(5);
   });
 
   it('a connection can have at most 10,000 watches', () => {
-    const scene = new Scene();
+    const fixture = new WatchFixture();
     const reader = new Reader();
-    for (let count = 0; count < 10_000; count += 1) scene.ask(reader, { op: 'watch', key: `/${count}` });
-    const rejected = scene.ask(reader, all);
+    for (let count = 0; count < 10_000; count += 1) fixture.ask(reader, { op: 'watch', key: `/${count}` });
+    const rejected = fixture.ask(reader, watchAll);
     expect(rejected).to.have.property('error').that.includes({ code: 'BUSY', retry: true });
-    scene.ask(reader, { op: 'unwatch', watch: 7 });
-    expect(scene.ask(reader, all)).to.include({ ok: true, watch: 10_001 });
+    fixture.ask(reader, { op: 'unwatch', watch: 7 });
+    expect(fixture.ask(reader, watchAll)).to.include({ ok: true, watch: 10_001 });
   });
 });
 
@@ -587,7 +594,7 @@ describe('watches whose clients encode a large revision in steps', () => {
 
   /** Three watches of a large removal. `steps` has the index of the client for each step of encoding. */
   function watchRemoval(isReplay: boolean, onStep = (_reader: Reader, _index: number) => {}) {
-    const scene = new Scene();
+    const fixture = new WatchFixture();
     const steps: number[] = [];
     const readers = [0, 1, 2].map(index => {
       const reader: Reader = Object.assign(new Reader(), {
@@ -601,22 +608,22 @@ describe('watches whose clients encode a large revision in steps', () => {
       });
       return reader;
     });
-    for (let n = 0; n < KEYS; n += 1) apply(scene.store, { op: 'set', key: `/${n}`, value: '' });
-    scene.do();
-    if (isReplay) scene.do({ op: 'remove', prefix: '/' });
-    for (const reader of readers) scene.ask(reader, { ...all, from: REMOVAL });
+    for (let n = 0; n < KEYS; n += 1) apply(fixture.store, { op: 'set', key: `/${n}`, value: '' });
+    fixture.do();
+    if (isReplay) fixture.do({ op: 'remove', prefix: '/' });
+    for (const reader of readers) fixture.ask(reader, { ...watchAll, from: REMOVAL });
     if (!isReplay) {
-      scene.hands.run();
-      scene.do({ op: 'remove', prefix: '/' });
+      fixture.hands.run();
+      fixture.do({ op: 'remove', prefix: '/' });
     }
-    return { scene, steps, readers };
+    return { scene: fixture, steps, readers };
   }
 
   it('replaying watches encode one after the other', () => {
     const { scene, steps, readers } = watchRemoval(true);
     scene.hands.run();
     expect(steps).to.have.length(3 * STEPS);
-    expect(steps.filter((index, at) => index !== steps[at - 1])).to.have.members([0, 1, 2]);
+    expect(steps.filter((index, position) => index !== steps[position - 1])).to.have.members([0, 1, 2]);
     expect(readers.map(({ revs }) => revs)).to.deep.equal(Array(3).fill([REMOVAL]));
   });
 
@@ -673,9 +680,9 @@ describe('watches of a saturated node', () => {
    * cycles. `writers` is the number of committed, unapplied entries. Returns how long the node paused, and the peak
    * size of the history.
    */
-  function saturate(scene: Scene, readers: readonly TimedReader[], lastRev: number, writers = 30) {
-    const { hands, store, watches } = scene;
-    const { state } = scene.core;
+  function saturate(fixture: WatchFixture, readers: readonly TimedReader[], lastRev: number, writers = 30) {
+    const { hands, store, watches } = fixture;
+    const { state } = fixture.core;
     const result = { pausedMs: 0, maxCharacters: 0 };
     while (store.rev < lastRev) {
       const before = store.rev;
@@ -698,84 +705,84 @@ describe('watches of a saturated node', () => {
     return result;
   }
 
-  function sceneWith(readers: readonly TimedReader[]): Scene {
-    const scene = new Scene(HISTORY);
-    for (const reader of readers) scene.ask(reader, all);
-    scene.hands.run();
-    return scene;
+  function fixtureWith(readers: readonly TimedReader[]): WatchFixture {
+    const fixture = new WatchFixture(HISTORY);
+    for (const reader of readers) fixture.ask(reader, watchAll);
+    fixture.hands.run();
+    return fixture;
   }
 
   it('applying waits for dispatch by bytes, so events never pile up', () => {
     const reader = new TimedReader(0);
-    const scene = sceneWith([reader]);
+    const fixture = fixtureWith([reader]);
     reader.room = Number.POSITIVE_INFINITY;
     for (let rev = 1; rev <= 300; rev += 1) {
-      expect(scene.watches.dispatchBeforeApply()).to.equal(true);
-      apply(scene.store, { op: 'set', key: '/a', value: VALUE });
+      expect(fixture.watches.dispatchBeforeApply()).to.equal(true);
+      apply(fixture.store, { op: 'set', key: '/a', value: VALUE });
       expect(rev - reader.received.length).to.be.at.most(15);
     }
   });
 
   it('a prompt client gets every event, although it can take only one per event-loop iteration', () => {
-    const [prompt, deaf] = [new TimedReader(1), new TimedReader(Number.POSITIVE_INFINITY)];
-    const scene = sceneWith([prompt, deaf]);
-    saturate(scene, [prompt, deaf], 600);
+    const [prompt, nonReader] = [new TimedReader(1), new TimedReader(Number.POSITIVE_INFINITY)];
+    const fixture = fixtureWith([prompt, nonReader]);
+    saturate(fixture, [prompt, nonReader], 600);
     expect(prompt.closed).to.equal(undefined);
     expect(prompt.received.length, 'it is never far behind').to.be.greaterThan(550);
     prompt.read(Number.POSITIVE_INFINITY);
-    scene.hands.run();
-    expect(prompt.received).to.deep.equal(Array.from({ length: 600 }, (_, at) => at + 1));
+    fixture.hands.run();
+    expect(prompt.received).to.deep.equal(Array.from({ length: 600 }, (_, index) => index + 1));
   });
 
   it('a client that does not read causes no pause, and the history stays bounded', () => {
-    const deaf = new TimedReader(Number.POSITIVE_INFINITY);
-    const scene = sceneWith([deaf]);
-    const { pausedMs, maxCharacters } = saturate(scene, [deaf], 600);
-    scene.hands.time += 4_000;
-    scene.watches.sweep();
+    const nonReader = new TimedReader(Number.POSITIVE_INFINITY);
+    const fixture = fixtureWith([nonReader]);
+    const { pausedMs, maxCharacters } = saturate(fixture, [nonReader], 600);
+    fixture.hands.time += 4_000;
+    fixture.watches.sweep();
     expect(pausedMs).to.equal(0);
     expect(maxCharacters).to.be.at.most(2 * HISTORY.characters + 2 * VALUE.length);
-    expect(deaf.closed).to.include({ code: 'SLOW_CONSUMER', resume: 2 });
-    expect(scene.store.history.characters).to.be.at.most(HISTORY.characters);
+    expect(nonReader.closed).to.include({ code: 'SLOW_CONSUMER', resume: 2 });
+    expect(fixture.store.history.characters).to.be.at.most(HISTORY.characters);
   });
 
   it('a client that stops reading causes at most one short pause', () => {
     const reader = new TimedReader(1);
-    const scene = sceneWith([reader]);
-    saturate(scene, [reader], 100);
-    expect(saturate(scene, [], 400).pausedMs).to.be.within(1, MAX_PAUSE_MS + 1);
+    const fixture = fixtureWith([reader]);
+    saturate(fixture, [reader], 100);
+    expect(saturate(fixture, [], 400).pausedMs).to.be.within(1, MAX_PAUSE_MS + 1);
   });
 
   it('a slow client causes few pauses, and ends with SLOW_CONSUMER', () => {
     const slow = new TimedReader(100);
-    const scene = sceneWith([slow]);
-    const { pausedMs } = saturate(scene, [slow], 600);
-    expect(pausedMs / scene.hands.time).to.be.below(0.1);
+    const fixture = fixtureWith([slow]);
+    const { pausedMs } = saturate(fixture, [slow], 600);
+    expect(pausedMs / fixture.hands.time).to.be.below(0.1);
     expect(slow.closed).to.include({ code: 'SLOW_CONSUMER' });
   });
 
   it('however many clients are behind, the node applies 4 MB a second', () => {
-    const readers = Array.from({ length: 20 }, (_, at) => new TimedReader(6 + at / 4));
-    const scene = sceneWith(readers);
-    const { pausedMs } = saturate(scene, readers, 200);
+    const readers = Array.from({ length: 20 }, (_, index) => new TimedReader(6 + index / 4));
+    const fixture = fixtureWith(readers);
+    const { pausedMs } = saturate(fixture, readers, 200);
     expect(pausedMs).to.be.within(1, (200 * VALUE.length) / 4_000 + MAX_PAUSE_MS);
   });
 
   for (const waiter of ['a write at the leader', 'a read at a follower']) {
     it(`pauses hold back ${waiter} only for a limited time`, () => {
       const reader = new TimedReader(2.5);
-      const scene = sceneWith([reader]);
-      if (waiter.includes('leader')) scene.core.state.role = 'leader';
-      else scene.reads.isWaiting = true;
-      const { pausedMs } = saturate(scene, [reader], 1_000, 1_000);
+      const fixture = fixtureWith([reader]);
+      if (waiter.includes('leader')) fixture.core.state.role = 'leader';
+      else fixture.reads.isWaiting = true;
+      const { pausedMs } = saturate(fixture, [reader], 1_000, 1_000);
       expect(pausedMs).to.be.within(MAX_APPLY_DELAY_MS / 2, MAX_APPLY_DELAY_MS);
     });
   }
 
   it('a follower catches up at the pace of its watcher, while no request waits', () => {
     const reader = new TimedReader(2.5);
-    const scene = sceneWith([reader]);
-    saturate(scene, [reader], 1_000, 1_000);
+    const fixture = fixtureWith([reader]);
+    saturate(fixture, [reader], 1_000, 1_000);
     expect(reader.closed).to.equal(undefined);
     expect(reader.received.length).to.be.greaterThan(950);
   });
@@ -792,13 +799,13 @@ describe('watches of a saturated node', () => {
   });
 
   it('the watches of one connection share its capacity', () => {
-    const scene = new Scene();
+    const fixture = new WatchFixture();
     const reader = new Reader(0);
-    for (let count = 0; count < 2; count += 1) scene.ask(reader, all);
-    for (let rev = 1; rev <= 10; rev += 1) scene.set('/a');
+    for (let count = 0; count < 2; count += 1) fixture.ask(reader, watchAll);
+    for (let rev = 1; rev <= 10; rev += 1) fixture.set('/a');
     for (let count = 0; count < 4; count += 1) {
       reader.read(1);
-      scene.hands.run();
+      fixture.hands.run();
     }
     expect(reader.lines.map(({ watch }) => watch)).to.have.members([1, 1, 2, 2]);
   });
@@ -806,7 +813,7 @@ describe('watches of a saturated node', () => {
 
 describe('finding the watches of a changed key', () => {
   const removed = (key: string): KeyEvent => ({ key, entry: undefined, prev: undefined });
-  const concernedBy = (groups: WatchGroups, events: readonly KeyEvent[]) => {
+  const affectedGroups = (groups: WatchGroups, events: readonly KeyEvent[]) => {
     const work = groups.matchRevision(events);
     for (let steps = 1; ; steps += 1) {
       const { done, value } = work.next();
@@ -823,24 +830,26 @@ describe('finding the watches of a changed key', () => {
         { key: text, prefix: '', prev },
       ]),
     );
-    const all = selections.map(selection => groups.getOrCreate(selection));
-    expect(new Set(all).size).to.equal(selections.length);
+    const allGroups = selections.map(selection => groups.getOrCreate(selection));
+    expect(new Set(allGroups).size).to.equal(selections.length);
     const events = keys.slice(1).map(removed);
-    const { concerned } = concernedBy(groups, events);
-    for (const [at, { key: only, prefix }] of selections.entries()) {
-      const wanted = events.filter(({ key }) => (only === undefined ? key.startsWith(prefix) : key === only));
-      const group = all[at] ?? groups.getOrCreate({ key: only, prefix, prev: false });
-      expect(concerned.get(group) ?? []).to.deep.equal(wanted);
+    const { concerned } = affectedGroups(groups, events);
+    for (const [index, { key: only, prefix }] of selections.entries()) {
+      const expected = events.filter(({ key }) =>
+        only === undefined ? key.startsWith(prefix) : key === only,
+      );
+      const group = allGroups[index] ?? groups.getOrCreate({ key: only, prefix, prev: false });
+      expect(concerned.get(group) ?? []).to.deep.equal(expected);
     }
-    for (const group of all) groups.release(group);
-    expect(concernedBy(groups, events).concerned.size).to.equal(0);
+    for (const group of allGroups) groups.release(group);
+    expect(affectedGroups(groups, events).concerned.size).to.equal(0);
   });
 
   it('the search is split into short steps, however many prefixes are watched', () => {
     const groups = new WatchGroups();
     for (let length = 0; length < 1_000; length += 1)
       groups.getOrCreate({ key: undefined, prefix: `${'a'.repeat(length)}b`, prev: false });
-    const events = Array.from({ length: 1_000 }, (_, at) => removed(`${'a'.repeat(1_000)}${at}`));
-    expect(concernedBy(groups, events).steps).to.be.above(50);
+    const events = Array.from({ length: 1_000 }, (_, index) => removed(`${'a'.repeat(1_000)}${index}`));
+    expect(affectedGroups(groups, events).steps).to.be.above(50);
   });
 });

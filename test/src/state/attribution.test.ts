@@ -16,7 +16,7 @@ const NOON = Date.UTC(2026, 11, 22, 12);
 
 describe('the time and author of a revision', () => {
   /** A store with the user ann, whose login is 2, after four revisions at level 4. */
-  function storeWithPast(): Store {
+  function storeWithHistory(): Store {
     const store = new Store();
     for (const command of [
       { op: 'set', key: '/old', value: 'x' },
@@ -43,8 +43,8 @@ describe('the time and author of a revision', () => {
   ];
 
   function attributions({ history }: Store): unknown[] {
-    return EXPECTED.map((_, at) => {
-      const { date, user } = history.attributionOf(at + 1);
+    return EXPECTED.map((_, index) => {
+      const { date, user } = history.attributionOf(index + 1);
       return [date, user];
     });
   }
@@ -56,14 +56,14 @@ describe('the time and author of a revision', () => {
   }
 
   it('the history has the time and the user of each revision, and nothing of what an earlier version wrote', () => {
-    const store = storeWithPast();
+    const store = storeWithHistory();
     expect(attributions(store)).to.deep.equal(EXPECTED);
     expect(attributions(new Store(store)), 'a copy').to.deep.equal(EXPECTED);
     expect(store.history.attributionOf(3), 'shared').to.equal(store.history.attributionOf(4));
   });
 
   it('a snapshot keeps the times and users from feature level 4 on, and omits them for older versions', () => {
-    const store = storeWithPast();
+    const store = storeWithHistory();
     const copy = read(serializeStore(store));
     expect(attributions(copy)).to.deep.equal(EXPECTED);
     apply(copy, { op: 'set', key: '/e', value: 'x', at: 5_000 });
@@ -72,47 +72,47 @@ describe('the time and author of a revision', () => {
       date: undefined,
       user: undefined,
     });
-    const young = new Store();
-    apply(young, { op: 'set', key: '/a', value: 'x' });
-    expect(JSON.stringify([...serializeStore(young)])).not.to.match(/date|user|epoch/);
+    const newStore = new Store();
+    apply(newStore, { op: 'set', key: '/a', value: 'x' });
+    expect(JSON.stringify([...serializeStore(newStore)])).not.to.match(/date|user|epoch/);
   });
 
   it('a cluster restored from a backup keeps the original history, except on an older version', () => {
-    const NEXT = 1_000_000_000_000;
-    const store = storeWithPast();
+    const REVISION_JUMP = 1_000_000_000_000;
+    const store = storeWithHistory();
     store.rebaseForNewCluster();
     const { history, rev, accessLog } = read(serializeStore(store, true));
-    expect(accessLog.records.map(note => note.rev)).to.deep.equal([NEXT + 2]);
-    expect([history.compacted, history.lastRev, history.inherited]).to.deep.equal([NEXT, rev, rev]);
-    expect(history.attributionOf(NEXT + 3)).to.deep.equal({ date: NOON + 2_000, user: 'ann' });
+    expect(accessLog.records.map(note => note.rev)).to.deep.equal([REVISION_JUMP + 2]);
+    expect([history.compacted, history.lastRev, history.inherited]).to.deep.equal([REVISION_JUMP, rev, rev]);
+    expect(history.attributionOf(REVISION_JUMP + 3)).to.deep.equal({ date: NOON + 2_000, user: 'ann' });
     expect(read(serializeStore(store, false)).history.compacted).to.equal(rev);
   });
 
   it('however many permissions were changed, each record of a snapshot fits in one peer message line', () => {
-    const store = storeWithPast();
-    const prefixes = Array.from({ length: 128 }, (_, at) => `/\u0001${at}/`.padEnd(1_000, '\u0001'));
+    const store = storeWithHistory();
+    const prefixes = Array.from({ length: 128 }, (_, index) => `/\u0001${index}/`.padEnd(1_000, '\u0001'));
     for (let change = 0; change < 300; change += 1)
       apply(store, { op: 'set-role', role: `r${change % 2}`, read: prefixes, write: prefixes });
     const logins = Array.from(
       { length: 2_000 },
-      (_, at) => [`user-${at}`.padEnd(64, 'x'), 1, '::1'] as const,
+      (_, index) => [`user-${index}`.padEnd(64, 'x'), 1, '::1'] as const,
     );
     apply(store, { op: 'refused', logins, at: 3_000 });
     expect(store.accessLog.rights.at(-1)).to.include({ op: 'set-role', name: 'r1', rev: store.rev });
     expect(store.accessLog.logins).to.have.length(1_000);
     // A record of the history, and not of a role itself, whose request was as long.
-    const [record] = [...serializeStore(store)].filter(each => Object.hasOwn(each as object, 'history'));
+    const [record] = [...serializeStore(store)].filter(record => Object.hasOwn(record as object, 'history'));
     expect(Buffer.byteLength(JSON.stringify(record))).to.be.within(100_000, LIMITS.line);
   });
 
   it('the time and the user of a write have no effect on the hash of the state, or on a repeated write', () => {
-    const [one, other] = [new Store(), new Store()];
+    const [first, other] = [new Store(), new Store()];
     const set = { op: 'set', key: '/a', value: 'x', session: 1, seq: 1, at: 2_000 } as const;
-    for (const store of [one, other]) apply(store, { op: 'session', at: 1_000 });
-    apply(one, { ...set, epoch: NOON, who: 'app' });
+    for (const store of [first, other]) apply(store, { op: 'session', at: 1_000 });
+    apply(first, { ...set, epoch: NOON, who: 'app' });
     apply(other, set);
-    expect(one.hash).to.equal(other.hash);
-    expect(apply(one, { ...set, epoch: NOON + 5_000, who: 'another' })).to.deep.equal(apply(other, set));
+    expect(first.hash).to.equal(other.hash);
+    expect(apply(first, { ...set, epoch: NOON + 5_000, who: 'another' })).to.deep.equal(apply(other, set));
   });
 });
 
@@ -144,7 +144,7 @@ describe('the user of a write, from the client to the history', function () {
     return readFileSync(certificates.path(file), 'utf8');
   }
 
-  async function ask(id: string, name: string | undefined, ...requests: object[]): Promise<void> {
+  async function requestAs(id: string, name: string | undefined, ...requests: object[]): Promise<void> {
     const address = cluster.address(id);
     const client = await (name === undefined
       ? LineClient.connect(address)
@@ -159,12 +159,12 @@ describe('the user of a write, from the client to the history', function () {
     await cluster.request(leader, { op: 'set-user', user: 'ann', hash: cheapHash('ann'), all: true });
     const login = { op: 'auth', user: 'ann', password: 'ann' };
     const set = { op: 'set', key: '/a', value: 'x' };
-    await ask(leader, 'admin', set);
-    await ask(follower, 'admin', set);
-    await ask(follower, 'admin', login, set);
-    await ask(follower, undefined, login, set, { op: 'whoami' });
-    await ask(leader, undefined, set);
-    await ask(follower, 'n4', { op: 'remove', key: '/a' });
+    await requestAs(leader, 'admin', set);
+    await requestAs(follower, 'admin', set);
+    await requestAs(follower, 'admin', login, set);
+    await requestAs(follower, undefined, login, set, { op: 'whoami' });
+    await requestAs(leader, undefined, set);
+    await requestAs(follower, 'n4', { op: 'remove', key: '/a' });
     const client = connect(`raftlines://${cluster.address(follower)}`, {
       tls: { ca: textOf('ca.crt'), cert: textOf('app.crt'), key: textOf('app.key') },
     });
@@ -199,7 +199,7 @@ describe('the user of a write, from the client to the history', function () {
   });
 
   it('raftline history shows the time in local time and the user, in a pipe only with --who', async () => {
-    await ask(leader, 'app', { op: 'set', key: '/told', value: 'x' }, { op: 'remove', key: '/told' });
+    await requestAs(leader, 'app', { op: 'set', key: '/told', value: 'x' }, { op: 'remove', key: '/told' });
     const tls = ['--tls-ca', 'ca.crt', '--tls-cert', 'app.crt', '--tls-key', 'app.key'];
     const flags = tls.map(word => (word.startsWith('--') ? word : certificates.path(word)));
     const args = ['history', '/told', '--address', `raftlines://${cluster.address(leader)}`, ...flags];
@@ -216,7 +216,7 @@ describe('the user of a write, from the client to the history', function () {
       '',
       'app',
     ]);
-    const shown = Date.parse(`${set[3]?.replace(' ', 'T')}+14:00`);
-    expect(shown).to.be.within(startedAt - 2_000, Date.now() + 1_000);
+    const printedTime = Date.parse(`${set[3]?.replace(' ', 'T')}+14:00`);
+    expect(printedTime).to.be.within(startedAt - 2_000, Date.now() + 1_000);
   });
 });

@@ -34,7 +34,7 @@ describe('the audit log of permission changes', () => {
   }
 
   it('the log keeps the latest 1,000 records, or fewer if they are long', () => {
-    const keptOf = (about: string | undefined) => {
+    const retentionOf = (about: string | undefined) => {
       const notes = Array.from(
         { length: 1_200 },
         (_, rev) => ({ ...UNATTRIBUTED, rev, op: 'access', name: 'n', about }) as const,
@@ -42,7 +42,7 @@ describe('the audit log of permission changes', () => {
       return changed(new AccessLog(notes), { op: 'remove-user', user: 'u' }).rights.length;
     };
     // The newest record takes 256 of 480,000 bytes, and each other one 256 and 6 for each character.
-    expect([keptOf(undefined), keptOf('x'.repeat(124))]).to.deep.equal([1_000, 480]);
+    expect([retentionOf(undefined), retentionOf('x'.repeat(124))]).to.deep.equal([1_000, 480]);
   });
 
   it('rejected logins of one user are merged for less than a minute', () => {

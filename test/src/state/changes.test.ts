@@ -13,7 +13,7 @@ type Item = Readonly<Record<string, any>>;
 type Query = Readonly<Record<string, unknown>>;
 
 /** A store with a known wall-clock time. Each write is made a second after the previous one. */
-class Dated {
+class TimedStore {
   readonly store: Store;
   #seconds = 0;
 
@@ -51,9 +51,9 @@ const revs = (items: readonly Item[]) => items.map(({ rev }) => rev);
 
 describe('the list of changes', () => {
   it('the list has each change of the keys, removals too, with its time and its previous value', () => {
-    const dated = new Dated();
-    dated.do(set('/a/1', 'old'), set('/b'), set('/a/1', 'new'), { op: 'remove', prefix: '/' });
-    expect(dated.list({ prefix: '/a/' })).to.deep.equal([
+    const timed = new TimedStore();
+    timed.do(set('/a/1', 'old'), set('/b'), set('/a/1', 'new'), { op: 'remove', prefix: '/' });
+    expect(timed.list({ prefix: '/a/' })).to.deep.equal([
       {
         ...{ rev: 1, time: '2026-12-22T12:00:01.000Z', type: 'set', key: '/a/1', value: 'old' },
         ...{ create: 1, mod: 1, version: 1, prev: null },
@@ -67,18 +67,18 @@ describe('the list of changes', () => {
         prev: { value: 'new', create: 1, mod: 3, version: 2 },
       },
     ]);
-    expect(revs(dated.list({ key: '/b' }))).to.deep.equal([2, 4]);
+    expect(revs(timed.list({ key: '/b' }))).to.deep.equal([2, 4]);
   });
 
   it('the list starts at a time or at a revision, and reports what was compacted', () => {
-    const dated = new Dated({ revisions: 64, characters: 1_000_000 });
-    for (let count = 0; count < 100; count += 1) dated.do(set('/a'));
+    const timed = new TimedStore({ revisions: 64, characters: 1_000_000 });
+    for (let count = 0; count < 100; count += 1) timed.do(set('/a'));
     const since = (second: number) => new Date(NOON + second * SECOND).toISOString();
-    expect(revs(dated.list({ since: since(98) }))).to.deep.equal([98, 99, 100]);
-    expect(dated.page({ since: since(98) }).before).to.deep.equal({ rev: 97, time: since(97) });
-    expect(dated.list({ since: since(1_000) })).to.deep.equal([]);
-    expect(revs(dated.list({ from: 99 }))).to.deep.equal([99, 100]);
-    const { oldest, before } = dated.page({ since: since(1) });
+    expect(revs(timed.list({ since: since(98) }))).to.deep.equal([98, 99, 100]);
+    expect(timed.page({ since: since(98) }).before).to.deep.equal({ rev: 97, time: since(97) });
+    expect(timed.list({ since: since(1_000) })).to.deep.equal([]);
+    expect(revs(timed.list({ from: 99 }))).to.deep.equal([99, 100]);
+    const { oldest, before } = timed.page({ since: since(1) });
     expect([oldest, before]).to.deep.equal([
       { rev: 36, time: since(36) },
       { rev: 36, time: since(36) },
@@ -86,8 +86,8 @@ describe('the list of changes', () => {
   });
 
   it('pages together have every change once, however small they are', () => {
-    const dated = new Dated();
-    dated.do(
+    const timed = new TimedStore();
+    timed.do(
       // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
       { op: 'txn', then: ['/a', '/b', '/c', '/d'].map(key => set(key)) },
       { op: 'set-user', user: 'ann', hash: cheapHash('ann') },
@@ -100,52 +100,53 @@ describe('the list of changes', () => {
         ],
       },
     );
-    const whole = dated.list();
-    expect(whole.map(({ type, key, name }) => `${type} ${key ?? name}`)).to.deep.equal([
+    const allChanges = timed.list();
+    expect(allChanges.map(({ type, key, name }) => `${type} ${key ?? name}`)).to.deep.equal([
       ...['set /a', 'set /b', 'set /c', 'set /d', 'access ann'],
       ...['remove /a', 'remove /b', 'remove /c', 'remove /d', 'access ann', 'access undefined'],
     ]);
-    for (const limit of [1, 2, 3, 5]) expect(dated.list({ limit }), `${limit} a page`).to.deep.equal(whole);
-    const large = new Dated();
+    for (const limit of [1, 2, 3, 5])
+      expect(timed.list({ limit }), `${limit} a page`).to.deep.equal(allChanges);
+    const large = new TimedStore();
     for (let count = 0; count < 5; count += 1) large.do(set('/a', `${count}`.padEnd(400_000)));
     expect(large.page().changes.length).to.be.within(1, 2);
     expect(revs(large.list())).to.deep.equal([1, 2, 3, 4, 5]);
   });
 
   it('users see changes of the keys that they may read, and only those with all permissions see changes of permissions', () => {
-    const dated = new Dated();
-    dated.do(
+    const timed = new TimedStore();
+    timed.do(
       { op: 'set-role', role: 'web', read: ['/app/'] },
       { op: 'set-user', user: 'root', hash: cheapHash('root'), all: true },
       { op: 'set-user', user: 'app', hash: cheapHash('app'), roles: ['web'] },
       { op: 'access', on: true },
     );
-    const [root, app] = ['root', 'app'].map(user => dated.store.access.user(user)?.login);
-    dated.do({ ...set('/app/a'), by: root });
-    expect(dated.page({ prefix: '/' }, app).error.code).to.equal('DENIED');
-    expect(dated.page({ prefix: '/app/' }).error.code).to.equal('UNAUTHENTICATED');
-    expect(dated.list({ prefix: '/app/' }, app).map(({ type, user }) => [type, user])).to.deep.equal([
+    const [root, app] = ['root', 'app'].map(user => timed.store.access.user(user)?.login);
+    timed.do({ ...set('/app/a'), by: root });
+    expect(timed.page({ prefix: '/' }, app).error.code).to.equal('DENIED');
+    expect(timed.page({ prefix: '/app/' }).error.code).to.equal('UNAUTHENTICATED');
+    expect(timed.list({ prefix: '/app/' }, app).map(({ type, user }) => [type, user])).to.deep.equal([
       ['set', 'root'],
     ]);
-    const seen = dated.list({ prefix: '/app/' }, root);
-    expect(seen.slice(0, -1).map(({ op, name, about }) => [op, name, about])).to.deep.equal([
+    const visible = timed.list({ prefix: '/app/' }, root);
+    expect(visible.slice(0, -1).map(({ op, name, about }) => [op, name, about])).to.deep.equal([
       ['set-role', 'web', 'read /app/'],
       ['set-user', 'root', 'a new password, all'],
       ['set-user', 'app', 'a new password, roles web'],
       ['access', undefined, 'on'],
     ]);
-    expect(JSON.stringify(seen)).not.to.include('scrypt');
+    expect(JSON.stringify(visible)).not.to.include('scrypt');
   });
 
   it('rejected logins of one user within a minute are merged into one record, and many users cannot evict permission changes', () => {
-    const dated = new Dated();
-    dated.do({ op: 'set-role', role: 'web' });
+    const timed = new TimedStore();
+    timed.do({ op: 'set-role', role: 'web' });
     const rejectedLogins = (user: string, count: number) => ({
       op: 'refused',
       logins: [[user, count, '10.0.0.7']],
     });
-    dated.do(rejectedLogins('ann', 2), rejectedLogins('bob', 1), rejectedLogins('ann', 3));
-    expect(dated.list().slice(1)).to.deep.equal([
+    timed.do(rejectedLogins('ann', 2), rejectedLogins('bob', 1), rejectedLogins('ann', 3));
+    expect(timed.list().slice(1)).to.deep.equal([
       {
         rev: 1,
         time: '2026-12-22T12:00:02.000Z',
@@ -165,8 +166,8 @@ describe('the list of changes', () => {
         count: 1,
       },
     ]);
-    for (let count = 0; count < 3_000; count += 1) dated.do(rejectedLogins(`user-${count}`, 1));
-    const items = dated.list();
+    for (let count = 0; count < 3_000; count += 1) timed.do(rejectedLogins(`user-${count}`, 1));
+    const items = timed.list();
     expect(items).to.have.length(1_001);
     expect(items[0]).to.include({ op: 'set-role' });
   });

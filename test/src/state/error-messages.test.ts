@@ -6,7 +6,7 @@ import { Store } from '../../../src/state/store.ts';
 import { read, set, storeAfter, write } from './stores.ts';
 
 /** The user ann, whose login is 3, may do nothing. */
-const ANN = 3;
+const ANN_ID = 3;
 const secured = () =>
   storeAfter(
     { op: 'set-user', user: 'root', hash: 'h', all: true },
@@ -27,7 +27,7 @@ describe('the error messages of the store', () => {
   ];
   for (const [request, action, flag] of denials) {
     it(`a user who may not ${action} is told that ${flag} allows it`, () => {
-      expect(read(secured(), request, ANN).error.message).to.equal(
+      expect(read(secured(), request, ANN_ID).error.message).to.equal(
         `ann may not ${action}; a role can allow it (raftline role set … ${flag})`,
       );
     });
@@ -40,7 +40,7 @@ describe('the error messages of the store', () => {
   });
 
   it('a quota error names the user, the role and the limit', () => {
-    expect(limitReached(secured().access, ANN, 'watches', { retry: true })).to.include({
+    expect(limitReached(secured().access, ANN_ID, 'watches', { retry: true })).to.include({
       user: 'ann',
       role: 'r',
       limit: 2,

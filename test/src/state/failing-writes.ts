@@ -1,13 +1,18 @@
 import type { Command } from '../../../src/state/command-levels.ts';
 
-const set = (key: string, value: string, more: object = {}) => ({ op: 'set', key, value, ...more });
+const set = (key: string, value: string, extraFields: object = {}) => ({
+  op: 'set',
+  key,
+  value,
+  ...extraFields,
+});
 const txn = (then: readonly object[]) => ({ op: 'txn', then });
 const times = <Item>(count: number, item: (index: number) => Item) =>
   Array.from({ length: count }, (_, index) => item(index));
 
 const LONG_KEY = `/${'k'.repeat(58)}😀 and more`;
 const LARGE = 'x'.repeat(600_000);
-const ALL_SMALL = { op: 'range', key: '/small/', to: '/small0' };
+const SMALL_KEYS_RANGE = { op: 'range', key: '/small/', to: '/small0' };
 
 /**
  * A log at a feature level from 6 on, in which a session retains every error that the state machine had at level 6.
@@ -41,8 +46,8 @@ export function failingWrites(level: number): Command[] {
     { op: 'remove', prefix: '/large/', prev: true },
     txn([set('/b', ''), txn([{ op: 'range', key: '/large/', to: '/large0' }])]),
     txn([set('/b', ''), txn(times(2, () => ({ op: 'get', key: '/large/1' })))]),
-    txn(times(17, () => ALL_SMALL)),
-    txn([{ ...ALL_SMALL, by: 'mod' }]),
+    txn(times(17, () => SMALL_KEYS_RANGE)),
+    txn([{ ...SMALL_KEYS_RANGE, by: 'mod' }]),
     { op: 'grant', ttl: 60, lease: 7 },
     { op: 'renew', lease: '9007199254740993' },
     { op: 'compact', rev: 1_000 },
@@ -53,14 +58,14 @@ export function failingWrites(level: number): Command[] {
     // The last of these results evicts the first.
     ...times(14, () => txn([{ op: 'get', key: '/large/1' }])),
   ];
-  const by = 3;
+  const delta = 3;
   const users = [
     { op: 'set-user', user: 'root', hash: 'hash', all: true },
     { op: 'set-user', user: 'app', roles: ['app'] },
     { op: 'access', on: true },
-    { op: 'session', by },
-    { op: 'grant', ttl: 60, by },
-    set('/app', '', { by }),
+    { op: 'session', by: delta },
+    { op: 'grant', ttl: 60, by: delta },
+    set('/app', '', { by: delta }),
   ];
   const overQuota = [
     set('/more', ''),
@@ -72,6 +77,6 @@ export function failingWrites(level: number): Command[] {
     ...setup,
     ...failing.map((command, index) => ({ ...command, session: 1, seq: index + 1 })),
     ...users,
-    ...overQuota.map((command, index) => ({ ...command, by, session: 2, seq: index + 1 })),
+    ...overQuota.map((command, index) => ({ ...command, by: delta, session: 2, seq: index + 1 })),
   ] as Command[];
 }

@@ -108,13 +108,16 @@ describe('the history of revisions', () => {
         { history: new History({ revisions: 70, characters: 10_000 }), keys: [] as string[] },
       ];
       for (let step = 0; step < 3_000; step += 1) {
-        const one = random.pick(histories);
+        const history = random.pick(histories);
         if (random.chance(0.01)) {
-          histories.push({ history: new History(one.history.bounds, one.history), keys: [...one.keys] });
+          histories.push({
+            history: new History(history.history.bounds, history.history),
+            keys: [...history.keys],
+          });
         }
         const key = `/${step}`;
-        one.history.add([event(key)]);
-        one.keys.push(key);
+        history.history.add([event(key)]);
+        history.keys.push(key);
       }
       for (const { history, keys } of histories) {
         expect(history.lastRev).to.equal(keys.length);

@@ -105,8 +105,10 @@ describe('the records of a snapshot', () => {
   });
 
   it('a date is written only for a revision whose date differs from the one before', () => {
-    const dated = (key: string, at: number) => set(key, 'x', { at, epoch: 5_000 });
-    const records = [...serializeStore(storeAfter(dated('/a', 100), dated('/b', 150), dated('/c', 200)))];
+    const timedSet = (key: string, at: number) => set(key, 'x', { at, epoch: 5_000 });
+    const records = [
+      ...serializeStore(storeAfter(timedSet('/a', 100), timedSet('/b', 150), timedSet('/c', 200))),
+    ];
     expect(JSON.parse(JSON.stringify(records.slice(4)))).to.deep.equal([
       { history: 0, epoch: 5_000, access: { rights: [], logins: [] } },
       { revision: 1, date: 5_100 },
@@ -120,7 +122,8 @@ describe('the records of a snapshot', () => {
 
   it('the revisions of a loaded history keep their age', () => {
     const store = storeAfter();
-    for (let at = 1; at <= 96; at += 1) write(store, set('/a', 'x', { at: at * 1_000, epoch: 500_000 }));
+    for (let index = 1; index <= 96; index += 1)
+      write(store, set('/a', 'x', { at: index * 1_000, epoch: 500_000 }));
     const { history } = reload(store);
     history.setBounds({ revisions: 1, characters: 1_000_000, time: 40_000 });
     expect(history.compacted).to.equal(32);

@@ -7,7 +7,7 @@ import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
 
 /** A key that is created and removed in one revision. */
-const MOMENT = {
+const MIXED_TXN = {
   op: 'txn',
   // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
   then: [
@@ -60,7 +60,7 @@ describe('the image of a store, as in snapshots and backups', () => {
           for (let change = random.below(120); change > 0; change -= 1) {
             const key = `/${random.below(3)}/${random.below(10)}`;
             if (random.chance(0.05)) apply(store, { op: 'remove', prefix: key.slice(0, 3) });
-            else if (random.chance(0.03)) apply(store, MOMENT);
+            else if (random.chance(0.03)) apply(store, MIXED_TXN);
             else if (random.chance(0.1)) apply(store, { op: 'remove', key });
             else apply(store, { op: 'set', key, value: String(change).padEnd(random.below(600)) });
           }
@@ -126,7 +126,7 @@ describe('the image of a store, as in snapshots and backups', () => {
       { op: 'set', key: '/a', value: 'x' },
       { op: 'set', key: '/a', value: 'y' },
       { op: 'remove', prefix: '/' },
-      MOMENT,
+      MIXED_TXN,
       { op: 'set', key: '/leased', value: 'z', lease: 1 },
       { op: 'session', at: 4_000 },
       { op: 'time', at: 5_000 },
@@ -140,7 +140,7 @@ describe('the image of a store, as in snapshots and backups', () => {
     expect([...copy.leases.entries(0)]).to.deep.equal([...store.leases.entries(0)]);
     expect(copy.leases.keysOf(1, 10)).to.deep.equal(['/leased']);
     expect([...serializeStore(copy)]).to.deep.equal([...serializeStore(store)]);
-    const again = {
+    const retry = {
       op: 'set',
       key: '/leased',
       value: 'x',
@@ -150,14 +150,14 @@ describe('the image of a store, as in snapshots and backups', () => {
       prev: true,
       at: 6_000,
     } as const;
-    for (const one of [store, copy]) {
-      expect(apply(one, again)).to.deep.equal({ ok: true, rev: 1, mod: 1, prev: null });
+    for (const target of [store, copy]) {
+      expect(apply(target, retry)).to.deep.equal({ ok: true, rev: 1, mod: 1, prev: null });
     }
     for (let rev = 1; rev <= 6; rev += 1) {
       const events = store.history.at(rev)?.map(({ key, entry, prev }) => ({ key, entry, prev }));
       expect(copy.history.at(rev)).to.deep.equal(events).and.not.to.deep.equal([]);
     }
-    for (const one of [store, copy]) apply(one, { op: 'time', at: 60_000 });
+    for (const target of [store, copy]) apply(target, { op: 'time', at: 60_000 });
     expect([copy.hash, copy.size, copy.sessions.size]).to.deep.equal([store.hash, 0, 2]);
   });
 
@@ -165,10 +165,10 @@ describe('the image of a store, as in snapshots and backups', () => {
     const store = new Store();
     for (const value of ['x', 'y', 'z']) apply(store, { op: 'set', key: '/a', value: value.repeat(1_000) });
     const copy = read(lines(store));
-    const past = [1, 2, 3].map(rev => copy.history.at(rev)?.[0]);
-    expect(past[2]?.entry).to.equal(copy.get('/a'));
-    expect(past[2]?.prev).to.equal(past[1]?.entry);
-    expect(past[1]?.prev).to.equal(past[0]?.entry);
+    const pastRevisions = [1, 2, 3].map(rev => copy.history.at(rev)?.[0]);
+    expect(pastRevisions[2]?.entry).to.equal(copy.get('/a'));
+    expect(pastRevisions[2]?.prev).to.equal(pastRevisions[1]?.entry);
+    expect(pastRevisions[1]?.prev).to.equal(pastRevisions[0]?.entry);
   });
 
   it('a restored history respects the limits of its node', () => {
@@ -179,9 +179,9 @@ describe('the image of a store, as in snapshots and backups', () => {
     expect(copy.history.at(151)?.[0])
       .to.deep.include({ key: '/a' })
       .and.nested.include({ 'entry.value': '150' });
-    const held = new Store(undefined, { revisions: 10, characters: 1_000_000 });
-    held.replaceWith(copy);
-    expect([held.history.compacted, held.history.lastRev]).to.deep.equal([240, 250]);
+    const heldStore = new Store(undefined, { revisions: 10, characters: 1_000_000 });
+    heldStore.replaceWith(copy);
+    expect([heldStore.history.compacted, heldStore.history.lastRev]).to.deep.equal([240, 250]);
   });
 
   it('an image with a missing, changed, repeated or invalid key is rejected', () => {
@@ -199,21 +199,21 @@ describe('the image of a store, as in snapshots and backups', () => {
   });
 
   it('a store keeps its object identity when its state is replaced', () => {
-    const held = new Store();
-    held.put('/old', 'x');
-    held.commit();
+    const heldStore = new Store();
+    heldStore.put('/old', 'x');
+    heldStore.commit();
     const other = new Store();
     other.put('/\u{1f600}', 'x');
     other.commit();
     other.put('/\uff5e', 'x');
     other.commit();
-    held.replaceWith(other);
-    expect([held.rev, held.hash]).to.deep.equal([other.rev, other.hash]);
-    expect([...held.entries('')].map(([key]) => key)).to.deep.equal(['/\uff5e', '/\u{1f600}']);
+    heldStore.replaceWith(other);
+    expect([heldStore.rev, heldStore.hash]).to.deep.equal([other.rev, other.hash]);
+    expect([...heldStore.entries('')].map(([key]) => key)).to.deep.equal(['/\uff5e', '/\u{1f600}']);
   });
 
   it('a store rebased for a new cluster reuses no id, and its leases restart their TTL', () => {
-    const NEXT = 1_000_000_000_000;
+    const REVISION_JUMP = 1_000_000_000_000;
     const store = new Store();
     const results = (commands: readonly Command[]) => commands.map(command => apply(store, command));
     results([
@@ -225,16 +225,16 @@ describe('the image of a store, as in snapshots and backups', () => {
     store.rebaseForNewCluster();
     const copy = read(lines(store));
     expect(copy.hash).to.equal(store.hash);
-    expect([store.rev, store.history.inherited]).to.deep.equal([NEXT + 1, NEXT + 1]);
+    expect([store.rev, store.history.inherited]).to.deep.equal([REVISION_JUMP + 1, REVISION_JUMP + 1]);
     const [changed, granted, opened, late] = results([
       { op: 'set', key: '/new', value: 'x' },
       { op: 'grant', ttl: 10, at: 9_000 },
       { op: 'session', at: 9_000 },
       { op: 'set', key: '/late', value: 'x', session: 1, seq: 1, at: 9_000 },
     ]);
-    expect(changed).to.include({ mod: NEXT + 2 });
-    expect(granted).to.include({ lease: NEXT + 2 });
-    expect(opened).to.include({ session: NEXT + 2 });
+    expect(changed).to.include({ mod: REVISION_JUMP + 2 });
+    expect(granted).to.include({ lease: REVISION_JUMP + 2 });
+    expect(opened).to.include({ session: REVISION_JUMP + 2 });
     expect(late).to.have.nested.property('error.code', 'SESSION_EXPIRED');
     apply(store, { op: 'time', at: 18_000 });
     expect(store.get('/held'), 'whoever holds it may still believe so').to.include({ lease: 1 });
@@ -249,7 +249,10 @@ function lines(store: Store): unknown[] {
 
 function revisionsOf({ history }: Store): unknown[] {
   const { compacted, lastRev: last } = history;
-  return [compacted, ...Array.from({ length: last - compacted }, (_, at) => history.at(compacted + 1 + at))];
+  return [
+    compacted,
+    ...Array.from({ length: last - compacted }, (_, index) => history.at(compacted + 1 + index)),
+  ];
 }
 
 function read(records: readonly unknown[], maxHistoryCharacters?: number): Store {

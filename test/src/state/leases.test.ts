@@ -13,7 +13,7 @@ import { withSeed } from '../../../tools/shared/random.ts';
 const SECOND = 1_000;
 
 /** A store with lease 1 of ten seconds, granted at 0. */
-function given(): Store {
+function populatedStore(): Store {
   const store = new Store();
   expect(apply(store, { op: 'grant', ttl: 10, at: 0 })).to.deep.equal({
     ok: true,
@@ -48,7 +48,7 @@ function restored(store: Store): Store {
 
 describe('leases', () => {
   it('a key shows its lease, and loses the lease when it is set without one', () => {
-    const store = given();
+    const store = populatedStore();
     apply(store, set('/a', 1));
     apply(store, set('/b', 1));
     expect(readStore(store, { op: 'get', key: '/a' })).to.include({ lease: 1 });
@@ -63,7 +63,7 @@ describe('leases', () => {
   });
 
   it('a write with an unknown lease is rejected', () => {
-    const store = given();
+    const store = populatedStore();
     const outcome = apply(store, set('/a', 2));
     expect(codeOf(outcome)).to.equal('LEASE_NOT_FOUND');
     if (!outcome.ok) expect(outcome.error).to.include({ lease: 2, definite: true });
@@ -74,7 +74,7 @@ describe('leases', () => {
   });
 
   it('generated lease ids skip those that clients have chosen', () => {
-    const store = given();
+    const store = populatedStore();
     for (const lease of [2, 3, '9223372036854775807']) apply(store, { op: 'grant', ttl: 10, lease, at: 0 });
     const count = { op: 'add', key: '/a', by: 1, ttl: 5 } as const;
     const failing = txn([count, { op: 'get', key: '/a' }, { ...count, key: '/b', if: [{ mod: 7 }] }]);
@@ -84,7 +84,7 @@ describe('leases', () => {
   });
 
   it('a 63-bit lease id is restored exactly, and makes a backup unreadable for older versions', () => {
-    const store = given();
+    const store = populatedStore();
     apply(store, { op: 'upgrade', level: 5, version: '0.3.0' });
     const lease = '9223372036854775807';
     apply(store, { op: 'grant', ttl: 10, lease, at: 0 });
@@ -100,7 +100,7 @@ describe('leases', () => {
   });
 
   it('revoking a lease removes its keys in one revision', () => {
-    const store = given();
+    const store = populatedStore();
     for (const key of ['/b', '/a', '/c']) apply(store, set(key, 1));
     apply(store, set('/kept'));
     expect(apply(store, { op: 'revoke', lease: 1 })).to.deep.equal({
@@ -114,12 +114,12 @@ describe('leases', () => {
   });
 
   it('revoking a lease without keys keeps the revision', () => {
-    const store = given();
+    const store = populatedStore();
     expect(apply(store, { op: 'revoke', lease: 1 })).to.include({ rev: 0, removed: 0 });
   });
 
   it('a lease expires only when an entry in the log says that its TTL has elapsed', () => {
-    const store = given();
+    const store = populatedStore();
     apply(store, set('/a', 1));
     apply(store, { op: 'time', at: 10 * SECOND + EXPIRY_SLACK_MS - 1 });
     expect(keysOf(store)).to.deep.equal(['/a']);
@@ -130,7 +130,7 @@ describe('leases', () => {
   });
 
   it('renewing a lease restarts its TTL', () => {
-    const store = given();
+    const store = populatedStore();
     apply(store, set('/a', 1));
     expect(apply(store, { op: 'renew', lease: 1, at: 8 * SECOND })).to.deep.equal({
       ...{ ok: true, rev: 1, lease: 1, ttl: 10 },
@@ -142,13 +142,13 @@ describe('leases', () => {
   });
 
   it('a lease past its TTL can be renewed until a log entry expires it', () => {
-    const store = given();
+    const store = populatedStore();
     apply(store, { op: 'session', at: 30 * SECOND });
     expect(codeOf(apply(store, { op: 'renew', lease: 1, at: 30 * SECOND }))).to.equal('ok');
   });
 
   it('cluster time never goes back, so that an old time does not shorten a lease', () => {
-    const store = given();
+    const store = populatedStore();
     apply(store, { op: 'time', at: 5 * SECOND });
     apply(store, { op: 'time', at: 3 * SECOND });
     apply(store, { op: 'grant', ttl: 10, at: 2 * SECOND });
@@ -156,7 +156,7 @@ describe('leases', () => {
   });
 
   it('leases that expire together are removed in one revision each, in the order of their deadlines', () => {
-    const store = given();
+    const store = populatedStore();
     apply(store, { op: 'grant', ttl: 5, at: 0 });
     apply(store, set('/ten', 1));
     apply(store, set('/five', 2));
@@ -167,7 +167,7 @@ describe('leases', () => {
   });
 
   it('a time entry with a limit expires one batch of leases, each with all its keys, and the next entry continues', () => {
-    const store = given();
+    const store = populatedStore();
     for (let lease = 2; lease <= 10; lease += 1) apply(store, { op: 'grant', ttl: 10, at: lease });
     for (let key = 0; key < 5; key += 1) apply(store, set(`/first/${key}`, 1));
     apply(store, set('/second', 2));
@@ -188,7 +188,7 @@ describe('leases', () => {
   });
 
   it('`leases` lists the remaining seconds of each lease, page by page', () => {
-    const store = given();
+    const store = populatedStore();
     for (let ttl = 1; ttl <= 4; ttl += 1) apply(store, { op: 'grant', ttl, at: 500 });
     apply(store, set('/a', 1));
     expect(readStore(store, { op: 'leases', limit: 2 })).to.deep.equal({
@@ -209,17 +209,17 @@ describe('leases', () => {
   it('a node restored from a snapshot has the same leases, after any history', () =>
     withSeed(random => {
       for (let game = 0; game < 40; game += 1) {
-        let [one, other] = [new Store(), new Store()];
-        let at = 0;
+        let [first, other] = [new Store(), new Store()];
+        let index = 0;
         for (let step = 0; step < 150; step += 1) {
-          at += random.below(2 * SECOND);
+          index += random.below(2 * SECOND);
           const lease = 1 + random.below(6);
           const key = random.pick(['/a', '/b', '/\uff5e', '/\u{1f600}', '/c']);
           const command = random.pick<Command>([
-            { op: 'grant', ttl: 1 + random.below(10), at },
-            { op: 'renew', lease, at },
+            { op: 'grant', ttl: 1 + random.below(10), at: index },
+            { op: 'renew', lease, at: index },
             { op: 'revoke', lease },
-            { op: 'time', at },
+            { op: 'time', at: index },
             { op: 'set', key, value: '', lease },
             { op: 'set', key, value: '', lease },
             { op: 'set', key, value: '' },
@@ -229,15 +229,16 @@ describe('leases', () => {
               { op: 'set', key: '/a', value: '', lease: 3 },
             ]),
           ]);
-          expect(apply(one, command)).to.deep.equal(apply(other, structuredClone(command)));
-          expect(one.hash).to.equal(other.hash);
+          expect(apply(first, command)).to.deep.equal(apply(other, structuredClone(command)));
+          expect(first.hash).to.equal(other.hash);
           if (random.chance(0.1)) other = restored(other);
-          if (random.chance(0.05)) one = new Store(one);
+          if (random.chance(0.05)) first = new Store(first);
         }
-        expect([...one.entries('')]).to.deep.equal([...other.entries('')]);
-        const attached = [...one.entries('')].filter(([, entry]) => entry.lease !== undefined);
-        for (const [key, { lease = 0 }] of attached) expect(one.leases.keysOf(lease, 1_000)).to.include(key);
-        const counts = [...one.leases.entries(0)].reduce((sum, { keys }) => sum + keys, 0);
+        expect([...first.entries('')]).to.deep.equal([...other.entries('')]);
+        const attached = [...first.entries('')].filter(([, entry]) => entry.lease !== undefined);
+        for (const [key, { lease = 0 }] of attached)
+          expect(first.leases.keysOf(lease, 1_000)).to.include(key);
+        const counts = [...first.leases.entries(0)].reduce((sum, { keys }) => sum + keys, 0);
         expect(counts).to.equal(attached.length);
       }
     }));

@@ -13,7 +13,7 @@ function levelOfText(text: string): number {
 
 describe('feature levels: which version supports which command', () => {
   it('this version knows the feature level of every command that a log may have', () => {
-    const known = [
+    const knownCommands = [
       'null',
       '{"op":"set","key":"/a","value":"x","if":[{"key":"/b","absent":true},{"mod":1}],"lease":1,"session":1,"seq":1,"at":1}',
       '{"op":"txn","if":[{"key":"/a","mod":1}],"then":[{"op":"remove","prefix":"/a","if":[{"key":"/a","exists":true}]}]}',
@@ -21,7 +21,7 @@ describe('feature levels: which version supports which command', () => {
       '{"op":"time","at":1}',
       '{"op":"configure","nodes":{"n1":"127.0.0.1:7001"},"voters":["n1"],"old":["n1"],"origin":"x"}',
     ];
-    for (const text of known) expect(levelOfText(text), text).to.be.within(1, MAX_FEATURE_LEVEL);
+    for (const text of knownCommands) expect(levelOfText(text), text).to.be.within(1, MAX_FEATURE_LEVEL);
   });
 
   it('an unknown command, field or condition has a feature level beyond this version', () => {
@@ -69,15 +69,15 @@ describe('feature levels: which version supports which command', () => {
     send({ op: 'remove', key: '/a', if: [{ value: 'x' }] }); // rejected
     const copy = restored(store);
     expect([copy.hash, copy.fastHashAfterRev]).to.deep.equal([store.hash, 1]);
-    for (const one of [store, copy]) {
-      expect(apply(one, { ...first, session: 1, seq: 1 }), 'a repeated change').to.include({
+    for (const target of [store, copy]) {
+      expect(apply(target, { ...first, session: 1, seq: 1 }), 'a repeated change').to.include({
         ok: true,
         rev: 1,
       });
-      const reused = apply(one, { ...first, value: other, session: 1, seq: 1 });
+      const reused = apply(target, { ...first, value: other, session: 1, seq: 1 });
       expect(reused.ok, 'another change with the same number').to.equal(false);
-      apply(one, { op: 'set', key: '/a', value: other });
-      apply(one, { op: 'remove', key: '/b' });
+      apply(target, { op: 'set', key: '/a', value: other });
+      apply(target, { op: 'remove', key: '/b' });
     }
     expect(copy.hash).to.equal(store.hash);
     store.downgradeForBackup();
@@ -97,19 +97,19 @@ describe('feature levels: which version supports which command', () => {
     apply(store, { op: 'set-role', role: 'web', read: ['/a/'] });
     // Snapshots at this feature level do not record who changed which permissions.
     const copy = restored(store);
-    for (const one of [store, copy]) apply(one, { op: 'upgrade', level: 6, version: '' });
-    const outcomeOf = (one: Store, seen: number) => {
-      const outcome = apply(one, { op: 'set-role', role: 'web', read: ['/b/'], seen });
+    for (const target of [store, copy]) apply(target, { op: 'upgrade', level: 6, version: '' });
+    const outcomeOf = (target: Store, seenRev: number) => {
+      const outcome = apply(target, { op: 'set-role', role: 'web', read: ['/b/'], seen: seenRev });
       return outcome.ok ? outcome.rev : [outcome.error.code, outcome.error.rev];
     };
-    for (const one of [store, copy]) {
-      expect([outcomeOf(one, 0), outcomeOf(one, 1)]).to.deep.equal([['CONFLICT', 1], 2]);
-      apply(one, { op: 'set', key: '/a', value: '1' });
-      expect([outcomeOf(one, 1), outcomeOf(restored(one), 1)]).to.deep.equal([
+    for (const target of [store, copy]) {
+      expect([outcomeOf(target, 0), outcomeOf(target, 1)]).to.deep.equal([['CONFLICT', 1], 2]);
+      apply(target, { op: 'set', key: '/a', value: '1' });
+      expect([outcomeOf(target, 1), outcomeOf(restored(target), 1)]).to.deep.equal([
         ['CONFLICT', 2],
         ['CONFLICT', 2],
       ]);
-      expect([outcomeOf(one, 2), outcomeOf(one, 3)]).to.deep.equal([4, ['CONFLICT', 4]]);
+      expect([outcomeOf(target, 2), outcomeOf(target, 3)]).to.deep.equal([4, ['CONFLICT', 4]]);
     }
     expect(copy.hash).to.equal(store.hash);
   });

@@ -69,10 +69,18 @@ describe('permissions for requests that do not enter the log', () => {
 
   it('a login is described with its roles, permissions and quotas', () => {
     const access = accessWith({ read: ['/a'], limits: { keys: 5 } });
-    const nobody = { access: true, user: null, roles: [], read: [], write: [], cluster: false, all: false };
-    expect(access.describe(undefined)).to.deep.equal(nobody);
+    const anonymous = {
+      access: true,
+      user: null,
+      roles: [],
+      read: [],
+      write: [],
+      cluster: false,
+      all: false,
+    };
+    expect(access.describe(undefined)).to.deep.equal(anonymous);
     expect(access.describe(ANN_LOGIN)).to.deep.equal({
-      ...nobody,
+      ...anonymous,
       user: 'ann',
       roles: ['empty', 'r'],
       read: ['/a'],
@@ -89,8 +97,8 @@ describe('the number of users and roles', () => {
 
   it('a cluster with 1,000 roles can change them, but add none', () => {
     const access = new Access();
-    for (let at = 0; at < 1_000; at += 1)
-      access.restoreRole(`r${at}`, { read: [], write: [], cluster: false, all: false });
+    for (let index = 0; index < 1_000; index += 1)
+      access.restoreRole(`r${index}`, { read: [], write: [], cluster: false, all: false });
     expect(['r0', 'new'].map(role => codeOf(access, { op: 'set-role', role }))).to.deep.equal(['ok', 'BUSY']);
   });
 });

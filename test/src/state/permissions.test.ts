@@ -25,7 +25,7 @@ function summarize(outcome: Outcome): string {
 }
 
 /** A store with access control, a user who may do everything, and `app`, who has the role `web`. */
-class Guarded {
+class StoreWithUsers {
   readonly store = new Store();
   readonly root: number;
   app: number;
@@ -58,8 +58,8 @@ class Guarded {
     return summarize(apply(this.store, { ...(command as Command), ...login }));
   }
 
-  read(request: ReadRequest, by = this.app): string {
-    return summarize(readStore(this.store, request, by));
+  read(request: ReadRequest, login = this.app): string {
+    return summarize(readStore(this.store, request, login));
   }
 }
 
@@ -101,111 +101,111 @@ const EXPECTED: readonly [request: string, said: string][] = [
 describe('users, roles and permissions', () => {
   for (const [line, expected] of EXPECTED) {
     it(`a user with permissions for /app/web/ gets ${expected} for ${line}`, () => {
-      const guarded = new Guarded();
+      const fixture = new StoreWithUsers();
       const request = JSON.parse(line) as Command;
-      const { hash } = guarded.store;
-      expect(guarded.asApp(request)).to.equal(expected);
-      if (expected !== 'ok') expect(guarded.store.hash, 'nothing is changed').to.equal(hash);
-      expect(summarize(apply(guarded.store, request)), 'nobody').to.equal('UNAUTHENTICATED');
+      const { hash } = fixture.store;
+      expect(fixture.asApp(request)).to.equal(expected);
+      if (expected !== 'ok') expect(fixture.store.hash, 'nothing is changed').to.equal(hash);
+      expect(summarize(apply(fixture.store, request)), 'nobody').to.equal('UNAUTHENTICATED');
     });
   }
 
   it('write permission includes read, and a prefix request needs a permission that covers the whole prefix', () => {
-    const guarded = new Guarded();
-    expect(guarded.read({ op: 'get', key: '/app/db' })).to.equal('ok');
-    expect(guarded.read({ op: 'get', key: '/locks/web/1' })).to.equal('ok');
-    expect(guarded.read({ op: 'list', prefix: '/app/' })).to.equal('ok');
-    expect(guarded.read({ op: 'list', prefix: '/app' })).to.equal('DENIED read /app');
-    expect(guarded.read({ op: 'list' })).to.equal('DENIED read');
-    expect(guarded.read({ op: 'leases' })).to.equal('DENIED read');
-    expect(guarded.read({ op: 'users' })).to.equal('DENIED all');
-    expect(guarded.read({ op: 'users' }, guarded.root)).to.equal('ok');
-    expect(summarize(readStore(guarded.store, { op: 'get', key: '/app/db' }))).to.equal('UNAUTHENTICATED');
+    const fixture = new StoreWithUsers();
+    expect(fixture.read({ op: 'get', key: '/app/db' })).to.equal('ok');
+    expect(fixture.read({ op: 'get', key: '/locks/web/1' })).to.equal('ok');
+    expect(fixture.read({ op: 'list', prefix: '/app/' })).to.equal('ok');
+    expect(fixture.read({ op: 'list', prefix: '/app' })).to.equal('DENIED read /app');
+    expect(fixture.read({ op: 'list' })).to.equal('DENIED read');
+    expect(fixture.read({ op: 'leases' })).to.equal('DENIED read');
+    expect(fixture.read({ op: 'users' })).to.equal('DENIED all');
+    expect(fixture.read({ op: 'users' }, fixture.root)).to.equal('ok');
+    expect(summarize(readStore(fixture.store, { op: 'get', key: '/app/db' }))).to.equal('UNAUTHENTICATED');
   });
 
   it('a login ends when its user is removed or gets a new password, and a role when it is removed', () => {
-    const guarded = new Guarded();
+    const fixture = new StoreWithUsers();
     const write = { op: 'set', key: '/app/web/a', value: '1' };
-    guarded.asRoot({ op: 'set-user', user: 'app', hash: HASH });
-    expect(guarded.asApp(write), 'a new password').to.equal('UNAUTHENTICATED');
-    guarded.app = guarded.loginOf('app');
-    expect(guarded.asApp(write)).to.equal('ok');
-    guarded.asRoot({ op: 'remove-role', role: 'web' });
-    guarded.asRoot({ op: 'set-role', role: 'web', all: true });
-    expect(guarded.asApp(write), 'a role made anew is not theirs').to.equal('DENIED write /app/web/a');
-    guarded.asRoot({ op: 'set-user', user: 'app', roles: ['web'] });
-    expect(guarded.asApp(write)).to.equal('ok');
-    guarded.asRoot({ op: 'remove-user', user: 'app' });
-    guarded.asRoot({ op: 'set-user', user: 'app', hash: HASH, all: true });
-    expect(guarded.asApp(write), 'a user made anew is another').to.equal('UNAUTHENTICATED');
+    fixture.asRoot({ op: 'set-user', user: 'app', hash: HASH });
+    expect(fixture.asApp(write), 'a new password').to.equal('UNAUTHENTICATED');
+    fixture.app = fixture.loginOf('app');
+    expect(fixture.asApp(write)).to.equal('ok');
+    fixture.asRoot({ op: 'remove-role', role: 'web' });
+    fixture.asRoot({ op: 'set-role', role: 'web', all: true });
+    expect(fixture.asApp(write), 'a role made anew is not theirs').to.equal('DENIED write /app/web/a');
+    fixture.asRoot({ op: 'set-user', user: 'app', roles: ['web'] });
+    expect(fixture.asApp(write)).to.equal('ok');
+    fixture.asRoot({ op: 'remove-user', user: 'app' });
+    fixture.asRoot({ op: 'set-user', user: 'app', hash: HASH, all: true });
+    expect(fixture.asApp(write), 'a user made anew is another').to.equal('UNAUTHENTICATED');
   });
 
   it('a lease or session belongs to its user, even after a change of the password', () => {
-    const guarded = new Guarded();
-    const { store } = guarded;
-    guarded.must({ op: 'access', on: false, by: guarded.root });
-    guarded.must({ op: 'grant', ttl: 5 });
-    guarded.must({ op: 'access', on: true });
-    guarded.must({ op: 'grant', ttl: 5, by: guarded.app });
-    guarded.must({ op: 'session', by: guarded.app });
-    guarded.asRoot({ op: 'set-user', user: 'other', hash: HASH, roles: ['web'] });
-    guarded.asRoot({ op: 'set-user', user: 'app', hash: HASH });
-    const other = guarded.loginOf('other');
-    guarded.app = guarded.loginOf('app');
-    const keep = { op: 'set', key: '/app/web/a', value: '1', lease: 2 } as const;
+    const fixture = new StoreWithUsers();
+    const { store } = fixture;
+    fixture.must({ op: 'access', on: false, by: fixture.root });
+    fixture.must({ op: 'grant', ttl: 5 });
+    fixture.must({ op: 'access', on: true });
+    fixture.must({ op: 'grant', ttl: 5, by: fixture.app });
+    fixture.must({ op: 'session', by: fixture.app });
+    fixture.asRoot({ op: 'set-user', user: 'other', hash: HASH, roles: ['web'] });
+    fixture.asRoot({ op: 'set-user', user: 'app', hash: HASH });
+    const other = fixture.loginOf('other');
+    fixture.app = fixture.loginOf('app');
+    const setWithLease = { op: 'set', key: '/app/web/a', value: '1', lease: 2 } as const;
     for (const change of [
       { op: 'renew', lease: 2 },
       { op: 'revoke', lease: 2 },
-      keep,
+      setWithLease,
       // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-      { op: 'txn', then: [keep] },
+      { op: 'txn', then: [setWithLease] },
     ]) {
       expect(summarize(apply(store, { ...change, by: other } as Command))).to.equal('LEASE_NOT_FOUND');
     }
-    expect(guarded.asApp({ op: 'renew', lease: 1 }), 'of nobody').to.equal('LEASE_NOT_FOUND');
-    const write = { ...keep, session: 1, seq: 1 };
+    expect(fixture.asApp({ op: 'renew', lease: 1 }), 'of nobody').to.equal('LEASE_NOT_FOUND');
+    const write = { ...setWithLease, session: 1, seq: 1 };
     expect(summarize(apply(store, { ...write, by: other }))).to.equal('SESSION_EXPIRED');
-    expect(guarded.asApp(write)).to.equal('ok');
-    guarded.asRoot({ op: 'set-role', role: 'web' });
-    expect(guarded.asApp(write), 'an answer that was lost is given again').to.equal('ok');
-    expect(guarded.asApp({ ...write, seq: 2 })).to.equal('DENIED write /app/web/a');
-    guarded.asRoot({ op: 'revoke', lease: 1 });
+    expect(fixture.asApp(write)).to.equal('ok');
+    fixture.asRoot({ op: 'set-role', role: 'web' });
+    expect(fixture.asApp(write), 'an answer that was lost is given again').to.equal('ok');
+    expect(fixture.asApp({ ...write, seq: 2 })).to.equal('DENIED write /app/web/a');
+    fixture.asRoot({ op: 'revoke', lease: 1 });
   });
 
   it('a user renews and sees only their own leases', () => {
-    const guarded = new Guarded();
-    const { store, app, root } = guarded;
-    for (const by of [root, app]) guarded.must({ op: 'grant', ttl: 5, by });
+    const fixture = new StoreWithUsers();
+    const { store, app, root } = fixture;
+    for (const login of [root, app]) fixture.must({ op: 'grant', ttl: 5, by: login });
     expect(apply(store, { op: 'renew', leases: [1, 2, 3], by: app })).to.deep.include({ ttls: [0, 5, 0] });
-    const seen = (lease: number, login?: number) => readStore(store, { op: 'leases', lease }, login);
-    expect(seen(2, app)).to.deep.include({ leases: [{ lease: 2, ttl: 5, left: 5, keys: 0 }] });
-    expect(seen(1, app)).to.deep.include({ leases: [] });
-    expect(seen(2, root)).to.have.property('leases').with.length(1);
-    expect(summarize(seen(2))).to.equal('UNAUTHENTICATED');
+    const leaseFor = (lease: number, login?: number) => readStore(store, { op: 'leases', lease }, login);
+    expect(leaseFor(2, app)).to.deep.include({ leases: [{ lease: 2, ttl: 5, left: 5, keys: 0 }] });
+    expect(leaseFor(1, app)).to.deep.include({ leases: [] });
+    expect(leaseFor(2, root)).to.have.property('leases').with.length(1);
+    expect(summarize(leaseFor(2))).to.equal('UNAUTHENTICATED');
     expect(summarize(apply(store, { op: 'grant', ttl: 5, lease: 1, by: app }))).to.equal('LEASE_EXISTS');
   });
 
   it('the lease of a new counter belongs to the user who created it', () => {
-    const guarded = new Guarded();
+    const fixture = new StoreWithUsers();
     const add = { op: 'add', by: 1, ttl: 60, at: 0 };
-    expect(guarded.asApp({ ...add, key: '/app/web/a' })).to.equal('ok');
+    expect(fixture.asApp({ ...add, key: '/app/web/a' })).to.equal('ok');
     // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-    expect(guarded.asApp({ op: 'txn', then: [{ ...add, key: '/app/web/b', at: undefined }] })).to.equal('ok');
-    const owner = guarded.store.access.user('app')?.id;
-    expect([1, 2].map(lease => guarded.store.leases.get(lease)?.user)).to.deep.equal([owner, owner]);
-    expect(guarded.asApp({ op: 'renew', lease: 1 })).to.equal('ok');
+    expect(fixture.asApp({ op: 'txn', then: [{ ...add, key: '/app/web/b', at: undefined }] })).to.equal('ok');
+    const owner = fixture.store.access.user('app')?.id;
+    expect([1, 2].map(lease => fixture.store.leases.get(lease)?.user)).to.deep.equal([owner, owner]);
+    expect(fixture.asApp({ op: 'renew', lease: 1 })).to.equal('ok');
   });
 
   it('the last user who can change users and roles cannot be removed', () => {
-    const guarded = new Guarded();
-    const locksOut = (command: object) =>
-      summarize(apply(guarded.store, { ...command, by: guarded.root } as Command));
-    expect(locksOut({ op: 'remove-user', user: 'root' })).to.equal('BAD_REQUEST');
-    expect(locksOut({ op: 'set-user', user: 'root', roles: ['web'] })).to.equal('BAD_REQUEST');
-    guarded.asRoot({ op: 'set-role', role: 'admin', all: true });
-    guarded.asRoot({ op: 'set-user', user: 'root', roles: ['admin'] });
-    expect(locksOut({ op: 'remove-role', role: 'admin' })).to.equal('BAD_REQUEST');
-    expect(locksOut({ op: 'set-role', role: 'admin', cluster: true })).to.equal('BAD_REQUEST');
+    const fixture = new StoreWithUsers();
+    const lockoutResult = (command: object) =>
+      summarize(apply(fixture.store, { ...command, by: fixture.root } as Command));
+    expect(lockoutResult({ op: 'remove-user', user: 'root' })).to.equal('BAD_REQUEST');
+    expect(lockoutResult({ op: 'set-user', user: 'root', roles: ['web'] })).to.equal('BAD_REQUEST');
+    fixture.asRoot({ op: 'set-role', role: 'admin', all: true });
+    fixture.asRoot({ op: 'set-user', user: 'root', roles: ['admin'] });
+    expect(lockoutResult({ op: 'remove-role', role: 'admin' })).to.equal('BAD_REQUEST');
+    expect(lockoutResult({ op: 'set-role', role: 'admin', cluster: true })).to.equal('BAD_REQUEST');
     const fresh = new Store();
     expect(summarize(apply(fresh, { op: 'access', on: true }))).to.equal('BAD_REQUEST');
     apply(fresh, { op: 'set-user', user: 'root', all: true });
@@ -215,21 +215,23 @@ describe('users, roles and permissions', () => {
   });
 
   it('users and roles are part of snapshots and of the state hash', () => {
-    const guarded = new Guarded();
-    guarded.must({ op: 'grant', ttl: 5, by: guarded.app });
-    guarded.must({ op: 'session', by: guarded.app });
+    const fixture = new StoreWithUsers();
+    fixture.must({ op: 'grant', ttl: 5, by: fixture.app });
+    fixture.must({ op: 'session', by: fixture.app });
     const reader = new ImageReader();
-    const lines = [...serializeStore(guarded.store)].map(record => JSON.stringify(record));
+    const lines = [...serializeStore(fixture.store)].map(record => JSON.stringify(record));
     for (const line of lines) reader.addRecord(JSON.parse(line));
     const copy = reader.finish();
-    expect(copy.hash).to.equal(guarded.store.hash);
-    const change: Command = { op: 'set-user', user: 'next', hash: HASH, by: guarded.root };
-    for (const store of [copy, guarded.store]) apply(store, change);
-    expect(copy.hash).to.equal(guarded.store.hash);
-    expect(copy.access.user('next')).to.deep.equal(guarded.store.access.user('next'));
-    const plain = new Store();
-    apply(plain, { op: 'set', key: '/a', value: '1' });
-    expect([...serializeStore(plain)].map(record => Object.keys(record ?? {})[0])).not.to.include('access');
+    expect(copy.hash).to.equal(fixture.store.hash);
+    const change: Command = { op: 'set-user', user: 'next', hash: HASH, by: fixture.root };
+    for (const store of [copy, fixture.store]) apply(store, change);
+    expect(copy.hash).to.equal(fixture.store.hash);
+    expect(copy.access.user('next')).to.deep.equal(fixture.store.access.user('next'));
+    const withoutUsers = new Store();
+    apply(withoutUsers, { op: 'set', key: '/a', value: '1' });
+    expect([...serializeStore(withoutUsers)].map(record => Object.keys(record ?? {})[0])).not.to.include(
+      'access',
+    );
   });
 
   it('commands with users need feature level 3 of the cluster', () => {
@@ -245,9 +247,9 @@ describe('users, roles and permissions', () => {
 
   it('the backup permission needs feature level 4, and older versions cannot read a store that has it', () => {
     expect(requiredFeatureLevel({ op: 'set-role', role: 'nightly', backup: true })).to.equal(4);
-    const { store, ...guarded } = new Guarded();
+    const { store, ...logins } = new StoreWithUsers();
     apply(store, { op: 'upgrade', level: 4, version: '0.3.0' });
-    const change = { op: 'set-role', role: 'nightly', by: guarded.root } as const;
+    const change = { op: 'set-role', role: 'nightly', by: logins.root } as const;
     apply(store, change);
     const { hash } = store;
     apply(store, { ...change, backup: false });
@@ -266,7 +268,7 @@ describe('users, roles and permissions', () => {
   });
 
   it('a leadership transfer whose permissions were checked is forwarded if the leader has changed meanwhile', () => {
-    const { store, root } = new Guarded();
+    const { store, root } = new StoreWithUsers();
     const state = { id: 'n1', role: 'leader', leader: 'n1', configuration: { nodes: { n2: 'n2:1' } } };
     const confirmations: (() => void)[] = [];
     const forwarded: string[] = [];

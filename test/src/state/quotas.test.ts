@@ -18,7 +18,7 @@ import { withSeed } from '../../../tools/shared/random.ts';
 /**
  * A store with access control, a user with all permissions, and two users who may write all keys. `noisy` has quotas.
  */
-class Shared {
+class StoreWithQuotas {
   store = new Store();
 
   constructor(limits: RoleLimits = {}, level = MAX_FEATURE_LEVEL) {
@@ -56,11 +56,11 @@ class Shared {
   }
 }
 
-const FULL = 'LIMIT_REACHED keys';
+const KEY_QUOTA_ERROR = 'LIMIT_REACHED keys';
 
 describe('the quotas of a role', () => {
   it('a user who reaches a quota gets an error that names it, and other users can still write', () => {
-    const shared = new Shared({ keys: 2 });
+    const shared = new StoreWithQuotas({ keys: 2 });
     expect([1, 2].map(key => shared.set('noisy', `/noisy/${key}`))).to.deep.equal(['ok', 'ok']);
     const { hash } = shared.store;
     const rejected = shared.as('noisy', { op: 'set', key: '/noisy/3', value: 'x' });
@@ -78,17 +78,17 @@ describe('the quotas of a role', () => {
   });
 
   it('a user at a quota can still remove keys and overwrite existing ones', () => {
-    const shared = new Shared({ keys: 2, bytes: 20 });
+    const shared = new StoreWithQuotas({ keys: 2, bytes: 20 });
     for (const key of ['/a', '/b']) shared.set('noisy', key, '12345678');
     expect(shared.set('noisy', '/a', '87654321')).to.equal('ok');
     expect(shared.set('noisy', '/a', '123456789')).to.equal('LIMIT_REACHED bytes');
-    expect(shared.said('noisy', { op: 'add', key: '/c', by: 1 })).to.equal(FULL);
+    expect(shared.said('noisy', { op: 'add', key: '/c', by: 1 })).to.equal(KEY_QUOTA_ERROR);
     expect(shared.said('noisy', { op: 'remove', prefix: '/a' })).to.equal('ok');
     expect(shared.said('noisy', { op: 'add', key: '/c', by: 1 })).to.equal('ok');
   });
 
   it('a user’s byte usage is the UTF-8 size of their keys and values', () => {
-    const shared = new Shared({ bytes: 12 });
+    const shared = new StoreWithQuotas({ bytes: 12 });
     expect(shared.set('noisy', '/ä', '€😀')).to.equal('ok');
     expect(shared.holds('noisy')).to.deep.equal({ keys: 1, bytes: 10, leases: 0, sessions: 0 });
     expect(shared.set('noisy', '/ä', '😀€€'), 'one character more, and three bytes').to.equal(
@@ -99,17 +99,17 @@ describe('the quotas of a role', () => {
   });
 
   it('a key is charged to its last writer, so nobody can use up another user’s quota', () => {
-    const shared = new Shared({ keys: 1 });
+    const shared = new StoreWithQuotas({ keys: 1 });
     shared.set('noisy', '/a', 'short');
     shared.set('calm', '/a', 'much longer than before');
     expect(shared.holds('noisy')).to.deep.equal({ keys: 0, bytes: 0, leases: 0, sessions: 0 });
     expect(shared.set('noisy', '/b')).to.equal('ok');
-    expect(shared.set('noisy', '/a'), 'it would be a second key').to.equal(FULL);
+    expect(shared.set('noisy', '/a'), 'it would be a second key').to.equal(KEY_QUOTA_ERROR);
     expect(shared.holds('calm')).to.deep.equal({ keys: 1, bytes: 25, leases: 0, sessions: 0 });
   });
 
   it('a transaction is charged as a whole, and rolled back as a whole', () => {
-    const shared = new Shared({ keys: 1, leases: 1 });
+    const shared = new StoreWithQuotas({ keys: 1, leases: 1 });
     shared.set('noisy', '/a');
     // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
     const txn = (...ops: object[]) => shared.said('noisy', { op: 'txn', then: ops, at: 1_000 });
@@ -120,7 +120,7 @@ describe('the quotas of a role', () => {
     expect(txn(...move)).to.equal('ok');
     const { hash } = shared.store;
     const before = shared.holds('noisy');
-    expect(txn({ op: 'add', key: '/c', by: 1, ttl: 5 })).to.equal(FULL);
+    expect(txn({ op: 'add', key: '/c', by: 1, ttl: 5 })).to.equal(KEY_QUOTA_ERROR);
     expect(txn(...[1, 2].map(key => ({ op: 'add', key: `/${key}`, by: 1, ttl: 5 })))).to.equal(
       'LIMIT_REACHED leases',
     );
@@ -129,7 +129,7 @@ describe('the quotas of a role', () => {
   });
 
   it('a lease and its keys count towards the quota until the lease ends', () => {
-    const shared = new Shared({ keys: 1, leases: 1 });
+    const shared = new StoreWithQuotas({ keys: 1, leases: 1 });
     const grant = { op: 'grant', ttl: 1, at: 1_000 };
     const granted = shared.as('noisy', grant);
     expect(shared.said('noisy', grant)).to.equal('LIMIT_REACHED leases');
@@ -144,7 +144,7 @@ describe('the quotas of a role', () => {
   });
 
   it('a session counts towards the quota until it ends, and other users can still open sessions', () => {
-    const shared = new Shared({ sessions: 2 });
+    const shared = new StoreWithQuotas({ sessions: 2 });
     const open = { op: 'session', ttl: 1, at: 1_000 };
     const opened = [1, 2, 3].map(() => shared.said('noisy', open));
     expect(opened).to.deep.equal(['ok', 'ok', 'LIMIT_REACHED sessions']);
@@ -162,17 +162,17 @@ describe('the quotas of a role', () => {
   });
 
   it('a quota that is set later counts existing usage, and a lowered one only forbids growth', () => {
-    const shared = new Shared();
+    const shared = new StoreWithQuotas();
     for (const key of ['/a', '/b', '/c']) shared.set('noisy', key);
     shared.as('root', { op: 'set-role', role: 'limited', limits: { keys: 2 } });
-    expect(shared.set('noisy', '/d')).to.equal(FULL);
+    expect(shared.set('noisy', '/d')).to.equal(KEY_QUOTA_ERROR);
     expect(shared.set('noisy', '/a', 'another')).to.equal('ok');
     shared.as('root', { op: 'set-role', role: 'limited', limits: { keys: 0 } });
     expect(shared.set('noisy', '/d'), 'no limit any more').to.equal('ok');
   });
 
   it('quotas and permissions change independently, and so does each quota', () => {
-    const shared = new Shared({ keys: 2, leases: 3 });
+    const shared = new StoreWithQuotas({ keys: 2, leases: 3 });
     const role = () => {
       const login = shared.store.access.user('root')?.login;
       const { roles } = readStore(shared.store, { op: 'roles' }, login) as unknown as { roles: object[] };
@@ -188,7 +188,7 @@ describe('the quotas of a role', () => {
   });
 
   it('the largest quota of a user’s roles applies, and a role without one has no effect', () => {
-    const shared = new Shared({ keys: 1 });
+    const shared = new StoreWithQuotas({ keys: 1 });
     shared.as('root', { op: 'set-role', role: 'generous', limits: { keys: 2 } });
     shared.as('root', { op: 'set-user', user: 'root', roles: ['limited', 'generous'], all: true });
     for (const key of ['/a', '/b']) expect(shared.set('root', key), key).to.equal('ok');
@@ -199,7 +199,7 @@ describe('the quotas of a role', () => {
   });
 
   it('the keys of a removed user stay, and are charged to nobody', () => {
-    const shared = new Shared({ keys: 1 });
+    const shared = new StoreWithQuotas({ keys: 1 });
     shared.set('noisy', '/a');
     shared.as('root', { op: 'remove-user', user: 'noisy' });
     shared.as('root', { op: 'set-user', user: 'noisy', hash: 'noisy', roles: ['writer', 'limited'] });
@@ -208,16 +208,16 @@ describe('the quotas of a role', () => {
   });
 
   it('no quota applies while access control is off', () => {
-    const shared = new Shared({ keys: 1 });
+    const shared = new StoreWithQuotas({ keys: 1 });
     shared.as('root', { op: 'access', on: false });
     for (const key of ['/a', '/b']) expect(shared.set('noisy', key), key).to.equal('ok');
     shared.as('root', { op: 'access', on: true });
-    expect(shared.set('noisy', '/c')).to.equal(FULL);
+    expect(shared.set('noisy', '/c')).to.equal(KEY_QUOTA_ERROR);
   });
 
   it('quota usage is the same on every node after a snapshot', () => {
     return withSeed(random => {
-      const shared = new Shared({ keys: 8, bytes: 60, leases: 4 });
+      const shared = new StoreWithQuotas({ keys: 8, bytes: 60, leases: 4 });
       let at = 1_000;
       const key = () => `/${random.below(16)}`;
       const op = () =>
@@ -259,7 +259,7 @@ describe('the quotas of a role', () => {
 
   it('until every node supports quotas, the log has none, and keys have no owners', () => {
     const { level } = OPS['set-role'].optional.limits;
-    const shared = new Shared({}, level - 1);
+    const shared = new StoreWithQuotas({}, level - 1);
     expect(requiredFeatureLevel({ op: 'set-role', role: 'web', limits: { keys: 1 } })).to.equal(level);
     expect(requiredFeatureLevel({ op: 'set-role', role: 'web', limits: { unheardOf: 1 } })).to.be.above(
       MAX_FEATURE_LEVEL,
@@ -276,7 +276,7 @@ describe('the per-user rate limit of a node', () => {
 
   /** The retry delays of requests at these times, or 0 for those that are accepted. */
   function waits(rate: number, times: readonly number[]): unknown[] {
-    const { store } = new Shared({ rate });
+    const { store } = new StoreWithQuotas({ rate });
     const rates = new RateLimiter();
     const login = store.access.user('noisy')?.login;
     return times.map(now => rates.checkRate(store.access, login, request, now)?.wait ?? 0);
@@ -298,7 +298,7 @@ describe('the per-user rate limit of a node', () => {
   });
 
   it('node information requests, lease renewals and users without a limit are never rate-limited', () => {
-    const { store } = new Shared({ rate: 1 });
+    const { store } = new StoreWithQuotas({ rate: 1 });
     const rates = new RateLimiter();
     const rejections = (user: string, op: 'status' | 'renew' | 'get') =>
       [1, 2, 3].filter(now =>

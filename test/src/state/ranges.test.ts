@@ -6,9 +6,9 @@ import type { Comparison, Condition, KeyOp, NestedTxn, TxnBranches } from '../..
 import type { RequestOf } from '../../../src/wire/ops.ts';
 import { type Random, withSeed } from '../../../tools/shared/random.ts';
 
-function txn(ops: readonly KeyOp[], more: Partial<TxnBranches> = {}): RequestOf<'txn'> & NestedTxn {
+function txn(ops: readonly KeyOp[], overrides: Partial<TxnBranches> = {}): RequestOf<'txn'> & NestedTxn {
   // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-  return { op: 'txn', then: ops, ...more };
+  return { op: 'txn', then: ops, ...overrides };
 }
 
 type RangeQuery = Extract<KeyOp, { op: 'range' }>;
@@ -27,7 +27,7 @@ function compare(a: string, b: string): number {
 }
 
 /** All keys that a selector matches, in order. */
-function within(
+function keysInRange(
   keys: Keys,
   { key, to, prefix }: { key?: string; to?: string; prefix?: string },
 ): [string, Entry][] {
@@ -45,7 +45,7 @@ function passes(order: number, is: Comparison = '='): boolean {
 
 function holds(keys: Keys, condition: Condition): boolean {
   const { is, value } = condition;
-  const found = within(keys, condition).map(([, entry]) => entry);
+  const found = keysInRange(keys, condition).map(([, entry]) => entry);
   return (found.length === 0 ? [undefined] : found).every(entry => {
     for (const name of ['mod', 'create', 'version'] as const) {
       const number = condition[name];
@@ -72,10 +72,10 @@ class Model {
 
   #inner(keys: Map<string, Entry>, { if: conditions = [], then, else: others = [] }: TxnBranches) {
     const succeeded = conditions.every(condition => holds(this.keys, condition));
-    return { succeeded, results: (succeeded ? then : others).map(op => this.#one(keys, op)) };
+    return { succeeded, results: (succeeded ? then : others).map(op => this.#first(keys, op)) };
   }
 
-  #one(keys: Map<string, Entry>, op: KeyOp): object {
+  #first(keys: Map<string, Entry>, op: KeyOp): object {
     const mod = this.rev + 1;
     if (op.op === 'txn') return this.#inner(keys, op);
     if (op.op === 'range') return rangeOf(keys, op);
@@ -86,7 +86,7 @@ class Model {
       return { mod };
     }
     if (op.op !== 'remove') throw new Error(op.op);
-    const found = within(keys, op);
+    const found = keysInRange(keys, op);
     for (const [key] of found) keys.delete(key);
     this.#hasChanged ||= found.length > 0;
     const entries = found.map(([key, entry]) => ({ key, ...entry }));
@@ -95,20 +95,24 @@ class Model {
 }
 
 function rangeOf(keys: Keys, query: Omit<RangeQuery, 'op'>): object {
-  const all = within(keys, query);
+  const matching = keysInRange(keys, query);
   const { by = 'key', desc, limit = 1_000, only } = query;
   const { minMod = 0, maxMod = 1e9, minCreate = 0, maxCreate = 1e9 } = query;
-  const left = all
+  const left = matching
     .filter(([, { mod }]) => mod >= minMod && mod <= maxMod)
     .filter(([, { create }]) => create >= minCreate && create <= maxCreate);
-  const order = ([a, one]: [string, Entry], [b, other]: [string, Entry]) =>
-    by === 'key' ? compare(a, b) : by === 'value' ? compare(one.value, other.value) : one[by] - other[by];
+  const order = ([a, entryA]: [string, Entry], [b, other]: [string, Entry]) =>
+    by === 'key'
+      ? compare(a, b)
+      : by === 'value'
+        ? compare(entryA.value, other.value)
+        : entryA[by] - other[by];
   left.sort((a, b) => (desc ? order(b, a) : order(a, b)));
-  if (only === 'count') return { entries: [], count: all.length, more: false };
+  if (only === 'count') return { entries: [], count: matching.length, more: false };
   const entries = left
     .slice(0, limit)
     .map(([key, entry]) => ({ key, ...entry, ...(only && { value: null }) }));
-  return { entries, count: all.length, more: left.length > limit };
+  return { entries, count: matching.length, more: left.length > limit };
 }
 
 const PARTS = ['a', 'b', 'ab', '\0', '\uff5e', '\u{1f600}', '0'];
@@ -138,14 +142,14 @@ function condition(random: Random, rev: number): Condition {
 }
 
 function query(random: Random, rev: number): Omit<RangeQuery, 'op'> {
-  const some = <Value>(name: string, value: Value) => (random.chance(0.3) ? { [name]: value } : {});
+  const maybe = <Value>(name: string, value: Value) => (random.chance(0.3) ? { [name]: value } : {});
   return {
     ...target(random),
-    ...some('limit', 1 + random.below(4)),
-    ...some('by', random.pick(['key', 'version', 'create', 'mod', 'value'])),
-    ...some('desc', random.chance(0.7)),
-    ...some('only', random.pick(['keys', 'count'])),
-    ...some(random.pick(['minMod', 'maxMod', 'minCreate', 'maxCreate']), random.below(rev + 2)),
+    ...maybe('limit', 1 + random.below(4)),
+    ...maybe('by', random.pick(['key', 'version', 'create', 'mod', 'value'])),
+    ...maybe('desc', random.chance(0.7)),
+    ...maybe('only', random.pick(['keys', 'count'])),
+    ...maybe(random.pick(['minMod', 'maxMod', 'minCreate', 'maxCreate']), random.below(rev + 2)),
   };
 }
 
@@ -154,8 +158,8 @@ function branches(random: Random, rev: number, depth = 0): TxnBranches {
     if (depth < 3 && random.chance(0.2)) return { op: 'txn', ...branches(random, rev, depth + 1) };
     if (random.chance(0.3)) return { op: 'range', ...query(random, rev) };
     if (random.chance(0.6)) return { op: 'set', key: key(random), value: String(random.below(5)) };
-    const what = random.chance(0.8) ? target(random) : { prefix: key(random) };
-    return { op: 'remove', ...what, ...(random.chance(0.5) && { prev: true }) };
+    const selection = random.chance(0.8) ? target(random) : { prefix: key(random) };
+    return { op: 'remove', ...selection, ...(random.chance(0.5) && { prev: true }) };
   };
   const ops = () => Array.from({ length: random.below(5) }, op);
   return {
@@ -168,7 +172,7 @@ function branches(random: Random, rev: number, depth = 0): TxnBranches {
   };
 }
 
-interface Found {
+interface RangeResult {
   readonly entries: readonly Entry[];
   readonly error: object;
 }
@@ -178,29 +182,31 @@ describe('ranges and nested transactions', () => {
     withSeed(random => {
       const [store, model] = [new Store(), new Model()];
       /** The keys at each revision. */
-      const past: Keys[] = [model.keys];
+      const keysByRevision: Keys[] = [model.keys];
       for (let count = 0; count < 600; count += 1) {
         const request: RequestOf<'txn'> = { op: 'txn', ...branches(random, store.rev) };
         expect(apply(store, request), JSON.stringify(request)).to.deep.equal(model.txn(request));
-        past[store.rev] = model.keys;
-        const then = random.below(past.length);
+        keysByRevision[store.rev] = model.keys;
+        const then = random.below(keysByRevision.length);
         const before = query(random, then);
         const old = readStore(store, { op: 'range', ...before, rev: then });
-        expect(old, JSON.stringify([then, before])).to.deep.include(rangeOf(past[then] ?? new Map(), before));
-        const asked = query(random, store.rev);
-        const { ok, rev, ...found } = readStore(store, { op: 'range', ...asked }) as {
+        expect(old, JSON.stringify([then, before])).to.deep.include(
+          rangeOf(keysByRevision[then] ?? new Map(), before),
+        );
+        const randomQuery = query(random, store.rev);
+        const { ok, rev, ...found } = readStore(store, { op: 'range', ...randomQuery }) as {
           ok: true;
           rev: number;
         };
-        expect(found, JSON.stringify(asked)).to.deep.equal(rangeOf(model.keys, asked));
+        expect(found, JSON.stringify(randomQuery)).to.deep.equal(rangeOf(model.keys, randomQuery));
       }
-      expect([...store.entries('')]).to.deep.equal(within(model.keys, {}));
+      expect([...store.entries('')]).to.deep.equal(keysInRange(model.keys, {}));
     }));
 
   it('a range at a compacted or future revision is rejected', () => {
     const store = new Store(undefined, { revisions: 2, characters: 1_000 });
     for (const value of ['1', '2', '3', '4']) apply(store, { op: 'set', key: '/a', value });
-    const at = (rev: number) => readStore(store, { op: 'range', key: '/a', rev }) as unknown as Found;
+    const at = (rev: number) => readStore(store, { op: 'range', key: '/a', rev }) as unknown as RangeResult;
     expect([2, 3, 4].map(rev => at(rev).entries[0]?.value)).to.deep.equal(['2', '3', '4']);
     expect(at(1).error).to.include({ code: 'COMPACTED', compacted: 2 });
     expect(at(5).error).to.include({ code: 'FUTURE_REV', rev: 4 });
@@ -220,10 +226,10 @@ describe('ranges and nested transactions', () => {
   });
 
   it('a condition on many keys, and the removal of a large range, run in steps', () => {
-    const all = { key: '/k/', to: '/k0' };
-    const removal = { op: 'remove', ...all } as const;
+    const wholeRange = { key: '/k/', to: '/k0' };
+    const removal = { op: 'remove', ...wholeRange } as const;
     const inner = txn([removal], { if: [{ key: '/k/1', exists: true }] });
-    for (const command of [txn([], { if: [{ ...all, version: 1 }] }), txn([inner]), removal]) {
+    for (const command of [txn([], { if: [{ ...wholeRange, version: 1 }] }), txn([inner]), removal]) {
       const store = new Store();
       for (let n = 0; n < 5_000; n += 1) store.put(`/k/${n}`, '');
       store.commit();

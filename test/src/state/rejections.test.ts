@@ -43,11 +43,11 @@ describe('the errors of the state machine', function () {
   });
 
   long.it('from feature level 7 on, rewording every message changes the replies and no hash', () => {
-    const usual = run(FEATURE_LEVEL.errorCodes);
+    const baseline = run(FEATURE_LEVEL.errorCodes);
     const reworded = withOtherWording(() => run(FEATURE_LEVEL.errorCodes));
     expect(new Set(reworded.errors.map(({ message }) => message))).to.deep.equal(new Set(['reworded']));
-    expect(reworded.store.hash).to.equal(usual.store.hash);
-    expect(withOtherWording(() => reload(usual.store)).hash).to.equal(usual.store.hash);
+    expect(reworded.store.hash).to.equal(baseline.store.hash);
+    expect(withOtherWording(() => reload(baseline.store)).hash).to.equal(baseline.store.hash);
   });
 
   long.it('feature level 7 changes no code and no field of an error', () => {

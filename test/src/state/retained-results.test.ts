@@ -35,13 +35,13 @@ describe('the results that all sessions retain together', function () {
       expect(apply(store, increment(1, 1_000)).ok, 'level 6 has no such limit').to.equal(true);
       apply(store, { op: 'upgrade', level: FEATURE_LEVEL.boundedSessionResults, version: '' });
       const loaded = reload(store);
-      for (const each of [store, loaded]) {
-        expect(apply(each, increment(count + 1, 1_001)).ok).to.equal(true);
-        const evicted = apply(each, increment(2, 1_002));
+      for (const copy of [store, loaded]) {
+        expect(apply(copy, increment(count + 1, 1_001)).ok).to.equal(true);
+        const evicted = apply(copy, increment(2, 1_002));
         expect(evicted.ok || evicted.error).to.include({ code: 'SESSION_EXPIRED', done: true, rev: 3 });
         for (const session of [1, 4, count + 1])
-          expect(apply(each, increment(session, 1_003)).ok).to.equal(true);
-        expect(each.get('/count')?.value).to.equal(String(count + 1));
+          expect(apply(copy, increment(session, 1_003)).ok).to.equal(true);
+        expect(copy.get('/count')?.value).to.equal(String(count + 1));
       }
       expect(loaded.hash).to.equal(store.hash);
     },

@@ -2,8 +2,8 @@ import { expect } from 'chai';
 import type { Store } from '../../../src/state/store.ts';
 import { set, storeAfter, write } from './stores.ts';
 
-const ANN = 1;
-const BOB = 3;
+const ANN_ID = 1;
+const BOB_ID = 3;
 
 function attributionAfter(store: Store, fields: object): string {
   const { date, user } = write(store, set('/a', 'x', fields)).history.attributionOf(store.rev);
@@ -17,15 +17,15 @@ describe('who wrote a revision, and when', () => {
   it('each write has its own user and date, whatever the write before had', () => {
     const store = withUsers();
     const writes: [fields: object, expected: string][] = [
-      [{ by: ANN }, 'ann undefined'],
-      [{ by: ANN, at: 0, epoch: 1_000 }, 'ann 1000'],
-      [{ by: BOB }, 'bob 1000'],
-      [{ by: BOB, at: 199 }, 'bob 1100'],
-      [{ by: BOB, at: 199, epoch: 2_000 }, 'bob 2100'],
+      [{ by: ANN_ID }, 'ann undefined'],
+      [{ by: ANN_ID, at: 0, epoch: 1_000 }, 'ann 1000'],
+      [{ by: BOB_ID }, 'bob 1000'],
+      [{ by: BOB_ID, at: 199 }, 'bob 1100'],
+      [{ by: BOB_ID, at: 199, epoch: 2_000 }, 'bob 2100'],
       [{}, 'undefined 2100'],
       [{ who: 'certificate' }, 'certificate 2100'],
       [{}, 'undefined 2100'],
-      [{ by: ANN, who: 'certificate' }, 'ann 2100'],
+      [{ by: ANN_ID, who: 'certificate' }, 'ann 2100'],
     ];
     expect(writes.map(([fields]) => attributionAfter(store, fields))).to.deep.equal(
       writes.map(([, expected]) => expected),
@@ -33,7 +33,7 @@ describe('who wrote a revision, and when', () => {
   });
 
   it('a login has no name once its user is removed', () => {
-    const store = write(withUsers(), { op: 'remove-user', user: 'ann', by: ANN });
-    expect(attributionAfter(store, { by: ANN })).to.equal('undefined undefined');
+    const store = write(withUsers(), { op: 'remove-user', user: 'ann', by: ANN_ID });
+    expect(attributionAfter(store, { by: ANN_ID })).to.equal('undefined undefined');
   });
 });

@@ -16,7 +16,7 @@ function resultOf(characters: number): WriteResult {
 
 function sessionWith(...results: WriteResult[]): Session {
   const session = new Session({}, { id: 1, ttl: 60, used: 0, floor: 0 });
-  for (const [at, result] of results.entries()) session.retainResult(at + 1, result);
+  for (const [index, result] of results.entries()) session.retainResult(index + 1, result);
   return session;
 }
 

@@ -14,7 +14,7 @@ const SECOND = 1_000;
 const TTL = 60;
 
 /** A store with a session of a minute, opened at 0. */
-function given(): Store {
+function populatedStore(): Store {
   const store = new Store();
   expect(apply(store, { op: 'session', ttl: TTL, at: 0 })).to.deep.equal({
     ok: true,
@@ -25,8 +25,8 @@ function given(): Store {
   return store;
 }
 
-function set(seq: number, more: object = {}): Command {
-  return { op: 'set', key: '/a', value: String(seq), session: 1, seq, at: 0, ...more };
+function set(seq: number, extraFields: object = {}): Command {
+  return { op: 'set', key: '/a', value: String(seq), session: 1, seq, at: 0, ...extraFields };
 }
 
 function codeOf(outcome: Outcome): string {
@@ -42,7 +42,7 @@ function restored(store: Store): Store {
 
 describe('sessions', () => {
   it('a session lasts an hour after its last use by default, and has a unique id', () => {
-    const store = given();
+    const store = populatedStore();
     expect(apply(store, { op: 'session', at: 5 })).to.deep.equal({
       ok: true,
       rev: 0,
@@ -52,7 +52,7 @@ describe('sessions', () => {
   });
 
   it('a temporary rejection is not cached, so a retry of the write can succeed', () => {
-    const store = given();
+    const store = populatedStore();
     while (apply(store, { op: 'session', ttl: 1, at: 0 }).ok) {
       // until the store reaches its session limit
     }
@@ -69,7 +69,7 @@ describe('sessions', () => {
   });
 
   it('a retried write is applied once, and gets the first result again', () => {
-    const store = given();
+    const store = populatedStore();
     const first = apply(store, set(1, { prev: true }));
     apply(store, { op: 'set', key: '/a', value: 'another' });
     for (let time = 0; time < 3; time += 1) {
@@ -79,9 +79,9 @@ describe('sessions', () => {
   });
 
   it('a retried write is recognised whatever the order of its fields', () => {
-    const store = given();
+    const store = populatedStore();
     const first = apply(store, set(1, { if: [{ absent: true, mod: 0 }], prev: true }));
-    const again = {
+    const retry = {
       at: 3,
       seq: 1,
       prev: true,
@@ -90,11 +90,11 @@ describe('sessions', () => {
       value: '1',
       key: '/a',
     };
-    expect(apply(store, { ...again, op: 'set' } as Command)).to.deep.equal(first);
+    expect(apply(store, { ...retry, op: 'set' } as Command)).to.deep.equal(first);
   });
 
   it('a different write with a used sequence number is rejected', () => {
-    const store = given();
+    const store = populatedStore();
     apply(store, set(1));
     for (const other of [
       set(1, { value: '2' }),
@@ -111,7 +111,7 @@ describe('sessions', () => {
   });
 
   it('a conflict is cached, so that the retried write is not applied either', () => {
-    const store = given();
+    const store = populatedStore();
     const conflicting = set(1, { if: [{ exists: true }] });
     const first = apply(store, conflicting);
     expect(codeOf(first)).to.equal('CONFLICT');
@@ -121,7 +121,7 @@ describe('sessions', () => {
   });
 
   it('sessions cover every kind of write', () => {
-    const store = given();
+    const store = populatedStore();
     const commands: Command[] = [
       // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
       { op: 'txn', then: [{ op: 'set', key: '/t', value: '' }], session: 1, seq: 1, at: 0 },
@@ -139,14 +139,14 @@ describe('sessions', () => {
   });
 
   it('a session accepts sequence numbers in any order, and retains the latest 1,024 results', () => {
-    const store = given();
+    const store = populatedStore();
     for (const seq of [5, 3, 4, 1, 2]) expect(codeOf(apply(store, set(seq)))).to.equal('ok');
     for (let seq = 6; seq <= 1_024; seq += 1) apply(store, set(seq));
     expect(apply(store, set(1))).to.include({ mod: 4 });
     const { rev } = store;
     apply(store, set(2_000));
-    const forgotten = apply(store, set(1));
-    expect(codeOf(forgotten)).to.equal('SESSION_EXPIRED');
+    const evictedOutcome = apply(store, set(1));
+    expect(codeOf(evictedOutcome)).to.equal('SESSION_EXPIRED');
     expect(apply(store, set(2))).to.include({ mod: 5 });
     // A late write in a gap between the retained sequence numbers cannot have been applied yet.
     expect(codeOf(apply(store, set(1_500)))).to.equal('ok');
@@ -155,18 +155,18 @@ describe('sessions', () => {
   });
 
   it('large results are evicted, but their writes are still not applied again', () => {
-    const store = given();
+    const store = populatedStore();
     apply(store, { op: 'set', key: '/a', value: 'x'.repeat(500_000) });
     const large = (seq: number) => set(seq, { value: 'x'.repeat(500_000), prev: true });
     for (let seq = 2; seq <= 40; seq += 1) expect(codeOf(apply(store, large(seq)))).to.equal('ok');
     expect(store.sessions.get(1)?.characters).to.be.lessThan(9_000_000);
     expect(codeOf(apply(store, large(40)))).to.equal('ok');
-    for (const one of [store, restored(store)]) {
-      const again = apply(one, large(2));
-      expect(again.ok ? undefined : again.error).to.include({
+    for (const target of [store, restored(store)]) {
+      const retried = apply(target, large(2));
+      expect(retried.ok ? undefined : retried.error).to.include({
         ...{ code: 'SESSION_EXPIRED', definite: false, retry: false, done: true, rev: 2 },
       });
-      expect(one.rev).to.equal(40);
+      expect(target.rev).to.equal(40);
     }
     // A late write with a lower sequence number is still a first attempt.
     expect(codeOf(apply(store, large(1)))).to.equal('ok');
@@ -181,7 +181,7 @@ describe('sessions', () => {
   });
 
   it('a session evicts the results that its client has acknowledged, and still rejects retries of those writes', () => {
-    const store = given();
+    const store = populatedStore();
     const empty = store.memory.sessions;
     for (let seq = 1; seq <= 100; seq += 1) apply(store, set(seq));
     const { sessions: full } = store.memory;
@@ -195,13 +195,13 @@ describe('sessions', () => {
   });
 
   it('a write in an unknown session is rejected', () => {
-    const store = given();
+    const store = populatedStore();
     expect(codeOf(apply(store, set(1, { session: 2 })))).to.equal('SESSION_EXPIRED');
     expect(store.rev).to.equal(0);
   });
 
   it('a session expires only when an entry in the log says that its TTL has elapsed', () => {
-    const store = given();
+    const store = populatedStore();
     apply(store, set(1, { at: 50 * SECOND }));
     const end = 50 * SECOND + TTL * SECOND + EXPIRY_SLACK_MS;
     apply(store, { op: 'time', at: end - 1 });
@@ -216,7 +216,7 @@ describe('sessions', () => {
   });
 
   it('a retried write keeps its session alive', () => {
-    const store = given();
+    const store = populatedStore();
     apply(store, set(1));
     apply(store, set(1, { at: 40 * SECOND }));
     apply(store, { op: 'time', at: 90 * SECOND });
@@ -224,7 +224,7 @@ describe('sessions', () => {
   });
 
   it('the state hash with sessions is the same in every version', () => {
-    const store = given();
+    const store = populatedStore();
     apply(store, { op: 'grant', ttl: TTL, at: 0 });
     apply(store, set(1, { lease: 1 }));
     apply(store, set(2, { prev: true }));
@@ -240,22 +240,22 @@ describe('sessions', () => {
 
   it('copies of a store have independent sessions', () =>
     withSeed(random => {
-      const stores = [given()];
+      const stores = [populatedStore()];
       for (let game = 0; game < 200; game += 1) {
         const images = stores.map(store => [...serializeStore(store)]);
         const chosen = random.below(stores.length);
         const store = stores[chosen] as Store;
         const seq = 1 + random.below(2_000);
-        for (let more = random.below(3); more >= 0; more -= 1) apply(store, set(seq + more));
-        for (const [at, image] of images.entries())
-          if (at !== chosen) expect([...serializeStore(stores[at] as Store)]).to.deep.equal(image);
+        for (let extra = random.below(3); extra >= 0; extra -= 1) apply(store, set(seq + extra));
+        for (const [index, image] of images.entries())
+          if (index !== chosen) expect([...serializeStore(stores[index] as Store)]).to.deep.equal(image);
         if (random.chance(0.1) && stores.length < 6) stores.push(new Store(store));
       }
     }));
 
   it('the state hash does not depend on how often it was read, or on copies', () =>
     withSeed(random => {
-      const full = given();
+      const full = populatedStore();
       for (let seq = 1; seq <= 1_024; seq += 1) apply(full, set(seq));
       const stores = [full];
       let seq = 1_024;
@@ -263,8 +263,8 @@ describe('sessions', () => {
         const store = random.pick(stores);
         if (random.chance(0.9)) seq += 1;
         // At first each result evicts the oldest. Later the client acknowledges those that it has received.
-        const answered = step < 1_000 ? {} : { answered: seq - 1 - random.below(50) };
-        apply(store, set(seq, { ...answered, at: step }));
+        const ackField = step < 1_000 ? {} : { answered: seq - 1 - random.below(50) };
+        apply(store, set(seq, { ...ackField, at: step }));
         if (random.chance(0.01)) expect(store.hash).to.equal(restored(store).hash);
         if (random.chance(0.01) && stores.length < 4) stores.push(new Store(store));
       }
@@ -282,8 +282,8 @@ describe('sessions', () => {
     const before = heap();
     for (let seq = 1; seq <= 200; seq += 1) {
       const value = Buffer.alloc(400_000, `${seq} `).toString('latin1');
-      const more = seq % 2 === 0 ? { if: [{ value }] } : { value, prev: true };
-      apply(store, set(seq, { ...more, answered: seq - 1 }));
+      const extraFields = seq % 2 === 0 ? { if: [{ value }] } : { value, prev: true };
+      apply(store, set(seq, { ...extraFields, answered: seq - 1 }));
     }
     expect(heap() - before).to.be.below(20_000_000);
   });
@@ -291,26 +291,26 @@ describe('sessions', () => {
   it('a node restored from a snapshot has the same sessions, after any history', () =>
     withSeed(random => {
       for (let game = 0; game < 40; game += 1) {
-        let [one, other] = [new Store(), new Store()];
-        let at = 0;
+        let [first, other] = [new Store(), new Store()];
+        let index = 0;
         for (let step = 0; step < 120; step += 1) {
-          at += random.below(3 * SECOND);
+          index += random.below(3 * SECOND);
           const session = 1 + random.below(4);
           const seq = 1 + random.below(20);
-          const answered = seq > 1 && random.chance(0.2) ? { answered: 1 + random.below(seq - 1) } : {};
+          const ackField = seq > 1 && random.chance(0.2) ? { answered: 1 + random.below(seq - 1) } : {};
           const command = random.pick<Command>([
-            { op: 'session', ttl: 1 + random.below(20), at },
-            { op: 'time', at },
-            { op: 'set', key: '/a', value: String(random.below(2)), session, seq, ...answered, at },
-            { op: 'remove', key: '/a', session, seq, at },
+            { op: 'session', ttl: 1 + random.below(20), at: index },
+            { op: 'time', at: index },
+            { op: 'set', key: '/a', value: String(random.below(2)), session, seq, ...ackField, at: index },
+            { op: 'remove', key: '/a', session, seq, at: index },
           ]);
-          expect(apply(one, command)).to.deep.equal(apply(other, structuredClone(command)));
-          expect(one.hash).to.equal(other.hash);
-          expect(one.bytes).to.equal(other.bytes);
+          expect(apply(first, command)).to.deep.equal(apply(other, structuredClone(command)));
+          expect(first.hash).to.equal(other.hash);
+          expect(first.bytes).to.equal(other.bytes);
           if (random.chance(0.1)) other = restored(other);
-          if (random.chance(0.05)) one = new Store(one);
+          if (random.chance(0.05)) first = new Store(first);
         }
-        expect([...serializeStore(one)]).to.deep.equal([...serializeStore(other)]);
+        expect([...serializeStore(first)]).to.deep.equal([...serializeStore(other)]);
       }
     }));
 });

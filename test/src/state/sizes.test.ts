@@ -114,9 +114,13 @@ describe('the size of a page', () => {
   });
 
   it('a page of roles ends before it exceeds a line', () => {
-    const prefixes = Array.from({ length: 40 }, (_, at) => `/${at}`.padEnd(1_000, 'x'));
+    const prefixes = Array.from({ length: 40 }, (_, index) => `/${index}`.padEnd(1_000, 'x'));
     const store = storeAfter(
-      ...Array.from({ length: 30 }, (_, at) => ({ op: 'set-role', role: `r${at + 10}`, read: prefixes })),
+      ...Array.from({ length: 30 }, (_, index) => ({
+        op: 'set-role',
+        role: `r${index + 10}`,
+        read: prefixes,
+      })),
     );
     const { roles, next } = read(store, { op: 'roles' });
     expect([roles.length, next]).to.deep.equal([25, 'r34']);
@@ -153,7 +157,7 @@ describe('the memory that a store accounts for', () => {
     };
     const replaced = new Store();
     replaced.replaceWith(new Store(store));
-    for (const each of [store, replaced, reload(store)]) expect(each.memory).to.deep.equal(memory);
+    for (const copy of [store, replaced, reload(store)]) expect(copy.memory).to.deep.equal(memory);
     expect(store.bytes).to.equal(Object.values(memory).reduce((sum, bytes) => sum + bytes));
     write(store, { op: 'time', at: 10_000_000 });
     expect(store.memory).to.include({ leases: 0, sessions: 0 });

@@ -7,7 +7,7 @@ import { MAX_SCANNED_KEYS, MAX_VALUE_CHARACTERS, WorkMeter } from '../../../src/
 import { fill, set, storeAfter, txn, write, yieldsOf } from './stores.ts';
 
 /** The number of keys, leases or sessions from which a command runs in steps. */
-const MANY = 2_048;
+const LARGE_COUNT = 2_048;
 const ALL = { key: '/', to: '0' };
 const GRANT = { op: 'grant', ttl: 1, at: 0 };
 const EXPIRY = { op: 'time', at: 10_000 };
@@ -25,7 +25,7 @@ describe('which commands run in steps', () => {
       { ...txn(), if: [{ ...ALL, exists: true }] },
       txn({ ...txn(), if: [{ ...ALL, exists: true }] }),
     ];
-    const store = fill(storeAfter(GRANT), MANY - 2, 'x', 1);
+    const store = fill(storeAfter(GRANT), LARGE_COUNT - 2, 'x', 1);
     expect(isStepped(store, EXPIRY)).to.equal(false);
     write(store, set('/a', 'x', { lease: 1 }));
     expect(isStepped(store, EXPIRY), 'the lease itself counts, too').to.equal(true);
@@ -57,7 +57,7 @@ describe('which commands run in steps', () => {
       txn(set('/a', '', { keep: 'value' })),
       txn(set('/a', '', { keep: 'both' })),
     ];
-    const atOnce = [
+    const singleStepCommands = [
       many(256),
       {
         ...txn(),
@@ -68,13 +68,13 @@ describe('which commands run in steps', () => {
       },
       txn(txn(), { op: 'range', ...ALL, by: 'mod' }, set('/a', 'x', { keep: 'lease' })),
     ];
-    expect([...stepped, ...atOnce].filter(command => isStepped(storeAfter(), command))).to.deep.equal(
-      stepped,
-    );
+    expect(
+      [...stepped, ...singleStepCommands].filter(command => isStepped(storeAfter(), command)),
+    ).to.deep.equal(stepped);
   });
 
   it('2,048 leases expire in steps of 256, unless the entry limits their number', () => {
-    const store = storeAfter(...Array(MANY).fill(GRANT));
+    const store = storeAfter(...Array(LARGE_COUNT).fill(GRANT));
     expect(isStepped(store, { ...EXPIRY, most: 512 })).to.equal(false);
     expect(yieldsOf(stepsOf(store, EXPIRY))).to.equal(8);
     expect(store.leases.size).to.equal(0);
@@ -82,7 +82,7 @@ describe('which commands run in steps', () => {
 
   it('2,048 sessions expire in steps of 16', () => {
     const session = { op: 'session', ttl: 1, at: 0 };
-    const store = storeAfter(...Array(MANY - 1).fill(session));
+    const store = storeAfter(...Array(LARGE_COUNT - 1).fill(session));
     expect(isStepped(store, EXPIRY)).to.equal(false);
     expect(yieldsOf(stepsOf(write(store, session), EXPIRY))).to.equal(128);
     expect(store.sessions.size).to.equal(0);
@@ -91,14 +91,15 @@ describe('which commands run in steps', () => {
 
 describe('the length of a step', () => {
   it('a step removes 256 keys', () => {
-    const yields = (command: object) => yieldsOf(stepsOf(fill(storeAfter(GRANT), MANY, 'x', 1), command));
+    const yields = (command: object) =>
+      yieldsOf(stepsOf(fill(storeAfter(GRANT), LARGE_COUNT, 'x', 1), command));
     expect(yields({ op: 'revoke', lease: 1 })).to.equal(8);
     expect(yields({ op: 'remove', prefix: '/' }), 'a last step finds the range empty').to.equal(9);
   });
 
   it('a step rolls back 256 keys of a failed transaction, and commits 1,024', () => {
     const yields = (last: object) =>
-      yieldsOf(stepsOf(fill(storeAfter(), MANY), txn({ op: 'remove', prefix: '/' }, last)));
+      yieldsOf(stepsOf(fill(storeAfter(), LARGE_COUNT), txn({ op: 'remove', prefix: '/' }, last)));
     expect(yields(set('/a', 'x', { lease: 9 }))).to.equal(9 + 8);
     expect(yields(set('/a'))).to.equal(9 + 2);
   });
@@ -115,7 +116,7 @@ describe('the length of a step', () => {
   });
 
   it('a step of a read examines 1,024 keys or events, and sorts 256 keys', () => {
-    const store = fill(storeAfter(set('a')), MANY + 100);
+    const store = fill(storeAfter(set('a')), LARGE_COUNT + 100);
     const yields = (query: object) => yieldsOf(readRangeInSteps(store, { op: 'range', ...ALL, ...query }));
     expect(yields({ minMod: 9 })).to.equal(2);
     expect(yields({ minMod: 1, limit: 1 }), 'a full page ends the scan').to.equal(0);
@@ -124,7 +125,7 @@ describe('the length of a step', () => {
   });
 
   it('a step of a transaction checks 1,024 keys, or runs 128 operations', () => {
-    const store = fill(storeAfter(), MANY);
+    const store = fill(storeAfter(), LARGE_COUNT);
     expect(yieldsOf(stepsOf(store, { ...txn(), if: [{ ...ALL, exists: true }] }))).to.equal(2);
     expect(yieldsOf(stepsOf(store, txn(...Array(300).fill({ op: 'get', key: '/a' }))))).to.equal(2);
   });

@@ -23,7 +23,8 @@ export function storeAfter(...commands: object[]): Store {
 
 /** Adds the keys `/00000`, `/00001` and so on, in one revision. */
 export function fill(store: Store, count: number, value = 'x', lease?: number): Store {
-  for (let at = 0; at < count; at += 1) store.put(`/${String(at).padStart(5, '0')}`, value, lease);
+  for (let index = 0; index < count; index += 1)
+    store.put(`/${String(index).padStart(5, '0')}`, value, lease);
   store.commit();
   return store;
 }

@@ -86,12 +86,12 @@ describe('the work of a transaction', function () {
 
   it('a set that keeps a large value counts towards the same bound', () => {
     const store = storeWith(['x'.repeat(2 ** 19)]);
-    const keep = { op: 'set', key: '/k0', value: '', keep: 'value' } as const;
-    const { reply, steps } = inSteps(store, txn(times(1_024, () => keep)));
+    const keepValue = { op: 'set', key: '/k0', value: '', keep: 'value' } as const;
+    const { reply, steps } = inSteps(store, txn(times(1_024, () => keepValue)));
     expect([reply.ok, steps >= 1_024]).to.deep.equal([true, true]);
     expectRejected(
       store,
-      times(1_025, () => keep),
+      times(1_025, () => keepValue),
       MAX_VALUE_CHARACTERS,
     );
   });
@@ -115,10 +115,10 @@ describe('the work of a transaction', function () {
       ...times(MAX_SCANNED_KEYS / creates.length - 1, () => scan),
       ...times(16, (): KeyOp => ({ op: 'range', ...ALL, only: 'count' })),
     ];
-    const oneMore = [...ops, { op: 'range', ...ALL, limit: 1 } as const];
+    const overLimitOps = [...ops, { op: 'range', ...ALL, limit: 1 } as const];
     expect(apply(storeWith([]), txn(ops)).ok).to.equal(true);
-    expectRejected(storeWith([]), oneMore, MAX_SCANNED_KEYS);
-    expect(apply(storeWith([], 6), txn(oneMore)).ok).to.equal(true);
+    expectRejected(storeWith([]), overLimitOps, MAX_SCANNED_KEYS);
+    expect(apply(storeWith([], 6), txn(overLimitOps)).ok).to.equal(true);
   });
 
   it('long strings with a common prefix compare like their UTF-8 bytes', () =>

@@ -6,7 +6,12 @@ import type { RequestOf, WriteRequest } from '../../../src/wire/ops.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
 import { type Random, withSeed } from '../../../tools/shared/random.ts';
 
-const set = (key: string, value: string, more: object = {}): KeyOp => ({ op: 'set', key, value, ...more });
+const set = (key: string, value: string, extraFields: object = {}): KeyOp => ({
+  op: 'set',
+  key,
+  value,
+  ...extraFields,
+});
 const remove = (key: string): KeyOp => ({ op: 'remove', key });
 const get = (key: string): KeyOp => ({ op: 'get', key });
 
@@ -17,7 +22,7 @@ function txn(ops: readonly KeyOp[], others: Partial<RequestOf<'txn'>> = {}): Req
 }
 
 /** A store in which `/a` was set twice, and `/b` once. */
-function given(): Store {
+function populatedStore(): Store {
   const store = new Store();
   for (const key of ['/a', '/a', '/b']) apply(store, { op: 'set', key, value: 'old' });
   return store;
@@ -29,7 +34,7 @@ function codeOf(outcome: Outcome): string {
 
 describe('transactions', () => {
   it('all operations of `then` are applied in one revision, with results in their order', () => {
-    const store = given();
+    const store = populatedStore();
     const ops = [set('/a', '1', { prev: true }), get('/b'), remove('/b'), remove('/none'), set('/c', '2')];
     expect(apply(store, txn(ops))).to.deep.equal({
       ok: true,
@@ -49,7 +54,7 @@ describe('transactions', () => {
   });
 
   it('`else` is applied when a condition fails', () => {
-    const store = given();
+    const store = populatedStore();
     const unmet = {
       if: [
         { key: '/a', mod: 2 },
@@ -65,7 +70,7 @@ describe('transactions', () => {
   });
 
   it('each operation of a transaction sees the writes of those before it', () => {
-    const store = given();
+    const store = populatedStore();
     const ops = [
       set('/a', '1'),
       get('/a'),
@@ -93,7 +98,7 @@ describe('transactions', () => {
   });
 
   it('a transaction without a write keeps the revision', () => {
-    const store = given();
+    const store = populatedStore();
     expect(apply(store, txn([get('/a'), remove('/none')]))).to.deep.include({ ok: true, rev: 3 });
     expect(apply(store, txn([]))).to.deep.equal({ ok: true, rev: 3, succeeded: true, results: [] });
   });
@@ -105,7 +110,7 @@ describe('transactions', () => {
       [set('/b', '2', { lease: 9 }), 'LEASE_NOT_FOUND'],
       [get('/big'), 'TOO_LARGE'],
     ] as const) {
-      const store = given();
+      const store = populatedStore();
       for (const key of ['/big', '/big/2', '/big/3']) apply(store, { op: 'set', key, value: big });
       const before = new Store(store);
       const ops = [set('/a', '1'), remove('/b'), set('/c', '1'), remove('/c'), get('/big/2'), get('/big/3')];
@@ -131,14 +136,14 @@ describe('transactions', () => {
         const before = new Store(store);
         const ops = Array.from({ length: random.below(8) }, () => change(random));
         const outcome = apply(store, txn(ops));
-        const alone = new Store(before);
-        const outcomes = ops.map(op => apply(alone, op as WriteRequest));
+        const reference = new Store(before);
+        const outcomes = ops.map(op => apply(reference, op as WriteRequest));
         if (outcome.ok) {
           expect(outcomes.every(({ ok }) => ok)).to.equal(true);
-          const values = (one: Store) =>
-            [...one.entries('')].map(([key, { value, version }]) => [key, value, version]);
-          expect(values(store)).to.deep.equal(values(alone));
-          expect(store.rev - before.rev).to.equal(alone.rev > before.rev ? 1 : 0);
+          const values = (target: Store) =>
+            [...target.entries('')].map(([key, { value, version }]) => [key, value, version]);
+          expect(values(store)).to.deep.equal(values(reference));
+          expect(store.rev - before.rev).to.equal(reference.rev > before.rev ? 1 : 0);
         } else {
           expect(outcomes.some(({ ok }) => !ok)).to.equal(true);
           expect(store.hash).to.equal(before.hash);
@@ -150,8 +155,8 @@ describe('transactions', () => {
 
 /** The state that a watcher reconstructs from a store's last revisions and its state before them. */
 function replayed(before: Store, after: Store): unknown[] {
-  const seen = new Store(before);
-  const map = new Map(seen.entries(''));
+  const observed = new Store(before);
+  const map = new Map(observed.entries(''));
   for (let rev = before.rev + 1; rev <= after.rev; rev += 1) {
     for (const { key, entry, prev } of after.history.at(rev) ?? []) {
       expect(prev).to.deep.equal(map.get(key));

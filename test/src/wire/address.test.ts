@@ -2,9 +2,9 @@ import { expect } from 'chai';
 import { formatAddress, isNodeId, parseAddress, parseNodes } from '../../../src/wire/address.ts';
 import { RaftlineError } from '../../../src/wire/errors.ts';
 
-function rejectionOf(act: () => unknown): string {
+function rejectionOf(action: () => unknown): string {
   try {
-    act();
+    action();
   } catch (error) {
     if (error instanceof RaftlineError && error.code === 'BAD_REQUEST') return error.message;
     throw error;

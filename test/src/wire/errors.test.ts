@@ -43,8 +43,8 @@ describe('errors', () => {
   });
 
   it('an unexpected exception is reported as INTERNAL', () => {
-    const ours = failure('BUSY', 'words');
-    expect(outcomeOfError(new RaftlineError(ours))).to.deep.equal({ ok: false, error: ours });
+    const knownError = failure('BUSY', 'words');
+    expect(outcomeOfError(new RaftlineError(knownError))).to.deep.equal({ ok: false, error: knownError });
     for (const thrown of [new TypeError('oops'), 'oops']) {
       const outcome = outcomeOfError(thrown);
       if (outcome.ok) throw new Error('it is a success');
@@ -66,11 +66,11 @@ describe('encoding replies', () => {
   });
 
   it('a reply is encoded as JSON.stringify would do it', () => {
-    const nothing: { lease?: number } = {};
+    const noLease: { lease?: number } = {};
     for (const outcome of [
       { ok: true, rev: 7, key: 'é"', value: null, create: 0, mod: 0, version: 0 },
       { ok: true, rev: 7, prev: { value: 'a', create: 1, mod: 2, version: 2 } },
-      { ok: true, rev: 7, keys: ['a', '\n'], next: null, local: true, share: 0.5, lease: nothing.lease },
+      { ok: true, rev: 7, keys: ['a', '\n'], next: null, local: true, share: 0.5, lease: noLease.lease },
       failed(failure('CONFLICT', 'words', { key: '/a', mod: 3 })),
     ] as const) {
       expect(encodeReply(undefined, outcome)).to.equal(JSON.stringify(outcome));

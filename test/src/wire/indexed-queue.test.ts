@@ -38,7 +38,7 @@ describe('the indexed queue', () => {
       expect(queue.first).to.equal(shifted);
       expect(queue.shift()).to.equal(shifted);
     }
-    expect([...queue.values()]).to.deep.equal(Array.from({ length: 10_000 }, (_, at) => 20_001 + at));
+    expect([...queue.values()]).to.deep.equal(Array.from({ length: 10_000 }, (_, index) => 20_001 + index));
     queue.clear();
     expect(queue.shift()).to.equal(undefined);
     queue.push(1);
@@ -48,13 +48,13 @@ describe('the indexed queue', () => {
   it('items may be deleted during an iteration', () => {
     const queue = new IndexedQueue<string>();
     for (let index = 5; index < 10; index += 1) queue.set(index, `item ${index}`);
-    const seen: number[] = [];
+    const revisions: number[] = [];
     for (const [index] of queue) {
-      seen.push(index);
+      revisions.push(index);
       queue.delete(index);
       queue.delete(7);
     }
-    expect(seen).to.deep.equal([5, 6, 8, 9]);
+    expect(revisions).to.deep.equal([5, 6, 8, 9]);
     expect([...queue]).to.deep.equal([]);
   });
 });

@@ -79,11 +79,11 @@ describe('the order of keys', () => {
         const keys: string[] = [];
         const alphabet = random.chance(0.5) ? ALPHABET : ALPHABET.slice(0, 9);
         for (let time = 0; time < 40; time += 1) {
-          const asked = text(random);
+          const input = text(random);
           for (const key of keys) {
-            const label = JSON.stringify([key, asked]);
-            expect(Math.sign(order.compare(key, asked)), label).to.equal(Math.sign(byCodePoint(key, asked)));
-            expect(Math.sign(order.compare(asked, key)), label).to.equal(Math.sign(byCodePoint(asked, key)));
+            const label = JSON.stringify([key, input]);
+            expect(Math.sign(order.compare(key, input)), label).to.equal(Math.sign(byCodePoint(key, input)));
+            expect(Math.sign(order.compare(input, key)), label).to.equal(Math.sign(byCodePoint(input, key)));
           }
           const joins = random.text(alphabet, 4);
           order.registerKey(joins);

@@ -86,10 +86,10 @@ describe('string helpers', () => {
 });
 
 describe('the suggestion for a mistyped word', () => {
-  const words = ['get', 'set', 'list', 'remove', 'status', 'transfer-leader', 'grant', 'revoke'];
+  const commands = ['get', 'set', 'list', 'remove', 'status', 'transfer-leader', 'grant', 'revoke'];
 
   it('a word with a typo gets a suggestion', () => {
-    for (const [typed, meant] of [
+    for (const [typed, suggestion] of [
       ['gte', 'get'],
       ['LIST', 'list'],
       ['lsit', 'list'],
@@ -99,13 +99,13 @@ describe('the suggestion for a mistyped word', () => {
       ['transferleader', 'transfer-leader'],
       ['grnat', 'grant'],
     ] as const) {
-      expect(closestMatch(typed, words), typed).to.equal(meant);
+      expect(closestMatch(typed, commands), typed).to.equal(suggestion);
     }
   });
 
   it('no word is suggested if none is similar', () => {
     for (const typed of ['', 'x', 'delete', 'SELECT * FROM', 'é'])
-      expect(closestMatch(typed, words), typed).to.equal(undefined);
-    expect(closestMatch('x'.repeat(1_000_000), words)).to.equal(undefined);
+      expect(closestMatch(typed, commands), typed).to.equal(undefined);
+    expect(closestMatch('x'.repeat(1_000_000), commands)).to.equal(undefined);
   });
 });

@@ -74,10 +74,10 @@ describe('the election service of etcd', () => {
 
   it('a candidate that gives up leaves no key behind, and one whose key was removed does not win', async () => {
     const leader = await (await campaign('gone', 'one')).won;
-    const [quitter, removed] = [await campaign('gone', 'two'), await campaign('gone', 'three')];
+    const [cancelled, removed] = [await campaign('gone', 'two'), await campaign('gone', 'three')];
     await eventually('both wait', async () => (await candidates('gone')) === 3);
-    quitter.call.cancel();
-    expect(await detailsOf(quitter.won)).to.include('ancelled');
+    cancelled.call.cancel();
+    expect(await detailsOf(cancelled.won)).to.include('ancelled');
     await eventually('its key is gone', async () => (await candidates('gone')) === 2);
     await node.request({ op: 'revoke', lease: removed.lease });
     expect(await detailsOf(removed.won)).to.equal('election: not leader');
@@ -85,18 +85,18 @@ describe('the election service of etcd', () => {
   });
 
   it('an observer sees each leader and each of its values', async () => {
-    const seen: string[] = [];
+    const observed: string[] = [];
     const observer = elections.stream('Observe', { name: 'seen' });
-    observer.on('data', ({ kv }) => seen.push(String(kv.value))).on('error', () => {});
-    const sees = (...values: string[]) =>
-      eventually(`it sees ${values}`, () => String(seen) === String(values));
+    observer.on('data', ({ kv }) => observed.push(String(kv.value))).on('error', () => {});
+    const waitForValues = (...values: string[]) =>
+      eventually(`it sees ${values}`, () => String(observed) === String(values));
     const leader = await (await campaign('seen', 'one')).won;
-    await sees('one');
+    await waitForValues('one');
     await elections.call('Proclaim', { leader, value: 'more' });
-    await sees('one', 'more');
+    await waitForValues('one', 'more');
     const next = await campaign('seen', 'two');
     await elections.call('Resign', { leader });
-    await sees('one', 'more', 'two');
+    await waitForValues('one', 'more', 'two');
     await elections.call('Resign', { leader: await next.won });
     observer.cancel();
     await eventually('its watches end', async () => (await node.request({ op: 'status' })).watches === 0);

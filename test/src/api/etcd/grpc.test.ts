@@ -22,7 +22,7 @@ describe('gRPC message framing', () => {
   });
 
   /** Sends chunks of a request, each in its own frame, and resolves with the status and the message. */
-  async function ask(chunks: readonly Buffer[], headers = {}): Promise<string> {
+  async function post(chunks: readonly Buffer[], headers = {}): Promise<string> {
     const stream = client.request({ ':method': 'POST', ':path': '/etcdserverpb.KV/Range', ...headers });
     for (const chunk of chunks) await new Promise(resolve => stream.write(chunk, resolve));
     const end = {};
@@ -38,29 +38,29 @@ describe('gRPC message framing', () => {
 
   it('a message may arrive byte by byte', async () => {
     const bytes = [0, 0, 0, 0, KEY.length, ...KEY].map(byte => Buffer.from([byte]));
-    expect(await ask(bytes)).to.equal('0');
+    expect(await post(bytes)).to.equal('0');
   });
 
   it('an invalid or truncated request is rejected', async () => {
-    expect(await ask([Buffer.from([0, 0, 0, 0, 2, 0x0a, 9])])).to.match(
+    expect(await post([Buffer.from([0, 0, 0, 0, 2, 0x0a, 9])])).to.match(
       /^13 the request is not a valid RangeRequest: /,
     );
-    expect(await ask([Buffer.from([0, 0, 0, 0, 9, 0x0a])])).to.equal('13 the request is truncated');
+    expect(await post([Buffer.from([0, 0, 0, 0, 9, 0x0a])])).to.equal('13 the request is truncated');
   });
 
   it('a non-numeric timeout is ignored', async () => {
     const message = Buffer.from([0, 0, 0, 0, KEY.length, ...KEY]);
-    expect(await ask([message], { 'grpc-timeout': 'soonS' })).to.equal('0');
+    expect(await post([message], { 'grpc-timeout': 'soonS' })).to.equal('0');
   });
 
   it('a million chunks are buffered with little overhead, and delivered messages are not overwritten', () => {
     const incoming = new IncomingBytes();
     const chunk = Buffer.from('x');
     for (let count = 0; count < 1_000_000; count += 1) incoming.keepRemainder(incoming.append(chunk), 0);
-    const all = incoming.append(Buffer.from('yz'));
-    const taken = all.subarray(999_999, 1_000_001);
-    incoming.keepRemainder(all, 1_000_001);
+    const joined = incoming.append(Buffer.from('yz'));
+    const slice = joined.subarray(999_999, 1_000_001);
+    incoming.keepRemainder(joined, 1_000_001);
     incoming.append(Buffer.from('...'));
-    expect([String(taken), incoming.size]).to.deep.equal(['xy', 4]);
+    expect([String(slice), incoming.size]).to.deep.equal(['xy', 4]);
   });
 });

@@ -28,7 +28,7 @@ export class KeyClient {
         responseDeserialize,
         toBytes(request),
         (error, reply) => {
-          if (error === null) resolve(plain(reply) as object);
+          if (error === null) resolve(toPlain(reply) as object);
           else resolve({ code: error.code, error: error.details });
         },
       );
@@ -48,14 +48,14 @@ function toBytes(value: unknown): unknown {
   return Object.fromEntries(Object.entries(value).map(([name, item]) => [name, toBytes(item)]));
 }
 
-function plain(value: unknown): unknown {
+function toPlain(value: unknown): unknown {
   if (value instanceof Uint8Array) return Buffer.from(value).toString('latin1');
-  if (Array.isArray(value)) return value.map(plain);
+  if (Array.isArray(value)) return value.map(toPlain);
   if (typeof value !== 'object' || value === null) return value;
   const { header, ...fields } = value as Record<string, unknown>;
   const revision = header ? { revision: (header as { revision: number }).revision } : {};
   return {
     ...revision,
-    ...Object.fromEntries(Object.entries(fields).map(([name, item]) => [name, plain(item)])),
+    ...Object.fromEntries(Object.entries(fields).map(([name, item]) => [name, toPlain(item)])),
   };
 }

@@ -83,17 +83,17 @@ export class KeyModel {
   }
 
   put(request: PutRequest) {
-    return this.#carryOut([{ requestPut: request }]).responses[0]?.responsePut;
+    return this.#execute([{ requestPut: request }]).responses[0]?.responsePut;
   }
 
   deleteRange(request: DeleteRangeRequest) {
-    return this.#carryOut([{ requestDeleteRange: request }]).responses[0]?.responseDeleteRange;
+    return this.#execute([{ requestDeleteRange: request }]).responses[0]?.responseDeleteRange;
   }
 
   txn(request: TxnRequest) {
     for (const branch of [request.success, request.failure]) checkWrites(writesOf(branch, []));
     const { succeeded, ops } = decide(this.#present, request);
-    return { succeeded, ...this.#carryOut(ops) };
+    return { succeeded, ...this.#execute(ops) };
   }
 
   get #present(): readonly KeyValue[] {
@@ -107,20 +107,20 @@ export class KeyModel {
     return state;
   }
 
-  #carryOut(ops: readonly Chosen[]) {
+  #execute(ops: readonly ResolvedOp[]) {
     const before = this.revision;
     const next = before + 1;
     check(this.#present, ops);
     let keys = this.#present;
     let revision = before;
-    const run = (chosen: readonly Chosen[]): readonly Response[] => chosen.map(runOne);
-    const runOne = (op: Chosen): Response => {
+    const run = (chosen: readonly ResolvedOp[]): readonly Response[] => chosen.map(runOne);
+    const runOne = (op: ResolvedOp): Response => {
       if ('ops' in op) return { responseTxn: { succeeded: op.succeeded, responses: run(op.ops) } };
       const { requestRange, requestPut, requestDeleteRange } = op;
       if (requestRange !== undefined) return { responseRange: { revision, ...rangeOf(keys, requestRange) } };
       if (requestPut !== undefined) {
         const { key, value = '', ignoreValue = false, prevKv = false } = requestPut;
-        const prev = keys.find(each => each.key === key);
+        const prev = keys.find(kv => kv.key === key);
         const { createRevision, version, value: old } = prev ?? { ...ABSENT, createRevision: next };
         const set = {
           key,
@@ -129,15 +129,15 @@ export class KeyModel {
           modRevision: next,
           version: version + 1,
         };
-        keys = [...keys.filter(each => each.key !== key), set].sort(byKey);
+        keys = [...keys.filter(kv => kv.key !== key), set].sort(byKey);
         revision = next;
         return { responsePut: { revision, prevKv: prevKv ? (prev ?? null) : null } };
       }
-      const gone = keys.filter(each => isWithin(each.key, requestDeleteRange ?? { key: '' }));
-      keys = keys.filter(each => !gone.includes(each));
-      if (gone.length > 0) revision = next;
-      const prevKvs = requestDeleteRange?.prevKv ? gone : [];
-      return { responseDeleteRange: { revision, deleted: gone.length, prevKvs } };
+      const deleted = keys.filter(kv => isWithin(kv.key, requestDeleteRange ?? { key: '' }));
+      keys = keys.filter(kv => !deleted.includes(kv));
+      if (deleted.length > 0) revision = next;
+      const prevKvs = requestDeleteRange?.prevKv ? deleted : [];
+      return { responseDeleteRange: { revision, deleted: deleted.length, prevKvs } };
     };
     const responses = run(ops);
     if (revision === next) this.#states.push(keys);
@@ -162,10 +162,10 @@ interface Response {
 }
 
 /** An operation to execute, with the branches of nested transactions already chosen. */
-type Chosen = Omit<RequestOp, 'requestTxn'> | Decision;
+type ResolvedOp = Omit<RequestOp, 'requestTxn'> | Decision;
 interface Decision {
   readonly succeeded: boolean;
-  readonly ops: readonly Chosen[];
+  readonly ops: readonly ResolvedOp[];
 }
 
 function byKey(a: KeyValue, b: KeyValue): number {
@@ -181,10 +181,10 @@ const COLUMNS = ['key', 'version', 'createRevision', 'modRevision', 'value'] as 
 
 function rangeOf(keys: readonly KeyValue[], request: RangeRequest): RangeResponse {
   const { limit = 0, sortOrder = 0, sortTarget = 0, keysOnly = false, countOnly = false } = request;
-  const all = keys.filter(({ key }) => isWithin(key, request));
-  if (countOnly) return { kvs: [], count: all.length, more: false };
-  const is = (number: number, least = 0, max = 0) => number >= least && (max === 0 || number <= max);
-  const found = all.filter(
+  const matching = keys.filter(({ key }) => isWithin(key, request));
+  if (countOnly) return { kvs: [], count: matching.length, more: false };
+  const is = (number: number, min = 0, max = 0) => number >= min && (max === 0 || number <= max);
+  const found = matching.filter(
     ({ createRevision, modRevision }) =>
       is(modRevision, request.minModRevision, request.maxModRevision) &&
       is(createRevision, request.minCreateRevision, request.maxCreateRevision),
@@ -194,12 +194,12 @@ function rangeOf(keys: readonly KeyValue[], request: RangeRequest): RangeRespons
   found.sort((a, b) => (a[column] < b[column] ? -sign : a[column] > b[column] ? sign : 0));
   const more = limit > 0 && found.length > limit;
   const kvs = more ? found.slice(0, limit) : found;
-  return { kvs: keysOnly ? kvs.map(each => ({ ...each, value: '' })) : kvs, count: all.length, more };
+  return { kvs: keysOnly ? kvs.map(kv => ({ ...kv, value: '' })) : kvs, count: matching.length, more };
 }
 
 /** Chooses the branches of a transaction and of its nested ones, all against the state before it. */
 function decide(keys: readonly KeyValue[], { compare, success, failure }: TxnRequest): Decision {
-  const succeeded = compare.every(each => holds(keys, each));
+  const succeeded = compare.every(comparison => holds(keys, comparison));
   const chosen = succeeded ? success : failure;
   const ops = chosen.map(op => (op.requestTxn === undefined ? op : decide(keys, op.requestTxn)));
   return { succeeded, ops };
@@ -217,13 +217,13 @@ function holds(keys: readonly KeyValue[], compare: Compare): boolean {
 }
 
 /** The checks that etcd also makes against the state before the transaction. */
-function check(keys: readonly KeyValue[], ops: readonly Chosen[]): void {
+function check(keys: readonly KeyValue[], ops: readonly ResolvedOp[]): void {
   for (const op of ops) {
     if ('ops' in op) check(keys, op.ops);
     else if (op.requestPut !== undefined) {
       const { key, lease = 0, ignoreValue = false, ignoreLease = false } = op.requestPut;
       if (lease !== 0) throw new Error('etcdserver: requested lease not found');
-      if ((ignoreValue || ignoreLease) && keys.every(each => each.key !== key))
+      if ((ignoreValue || ignoreLease) && keys.every(kv => kv.key !== key))
         throw new Error('etcdserver: key not found');
     }
   }
@@ -238,8 +238,8 @@ interface Write {
 }
 
 function writesOf(ops: readonly RequestOp[], above: readonly number[]): readonly Write[] {
-  return ops.flatMap((op, at) => {
-    const path = [...above, at];
+  return ops.flatMap((op, index) => {
+    const path = [...above, index];
     if (op.requestTxn === undefined) return [{ op, path }];
     const { success, failure } = op.requestTxn;
     return [...writesOf(success, [...path, 0]), ...writesOf(failure, [...path, 1])];
@@ -253,12 +253,12 @@ function checkWrites(writes: readonly Write[]): void {
     path,
   } of writes) {
     if (requestPut === undefined) continue;
-    for (const { op: other, path: way } of writes) {
-      const fork = path.findIndex((step, at) => step !== way[at]);
+    for (const { op: other, path: otherPath } of writes) {
+      const fork = path.findIndex((step, index) => step !== otherPath[index]);
       // Paths that fork at an odd index are in different branches of a nested transaction, so only one is executed.
       if (fork === -1 || fork % 2 === 1) continue;
-      const isDirect = path.length === fork + 1 || way.length === fork + 1;
-      const isLater = (way[fork] ?? 0) > (path[fork] ?? 0);
+      const isDirect = path.length === fork + 1 || otherPath.length === fork + 1;
+      const isLater = (otherPath[fork] ?? 0) > (path[fork] ?? 0);
       const { requestPut: put, requestDeleteRange: deletion } = other;
       const isDeleted =
         deletion !== undefined && deletion.rangeEnd !== '\0' && isWithin(requestPut.key, deletion);
@@ -277,7 +277,7 @@ const VALUES = ['', '1', '2', '10'];
 export function randomOp(random: Random, revision: number, depth = 0): RequestOp {
   const key = random.pick(KEYS);
   const range = random.chance(0.6) ? { key, rangeEnd: random.pick(RANGE_ENDS) } : { key };
-  const near = () => Math.max(0, revision - random.below(8));
+  const recentRevision = () => Math.max(0, revision - random.below(8));
   const kind = random.next();
   if (kind < 0.4) {
     const ignoreValue = random.chance(0.1);
@@ -302,9 +302,12 @@ export function randomOp(random: Random, revision: number, depth = 0): RequestOp
         sortTarget: sortOrder === 0 ? 0 : random.below(5),
         keysOnly: random.chance(0.2),
         countOnly: random.chance(0.1),
-        ...(depth === 0 && random.chance(0.3) && { revision: near() + random.below(2) }),
-        ...(random.chance(0.2) && { minModRevision: near(), maxModRevision: near() }),
-        ...(random.chance(0.2) && { minCreateRevision: near(), maxCreateRevision: near() }),
+        ...(depth === 0 && random.chance(0.3) && { revision: recentRevision() + random.below(2) }),
+        ...(random.chance(0.2) && { minModRevision: recentRevision(), maxModRevision: recentRevision() }),
+        ...(random.chance(0.2) && {
+          minCreateRevision: recentRevision(),
+          maxCreateRevision: recentRevision(),
+        }),
       },
     };
   }
@@ -312,7 +315,8 @@ export function randomOp(random: Random, revision: number, depth = 0): RequestOp
   const compare = () => {
     const target = random.below(4);
     const name = ([...NUMBERS, 'value'] as const)[target] ?? 'value';
-    const operand = name === 'value' ? random.pick(VALUES) : name === 'version' ? random.below(3) : near();
+    const operand =
+      name === 'value' ? random.pick(VALUES) : name === 'version' ? random.below(3) : recentRevision();
     return { ...range, key: random.pick(KEYS), result: random.below(4), target, [name]: operand };
   };
   const conditions = Array.from({ length: random.below(3) }, compare);

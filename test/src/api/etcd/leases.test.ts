@@ -3,7 +3,7 @@ import { eventually } from '../../../shared/cluster.ts';
 import { EtcdNode } from './etcd-node.ts';
 import { RawClient } from './raw-client.ts';
 
-const LARGEST = '9223372036854775807';
+const MAX_INT64 = '9223372036854775807';
 
 describe('the etcd Lease service', () => {
   let node: EtcdNode;
@@ -28,11 +28,11 @@ describe('the etcd Lease service', () => {
 
   it('a lease has the id that the client chooses, up to 63 bits, or else one that the node assigns', async () => {
     const client = node.client().leaseClient;
-    const { ID, TTL } = await client.leaseGrant({ TTL: 30, ID: LARGEST });
-    expect([ID, TTL]).to.deep.equal([LARGEST, '30']);
-    const own = await client.leaseGrant({ TTL: 30 });
-    expect((await client.leaseLeases()).leases).to.deep.equal([{ ID: own.ID }, { ID: LARGEST }]);
-    expect(await detailsOf(client.leaseGrant({ TTL: 30, ID: LARGEST }))).to.include('lease already exists');
+    const { ID, TTL } = await client.leaseGrant({ TTL: 30, ID: MAX_INT64 });
+    expect([ID, TTL]).to.deep.equal([MAX_INT64, '30']);
+    const grant = await client.leaseGrant({ TTL: 30 });
+    expect((await client.leaseLeases()).leases).to.deep.equal([{ ID: grant.ID }, { ID: MAX_INT64 }]);
+    expect(await detailsOf(client.leaseGrant({ TTL: 30, ID: MAX_INT64 }))).to.include('lease already exists');
     for (const { ID: lease } of (await client.leaseLeases()).leases) await client.leaseRevoke({ ID: lease });
     expect((await client.leaseLeases()).leases).to.deep.equal([]);
   });
@@ -55,23 +55,23 @@ describe('the etcd Lease service', () => {
     await leases.call('LeaseRevoke', { ID });
     expect((await node.request({ op: 'get', key: '/a' })).value).to.equal(null);
     expect(await leases.call('LeaseTimeToLive', { ID })).to.include({ ID, TTL: -1, grantedTTL: 0 });
-    const again = leases.call('LeaseRevoke', { ID });
-    expect(await detailsOf(again)).to.equal('5 etcdserver: requested lease not found');
+    const secondRevoke = leases.call('LeaseRevoke', { ID });
+    expect(await detailsOf(secondRevoke)).to.equal('5 etcdserver: requested lease not found');
   });
 
   it('keep-alives of many clients share one log entry, and one for an expired lease returns TTL 0', async () => {
     const ids = [];
     for (let count = 0; count < 20; count += 1) ids.push((await leases.call('LeaseGrant', { TTL: 30 })).ID);
-    const answers: unknown[] = [];
+    const replies: unknown[] = [];
     const streams = [...ids, 987_654, -1].map(ID => {
       const stream = leases.duplex('LeaseKeepAlive');
-      stream.on('data', answer => answers.push([answer.ID, answer.TTL]));
+      stream.on('data', reply => replies.push([reply.ID, reply.TTL]));
       return { ID, stream };
     });
     const { applied } = await node.request({ op: 'status' });
     for (const { ID, stream } of streams) stream.write({ ID });
-    await eventually('all are answered', () => answers.length === 22);
-    expect(answers).to.have.deep.members([...ids.map(ID => [ID, 30]), [987_654, 0], [-1, 0]]);
+    await eventually('all are answered', () => replies.length === 22);
+    expect(replies).to.have.deep.members([...ids.map(ID => [ID, 30]), [987_654, 0], [-1, 0]]);
     expect((await node.request({ op: 'status' })).applied - applied).to.be.below(10);
     for (const { stream } of streams) stream.end();
   });

@@ -11,30 +11,30 @@ import { type RawCall, RawClient } from './raw-client.ts';
 
 describe('the queue of a lock', () => {
   it('a client keeps its queue position while there is no leader', async () => {
-    const asked: string[] = [];
+    const requestedOps: string[] = [];
     const send = async ({ op }: Request) => {
-      asked.push(op);
+      requestedOps.push(op);
       // Another client is ahead in the queue until there is a leader again.
       if (op === 'txn') return { rev: 7, results: [{ create: 0 }, {}, { entries: [{ key: 'jobs/1' }] }] };
-      if (asked.length < 4) throw errorFromFailure(failure('NO_LEADER', 'no leader is known here'));
-      if (asked.length < 6) throw errorFromFailure(failure('TIMEOUT', 'the leader has not answered'));
+      if (requestedOps.length < 4) throw errorFromFailure(failure('NO_LEADER', 'no leader is known here'));
+      if (requestedOps.length < 6) throw errorFromFailure(failure('TIMEOUT', 'the leader has not answered'));
       return { rev: 8, create: 7, entries: [] };
     };
     const call = { onCancelled: () => () => {} } as unknown as Call;
     const entry = await new WaitQueue({ send } as unknown as EtcdNode, 'jobs', 'lost').enter(2, '', call);
     expect(entry).to.deep.equal({ key: 'jobs/2', lease: 2, create: 7, rev: 8 });
-    expect(asked).to.deep.equal(['txn', ...Array(3).fill(['get', 'range']).flat()]);
+    expect(requestedOps).to.deep.equal(['txn', ...Array(3).fill(['get', 'range']).flat()]);
   });
 });
 
 describe('the lock service of etcd', function () {
   this.timeout(60_000);
-  const real = TestCluster.withoutReset({ hasEtcd: true });
+  const fixture = TestCluster.withoutReset({ hasEtcd: true });
   let locks: Readonly<Record<string, RawClient>>;
 
   before(async () => {
-    const ids = real.cluster.ids;
-    locks = Object.fromEntries(ids.map(id => [id, new RawClient(real.etcdAddress(id), 'v3lockpb.Lock')]));
+    const ids = fixture.cluster.ids;
+    locks = Object.fromEntries(ids.map(id => [id, new RawClient(fixture.etcdAddress(id), 'v3lockpb.Lock')]));
   });
 
   after(async () => {
@@ -42,29 +42,31 @@ describe('the lock service of etcd', function () {
   });
 
   /** A new lease, on a node that runs. */
-  const grant = async (ttl = 60) => (await real.request('n1', { op: 'grant', ttl })).lease as number;
+  const grant = async (ttl = 60) => (await fixture.request('n1', { op: 'grant', ttl })).lease as number;
   const lock = (name: string, lease: number, node = 'n1') =>
     locks[node]?.call('Lock', { name, lease }) as RawCall;
   const unlock = (key: unknown, node = 'n1') => locks[node]?.call('Unlock', { key: String(key) });
   const keysOf = async (name: string) =>
-    (await real.request('n1', { op: 'list', prefix: `${name}/` })).keys as string[];
+    (await fixture.request('n1', { op: 'list', prefix: `${name}/` })).keys as string[];
 
   it('the holder’s key contains its lease id, and waiters follow in arrival order', async () => {
     const leases = [await grant(), await grant(), await grant(), await grant()];
     const { key, header } = await lock('jobs', leases[0] ?? 0);
     expect(String(key)).to.equal(`jobs/${leases[0]?.toString(16)}`);
     // A node answers a ping at once, maybe before it has applied the change.
-    expect(header).to.include({ revision: (await real.request('n1', { op: 'get', key: String(key) })).rev });
+    expect(header).to.include({
+      revision: (await fixture.request('n1', { op: 'get', key: String(key) })).rev,
+    });
     const order: number[] = [];
     const waiting = [];
-    for (const [at, lease] of leases.slice(1).entries()) {
-      const node = `n${at + 1}`;
-      const held = lock('jobs', lease, node).then(async reply => {
+    for (const [index, lease] of leases.slice(1).entries()) {
+      const node = `n${index + 1}`;
+      const acquired = lock('jobs', lease, node).then(async reply => {
         order.push(lease);
         await unlock(reply.key, node);
       });
-      waiting.push(held);
-      await eventually('it waits', async () => (await keysOf('jobs')).length === at + 2);
+      waiting.push(acquired);
+      await eventually('it waits', async () => (await keysOf('jobs')).length === index + 2);
     }
     expect(order).to.deep.equal([]);
     await unlock(key);
@@ -94,14 +96,14 @@ describe('the lock service of etcd', function () {
   it('a cancelled call does not remove the queue entry of a later call with the same lease', async () => {
     const { key } = await lock('moved', await grant());
     const lease = await grant();
-    const early = lock('moved', lease, 'n2');
+    const firstLock = lock('moved', lease, 'n2');
     await eventually('it waits', async () => (await keysOf('moved')).length === 2);
     const version = async () =>
-      (await real.request('n1', { op: 'get', key: `moved/${lease.toString(16)}` })).version;
+      (await fixture.request('n1', { op: 'get', key: `moved/${lease.toString(16)}` })).version;
     const late = lock('moved', lease, 'n3');
     await eventually('the later one waits, too', async () => (await version()) === 2);
-    early.cancel();
-    await early.catch(() => {});
+    firstLock.cancel();
+    await firstLock.catch(() => {});
     await unlock(key);
     expect(await keysOf('moved')).to.deep.equal([String((await late).key)]);
     await unlock((await late).key);
@@ -112,7 +114,7 @@ describe('the lock service of etcd', function () {
     const lease = await grant();
     const waiter = lock('ended', lease, 'n2').catch(error => error);
     await eventually('it waits', async () => (await keysOf('ended')).length === 2);
-    await real.request('n3', { op: 'revoke', lease });
+    await fixture.request('n3', { op: 'revoke', lease });
     expect((await waiter).details).to.equal('mutex: session is expired');
     await unlock(key);
   });
@@ -121,29 +123,29 @@ describe('the lock service of etcd', function () {
     const rejected = await lock('none', 999).catch(error => error);
     expect([rejected.code, rejected.details]).to.deep.equal([2, 'etcdserver: requested lease not found']);
     const { key } = await lock('none', 0);
-    expect((await real.request('n1', { op: 'get', key: String(key) })).lease).to.be.a('number');
+    expect((await fixture.request('n1', { op: 'get', key: String(key) })).lease).to.be.a('number');
     await unlock(key);
   });
 
   long.it('the first of the waiters gets the lock when the holder and the leader were killed', async () => {
-    const leader = await real.leader();
-    const [one = '', other = ''] = real.cluster.ids.filter(id => id !== leader);
+    const leader = await fixture.leader();
+    const [first = '', other = ''] = fixture.cluster.ids.filter(id => id !== leader);
     // The lease must last until both wait, also on a busy machine.
     await lock('killed', await grant(Math.ceil(2 * timeoutFactor())), leader);
     const entries = async () => {
-      const { entries: all } = await real.request(one, { op: 'list', prefix: 'killed/', values: true });
-      return all as readonly { readonly key: string; readonly create: number }[];
+      const { entries } = await fixture.request(first, { op: 'list', prefix: 'killed/', values: true });
+      return entries as readonly { readonly key: string; readonly create: number }[];
     };
-    const waiting = [one, other].map(async node => lock('killed', await grant(), node));
+    const waiting = [first, other].map(async node => lock('killed', await grant(), node));
     await eventually('both wait', async () => (await entries()).length === 3);
-    await real.cluster.node(leader).kill();
+    await fixture.cluster.node(leader).kill();
     const { key } = await Promise.race(waiting);
     const left = await entries();
     expect(left.map(({ create }) => create).sort((a, b) => a - b)[0]).to.equal(
       left.find(entry => entry.key === String(key))?.create,
     );
-    await unlock(key, one);
+    await unlock(key, first);
     await Promise.all(waiting);
-    await real.cluster.node(leader).start();
+    await fixture.cluster.node(leader).start();
   });
 });

@@ -53,7 +53,10 @@ describe('etcd byte ranges as string ranges', () => {
 describe('the order of a range', () => {
   it('many keys are sorted incrementally, and the sort is stable', () =>
     withSeed(random => {
-      const keys = Array.from({ length: 7_000 }, (_, at) => ({ key: `${at}`, version: random.below(50) }));
+      const keys = Array.from({ length: 7_000 }, (_, index) => ({
+        key: `${index}`,
+        version: random.below(50),
+      }));
       for (const isReversed of [false, true]) {
         const work = sortInSteps(keys, 'version', isReversed);
         let step = work.next();

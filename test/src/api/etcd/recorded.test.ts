@@ -28,7 +28,7 @@ describe('requests recorded against etcd', () => {
 
   it('JSON over HTTP, as APISIX sends it, gets the recorded replies of etcd', async function () {
     if (spawnSync('curl', ['--version']).error) skip(this, 'needs curl');
-    const answers = await runScript('apisix.sh', { ENDPOINT: node.address, DIR: directory });
-    expect(answers).to.deep.equal(readFileSync(RECORDED, 'utf8').trimEnd().split('\n'));
+    const output = await runScript('apisix.sh', { ENDPOINT: node.address, DIR: directory });
+    expect(output).to.deep.equal(readFileSync(RECORDED, 'utf8').trimEnd().split('\n'));
   });
 });

@@ -10,26 +10,26 @@ const IDS = ['n1', 'n2', 'n3'];
 
 describe('watches of etcd clients when nodes fail', function () {
   this.timeout(120_000);
-  const real = TestCluster.withoutReset({ hasEtcd: true });
+  const fixture = TestCluster.withoutReset({ hasEtcd: true });
 
   long.it('a watch continues at another node, and gets each change once', async () => {
-    const etcd = new Etcd3({ hosts: IDS.map(id => real.etcdAddress(id)) });
-    const writer = connectWithLongTimeout(real.cluster.addresses);
+    const etcd = new Etcd3({ hosts: IDS.map(id => fixture.etcdAddress(id)) });
+    const writer = connectWithLongTimeout(fixture.cluster.addresses);
     try {
       const events: string[] = [];
       const watcher = await etcd.watch().prefix('/w/').create();
       watcher.on('put', ({ key, mod_revision }) => events.push(`${mod_revision} ${key}`));
       for (const id of IDS) {
         for (let count = 0; count < 20; count += 1) await writer.set(`/w/${count}`, id);
-        await real.cluster.node(id).kill();
+        await fixture.cluster.node(id).kill();
         for (let count = 0; count < 20; count += 1) await writer.set(`/w/${count}`, `without ${id}`);
-        await real.cluster.node(id).start();
-        await real.leader();
+        await fixture.cluster.node(id).start();
+        await fixture.leader();
       }
-      const { changes } = await real.request('n1', { op: 'changes', prefix: '/w/' });
-      const made = changes.map(({ rev, key }: { rev: number; key: string }) => `${rev} ${key}`);
-      await eventually('the last change arrives', () => events.includes(made.at(-1)));
-      expect(events).to.deep.equal(made);
+      const { changes } = await fixture.request('n1', { op: 'changes', prefix: '/w/' });
+      const summaries = changes.map(({ rev, key }: { rev: number; key: string }) => `${rev} ${key}`);
+      await eventually('the last change arrives', () => events.includes(summaries.at(-1)));
+      expect(events).to.deep.equal(summaries);
       await watcher.cancel(); // otherwise it would retry forever
     } finally {
       etcd.close();
@@ -40,8 +40,8 @@ describe('watches of etcd clients when nodes fail', function () {
   long.it(
     'without a leader, a require-leader stream is closed, and other streams can still create watches',
     async () => {
-      const client = new Client(real.etcdAddress('n1'), credentials.createInsecure());
-      const bytes = (each: Buffer) => each;
+      const client = new Client(fixture.etcdAddress('n1'), credentials.createInsecure());
+      const bytes = (buffer: Buffer) => buffer;
       const open = (metadata: Metadata) =>
         client.makeBidiStreamRequest('/etcdserverpb.Watch/Watch', bytes, bytes, metadata);
       const needsLeader = new Metadata();
@@ -51,12 +51,12 @@ describe('watches of etcd clients when nodes fail', function () {
       lenient.on('error', () => {});
       /** Creates a watch of the key "a", and resolves with the reply. */
       const watch = (stream: typeof strict) => {
-        const answer = new Promise<Buffer>(resolve => stream.once('data', resolve));
+        const reply = new Promise<Buffer>(resolve => stream.once('data', resolve));
         stream.write(Buffer.of(0x0a, 3, 0x0a, 1, 0x61));
-        return answer;
+        return reply;
       };
       await Promise.all([watch(strict), watch(lenient)]);
-      await Promise.all(['n2', 'n3'].map(id => real.cluster.node(id).kill()));
+      await Promise.all(['n2', 'n3'].map(id => fixture.cluster.node(id).kill()));
       expect(await ending).to.include({ code: 14, details: 'etcdserver: no leader' });
       const created = Buffer.of(0x10, 1, 0x18, 1); // the watch 1 is created
       expect((await watch(lenient)).includes(created)).to.equal(true);

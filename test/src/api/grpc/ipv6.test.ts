@@ -31,10 +31,10 @@ describe('two nodes on IPv6', () => {
   });
 
   it('nodes at IPv6 addresses speak gRPC to each other, and serve clients over both transports', async () => {
-    const members = ports.map((port, at) => ({ id: `n${at + 1}`, address: `[::1]:${port}` }));
+    const members = ports.map((port, index) => ({ id: `n${index + 1}`, address: `[::1]:${port}` }));
     nodes = await Promise.all(
-      members.map(({ id }, at) =>
-        startNode(3, { id, nodes: members, listen: { host: '::1', port: ports[at] ?? 0 } }),
+      members.map(({ id }, index) =>
+        startNode(3, { id, nodes: members, listen: { host: '::1', port: ports[index] ?? 0 } }),
       ),
     );
     const [first, second] = nodes.map(node => node.address);
@@ -48,8 +48,8 @@ describe('two nodes on IPv6', () => {
       });
       expect((await grpc.call('Get', { key: '/a' })).reply).to.include({ value: '1' });
       expect(await lines.request({ op: 'get', key: '/a' })).to.include({ value: '1' });
-      const { members: known } = await lines.request({ op: 'status' });
-      expect(known).to.have.length(2);
+      const { members } = await lines.request({ op: 'status' });
+      expect(members).to.have.length(2);
     } finally {
       grpc.close();
       await lines.close();

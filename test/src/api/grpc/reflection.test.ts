@@ -41,19 +41,19 @@ describe('gRPC server reflection', () => {
     client = connectTo(Client);
   });
   afterEach(async () => {
-    for (const each of opened.splice(0)) each.close();
+    for (const resource of opened.splice(0)) resource.close();
     await node.close();
   });
 
   function connectTo<Kind extends Client>(
     kind: new (address: string, credentials: ReturnType<typeof insecure>, options: object) => Kind,
   ): Kind {
-    const made = new kind(`dns:${node.grpcAddress}`, insecure(), {
+    const client = new kind(`dns:${node.grpcAddress}`, insecure(), {
       'grpc.use_local_subchannel_pool': 1,
       'grpc.enable_http_proxy': 0,
     });
-    opened.push(made);
-    return made;
+    opened.push(client);
+    return client;
   }
 
   const insecure = () => credentials.createInsecure();

@@ -79,9 +79,9 @@ describe('the gRPC services for clients', () => {
   ];
   for (const [title, name, fields, code, error] of rejections) {
     it(`${title} is rejected`, async () => {
-      const ended = await client.call(name, fields as Record<string, unknown>);
-      expect(ended.code, ended.details).to.equal(code);
-      expect(ended.reply.error?.code).to.equal(error);
+      const result = await client.call(name, fields as Record<string, unknown>);
+      expect(result.code, result.details).to.equal(code);
+      expect(result.reply.error?.code).to.equal(error);
     });
   }
 
@@ -113,8 +113,15 @@ describe('the gRPC services for clients', () => {
   });
 
   it('bytes that are no valid message are rejected, and the server continues', async () => {
-    const wrong = [[0x0a, 5, 0x61], [0x0a], [0x0b], [0x07], [0x09, 1], [0x0a, 0xff, 0xff, 0xff, 0xff, 0x7f]];
-    for (const bytes of wrong) {
+    const malformed = [
+      [0x0a, 5, 0x61],
+      [0x0a],
+      [0x0b],
+      [0x07],
+      [0x09, 1],
+      [0x0a, 0xff, 0xff, 0xff, 0xff, 0x7f],
+    ];
+    for (const bytes of malformed) {
       const { reply } = await client.callEncoded('Get', Buffer.from(bytes));
       expect(reply.error?.code, bytes.join()).to.equal('BAD_REQUEST');
     }
@@ -215,11 +222,11 @@ describe('the gRPC health service', () => {
 
 describe('the connection limit over gRPC', () => {
   const nodes = [{ id: 'n1', address: '127.0.0.1:1' }];
-  for (const [where, options] of [
+  for (const [description, options] of [
     ['an address for clients alone', { grpcListen: LOCAL }],
     ['an address for nodes and clients', { nodes, transport: 'grpc' }],
   ] as const) {
-    it(`gRPC connections at ${where} count towards the limit: beyond it, calls get BUSY, except Status`, async () => {
+    it(`gRPC connections at ${description} count towards the limit: beyond it, calls get BUSY, except Status`, async () => {
       const node = await startNode(options.nodes ? 3 : 0, { ...options, maxConnections: 2 });
       const lines = await LineClient.connect(node.address);
       await lines.request('ping');
@@ -262,7 +269,7 @@ describe('a call over gRPC', () => {
     client = new GrpcClient(address);
   });
   afterEach(async () => {
-    for (const at of service.pending.keys()) service.reply(at);
+    for (const index of service.pending.keys()) service.reply(index);
     client.close();
     await service.server.close();
   });
@@ -360,7 +367,7 @@ describe('a call over gRPC', () => {
       session.destroy();
     });
 
-    function begin(): ClientHttp2Stream {
+    function openStream(): ClientHttp2Stream {
       const stream = session.request({
         ':method': 'POST',
         ':path': '/raftline.v1.Kv/Get',
@@ -373,7 +380,7 @@ describe('a call over gRPC', () => {
     }
 
     it('only 64 incomplete calls may be pending: beyond that, the oldest get BUSY', async () => {
-      for (let count = 0; count < 66; count += 1) begin().write(Buffer.from([0, 0, 4]));
+      for (let count = 0; count < 66; count += 1) openStream().write(Buffer.from([0, 0, 4]));
       const [first, second, third] = streams;
       const codes = await Promise.all(
         [first, second].map(async stream => {

@@ -29,7 +29,7 @@ describe('a link over gRPC to a host name with several addresses', function () {
     node = await startNode(8, { id: 'n2', data: join(data, 'n2'), transport: 'grpc' });
     const { port } = parseAddress(node.address);
     const found = ['127.0.0.9', '127.0.0.1'].map(address => ({ address, family: 4 }));
-    const find = (_name: string, _options: object, done: (error: null, all: typeof found) => void) =>
+    const find = (_name: string, _options: object, done: (error: null, results: typeof found) => void) =>
       done(null, found);
     let rejections = 0;
     const dial = dialGrpc(undefined, NO_SECURITY, new AddressRotation(find as unknown as typeof lookup));

@@ -183,7 +183,7 @@ describe('the HTTP port', () => {
 
   it('a non-HTTP client gets an error that names this port’s protocol and the line-protocol port', async () => {
     const message = `this port speaks HTTP, not the line protocol: send JSON lines to port ${parseAddress(node.address).port}`;
-    const answers = await Promise.all(
+    const replies = await Promise.all(
       ['{"op":"ping"}\n', 'ping\n', 'PING\n', 'get / HTTP/1.1\r\n\r\n', 'GET / HTTP/1.1\r\n:\r\n\r\n'].map(
         input => {
           const socket = connect(parseAddress(node.httpAddress ?? ''));
@@ -192,10 +192,10 @@ describe('the HTTP port', () => {
         },
       ),
     );
-    const [json = '', word = '', capitals, method, header] = answers;
+    const [json = '', word = '', capitals, method, header] = replies;
     for (const line of [json, word]) expect(JSON.parse(line).error.message).to.include(message);
-    for (const answer of [capitals, method])
-      expect(answer)
+    for (const reply of [capitals, method])
+      expect(reply)
         .to.match(/^HTTP\/1.1 400 Bad Request\r\n/)
         .and.include(`\r\n\r\n${message}`);
     expect(header).to.equal('HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n');
@@ -204,12 +204,12 @@ describe('the HTTP port', () => {
   it('?wait= returns at the next change of a key or prefix after that revision', async () => {
     const first = await set('/wait/a', '1');
     const late = get(`/keys/wait/a?wait=${first}`);
-    const below = get(`/keys/wait/?wait=${first}`);
+    const prefixWait = get(`/keys/wait/?wait=${first}`);
     await eventually('both watch', async () => (await client.request('status')).watches === 2);
     await set('/other', '1');
     await set('/wait/a', '2');
     expect((await late).text).to.equal('2');
-    expect(JSON.parse((await below).text).entries[0].value).to.equal('2');
+    expect(JSON.parse((await prefixWait).text).entries[0].value).to.equal('2');
     expect((await get(`/keys/wait/a?wait=${first}`)).text, 'at once').to.equal('2');
     expect((await get('/keys/wait/a?wait=999999')).text, 'of another cluster').to.equal('2');
     const { headers } = await get('/keys/wait/a?wait=99&timeout=1');
@@ -223,7 +223,7 @@ describe('the HTTP port', () => {
     await client.request({ op: 'set', key: '/past/a', value: '1' });
     const { rev = 0 } = await client.request({ op: 'remove', key: '/past/a' });
     const changesIn = async (path: string) =>
-      JSON.parse((await get(path)).text).changes.map((each: { type: string }) => each.type);
+      JSON.parse((await get(path)).text).changes.map((change: { type: string }) => change.type);
     expect(await changesIn('/changes/past/')).to.deep.equal(['set', 'remove']);
     expect(await changesIn(`/changes/past/a?from=${rev}`)).to.deep.equal(['remove']);
     expect(await changesIn('/changes/past/?since=2100-01-01T00:00:00Z')).to.deep.equal([]);
@@ -251,15 +251,19 @@ describe('the HTTP port', () => {
     const { status, text } = await get('/keys/app/db', { host: 'evil.example:80' });
     expect(status).to.equal(421);
     expect(text).to.include('localhost');
-    const invented = { host: 'evil.example:80', authorization: 'Basic YTpi' };
-    expect((await get('/keys/app/db', invented)).status, 'such a page can send any header').to.equal(421);
+    const forgedHeaders = { host: 'evil.example:80', authorization: 'Basic YTpi' };
+    expect((await get('/keys/app/db', forgedHeaders)).status, 'such a page can send any header').to.equal(
+      421,
+    );
     expect((await get('/keys/app/db', { host: 'localhost:1' })).status).to.equal(200);
     // Other machines may use any name for it, but a browser on this machine can be misled here, too.
     const open = await startNode(0, { http: { host: '0.0.0.0', port: 0 } });
     try {
-      const asked = async (host: string) => (await get('/keys/none', { host }, 'GET', open)).status;
-      expect(await asked('evil.example')).to.equal(421);
-      expect([await asked('localhost'), await asked('192.0.2.1:80')]).to.deep.equal([404, 404]);
+      const statusForHost = async (host: string) => (await get('/keys/none', { host }, 'GET', open)).status;
+      expect(await statusForHost('evil.example')).to.equal(421);
+      expect([await statusForHost('localhost'), await statusForHost('192.0.2.1:80')]).to.deep.equal([
+        404, 404,
+      ]);
     } finally {
       await open.close();
     }
@@ -275,9 +279,9 @@ describe('the HTTP port', () => {
     await ok({ op: 'set-user', user: 'app', password: 'secret of app', roles: ['app'] });
     await ok({ op: 'access', on: true });
     try {
-      const nobody = await get('/keys/app/db');
-      expect(nobody.status).to.equal(401);
-      expect(nobody.headers['www-authenticate']).to.match(/^Basic /);
+      const anonymous = await get('/keys/app/db');
+      expect(anonymous.status).to.equal(401);
+      expect(anonymous.headers['www-authenticate']).to.match(/^Basic /);
       expect((await get('/keys/app/db', basic('stranger'))).status).to.equal(401);
       expect((await get('/keys/app/db', basic('app'))).status).to.equal(200);
       expect((await get('/keys/wait/a', basic('app'))).status).to.equal(403);
@@ -321,11 +325,11 @@ describe('the HTTP port', () => {
     const closed = { security: certificates.security('n1', { clientAuth: true }), http };
     const open = { security: certificates.security('n1'), http };
     const [strict, other] = await Promise.all([startNode(0, closed), startNode(0, open)]);
-    const ask = (at: RunningNode, name?: string) =>
+    const request = (at: RunningNode, name?: string) =>
       new Promise<string>((resolve, reject) => {
         const read = (file: string) => readFileSync(certificates.path(file));
-        const own = name && { cert: read(`${name}.crt`), key: read(`${name}.key`) };
-        const files = { ca: read('ca.crt'), ...(own || {}) };
+        const clientCertificate = name && { cert: read(`${name}.crt`), key: read(`${name}.key`) };
+        const files = { ca: read('ca.crt'), ...(clientCertificate || {}) };
         const sent = securely(`https://${at.httpAddress}/keys/none`, { ...files, agent: false }, response => {
           response.resume();
           resolve(`${response.statusCode}`);
@@ -333,9 +337,9 @@ describe('the HTTP port', () => {
         sent.on('error', reject).end();
       });
     try {
-      expect(await ask(other)).to.equal('404');
-      expect(await ask(strict, 'app')).to.equal('404');
-      expect(await ask(strict)).to.equal('400');
+      expect(await request(other)).to.equal('404');
+      expect(await request(strict, 'app')).to.equal('404');
+      expect(await request(strict)).to.equal('400');
       const plain = await get('/livez', {}, 'GET', other);
       expect(plain.status).to.equal(400);
       expect(plain.text).to.equal('TLS_REQUIRED: this port requires TLS: use https://\n');

@@ -94,12 +94,12 @@ describe('the memory and connection limits of a server', function () {
       reader.send({ op: 'set', key: '/1', value }, { op: 'set', key: '/2', value });
       await reader.readReplies(2);
       const page = { op: 'list', values: true };
-      const deaf: LineClient[] = [];
+      const nonReaders: LineClient[] = [];
       for (let n = 0; n < 20; n += 1) {
         const client = await connect();
         client.socket.pause();
         client.send(...Array.from({ length: 20 }, () => page));
-        deaf.push(client);
+        nonReaders.push(client);
         // A client that reads gets every reply, however many others do not.
         expect((await reader.request(page)).entries).to.have.length(2);
       }
@@ -107,13 +107,13 @@ describe('the memory and connection limits of a server', function () {
       await eventually('those beyond the bound are cut off', async () => (await connections()) <= 6);
       expect((await node?.usage())?.rss).to.be.lessThan(192 * MEBIBYTE);
 
-      const last = deaf.at(-1);
+      const last = nonReaders.at(-1);
       last?.socket.resume();
       for (const reply of (await last?.readReplies(20)) ?? []) expect(reply.ok).to.equal(true);
-      const first = deaf.at(0);
+      const first = nonReaders.at(0);
       first?.socket.resume();
       await first?.waitForClose();
-      for (const client of deaf) client.socket.destroy();
+      for (const client of nonReaders) client.socket.destroy();
       await eventually('all are forgotten', async () => (await connections()) === 1);
       // Their share of the budget is free again: four times the limit passes.
       for (let n = 0; n < 16; n += 1) expect((await reader.request(page)).ok).to.equal(true);
@@ -122,8 +122,8 @@ describe('the memory and connection limits of a server', function () {
 
   it('a connection beyond the limit gets BUSY, but may still request status', async () => {
     await start({ maxConnections: 3 });
-    const three = [await connect(), await connect(), await connect()];
-    for (const client of three) await client.request('ping');
+    const clients = [await connect(), await connect(), await connect()];
+    for (const client of clients) await client.request('ping');
     for (const op of ['status', 'hello', 'help', 'ping']) {
       expect((await (await connect()).request({ op })).ok, op).to.equal(true);
     }
@@ -136,8 +136,8 @@ describe('the memory and connection limits of a server', function () {
       expect(errors[0]).to.include({ code: 'BUSY', definite: true, retry: true, connections: 3 });
       expect(errors[0].message).to.include('use another node');
     }
-    await three[0]?.close();
-    const isOpen = async () => (await three[1]?.request('status'))?.connections === 2;
+    await clients[0]?.close();
+    const isOpen = async () => (await clients[1]?.request('status'))?.connections === 2;
     await eventually('one has gone', isOpen);
     expect((await (await connect()).request('ping')).pong).to.equal(true);
   });

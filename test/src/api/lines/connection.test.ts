@@ -26,14 +26,15 @@ describe('a client connection whose handler replies late', () => {
     return client;
   }
 
-  const asked = () =>
+  const pendingRequests = () =>
     service.pending.map(({ request }) => (request.op === 'set' ? request.value : request.op));
-  const isAsked = (count: number) => eventually(`${count} are asked`, () => service.pending.length === count);
-  const set = (value: string | number, more: object = {}) => ({
+  const waitForPending = (count: number) =>
+    eventually(`${count} are asked`, () => service.pending.length === count);
+  const set = (value: string | number, extraFields: object = {}) => ({
     op: 'set',
     key: '/k',
     value: String(value),
-    ...more,
+    ...extraFields,
   });
   const get = { op: 'get', key: '/k' };
 
@@ -45,7 +46,7 @@ describe('a client connection whose handler replies late', () => {
   it('writes without an id are executed at once, and answered in the order sent', async () => {
     const client = await start();
     client.send(set('a'), set('b'), set('c'));
-    await isAsked(3);
+    await waitForPending(3);
     service.reply(2);
     service.reply(0);
     expect((await client.readReply()).rev).to.equal(0);
@@ -56,7 +57,7 @@ describe('a client connection whose handler replies late', () => {
   it('a connection that is dropped frees its receive budget, whenever its requests are answered', async () => {
     const client = await start();
     client.send(set('a'), set('b'));
-    await isAsked(2);
+    await waitForPending(2);
     const { server } = service;
     expect(server.received.reserved).to.be.above(0);
     (server.clients[0] as Connection).disconnectSlowClient();
@@ -69,37 +70,37 @@ describe('a client connection whose handler replies late', () => {
 
   it('a connection that is destroyed executes no more lines of the same packet', async () => {
     const client = await start();
-    const heard: string[] = [];
+    const received: string[] = [];
     service.server.peers = {
       accept: (_hello, connection) => {
         const receiveLine = (text: string) => {
-          heard.push(text);
+          received.push(text);
           if (text === 'bad') connection.destroy();
         };
-        const session = { receiveLine, receive: () => {}, onClosed: () => heard.push('(closed)') };
+        const session = { receiveLine, receive: () => {}, onClosed: () => received.push('(closed)') };
         return { outcome: { ok: true, rev: 0 }, session };
       },
     };
     client.send({ op: 'peer', from: 'n2' }, 'good', 'bad', 'never');
-    await eventually('it is closed', () => heard.includes('(closed)'));
-    expect(heard).to.deep.equal(['good', 'bad', '(closed)']);
+    await eventually('it is closed', () => received.includes('(closed)'));
+    expect(received).to.deep.equal(['good', 'bad', '(closed)']);
   });
 
   it('a read without an id waits for earlier writes, and a write waits for earlier reads', async () => {
     const client = await start();
     client.send(set('a'), set('b'), get, get, set('c'), get);
-    await isAsked(2);
+    await waitForPending(2);
     service.reply(0);
     await client.readReply();
-    expect(asked()).to.deep.equal(['a', 'b']);
+    expect(pendingRequests()).to.deep.equal(['a', 'b']);
     service.reply(1);
-    await isAsked(4);
-    expect(asked()).to.deep.equal(['a', 'b', 'get', 'get']);
+    await waitForPending(4);
+    expect(pendingRequests()).to.deep.equal(['a', 'b', 'get', 'get']);
     service.reply(3);
     service.reply(2);
-    await isAsked(5);
+    await waitForPending(5);
     service.reply(4);
-    await isAsked(6);
+    await waitForPending(6);
     service.reply(5);
     expect((await client.readReplies(5)).map(reply => reply.rev)).to.deep.equal([1, 2, 3, 4, 5]);
   });
@@ -107,7 +108,7 @@ describe('a client connection whose handler replies late', () => {
   it('requests with an id are answered as they complete, requests without one in the order sent', async () => {
     const client = await start();
     client.send(set('a'), 'no json', { ...get, id: 'x' }, { op: 'nope', id: 'y' });
-    await isAsked(2);
+    await waitForPending(2);
     expect((await client.readReply()).id).to.equal('y');
     service.reply(1);
     expect((await client.readReply()).id).to.equal('x');
@@ -119,7 +120,7 @@ describe('a client connection whose handler replies late', () => {
   it('a long push respects backpressure, and later replies keep their order', async () => {
     const client = await start();
     client.send(get, set('a'));
-    await isAsked(1);
+    await waitForPending(1);
     const reader = service.pending[0]?.responder.client;
     const part = 'x'.repeat(65_536);
     const parts = ['"text":"', ...new Array<string>(320).fill(part), '"'];
@@ -130,7 +131,7 @@ describe('a client connection whose handler replies late', () => {
     reader?.push(new Notification({}, parts), 1);
     service.reply(0);
     expect(reader?.isFull).to.equal(true);
-    await isAsked(2);
+    await waitForPending(2);
     service.reply(1);
     expect(hasRoom).to.equal(false);
     client.socket.resume();
@@ -144,7 +145,7 @@ describe('a client connection whose handler replies late', () => {
   it('a client that reads nothing of a long push is disconnected after the idle timeout', async () => {
     const client = await start({ partialLineTimeoutMs: 300 });
     client.send(get);
-    await isAsked(1);
+    await waitForPending(1);
     client.socket.pause();
     const reader = service.pending[0]?.responder.client;
     reader?.push(new Notification({}, new Array<string>(320).fill('x'.repeat(65_536))), 1);
@@ -154,7 +155,7 @@ describe('a client connection whose handler replies late', () => {
   it('a second reply to the same request is ignored', async () => {
     const client = await start();
     client.send(set('a', { id: 1 }));
-    await isAsked(1);
+    await waitForPending(1);
     service.reply(0);
     service.reply(0);
     expect((await client.readReply()).id).to.equal(1);
@@ -178,8 +179,8 @@ describe('a client connection whose handler replies late', () => {
     client.send({ ...get, timeout: 100 }, set('late', { timeout: 100 }), set('in time'));
     const [, change] = await client.readReplies(2);
     expect(change?.error).to.include({ code: 'TIMEOUT', definite: true });
-    await isAsked(2);
-    expect(asked()).to.deep.equal(['get', 'in time']);
+    await waitForPending(2);
+    expect(pendingRequests()).to.deep.equal(['get', 'in time']);
     service.reply(1);
     expect((await client.readReply()).rev).to.equal(1);
   });
@@ -188,9 +189,9 @@ describe('a client connection whose handler replies late', () => {
     const client = await start();
     client.send(set('a'), get);
     client.end();
-    await isAsked(1);
+    await waitForPending(1);
     service.reply(0);
-    await isAsked(2);
+    await waitForPending(2);
     await pause(50);
     service.reply(1);
     expect(await client.readUntilClosed()).to.have.length(2);
@@ -200,7 +201,7 @@ describe('a client connection whose handler replies late', () => {
     const client = await start();
     const count = 3_000;
     client.send(...Array.from({ length: count }, (_, n) => set(n, { id: n })));
-    await isAsked(1_024);
+    await waitForPending(1_024);
     await pause(50);
     expect(service.pending).to.have.length(1_024);
     for (let n = 0; n < count; n += 1) {
@@ -216,22 +217,22 @@ describe('a client connection whose handler replies late', () => {
     // Lines so short that their partial contents never count towards the budget.
     await start({ maxReceivedBytes: 30 * KIBIBYTE });
     const value = 'x'.repeat(3 * KIBIBYTE);
-    const some = (count: number) =>
+    const requests = (count: number) =>
       Array.from({ length: count }, (_, id) => set(value, { id, timeout: 20_000 }));
     const first = await connect();
-    first.send(...some(12));
+    first.send(...requests(12));
     const busy = await first.readReplies(3);
     for (const reply of busy) expect(reply.error).to.include({ code: 'BUSY', definite: true, retry: true });
     expect(busy.map(reply => reply.id)).to.deep.equal([9, 10, 11]);
     for (let n = 0; n < 9; n += 1) service.reply(n);
     await first.readReplies(9);
-    const gone = await connect();
-    gone.send(...some(9));
-    await isAsked(18);
-    gone.reset();
+    const disconnected = await connect();
+    disconnected.send(...requests(9));
+    await waitForPending(18);
+    disconnected.reset();
     await eventually('it is forgotten', () => service.server.connections === 2);
-    first.send(...some(9));
-    await isAsked(27);
+    first.send(...requests(9));
+    await waitForPending(27);
     for (let n = 9; n < 27; n += 1) service.reply(n);
     expect((await first.readReplies(9)).every(reply => reply.ok)).to.equal(true);
   });
@@ -239,24 +240,24 @@ describe('a client connection whose handler replies late', () => {
   it('a server that shuts down completes its pending requests, and rejects later lines', async () => {
     const client = await start();
     client.send(set('a'), get);
-    await isAsked(1);
+    await waitForPending(1);
     const closed = service.server.close();
     const late = await client.request(set('late', { id: 'late' }));
     service.reply(0);
-    const [done, waiting, ...more] = (await client.readUntilClosed()).map(line => JSON.parse(line));
+    const [done, waiting, ...rest] = (await client.readUntilClosed()).map(line => JSON.parse(line));
     expect(done).to.deep.equal({ ok: true, rev: 0 });
-    expect(more).to.deep.equal([]);
+    expect(rest).to.deep.equal([]);
     for (const rejected of [late, waiting])
       expect(rejected.error).to.include({ code: 'SHUTTING_DOWN', definite: true, retry: true });
     await closed;
-    expect(asked()).to.deep.equal(['a']);
+    expect(pendingRequests()).to.deep.equal(['a']);
   });
 
   it('a server disconnects a client that does not read its last replies or does not close', async () => {
     const client = await start({ partialLineTimeoutMs: 300 });
     client.socket.pause();
     client.send(...Array.from({ length: 20 }, (_, n) => ({ ...get, id: n })), 'quit');
-    await isAsked(21);
+    await waitForPending(21);
     const big = 'x'.repeat(500_000);
     for (const { responder } of service.pending) responder.reply({ ok: true, rev: 0, big });
     const silent = await LineClient.connect(address, { halfOpen: true });
@@ -273,15 +274,15 @@ describe('a client connection whose handler replies late', () => {
     const timeout = 600_000;
     client.send(set('a', { timeout }), { ...get, timeout });
     client.sendBytes('{"op":"ping",');
-    await isAsked(1);
+    await waitForPending(1);
     await pause(2 * idleMidLine);
     service.reply(0);
-    await isAsked(2);
+    await waitForPending(2);
     await pause(0.4 * idleMidLine);
     client.sendBytes('"id":"end"}\n');
     service.reply(1);
     await client.readReplies(2);
-    await isAsked(3);
+    await waitForPending(3);
     service.reply(2);
     expect((await client.readReply()).id).to.equal('end');
   });
