@@ -45,12 +45,12 @@ class Model {
       return { ok: true, rev: this.rev, mod: this.rev, ...(request.prev ? { prev: old ?? null } : {}) };
     }
     const { key, prefix } = request;
-    const doomed = [...this.map.keys()].filter(name =>
+    const keysToRemove = [...this.map.keys()].filter(name =>
       key === undefined ? name.startsWith(prefix ?? '') : name === key,
     );
-    for (const name of doomed) this.map.delete(name);
-    if (doomed.length > 0) this.rev += 1;
-    return { ok: true, rev: this.rev, removed: doomed.length };
+    for (const name of keysToRemove) this.map.delete(name);
+    if (keysToRemove.length > 0) this.rev += 1;
+    return { ok: true, rev: this.rev, removed: keysToRemove.length };
   }
 
   answer(request: KeyRead): object {
@@ -60,7 +60,8 @@ class Model {
     }
     const { prefix = '', depth = Number.POSITIVE_INFINITY, limit = 1_000, after = '', values } = request;
     const names = new Set<string>();
-    for (const key of this.map.keys()) if (key.startsWith(prefix)) names.add(cut(key, prefix, depth));
+    for (const key of this.map.keys())
+      if (key.startsWith(prefix)) names.add(truncateToDepth(key, prefix, depth));
     const sorted = [...names].sort((a, b) => Buffer.compare(Buffer.from(a), Buffer.from(b)));
     const rest = sorted.filter(name => Buffer.compare(Buffer.from(name), Buffer.from(after)) > 0);
     const page = rest.slice(0, limit);
@@ -83,10 +84,10 @@ class Model {
 }
 
 /** The key itself, or its directory when it is more than `depth` levels below the prefix. */
-function cut(key: string, prefix: string, depth: number): string {
-  const below = key.slice(prefix.length);
-  const slash = below.startsWith('/') && !prefix.endsWith('/') ? '/' : '';
-  const levels = below.slice(slash.length).split('/');
+function truncateToDepth(key: string, prefix: string, depth: number): string {
+  const suffix = key.slice(prefix.length);
+  const slash = suffix.startsWith('/') && !prefix.endsWith('/') ? '/' : '';
+  const levels = suffix.slice(slash.length).split('/');
   if (levels.length <= depth) return key;
   return `${prefix}${slash}${levels.slice(0, depth).join('/')}/`;
 }
@@ -100,7 +101,7 @@ function key(random: Random): string {
 
 function conditions(random: Random, at: number): { if?: Condition[] } {
   if (random.chance(0.6)) return {};
-  const one = (): Condition => ({
+  const randomCondition = (): Condition => ({
     key: key(random),
     ...random.pick<Condition>([
       ...([
@@ -116,7 +117,7 @@ function conditions(random: Random, at: number): { if?: Condition[] } {
       ] as const),
     ]),
   });
-  return { if: Array.from({ length: random.below(3) }, one) };
+  return { if: Array.from({ length: random.below(3) }, randomCondition) };
 }
 
 function change(random: Random, at: number): KeyWrite {
@@ -237,8 +238,8 @@ describe('the store', () => {
         }
         for (const { store, model } of pairs) {
           expect(store.hash).to.equal(hashOf(model));
-          const all = { op: 'list', values: true, limit: 10_000 } as const;
-          expect(readStore(store, all)).to.deep.equal(model.answer(all));
+          const listAll = { op: 'list', values: true, limit: 10_000 } as const;
+          expect(readStore(store, listAll)).to.deep.equal(model.answer(listAll));
         }
       }
     }));
@@ -262,9 +263,9 @@ describe('the store', () => {
         store.commit();
       }
       for (const { store, model } of versions) {
-        const held = [...store.entries('')].map(([name, { value }]) => [name, value]);
-        const wanted = [...model].sort(([a], [b]) => (a < b ? -1 : 1));
-        expect(held).to.deep.equal(wanted);
+        const contents = [...store.entries('')].map(([name, { value }]) => [name, value]);
+        const expected = [...model].sort(([a], [b]) => (a < b ? -1 : 1));
+        expect(contents).to.deep.equal(expected);
         expect(store.size).to.equal(model.size);
       }
     }),
@@ -272,15 +273,15 @@ describe('the store', () => {
 
   it('equal commands give equal outcomes and equal stores', () =>
     withSeed(random => {
-      const [one, other] = [new Store(), new Store()];
+      const [first, other] = [new Store(), new Store()];
       for (let step = 0; step < 2_000; step += 1) {
-        const write = change(random, one.rev);
-        expect(apply(one, write)).to.deep.equal(apply(other, structuredClone(write)));
+        const write = change(random, first.rev);
+        expect(apply(first, write)).to.deep.equal(apply(other, structuredClone(write)));
       }
-      expect([...one.entries('')]).to.deep.equal([...other.entries('')]);
-      expect(one.hash).to.equal(other.hash);
-      one.put('/one more', '');
-      expect(one.hash).to.not.equal(other.hash);
+      expect([...first.entries('')]).to.deep.equal([...other.entries('')]);
+      expect(first.hash).to.equal(other.hash);
+      first.put('/one more', '');
+      expect(first.hash).to.not.equal(other.hash);
     }));
 
   long.it(
@@ -288,15 +289,15 @@ describe('the store', () => {
     () =>
       withSeed(random => {
         const [store, other] = [new Store(), new Store()];
-        const both = (command: Command) => [store, other].map(each => apply(each, command))[0];
+        const applyToBoth = (command: Command) => [store, other].map(target => apply(target, command))[0];
         const remove = { op: 'remove', prefix: '/k/' } as const;
         const set = { op: 'set', key: '/k/1', value: 'new' } as const;
         // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
         const txn = { op: 'txn', then: [remove, set] } as const;
         const rejected = { op: 'set', key: '/k/2', value: '', lease: 99 } as const;
-        both({ op: 'session', ttl: 3_600, at: 1_000 });
-        both({ op: 'grant', ttl: 10, at: 1_000 });
-        both({ op: 'grant', ttl: 10, at: 1_000 });
+        applyToBoth({ op: 'session', ttl: 3_600, at: 1_000 });
+        applyToBoth({ op: 'grant', ttl: 10, at: 1_000 });
+        applyToBoth({ op: 'grant', ttl: 10, at: 1_000 });
         const commands: readonly Command[] = [
           // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
           { ...txn, then: [remove, set, rejected] },
@@ -309,12 +310,12 @@ describe('the store', () => {
           for (let n = 0; n < 7_000; n += 1) {
             const lease = [1, 2].filter(id => store.leases.get(id) !== undefined)[random.below(2)];
             const key = `/k/${n % 2 === 0 ? n : random.below(1_000_000)}`;
-            both({ op: 'set', key, value: String(n), ...(lease !== undefined && { lease }) });
+            applyToBoth({ op: 'set', key, value: String(n), ...(lease !== undefined && { lease }) });
           }
           const before = store.hash;
-          const slowly = startLongCommand(store, command);
+          const longCommand = startLongCommand(store, command);
           let steps = 0;
-          for (let step = slowly?.next(); ; step = slowly?.next()) {
+          for (let step = longCommand?.next(); ; step = longCommand?.next()) {
             if (step?.done !== false) {
               expect(step?.value).to.deep.equal(apply(other, command));
               break;
@@ -325,8 +326,12 @@ describe('the store', () => {
           expect(steps).to.be.greaterThan(5);
           expect(store.hash).to.equal(other.hash);
           // Compared as strings, since a deep comparison of so many objects takes seconds.
-          const [content, expected] = [store, other].map(each =>
-            JSON.stringify([[...each.entries('')], [...each.leases.entries(0)], each.history.at(each.rev)]),
+          const [content, expected] = [store, other].map(target =>
+            JSON.stringify([
+              [...target.entries('')],
+              [...target.leases.entries(0)],
+              target.history.at(target.rev),
+            ]),
           );
           expect(content === expected, 'the same keys, leases and events').to.equal(true);
         }

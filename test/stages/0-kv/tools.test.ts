@@ -30,12 +30,12 @@ async function run(tool: string, args: readonly string[], input: string): Promis
 
 describe('standard tools as clients', () => {
   let node: RunningNode;
-  let where: string[];
+  let args: string[];
 
   before(async () => {
     node = await startNode(0);
     const { host, port } = parseAddress(node.address);
-    where = [host, String(port)];
+    args = [host, String(port)];
   });
   after(() => node.close());
 
@@ -44,7 +44,7 @@ describe('standard tools as clients', () => {
     if (!spawnSync('nc', ['-h'], { encoding: 'utf8' }).stderr.includes('-N'))
       skip(this, 'needs an nc that has the option -N'); // another netcat
     const sets = Array.from({ length: 1_000 }, (_, n) => `{"op":"set","key":"/nc/${n}","value":"ä"}\n`);
-    const output = await run('nc', ['-N', ...where], `${sets.join('')}{"op":"list","prefix":"/nc/"}\nping`);
+    const output = await run('nc', ['-N', ...args], `${sets.join('')}{"op":"list","prefix":"/nc/"}\nping`);
     const replies = output
       .trimEnd()
       .split('\n')
@@ -57,7 +57,7 @@ describe('standard tools as clients', () => {
   it('telnet works with bare-word commands and with lines that end with CR LF', async function () {
     if (!isInstalled('telnet')) skip(this, 'needs telnet');
     const typed = 'ping\n{"op":"set","key":"/telnet","value":"hi"}\n{"op":"get","key":"/telnet"}\nquit\n';
-    const output = await run('telnet', where, typed);
+    const output = await run('telnet', args, typed);
     const replies = output
       .split(/\r?\n/)
       .filter(line => line.startsWith('{'))

@@ -35,14 +35,14 @@ describe('the client', () => {
   });
 
   it('an unknown option is rejected, so that no misspelt condition is ignored', async () => {
-    const misspelt = (options: object) => options as never;
+    const untyped = (options: object) => options as never;
     const calls: readonly (() => unknown)[] = [
-      () => client.set('/a', '1', misspelt({ ifMod: 7 })),
-      () => client.remove('/a', misspelt({ iff: { mod: 7 } })),
-      () => client.transaction(tx => tx.set('/a', '1'), misspelt({ guard: {} })),
-      () => client.lock('a', misspelt({ waits: 0 })),
-      () => client.watch('/a', misspelt({ form: 1 })).next(),
-      () => connect(node.address, misspelt({ usr: 'me' })),
+      () => client.set('/a', '1', untyped({ ifMod: 7 })),
+      () => client.remove('/a', untyped({ iff: { mod: 7 } })),
+      () => client.transaction(tx => tx.set('/a', '1'), untyped({ guard: {} })),
+      () => client.lock('a', untyped({ waits: 0 })),
+      () => client.watch('/a', untyped({ form: 1 })).next(),
+      () => connect(node.address, untyped({ usr: 'me' })),
     ];
     for (const call of calls) {
       const error = await failureOf<ClientError>(Promise.resolve().then(call));
@@ -64,8 +64,8 @@ describe('the client', () => {
     expect(await client.get('/a', { ...shared, read: 'linearizable' })).to.include({ value: '1' });
     expect(await client.transaction(tx => tx.get('/a'), shared)).to.equal('1');
     await client.ping(shared);
-    const reading = client.get('/a', { if: { mod: 7 } } as object);
-    expect(await failureOf<ClientError>(reading)).to.include({ code: 'BAD_REQUEST' });
+    const pendingGet = client.get('/a', { if: { mod: 7 } } as object);
+    expect(await failureOf<ClientError>(pendingGet)).to.include({ code: 'BAD_REQUEST' });
   });
 
   it('clients spread over the listed nodes at random, unless shuffle is off', async () => {
@@ -75,10 +75,10 @@ describe('the client', () => {
     const firstOf = async (count: number, make: () => Client): Promise<string[]> => {
       const used: string[] = [];
       while (used.length < count) {
-        const one = make();
-        await one.ping();
-        await one.close();
-        used.push(one.address);
+        const first = make();
+        await first.ping();
+        await first.close();
+        used.push(first.address);
       }
       return used;
     };
@@ -86,18 +86,21 @@ describe('the client', () => {
       const used = await firstOf(300, () => connect(addresses));
       // 100 are expected at each, with a standard deviation of 8.
       for (const address of addresses)
-        expect(used.filter(each => each === address).length, address).to.be.greaterThan(40);
+        expect(used.filter(usedAddress => usedAddress === address).length, address).to.be.greaterThan(40);
       const inOrder = await firstOf(20, () => connect(addresses, { shuffle: false }));
       expect(new Set(inOrder)).to.deep.equal(new Set([node.address]));
       const { port } = parseAddress(node.address);
-      const places = Array.from(
+      const addressLists = Array.from(
         { length: 60 },
         () => new AddressList(parseAddresses(`nodes.test:${port}`), { find: lookup, shuffle: true }),
       );
-      await Promise.all(places.map(place => place.resolveIfStale()));
-      expect(new Set(places.map(({ nextName }) => nextName)), 'of one name').to.have.property('size', 2);
+      await Promise.all(addressLists.map(list => list.resolveIfStale()));
+      expect(new Set(addressLists.map(({ nextName }) => nextName)), 'of one name').to.have.property(
+        'size',
+        2,
+      );
     } finally {
-      await Promise.all(nodes.slice(1).map(each => each.close()));
+      await Promise.all(nodes.slice(1).map(node => node.close()));
     }
   });
 
@@ -120,10 +123,10 @@ describe('the client', () => {
   });
 
   it('replies are matched to requests by id, in any order', async () => {
-    const held: (() => void)[] = [];
+    const heldReplies: (() => void)[] = [];
     const server = await startScriptedServer((request, socket) => {
-      held.push(() => reply(socket, request.id, { ok: true, rev: 0, value: request.key }));
-      if (held.length === 3) for (const answer of held.reverse()) answer();
+      heldReplies.push(() => reply(socket, request.id, { ok: true, rev: 0, value: request.key }));
+      if (heldReplies.length === 3) for (const sendReply of heldReplies.reverse()) sendReply();
     });
     const other = connect(server.address);
     const found = await Promise.all(['/a', '/b', '/c'].map(key => other.get(key)));
@@ -219,14 +222,14 @@ describe('the client', () => {
   });
 
   it('a client can connect to an IPv6 address', async function () {
-    const six = await startNode(0, { listen: parseAddress('[::1]:0') }).catch(() => undefined);
-    if (six === undefined) {
+    const ipv6Node = await startNode(0, { listen: parseAddress('[::1]:0') }).catch(() => undefined);
+    if (ipv6Node === undefined) {
       skip(this, 'this machine has no IPv6 loopback');
     }
-    const other = connect(six.address);
+    const other = connect(ipv6Node.address);
     await other.set('/six', '6');
     expect(other.address).to.match(/^\[::1\]:\d+$/);
     await other.close();
-    await six.close();
+    await ipv6Node.close();
   });
 });

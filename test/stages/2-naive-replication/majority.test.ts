@@ -19,8 +19,8 @@ class Leader {
     this.replication.propose({ op: 'set', key: '/k', value: 'v' }, outcome => this.answers.push(outcome));
   }
 
-  written(by: string): void {
-    this.replication.step(by, { type: 'replicated', number: 1 });
+  written(writer: string): void {
+    this.replication.step(writer, { type: 'replicated', number: 1 });
   }
 }
 

@@ -13,7 +13,7 @@ import { lengthDelimitedFields, messageTypeOf } from '../../../src/wire/grpc.ts'
 import { checkRequest } from '../../../src/wire/request.ts';
 
 /** The peer messages besides those of the Raft core: the handshake, forwarding, and those of stage 2. */
-const OTHERS = ['greeting', 'welcome', 'forward', 'forwarded', 'replicate', 'replicated'];
+const OTHER_MESSAGE_TYPES = ['greeting', 'welcome', 'forward', 'forwarded', 'replicate', 'replicated'];
 
 /** The message after encoding and decoding. */
 function sent(message: NodeMessage): NodeMessage {
@@ -26,7 +26,9 @@ function sent(message: NodeMessage): NodeMessage {
 describe('peer messages in protobuf', () => {
   it('the schema has exactly the message types that nodes send', () => {
     const { variants } = messageTypeOf('PeerMessage');
-    expect([...variants.keys()].sort()).to.deep.equal([...Object.keys(MESSAGE_FIELDS), ...OTHERS].sort());
+    expect([...variants.keys()].sort()).to.deep.equal(
+      [...Object.keys(MESSAGE_FIELDS), ...OTHER_MESSAGE_TYPES].sort(),
+    );
   });
 
   for (const [type, { numbers, flags = [], strings: texts = [], optional = {} }] of Object.entries(
@@ -59,8 +61,8 @@ describe('peer messages in protobuf', () => {
       Buffer.concat([Buffer.from([number * 8 + 2, content.length]), Buffer.from(content)]);
     const forwarded = (set: Buffer[]) => part(1, part(15, part(3, part(2, Buffer.concat(set)))));
     const sound = [part(1, '/a'), part(2, '1')];
-    const strange = [...sound, part(15, 'a guard of a later version')];
-    const { messages } = readMessages(Buffer.concat([forwarded(sound), forwarded(strange)]));
+    const withUnknownField = [...sound, part(15, 'a guard of a later version')];
+    const { messages } = readMessages(Buffer.concat([forwarded(sound), forwarded(withUnknownField)]));
     const [first, second] = messages.map(message => decodeFrame(message).header.request as object);
     const check = (request: object | undefined) => () => checkRequest({ ...request }, 8);
     expect(check(first)()).to.deep.equal({ op: 'set', key: '/a', value: '1' });
@@ -130,8 +132,8 @@ describe('peer messages in protobuf', () => {
       { succeeded: false, results: [{ mod: 5 }] },
     ];
     const outcome = { ok: true, rev: 4, succeeded: true, results };
-    const answer = { type: 'forwarded', number: 1, op: 'txn', outcome } as unknown as NodeMessage;
-    expect(sent(answer)).to.deep.equal(answer);
+    const reply = { type: 'forwarded', number: 1, op: 'txn', outcome } as unknown as NodeMessage;
+    expect(sent(reply)).to.deep.equal(reply);
   });
 
   it('a forwarded error keeps all its details', () => {

@@ -22,11 +22,12 @@ import { eventually } from '../../shared/cluster.ts';
 import { GrpcClient } from '../../shared/grpc-client.ts';
 import { startNode } from '../../shared/nodes.ts';
 
-const LAST = STAGES.at(-1)?.number ?? 0;
+const LAST_STAGE = STAGES.at(-1)?.number ?? 0;
 
 const text = (length: number) => 'x'.repeat(length);
-const txn = (then: object[], more: object = {}) => ['txn', { then, ...more }] as const;
-const set = (key: string, value: string, more: object = {}) => ['set', { key, value, ...more }] as const;
+const txn = (then: object[], extraFields: object = {}) => ['txn', { then, ...extraFields }] as const;
+const set = (key: string, value: string, extraFields: object = {}) =>
+  ['set', { key, value, ...extraFields }] as const;
 
 /** Valid and invalid requests of every kind, as one client might send them. */
 const SESSION: readonly (readonly [op: string, fields: object])[] = [
@@ -140,19 +141,19 @@ const VOLATILE = [
   'connections',
 ];
 
-function steady(value: unknown): unknown {
-  if (Array.isArray(value)) return value.map(steady);
+function withoutVolatileFields(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(withoutVolatileFields);
   if (typeof value !== 'object' || value === null) return value;
   return Object.fromEntries(
     Object.entries(value).map(([name, content]) =>
-      VOLATILE.includes(name) ? [name, typeof content] : [name, steady(content)],
+      VOLATILE.includes(name) ? [name, typeof content] : [name, withoutVolatileFields(content)],
     ),
   );
 }
 
 describe('the same requests over gRPC and the line protocol', function () {
   this.timeout(60_000);
-  const answers = new Map<TransportName | 'calls', unknown[]>();
+  const replies = new Map<TransportName | 'calls', unknown[]>();
   const watched = new Map<TransportName, unknown[]>();
   let port: number;
 
@@ -165,7 +166,7 @@ describe('the same requests over gRPC and the line protocol', function () {
     const client = connect(`${scheme}${node.address}`, { session: false });
     try {
       await eventually('it leads', async () => (await client.hello()).role === 'leader');
-      answers.set(transport, await all(client));
+      replies.set(transport, await runAll(client));
       watched.set(transport, await watch(client));
     } finally {
       await client.close();
@@ -174,12 +175,12 @@ describe('the same requests over gRPC and the line protocol', function () {
     }
   }
 
-  async function all(client: Client): Promise<unknown[]> {
-    const answered: unknown[] = [];
-    for (const [op, fields] of SESSION) answered.push(await replyTo(client, op, fields));
+  async function runAll(client: Client): Promise<unknown[]> {
+    const replies: unknown[] = [];
+    for (const [op, fields] of SESSION) replies.push(await replyTo(client, op, fields));
     const { id, ...status } = await client.status();
-    answered.push(steady(status));
-    return answered;
+    replies.push(withoutVolatileFields(status));
+    return replies;
   }
 
   /** Replays the session with a generic client at a separate node, as far as the schema can express its requests. */
@@ -192,8 +193,8 @@ describe('the same requests over gRPC and the line protocol', function () {
     try {
       await eventually('it leads', async () => (await client.call('Hello')).reply.role === 'leader');
       const answered: unknown[] = [];
-      for (const [op, fields] of SESSION) answered.push(await calledFor(client, op, fields as Fields));
-      answers.set('calls', answered);
+      for (const [op, fields] of SESSION) answered.push(await replyOverGrpc(client, op, fields as Fields));
+      replies.set('calls', answered);
     } finally {
       client.close();
       await node.close();
@@ -201,14 +202,14 @@ describe('the same requests over gRPC and the line protocol', function () {
     }
   }
 
-  async function calledFor(client: GrpcClient, op: string, fields: Fields): Promise<unknown> {
-    const method = METHODS.find(each => each.op === op);
+  async function replyOverGrpc(client: GrpcClient, op: string, fields: Fields): Promise<unknown> {
+    const method = METHODS.find(candidate => candidate.op === op);
     if (method === undefined || !canExpress(method, fields)) return undefined;
     const { reply } = await client.call(method.name, fields);
     const { error } = reply;
-    if (error !== undefined) return steady({ error });
+    if (error !== undefined) return withoutVolatileFields({ error });
     const { [fields.values === true ? 'keys' : 'entries']: _unset, ...rest } = reply;
-    return steady(op === 'list' ? rest : reply);
+    return withoutVolatileFields(op === 'list' ? rest : reply);
   }
 
   /** Whether a message carries exactly the fields of the line. */
@@ -225,52 +226,54 @@ describe('the same requests over gRPC and the line protocol', function () {
   async function replyTo(client: Client, op: string, fields: object): Promise<unknown> {
     try {
       const { id, ...reply } = JSON.parse(await client.requestLine(op, { ...fields }, { timeout: 3_000 }));
-      return steady(reply);
+      return withoutVolatileFields(reply);
     } catch (error) {
       if (!(error instanceof ClientError)) throw error;
-      return steady({ error: error.failure });
+      return withoutVolatileFields({ error: error.failure });
     }
   }
 
   /** The events of a watch of the whole session, and the outcome of a watch that starts too late. */
   async function watch(client: Client): Promise<unknown[]> {
-    const seen: unknown[] = [];
+    const updates: unknown[] = [];
     const { rev } = await client.get('/a');
     for await (const update of client.watch('', { from: 1 })) {
-      seen.push(update);
+      updates.push(update);
       if ((update as { rev: number }).rev >= rev) break;
     }
     for await (const event of client.watchCluster()) {
-      seen.push(steady(event));
+      updates.push(withoutVolatileFields(event));
       if (event.type === 'members') break;
     }
-    return seen;
+    return updates;
   }
 
   before(async () => {
     port = await freePort();
-    for (const transport of ['lines', 'grpc'] as const) await run(transport, LAST);
-    await asCalls(LAST);
+    for (const transport of ['lines', 'grpc'] as const) await run(transport, LAST_STAGE);
+    await asCalls(LAST_STAGE);
   });
 
-  for (const [at, [op, fields]] of SESSION.entries()) {
+  for (const [index, [op, fields]] of SESSION.entries()) {
     const json = JSON.stringify(fields);
     it(`both transports give the same reply to ${op} ${json.length > 60 ? `${json.slice(0, 60)}…` : json}`, () => {
-      expect(answers.get('grpc')?.[at]).to.deep.equal(answers.get('lines')?.[at]);
+      expect(replies.get('grpc')?.[index]).to.deep.equal(replies.get('lines')?.[index]);
     });
   }
 
   it('generic gRPC calls without client-side validation get the same replies as the line protocol', () => {
-    const calls = answers.get('calls') ?? [];
-    const expressible = calls.flatMap((answer, at) => (answer === undefined ? [] : [{ at, answer }]));
+    const calls = replies.get('calls') ?? [];
+    const expressible = calls.flatMap((reply, index) =>
+      reply === undefined ? [] : [{ at: index, answer: reply }],
+    );
     expect(expressible).to.have.length.greaterThan(55);
     for (const { at, answer } of expressible) {
-      expect(answer, JSON.stringify(SESSION[at]).slice(0, 200)).to.deep.equal(answers.get('lines')?.[at]);
+      expect(answer, JSON.stringify(SESSION[at]).slice(0, 200)).to.deep.equal(replies.get('lines')?.[at]);
     }
   });
 
   it('both transports give the same status after all requests', () => {
-    expect(answers.get('grpc')?.at(-1)).to.deep.equal(answers.get('lines')?.at(-1));
+    expect(replies.get('grpc')?.at(-1)).to.deep.equal(replies.get('lines')?.at(-1));
   });
 
   it('watches report the same events over both transports', () => {
@@ -282,13 +285,13 @@ describe('the same requests over gRPC and the line protocol', function () {
 describe('a client over gRPC', () => {
   it('a client reaches a distant node whose HTTP/2 handshake takes more than a second', async () => {
     const node = await startNode(0, { grpcListen: { host: '127.0.0.1', port: 0 } });
-    const [there, back] = [new Link('client', 'node'), new Link('node', 'client')];
-    back.delay = 1_200;
-    const relay = createServer(near => {
-      const far = dial(parseAddress(node.grpcAddress ?? ''));
-      for (const socket of [near, far]) socket.on('error', () => socket.destroy());
-      there.pipe(near, far);
-      back.pipe(far, near);
+    const [outbound, inbound] = [new Link('client', 'node'), new Link('node', 'client')];
+    inbound.delay = 1_200;
+    const relay = createServer(downstream => {
+      const upstream = dial(parseAddress(node.grpcAddress ?? ''));
+      for (const socket of [downstream, upstream]) socket.on('error', () => socket.destroy());
+      outbound.pipe(downstream, upstream);
+      inbound.pipe(upstream, downstream);
     });
     await once(relay.listen(0, '127.0.0.1'), 'listening');
     const { port } = relay.address() as AddressInfo;

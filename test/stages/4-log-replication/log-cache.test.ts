@@ -69,15 +69,15 @@ describe('stage 4: the log in memory', () => {
   });
 
   it('the cache shrinks only when it is a quarter over its limit', () => {
-    const [below, over] = [logOf(124, 1), logOf(125, 1)];
-    for (const log of [below, over]) log.shrinkCache(125, 100);
-    expect([below.cachedBytes, over.cachedBytes]).to.deep.equal([124, 100]);
+    const [belowLimit, overLimit] = [logOf(124, 1), logOf(125, 1)];
+    for (const log of [belowLimit, overLimit]) log.shrinkCache(125, 100);
+    expect([belowLimit.cachedBytes, overLimit.cachedBytes]).to.deep.equal([124, 100]);
   });
 
   it('replicated entries are evicted from the cache only when it holds 256 KiB', () => {
-    const [below, enough] = [logOf(255, KIB), logOf(256, KIB)];
-    for (const log of [below, enough]) log.evictThrough(200);
-    expect([below.firstCachedIndex, enough.firstCachedIndex]).to.deep.equal([1, 201]);
+    const [belowLimit, atLimit] = [logOf(255, KIB), logOf(256, KIB)];
+    for (const log of [belowLimit, atLimit]) log.evictThrough(200);
+    expect([belowLimit.firstCachedIndex, atLimit.firstCachedIndex]).to.deep.equal([1, 201]);
   });
 
   it('an index or a term must be a non-negative safe integer', () => {
@@ -96,8 +96,8 @@ describe('stage 4: the entries that a node keeps in memory', () => {
       ...disk,
     });
     if (matches.length > 0) state.role = 'leader';
-    for (const [at, match] of matches.entries())
-      state.progress.set(`n${at + 2}`, Object.assign(new Progress(match + 1), { matchIndex: match }));
+    for (const [index, match] of matches.entries())
+      state.progress.set(`n${index + 2}`, Object.assign(new Progress(match + 1), { matchIndex: match }));
     state.ready();
     state.lastApplied = commit;
     state.ready();

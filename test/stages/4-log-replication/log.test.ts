@@ -12,7 +12,7 @@ describe('stage 4: the log', () => {
 
   it('the log knows the term of each of its entries, and of no other', () => {
     const log = new Log({ index: 0, term: 0 }, diskWith(terms).entries);
-    expect(terms.map((_, at) => log.termAt(at + 1))).to.deep.equal(terms);
+    expect(terms.map((_, index) => log.termAt(index + 1))).to.deep.equal(terms);
     expect([log.termAt(0), log.termAt(-1), log.termAt(10)]).to.deep.equal([0, undefined, undefined]);
   });
 
@@ -24,17 +24,17 @@ describe('stage 4: the log', () => {
     expect(log.last).to.deep.equal({ index: 5, term: 3 });
   });
 
-  for (let at = 1; at <= terms.length; at += 1) {
-    it(`truncating the log at entry ${at} leaves the log as it was before that entry`, () => {
+  for (let index = 1; index <= terms.length; index += 1) {
+    it(`truncating the log at entry ${index} leaves the log as it was before that entry`, () => {
       const { entries } = diskWith(terms);
       const log = new Log({ index: 0, term: 0 }, entries);
-      log.truncate(at);
-      const fresh = new Log({ index: 0, term: 0 }, entries.slice(0, at - 1));
+      log.truncate(index);
+      const fresh = new Log({ index: 0, term: 0 }, entries.slice(0, index - 1));
       expect(log.last).to.include({ index: fresh.last.index, term: fresh.last.term });
       expect(log.cachedBytes).to.equal(fresh.cachedBytes);
-      log.append([entry(at, 8)]);
-      expect(log.termAt(at)).to.equal(8);
-      expect(log.termAt(at - 1)).to.equal(terms[at - 2] ?? 0);
+      log.append([entry(index, 8)]);
+      expect(log.termAt(index)).to.equal(8);
+      expect(log.termAt(index - 1)).to.equal(terms[index - 2] ?? 0);
     });
   }
 
@@ -42,7 +42,7 @@ describe('stage 4: the log', () => {
     const log = new Log({ index: 0, term: 0 }, diskWith(terms).entries);
     for (let index = 0; index <= 12; index += 1) {
       for (let term = 0; term <= 8; term += 1) {
-        const slow = terms.findLastIndex((own, at) => at < index && own <= term) + 1;
+        const slow = terms.findLastIndex((entryTerm, position) => position < index && entryTerm <= term) + 1;
         expect(log.findConflictByTerm(index, term), `${index} ${term}`).to.equal(slow);
       }
     }
@@ -96,12 +96,12 @@ describe('stage 4: a quorum', () => {
   it('a quorum is more than half of the voters, for even and odd numbers', () => {
     for (let voters = 1; voters <= 5; voters += 1) {
       const quorum = new Quorum(ids.slice(0, voters));
-      for (let yes = 0; yes <= voters; yes += 1) {
-        const agreed = ids.slice(0, yes);
+      for (let grantedCount = 0; grantedCount <= voters; grantedCount += 1) {
+        const agreed = ids.slice(0, grantedCount);
         expect(
           quorum.hasMajority(id => agreed.includes(id)),
-          `${yes} of ${voters}`,
-        ).to.equal(yes * 2 > voters);
+          `${grantedCount} of ${voters}`,
+        ).to.equal(grantedCount * 2 > voters);
       }
     }
   });

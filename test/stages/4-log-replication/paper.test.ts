@@ -34,8 +34,8 @@ class Server {
 
   /** Delivers entries of these terms after the given position, and returns the reply. */
   receive(prevIndex: number, prevTerm: number, terms: readonly number[], commit = 0): Message | undefined {
-    const entries = terms.map((term, at) => {
-      const index = prevIndex + 1 + at;
+    const entries = terms.map((term, position) => {
+      const index = prevIndex + 1 + position;
       return { index, term, command: `${index}:${term}`, size: 64 };
     });
     const { term } = this.state;

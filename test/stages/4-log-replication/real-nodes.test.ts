@@ -7,12 +7,12 @@ import { long } from '../../shared/long.ts';
 describe('log replication between real nodes', function () {
   this.timeout(60_000);
   let cluster: Cluster;
-  const ask = requesterFor(() => cluster);
-  const valueAt = async (id: string, key: string) => (await ask(id, { op: 'get', key })).value;
+  const request = requesterFor(() => cluster);
+  const valueAt = async (id: string, key: string) => (await request(id, { op: 'get', key })).value;
   const write = async (value: string) => {
     await eventually(
       `a majority takes ${value}`,
-      async () => (await ask('n1', { op: 'set', key: '/a', value })).ok,
+      async () => (await request('n1', { op: 'set', key: '/a', value })).ok,
     );
   };
 
@@ -24,7 +24,7 @@ describe('log replication between real nodes', function () {
 
   async function allAgree(): Promise<void> {
     await eventually('all have applied the same, to the same effect', async () => {
-      const hashes = await Promise.all(cluster.ids.map(id => ask(id, { op: 'hash' })));
+      const hashes = await Promise.all(cluster.ids.map(id => request(id, { op: 'hash' })));
       return hashes.every(({ applied, hash }) => applied === hashes[0]?.applied && hash === hashes[0]?.hash);
     });
   }
@@ -33,7 +33,7 @@ describe('log replication between real nodes', function () {
     await write('old');
     await eventually('n2 has it', async () => (await valueAt('n2', '/a')) === 'old');
     for (const id of ['n3', 'n4', 'n5']) await cluster.node(id).kill();
-    const { error } = await ask('n1', { op: 'set', key: '/a', value: 'new', timeout: 500 });
+    const { error } = await request('n1', { op: 'set', key: '/a', value: 'new', timeout: 500 });
     expect(error).to.include({ code: 'TIMEOUT', definite: false });
     expect(await valueAt('n1', '/a')).to.equal('old');
     expect(await valueAt('n2', '/a'), 'what is not committed is not applied').to.equal('old');
@@ -60,7 +60,9 @@ describe('log replication between real nodes', function () {
     // Long enough for the leader's reconnect backoff to grow.
     await new Promise(resolve => setTimeout(resolve, 2_000));
     await cluster.node('n5').restart();
-    expect(await ask('n5', { op: 'set', key: '/a', value: '2', timeout: 30_000 })).to.include({ ok: true });
+    expect(await request('n5', { op: 'set', key: '/a', value: '2', timeout: 30_000 })).to.include({
+      ok: true,
+    });
   });
 
   long.it('nodes have equal data and revisions again after a partition', async () => {
@@ -71,22 +73,22 @@ describe('log replication between real nodes', function () {
     cluster.heal();
     await eventually('n5 has what it missed', async () => (await valueAt('n5', '/a')) === 'missed');
     await allAgree();
-    const [here, there] = await Promise.all([
-      ask('n1', { op: 'get', key: '/a' }),
-      ask('n5', { op: 'get', key: '/a' }),
+    const [atN1, atN5] = await Promise.all([
+      request('n1', { op: 'get', key: '/a' }),
+      request('n5', { op: 'get', key: '/a' }),
     ]);
-    expect(there).to.deep.equal(here);
+    expect(atN5).to.deep.equal(atN1);
   });
 
   long.it(
     'one of two concurrent updates with the same condition succeeds, and the other gets CONFLICT',
     async () => {
       await write('7');
-      const { mod } = await ask('n1', { op: 'get', key: '/a' });
+      const { mod } = await request('n1', { op: 'get', key: '/a' });
       for (const id of ['n2', 'n3', 'n4', 'n5']) cluster.delay(id, 150);
       const replies = await Promise.all([
-        ask('n1', { op: 'set', key: '/a', value: '8 by one', if: { mod } }),
-        ask('n1', { op: 'set', key: '/a', value: '8 by another', if: { mod } }),
+        request('n1', { op: 'set', key: '/a', value: '8 by one', if: { mod } }),
+        request('n1', { op: 'set', key: '/a', value: '8 by another', if: { mod } }),
       ]);
       expect(replies.map(reply => reply.ok).sort()).to.deep.equal([false, true]);
       expect(replies.find(reply => !reply.ok)?.error).to.include({ code: 'CONFLICT', definite: true });
@@ -97,10 +99,10 @@ describe('log replication between real nodes', function () {
     await write('1');
     await cluster.node('n1').kill();
     await eventually('n2 has noticed', async () => {
-      const { error } = await ask('n2', { op: 'set', key: '/a', value: '2', timeout: 1_000 });
+      const { error } = await request('n2', { op: 'set', key: '/a', value: '2', timeout: 1_000 });
       return error?.code === 'NO_LEADER' || error?.code === 'TIMEOUT' || error?.code === 'LEADER_LOST';
     });
-    expect(await ask('n2', { op: 'status' })).to.include({ role: 'follower', term: 1 });
+    expect(await request('n2', { op: 'status' })).to.include({ role: 'follower', term: 1 });
   });
 
   it('still breaks: an isolated follower serves stale reads', async () => {
@@ -108,10 +110,10 @@ describe('log replication between real nodes', function () {
     await eventually('n5 has it', async () => (await valueAt('n5', '/a')) === '1');
     cluster.partition([['n5'], ['n1', 'n2', 'n3', 'n4']]);
     await write('2');
-    const { rev = 0 } = await ask('n1', { op: 'get', key: '/a' });
-    expect(await ask('n5', { op: 'get', key: '/a' })).to.include({ value: '1', local: true });
+    const { rev = 0 } = await request('n1', { op: 'get', key: '/a' });
+    expect(await request('n5', { op: 'get', key: '/a' })).to.include({ value: '1', local: true });
     const watch = { op: 'watch', key: '/a', from: rev + 2 };
-    expect((await ask('n5', watch)).error).to.include({ code: 'FUTURE_REV', retry: true });
-    expect((await ask('n1', watch)).error).to.include({ code: 'FUTURE_REV', retry: false });
+    expect((await request('n5', watch)).error).to.include({ code: 'FUTURE_REV', retry: true });
+    expect((await request('n1', watch)).error).to.include({ code: 'FUTURE_REV', retry: false });
   });
 });

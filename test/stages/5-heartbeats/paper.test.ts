@@ -7,7 +7,7 @@ import { Raft } from '../../../stages/5-heartbeats/raft.ts';
 const NODES = ['n1', 'n2', 'n3'];
 
 /** Three nodes that all know n1 as their leader. */
-function ledCluster(nodes: readonly string[] = NODES): CoreCluster {
+function clusterWithLeader(nodes: readonly string[] = NODES): CoreCluster {
   const cluster = new CoreCluster({
     nodes,
     make: (initialState, timing) => new Raft(initialState, timing, 'n1'),
@@ -31,7 +31,7 @@ describe('stage 5: heartbeats', () => {
   });
 
   it('an idle leader sends a heartbeat in every interval (Figure 2, leaders; §5.2)', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     for (let round = 0; round < 5; round += 1) {
       cluster.tick('n1', cluster.timing.heartbeatTicks - 1);
       expect(typesOn(cluster, 'n1', 'n2')).to.deep.equal([]);
@@ -42,7 +42,7 @@ describe('stage 5: heartbeats', () => {
   });
 
   it('a heartbeat carries the commit index to a follower that missed it', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.propose('n1', 'a');
     cluster.deliverRound();
     cluster.deliver('n2', 'n1');
@@ -56,7 +56,7 @@ describe('stage 5: heartbeats', () => {
   });
 
   it('a heartbeat contains no commit index beyond the entries that the follower is known to have', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.cutOneWay('n3', 'n1');
     cluster.propose('n1', 'a');
     cluster.deliverAll();
@@ -67,7 +67,7 @@ describe('stage 5: heartbeats', () => {
   });
 
   it('a follower tracks the time since it last heard from its leader', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.tick('n2', 7);
     expect(cluster.core('n2').heartbeats?.ticksSinceLeader).to.equal(7);
     cluster.tick('n1', cluster.timing.heartbeatTicks);
@@ -76,7 +76,7 @@ describe('stage 5: heartbeats', () => {
   });
 
   it('a late or duplicated heartbeat changes nothing', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.propose('n1', 'a');
     cluster.deliverAll();
     cluster.step('n1', 'n2', { type: 'heartbeat', term: 1, commit: 0, round: 1 });
@@ -87,18 +87,18 @@ describe('stage 5: heartbeats', () => {
 
 describe('stage 5: lost messages', () => {
   it('a node stops if its disk has lost entries that it acknowledged', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.propose('n1', 'a', 'b');
     cluster.deliverAll();
-    const lie = { type: 'heartbeat', term: 1, commit: 9, round: 1 } as const;
-    expect(() => cluster.step('n1', 'n2', lie)).to.throw(
+    const invalidHeartbeat = { type: 'heartbeat', term: 1, commit: 9, round: 1 } as const;
+    expect(() => cluster.step('n1', 'n2', invalidHeartbeat)).to.throw(
       LostEntriesError,
       /acknowledged entry 9, but its log ends at 2/,
     );
   });
 
   it('a leader resends lost entries after an election timeout without a reply (§5.3)', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.propose('n1', 'a', 'b');
     cluster.drop('n1', 'n2');
     cluster.deliverAll();
@@ -109,7 +109,7 @@ describe('stage 5: lost messages', () => {
   });
 
   it('a follower rejects an AppendEntries after a gap, then catches up', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.propose('n1', 'a');
     cluster.drop('n1', 'n2');
     cluster.propose('n1', 'b');
@@ -118,7 +118,7 @@ describe('stage 5: lost messages', () => {
   });
 
   it('a leader learns of a lost acknowledgement from the next one', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.propose('n1', 'a');
     cluster.deliverRound();
     cluster.drop('n2', 'n1');
@@ -131,14 +131,14 @@ describe('stage 5: lost messages', () => {
 
 describe('stage 5: the quorum of a leader (thesis §6.2)', () => {
   it('a leader that hears from no majority for an election timeout has no quorum', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.isolate('n1');
     cluster.tick('n1', 2 * cluster.timing.electionTicks);
     expect(cluster.core('n1').state.hasQuorum).to.equal(false);
   });
 
   it('a leader regains its quorum when a majority responds', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.isolate('n1');
     cluster.tick('n1', 2 * cluster.timing.electionTicks);
     cluster.heal();
@@ -150,7 +150,7 @@ describe('stage 5: the quorum of a leader (thesis §6.2)', () => {
   });
 
   it('a leader of three nodes has a quorum with one other node', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.isolate('n3');
     for (let tick = 0; tick < 5 * cluster.timing.electionTicks; tick += 1) {
       cluster.tick('n1');
@@ -162,7 +162,7 @@ describe('stage 5: the quorum of a leader (thesis §6.2)', () => {
 
 describe('stage 5: linearizable reads (§8, thesis §6.4)', () => {
   it('a read is confirmed when a majority has acknowledged a heartbeat round that started after it', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.read('n1', 1);
     expect(cluster.grantedReads('n1')).to.deep.equal([]);
     cluster.deliverRound();
@@ -172,7 +172,7 @@ describe('stage 5: linearizable reads (§8, thesis §6.4)', () => {
   });
 
   it('a round that started before a read does not confirm it', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.read('n1', 1);
     cluster.deliverRound();
     cluster.read('n1', 2);
@@ -181,7 +181,7 @@ describe('stage 5: linearizable reads (§8, thesis §6.4)', () => {
   });
 
   it('a reply to a later round also confirms earlier reads', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.read('n1', 1);
     cluster.drop('n1', 'n2');
     cluster.drop('n1', 'n3');
@@ -191,7 +191,7 @@ describe('stage 5: linearizable reads (§8, thesis §6.4)', () => {
   });
 
   it('a read waits until the entries that were committed at its start are applied', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.propose('n1', 'a', 'b');
     cluster.deliverAll();
     cluster.read('n1', 1);
@@ -200,14 +200,14 @@ describe('stage 5: linearizable reads (§8, thesis §6.4)', () => {
   });
 
   it('the leader of a one-node cluster serves reads at once', () => {
-    const cluster = ledCluster(['n1']);
+    const cluster = clusterWithLeader(['n1']);
     cluster.propose('n1', 'a');
     cluster.read('n1', 1);
     expect(cluster.grantedReads('n1')).to.deep.equal([{ number: 1, index: 1 }]);
   });
 
   it('a read at a follower waits for the commit index of the leader', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.cutOneWay('n1', 'n2');
     cluster.propose('n1', 'a');
     cluster.deliverAll();
@@ -219,7 +219,7 @@ describe('stage 5: linearizable reads (§8, thesis §6.4)', () => {
   });
 
   it('a leader without a quorum serves no read', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.isolate('n1');
     cluster.read('n1', 1);
     cluster.tick('n1', 50);
@@ -227,7 +227,7 @@ describe('stage 5: linearizable reads (§8, thesis §6.4)', () => {
   });
 
   it('a leader without a quorum drops its pending reads', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.isolate('n1');
     cluster.read('n1', 1);
     cluster.tick('n1', 50);

@@ -13,9 +13,9 @@ const CONFIGURATION = initialConfiguration(['n1', 'n2', 'n3'].map(id => ({ id, a
 /** Starts n2 with this random source, and returns the ids of its first ReadIndex requests to n1. */
 function numbersOfFirstReads(randomValue: number): readonly number[] {
   const sent: NodeMessage[] = [];
-  const turns: (() => void)[] = [];
+  const callbacks: (() => void)[] = [];
   const entry = { index: 1, term: 1, command: CONFIGURATION, size: 64 };
-  const never = () => ({ stop: () => {} });
+  const noopTimer = () => ({ stop: () => {} });
   const replica = new Replica({
     id: 'n2',
     stage: {
@@ -35,13 +35,19 @@ function numbersOfFirstReads(randomValue: number): readonly number[] {
       snapshots: {},
     } as unknown as Storage<Store>,
     transport: { send: (_to, message) => sent.push(message) > 0, isUp: () => true },
-    clock: { date: () => 0, now: () => 0, soon: run => void turns.push(run), after: never, every: never },
+    clock: {
+      date: () => 0,
+      now: () => 0,
+      soon: run => void callbacks.push(run),
+      after: noopTimer,
+      every: noopTimer,
+    },
     random: () => randomValue,
   });
   for (let read = 0; read < 3; read += 1) {
     const responder = { deadline: 1_000, reply: () => {} };
     replica.requests.route({ op: 'get', key: 'k', read: 'linearizable' }, responder);
-    for (const turn of turns.splice(0)) turn();
+    for (const callback of callbacks.splice(0)) callback();
   }
   return sent.flatMap(message => (message.type === 'read-index' ? [message.number] : []));
 }

@@ -8,12 +8,12 @@ import { ClusterStatus } from '../../../src/replica/cluster-status.ts';
 import { Raft } from '../../../stages/6-election/raft.ts';
 import { Random } from '../../../tools/shared/random.ts';
 
-const THREE = ['n1', 'n2', 'n3'];
-const FIVE = ['n1', 'n2', 'n3', 'n4', 'n5'];
+const THREE_NODES = ['n1', 'n2', 'n3'];
+const FIVE_NODES = ['n1', 'n2', 'n3', 'n4', 'n5'];
 
 function clusterOf(
   disks: Readonly<Record<string, DurableState>> = {},
-  nodes: readonly string[] = THREE,
+  nodes: readonly string[] = THREE_NODES,
 ): CoreCluster {
   return new CoreCluster({
     nodes,
@@ -23,7 +23,10 @@ function clusterOf(
 }
 
 /** A cluster that n1 leads. */
-function ledCluster(disks: Readonly<Record<string, DurableState>> = {}, nodes: readonly string[] = THREE) {
+function clusterWithLeader(
+  disks: Readonly<Record<string, DurableState>> = {},
+  nodes: readonly string[] = THREE_NODES,
+) {
   const cluster = clusterOf(disks, nodes);
   cluster.timeOut('n1');
   cluster.deliverAll();
@@ -36,13 +39,13 @@ function request(term: number, [lastIndex, lastTerm]: readonly [number, number],
 }
 
 /** Delivers a request to n2, and returns its replies. */
-function ask(cluster: CoreCluster, from: string, message: Message): RequestVoteResponse | undefined {
+function requestVote(cluster: CoreCluster, from: string, message: Message): RequestVoteResponse | undefined {
   const before = cluster.queue('n2', from).length;
   cluster.step(from, 'n2', message);
   return cluster
     .queue('n2', from)
     .slice(before)
-    .find((answer): answer is RequestVoteResponse => answer.type === 'vote');
+    .find((reply): reply is RequestVoteResponse => reply.type === 'vote');
 }
 
 /** The only voter of a cluster, which has just become a candidate. */
@@ -65,7 +68,7 @@ describe('stage 6: terms (§5.1)', () => {
   });
 
   it('a node that learns of a later term adopts it and becomes a follower (Figure 2, all servers)', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.step('n2', 'n1', { type: 'append-refused', term: 9, prevIndex: 0, hint: 0, hintTerm: 0 });
     expect(cluster.core('n1').state).to.include({ term: 9, role: 'follower', votedFor: null });
   });
@@ -90,10 +93,10 @@ describe('stage 6: terms (§5.1)', () => {
     it(`${name}: a request from an earlier term is rejected with the current term (Figure 2, AppendEntries 1 and RequestVote 1)`, () => {
       const cluster = clusterOf({ n2: diskWith([], { term: 4 }) });
       cluster.step('n1', 'n2', message);
-      const [answer] = cluster.queue('n2', 'n1');
-      expect(answer?.term).to.equal(4);
+      const [reply] = cluster.queue('n2', 'n1');
+      expect(reply?.term).to.equal(4);
       expect(cluster.core('n2').state).to.include({ term: 4, leader: null });
-      expect(answer).to.not.include({ granted: true });
+      expect(reply).to.not.include({ granted: true });
     });
   }
 
@@ -107,7 +110,7 @@ describe('stage 6: terms (§5.1)', () => {
     { type: 'timeout-now', term: 0 },
   ] as const) {
     it(`a reply of type ${message.type} from an earlier term changes nothing (§5.1)`, () => {
-      const cluster = ledCluster();
+      const cluster = clusterWithLeader();
       cluster.read('n1', 1);
       for (const id of ['n2', 'n3']) cluster.drop('n1', id);
       const { matchIndex: match, nextIndex: next } = cluster.core('n1').state.progress.get('n2') ?? {
@@ -123,7 +126,7 @@ describe('stage 6: terms (§5.1)', () => {
   }
 
   it('a leader stops if another node leads the same term, since a vote was lost (§5.2)', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     expect(() => cluster.step('n3', 'n1', { type: 'heartbeat', term: 1, commit: 0, round: 1 })).to.throw(
       TwoLeadersError,
       /n1 is stopping with its data intact: it and n3 are both leaders of term 1.*old copy/,
@@ -134,29 +137,29 @@ describe('stage 6: terms (§5.1)', () => {
 describe('stage 6: votes (§5.2, §5.4.1)', () => {
   it('a node votes for the first candidate of a term, and for no other (Figure 2, RequestVote 2)', () => {
     const cluster = clusterOf();
-    expect(ask(cluster, 'n1', request(1, [0, 0]))?.granted).to.equal(true);
-    expect(ask(cluster, 'n3', request(1, [0, 0]))?.granted).to.equal(false);
-    expect(ask(cluster, 'n1', request(1, [0, 0]))?.granted).to.equal(true);
+    expect(requestVote(cluster, 'n1', request(1, [0, 0]))?.granted).to.equal(true);
+    expect(requestVote(cluster, 'n3', request(1, [0, 0]))?.granted).to.equal(false);
+    expect(requestVote(cluster, 'n1', request(1, [0, 0]))?.granted).to.equal(true);
   });
 
   it('a node can vote again in the next term (§5.2)', () => {
     const cluster = clusterOf();
-    ask(cluster, 'n1', request(1, [0, 0]));
-    expect(ask(cluster, 'n3', request(2, [0, 0]))?.granted).to.equal(true);
+    requestVote(cluster, 'n1', request(1, [0, 0]));
+    expect(requestVote(cluster, 'n3', request(2, [0, 0]))?.granted).to.equal(true);
   });
 
   it('a node remembers its vote after a crash (Figure 2, votedFor)', () => {
     const cluster = clusterOf();
-    ask(cluster, 'n1', request(1, [0, 0]));
+    requestVote(cluster, 'n1', request(1, [0, 0]));
     cluster.crash('n2');
     cluster.restart('n2');
-    expect(ask(cluster, 'n3', request(1, [0, 0]))?.granted).to.equal(false);
+    expect(requestVote(cluster, 'n3', request(1, [0, 0]))?.granted).to.equal(false);
   });
 
   it('a vote is sent only when it is durable (Figure 2, “updated on stable storage before responding”)', () => {
     const cluster = clusterOf();
     cluster.holdDisk('n2');
-    expect(ask(cluster, 'n1', request(1, [0, 0]))).to.equal(undefined);
+    expect(requestVote(cluster, 'n1', request(1, [0, 0]))).to.equal(undefined);
     cluster.sync('n2');
     expect(cluster.queue('n2', 'n1')).to.deep.equal([{ type: 'vote', term: 1, pre: false, granted: true }]);
   });
@@ -171,21 +174,21 @@ describe('stage 6: votes (§5.2, §5.4.1)', () => {
     for (const pre of [false, true]) {
       it(`${description}${pre ? ', also in a pre-vote' : ''} (§5.4.1)`, () => {
         const cluster = clusterOf({ n2: diskWith([1, 2, 3]) });
-        expect(ask(cluster, 'n1', request(5, last, pre))?.granted).to.equal(granted);
+        expect(requestVote(cluster, 'n1', request(5, last, pre))?.granted).to.equal(granted);
       });
     }
   }
 
   it('a node that rejects a candidate with an outdated log still adopts its term (§5.1)', () => {
     const cluster = clusterOf({ n2: diskWith([1, 2, 3]) });
-    expect(ask(cluster, 'n1', request(5, [1, 1]))).to.include({ granted: false, term: 5 });
+    expect(requestVote(cluster, 'n1', request(5, [1, 1]))).to.include({ granted: false, term: 5 });
     expect(cluster.core('n2').state).to.include({ term: 5, votedFor: null });
   });
 
   it('granting a vote restarts the election timeout of the voter (Figure 2, followers)', () => {
     const cluster = clusterOf();
     cluster.tick('n2', 14);
-    ask(cluster, 'n1', request(1, [0, 0]));
+    requestVote(cluster, 'n1', request(1, [0, 0]));
     cluster.tick('n2', 14);
     expect(cluster.core('n2').state.role).to.equal('follower');
   });
@@ -193,7 +196,7 @@ describe('stage 6: votes (§5.2, §5.4.1)', () => {
   it('denying a vote does not restart the election timeout (Figure 2, followers)', () => {
     const cluster = clusterOf({ n2: diskWith([1, 2, 3]) });
     cluster.tick('n2', 14);
-    ask(cluster, 'n1', request(5, [1, 1]));
+    requestVote(cluster, 'n1', request(5, [1, 1]));
     cluster.tick('n2', 1);
     expect(cluster.core('n2').state.role).to.equal('pre-candidate');
   });
@@ -201,7 +204,7 @@ describe('stage 6: votes (§5.2, §5.4.1)', () => {
 
 describe('stage 6: elections (§5.2)', () => {
   it('a node starts as a follower, and remains one while it hears from a leader (§5.2)', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     for (let tick = 0; tick < 100; tick += 1) {
       cluster.tickAll();
       cluster.deliverAll();
@@ -218,7 +221,7 @@ describe('stage 6: elections (§5.2)', () => {
   });
 
   it('AppendEntries resets the election timeout like a heartbeat (Figure 2, followers)', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     for (let tick = 0; tick < 50; tick += 1) {
       cluster.tick('n2');
       cluster.propose('n1', `c${tick}`);
@@ -281,7 +284,7 @@ describe('stage 6: elections (§5.2)', () => {
   });
 
   it('a candidate with the votes of a majority becomes the leader (Figure 2, candidates)', () => {
-    const cluster = clusterOf({}, FIVE);
+    const cluster = clusterOf({}, FIVE_NODES);
     cluster.timeOut('n1');
     for (let round = 0; round < 3; round += 1) cluster.deliverRound();
     cluster.deliver('n2', 'n1');
@@ -291,7 +294,7 @@ describe('stage 6: elections (§5.2)', () => {
   });
 
   it('a duplicated vote counts once (§5.2)', () => {
-    const cluster = clusterOf({}, FIVE);
+    const cluster = clusterOf({}, FIVE_NODES);
     cluster.timeOut('n1');
     for (let round = 0; round < 3; round += 1) cluster.deliverRound();
     cluster.duplicate('n2', 'n1');
@@ -377,7 +380,7 @@ describe('stage 6: elections (§5.2)', () => {
 
   it('a new leader appends a no-op, which commits all entries before it (§8, §5.4.2)', () => {
     const disk = diskWith([1, 1]);
-    const cluster = ledCluster({ n1: disk, n2: disk, n3: disk });
+    const cluster = clusterWithLeader({ n1: disk, n2: disk, n3: disk });
     expect(cluster.terms('n1')).to.deep.equal([1, 1, 2]);
     expect(cluster.core('n1').state.termStartIndex, 'the index of the no-op').to.equal(3);
     expect(cluster.core('n1').state.commitIndex).to.equal(3);
@@ -385,7 +388,7 @@ describe('stage 6: elections (§5.2)', () => {
   });
 
   it('a crashed leader is replaced, and its committed entries remain (§5.4)', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.propose('n1', 'a');
     cluster.deliverAll();
     cluster.crash('n1');
@@ -399,7 +402,7 @@ describe('stage 6: elections (§5.2)', () => {
   });
 
   it('a leader that restarts is a follower in its former term (§5.2)', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.crash('n1');
     cluster.restart('n1');
     expect(cluster.core('n1').state).to.include({ role: 'follower', term: 1, votedFor: 'n1' });
@@ -410,13 +413,13 @@ describe('stage 6: pre-votes (thesis §9.6)', () => {
   it('a pre-vote changes no term and no vote, and writes nothing', () => {
     const cluster = clusterOf();
     cluster.holdDisk('n2');
-    expect(ask(cluster, 'n1', request(1, [0, 0], true))).to.include({ granted: true, term: 1 });
+    expect(requestVote(cluster, 'n1', request(1, [0, 0], true))).to.include({ granted: true, term: 1 });
     expect(cluster.core('n2').state).to.include({ term: 0, votedFor: null });
     expect(cluster.durable('n2').vote).to.deep.equal({ term: 0, votedFor: null });
   });
 
   it('a majority of pre-votes starts the election', () => {
-    const cluster = clusterOf({}, FIVE);
+    const cluster = clusterOf({}, FIVE_NODES);
     cluster.timeOut('n1');
     cluster.deliverRound();
     cluster.deliver('n2', 'n1');
@@ -427,8 +430,8 @@ describe('stage 6: pre-votes (thesis §9.6)', () => {
 
   it('a node can grant pre-votes to several nodes', () => {
     const cluster = clusterOf();
-    expect(ask(cluster, 'n1', request(1, [0, 0], true))?.granted).to.equal(true);
-    expect(ask(cluster, 'n3', request(1, [0, 0], true))?.granted).to.equal(true);
+    expect(requestVote(cluster, 'n1', request(1, [0, 0], true))?.granted).to.equal(true);
+    expect(requestVote(cluster, 'n3', request(1, [0, 0], true))?.granted).to.equal(true);
   });
 
   it('a pre-vote for another term does not count', () => {
@@ -461,32 +464,32 @@ describe('stage 6: pre-votes (thesis §9.6)', () => {
 describe('stage 6: disruptive servers (§6, thesis §4.2.3)', () => {
   for (const pre of [true, false]) {
     it(`a follower that hears from its leader ignores a ${pre ? 'pre-vote' : 'vote'} request`, () => {
-      const cluster = ledCluster();
-      expect(ask(cluster, 'n3', request(9, [99, 9], pre))).to.equal(undefined);
+      const cluster = clusterWithLeader();
+      expect(requestVote(cluster, 'n3', request(9, [99, 9], pre))).to.equal(undefined);
       expect(cluster.core('n2').state).to.include({ term: 1, leader: 'n1' });
     });
 
     it(`a leader ignores a ${pre ? 'pre-vote' : 'vote'} request`, () => {
-      const cluster = ledCluster();
+      const cluster = clusterWithLeader();
       cluster.step('n3', 'n1', request(9, [99, 9], pre));
       expect(cluster.core('n1').state).to.include({ term: 1, role: 'leader' });
     });
   }
 
   it('a follower votes at once in an election that its leader has requested (thesis §3.10)', () => {
-    const cluster = ledCluster();
-    const wanted: RequestVote = { ...request(2, [1, 1]), transfer: true };
-    expect(ask(cluster, 'n3', wanted)?.granted).to.equal(true);
+    const cluster = clusterWithLeader();
+    const expected: RequestVote = { ...request(2, [1, 1]), transfer: true };
+    expect(requestVote(cluster, 'n3', expected)?.granted).to.equal(true);
   });
 
   it('a follower that hears from no leader for an election timeout votes for a candidate', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.tick('n2', cluster.timing.electionTicks);
-    expect(ask(cluster, 'n3', request(2, [1, 1]))?.granted).to.equal(true);
+    expect(requestVote(cluster, 'n3', request(2, [1, 1]))?.granted).to.equal(true);
   });
 
   it('an isolated node with a higher term can rejoin, and the others adopt that term', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.isolate('n3');
     cluster.crash('n3');
     cluster.propose('n1', 'a');
@@ -507,14 +510,14 @@ describe('stage 6: disruptive servers (§6, thesis §4.2.3)', () => {
 
 describe('stage 6: a leader without a majority (CheckQuorum, thesis §6.2)', () => {
   it('a leader without a majority steps down', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.isolate('n1');
     cluster.tick('n1', 2 * cluster.timing.electionTicks);
     expect(cluster.core('n1').state).to.include({ role: 'follower', leader: null, term: 1 });
   });
 
   it('a leader keeps its leadership while a majority responds', () => {
-    const cluster = ledCluster({}, FIVE);
+    const cluster = clusterWithLeader({}, FIVE_NODES);
     cluster.isolate('n4');
     cluster.isolate('n5');
     for (let tick = 0; tick < 60; tick += 1) {
@@ -525,7 +528,7 @@ describe('stage 6: a leader without a majority (CheckQuorum, thesis §6.2)', () 
   });
 
   it('replies from an earlier term do not count for the quorum of a leader', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     for (let tick = 0; tick < 2 * cluster.timing.electionTicks; tick += 1) {
       cluster.tick('n1');
       for (const id of ['n2', 'n3']) {

@@ -5,7 +5,7 @@ import { Raft } from '../../../stages/6-election/raft.ts';
 const NODES = ['n1', 'n2', 'n3'];
 
 /** Three nodes, led by n1 in term 1. */
-function ledCluster(): CoreCluster {
+function clusterWithLeader(): CoreCluster {
   const cluster = new CoreCluster({
     nodes: NODES,
     make: (initialState, timing, random) => new Raft(initialState, timing, random),
@@ -17,7 +17,7 @@ function ledCluster(): CoreCluster {
 
 describe('stage 6: leadership transfer (thesis §3.10)', () => {
   it('a transfer completes in the next term, without a timeout', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.transfer('n1', 'n3');
     cluster.deliverAll();
     expect(cluster.leaders).to.deep.equal(['n3']);
@@ -25,7 +25,7 @@ describe('stage 6: leadership transfer (thesis §3.10)', () => {
   });
 
   it('a successor starts its election only when it has the whole log of the leader', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.holdDisk('n3');
     cluster.propose('n1', 'x');
     cluster.transfer('n1', 'n3');
@@ -38,7 +38,7 @@ describe('stage 6: leadership transfer (thesis §3.10)', () => {
   });
 
   it('a transfer that does not complete is cancelled after an election timeout', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.isolate('n3');
     cluster.transfer('n1', 'n3');
     cluster.tick('n1', cluster.timing.electionTicks - 1);
@@ -50,7 +50,7 @@ describe('stage 6: leadership transfer (thesis §3.10)', () => {
   });
 
   it('repeating a transfer to the same node does not extend its timeout', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.isolate('n3');
     for (let tick = 0; tick < cluster.timing.electionTicks; tick += 1) {
       cluster.transfer('n1', 'n3');
@@ -66,20 +66,20 @@ describe('stage 6: leadership transfer (thesis §3.10)', () => {
     ['n2', 'n3'],
   ] as const) {
     it(`a transfer by ${from} to ${to} is ignored while n1 leads`, () => {
-      const cluster = ledCluster();
+      const cluster = clusterWithLeader();
       cluster.transfer(from, to);
       expect(cluster.core(from).state.transfer).to.equal(undefined);
     });
   }
 
   it('a node ignores a TimeoutNow that does not come from its leader', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.step('n2', 'n3', { type: 'timeout-now', term: 1 });
     expect(cluster.core('n3').state.role).to.equal('follower');
   });
 
   it('a TimeoutNow from an earlier term is ignored', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.transfer('n1', 'n3');
     const [order] = cluster.queue('n1', 'n3').filter(({ type }) => type === 'timeout-now');
     cluster.deliverAll();

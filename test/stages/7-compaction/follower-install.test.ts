@@ -3,14 +3,14 @@ import { configurationWithVoters, diskWith } from '../../../sim/core/model-disk.
 import { State } from '../../../src/raft/state.ts';
 import { Snapshots } from '../../../stages/7-compaction/snapshots.ts';
 
-const THREE = ['n1', 'n2', 'n3'];
+const THREE_NODES = ['n1', 'n2', 'n3'];
 
 /** A follower whose log has three entries, all of term 1. */
 function follower(): State {
   const disk = diskWith([1, 1, 1], { term: 2, commit: 1 });
   return new State({
     id: 'n2',
-    configuration: configurationWithVoters(THREE),
+    configuration: configurationWithVoters(THREE_NODES),
     base: { index: 0, term: 0 },
     ...disk,
   });
@@ -24,39 +24,39 @@ describe('stage 7: installing a snapshot at a follower (§7)', () => {
 
   it('a log with the last entry of the snapshot keeps the entries after it (§7)', () => {
     const state = follower();
-    state.restore({ index: 2, term: 1 }, configurationWithVoters(THREE));
+    state.restore({ index: 2, term: 1 }, configurationWithVoters(THREE_NODES));
     expect(state.log.last).to.include({ index: 3, term: 1 });
   });
 
   it('a log that conflicts with the last entry of the snapshot is discarded (§7)', () => {
     const state = follower();
-    state.restore({ index: 2, term: 2 }, configurationWithVoters(THREE));
+    state.restore({ index: 2, term: 2 }, configurationWithVoters(THREE_NODES));
     expect(state.log.last).to.include({ index: 2, term: 2 });
   });
 
   it('a configuration in the log after the snapshot stays in effect', () => {
     const state = follower();
     state.append([{ index: 4, term: 2, command: configurationWithVoters(['n2', 'n4']), size: 64 }]);
-    state.restore({ index: 3, term: 1 }, configurationWithVoters(THREE));
+    state.restore({ index: 3, term: 1 }, configurationWithVoters(THREE_NODES));
     expect(state.quorum.voters).to.deep.equal(['n2', 'n4']);
   });
 
   it('a configuration in a log that conflicts with the snapshot is discarded', () => {
     const state = follower();
     state.append([{ index: 4, term: 1, command: configurationWithVoters(['n2', 'n4']), size: 64 }]);
-    state.restore({ index: 3, term: 2 }, configurationWithVoters(THREE));
-    expect(state.quorum.voters).to.deep.equal(THREE);
+    state.restore({ index: 3, term: 2 }, configurationWithVoters(THREE_NODES));
+    expect(state.quorum.voters).to.deep.equal(THREE_NODES);
   });
 
   it('the log on disk restarts after the snapshot, unless the disk has the last entry of the snapshot', () => {
     const isWritten = follower();
-    expect(isWritten.restore({ index: 3, term: 1 }, configurationWithVoters(THREE))).to.equal(true);
+    expect(isWritten.restore({ index: 3, term: 1 }, configurationWithVoters(THREE_NODES))).to.equal(true);
     expect(isWritten.ready().resetTo).to.equal(undefined);
 
     const snapshot = { index: 4, term: 2 };
     const isAppended = follower();
     isAppended.append([{ ...snapshot, command: null, size: 32 }]);
-    expect(isAppended.restore(snapshot, configurationWithVoters(THREE))).to.equal(false);
+    expect(isAppended.restore(snapshot, configurationWithVoters(THREE_NODES))).to.equal(false);
     expect(isAppended.ready().resetTo).to.deep.equal(snapshot);
   });
 

@@ -29,7 +29,7 @@ function takeSnapshot(node: Node, entries: number): void {
 }
 
 /** Takes a snapshot at entry 8, and compacts the log there although n3 is receiving an older one. */
-function outrunN3(node: Node): void {
+function compactPastN3(node: Node): void {
   takeSnapshot(node, 3);
   node.raft.snapshots.compactLog(8, { ...HOLD_NOTHING, minIndex: 8 });
 }
@@ -99,7 +99,7 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
 
     it('a follower that has installed a snapshot gets the next one if the log has moved on', () => {
       const node = sendingLeader();
-      outrunN3(node);
+      compactPastN3(node);
       node.receive('n3', { type: 'appended', match: 5 });
       expect(progressOfN3(node)).to.include({ mode: 'snapshot', matchIndex: 5 });
       expect(chunks(node)).to.deep.equal(['8 from 0']);
@@ -107,7 +107,7 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
 
     it('a corrupt snapshot in flight is replaced by the newest, and the corruption of another one is ignored', () => {
       const node = sendingLeader();
-      outrunN3(node);
+      compactPastN3(node);
       node.raft.snapshots.onSnapshotCorrupt({ index: 4, term: 2 });
       expect(node.raft.snapshots.inFlight).to.deep.equal([FIRST_SNAPSHOT]);
       node.raft.snapshots.onSnapshotCorrupt(FIRST_SNAPSHOT);
@@ -177,7 +177,7 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
 
     it('a transfer switches to a newer snapshot after 20 retries without progress', () => {
       const node = sendingLeader();
-      outrunN3(node);
+      compactPastN3(node);
       retry(node);
       confirm(node, 50);
       for (let done = 0; done < MAX_RETRIES; done += 1) expect(retry(node)).to.deep.equal(['5 from 50']);

@@ -16,17 +16,17 @@ describe('compaction by real nodes', function () {
   let data: string;
   let output: string[];
   let settings = '';
-  const ask = requesterFor(() => cluster);
+  const request = requesterFor(() => cluster);
 
   /** Starts a cluster, unless the last test has left one of this stage with these flags. */
   async function start(stage: number, ...flags: string[]): Promise<void> {
-    const wanted = [stage, ...flags].join(' ');
-    if (settings !== wanted) {
+    const expected = [stage, ...flags].join(' ');
+    if (settings !== expected) {
       await stop();
       data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
       output = [];
       cluster = await startCluster({ stage, nodes: 3, data, flags, onLine: (_, line) => output.push(line) });
-      settings = wanted;
+      settings = expected;
     }
     await healCluster(cluster);
     client = connectWithLongTimeout(cluster.addresses);
@@ -45,8 +45,8 @@ describe('compaction by real nodes', function () {
   async function write(count: number): Promise<void> {
     for (let done = 0; done < count; done += 200) {
       await Promise.all(
-        Array.from({ length: 200 }, (_, at) =>
-          client.set(`/k/${at % 50}`, `${done + at}`, { timeout: 10_000 }),
+        Array.from({ length: 200 }, (_, index) =>
+          client.set(`/k/${index % 50}`, `${done + index}`, { timeout: 10_000 }),
         ),
       );
     }
@@ -54,13 +54,13 @@ describe('compaction by real nodes', function () {
 
   async function allAgree(): Promise<void> {
     await eventually('all have applied the same, to the same effect', async () => {
-      const hashes = await Promise.all(cluster.ids.map(id => ask(id, { op: 'hash' })));
+      const hashes = await Promise.all(cluster.ids.map(id => request(id, { op: 'hash' })));
       return hashes.every(({ applied, hash }) => applied === hashes[0]?.applied && hash === hashes[0]?.hash);
     });
   }
 
-  const aFollower = async () => {
-    const leader = await leaderOf(cluster.ids, ask);
+  const findFollower = async () => {
+    const leader = await leaderOf(cluster.ids, request);
     return cluster.ids.find(id => id !== leader) ?? '';
   };
 
@@ -68,10 +68,13 @@ describe('compaction by real nodes', function () {
     await start(6);
     await write(2_000);
     for (const id of cluster.ids) {
-      await eventually(`${id} has them all`, async () => (await ask(id, { op: 'status' })).log.last > 2_000);
-      expect((await ask(id, { op: 'status' })).log.first).to.equal(1);
+      await eventually(
+        `${id} has them all`,
+        async () => (await request(id, { op: 'status' })).log.last > 2_000,
+      );
+      expect((await request(id, { op: 'status' })).log.first).to.equal(1);
     }
-    const { error } = await ask('n1', { op: 'snapshot' });
+    const { error } = await request('n1', { op: 'snapshot' });
     expect(error).to.include({ code: 'WRONG_STAGE', stage: 7 });
   });
 
@@ -80,38 +83,38 @@ describe('compaction by real nodes', function () {
     await write(2_400);
     for (const id of cluster.ids) {
       await eventually(`${id} has compacted its log`, async () => {
-        const { log, snapshot, applied } = await ask(id, { op: 'status' });
+        const { log, snapshot, applied } = await request(id, { op: 'status' });
         return applied > 2_400 && snapshot.index > 1_000 && log.last - log.first < 2_000;
       });
       const names = readdirSync(join(data, id, 'snapshots')).filter(name => !name.endsWith('.tmp'));
       expect(names.length, `${names}`).to.be.within(1, 3);
     }
     await allAgree();
-    const before = await ask('n1', { op: 'hash' });
+    const before = await request('n1', { op: 'hash' });
     await Promise.all(cluster.nodes.map(node => node.kill()));
     await Promise.all(cluster.nodes.map(node => node.restart()));
-    await leaderOf(cluster.ids, ask);
+    await leaderOf(cluster.ids, request);
     await allAgree();
-    expect((await ask('n1', { op: 'hash' })).hash).to.equal(before.hash);
+    expect((await request('n1', { op: 'hash' })).hash).to.equal(before.hash);
     expect((await client.get('/k/49')).value).to.equal('2399');
   });
 
   it('a follower that lacks compacted entries catches up while others write', async () => {
     await start(7);
     await write(200);
-    const follower = await aFollower();
+    const follower = await findFollower();
     await cluster.node(follower).kill();
     await write(1_600);
     for (const id of cluster.ids.filter(other => other !== follower)) {
-      const { ok, index, term } = await ask(id, { op: 'snapshot' });
+      const { ok, index, term } = await request(id, { op: 'snapshot' });
       expect(ok).to.equal(true);
-      expect((await ask(id, { op: 'status' })).snapshot).to.include({ index, term });
+      expect((await request(id, { op: 'status' })).snapshot).to.include({ index, term });
     }
-    const writing = write(1_000);
+    const pendingWrites = write(1_000);
     await cluster.node(follower).restart();
-    await writing;
+    await pendingWrites;
     await allAgree();
-    const { snapshot, log } = await ask(follower, { op: 'status' });
+    const { snapshot, log } = await request(follower, { op: 'status' });
     expect(snapshot.index).to.be.greaterThan(1_600);
     expect(log.first, 'the log begins right behind the snapshot').to.equal(snapshot.index + 1);
     await cluster.node(follower).kill();
@@ -124,16 +127,16 @@ describe('compaction by real nodes', function () {
     async () => {
       await start(7);
       await write(1_600);
-      const id = await aFollower();
+      const id = await findFollower();
       await allAgree();
-      const first = await ask(id, { op: 'snapshot' });
+      const first = await request(id, { op: 'snapshot' });
       expect(first).to.include({ ok: true });
-      const { log, snapshot } = await ask(id, { op: 'status' });
+      const { log, snapshot } = await request(id, { op: 'status' });
       expect(snapshot).to.include({ index: first.index, term: first.term });
       expect(snapshot.bytes).to.be.greaterThan(1_000);
       expect(first.index - log.first, 'a tail for slow followers').to.be.within(0, 1_000);
-      const again = await ask(id, { op: 'snapshot' });
-      expect(again).to.include({ ok: true, index: first.index, term: first.term });
+      const secondSnapshot = await request(id, { op: 'snapshot' });
+      expect(secondSnapshot).to.include({ ok: true, index: first.index, term: first.term });
     },
   );
 
@@ -142,8 +145,8 @@ describe('compaction by real nodes', function () {
     async () => {
       await start(7);
       await write(1_000);
-      const id = await aFollower();
-      const { index, term } = await ask(id, { op: 'snapshot' });
+      const id = await findFollower();
+      const { index, term } = await request(id, { op: 'snapshot' });
       const path = join(data, id, 'snapshots', `${index}-${term}.ndjson`);
       await cluster.node(id).kill();
       const bytes = readFileSync(path);

@@ -27,7 +27,7 @@ describe('stage 8: the final configuration (§6)', () => {
 });
 
 describe('stage 8: whether a node was ever a member', () => {
-  function outsider(changes: Partial<InitialState> = {}): State {
+  function nonMemberState(changes: Partial<InitialState> = {}): State {
     return new State({
       id: 'n2',
       configuration: NO_CONFIGURATION,
@@ -45,11 +45,14 @@ describe('stage 8: whether a node was ever a member', () => {
   }
 
   it('a node remembers across a restart that it was a member', () => {
-    expect([outsider().wasMember, outsider({ wasMember: true }).wasMember]).to.deep.equal([false, true]);
+    expect([nonMemberState().wasMember, nonMemberState({ wasMember: true }).wasMember]).to.deep.equal([
+      false,
+      true,
+    ]);
   });
 
   it('a node was a member if a committed configuration named it', () => {
-    const state = outsider();
+    const state = nonMemberState();
     configure(state, 'n1', 'n2');
     state.commitTo(1);
     configure(state, 'n1');
@@ -57,7 +60,7 @@ describe('stage 8: whether a node was ever a member', () => {
   });
 
   it('a node was no member if the configuration that named it was rolled back', () => {
-    const state = outsider();
+    const state = nonMemberState();
     configure(state, 'n1', 'n2');
     state.truncate(1);
     expect(state.wasMember).to.equal(false);

@@ -10,9 +10,9 @@ type Node = ScriptedNode<Raft>;
 
 const { electionTicks } = DEFAULT_TIMING;
 const REMOVAL_NOTICE_TICKS = 4 * electionTicks;
-const THREE = configurationWithVoters(['n1', 'n2', 'n3']);
-const FOUR = configurationWithVoters(['n1', 'n2', 'n3', 'n4']);
-const THREE_AND_LEARNER = { ...FOUR, voters: THREE.voters };
+const THREE_VOTERS = configurationWithVoters(['n1', 'n2', 'n3']);
+const FOUR_VOTERS = configurationWithVoters(['n1', 'n2', 'n3', 'n4']);
+const THREE_AND_LEARNER = { ...FOUR_VOTERS, voters: THREE_VOTERS.voters };
 const WITHOUT_N1 = configurationWithVoters(['n2', 'n3']);
 
 function start(changes: Partial<InitialState> = {}): Node {
@@ -21,7 +21,7 @@ function start(changes: Partial<InitialState> = {}): Node {
 
 /** A node that starts with these configurations in its log. */
 function startWith(configurations: readonly Configuration[], commit: number): Node {
-  const entries = configurations.map((command, at) => ({ index: at + 1, term: 0, command, size: 64 }));
+  const entries = configurations.map((command, index) => ({ index: index + 1, term: 0, command, size: 64 }));
   return start({ entries, commit });
 }
 
@@ -46,7 +46,7 @@ describe('stage 8: what a node derives from its configurations', () => {
   });
 
   it('the membership of a node dates from the latest configuration that names it', () => {
-    expect(startWith([FOUR, THREE, WITHOUT_N1], 0).raft.membership.memberSince).to.equal(2);
+    expect(startWith([FOUR_VOTERS, THREE_VOTERS, WITHOUT_N1], 0).raft.membership.memberSince).to.equal(2);
   });
 
   it('a member is removed only when its removal is committed', () => {
@@ -74,17 +74,17 @@ describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
     const node = start({ configuration: THREE_AND_LEARNER }).lead();
     node.propose();
     commitAll(node);
-    node.raft.membership.proposeChange(FOUR, force);
+    node.raft.membership.proposeChange(FOUR_VOTERS, force);
     return node;
   }
 
   /** Whether the leader waits for n4 after some ticks, in which n4 replies and n5 keeps the change from starting. */
   function waitsForN4After(ticks: number): boolean | undefined {
-    const five = configurationWithVoters([...FOUR.voters, 'n5']);
-    const node = start({ configuration: { ...five, voters: THREE.voters } }).lead();
+    const fiveVoters = configurationWithVoters([...FOUR_VOTERS.voters, 'n5']);
+    const node = start({ configuration: { ...fiveVoters, voters: THREE_VOTERS.voters } }).lead();
     node.propose();
     node.acknowledge('n4');
-    node.raft.membership.proposeChange(five, false);
+    node.raft.membership.proposeChange(fiveVoters, false);
     node.propose();
     node.runReady();
     node.tick(ticks, ['n2', 'n4']);
@@ -95,12 +95,12 @@ describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
     expect(() =>
       start()
         .lead()
-        .raft.membership.proposeChange({ ...THREE, voters: [] }, true),
+        .raft.membership.proposeChange({ ...THREE_VOTERS, voters: [] }, true),
     ).to.throw('has no voters');
   });
 
   it('a forced change appends the joint configuration at once, although the learner lags', () => {
-    expect(promoting(true).state.configuration.old).to.deep.equal(THREE.voters);
+    expect(promoting(true).state.configuration.old).to.deep.equal(THREE_VOTERS.voters);
   });
 
   it('a new learner is probed at the end of the log', () => {
@@ -118,7 +118,7 @@ describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
     expect(node.raft.membership.laggingVoters).to.deep.equal(['n4']);
     node.acknowledge('n4');
     node.runReady();
-    expect(node.state.configuration.old).to.deep.equal(THREE.voters);
+    expect(node.state.configuration.old).to.deep.equal(THREE_VOTERS.voters);
   });
 
   it('a learner that was caught up counts as lagging after an election timeout without progress', () => {
@@ -131,7 +131,7 @@ describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
       const node = start({ configuration: THREE_AND_LEARNER }).lead();
       node.tick(silentTicks, ['n2']);
       if (hasReturned) node.acknowledge('n4');
-      node.raft.membership.proposeChange(FOUR, false);
+      node.raft.membership.proposeChange(FOUR_VOTERS, false);
       return node.state.configuration.old !== undefined;
     };
     expect(isPromoted(electionTicks)).to.equal(true);
@@ -156,7 +156,7 @@ describe('stage 8: removing a member (thesis §4.2.2)', () => {
   /** A leader that has appended the removal of the learner n4. */
   function removingN4(): Node {
     const node = start({ configuration: THREE_AND_LEARNER }).lead();
-    node.raft.membership.proposeChange(THREE, false);
+    node.raft.membership.proposeChange(THREE_VOTERS, false);
     return node;
   }
 
@@ -185,7 +185,7 @@ describe('stage 8: removing a member (thesis §4.2.2)', () => {
     const node = removingN4();
     commitAll(node);
     node.tick(REMOVAL_NOTICE_TICKS, ['n2']);
-    node.raft.membership.proposeChange({ ...THREE, origin: 'abc' }, false);
+    node.raft.membership.proposeChange({ ...THREE_VOTERS, origin: 'abc' }, false);
     commitAll(node);
     node.tick(1);
     expect(node.state.progress.has('n4')).to.equal(false);
@@ -206,6 +206,6 @@ describe('stage 8: removing a member (thesis §4.2.2)', () => {
   });
 
   it('a leader that was removed and added again can lead again', () => {
-    expect(deposeWith(retiring(), THREE).lead().state.role).to.equal('leader');
+    expect(deposeWith(retiring(), THREE_VOTERS).lead().state.role).to.equal('leader');
   });
 });

@@ -6,9 +6,9 @@ import type { Entry } from '../../../src/raft/log.ts';
 import { Raft } from '../../../stages/8-membership/raft.ts';
 
 const NODES = ['n1', 'n2', 'n3', 'n4', 'n5'];
-const THREE = ['n1', 'n2', 'n3'];
+const THREE_NODES = ['n1', 'n2', 'n3'];
 
-function clusterOf(members: readonly string[] = THREE): CoreCluster {
+function clusterOf(members: readonly string[] = THREE_NODES): CoreCluster {
   return new CoreCluster({
     nodes: NODES,
     members,
@@ -17,11 +17,11 @@ function clusterOf(members: readonly string[] = THREE): CoreCluster {
 }
 
 /** A cluster of three that n1 leads, with n4 as a learner that has everything. */
-function ledCluster(): CoreCluster {
+function clusterWithLeader(): CoreCluster {
   const cluster = clusterOf();
   cluster.timeOut('n1');
   cluster.deliverAll();
-  cluster.changeMembership('n1', THREE, [...THREE, 'n4']);
+  cluster.changeMembership('n1', THREE_NODES, [...THREE_NODES, 'n4']);
   cluster.deliverAll();
   cluster.tick('n1', cluster.timing.heartbeatTicks);
   cluster.deliverAll();
@@ -31,19 +31,19 @@ function ledCluster(): CoreCluster {
 const votersAt = (cluster: CoreCluster, id: string) => cluster.core(id).state.configuration.voters;
 const entry = (index: number, term: number, command: unknown): Entry => ({ index, term, command, size: 64 });
 const withLearner = (learner: string): Configuration => ({
-  ...configurationWithVoters(THREE),
-  nodes: configurationWithVoters([...THREE, learner]).nodes,
+  ...configurationWithVoters(THREE_NODES),
+  nodes: configurationWithVoters([...THREE_NODES, learner]).nodes,
 });
 
 describe('stage 8: configurations in the log (§6)', () => {
   it('a server uses the latest configuration in its log, regardless of whether it is committed', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.isolate('n3');
     cluster.isolate('n4');
     cluster.changeMembership('n1', ['n1', 'n2'], ['n1', 'n2', 'n4'], true);
     cluster.deliver('n1', 'n2');
     const { configuration, commitIndex: commit, configurationIndex } = cluster.core('n2').state;
-    expect(configuration.old).to.deep.equal(THREE);
+    expect(configuration.old).to.deep.equal(THREE_NODES);
     expect(commit).to.be.lessThan(configurationIndex);
   });
 
@@ -55,12 +55,12 @@ describe('stage 8: configurations in the log (§6)', () => {
     cluster.step('n1', 'n2', { ...head, term: 1, entries });
     expect(cluster.core('n2').state.quorum.voters).to.have.members(['n1', 'n2', 'n3', 'n4']);
     cluster.step('n3', 'n2', { ...head, term: 2, prevIndex: 1, prevTerm: 1, entries: [entry(2, 2, null)] });
-    expect(cluster.core('n2').state.configuration).to.deep.equal(configurationWithVoters(THREE));
+    expect(cluster.core('n2').state.configuration).to.deep.equal(configurationWithVoters(THREE_NODES));
     expect(cluster.core('n2').state.peers).to.deep.equal(['n1', 'n3']);
   });
 
   it('a configuration survives a restart with its log entry', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.changeMembership('n1', ['n2', 'n3', 'n4'], ['n2', 'n3', 'n4']);
     cluster.deliverAll();
     cluster.crash('n4');
@@ -69,7 +69,7 @@ describe('stage 8: configurations in the log (§6)', () => {
   });
 
   it('in the joint configuration, entries are replicated to the old and the new servers', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.cut('n1', 'n3');
     cluster.changeMembership('n1', ['n1', 'n4'], ['n1', 'n4']);
     cluster.propose('n1', 'x');
@@ -79,20 +79,20 @@ describe('stage 8: configurations in the log (§6)', () => {
   });
 
   it('the final configuration is appended only when the joint one is committed', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.changeMembership('n1', ['n1', 'n4'], ['n1', 'n4']);
-    expect(cluster.core('n1').state.configuration.old).to.deep.equal(THREE);
+    expect(cluster.core('n1').state.configuration.old).to.deep.equal(THREE_NODES);
     cluster.deliver('n1', 'n4');
     cluster.deliver('n4', 'n1');
-    expect(cluster.core('n1').state.configuration.old).to.deep.equal(THREE);
+    expect(cluster.core('n1').state.configuration.old).to.deep.equal(THREE_NODES);
     cluster.deliverAll();
     expect(cluster.core('n1').state.configuration).to.deep.equal(configurationWithVoters(['n1', 'n4']));
   });
 
   it('a change that keeps the same voters needs no joint configuration', () => {
-    const cluster = ledCluster();
-    cluster.changeMembership('n1', THREE, THREE);
-    expect(cluster.core('n1').state.configuration).to.deep.equal(configurationWithVoters(THREE));
+    const cluster = clusterWithLeader();
+    cluster.changeMembership('n1', THREE_NODES, THREE_NODES);
+    expect(cluster.core('n1').state.configuration).to.deep.equal(configurationWithVoters(THREE_NODES));
   });
 });
 
@@ -103,17 +103,19 @@ describe('stage 8: one change at a time (§6, thesis §4.1)', () => {
     for (let round = 0; round < 4; round += 1) cluster.deliverRound();
     expect(cluster.leaders).to.deep.equal(['n1']);
     expect(cluster.core('n1').membership?.changeBlocker).to.equal('no-op');
-    expect(() => cluster.changeMembership('n1', THREE, [...THREE, 'n4'])).to.throw('broken invariant');
+    expect(() => cluster.changeMembership('n1', THREE_NODES, [...THREE_NODES, 'n4'])).to.throw(
+      'broken invariant',
+    );
     cluster.deliverAll();
     expect(cluster.core('n1').membership?.changeBlocker).to.equal(undefined);
   });
 
   it('a membership change waits until the previous one is completed and committed', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.isolate('n4');
     cluster.propose('n1', 'x');
     cluster.deliverAll();
-    cluster.changeMembership('n1', [...THREE, 'n4'], [...THREE, 'n4']);
+    cluster.changeMembership('n1', [...THREE_NODES, 'n4'], [...THREE_NODES, 'n4']);
     expect(cluster.core('n1').membership?.laggingVoters).to.deep.equal(['n4']);
     expect(cluster.core('n1').membership?.changeBlocker).to.equal('change');
     cluster.core('n1').membership?.cancelChange();
@@ -125,7 +127,7 @@ describe('stage 8: one change at a time (§6, thesis §4.1)', () => {
   });
 
   it('a membership change starts only when the final configuration of the last one is committed (§6)', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.changeMembership('n1', ['n1', 'n2'], ['n1', 'n2']);
     const { state, membership } = cluster.core('n1');
     while (state.configuration.old !== undefined) {
@@ -139,7 +141,7 @@ describe('stage 8: one change at a time (§6, thesis §4.1)', () => {
   });
 
   it('no membership change starts while a joint configuration is in effect', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.changeMembership('n1', ['n1', 'n2'], ['n1', 'n2']);
     const { state, membership } = cluster.core('n1');
     const { term, configurationIndex: joint } = state;
@@ -149,7 +151,7 @@ describe('stage 8: one change at a time (§6, thesis §4.1)', () => {
   });
 
   it('a new leader completes a joint configuration only after its own no-op', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.changeMembership('n1', ['n2', 'n3', 'n4'], ['n2', 'n3', 'n4']);
     cluster.deliverRound();
     cluster.deliverRound();
@@ -170,7 +172,7 @@ describe('stage 8: one change at a time (§6, thesis §4.1)', () => {
   });
 
   it('only a leader can start a membership change, and not during a leadership transfer', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     expect(cluster.core('n2').membership?.changeBlocker).to.equal('not-leading');
     cluster.isolate('n3');
     cluster.transfer('n1', 'n3');
@@ -180,39 +182,39 @@ describe('stage 8: one change at a time (§6, thesis §4.1)', () => {
 
 describe('stage 8: new voters catch up first (thesis §4.2.1)', () => {
   it('a new voter is promoted once it catches up within an election timeout', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.isolate('n4');
     cluster.propose('n1', 'a', 'b');
     cluster.deliverAll();
-    cluster.changeMembership('n1', [...THREE, 'n4'], [...THREE, 'n4']);
+    cluster.changeMembership('n1', [...THREE_NODES, 'n4'], [...THREE_NODES, 'n4']);
     cluster.tick('n1', cluster.timing.electionTicks);
     cluster.deliverAll();
     expect(cluster.core('n1').membership?.laggingVoters).to.deep.equal(['n4']);
     cluster.heal();
     cluster.deliverAll();
     // The catch-up round that just ended took too long, so the next one decides.
-    expect(votersAt(cluster, 'n1')).to.deep.equal(THREE);
+    expect(votersAt(cluster, 'n1')).to.deep.equal(THREE_NODES);
     cluster.propose('n1', 'c');
     cluster.deliverAll();
     cluster.tick('n1', cluster.timing.heartbeatTicks);
     cluster.deliverAll();
-    expect(votersAt(cluster, 'n1')).to.deep.equal([...THREE, 'n4']);
+    expect(votersAt(cluster, 'n1')).to.deep.equal([...THREE_NODES, 'n4']);
   });
 
   it('a forced change does not wait until new voters have caught up', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.isolate('n4');
-    cluster.changeMembership('n1', [...THREE, 'n4'], [...THREE, 'n4'], true);
+    cluster.changeMembership('n1', [...THREE_NODES, 'n4'], [...THREE_NODES, 'n4'], true);
     cluster.deliverAll();
     expect(cluster.core('n1').state.configuration.old).to.deep.equal(undefined);
-    expect(votersAt(cluster, 'n1')).to.deep.equal([...THREE, 'n4']);
+    expect(votersAt(cluster, 'n1')).to.deep.equal([...THREE_NODES, 'n4']);
   });
 
   it('writes continue while a new voter catches up', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.isolate('n4');
     cluster.propose('n1', 'x');
-    cluster.changeMembership('n1', [...THREE, 'n4'], [...THREE, 'n4']);
+    cluster.changeMembership('n1', [...THREE_NODES, 'n4'], [...THREE_NODES, 'n4']);
     cluster.deliverAll();
     expect(cluster.applied('n2')).to.include('x');
   });
@@ -220,7 +222,7 @@ describe('stage 8: new voters catch up first (thesis §4.2.1)', () => {
 
 describe('stage 8: votes and candidates (thesis §4.1, §4.2)', () => {
   it('a server votes for a candidate that is not in its configuration, even if the server is a learner', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.tick('n4', cluster.timing.electionTicks);
     const last = cluster.core('n4').state.log.last;
     const request = { type: 'request-vote', term: 2, pre: false, transfer: false } as const;
@@ -237,7 +239,7 @@ describe('stage 8: votes and candidates (thesis §4.1, §4.2)', () => {
   });
 
   it('a learner never starts an election, not even at the request of the leader', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.step('n1', 'n4', { type: 'timeout-now', term: 1 });
     cluster.tick('n4', 100);
     expect(cluster.core('n4').state).to.include({ role: 'follower', term: 1 });
@@ -245,7 +247,7 @@ describe('stage 8: votes and candidates (thesis §4.1, §4.2)', () => {
   });
 
   it('a leader does not transfer leadership to a learner', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.transfer('n1', 'n4');
     expect(cluster.core('n1').state.transfer).to.equal(undefined);
   });
@@ -280,7 +282,7 @@ describe('stage 8: votes and candidates (thesis §4.1, §4.2)', () => {
   });
 
   it('a removed server cannot depose a leader that the others hear from (thesis §4.2.3)', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.isolate('n3');
     cluster.changeMembership('n1', ['n1', 'n2'], ['n1', 'n2', 'n4']);
     cluster.deliverAll();
@@ -294,7 +296,7 @@ describe('stage 8: votes and candidates (thesis §4.1, §4.2)', () => {
   });
 
   it('a server that learns of its removal starts no election, unless a leader contacts it again', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.core('n3').membership?.markRemoved();
     cluster.tick('n3', 100);
     expect(cluster.core('n3').state.role).to.equal('follower');
@@ -307,7 +309,7 @@ describe('stage 8: votes and candidates (thesis §4.1, §4.2)', () => {
 
 describe('stage 8: a leader that removes itself (§6, thesis §4.2.2)', () => {
   it('a removed leader does not count itself for its own removal', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.changeMembership('n1', ['n2', 'n3'], ['n2', 'n3', 'n4']);
     for (const id of ['n2', 'n3']) {
       cluster.deliver('n1', id);
@@ -321,7 +323,7 @@ describe('stage 8: a leader that removes itself (§6, thesis §4.2.2)', () => {
   });
 
   it('a removed leader steps down when its removal is committed, and its successor starts an election at once', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.changeMembership('n1', ['n2', 'n3'], ['n2', 'n3', 'n4']);
     cluster.deliverAll();
     expect(cluster.core('n1').state.role).to.equal('follower');
@@ -331,7 +333,7 @@ describe('stage 8: a leader that removes itself (§6, thesis §4.2.2)', () => {
   });
 
   it('reads and commits need both majorities in the joint configuration', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.isolate('n4');
     cluster.changeMembership('n1', ['n1', 'n4'], ['n1', 'n4'], true);
     cluster.read('n1', 1);
@@ -347,7 +349,7 @@ describe('stage 8: a leader that removes itself (§6, thesis §4.2.2)', () => {
 
 describe('stage 8: removed nodes', () => {
   it('a removed node receives the configuration that removes it, and learns that it is committed', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.changeMembership('n1', ['n1', 'n2'], ['n1', 'n2', 'n4']);
     cluster.deliverAll();
     cluster.tick('n1', cluster.timing.heartbeatTicks);
@@ -356,7 +358,7 @@ describe('stage 8: removed nodes', () => {
   });
 
   it('a leader stops contacting a removed node after a while', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.isolate('n3');
     cluster.changeMembership('n1', ['n1', 'n2'], ['n1', 'n2', 'n4']);
     cluster.deliverAll();
@@ -370,15 +372,15 @@ describe('stage 8: removed nodes', () => {
   });
 
   it('a removed node that is added again with an empty disk gets all entries', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.propose('n1', 'x');
     cluster.deliverAll();
-    cluster.changeMembership('n1', THREE, THREE);
+    cluster.changeMembership('n1', THREE_NODES, THREE_NODES);
     cluster.deliverAll();
     cluster.wipe('n4');
     cluster.restart('n4');
     cluster.cut('n1', 'n4');
-    cluster.changeMembership('n1', THREE, [...THREE, 'n4']);
+    cluster.changeMembership('n1', THREE_NODES, [...THREE_NODES, 'n4']);
     cluster.deliverAll();
     expect(cluster.core('n1').state.progress.get('n4')?.matchIndex).to.equal(0);
     cluster.heal();
@@ -388,7 +390,7 @@ describe('stage 8: removed nodes', () => {
   });
 
   it('a leader knows from its log that a removed node was a member', () => {
-    const cluster = ledCluster();
+    const cluster = clusterWithLeader();
     cluster.changeMembership('n1', ['n1', 'n2'], ['n1', 'n2', 'n4']);
     cluster.deliverAll();
     expect(cluster.core('n1').membership?.isOrWasMember('n3')).to.equal(true);

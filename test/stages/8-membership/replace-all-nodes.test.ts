@@ -12,7 +12,7 @@ const MAX_LOG_ENTRIES = 3 * COMPACT + 1_000;
 long.describe('five nodes under constant writes', function () {
   this.timeout(240_000);
   let cluster: Cluster;
-  const ask = requesterFor(() => cluster);
+  const request = requesterFor(() => cluster);
 
   before(async () => {
     cluster = await startCluster({ nodes: 5, flags: ['--compact-entries', String(COMPACT)] });
@@ -24,7 +24,7 @@ long.describe('five nodes under constant writes', function () {
     let client = connectWithLongTimeout(cluster.addresses);
     const acknowledged = new Map<string, string>();
     let isDone = false;
-    const writing = Promise.all(
+    const writeLoop = Promise.all(
       [0, 1, 2, 3].map(async writer => {
         for (let number = 0; !isDone; number += 1) {
           const key = `/written/${writer}/${number % 400}`;
@@ -48,19 +48,19 @@ long.describe('five nodes under constant writes', function () {
       // Every other time the removed node is already dead, and each time the leader is killed as well.
       if (round % 2 === 0) await cluster.node(id).kill();
       await cluster.remove(id);
-      const leader = await leaderOf(cluster.ids, ask);
+      const leader = await leaderOf(cluster.ids, request);
       await cluster.node(leader).kill();
       const others = cluster.ids.filter(other => other !== leader);
-      await leaderOf(others, ask);
+      await leaderOf(others, request);
       await cluster.node(leader).restart();
       await eventually(`${joined.id} and the others have caught up`, async () => {
-        const statuses = await Promise.all(cluster.ids.map(other => ask(other, { op: 'status' })));
+        const statuses = await Promise.all(cluster.ids.map(other => request(other, { op: 'status' })));
         const maxCommit = Math.max(...statuses.map(({ commit }) => commit));
         return statuses.every(({ applied }) => maxCommit - applied < 200);
       });
     }
     // Keep waiting as long as there is progress, however slow the machine is.
-    const lastEntry = async () => (await ask(cluster.ids[0] ?? '', { op: 'status' })).log.last as number;
+    const lastEntry = async () => (await request(cluster.ids[0] ?? '', { op: 'status' })).log.last as number;
     for (let last = await lastEntry(); last <= MAX_LOG_ENTRIES; ) {
       const before = last;
       await eventually(`more than ${before} entries were written`, async () => {
@@ -69,7 +69,7 @@ long.describe('five nodes under constant writes', function () {
       });
     }
     isDone = true;
-    await writing;
+    await writeLoop;
     expect(cluster.ids).to.deep.equal(['n6', 'n7', 'n8', 'n9', 'n10']);
     await client.close();
 
@@ -81,12 +81,12 @@ long.describe('five nodes under constant writes', function () {
     expect(lost).to.deep.equal([]);
     expect(acknowledged.size).to.be.greaterThan(500);
     await eventually('all have applied the same, to the same effect', async () => {
-      const hashes = await Promise.all(cluster.ids.map(id => ask(id, { op: 'hash' })));
+      const hashes = await Promise.all(cluster.ids.map(id => request(id, { op: 'hash' })));
       const [first] = hashes;
       return hashes.every(({ applied, hash }) => applied === first?.applied && hash === first?.hash);
     });
     for (const id of cluster.ids) {
-      const { log, snapshot } = await ask(id, { op: 'status' });
+      const { log, snapshot } = await request(id, { op: 'status' });
       expect(log.last - log.first, `entries at ${id}`).to.be.lessThan(MAX_LOG_ENTRIES);
       expect(snapshot.index).to.be.greaterThan(0);
     }

@@ -25,11 +25,11 @@ describe('stage 8: replacing nodes during writes', function () {
       ids.map(id => cluster.address(id)),
       { session: false },
     );
-    let isOver = false;
+    let isDone = false;
     let written = 0;
     let open = 0;
     const run = async () => {
-      for (let number = 0; !isOver; number += 1) {
+      for (let number = 0; !isDone; number += 1) {
         try {
           await client.set(`/w/${number}`, String(number));
           written += 1;
@@ -43,7 +43,7 @@ describe('stage 8: replacing nodes during writes', function () {
     done.catch(() => {});
     return {
       stop: async () => {
-        isOver = true;
+        isDone = true;
         try {
           await done;
         } finally {
@@ -66,19 +66,19 @@ describe('stage 8: replacing nodes during writes', function () {
       await cluster.start(id);
       expect((await cluster.addLearner(id)).ok).to.equal(true);
     }
-    const writing = writer(['n1', 'n2', 'n3', 'n4', 'n5', 'n6']);
+    const writeLoop = writer(['n1', 'n2', 'n3', 'n4', 'n5', 'n6']);
     const reply = await cluster.setVoters(['n4', 'n5', 'n6'], 'n2');
     expect(reply.ok, JSON.stringify(reply)).to.equal(true);
     expect(reply.members.map(({ id }: { id: string }) => id)).to.have.members(['n4', 'n5', 'n6']);
     await cluster.leader('n4', 'n5', 'n6');
     for (const id of ['n1', 'n2', 'n3']) await cluster.stop(id);
-    await checkAll('n5', await writing.stop());
+    await checkAll('n5', await writeLoop.stop());
     await cluster.waitForEqualState('n4', 'n5', 'n6');
   });
 
   long.it('the nodes of a cluster can be replaced one by one while a client writes', async () => {
     for (const id of ['n4', 'n5', 'n6']) await cluster.start(id);
-    const writing = writer(['n1', 'n2', 'n3', 'n4', 'n5', 'n6']);
+    const writeLoop = writer(['n1', 'n2', 'n3', 'n4', 'n5', 'n6']);
     let voters = ['n1', 'n2', 'n3'];
     for (const [old, fresh] of [
       ['n1', 'n4'],
@@ -92,7 +92,7 @@ describe('stage 8: replacing nodes during writes', function () {
       expect(reply.ok, JSON.stringify(reply)).to.equal(true);
       await cluster.stop(old);
     }
-    await checkAll('n5', await writing.stop());
+    await checkAll('n5', await writeLoop.stop());
     await cluster.waitForEqualState('n4', 'n5', 'n6');
   });
 });
