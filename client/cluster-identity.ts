@@ -18,9 +18,9 @@ export function clusterIdOf({ cluster, origin, stage }: Success): ClusterId | un
   return typeof cluster !== 'string' || lacksOrigin ? undefined : { cluster, origin };
 }
 
-export function isSameCluster(a: ClusterId, other: ClusterId): boolean {
-  const isSameOrigin = a.origin === other.origin || a.origin === undefined || other.origin === undefined;
-  return a.cluster === other.cluster && isSameOrigin;
+export function isSameCluster(a: ClusterId, b: ClusterId): boolean {
+  const isSameOrigin = a.origin === b.origin || a.origin === undefined || b.origin === undefined;
+  return a.cluster === b.cluster && isSameOrigin;
 }
 
 /** The highest feature level that matters to this client. */

@@ -130,10 +130,10 @@ class KeyMover {
         );
       names.add(name);
     }
-    const consumed: string[] = [];
+    const occupied: string[] = [];
     if (names.size > 0)
-      for await (const { key } of this.#listEntries(this.to, false)) if (names.has(key)) consumed.push(key);
-    return { keys: names.size, taken: consumed };
+      for await (const { key } of this.#listEntries(this.to, false)) if (names.has(key)) occupied.push(key);
+    return { keys: names.size, taken: occupied };
   }
 
   /** Renames all keys. Yields each revision, with the number of keys in it. */

@@ -49,7 +49,7 @@ function scrape(address: string, ca?: string): Promise<string> {
 
 /** The value of a metric; undefined if the node does not report it. */
 function metric(text: string, series: string): number | undefined {
-  const line = text.split('\n').find(each => each.startsWith(`${series} `));
+  const line = text.split('\n').find(line => line.startsWith(`${series} `));
   return line === undefined ? undefined : Number(line.slice(series.length + 1));
 }
 
@@ -69,9 +69,13 @@ function expectAlerts(
     text.split('\n').flatMap(line => {
       const [, name = '', labels = '', value = ''] = /^(raftline_\w+)(?:\{(.*)\})? (\S+)$/.exec(line) ?? [];
       if (name === '' || !Number.isFinite(Number(value))) return [];
-      const moved = name.endsWith('_timestamp_seconds') ? Number(value) - now + HOURS * 3_600 : Number(value);
-      const all = [...(labels === '' ? [] : [labels]), 'job="config"', `instance="n${node + 1}"`].join(',');
-      return [{ series: `${name}{${all}}`, values: `${moved.toFixed(3)}+0x${upMinutes} stale` }];
+      const adjusted = name.endsWith('_timestamp_seconds')
+        ? Number(value) - now + HOURS * 3_600
+        : Number(value);
+      const allLabels = [...(labels === '' ? [] : [labels]), 'job="config"', `instance="n${node + 1}"`].join(
+        ',',
+      );
+      return [{ series: `${name}{${allLabels}}`, values: `${adjusted.toFixed(3)}+0x${upMinutes} stale` }];
     }),
   );
   expect(series).to.have.length.above(20);
@@ -111,8 +115,8 @@ long.describe('examples/alerts.yaml', function () {
   });
 
   async function startAll(count: number, options: Partial<NodeOptions> = {}): Promise<RunningNode[]> {
-    const nodes = (await freePorts(count)).map((port, at) => ({
-      id: `n${at + 1}`,
+    const nodes = (await freePorts(count)).map((port, index) => ({
+      id: `n${index + 1}`,
       address: `127.0.0.1:${port}`,
     }));
     const started = await Promise.all(
@@ -262,8 +266,8 @@ long.describe('examples/alerts.yaml', function () {
 
   it('a certificate that expires soon fires its alert, and the node needs attention', async () => {
     const authority = await issueCertificate('authority', { isAuthority: true, to: 300 });
-    const own = await issueCertificate('n1', { issuer: authority, nodes: ['n1'], to: 5 });
-    const files = { cert: own.cert, key: own.key, ca: authority.cert };
+    const nodeCertificate = await issueCertificate('n1', { issuer: authority, nodes: ['n1'], to: 5 });
+    const files = { cert: nodeCertificate.cert, key: nodeCertificate.key, ca: authority.cert };
     for (const [name, text] of Object.entries(files)) writeFileSync(join(directory, name), text);
     const [cert, key, ca] = ['cert', 'key', 'ca'].map(name => join(directory, name)) as [
       string,
@@ -301,11 +305,11 @@ long.describe('examples/alerts.yaml', function () {
     const [program = '', ...args] =
       script === '' ? command : ['unshare', '--mount', 'sh', '-ec', `${script}; exec "$@"`, 'sh', ...command];
     const child = spawn(program, args, { stdio: ['ignore', 'pipe', 'ignore'] });
-    const ended = new Promise(resolve => child.once('exit', resolve));
+    const exited = new Promise(resolve => child.once('exit', resolve));
     running.push({
       close: () => {
         child.kill('SIGKILL');
-        return ended;
+        return exited;
       },
     });
     let printed = '';
@@ -348,7 +352,7 @@ long.describe('examples/alerts.yaml', function () {
     }
     await client.close();
     // The last value may have filled the memory.
-    const ifFull = metric(text, 'raftline_needs_attention') === 1 ? ['RaftlineNeedsAttention'] : [];
-    expectAlerts(directory, [text], ['RaftlineHeapNearlyFull', ...ifFull, ...alertsOfThisDisk()]);
+    const diskFullAlerts = metric(text, 'raftline_needs_attention') === 1 ? ['RaftlineNeedsAttention'] : [];
+    expectAlerts(directory, [text], ['RaftlineHeapNearlyFull', ...diskFullAlerts, ...alertsOfThisDisk()]);
   });
 });

@@ -53,10 +53,10 @@ async function run([command = '', ...args]: string[], env: object, onCounting = 
     errors += chunk;
   });
   const closed = once(child, 'close');
-  const said: unknown[] = [];
+  const messages: unknown[] = [];
   try {
     for await (const line of createInterface(child.stdout)) {
-      said.push(JSON.parse(line));
+      messages.push(JSON.parse(line));
       if (line !== '["counting"]') continue;
       await onCounting();
       child.stdin.write('\n');
@@ -66,7 +66,7 @@ async function run([command = '', ...args]: string[], env: object, onCounting = 
     if (child.exitCode === null) child.kill('SIGKILL');
   }
   await closed;
-  return { said, errors };
+  return { said: messages, errors };
 }
 
 for (const [language, { tool, build }] of Object.entries(LANGUAGES)) {
@@ -85,11 +85,11 @@ for (const [language, { tool, build }] of Object.entries(LANGUAGES)) {
     it(`the client for ${language} applies every write once, and misses no event, when the leader is killed`, async () => {
       const cluster = await startCluster({ nodes: 3, data: join(directory, 'data') });
       try {
-        const ask = requesterFor(() => cluster);
+        const request = requesterFor(() => cluster);
         const leader = await connectedLeader(cluster);
         await eventually(
           'it takes every change',
-          async () => (await ask(leader, { op: 'status' })).level === MAX_FEATURE_LEVEL,
+          async () => (await request(leader, { op: 'status' })).level === MAX_FEATURE_LEVEL,
         );
         const env = { ADDRESSES: cluster.addresses.join(), TOTAL: String(TOTAL) };
         const { said, errors } = await run(program, env, async () => {

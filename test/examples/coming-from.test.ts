@@ -17,7 +17,7 @@ import { skip } from '../shared/skip.ts';
 const PAGE = fileURLToPath(new URL('../../../docs/guides/migration.md', import.meta.url));
 
 /** A command that goes on until Ctrl-C. */
-const ENDLESS = /^(raftline|etcdctl) (watch|elect|register)\b/;
+const LONG_RUNNING_COMMAND = /^(raftline|etcdctl) (watch|elect|register)\b/;
 
 /** One section of the page: pairs of commands, and the lines that move data. */
 function sectionOf(name: string) {
@@ -26,9 +26,16 @@ function sectionOf(name: string) {
       .split(/^## /m)
       .find(part => part.startsWith(name)) ?? '';
   const rows = [...text.matchAll(/^\| `(.*)` \| `(.*)` \|$/gm)];
-  const plain = (cell = '') => cell.replaceAll('\\|', '|');
+  const unescapeCell = (cell = '') => cell.replaceAll('\\|', '|');
   const [from = '', to = ''] = /^```sh\n([\s\S]*?)\n```$/m.exec(text)?.[1]?.split('\n') ?? [];
-  return { rows: rows.map(([, theirs, ours]) => [plain(theirs), plain(ours)] as const), from, to };
+  return {
+    rows: rows.map(
+      ([, foreignCommand, raftlineCommand]) =>
+        [unescapeCell(foreignCommand), unescapeCell(raftlineCommand)] as const,
+    ),
+    from,
+    to,
+  };
 }
 
 describe('the page for users of other stores', function () {
@@ -77,7 +84,7 @@ describe('the page for users of other stores', function () {
 
   /** Runs a line as a shell does; one without an end gets Ctrl-C once it has printed something. */
   async function run(line: string): Promise<string> {
-    const isEndless = ENDLESS.test(line);
+    const isEndless = LONG_RUNNING_COMMAND.test(line);
     // Without a shell between, the signal reaches the program itself.
     const child = spawn('sh', ['-c', isEndless ? `exec ${line}` : line], { cwd: directory, env });
     let out = '';
@@ -88,40 +95,40 @@ describe('the page for users of other stores', function () {
     child.stderr.on('data', text => {
       err += text;
     });
-    const ended = once(child, 'close');
+    const exited = once(child, 'close');
     // Some wait for input unless there is none.
     child.stdin.end();
     if (isEndless && !/make-report$/.test(line)) {
       await eventually(`something comes of ${line}: ${err}`, async () => {
-        if (line.includes('watch')) await touch(line);
+        if (line.includes('watch')) await prepareKeys(line);
         return out !== '';
       });
       child.kill('SIGINT');
     }
-    const [status] = await ended;
+    const [status] = await exited;
     if (!isEndless || line.startsWith('raftline')) expect(status, `${line}\n${out}${err}`).to.equal(0);
     return out;
   }
 
-  async function touch(line: string): Promise<void> {
+  async function prepareKeys(line: string): Promise<void> {
     if (line.startsWith('etcdctl')) spawnSync('etcdctl', ['put', '/app/touched', 'x'], { env });
     else for (const key of ['/app/touched', 'app/touched']) await client.set(key, 'x');
   }
 
   async function runBoth(
     rows: readonly (readonly [theirs: string, ours: string])[],
-    isHere: boolean,
+    isInstalled: boolean,
   ): Promise<void> {
     expect(rows.length).to.be.greaterThan(5);
-    for (const [theirs, ours] of rows) {
-      const answer = await run(ours);
-      if (!isHere) continue;
-      const other = await run(theirs);
-      if (ours.includes(' get ')) expect(answer, ours).to.equal(other);
+    for (const [foreignCommand, raftlineCommand] of rows) {
+      const output = await run(raftlineCommand);
+      if (!isInstalled) continue;
+      const other = await run(foreignCommand);
+      if (raftlineCommand.includes(' get ')) expect(output, raftlineCommand).to.equal(other);
     }
   }
 
-  const ODD: Readonly<Record<string, string>> = {
+  const UNUSUAL_ENTRIES: Readonly<Record<string, string>> = {
     '/move/a b': 'two\nlines\n',
     '/move/empty': '',
     '/move/quotes': `"double" 'single' \\ $HOME \\u0041`,
@@ -131,21 +138,21 @@ describe('the page for users of other stores', function () {
   };
   async function fill(): Promise<void> {
     await client.remove({ prefix: '' });
-    for (const [key, value] of Object.entries(ODD)) await client.set(key, value);
+    for (const [key, value] of Object.entries(UNUSUAL_ENTRIES)) await client.set(key, value);
   }
   async function expectAll(): Promise<void> {
     const found = await collect(client.list('/move/', { values: true }));
-    expect(Object.fromEntries(found.map(({ key, value }) => [key, value]))).to.deep.equal(ODD);
+    expect(Object.fromEntries(found.map(({ key, value }) => [key, value]))).to.deep.equal(UNUSUAL_ENTRIES);
   }
 
   it('the commands for users of etcd work, and all keys can be moved there and back', async function () {
-    const isHere = has('etcd', 'etcdctl', 'jq');
-    if (isHere) {
+    const isInstalled = has('etcd', 'etcdctl', 'jq');
+    if (isInstalled) {
       const [clients = '', peers = ''] = (await freeAddresses(2)).map(address => `http://${address}`);
-      const own = ['--data-dir', join(directory, 'etcd'), '--log-level', 'error'];
+      const etcdFlags = ['--data-dir', join(directory, 'etcd'), '--log-level', 'error'];
       const listen = ['--listen-client-urls', clients, '--advertise-client-urls', clients];
       const peer = ['--listen-peer-urls', peers, '--initial-advertise-peer-urls', peers];
-      const args = [...own, ...listen, ...peer, '--initial-cluster', `default=${peers}`];
+      const args = [...etcdFlags, ...listen, ...peer, '--initial-cluster', `default=${peers}`];
       servers.push(spawn('etcd', args, { stdio: 'ignore' }));
       Object.assign(env, { ETCDCTL_ENDPOINTS: clients, ETCDCTL_API: '3' });
       await eventually(
@@ -156,8 +163,8 @@ describe('the page for users of other stores', function () {
     // A new etcd is at revision 1, so that the same numbers are right on both sides.
     await client.set('/first', '');
     const { rows, from, to } = sectionOf('etcd');
-    await runBoth(rows, isHere);
-    if (!isHere) skip(this, 'the comparison needs etcd, etcdctl and jq');
+    await runBoth(rows, isInstalled);
+    if (!isInstalled) skip(this, 'the comparison needs etcd, etcdctl and jq');
     await fill();
     await run(to);
     await client.remove({ prefix: '' });
@@ -168,7 +175,7 @@ describe('the page for users of other stores', function () {
   long.it('the commands for users of Consul work, and keys can be exported and imported', async function () {
     await client.register('other', { id: 'one', address: '10.0.0.1:80' });
     const { rows, from, to } = sectionOf('Consul');
-    for (const [, ours] of rows) await run(ours);
+    for (const [, raftlineCommand] of rows) await run(raftlineCommand);
     if (!has('jq')) skip(this, 'export and import need jq');
     // It keeps what `consul kv import` gets, and gives it back as `consul kv export` does.
     program('bin/consul', 'case "$2" in import) cat > kv.json;; export) cat kv.json;; *) exit 1;; esac');
@@ -188,20 +195,20 @@ describe('the page for users of other stores', function () {
   long.it(
     'the commands for users of Redis work, and all keys can be moved there and back',
     async function () {
-      const isHere = has('redis-server', 'redis-cli', 'jq');
-      if (isHere) {
+      const isInstalled = has('redis-server', 'redis-cli', 'jq');
+      if (isInstalled) {
         const [address = ''] = await freeAddresses(1);
         const port = address.split(':')[1] ?? '';
         servers.push(
           spawn('redis-server', ['--port', port, '--bind', '127.0.0.1', '--save', ''], { stdio: 'ignore' }),
         );
-        const real = String(spawnSync('sh', ['-c', 'command -v redis-cli']).stdout).trim();
-        program('bin/redis-cli', `exec ${real} -p ${port} "$@"`);
+        const redisCliPath = String(spawnSync('sh', ['-c', 'command -v redis-cli']).stdout).trim();
+        program('bin/redis-cli', `exec ${redisCliPath} -p ${port} "$@"`);
         await eventually('Redis answers', () => spawnSync('redis-cli', ['ping'], { env }).status === 0);
       }
       const { rows, from, to } = sectionOf('Redis');
-      await runBoth(rows, isHere);
-      if (!isHere) skip(this, 'the comparison needs Redis and jq');
+      await runBoth(rows, isInstalled);
+      if (!isInstalled) skip(this, 'the comparison needs Redis and jq');
       await fill();
       await run('redis-cli FLUSHALL');
       await run(to);

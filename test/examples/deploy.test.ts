@@ -14,11 +14,11 @@ const read = (file: string) => readFileSync(join(directory, file), 'utf8');
 
 describe('the files for deploying a node', () => {
   it('every variable in the files is a flag of serve', () => {
-    const known = Object.keys(serve.flags).map(envVariableFor);
+    const knownVariables = Object.keys(serve.flags).map(envVariableFor);
     for (const file of readdirSync(join(directory, 'deploy'))) {
       const variables = read(`deploy/${file}`).match(/\bRAFTLINE_[A-Z_]+/g) ?? [];
       expect(
-        variables.filter(name => !known.includes(name)),
+        variables.filter(name => !knownVariables.includes(name)),
         file,
       ).to.deep.equal([]);
     }
@@ -60,14 +60,16 @@ describe('the Grafana dashboard', () => {
     const node = await startNode(0, { http: { host: '127.0.0.1', port: 0 } });
     const text = await (await fetch(`http://${node.httpAddress}/metrics`)).text();
     await node.close();
-    const known = new Set([...text.matchAll(/^# TYPE (\S+)/gm)].map(([, name]) => name));
+    const knownMetrics = new Set([...text.matchAll(/^# TYPE (\S+)/gm)].map(([, name]) => name));
     const expressions = [...read('grafana.json').matchAll(/"(?:expr|query)": "([^"]*)/g)].map(
       ([, expression = '']) => expression,
     );
-    const asked = expressions.flatMap(
+    const queriedMetrics = expressions.flatMap(
       expression => expression.match(/\b(raftline|process|nodejs)_\w+/g) ?? [],
     );
-    expect(asked).to.have.length.of.at.least(20);
-    expect(asked.filter(name => !known.has(name.replace(/_(bucket|sum|count)$/, '')))).to.deep.equal([]);
+    expect(queriedMetrics).to.have.length.of.at.least(20);
+    expect(
+      queriedMetrics.filter(name => !knownMetrics.has(name.replace(/_(bucket|sum|count)$/, ''))),
+    ).to.deep.equal([]);
   });
 });

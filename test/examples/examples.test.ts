@@ -131,14 +131,14 @@ describe('the examples', function () {
   long.it('the shell examples print what is expected', async function () {
     if (process.platform === 'win32') skip(this, 'does not run on Windows'); // they need a Unix shell
     const files = Object.keys(SCRIPTS);
-    const ran: Record<string, object> = {};
+    const results: Record<string, object> = {};
     const runNext = async () => {
       for (let file = files.pop(); file !== undefined; file = files.pop())
-        ran[file] = await outputOf(join(directory, file), []);
+        results[file] = await outputOf(join(directory, file), []);
     };
     await Promise.all([runNext(), runNext(), runNext()]);
     for (const [file, lines] of Object.entries(SCRIPTS))
-      expect(ran[file], file).to.deep.equal({ status: 0, errors: '', lines });
+      expect(results[file], file).to.deep.equal({ status: 0, errors: '', lines });
   });
 
   for (const [index, [file, lines]] of Object.entries(EXAMPLES).entries()) {
@@ -147,9 +147,9 @@ describe('the examples', function () {
         const { lines: found, ...end } = await outputOf(process.execPath, [join(directory, file)]);
         expect(end, found.join('\n')).to.deep.equal({ status: 0, errors: '' });
         expect(found).to.have.length(lines.length);
-        for (const [at, line] of lines.entries()) {
-          if (typeof line === 'string') expect(found[at]).to.equal(line);
-          else expect(found[at]).to.match(line);
+        for (const [index, line] of lines.entries()) {
+          if (typeof line === 'string') expect(found[index]).to.equal(line);
+          else expect(found[index]).to.match(line);
         }
       }
     });

@@ -47,14 +47,14 @@ long.describe('the programs in the documentation', function () {
   });
 
   it('the program for a leader leads until its client is closed', () => {
-    const [lead = ''] = programsOf('guides/coordination.md', 'Leader election');
+    const [program = ''] = programsOf('guides/coordination.md', 'Leader election');
     const connected = `import { connect } from 'raftline'; const client = connect('${store.address}');`;
     const job = `const nextJob = async ({ guard }) => {
       await client.set('/jobs/last', '1', { if: guard });
       console.log((await client.leader('scheduler')).value);
       await client.close();
     };`;
-    expect(run(`${connected}\n${job}\n${lead}`)).to.equal('web-1\n');
+    expect(run(`${connected}\n${job}\n${program}`)).to.equal('web-1\n');
   });
 
   it('the program for tests uses a store of its own', () => {
@@ -80,14 +80,14 @@ long.describe('the programs in the documentation', function () {
   for (const [page, heading] of pages)
     it(`the examples of ${page}${heading ? ` (${heading})` : ''} print what their comments say`, () => {
       for (const program of programsOf(page, heading)) {
-        const begin = `import { connect } from 'raftline'; const client = connect('${store.address}');`;
+        const prelude = `import { connect } from 'raftline'; const client = connect('${store.address}');`;
         // A change reaches a cache, or a listener, a moment after the program has made it.
         const end = `const { setTimeout: pause } = await import('node:timers/promises');
           for (let nth = 0; nth < 500 && lines < ${printed(program).length}; nth += 1) await pause(10);
           await client.close();`;
         const count = `let lines = 0; const { log } = console; console.log = (...all) => { lines += 1; log(...all); };`;
-        const whole = program.startsWith('import') ? program : [begin, count, program, end].join('\n');
-        expect(run(whole), program).to.equal(
+        const source = program.startsWith('import') ? program : [prelude, count, program, end].join('\n');
+        expect(run(source), program).to.equal(
           printed(program)
             .map(line => `${line}\n`)
             .join(''),
@@ -97,13 +97,13 @@ long.describe('the programs in the documentation', function () {
 
   it('a program from the documentation frees its locks when a signal ends it', async () => {
     const [handler = ''] = programsOf('guides/client-library.md', 'Graceful shutdown');
-    const begin = `import { connect } from 'raftline'; const client = connect('${store.address}');`;
-    const program = `${begin}\n${handler}\nawait client.lock('dev'); console.log('held');`;
+    const prelude = `import { connect } from 'raftline'; const client = connect('${store.address}');`;
+    const program = `${prelude}\n${handler}\nawait client.lock('dev'); console.log('held');`;
     const child = spawn(process.execPath, ['--input-type=module', '--eval', program], { cwd: root });
-    const ended = once(child, 'close');
+    const exited = once(child, 'close');
     await once(child.stdout, 'data');
     child.kill('SIGTERM');
-    expect(await ended).to.deep.equal([0, null]);
+    expect(await exited).to.deep.equal([0, null]);
     const next = connect(store.address);
     await (await next.lock('dev', { wait: 0 })).release();
     await next.close();

@@ -9,17 +9,18 @@ const releases = readdirSync(directory).filter(name => existsSync(`${directory}$
 
 describe('the feature levels of log commands', () => {
   for (const release of releases) {
-    const known: Record<string, number> = JSON.parse(
+    const recorded: Record<string, number> = JSON.parse(
       readFileSync(`${directory}${release}/levels.json`, 'utf8'),
     );
-    const highest = Math.max(...Object.values(known));
+    const highest = Math.max(...Object.values(recorded));
 
     it(`the feature level of every command of version ${release} is unchanged`, () => {
-      for (const [name, level] of Object.entries(known)) expect(COMMAND_LEVELS[name], name).to.equal(level);
+      for (const [name, level] of Object.entries(recorded))
+        expect(COMMAND_LEVELS[name], name).to.equal(level);
     });
 
     it(`every newer command has a feature level above ${highest}, so that version ${release} never receives it`, () => {
-      const added = Object.keys(COMMAND_LEVELS).filter(name => known[name] === undefined);
+      const added = Object.keys(COMMAND_LEVELS).filter(name => recorded[name] === undefined);
       // A command needs the highest level of its fields. The field "op" has that of the command itself.
       const levelWith = (name: string) =>
         Math.max(COMMAND_LEVELS[name] ?? 0, COMMAND_LEVELS[name.replace(/\S+$/, 'op')] ?? 0);

@@ -35,7 +35,7 @@ async function recordPrograms(data: string): Promise<void> {
   cpSync(join(release, 'programs'), programs, { recursive: true });
   const node = await startNode(data);
   try {
-    const files = added.length > 0 ? added : readdirSync(programs).filter(each => /\.(js|sh)$/.test(each));
+    const files = added.length > 0 ? added : readdirSync(programs).filter(file => /\.(js|sh)$/.test(file));
     for (const file of files) {
       const first = await run(join(programs, file), program, node.address);
       const second = await run(join(programs, file), program, node.address);

@@ -54,9 +54,9 @@ export class ReleasedNode {
 
   /** Shuts the node down, and resolves with its exit status. */
   async stop(): Promise<number | null> {
-    const ended = once(this.#child, 'close');
+    const exited = once(this.#child, 'close');
     this.#child.kill('SIGTERM');
-    const [status] = await ended;
+    const [status] = await exited;
     return status;
   }
 }
@@ -132,7 +132,7 @@ const ONE_YEAR_SECONDS = 31_536_000;
 /** Fills a store with every kind of data that its release has. Resolves with the writes that have a sequence number. */
 export async function fill(client: Client): Promise<SessionWrite[]> {
   const values = ['', ' plain ', 'two\nlines', '"quoted" \\ \u0000 \u2028', 'ü \u{1f600}', 'x'.repeat(3_000)];
-  for (const [at, value] of values.entries()) await client.set(`/kept/${at}`, value);
+  for (const [index, value] of values.entries()) await client.set(`/kept/${index}`, value);
   await client.set('/kept/0', 'changed');
   await client.set('/kept/gone', 'soon');
   await client.remove('/kept/gone');
@@ -146,9 +146,9 @@ export async function fill(client: Client): Promise<SessionWrite[]> {
   const { session } = await client.request('session', { ttl: ONE_YEAR_SECONDS });
   const numbered: SessionWrite[] = [];
   const change = async (op: string, fields: Readonly<Record<string, unknown>>) => {
-    const own = { ...fields, session, seq: numbered.length + 1 };
-    const { id, ...reply } = await client.request(op, own);
-    numbered.push({ op, fields: own, reply });
+    const sessionFields = { ...fields, session, seq: numbered.length + 1 };
+    const { id, ...reply } = await client.request(op, sessionFields);
+    numbered.push({ op, fields: sessionFields, reply });
   };
   await change('set', { key: '/kept/numbered', value: 'once' });
   await client.request('snapshot', {});

@@ -14,13 +14,13 @@ import { contentOf, ReleasedNode, run, withClient, withNode, withTempDirectory }
 
 const releases = fileURLToPath(new URL('../../../test/released/', import.meta.url));
 const directoriesIn = (path: string) =>
-  readdirSync(path, { withFileTypes: true }).flatMap(each => (each.isDirectory() ? [each.name] : []));
+  readdirSync(path, { withFileTypes: true }).flatMap(entry => (entry.isDirectory() ? [entry.name] : []));
 
 /**
  * Compares a reply with the one in a PROTOCOL.md, where `…` stands for anything. The reply may have more fields, since a
  * client ignores those that it does not know, and another message, since that is for people.
  */
-function expectShown(found: string, shown: string): void {
+function expectShown(found: string, expected: string): void {
   const check = (value: unknown, expected: unknown): void => {
     if (typeof expected === 'string' && expected.includes('…')) expect(value, found).to.be.a('string');
     else if (typeof expected !== 'object' || expected === null) expect(value, found).to.equal(expected);
@@ -28,7 +28,7 @@ function expectShown(found: string, shown: string): void {
       for (const [name, part] of Object.entries(expected))
         if (name !== 'message') check((value as Readonly<Record<string, unknown>> | undefined)?.[name], part);
   };
-  check(JSON.parse(found), JSON.parse(shown));
+  check(JSON.parse(found), JSON.parse(expected));
 }
 
 for (const release of directoriesIn(releases))
@@ -97,7 +97,7 @@ for (const release of directoriesIn(releases))
         rmSync(directory, { recursive: true });
       });
 
-      for (const file of readdirSync(at('programs')).filter(each => /\.(js|sh)$/.test(each)))
+      for (const file of readdirSync(at('programs')).filter(file => /\.(js|sh)$/.test(file)))
         it(`${file} prints the same as with raftline ${release}`, async () => {
           const { status, out, err } = await run(at('programs', file), PROGRAM, node.address);
           expect(status, `${out}${err}`).to.equal(0);

@@ -2,7 +2,7 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, relative, resolve, sep } from 'node:path';
 
 /** The top-level directories that hold code. */
-const FOLDERS = ['src', 'stages', 'sim', 'client', 'cli', 'lab', 'bin', 'tools', 'test'];
+const SOURCE_DIRECTORIES = ['src', 'stages', 'sim', 'client', 'cli', 'lab', 'bin', 'tools', 'test'];
 
 /** The layers of `src`, lowest first. A module imports only from itself and from lower layers. */
 const LAYERS: readonly (readonly string[])[] = [
@@ -28,7 +28,7 @@ export interface Violation {
 /** Every import between files below `root` that the layers forbid; imports of types count like any other. */
 export function findViolations(root: string): Violation[] {
   const found: Violation[] = [];
-  for (const file of FOLDERS.flatMap(directory => sources(root, directory))) {
+  for (const file of SOURCE_DIRECTORIES.flatMap(directory => sources(root, directory))) {
     for (const { line, specifier } of importsOf(readFileSync(join(root, file), 'utf8'))) {
       const imported = targetOf(root, file, specifier);
       if (!mayImport(file, imported)) found.push({ file, line, imported });
@@ -47,7 +47,7 @@ function sources(root: string, directory: string): string[] {
 /** Import cycles, each reported once as a path. Type imports count, since a reader has to follow them too. */
 export function findImportCycles(root: string): string[] {
   const imports = new Map<string, string[]>();
-  for (const file of FOLDERS.filter(directory => directory !== 'test').flatMap(directory =>
+  for (const file of SOURCE_DIRECTORIES.filter(directory => directory !== 'test').flatMap(directory =>
     sources(root, directory),
   )) {
     const found = [...importsOf(readFileSync(join(root, file), 'utf8'))];
@@ -57,14 +57,14 @@ export function findImportCycles(root: string): string[] {
     );
   }
   const done = new Set<string>();
-  const way: string[] = [];
+  const path: string[] = [];
   const found: string[] = [];
   const visit = (file: string) => {
-    if (way.includes(file)) found.push([...way.slice(way.indexOf(file)), file].join(' → '));
-    if (done.has(file) || way.includes(file)) return;
-    way.push(file);
+    if (path.includes(file)) found.push([...path.slice(path.indexOf(file)), file].join(' → '));
+    if (done.has(file) || path.includes(file)) return;
+    path.push(file);
     for (const next of imports.get(file) ?? []) visit(next);
-    way.pop();
+    path.pop();
     done.add(file);
   };
   for (const file of imports.keys()) visit(file);
@@ -137,8 +137,10 @@ function isBelow(module: string, other: string): boolean {
 }
 
 /** A stage takes chapters from itself and from earlier stages; an earlier wiring is never built upon. */
-function mayImportStage(own: string, imported: string): boolean {
+function mayImportStage(importer: string, imported: string): boolean {
   const [, stage, name] = /^stages\/([^/]+)\/(.+)$/.exec(imported) ?? [];
   if (stage === undefined) return false;
-  return stage === own || (Number.parseInt(stage, 10) < Number.parseInt(own, 10) && name !== 'raft.ts');
+  return (
+    stage === importer || (Number.parseInt(stage, 10) < Number.parseInt(importer, 10) && name !== 'raft.ts')
+  );
 }

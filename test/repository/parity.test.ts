@@ -31,7 +31,7 @@ const OPS_OF_GRPC = ['unwatch', 'quit', 'auth', 'progress'];
 const OPS_OF_ONE_NODE = ['init', 'snapshot'];
 
 /** Operations whose examples need other nodes, roles and users that exist, or an upgrade that is under way. */
-const NEED_OTHERS = [
+const MULTI_NODE_OPS = [
   'access',
   'add-learner',
   'change-membership',
@@ -69,10 +69,12 @@ describe('the gRPC schema and the line protocol', () => {
       const names = Object.keys({ ...required, ...optional, ...COMMON_FIELDS });
       // A field that the choice of method implies is omitted, and so are the fields of the other method.
       const others = METHODS.filter(method => method.op === op && method.name !== name);
-      const elsewhere = others.flatMap(method => Object.keys(method.impliedFields));
+      const impliedElsewhere = others.flatMap(method => Object.keys(method.impliedFields));
       const shared = others.length === 0 ? names : names.filter(field => fieldsOf(request).includes(field));
-      const wanted = shared.filter(field => !Object.hasOwn(fixed, field) && !elsewhere.includes(field));
-      expect(fieldsOf(request).sort()).to.deep.equal(wanted.sort());
+      const expected = shared.filter(
+        field => !Object.hasOwn(fixed, field) && !impliedElsewhere.includes(field),
+      );
+      expect(fieldsOf(request).sort()).to.deep.equal(expected.sort());
     });
   }
 
@@ -85,8 +87,8 @@ describe('the gRPC schema and the line protocol', () => {
       `${op.slice(0, 1).toUpperCase()}${op.slice(1)}Step`,
     ]),
   ];
-  for (const [what, names, shape] of parts) {
-    it(`${what} has the same fields on both transports`, () => {
+  for (const [description, names, shape] of parts) {
+    it(`${description} has the same fields on both transports`, () => {
       expect(fieldsOf(messageTypeOf(shape)).sort()).to.deep.equal([...names].sort());
     });
   }
@@ -117,23 +119,23 @@ describe('the gRPC schema and the line protocol', () => {
     for (const [op, { required, optional }] of Object.entries(OPS) as [string, Op][]) {
       const methods: readonly Method[] = METHODS.filter(method => method.op === op);
       if (methods.length < 2) continue;
-      const known = methods.flatMap(method => [
+      const knownFields = methods.flatMap(method => [
         ...fieldsOf(method.request),
         ...Object.keys(method.impliedFields),
       ]);
-      expect(known).to.include.members(Object.keys({ ...required, ...optional, ...COMMON_FIELDS }));
+      expect(knownFields).to.include.members(Object.keys({ ...required, ...optional, ...COMMON_FIELDS }));
     }
   });
 
   it('every operation that the leader serves can be forwarded', () => {
     const [requests, replies] = ['AnyRequest', 'AnyReply'].map(name => messageTypeOf(name).variants);
-    const ofLeader = (Object.entries(OPS) as [string, Op][]).filter(
+    const leaderOps = (Object.entries(OPS) as [string, Op][]).filter(
       ([op, { kind }]) => ['read', 'change', 'cluster'].includes(kind) && !OPS_OF_ONE_NODE.includes(op),
     );
-    expect([...(requests?.keys() ?? [])].sort(), FORWARDED).to.deep.equal(ofLeader.map(([op]) => op).sort());
+    expect([...(requests?.keys() ?? [])].sort(), FORWARDED).to.deep.equal(leaderOps.map(([op]) => op).sort());
     expect([...(requests?.keys() ?? [])], FORWARDED).to.deep.equal([...(replies?.keys() ?? [])]);
     for (const [op, field] of requests ?? []) {
-      const method = METHODS.find(each => each.op === op);
+      const method = METHODS.find(candidate => candidate.op === op);
       expect(field.messageType, op).to.equal(method?.request);
       expect(replies?.get(op)?.messageType, op).to.equal(method?.reply);
     }
@@ -164,7 +166,7 @@ describe('the gRPC schema and the line protocol', () => {
         }
       }
       expect(missing, 'fields that proto/raftline.proto lacks').to.deep.equal([]);
-      expect(failed.sort(), 'operations whose example fails').to.deep.equal(NEED_OTHERS);
+      expect(failed.sort(), 'operations whose example fails').to.deep.equal(MULTI_NODE_OPS);
     } finally {
       await client.close();
       await node.close();

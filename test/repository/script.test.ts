@@ -21,7 +21,7 @@ import { long } from '../shared/long.ts';
 import { isAlive } from '../shared/program.ts';
 
 const root = fileURLToPath(new URL('../../../', import.meta.url));
-const BUILDING = /building \(tsc\)/;
+const BUILD_MESSAGE = /building \(tsc\)/;
 
 /** A run of tools/build/raftline.mjs in a scratch project with a few sources and this clone's packages. */
 class Script {
@@ -100,11 +100,11 @@ long.describe('tools/build/raftline.mjs', function () {
   }
 
   it('build compiles what is missing, and does nothing if everything is up to date', async () => {
-    expect(await build()).to.match(BUILDING);
+    expect(await build()).to.match(BUILD_MESSAGE);
     const program = join(project, 'dist/raftline.cjs');
     expect(statSync(program).mode & 0o111, 'who may run it').to.equal(0o111);
     expect(await build()).to.equal('');
-    expect(await build('--force')).to.match(BUILDING);
+    expect(await build('--force')).to.match(BUILD_MESSAGE);
   });
 
   it('build restores missing files in dist, and deletes those without a source', async () => {
@@ -112,10 +112,10 @@ long.describe('tools/build/raftline.mjs', function () {
     write('lab/b.ts', 'export const b = 1;\n');
     await build();
     rmSync(join(project, 'dist/lab/a.js'));
-    expect(await build()).to.match(BUILDING);
+    expect(await build()).to.match(BUILD_MESSAGE);
     expect(existsSync(join(project, 'dist/lab/a.js'))).to.equal(true);
     rmSync(join(project, 'lab/b.ts'));
-    expect(await build()).to.match(BUILDING);
+    expect(await build()).to.match(BUILD_MESSAGE);
     expect(existsSync(join(project, 'dist/lab/b.js'))).to.equal(false);
   });
 
@@ -133,7 +133,7 @@ long.describe('tools/build/raftline.mjs', function () {
   it('one of several simultaneous builds compiles, and the others wait', async () => {
     const scripts = Array.from({ length: 3 }, () => new Script(project, ['build']));
     for (const script of scripts) expect(await script.exit, script.output).to.equal(0);
-    expect(scripts.filter(script => BUILDING.test(script.output))).to.have.length(1);
+    expect(scripts.filter(script => BUILD_MESSAGE.test(script.output))).to.have.length(1);
     expect(existsSync(join(project, '.raftline', 'lock'))).to.equal(false);
   });
 
@@ -141,7 +141,7 @@ long.describe('tools/build/raftline.mjs', function () {
     const owner = spawn(process.execPath, ['-e', '']);
     await once(owner, 'close');
     write('.raftline/lock', String(owner.pid));
-    expect(await build()).to.match(BUILDING);
+    expect(await build()).to.match(BUILD_MESSAGE);
   });
 
   it('build installs packages if one is missing or has another version', async () => {

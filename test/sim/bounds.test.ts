@@ -5,7 +5,7 @@ import { long } from '../shared/long.ts';
 
 const MIB = 1_048_576;
 /** The limit on a leader's uncommitted bytes. */
-const BOUND = 64 * MIB;
+const MAX_BUFFERED_BYTES = 64 * MIB;
 const VALUE = 'x'.repeat(500_000);
 
 function errorOf({ outcome }: RequestHandle): Failure | undefined {
@@ -30,15 +30,18 @@ describe('a leader that cannot commit', () => {
           changes.push(driver.set(leader, `/${changes.length}`, VALUE));
           driver.elapse(1);
         }
-        const taken = changes.filter(({ outcome }) => outcome === undefined);
-        expect(taken.length * VALUE.length).to.be.within(BOUND - 2 * VALUE.length, BOUND);
+        const pending = changes.filter(({ outcome }) => outcome === undefined);
+        expect(pending.length * VALUE.length).to.be.within(
+          MAX_BUFFERED_BYTES - 2 * VALUE.length,
+          MAX_BUFFERED_BYTES,
+        );
         const rejected = driver.set(leader, '/more', VALUE);
         const small = driver.set(leader, '/small', 'x'.repeat(1_000));
         driver.elapse(1);
         expect(errorOf(rejected)).to.include({ code: 'BUSY', definite: true, retry: true });
         expect(small.outcome, 'what still finds room is taken on').to.equal(undefined);
         for (const follower of driver.nodes.slice(1)) follower.disk.unstall();
-        for (const change of [...taken, small]) driver.expectOk(change, 'a change that was taken on');
+        for (const change of [...pending, small]) driver.expectOk(change, 'a change that was taken on');
         driver.expectOk(driver.set(leader, '/more', VALUE), 'a change that found no room before');
         driver.recover();
       });

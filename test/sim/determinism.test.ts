@@ -25,8 +25,8 @@ describe('determinism of the simulator', () => {
       simulate(7, { duration: ${duration}, trace: line => lines.push(line) });
       process.stdout.write(lines.join('\\n'));`;
     const args = ['--input-type=module', '--eval', script];
-    const elsewhere = execFileSync(process.execPath, args, { encoding: 'utf8', maxBuffer: 2 ** 28 });
-    expect(elsewhere === first).to.equal(true);
+    const childOutput = execFileSync(process.execPath, args, { encoding: 'utf8', maxBuffer: 2 ** 28 });
+    expect(childOutput === first).to.equal(true);
   });
 
   it('a simulation uses no clock, timer or randomness of its process', () => {
@@ -45,7 +45,7 @@ describe('determinism of the simulator', () => {
       performance.now = forbidden('performance.now');
       expect(simulate(3, { duration }).violation?.message).to.equal(undefined);
     } finally {
-      for (const [at, name] of names.entries()) Object.assign(globalThis, { [name]: saved[at] });
+      for (const [index, name] of names.entries()) Object.assign(globalThis, { [name]: saved[index] });
       Math.random = random;
       Date.now = now;
       performance.now = performanceNow;

@@ -6,7 +6,7 @@ import { apply, startLongCommand } from '../../src/state/commands.ts';
 import type { Store } from '../../src/state/store.ts';
 import type { Outcome } from '../../src/wire/reply.ts';
 
-export const LEVELS: readonly number[] = Array.from({ length: MAX_FEATURE_LEVEL }, (_, at) => at + 1);
+export const LEVELS: readonly number[] = Array.from({ length: MAX_FEATURE_LEVEL }, (_, index) => index + 1);
 
 export interface Workload extends Partial<LogOptions> {
   readonly seed: number;

@@ -12,7 +12,7 @@ import { generateLog, LEVELS, startLog } from './generated-log.ts';
 type Content = Readonly<Record<string, unknown>>;
 
 /** A node replaces a password with its hash before the log. Configurations come from sim/operator.ts. */
-const NOT_FOR_THE_STORE = /^(set-user password$|configure )/;
+const NON_STORE_FIELDS = /^(set-user password$|configure )/;
 const LAST_STAGE = 8;
 
 /** The names of all fields in a command, as `COMMAND_LEVELS` has them, and of their short string values, as `set keep=both`. */
@@ -45,7 +45,7 @@ describe('the generator of commands', () => {
     const envelope = /^(\S+) (at|epoch|who|session|seq|answered)$/;
     const expected = [
       ...Object.keys(COMMAND_LEVELS).map(name =>
-        name.replace(envelope, (all, op, field) => (op in OPS ? `set ${field}` : all)),
+        name.replace(envelope, (match, op, field) => (op in OPS ? `set ${field}` : match)),
       ),
       ...writes.flatMap(([op, spec]) => choicesIn(op, { ...spec.required, ...spec.optional })),
       ...Object.entries(KEY_OPS).flatMap(([op, spec]) =>
@@ -54,7 +54,7 @@ describe('the generator of commands', () => {
       ...choicesIn('if', CONDITION_FIELDS),
     ];
     expect(expected).to.include.members(['renew leases', 'txn range by=value', 'if is=<', 'limits bytes']);
-    const missing = expected.filter(name => !generated.has(name) && !NOT_FOR_THE_STORE.test(name));
+    const missing = expected.filter(name => !generated.has(name) && !NON_STORE_FIELDS.test(name));
     expect(missing, 'add these to sim/generator, and their rules to sim/model').to.deep.equal([]);
   });
 

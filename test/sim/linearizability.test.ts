@@ -13,9 +13,9 @@ import { Random } from '../../tools/shared/random.ts';
 let clients = 0;
 
 /** One operation on the key `k`, by a client of its own. */
-function op(invoked: number, returned: number, action: Action, result: Result, key = 'k'): Operation {
+function op(invoked: number, returnedAt: number, action: Action, result: Result, key = 'k'): Operation {
   clients += 1;
-  return { key, client: `c${clients}`, action, invoked, returned, result };
+  return { key, client: `c${clients}`, action, invoked, returned: returnedAt, result };
 }
 
 const set = (value: string, mod?: number): [Action, Result] => [
@@ -39,7 +39,7 @@ const create = (value: string, result: Result): [Action, Result] => [
 ];
 
 describe('the linearizability checker', () => {
-  const good: Readonly<Record<string, readonly Operation[]>> = {
+  const linearizable: Readonly<Record<string, readonly Operation[]>> = {
     'an empty history': [],
     'a read before anything': [op(1, 2, ...get(null, 0))],
     'operations one after the other': [
@@ -120,7 +120,7 @@ describe('the linearizability checker', () => {
       op(7, 8, ...create('c', { kind: 'ok', mod: 3 })),
     ],
   };
-  for (const [description, history] of Object.entries(good)) {
+  for (const [description, history] of Object.entries(linearizable)) {
     it(`the checker accepts ${description}`, () => {
       expect(checkLinearizable(history)).to.include({ ok: true });
     });
@@ -183,13 +183,13 @@ describe('the linearizability checker', () => {
   }
 
   it('each key is checked separately, and the shortest failing history is reported', () => {
-    const stale = (key: string, more: number) => [
+    const stale = (key: string, extra: number) => [
       op(1, 2, ...set('a'), key),
-      ...Array.from({ length: more }, (_, at) => op(3 + at, 3 + at, ...get('a'), key)),
+      ...Array.from({ length: extra }, (_, index) => op(3 + index, 3 + index, ...get('a'), key)),
       op(90, 91, ...get('x'), key),
     ];
-    const fine = [op(1, 2, ...set('a'), 'fine'), op(3, 4, ...get('a'), 'fine')];
-    expect(checkLinearizable([...stale('long', 9), ...fine, ...stale('short', 2)])).to.include({
+    const linearizable = [op(1, 2, ...set('a'), 'fine'), op(3, 4, ...get('a'), 'fine')];
+    expect(checkLinearizable([...stale('long', 9), ...linearizable, ...stale('short', 2)])).to.include({
       key: 'short',
     });
   });
@@ -214,8 +214,8 @@ describe('the linearizability checker', () => {
 
   it('a history that cannot be decided within the step limit counts as a failure', () => {
     const history = [
-      ...Array.from({ length: 20 }, (_, at) => op(1, 99, ...set(`v${at}`))),
-      ...Array.from({ length: 20 }, (_, at) => op(100 + at, 100 + at, ...get(`w${at}`))),
+      ...Array.from({ length: 20 }, (_, index) => op(1, 99, ...set(`v${index}`))),
+      ...Array.from({ length: 20 }, (_, index) => op(100 + index, 100 + index, ...get(`w${index}`))),
     ];
     const verdict = checkLinearizable(history, { steps: 1_000 });
     expect(verdict).to.include({ ok: false, isUndecided: true });
@@ -223,8 +223,8 @@ describe('the linearizability checker', () => {
   });
 
   it('many simultaneous operations without an effect are checked quickly', () => {
-    const reads = Array.from({ length: 40 }, (_, at) =>
-      op(1, 99, ...(at % 2 === 0 ? get(null, 0) : remove(0))),
+    const reads = Array.from({ length: 40 }, (_, index) =>
+      op(1, 99, ...(index % 2 === 0 ? get(null, 0) : remove(0))),
     );
     const history = [
       ...reads,
@@ -257,10 +257,10 @@ describe('the linearizability checker', () => {
         ok: true,
       });
     }
-    const shorter = longHistory(new Random(11), 8, 1_000);
-    const at = shorter.findLastIndex(({ action }) => action.op === 'get');
-    const corrupted = shorter.with(at, {
-      ...(shorter[at] as Operation),
+    const shortHistory = longHistory(new Random(11), 8, 1_000);
+    const at = shortHistory.findLastIndex(({ action }) => action.op === 'get');
+    const corrupted = shortHistory.with(at, {
+      ...(shortHistory[at] as Operation),
       result: { kind: 'ok', value: 'never' },
     });
     expect(checkLinearizable(corrupted)).to.include({ ok: false, isUndecided: false });
@@ -301,12 +301,12 @@ function smallResult(random: Random, action: Action, mod: { readonly mod?: numbe
 function isLinearizableSlowly(history: readonly Operation[], register: Register = EMPTY_REGISTER): boolean {
   const isRequired = ({ result }: Operation) => result.kind !== 'unknown' && result.kind !== 'failed';
   if (!history.some(isRequired)) return true;
-  return history.some((operation, at) => {
+  return history.some((operation, index) => {
     if (operation.result.kind === 'failed') return false;
     if (history.some(other => isRequired(other) && other.returned < operation.invoked)) return false;
     // The checker's shortcut is not for this search.
     const after = applyOperation({ ...register, isUnobserved: false }, operation);
-    return after !== undefined && isLinearizableSlowly(history.toSpliced(at, 1), after);
+    return after !== undefined && isLinearizableSlowly(history.toSpliced(index, 1), after);
   });
 }
 
@@ -316,18 +316,18 @@ function longHistory(random: Random, clientCount: number, count: number): Operat
   const now = Array.from({ length: clientCount }, () => 0);
   let register: { value: string | null; mod: number } = { value: null, mod: 0 };
   let rev = 0;
-  let moment = 0;
+  let time = 0;
   for (let done = 0; done < count; done += 1) {
-    moment += 10;
+    time += 10;
     const client = random.below(clientCount);
-    const invoked = Math.max((now[client] ?? 0) + 1, moment - random.below(40 * clientCount));
-    const returned = moment + random.below(40 * clientCount);
-    now[client] = returned;
-    moment = Math.max(moment, invoked);
+    const invoked = Math.max((now[client] ?? 0) + 1, time - random.below(40 * clientCount));
+    const returnedAt = time + random.below(40 * clientCount);
+    now[client] = returnedAt;
+    time = Math.max(time, invoked);
     const isUnknown = random.below(50) === 0;
     const value = `v${done}`;
     const kind = random.below(10);
-    const base = { key: 'k', client: `c${client}`, invoked, returned: Math.max(returned, moment) };
+    const base = { key: 'k', client: `c${client}`, invoked, returned: Math.max(returnedAt, time) };
     now[client] = base.returned;
     if (kind < 5) {
       history.push({ ...base, action: { op: 'get' }, result: { kind: 'ok', ...register } });

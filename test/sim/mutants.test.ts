@@ -15,8 +15,8 @@ long.describe('mutants', () => {
   });
 
   for (const { name, caughtBy } of MUTANTS) {
-    const by = typeof caughtBy === 'string' ? caughtBy : caughtBy.title;
-    it(`a mutant is caught: ${name}, by "${by}"`, () => {
+    const testTitle = typeof caughtBy === 'string' ? caughtBy : caughtBy.title;
+    it(`a mutant is caught: ${name}, by "${testTitle}"`, () => {
       expect(caught.get(name)).to.be.a('string');
     });
   }

@@ -37,20 +37,20 @@ function contentOf({ disk }: Machine, path: string): string | undefined {
 }
 
 /** What a power loss leaves of a file, over many seeds. */
-function remains(path: string, prepare: (machine: Machine) => void): Set<string | undefined> {
+function contentAfterCrash(path: string, prepare: (machine: Machine) => void): Set<string | undefined> {
   const left = new Set<string | undefined>();
   for (let seed = 0; seed < 2_000; seed += 1) {
-    const one = machine(seed);
-    prepare(one);
-    one.disk.losePower();
-    left.add(contentOf(one, path));
+    const first = machine(seed);
+    prepare(first);
+    first.disk.losePower();
+    left.add(contentOf(first, path));
   }
   return left;
 }
 
 describe('the simulated disk', () => {
   it('a crash keeps synced bytes and any part of the later ones, sometimes with NUL bytes after them', () => {
-    const left = remains('/a', ({ files }) => {
+    const left = contentAfterCrash('/a', ({ files }) => {
       const fd = files.open('/a', 'a');
       write(files, fd, 'kept', 0);
       files.fsyncNow(fd);
@@ -64,7 +64,7 @@ describe('the simulated disk', () => {
   });
 
   it('a crash may lose a synced file whose directory was not synced', () => {
-    const left = remains('/a', ({ files }) => {
+    const left = contentAfterCrash('/a', ({ files }) => {
       const fd = files.open('/a', 'a');
       write(files, fd, 'a', 0);
       files.fsyncNow(fd);
@@ -73,7 +73,7 @@ describe('the simulated disk', () => {
   });
 
   it('after a crash, an unsynced rename has happened or not', () => {
-    const left = remains('/a', ({ files }) => {
+    const left = contentAfterCrash('/a', ({ files }) => {
       for (const [path, text] of [
         ['/a', 'old'],
         ['/b', 'new'],
@@ -90,7 +90,7 @@ describe('the simulated disk', () => {
   });
 
   it('a sync covers only what was written before it started', () => {
-    const left = remains('/a', ({ files, timeline }) => {
+    const left = contentAfterCrash('/a', ({ files, timeline }) => {
       const fd = files.open('/a', 'a');
       files.fsyncNow(files.open('/', 'r'));
       write(files, fd, 'x', 0);

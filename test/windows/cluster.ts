@@ -25,7 +25,7 @@ interface Member {
   process: ChildProcess;
 }
 
-const nodes = addresses.map((address, at) => `n${at + 1}=${address}`).join(',');
+const nodes = addresses.map((address, index) => `n${index + 1}=${address}`).join(',');
 
 /** Runs `raftline`. What it prints is our output. */
 function run(...args: readonly string[]): ChildProcess {
@@ -48,8 +48,8 @@ async function endOf(child: ChildProcess): Promise<number | null> {
 const statusOf = async ({ address }: Member) =>
   (await LineClient.request(address, { op: 'status' })) as unknown as Status;
 
-const members: Member[] = addresses.map((address, at) => {
-  const id = `n${at + 1}`;
+const members: Member[] = addresses.map((address, index) => {
+  const id = `n${index + 1}`;
   const data = join(directory, id);
   return { id, address, data, process: start(id, data) };
 });
@@ -67,9 +67,9 @@ await write();
 const leaderId = (await client.status()).leader?.id;
 const killed = members.find(({ id }) => id === leaderId);
 assert(killed, `${leaderId} leads`);
-const writing = write();
+const writeLoop = write();
 killed.process.kill('SIGKILL');
-await Promise.all([writing, endOf(killed.process)]);
+await Promise.all([writeLoop, endOf(killed.process)]);
 
 // The others drop all entries that the killed node had. So it gets a snapshot.
 const alive = members.filter(member => member !== killed);

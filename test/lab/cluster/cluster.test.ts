@@ -12,8 +12,8 @@ import { isAlive } from '../../shared/program.ts';
 describe('a test cluster of real processes', () => {
   const started: Cluster[] = [];
 
-  async function start(options: ClusterOptions, by = Cluster.start): Promise<Cluster> {
-    const cluster = await by(options);
+  async function start(options: ClusterOptions, starter = Cluster.start): Promise<Cluster> {
+    const cluster = await starter(options);
     started.push(cluster);
     return cluster;
   }
@@ -61,11 +61,11 @@ describe('a test cluster of real processes', () => {
   });
 
   long.it('the ports of a node that is down are not used by other clusters', async () => {
-    const one = await start({ stage: 0 });
-    await one.node('n1').kill();
-    const two = await start({ stage: 0, firstPort: Number(one.addresses[0]?.split(':')[1]) });
-    expect(two.addresses).not.to.deep.equal(one.addresses);
-    await one.node('n1').restart();
+    const first = await start({ stage: 0 });
+    await first.node('n1').kill();
+    const second = await start({ stage: 0, firstPort: Number(first.addresses[0]?.split(':')[1]) });
+    expect(second.addresses).not.to.deep.equal(first.addresses);
+    await first.node('n1').restart();
   });
 
   it('ports that the OS reserves are skipped', async () => {
@@ -90,16 +90,16 @@ describe('a test cluster of real processes', () => {
     const cluster = await start({ stage: 0 });
     const node = cluster.node('n1');
     await node.kill();
-    const squatter = createServer();
+    const portHolder = createServer();
     await new Promise<void>(resolve => {
-      squatter.listen(Number(node.address.split(':')[1]), '127.0.0.1', resolve);
+      portHolder.listen(Number(node.address.split(':')[1]), '127.0.0.1', resolve);
     });
     const message = await node.restart().then(
       () => '',
       (error: Error) => error.message,
     );
     expect(message).to.contain(`${node.address} is in use`);
-    await new Promise(resolve => squatter.close(resolve));
+    await new Promise(resolve => portHolder.close(resolve));
     await node.restart();
   });
 
@@ -205,8 +205,8 @@ describe('a test cluster of real processes', () => {
       const others = cluster.ids.filter(id => id !== leader.id);
       cluster.partition([[leader.id], others]);
       await eventually('there is another', async () => {
-        const seen = (await status(others[0] ?? '')).leader;
-        return seen !== null && seen.id !== leader.id;
+        const observedLeader = (await status(others[0] ?? '')).leader;
+        return observedLeader !== null && observedLeader.id !== leader.id;
       });
       expect(await set(cluster.node(others[0] ?? ''), 'after')).to.contain('"ok":true');
       cluster.heal();

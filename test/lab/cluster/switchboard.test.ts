@@ -80,15 +80,15 @@ describe('the switchboard between nodes', () => {
     const { status, socket } = await dial('a');
     expect(status).to.equal(200);
     await eventually('b accepts', () => b.sockets.length > 0);
-    const far = b.sockets.at(-1) as Socket;
-    const near = { socket, far, received: '', hasEnded: false };
+    const remote = b.sockets.at(-1) as Socket;
+    const local = { socket, far: remote, received: '', hasEnded: false };
     socket.on('data', bytes => {
-      near.received += bytes;
+      local.received += bytes;
     });
     socket.on('end', () => {
-      near.hasEnded = true;
+      local.hasEnded = true;
     });
-    return near;
+    return local;
   }
 
   /** Long enough for bytes to arrive if anything let them through. */
@@ -116,32 +116,32 @@ describe('the switchboard between nodes', () => {
   });
 
   it('a partition holds all bytes back, and delivers them in order after it is healed', async () => {
-    const near = await tunnel();
+    const local = await tunnel();
     board.partition([['a'], ['b']]);
-    near.socket.write('1');
-    near.far.write('x');
+    local.socket.write('1');
+    local.far.write('x');
     await settle();
-    near.socket.write('2');
-    near.far.end('y');
+    local.socket.write('2');
+    local.far.end('y');
     await settle();
-    expect([b.received, near.received, near.hasEnded]).to.deep.equal(['', '', false]);
-    expect(near.socket.destroyed, 'the tunnel looks alive').to.equal(false);
+    expect([b.received, local.received, local.hasEnded]).to.deep.equal(['', '', false]);
+    expect(local.socket.destroyed, 'the tunnel looks alive').to.equal(false);
     board.heal();
     await eventually(
       'all of it arrives',
-      () => b.received === '12' && near.received === 'xy' && near.hasEnded,
+      () => b.received === '12' && local.received === 'xy' && local.hasEnded,
     );
   });
 
   it('a new connection across a partition is answered only after it is healed', async () => {
     board.partition([['a']]);
-    let isAnswered = false;
-    const call = dial('a').then(answer => {
-      isAnswered = true;
-      return answer;
+    let hasReply = false;
+    const call = dial('a').then(reply => {
+      hasReply = true;
+      return reply;
     });
     await settle();
-    expect(isAnswered).to.equal(false);
+    expect(hasReply).to.equal(false);
     expect(b.sockets).to.have.length(0);
     board.heal();
     expect((await call).status).to.equal(200);
@@ -168,11 +168,11 @@ describe('the switchboard between nodes', () => {
   });
 
   it('a cut can affect one direction only', async () => {
-    const near = await tunnel();
+    const local = await tunnel();
     board.cut('a', 'b');
-    near.socket.write('lost?');
-    near.far.write('heard');
-    await eventually('b is heard', () => near.received === 'heard');
+    local.socket.write('lost?');
+    local.far.write('heard');
+    await eventually('b is heard', () => local.received === 'heard');
     await settle();
     expect(b.received).to.equal('');
     expect(board.cuts).to.deep.equal([['a', 'b']]);
@@ -181,100 +181,100 @@ describe('the switchboard between nodes', () => {
   });
 
   it('healing one direction leaves other cuts in place', async () => {
-    const near = await tunnel();
+    const local = await tunnel();
     board.cut('a', 'b');
     board.cut('b', 'a');
-    near.socket.write('late');
-    near.far.write('never');
+    local.socket.write('late');
+    local.far.write('never');
     board.mend('a', 'b');
     await eventually('a is heard', () => b.received === 'late');
     await settle();
-    expect(near.received).to.equal('');
+    expect(local.received).to.equal('');
     expect(board.cuts).to.deep.equal([['b', 'a']]);
   });
 
   it('a delay can affect one direction only', async () => {
-    const near = await tunnel();
+    const local = await tunnel();
     const delay = 200 * timeoutFactor();
     board.delayLink('a', 'b', delay);
     const startedAt = performance.now();
-    near.socket.write('slow');
-    near.far.write('fast');
-    await eventually('b is heard', () => near.received === 'fast');
+    local.socket.write('slow');
+    local.far.write('fast');
+    await eventually('b is heard', () => local.received === 'fast');
     expect(b.received).to.equal('');
     await eventually('a is heard', () => b.received === 'slow');
     expect(performance.now() - startedAt).to.be.at.least(delay - 1);
   });
 
   it('the closing of a connection is not visible across a cut', async () => {
-    const near = await tunnel();
+    const local = await tunnel();
     board.cut('b', 'a');
-    near.far.resetAndDestroy();
+    local.far.resetAndDestroy();
     await settle();
-    expect(near.socket.destroyed).to.equal(false);
+    expect(local.socket.destroyed).to.equal(false);
     board.heal();
-    await eventually('the tunnel breaks', () => near.socket.destroyed || near.hasEnded);
+    await eventually('the tunnel breaks', () => local.socket.destroyed || local.hasEnded);
   });
 
   it('a delay applies to every byte, and keeps their order', async () => {
-    const near = await tunnel();
+    const local = await tunnel();
     board.delay('b', 200);
     const startedAt = performance.now();
     let firstAt = 0;
-    near.far.once('data', () => {
+    local.far.once('data', () => {
       firstAt = performance.now();
     });
-    for (let number = 0; number < 50; number += 1) near.socket.write(`${number},`);
+    for (let number = 0; number < 50; number += 1) local.socket.write(`${number},`);
     await eventually('all arrive', () => b.received.endsWith('49,'));
     expect(firstAt - startedAt).to.be.at.least(199);
     expect(b.received).to.equal(Array.from({ length: 50 }, (_, number) => `${number},`).join(''));
   });
 
   it('bytes keep their order when a delay ends', async () => {
-    const near = await tunnel();
+    const local = await tunnel();
     board.delay('a', 150);
-    near.socket.write('slow,');
+    local.socket.write('slow,');
     await new Promise(resolve => setTimeout(resolve, 50));
     board.delay('a', 0);
-    near.socket.write('quick');
+    local.socket.write('quick');
     await eventually('both arrive', () => b.received.length === 10);
     expect(b.received).to.equal('slow,quick');
   });
 
   it('a delayed connection buffers a limited amount, and then stops reading', async () => {
-    const near = await tunnel();
+    const local = await tunnel();
     board.delay('b', 60_000);
     const block = Buffer.alloc(1_048_576);
-    let taken = 0;
+    let receivedBytes = 0;
     const pump = () => {
-      while (taken < 256 && near.socket.writable) {
-        taken += 1;
-        if (!near.socket.write(block)) return;
+      while (receivedBytes < 256 && local.socket.writable) {
+        receivedBytes += 1;
+        if (!local.socket.write(block)) return;
       }
     };
-    near.socket.on('drain', pump);
+    local.socket.on('drain', pump);
     pump();
     let before = -1;
     await eventually('the sender is held up', async () => {
-      before = taken;
+      before = receivedBytes;
       await settle();
-      return taken === before;
+      return receivedBytes === before;
     });
-    expect(taken).to.be.lessThan(64);
+    expect(receivedBytes).to.be.lessThan(64);
   });
 
   it('a reset closes existing connections, and new ones can be opened at once', async () => {
-    const near = await tunnel();
+    const local = await tunnel();
     board.reset('b', 'a');
-    await eventually('the tunnel is gone', () => near.socket.destroyed);
+    await eventually('the tunnel is gone', () => local.socket.destroyed);
     expect((await dial('a')).status).to.equal(200);
   });
 
   it('a large stream arrives unchanged', async () => {
-    const near = await tunnel();
+    const local = await tunnel();
     const text = Array.from({ length: 200_000 }, (_, number) => `${number}\n`).join('');
-    near.far.end(text);
-    await eventually('all of it arrives', () => near.hasEnded);
-    expect(near.received === text).to.equal(true);
+    local.far.end(text);
+    await eventually('all of it arrives', () => local.hasEnded);
+    expect(local.received === text).to.equal(true);
   });
 });

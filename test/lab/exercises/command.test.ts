@@ -14,8 +14,8 @@ const ORIGINALS = ['stages/2-naive-replication/naive-replication.ts'].flatMap(fi
   file,
   `dist/${file.replace('.ts', '.js')}`,
 ]);
-const WRONG = 'proposal.written.size === this.#followers.length';
-const RIGHT = 'proposal.written.size + 1 >= majority';
+const WRONG_SOLUTION = 'proposal.written.size === this.#followers.length';
+const CORRECT_SOLUTION = 'proposal.written.size + 1 >= majority';
 
 /** A run of `npm run learn`, without npm. */
 class Learn {
@@ -79,9 +79,9 @@ long.describe('npm run learn', function () {
     const run = learn('2/majority');
     await prints(run, 'Judging your file');
     await prints(run, '3 of 6 tests fail.');
-    edit(WRONG, 'proposal.written.size >= majority');
+    edit(WRONG_SOLUTION, 'proposal.written.size >= majority');
     await prints(run, '4 of 6 tests fail.');
-    edit('proposal.written.size >= majority', RIGHT);
+    edit('proposal.written.size >= majority', CORRECT_SOLUTION);
     expect(await run.exit).to.equal(0);
     expect(run.output).to.include('Done: all 6 tests pass.').and.include('What production does');
     expect(run.output, 'the next one, and not the first').to.include('Next: npm run learn 3/varint');
@@ -93,7 +93,7 @@ long.describe('npm run learn', function () {
 
   it('with --once, the exit status says whether every test passes', async () => {
     expect(await learn('2/majority', '--once').exit).to.equal(1);
-    edit(WRONG, `proposal.written.size + 1 >= majorty`);
+    edit(WRONG_SOLUTION, `proposal.written.size + 1 >= majorty`);
     const misspelt = learn('2/majority', '--once');
     expect(await misspelt.exit).to.equal(1);
     expect(misspelt.output).to.include('majorty');
@@ -103,7 +103,7 @@ long.describe('npm run learn', function () {
 
   it('a file may have the line ends of Windows, and a byte order mark', async () => {
     await learn('2/majority', '--hint').exit;
-    edit(WRONG, RIGHT);
+    edit(WRONG_SOLUTION, CORRECT_SOLUTION);
     writeFileSync(FILE, `\ufeff${readFileSync(FILE, 'utf8').replaceAll('\n', '\r\n')}`);
     const run = learn('2/majority', '--once');
     expect(await run.exit, run.output).to.equal(0);
@@ -112,20 +112,20 @@ long.describe('npm run learn', function () {
   it('hints are revealed one at a time', async () => {
     const [first = '', second = ''] = EXERCISES.find(({ name }) => name === '2/majority')?.hints ?? [];
     const excerpt = (text: string) => text.slice(0, 30);
-    const one = learn('2/majority', '--hint');
-    await one.exit;
-    expect(one.output).to.include(excerpt(first)).and.not.include(excerpt(second));
-    const two = learn('2/majority', '--hint');
-    await two.exit;
-    expect(two.output).to.include(excerpt(first)).and.include(excerpt(second));
+    const firstClient = learn('2/majority', '--hint');
+    await firstClient.exit;
+    expect(firstClient.output).to.include(excerpt(first)).and.not.include(excerpt(second));
+    const secondClient = learn('2/majority', '--hint');
+    await secondClient.exit;
+    expect(secondClient.output).to.include(excerpt(first)).and.include(excerpt(second));
   });
 
   it('a file is kept when its exercise starts again', async () => {
     await learn('2/majority', '--hint').exit;
-    edit(WRONG, RIGHT);
+    edit(WRONG_SOLUTION, CORRECT_SOLUTION);
     await learn('2/majority', '--again', '--hint').exit;
-    expect(readFileSync(FILE, 'utf8')).to.include(WRONG);
-    expect(readFileSync(`${FILE}.old`, 'utf8')).to.include(RIGHT);
+    expect(readFileSync(FILE, 'utf8')).to.include(WRONG_SOLUTION);
+    expect(readFileSync(`${FILE}.old`, 'utf8')).to.include(CORRECT_SOLUTION);
   });
 
   it('an unknown exercise or flag is rejected, and makes no file', async () => {

@@ -20,9 +20,9 @@ const ADDRESSES: Readonly<Record<string, Route>> = {
 };
 
 describe('URL fragments of the page', () => {
-  for (const [address, place] of Object.entries(ADDRESSES)) {
+  for (const [address, location] of Object.entries(ADDRESSES)) {
     it(`the address ${address || 'without #'} still opens the same view`, () => {
-      expect(parseRoute(address)).to.deep.equal(place);
+      expect(parseRoute(address)).to.deep.equal(location);
     });
   }
 

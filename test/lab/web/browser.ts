@@ -12,7 +12,7 @@ const BROWSER_PATHS = [
 ];
 
 /** The browser that is installed here, if one is. */
-export const CHROMIUM = BROWSER_PATHS.find(place => place !== '' && existsSync(place));
+export const CHROMIUM = BROWSER_PATHS.find(path => path !== '' && existsSync(path));
 
 export const NO_BROWSER = 'needs a browser: install chromium, or name one in CHROMIUM';
 
@@ -40,13 +40,13 @@ export async function openPage(
     if (message.type() === 'error') faults.push(message.text());
   });
   page.setDefaultTimeout(60_000 * slowdownFactor());
-  const quicker = `{
+  const fastClockScript = `{
     const now = performance.now.bind(performance);
     const nextFrame = requestAnimationFrame;
     performance.now = () => now() * ${speed};
     requestAnimationFrame = draw => nextFrame(at => draw(at * ${speed}));
   }`;
-  if (speed !== 1) await page.addInitScript({ content: quicker });
+  if (speed !== 1) await page.addInitScript({ content: fastClockScript });
   await page.goto(address);
   return { page, faults };
 }

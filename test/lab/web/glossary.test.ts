@@ -26,7 +26,7 @@ describe('explaining the terms of Raft in a text', () => {
   it('every explained term appears in the first tour', () => {
     const texts = FIRST_TOUR.flatMap(({ intro, steps }) => [
       intro,
-      ...steps.flatMap(({ text, outcome: seen }) => [text, seen]),
+      ...steps.flatMap(({ text, outcome }) => [text, outcome]),
     ]);
     const entries = new Set(splitAtGlossaryTerms(texts.join(' ')).flatMap(({ entry }) => entry ?? []));
     expect(entries).to.deep.equal(new Set(Object.values(GLOSSARY)));

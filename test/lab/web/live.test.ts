@@ -3,7 +3,7 @@ import { LiveLab } from '../../../lab/web/live.ts';
 import { describeLeadership } from '../../../sim/core/scene.ts';
 import type { NodeView } from '../../../src/replica/view.ts';
 
-const LEADS: NodeView = {
+const LEADER_VIEW: NodeView = {
   role: 'leader',
   term: 2,
   votedFor: 'n1',
@@ -12,7 +12,7 @@ const LEADS: NodeView = {
   size: 0,
   keys: [],
 };
-const FOLLOWS: NodeView = { ...LEADS, role: 'follower', term: 1, votedFor: null };
+const FOLLOWER_VIEW: NodeView = { ...LEADER_VIEW, role: 'follower', term: 1, votedFor: null };
 
 /** A page that watches a lab with these processes. */
 function labWith(processes: Parameters<typeof stateOf>[0]): LiveLab {
@@ -30,30 +30,30 @@ const view = (node: string, view: NodeView) => ({ type: 'view', node, view }) as
 describe('the page of a lab', () => {
   it('a killed node is not shown as the leader, even if its last report arrives later', () => {
     const lab = labWith({ n1: 'killed', n2: 'running' });
-    lab.handleEvent(view('n1', LEADS));
+    lab.handleEvent(view('n1', LEADER_VIEW));
     expect(lab.scene.nodes.get('n1')?.view).to.equal(undefined);
     expect(lab.scene.leaders).to.deep.equal([]);
   });
 
   it('the page names no leader while the lab does not respond', () => {
     const lab = labWith({ n1: 'running' });
-    lab.handleEvent(view('n1', LEADS));
+    lab.handleEvent(view('n1', LEADER_VIEW));
     expect(describeLeadership(lab.scene)).to.equal('n1 leads term 2.');
     lab.onDisconnect();
     expect(describeLeadership(lab.scene)).to.match(/lab does not answer/);
     expect(lab.scene.leaders).to.deep.equal([]);
     lab.handleEvent(stateOf({ n1: 'running' }));
-    lab.handleEvent(view('n1', LEADS));
+    lab.handleEvent(view('n1', LEADER_VIEW));
     expect(describeLeadership(lab.scene)).to.equal('n1 leads term 2.');
   });
 
   it('the request for votes is listed before the votes, and the votes before the leader', () => {
     const lab = labWith({ n1: 'running', n2: 'running', n3: 'running' });
-    for (const id of ['n1', 'n2', 'n3']) lab.handleEvent(view(id, FOLLOWS));
-    lab.handleEvent(view('n2', { ...FOLLOWS, term: 2, votedFor: 'n1' }));
-    lab.handleEvent(view('n1', LEADS));
+    for (const id of ['n1', 'n2', 'n3']) lab.handleEvent(view(id, FOLLOWER_VIEW));
+    lab.handleEvent(view('n2', { ...FOLLOWER_VIEW, term: 2, votedFor: 'n1' }));
+    lab.handleEvent(view('n1', LEADER_VIEW));
     lab.advance(100);
-    lab.handleEvent(view('n3', { ...FOLLOWS, term: 2, votedFor: 'n1' }));
+    lab.handleEvent(view('n3', { ...FOLLOWER_VIEW, term: 2, votedFor: 'n1' }));
     expect(lab.scene.events.map(({ text }) => text)).to.deep.equal([
       'n1 asks for votes in term 2',
       'n2 votes for n1 in term 2',

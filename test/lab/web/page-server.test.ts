@@ -20,15 +20,15 @@ describe('the server of the page', () => {
 
   after(() => server.close());
 
-  interface Ask {
+  interface RequestOptions {
     readonly method?: string;
     readonly headers?: Readonly<Record<string, string>>;
     readonly body?: string;
   }
 
-  function ask(
+  function sendRequest(
     path: string,
-    { method = 'GET', headers = {}, body }: Ask = {},
+    { method = 'GET', headers = {}, body }: RequestOptions = {},
   ): Promise<{ status?: number; type?: string }> {
     return new Promise((resolve, reject) => {
       const call = request({ host: '127.0.0.1', port, path, method, headers }, response => {
@@ -41,8 +41,8 @@ describe('the server of the page', () => {
   }
 
   it('the server sends the page and its modules', async () => {
-    expect(await ask('/')).to.deep.equal({ status: 200, type: 'text/html; charset=utf-8' });
-    expect(await ask('/src/raft/state.js')).to.deep.equal({
+    expect(await sendRequest('/')).to.deep.equal({ status: 200, type: 'text/html; charset=utf-8' });
+    expect(await sendRequest('/src/raft/state.js')).to.deep.equal({
       status: 200,
       type: 'text/javascript',
     });
@@ -56,26 +56,26 @@ describe('the server of the page', () => {
       '/%00',
       '/%',
     ])
-      expect((await ask(path)).status, path).to.be.within(400, 599);
+      expect((await sendRequest(path)).status, path).to.be.within(400, 599);
   });
 
   it('a request with another host name is rejected, against DNS rebinding', async () => {
-    expect((await ask('/', { headers: { host: `evil.example:${port}` } })).status).to.equal(421);
+    expect((await sendRequest('/', { headers: { host: `evil.example:${port}` } })).status).to.equal(421);
   });
 
   it('a command from another origin or without the token is rejected', async () => {
     const command = { method: 'POST', body: 'kill n1' };
     const origin = `http://127.0.0.1:${port}`;
     const path = `/command?token=${TOKEN}`;
-    expect((await ask(path, { ...command, headers: { origin: 'https://evil.example' } })).status).to.equal(
-      403,
-    );
-    expect((await ask(path, { ...command, headers: { origin: 'null' } })).status).to.equal(403);
-    expect((await ask('/command', { ...command, headers: { origin } })).status).to.equal(403);
-    expect((await ask('/live?token=abd')).status).to.equal(403);
-    expect((await ask(path)).status).to.equal(405);
+    expect(
+      (await sendRequest(path, { ...command, headers: { origin: 'https://evil.example' } })).status,
+    ).to.equal(403);
+    expect((await sendRequest(path, { ...command, headers: { origin: 'null' } })).status).to.equal(403);
+    expect((await sendRequest('/command', { ...command, headers: { origin } })).status).to.equal(403);
+    expect((await sendRequest('/live?token=abd')).status).to.equal(403);
+    expect((await sendRequest(path)).status).to.equal(405);
     expect(executed).to.deep.equal([]);
-    expect((await ask(path, { ...command, headers: { origin } })).status).to.equal(200);
+    expect((await sendRequest(path, { ...command, headers: { origin } })).status).to.equal(200);
     expect(executed).to.deep.equal(['kill n1']);
   });
 });

@@ -38,8 +38,8 @@ async function type(page: Page, line: string): Promise<void> {
 function valuesOf(page: Page, key: string): Promise<string[]> {
   return page.$$eval(
     '#keys tbody tr',
-    (rows, wanted) => {
-      const row = rows.find(each => each.querySelector('th')?.textContent === wanted);
+    (rows, name) => {
+      const row = rows.find(candidate => candidate.querySelector('th')?.textContent === name);
       return [...(row?.querySelectorAll('td') ?? [])].map(cell => cell.textContent ?? '');
     },
     key,
@@ -47,12 +47,12 @@ function valuesOf(page: Page, key: string): Promise<string[]> {
 }
 
 /** Whether every node has this value under a key. */
-async function isEverywhere(page: Page, key: string, value: string): Promise<boolean> {
+async function allNodesShow(page: Page, key: string, value: string): Promise<boolean> {
   const values = await valuesOf(page, key);
-  return values.length > 0 && values.every(each => each === value);
+  return values.length > 0 && values.every(actual => actual === value);
 }
 
-const until = (what: string, holds: () => Promise<boolean>) => eventually(what, holds, 40_000);
+const until = (description: string, holds: () => Promise<boolean>) => eventually(description, holds, 40_000);
 
 long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})` : ''}`, function () {
   this.timeout(120_000).slow(20_000);
@@ -105,7 +105,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       });
       await type(page, 'set /app/db pg');
       await page.click('#actions button:has-text("Restart")');
-      await until('all have the key', () => isEverywhere(page, '/app/db', 'pg'));
+      await until('all have the key', () => allNodesShow(page, '/app/db', 'pg'));
       const rows = () =>
         page.$$eval('.logs .log', logs => logs.map(log => log.querySelectorAll('.committed').length));
       await until('all logs are as long', async () => new Set(await rows()).size === 1);
@@ -113,7 +113,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
 
     it('commands typed at the prompt appear on the page, and those of the page at the prompt', async () => {
       await lab.sendAndWait('set /by prompt', /"ok":true/);
-      await until('the page shows it', () => isEverywhere(page, '/by', 'prompt'));
+      await until('the page shows it', () => allNodesShow(page, '/by', 'prompt'));
       await type(page, 'set /by page');
       await lab.waitForOutput(/page> set \/by page\n/);
     });
@@ -210,16 +210,16 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
     });
 
     it('the legend has only the messages of the stage', async () => {
-      const words = () =>
+      const legendLabels = () =>
         page.$$eval('#legend span', items => items.map(item => item.lastChild?.textContent ?? '').join(', '));
       const legends = {
         'stage-2': 'change, written, request',
         'stage-5': 'heartbeat, entries, on disk, request',
         'stage-8': 'heartbeat, entries, on disk, vote for me?, vote, request',
       };
-      for (const [place, legend] of Object.entries(legends)) {
-        await show(place);
-        await until(`the legend of ${place}`, async () => (await words()) === legend);
+      for (const [position, legend] of Object.entries(legends)) {
+        await show(position);
+        await until(`the legend of ${position}`, async () => (await legendLabels()) === legend);
       }
     });
 
@@ -251,10 +251,10 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       await show('');
       expect(await page.locator('#guide').textContent()).to.match(/^Five computers keep the same data/);
       await page.click('#guide .large');
-      for (const { question: ask, tables: look } of FIRST_TOUR.flatMap(({ steps }) => steps)) {
-        expect(look).to.include('changes');
+      for (const { question, tables } of FIRST_TOUR.flatMap(({ steps }) => steps)) {
+        expect(tables).to.include('changes');
         await page.locator('#changes-card .committed').first().waitFor();
-        await page.click(`#guide .ask button:text-is("${ask.answers[ask.correctIndex]}")`);
+        await page.click(`#guide .ask button:text-is("${question.answers[question.correctIndex]}")`);
         await page.click('#guide button:has-text("Do it")');
         await page.locator('#guide .verdict:has-text("As you said.")').waitFor();
         await page.click('#guide button:has-text("Next")');
@@ -315,7 +315,10 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
     it('the table of keys says how many there are, and a click on a key shows its whole value of 100 kB', async () => {
       await showCluster();
       await type(page, 'speed 1');
-      const sets = Array.from({ length: 100 }, (_, at) => `{"op":"set","key":"/k/${at}","value":"${at}"}`);
+      const sets = Array.from(
+        { length: 100 },
+        (_, index) => `{"op":"set","key":"/k/${index}","value":"${index}"}`,
+      );
       await type(page, `{"op":"txn","then":[${sets}]}`);
       await page.locator('#keys-count:has-text("100 keys")').waitFor();
       await type(page, `set /a ${'x'.repeat(100_000)}end`);
@@ -375,9 +378,9 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       await until('somebody has begun to lead', async () => {
         const before = await page.content();
         await page.keyboard.press('ArrowRight');
-        const isDrawn = async () => (await page.content()) !== before;
+        const hasRedrawn = async () => (await page.content()) !== before;
         // A step in the same moment may look like the one before.
-        await eventually('the step is drawn', isDrawn, 2_000).catch(() => {});
+        await eventually('the step is drawn', hasRedrawn, 2_000).catch(() => {});
         return (await leaders(page)).length > 0;
       });
       await page.locator(`.rule .it:has-text("this.#state.role = 'leader'")`).waitFor();
@@ -390,8 +393,8 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       for (const { stage, steps, next } of TOURS.slice(-2)) {
         await show(`tour-${stage}`);
         await type(page, 'speed 1');
-        for (const { question: ask } of steps) {
-          await page.click(`#guide .ask button:text-is("${ask.answers[ask.correctIndex]}")`);
+        for (const { question } of steps) {
+          await page.click(`#guide .ask button:text-is("${question.answers[question.correctIndex]}")`);
           await page.click('#guide button:has-text("Do it")');
           await page.click('#guide button:text-matches("Next|Why")');
         }

@@ -7,7 +7,7 @@ import { Replay } from '../../../sim/replay.ts';
 import { long } from '../../shared/long.ts';
 
 const root = fileURLToPath(new URL('../../../../', import.meta.url));
-const SHORT = { duration: 3_000 };
+const SHORT_RUN = { duration: 3_000 };
 
 /** Everything that a replay shows, from start to end. */
 function transcriptOf(replay: Replay): string[] {
@@ -18,7 +18,7 @@ function transcriptOf(replay: Replay): string[] {
 
 describe('the replay of a simulated cluster', () => {
   long.it('a replay shows the election of a leader, and can be played backwards', () => {
-    const replay = new Replay(3, SHORT);
+    const replay = new Replay(3, SHORT_RUN);
     replay.goTo(replay.end);
     expect(replay.scene.leaders).to.have.length(1);
     const transcript = transcriptOf(replay);
@@ -46,10 +46,10 @@ describe('the replay of a simulated cluster', () => {
         // A browser takes it for a module; Node does so by its name.
         const module = join(directory, 'simulator.mjs');
         renameSync(join(directory, 'simulator.js'), module);
-        const { Replay: BrowserFilm } = await import(pathToFileURL(module).href);
+        const { Replay: BrowserReplay } = await import(pathToFileURL(module).href);
         for (const seed of [1, 5, 12])
-          expect(transcriptOf(new BrowserFilm(seed, SHORT))).to.deep.equal(
-            transcriptOf(new Replay(seed, SHORT)),
+          expect(transcriptOf(new BrowserReplay(seed, SHORT_RUN))).to.deep.equal(
+            transcriptOf(new Replay(seed, SHORT_RUN)),
           );
       } finally {
         rmSync(directory, { recursive: true });

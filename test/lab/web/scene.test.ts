@@ -40,20 +40,20 @@ describe('the simulated cluster in the browser', () => {
   it('a request is answered even if time was rewound meanwhile', async () => {
     const sandbox = new Sandbox({ stage: 8, size: 3, seed: 1 });
     sandbox.goTo(2_000);
-    const answer = sandbox.execute('set /a 1');
+    const reply = sandbox.execute('set /a 1');
     sandbox.goTo(1_500);
     sandbox.goTo(4_000);
-    expect(await answer).to.match(/"ok":true/);
+    expect(await reply).to.match(/"ok":true/);
   });
 
   it('a request to a paused node is reported as unanswered', async () => {
     const sandbox = new Sandbox({ stage: 8, size: 3, seed: 1 });
     sandbox.goTo(1_200);
     await sandbox.execute('pause n2');
-    const answer = sandbox.execute('@n2 get /a');
+    const reply = sandbox.execute('@n2 get /a');
     await Promise.resolve();
     sandbox.goTo(8_000);
-    expect(await answer).to.match(/^n2 \(it is paused\): no reply/);
+    expect(await reply).to.match(/^n2 \(it is paused\): no reply/);
   });
 
   it('the simulated cluster answers lab commands like a real lab', async () => {
@@ -70,7 +70,7 @@ describe('the simulated cluster in the browser', () => {
 
   it('leases and watches survive the death of the leader', async () => {
     const sandbox = new Sandbox({ stage: 8, size: 5, seed: 1 });
-    const ask = async (line: string) => {
+    const execute = async (line: string) => {
       const reply = sandbox.execute(line);
       await Promise.resolve();
       sandbox.goTo(sandbox.scene.now + 1_000);
@@ -79,12 +79,15 @@ describe('the simulated cluster in the browser', () => {
     sandbox.goTo(2_000);
     const [leader] = sandbox.scene.leaders;
     const other = sandbox.ids.find(id => id !== leader?.id);
-    expect(await ask(`@${other} {"op":"watch","prefix":"/app/"}`)).to.deep.include({ ok: true, watch: 1 });
-    const { lease } = await ask(`@${other} {"op":"grant","ttl":5}`);
-    await ask(`@${other} {"op":"set","key":"/app/lock","value":"me","lease":${lease}}`);
+    expect(await execute(`@${other} {"op":"watch","prefix":"/app/"}`)).to.deep.include({
+      ok: true,
+      watch: 1,
+    });
+    const { lease } = await execute(`@${other} {"op":"grant","ttl":5}`);
+    await execute(`@${other} {"op":"set","key":"/app/lock","value":"me","lease":${lease}}`);
     await sandbox.execute(`kill ${leader?.id}`);
     sandbox.goTo(sandbox.scene.now + 12_000);
-    expect(await ask(`@${other} get /app/lock`)).to.include({ value: null });
+    expect(await execute(`@${other} get /app/lock`)).to.include({ value: null });
     const messages = sandbox.scene.events.filter(({ kind }) => kind === 'told').map(({ text }) => text);
     expect(
       messages.some(text => text.includes('"type":"set","key":"/app/lock"')),
@@ -128,20 +131,26 @@ describe('the line of code that the page shows for each event', () => {
 
 describe('slow motion', () => {
   it('slow motion stretches running timers, and the clock still shows real time', () => {
-    const begun: number[] = [];
+    const intervals: number[] = [];
     const stopped: number[] = [];
-    const every = (milliseconds: number) => {
-      begun.push(milliseconds);
+    const recordInterval = (milliseconds: number) => {
+      intervals.push(milliseconds);
       return { stop: () => void stopped.push(milliseconds) };
     };
-    const real: Clock = { date: () => 0, now: () => 7, soon: run => run(), after: every, every };
-    const clock = new PacedClock(real);
+    const baseClock: Clock = {
+      date: () => 0,
+      now: () => 7,
+      soon: run => run(),
+      after: recordInterval,
+      every: recordInterval,
+    };
+    const clock = new PacedClock(baseClock);
     const timer = clock.every(50, () => {});
     clock.pace = 0.1;
     clock.after(20, () => {});
     clock.pace = 1;
     timer.stop();
-    expect(begun).to.deep.equal([50, 500, 200, 50]);
+    expect(intervals).to.deep.equal([50, 500, 200, 50]);
     expect(stopped).to.deep.equal([50, 500, 50]);
     expect(clock.now()).to.equal(7);
   });

@@ -90,9 +90,9 @@ describe('the first tour, whichever node leads', () => {
 
   it('each step of every tour asks for a prediction', () => {
     for (const { steps } of [...FIRST_TOUR, ...Object.values(ELECTION_TOURS), ...TOURS]) {
-      for (const { question: ask, text } of steps) {
-        expect(ask.answers.length, text).to.be.within(2, 3);
-        expect(ask.answers[ask.correctIndex], text).to.be.a('string');
+      for (const { question, text } of steps) {
+        expect(question.answers.length, text).to.be.within(2, 3);
+        expect(question.answers[question.correctIndex], text).to.be.a('string');
       }
     }
   });

@@ -11,10 +11,10 @@ function gameWith(...votes: readonly (readonly [voter: string, candidate: string
 describe('the game about votes', () => {
   it('a term never has two leaders while each node votes once', () => {
     // Each of the five votes for n1, for n2, or not at all.
-    for (let way = 0; way < 3 ** 5; way += 1) {
+    for (let path = 0; path < 3 ** 5; path += 1) {
       const game = new VoteGame();
-      for (const [at, voter] of game.voters.entries()) {
-        const candidate = game.candidates[Math.floor(way / 3 ** at) % 3];
+      for (const [index, voter] of game.voters.entries()) {
+        const candidate = game.candidates[Math.floor(path / 3 ** index) % 3];
         if (candidate !== undefined) game.toggle(voter, candidate);
       }
       expect(game.doubleVoters).to.deep.equal([]);

@@ -25,7 +25,7 @@ const reply = send({ id: 'm1', ok: true, rev: 1, mod: 1 });
 function passesAudit(...steps: Step[]): boolean {
   const verdicts = new Verdicts();
   const audit = new Audit('n1', verdicts);
-  for (const [at, step] of steps.entries()) audit.handleEvent({ ...step, at } as TraceEvent);
+  for (const [index, step] of steps.entries()) audit.handleEvent({ ...step, at: index } as TraceEvent);
   checkAcknowledgements([audit.times], verdicts, 0);
   return verdicts.allPassed;
 }
@@ -60,14 +60,14 @@ describe('the durability audit', () => {
       durable: new Map(durable),
       acknowledged: new Map(acknowledged),
     });
-    const judge = (second: number) => {
+    const verdictAt = (second: number) => {
       const verdicts = new Verdicts();
       const nodes = [times([['m1', 1]], [['m1', 5]]), times([['m1', second]], []), times([], [])];
       expect(checkAcknowledgements(nodes, verdicts, 0)).to.equal(1);
       return verdicts.allPassed;
     };
-    expect(judge(4)).to.equal(true);
-    expect(judge(6)).to.equal(false);
+    expect(verdictAt(4)).to.equal(true);
+    expect(verdictAt(6)).to.equal(false);
   });
 
   it('the audit reads the output of strace, including interrupted calls', () => {

@@ -23,19 +23,19 @@ describe('the checks of a chaos run', () => {
   const observation = (
     kind: RevisionObservation['kind'],
     invoked: number,
-    returned: number,
+    returnedAt: number,
     rev: number,
   ): RevisionObservation => {
-    return { kind, invoked, returned, rev, what: `${kind} ${rev}` };
+    return { kind, invoked, returned: returnedAt, rev, what: `${kind} ${rev}` };
   };
-  const ofSights = (...observations: RevisionObservation[]) =>
+  const failuresForObservations = (...observations: RevisionObservation[]) =>
     failing((history, verdicts) => {
       history.observations.push(...observations);
       checkRevisions(history, verdicts);
     });
 
   it('the checks find an error that no fault explains', () => {
-    const ofCode = (code: string) =>
+    const failuresForCode = (code: string) =>
       failing((history, verdicts) => {
         history.countOutcome('set', {
           ok: false,
@@ -43,8 +43,8 @@ describe('the checks of a chaos run', () => {
         });
         checkOutcomes(history, verdicts);
       });
-    expect(ofCode('TIMEOUT')).to.deep.equal([]);
-    expect(ofCode('INTERNAL')).to.have.length(1);
+    expect(failuresForCode('TIMEOUT')).to.deep.equal([]);
+    expect(failuresForCode('INTERNAL')).to.have.length(1);
   });
 
   it('the checks accept any order of overlapping writes, and a read of the latest revision', () => {
@@ -53,24 +53,30 @@ describe('the checks of a chaos run', () => {
       observation('change', 2, 4, 1),
       observation('read', 6, 7, 2),
     ];
-    expect(ofSights(...observations)).to.deep.equal([]);
+    expect(failuresForObservations(...observations)).to.deep.equal([]);
   });
 
   it('the checks find a write with a lower revision than a client saw before', () => {
-    expect(ofSights(observation('change', 1, 2, 9), observation('change', 3, 4, 8))).to.have.length(1);
+    expect(
+      failuresForObservations(observation('change', 1, 2, 9), observation('change', 3, 4, 8)),
+    ).to.have.length(1);
   });
 
   it('the checks find a read with a lower revision than a client saw before', () => {
-    expect(ofSights(observation('change', 1, 2, 9), observation('read', 3, 4, 8))).to.have.length(1);
+    expect(
+      failuresForObservations(observation('change', 1, 2, 9), observation('read', 3, 4, 8)),
+    ).to.have.length(1);
   });
 
   it('the checks find two writes with the same revision', () => {
-    expect(ofSights(observation('change', 1, 4, 9), observation('change', 2, 3, 9))).to.have.length(1);
+    expect(
+      failuresForObservations(observation('change', 1, 4, 9), observation('change', 2, 3, 9)),
+    ).to.have.length(1);
   });
 
   const inserted: Insertion = { key: '/k', value: 'v', outcome: 'done', mod: 3, invoked: 1, returned: 2 };
 
-  async function ofInsertions(insertion: Partial<Insertion>, entries: object[]): Promise<string[]> {
+  async function failuresForInsertion(insertion: Partial<Insertion>, entries: object[]): Promise<string[]> {
     const history = new History();
     const verdicts = new Verdicts();
     history.insertions.push({ ...inserted, ...insertion });
@@ -80,21 +86,21 @@ describe('the checks of a chaos run', () => {
   const found = { key: '/k', value: 'v', mod: 3, version: 1 };
 
   it('the checks accept an acknowledged write that is present, and an unknown one that is present or not', async () => {
-    expect(await ofInsertions({}, [found])).to.deep.equal([]);
-    expect(await ofInsertions({ outcome: 'unknown' }, [found])).to.deep.equal([]);
-    expect(await ofInsertions({ outcome: 'unknown' }, [])).to.deep.equal([]);
-    expect(await ofInsertions({ outcome: 'failed' }, [])).to.deep.equal([]);
+    expect(await failuresForInsertion({}, [found])).to.deep.equal([]);
+    expect(await failuresForInsertion({ outcome: 'unknown' }, [found])).to.deep.equal([]);
+    expect(await failuresForInsertion({ outcome: 'unknown' }, [])).to.deep.equal([]);
+    expect(await failuresForInsertion({ outcome: 'failed' }, [])).to.deep.equal([]);
   });
 
   it('the checks find a lost, repeated, rejected or foreign write', async () => {
-    expect(await ofInsertions({}, [])).to.deep.equal(['every acknowledged write is present']);
-    expect(await ofInsertions({}, [{ ...found, version: 2 }])).to.have.length(1);
-    expect(await ofInsertions({}, [{ ...found, mod: 4 }])).to.have.length(1);
-    expect(await ofInsertions({ outcome: 'failed' }, [found])).to.have.length(1);
-    expect(await ofInsertions({}, [found, { ...found, key: '/other' }])).to.have.length(1);
+    expect(await failuresForInsertion({}, [])).to.deep.equal(['every acknowledged write is present']);
+    expect(await failuresForInsertion({}, [{ ...found, version: 2 }])).to.have.length(1);
+    expect(await failuresForInsertion({}, [{ ...found, mod: 4 }])).to.have.length(1);
+    expect(await failuresForInsertion({ outcome: 'failed' }, [found])).to.have.length(1);
+    expect(await failuresForInsertion({}, [found, { ...found, key: '/other' }])).to.have.length(1);
   });
 
-  function ofWatch(events: [rev: number, key: string, value: string][]): string[] {
+  function failuresForWatch(events: [rev: number, key: string, value: string][]): string[] {
     return failing((history, verdicts) => {
       history.insertions.push(inserted, { ...inserted, key: '/refused', outcome: 'failed', mod: 0 });
       checkWatchEvents(history, verdicts, watched('w', events));
@@ -107,12 +113,12 @@ describe('the checks of a chaos run', () => {
   });
 
   it('the checks find a write that a watch missed, and a rejected write that it received', () => {
-    expect(ofWatch([[3, '/k', 'v']])).to.deep.equal([]);
-    expect(ofWatch([])).to.deep.equal(['a watch receives every acknowledged write']);
-    expect(ofWatch([[4, '/k', 'v']])).to.have.length(1);
-    expect(ofWatch([[3, '/k', 'w']])).to.have.length(1);
+    expect(failuresForWatch([[3, '/k', 'v']])).to.deep.equal([]);
+    expect(failuresForWatch([])).to.deep.equal(['a watch receives every acknowledged write']);
+    expect(failuresForWatch([[4, '/k', 'v']])).to.have.length(1);
+    expect(failuresForWatch([[3, '/k', 'w']])).to.have.length(1);
     expect(
-      ofWatch([
+      failuresForWatch([
         [3, '/k', 'v'],
         [4, '/refused', 'v'],
       ]),

@@ -11,7 +11,9 @@ describe('choosing the points of a crash test', () => {
       'sync a',
       ...Array.from({ length: 8 }, () => 'write b'),
     ];
-    expect(selectCrashPoints(operations, new Random(1))).to.deep.equal(operations.map((_, at) => at + 1));
+    expect(selectCrashPoints(operations, new Random(1))).to.deep.equal(
+      operations.map((_, index) => index + 1),
+    );
   });
 
   it('long runs of equal disk operations are tested at their ends and at some points between', () => {
@@ -23,10 +25,10 @@ describe('choosing the points of a crash test', () => {
   });
 
   it('the requested number of points is chosen, and equal seeds choose equal points', () => {
-    const all = Array.from({ length: 40 }, (_, at) => at + 1);
-    const draw = () => samplePoints(all, new Random(7), 5);
+    const revisions = Array.from({ length: 40 }, (_, index) => index + 1);
+    const draw = () => samplePoints(revisions, new Random(7), 5);
     expect(draw()).to.have.length(5);
     expect(draw()).to.deep.equal(draw());
-    expect(samplePoints(all, new Random(7))).to.deep.equal(all);
+    expect(samplePoints(revisions, new Random(7))).to.deep.equal(revisions);
   });
 });

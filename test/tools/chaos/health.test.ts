@@ -17,7 +17,7 @@ import { long } from '../../shared/long.ts';
 const stage = STAGES.at(-1)?.number ?? 0;
 
 /** A node that never notices a stall. */
-const SILENT: Patch = {
+const NO_STALL_DETECTION: Patch = {
   file: 'src/replica/health.js',
   find: 'const STALL_TIMEOUT_MS = 5_000;',
   replace: 'const STALL_TIMEOUT_MS = Infinity;',
@@ -103,13 +103,13 @@ long.describe('health checks on real processes whose fsync stalls', function () 
       'grpc.enable_http_proxy': 0,
     });
     const etcd = `http://${world.node('n1').etcdAddress}`;
-    const becomes = (status: string) =>
+    const waitForStatus = (status: string) =>
       world.waitUntil(async () => (await grpcHealth(client, 'raftline.v1.Kv')) === status, 60_000);
     try {
-      expect(await becomes('SERVING')).to.equal(true);
+      expect(await waitForStatus('SERVING')).to.equal(true);
       await world.disks.setFaults('n1', { stalled: true });
       await world.request('n1', { op: 'set', key: '/a', value: '1', timeout: 300 });
-      expect(await becomes('NOT_SERVING')).to.equal(true);
+      expect(await waitForStatus('NOT_SERVING')).to.equal(true);
       expect(await grpcHealth(client, '')).to.equal('SERVING');
       const health = await fetch(`${etcd}/health`);
       expect(health.status).to.equal(503);
@@ -119,7 +119,7 @@ long.describe('health checks on real processes whose fsync stalls', function () 
       const status = await fetch(`${etcd}/v3/maintenance/status`, { method: 'POST', body: '{}' });
       expect(await status.text()).to.match(/"errors":\["the disk of n1 is stalled/);
       await world.disks.setFaults('n1', {});
-      expect(await becomes('SERVING')).to.equal(true);
+      expect(await waitForStatus('SERVING')).to.equal(true);
       expect((await fetch(`${etcd}/health`)).status).to.equal(200);
     } finally {
       client.close();
@@ -128,7 +128,7 @@ long.describe('health checks on real processes whose fsync stalls', function () 
   });
 
   it('the checks catch nodes that stay silent', async () => {
-    const tree = makeVariant(variant, ['bin', 'src', 'stages', 'client', 'cli', 'lab'], [SILENT]);
+    const tree = makeVariant(variant, ['bin', 'src', 'stages', 'client', 'cli', 'lab'], [NO_STALL_DETECTION]);
     const verdicts = await stallFollowers(join(tree, 'bin/raftline.js'));
     const failed = verdicts.all.filter(({ failures }) => failures.length > 0).map(({ name }) => name);
     // If a busy machine costs the leader its term, the metrics and the probes rightly show that there is no leader.

@@ -4,16 +4,16 @@ import { NodeConnection, type RequestOutcome } from '../../../tools/chaos/node-c
 import type { Reply } from '../../../tools/shared/line-client.ts';
 import { startScriptedServer } from '../../shared/scripted-server.ts';
 
-const codeOf = (answer: RequestOutcome) => (typeof answer === 'string' ? answer : answer.error?.code);
+const codeOf = (outcome: RequestOutcome) => (typeof outcome === 'string' ? outcome : outcome.error?.code);
 
 describe('invalid JSON from a node', () => {
   it('an invalid line fails all pending requests with an error that no fault explains', async () => {
-    const server = await startScriptedServer((_request, socket, nth) => {
-      if (nth === 2) socket.write('{"id":1,"ok":tru\n');
+    const server = await startScriptedServer((_request, socket, requestNumber) => {
+      if (requestNumber === 2) socket.write('{"id":1,"ok":tru\n');
     });
     const wire = new NodeConnection(server.address);
-    const answers = await Promise.all([wire.request({ op: 'ping' }), wire.request({ op: 'ping' })]);
-    expect(answers.map(codeOf)).to.deep.equal(['GARBLED', 'GARBLED']);
+    const replies = await Promise.all([wire.request({ op: 'ping' }), wire.request({ op: 'ping' })]);
+    expect(replies.map(codeOf)).to.deep.equal(['GARBLED', 'GARBLED']);
     expect(isExpectedCode('GARBLED')).to.equal(false);
     wire.close();
     await server.close();
@@ -22,9 +22,9 @@ describe('invalid JSON from a node', () => {
   it('an incomplete line from a node that has stopped leaves the outcome of requests unknown', async () => {
     const server = await startScriptedServer((_request, socket) => socket.end('{"id":1,"ok":tru'));
     const wire = new NodeConnection(server.address);
-    const answer = await wire.request({ op: 'ping' });
+    const reply = await wire.request({ op: 'ping' });
     await server.close();
-    expect(answer).to.equal('unknown');
+    expect(reply).to.equal('unknown');
   });
 
   it('an invalid line is reported to a watch', async () => {

@@ -40,12 +40,12 @@ describe('the fault schedule of a chaos run', () => {
       const ids = IDS.concat('n6').slice(0, nodes);
       for (let seed = 0; seed < 20; seed += 1) {
         const schedule = drawSchedule({ seed, length: 200_000, ids, kinds: kindsFor(8, nodes) });
-        const named = schedule.flatMap(({ faults }) =>
+        const targets = schedule.flatMap(({ faults }) =>
           faults.flatMap(({ on = [], links = [], swapLeaderWith = [] }) =>
             [on, links, swapLeaderWith].flat(2),
           ),
         );
-        expect([...ids, LEADER]).to.include.members([...new Set(named)]);
+        expect([...ids, LEADER]).to.include.members([...new Set(targets)]);
       }
     }
   });
@@ -62,10 +62,10 @@ describe('the fault schedule of a chaos run', () => {
   });
 
   it('a fault whose reports are checked happens alone', () => {
-    const lasting = draw(6).filter(({ faults }) =>
+    const withLastingFaults = draw(6).filter(({ faults }) =>
       faults.some(({ kind }) => FAULTS[kind].cause !== undefined),
     );
-    expect(new Set(lasting.map(({ faults }) => faults.length))).to.deep.equal(new Set([1]));
+    expect(new Set(withLastingFaults.map(({ faults }) => faults.length))).to.deep.equal(new Set([1]));
   });
 
   it('a single node gets no fault that needs a second node', () => {

@@ -54,9 +54,9 @@ describe('simulating a power loss', () => {
     const found = outcomes(() => {
       write('abc', 0);
       unsynced.onSync(directory, 0);
-      const reach = unsynced.writtenEnd(path);
+      const writtenEnd = unsynced.writtenEnd(path);
       write('de', 3);
-      unsynced.onSync(path, reach);
+      unsynced.onSync(path, writtenEnd);
     });
     expect([...found].sort()).to.deep.equal(['abc', 'abcd', 'abcde']);
   });
