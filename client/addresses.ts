@@ -42,7 +42,7 @@ export function parseTargets(input: string | readonly string[], credentials: Cre
   if (input === undefined || input === null)
     rejectRequest(
       'BAD_REQUEST',
-      "connect needs the addresses of nodes, and got none: write connect('10.0.0.1:7001,10.0.0.2:7001'), or set the variable that has them. npx raftline serve --temporary starts a node at 127.0.0.1:7001",
+      "no node addresses were given: pass them as in connect('10.0.0.1:7001,10.0.0.2:7001'), or check the variable that should hold them. npx raftline serve --temporary starts a node at 127.0.0.1:7001",
     );
   const { user, password, tls: certificates } = credentials;
   const rawAddresses = (typeof input === 'string' ? [input] : input)
@@ -176,7 +176,7 @@ export class AddressList {
 
   get next(): DialledAddress {
     const address = this.#leaderHint ?? this.#targets[this.#currentIndex]?.address;
-    if (address === undefined) throw new Error('a list without addresses');
+    if (address === undefined) throw new Error('broken invariant: the address list is empty');
     return address;
   }
 

@@ -658,7 +658,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   #failOverdueUnsent(call: Call): void {
     if (call.lastError) call.fail(errorForCall(call, call.lastError));
     else if (this.#link?.isOpen) {
-      const reason = this.#isClusterVerified ? 'takes no more requests' : 'does not answer';
+      const reason = this.#isClusterVerified ? 'is not reading requests' : 'does not respond';
       const message = `${this.#link.name} ${reason}: nothing was sent within ${call.timeout} ms; try again`;
       const errorContext = { op: call.op, address: this.#link.name };
       call.fail(withUncertainOutcome(call, localError('TIMEOUT', message, errorContext, { definite: true })));
@@ -669,7 +669,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     const errorContext = { op: call.op, address: this.address };
     const error = localError(
       'NODE_UNREACHABLE',
-      `no node answers: ${this.#addresses.describeFailures()}`,
+      `no node is reachable: ${this.#addresses.describeFailures()}`,
       errorContext,
     );
     return withUncertainOutcome(call, error);

@@ -152,7 +152,7 @@ export class LineLink implements Link {
           this.#owner.onReply(this, call, reply, line);
         }
       }
-      this.destroy(`could not read what it was sent: ${message}`);
+      this.destroy(`could not parse a request: ${message}`);
       return;
     }
     if (typeof ok !== 'boolean' && this.inFlight.get(id as number) !== undefined) {

@@ -48,7 +48,7 @@ export function resolveTls(
     if (!isRequested) return undefined;
     return rejectRequest(
       'BAD_REQUEST',
-      'the address begins with raftlines:// or grpcs://, and the option "tls" is false',
+      'the address begins with raftlines:// or grpcs://, but the option "tls" is false',
     );
   }
   if (

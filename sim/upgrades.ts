@@ -26,7 +26,7 @@ export class RollingUpgrades {
       // A node that was rolled back before it learnt of the new level meets it in the log, or in a snapshot.
       const isInSnapshot =
         error.message.includes('a snapshot') && world.ledger.model.level > MAX_FEATURE_LEVEL;
-      if (isInSnapshot || error.message.includes('step to level')) this.#upgrade(node);
+      if (isInSnapshot || error.message.includes('upgrade to feature level')) this.#upgrade(node);
       else onOutdated(node, error);
     };
     world.rewriteRequest = useNewOperation;

@@ -85,7 +85,7 @@ async function probeMember(member: MemberStatus, signal: AbortSignal | undefined
     return { member, status: await fetchStatus(member, signal, {}) };
   } catch (error) {
     if (!(error instanceof Error)) throw error;
-    const reason = error.message.replace(/^no node answers: /, '');
+    const reason = error.message.replace(/^no node is reachable: /, '');
     const { code = '' } = error instanceof ClientError ? error : {};
     if (code === 'NODE_UNREACHABLE') return { member, why: reason };
     // A node that has lost its data has no users, so every login fails there. Retry without one.

@@ -106,7 +106,7 @@ class LogPrinter {
 
   #reportCorruption(path: string, { offset }: RecordReader, problem: string): void {
     this.corruption ??= corruptionError(path, offset, problem);
-    if (!this.#isJson) this.#output.writeLine(`          damaged at byte ${offset} of ${basename(path)}`);
+    if (!this.#isJson) this.#output.writeLine(`          corrupt at byte ${offset} of ${basename(path)}`);
   }
 
   #printRecord(reader: RecordReader): void {

@@ -34,7 +34,7 @@ export async function loadBackup(backup: string, hint: string): Promise<LoadedBa
     );
     if (head.length === 0) throw new DataDirectoryError('damaged', `${name} is empty. ${hint}`, backup);
     if (head.toString('latin1').startsWith(EXPORT_LINE_PREFIX)) {
-      const message = `${name} is what raftline export prints: use raftline import, with a running cluster`;
+      const message = `${name} is the output of raftline export, not a backup: load it into a running cluster with raftline import`;
       throw new DataDirectoryError('unusable', message, backup);
     }
     const file = await readSnapshot(stream, name);
@@ -46,7 +46,7 @@ export async function loadBackup(backup: string, hint: string): Promise<LoadedBa
     }
     throw new DataDirectoryError(
       'damaged',
-      `${name} is damaged at byte ${offset}: ${reason}. ${hint}`,
+      `${name} is corrupt at byte ${offset}: ${reason}. ${hint}`,
       backup,
       offset,
     );
@@ -55,7 +55,7 @@ export async function loadBackup(backup: string, hint: string): Promise<LoadedBa
     if (error instanceof RaftlineError)
       throw new DataDirectoryError('damaged', `${message}. ${hint}`, backup);
     if (!code.startsWith('Z_')) throw error;
-    throw new DataDirectoryError('damaged', `${name} is a damaged gzip file: ${message}. ${hint}`, backup);
+    throw new DataDirectoryError('damaged', `${name} is a corrupt gzip file: ${message}. ${hint}`, backup);
   }
 }
 

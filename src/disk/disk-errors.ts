@@ -28,13 +28,13 @@ export class DataDirectoryError extends Error {
 
 const CORRUPTION_HINT =
   `Nothing was changed. Do not restore an older copy: it lacks what this node has acknowledged since. ${REJOIN_HINT}. If there ` +
-  'are no other nodes, or if most of them are lost for good, raftline recover shows what is left here';
+  'are no other nodes, or if a majority is permanently lost, raftline recover shows what can be recovered here';
 
 /** Corruption is any state that a crash cannot cause, provided that the disk keeps what was synced. */
 export function corruptionError(file: string, offset: number, reason: string): DataDirectoryError {
   return new DataDirectoryError(
     'damaged',
-    `${file} is damaged at byte ${offset}: ${reason}`,
+    `${file} is corrupt at byte ${offset}: ${reason}`,
     file,
     offset,
     CORRUPTION_HINT,

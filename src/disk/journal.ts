@@ -120,7 +120,9 @@ export class Journal implements Storage<Store> {
     if (vote !== undefined) accepted.voteTerm = vote.term;
     if (resetTo !== undefined) {
       if (resetTo.index <= accepted.commit)
-        throw new Error(`journal: back to ${resetTo.index} from ${accepted.commit}`);
+        throw new Error(
+          `journal: cannot restart the log at ${resetTo.index}: the commit index is ${accepted.commit}`,
+        );
       accepted.index = resetTo.index;
       accepted.term = resetTo.term;
       accepted.commit = resetTo.index;
@@ -134,17 +136,19 @@ export class Journal implements Storage<Store> {
       accepted.term = 0;
     }
     for (const { index, term } of entries) {
-      if (index !== accepted.index + 1) throw new Error(`journal: entry ${index} after ${accepted.index}`);
+      if (index !== accepted.index + 1)
+        throw new Error(`journal: entry ${index} cannot follow entry ${accepted.index}`);
       if (term < accepted.term)
-        throw new Error(`journal: entry ${index} of term ${term} after ${accepted.term}`);
+        throw new Error(`journal: entry ${index} of term ${term} cannot follow term ${accepted.term}`);
       accepted.index = index;
       accepted.term = term;
     }
     if (accepted.term > accepted.voteTerm) {
-      throw new Error(`journal: an entry of term ${accepted.term}, but a vote of term ${accepted.voteTerm}`);
+      throw new Error(`journal: entry term ${accepted.term} exceeds current term ${accepted.voteTerm}`);
     }
     if (commit === undefined) return;
-    if (commit > accepted.index) throw new Error(`journal: commit ${commit} beyond entry ${accepted.index}`);
+    if (commit > accepted.index)
+      throw new Error(`journal: commit index ${commit} exceeds last index ${accepted.index}`);
     accepted.commit = Math.max(accepted.commit, commit);
   }
 
@@ -275,7 +279,9 @@ export class Journal implements Storage<Store> {
   read(from: number, to: number, maxBytes: number): readonly Entry[] {
     const { base, last } = this.#log;
     if (from <= base.index || from > this.#accepted.index) {
-      throw new RangeError(`journal: no entry ${from} in ${base.index + 1} to ${this.#accepted.index}`);
+      throw new RangeError(
+        `journal: entry ${from} is outside the log (${base.index + 1} to ${this.#accepted.index})`,
+      );
     }
     // An entry in the queue replaces the entry of the same index on disk.
     let end = Math.min(to, last);
@@ -359,10 +365,14 @@ export function readVoteFile(files: FileSystem, path: string, fd: number): Saved
   let vote: Vote = { term: 0, votedFor: null };
   const end = readRecords(reader, path, () => {
     const next = voteFromRecord(parseJson(reader.json));
-    if (next === undefined) throwCorruption(path, reader.offset, 'this record is not a term and a vote');
+    if (next === undefined) throwCorruption(path, reader.offset, 'malformed vote record');
     const isLater = next.term > vote.term || (next.term === vote.term && isSameOrFirstVote(vote, next));
     if (!isLater)
-      throwCorruption(path, reader.offset, `term ${next.term} after term ${vote.term}, or a second vote`);
+      throwCorruption(
+        path,
+        reader.offset,
+        `term ${next.term} follows term ${vote.term}: the term decreases, or has a second vote`,
+      );
     vote = next;
   });
   return { last: vote, end, isTorn: reader.trailingBytes.length > 0 };

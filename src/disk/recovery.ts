@@ -113,7 +113,13 @@ function loadNamedSnapshot(
   if ('fault' in file) return file;
   const { head } = file.loaded;
   if (head.index === index && head.term === term) return file;
-  return { fault: { path, offset: 0, what: `it stands for entry ${head.index} of term ${head.term}` } };
+  return {
+    fault: {
+      path,
+      offset: 0,
+      what: `its header names entry ${head.index} of term ${head.term}, unlike its file name`,
+    },
+  };
 }
 
 function replayLog(
@@ -131,8 +137,12 @@ function replayLog(
     // The log lacks entries only because the snapshot is corrupt. So the snapshot is reported, not the log.
     if (fault === undefined || !(error instanceof DataDirectoryError)) throw error;
     const { snapshot } = start;
-    const fallback = snapshot.index === 0 ? 'no older one' : `the one of entry ${snapshot.index}`;
-    throwCorruption(fault.path, fault.offset, `${fault.what}, and the log does not go on from ${fallback}`);
+    const fallback = snapshot.index === 0 ? 'entry 1' : `the snapshot of entry ${snapshot.index}`;
+    throwCorruption(
+      fault.path,
+      fault.offset,
+      `${fault.what}, and the log does not reach back to ${fallback}`,
+    );
   }
 }
 
@@ -286,7 +296,7 @@ export class LogReplay {
       const trailingBytes = reader.trailingBytes.length;
       // The next segment was started only when everything in this one was durable.
       if (trailingBytes > 0 && !isLast)
-        throwCorruption(path, bytes, 'its last record is cut off, and another segment follows');
+        throwCorruption(path, bytes, 'its last record is truncated, although another segment follows');
       this.isTorn = trailingBytes > 0;
       this.segments.push({ first, path, bytes });
     } finally {
@@ -312,12 +322,12 @@ export class LogReplay {
     }
     const commit = commitFromRecord(content);
     if (commit === undefined)
-      throwCorruption(path, reader.offset, 'this record is neither an entry nor a commit point');
+      throwCorruption(path, reader.offset, 'this record is neither an entry nor a commit index');
     if (commit >= this.#nextIndex) {
       throwCorruption(
         path,
         reader.offset,
-        `commit point ${commit} is beyond entry ${this.#nextIndex - 1}, the last entry`,
+        `commit index ${commit} exceeds last index ${this.#nextIndex - 1}`,
       );
     }
     this.#commitIndex = Math.max(this.#commitIndex, commit);
@@ -334,7 +344,7 @@ export class LogReplay {
 
   /** Throws for a command that only a later version can apply. */
   #throwUnknownCommand({ index, command }: Entry, path: string, offset: number): never {
-    const message = `${path}: entry ${index} holds ${describeUnknownCommand(command)}: use the version of raftline that wrote it, or a later one. Nothing was changed.`;
+    const message = `${path}: entry ${index} contains ${describeUnknownCommand(command)}: use the version of raftline that wrote it, or a later one. Nothing was changed.`;
     throw new DataDirectoryError('future', message, path, offset);
   }
 

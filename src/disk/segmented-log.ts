@@ -308,14 +308,14 @@ function readRun(
 ): void {
   for (let nextIndex = index; nextIndex <= to; ) {
     if (!reader.next())
-      throwCorruption(path, reader.offset, `the file ends, and entry ${nextIndex} was written to it`);
+      throwCorruption(path, reader.offset, `unexpected end of file before entry ${nextIndex}`);
     if (!reader.isArray) continue;
     const expected = nextIndex;
     nextIndex += 1;
     if (expected < from) continue;
     const entry = reader.isValid ? entryFromRecord(parseJson(reader.json), reader.size) : undefined;
     if (entry?.index !== expected)
-      throwCorruption(path, reader.offset, `this record was written as entry ${expected}`);
+      throwCorruption(path, reader.offset, `expected the record of entry ${expected}`);
     entry.line = reader.line;
     batch.bytesLeft -= reader.size + 1;
     if (batch.bytesLeft < 0 && batch.entries.length > 0) return;

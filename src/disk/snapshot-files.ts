@@ -202,7 +202,7 @@ export class SnapshotFiles implements SnapshotStorage<Store> {
       spare.close(fd);
     }
     this.#options.warn(
-      `${path} is damaged after byte ${offset}: it is not sent to other nodes, and a new one is made`,
+      `${path} is corrupt after byte ${offset}: it will not be sent to other nodes, and a new snapshot will replace it`,
     );
     this.#infoByPath.delete(path);
     return undefined;

@@ -168,7 +168,7 @@ export class SnapshotReader<State> {
   }
 
   #finish({ lines, sha256 }: SnapshotFooter): ParsedSnapshot<State> {
-    if (this.#header === undefined) throw new Error('its first record is not that of a snapshot');
+    if (this.#header === undefined) throw new Error('its first record is not a snapshot header');
     if (lines !== this.#lineCount) throw new Error(`it has ${this.#lineCount} lines instead of ${lines}`);
     const hash = this.#hash.copy().digest('hex');
     if (hash !== sha256) throw new Error('the SHA-256 in its last record does not match its lines');
@@ -203,7 +203,7 @@ export function parseSnapshotHeader(content: unknown): SnapshotHeader {
   const { format, index, term, configuration, base } = (content ?? {}) as Record<string, unknown>;
   if (typeof format === 'number' && format > MAX_FEATURE_LEVEL) {
     throw new FutureFormatError(
-      `it has format ${format}, and this version reads format ${MAX_FEATURE_LEVEL}`,
+      `it has format ${format}, but this version reads format ${MAX_FEATURE_LEVEL}`,
     );
   }
   const isHeader =

@@ -71,7 +71,7 @@ export class CredentialFiles {
       if (!isStable) return;
       if (contents !== this.#loadedContents) {
         this.#load(files);
-        const message = `${this.#node} uses the new content of ${this.#paths.join(', ')}`;
+        const message = `${this.#node} reloaded ${this.#paths.join(', ')}`;
         emitEvent({ event: 'credentials', level: 'info', message, node: this.#node });
       }
       this.#loadedContents = contents;

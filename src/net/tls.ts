@@ -118,7 +118,7 @@ export class Tls {
       trustChain([certificate], intermediates, authorities) ?? (isSelfSigned ? [certificate] : undefined);
     if (chain === undefined) {
       const issuer = certificate.issuer.replaceAll('\n', ', ');
-      const reason = `it lacks the authority of ${certFile.name} (issuer: ${issuer})`;
+      const reason = `it lacks the CA of ${certFile.name} (issuer: ${issuer})`;
       rejectFile(caFile.name, `${reason}; use the ca.crt that belongs to this certificate`);
     }
     this.#rejectIfNotValidNow(chain, certFile, caFile);
@@ -180,8 +180,7 @@ export class Tls {
     const { notice } = this.#files;
     if (notice !== undefined) return notice;
     for (const [index, x509] of this.#chain.entries()) {
-      const label =
-        index === 0 ? `the TLS certificate of ${this.#id}` : 'the authority of the TLS certificates';
+      const label = index === 0 ? `the TLS certificate of ${this.#id}` : 'the CA certificate';
       const hint =
         index === 0 ? 'renew it with raftline certs' : 'replace it as docs/guides/security.md describes';
       const reason = describeInvalidPeriod(x509);
@@ -258,8 +257,7 @@ export function certifiedNamesOf(socket: Socket): CertifiedNames | undefined {
 }
 
 /** TLS does not report whether the leaf or the CA certificate has expired. */
-const RENEWAL_HINT =
-  'renew the certificate with raftline certs, or replace the authority (docs/guides/security.md)';
+const RENEWAL_HINT = 'renew the certificate with raftline certs, or rotate the CA (docs/guides/security.md)';
 
 function describeCertificateProblem(socket: Socket): string {
   const tlsSocket = socket as TLSSocket;
@@ -271,7 +269,7 @@ function describeCertificateProblem(socket: Socket): string {
     case 'CERT_NOT_YET_VALID':
       return 'the client certificate is not valid yet; check the clocks of both machines';
     default:
-      return 'the client certificate is from another authority, or is not valid for client authentication';
+      return 'the client certificate is from another CA, or is not valid for client authentication';
   }
 }
 
@@ -283,7 +281,7 @@ export function describeTrustError({ code = '', message }: NodeJS.ErrnoException
   if (code === 'CERT_HAS_EXPIRED') return `its certificate or its CA has expired: ${RENEWAL_HINT}`;
   if (code === 'CERT_NOT_YET_VALID')
     return 'its certificate is not valid yet: check the clocks of both machines';
-  if (/SELF_SIGNED|UNABLE_TO/.test(code)) return 'its certificate is not from the authority in --tls-ca';
+  if (/SELF_SIGNED|UNABLE_TO/.test(code)) return 'its certificate is not signed by the CA in --tls-ca';
   return message;
 }
 

@@ -210,7 +210,8 @@ export class Bootstrap {
     if (lost === true || this.#hadData.has(id)) return { is: 'lost' };
     if (members.length > 0 && deriveClusterId(members) === this.#cluster && typeof instance === 'string')
       return { is: 'ready', instance };
-    const reason = members.length === 0 ? 'was started without --nodes' : 'was started with other --nodes';
+    const reason =
+      members.length === 0 ? 'was started without --nodes' : 'was started with a different --nodes list';
     return { is: 'idle', why: `${id} ${reason}` };
   }
 

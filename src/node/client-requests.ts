@@ -236,7 +236,7 @@ export class ClientRequests implements Service {
     if (identity?.user === undefined) return undefined;
     const name = truncateText(identity.user);
     this.#node.replica?.onFailedLogin(name, identity.address ?? '');
-    const message = `the certificate of this client names the user ${name}, and there is no such user`;
+    const message = `the certificate of this client names the user ${name}, who does not exist`;
     return failure('UNAUTHENTICATED', `${message}; create it with raftline user set ${name}`);
   }
 

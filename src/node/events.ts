@@ -68,15 +68,15 @@ export class EventDetector {
       const disconnected = members.map(({ id }) => id).filter(id => id !== node && !connections.isUp(id));
       const unreachable = disconnected.filter(id => !connections.isRejected(id));
       const rejected = disconnected.filter(id => connections.isRejected(id));
-      const verbs = rejected.length === 1 ? ['answers', 'does'] : ['answer', 'do'];
+      const verbs = rejected.length === 1 ? ['responds', 'does'] : ['respond', 'do'];
       const reason = [
         unreachable.length > 0 && `, and has no connection to ${unreachable.join(', ')}`,
         rejected.length > 0 &&
-          `; ${rejected.join(', ')} ${verbs[0]}, but ${verbs[1]} not take part (raftline status says why)`,
+          `; ${rejected.join(', ')} ${verbs[0]}, but ${verbs[1]} not participate (see raftline status)`,
       ]
         .filter(Boolean)
         .join('');
-      const message = `${node} has known no leader for ${NO_LEADER_WARNING_MS / 1_000} s${reason}: changes wait, and so do most reads`;
+      const message = `${node} has had no leader for ${NO_LEADER_WARNING_MS / 1_000} s${reason}: writes and linearizable reads are blocked`;
       yield {
         event: 'no-leader',
         level: 'warn',
@@ -99,7 +99,7 @@ export class EventDetector {
     if (index <= previous.snapshot.index || now - this.#snapshotReportedAt < SNAPSHOT_EVENT_INTERVAL_MS)
       return;
     this.#snapshotReportedAt = now;
-    const message = `${node} has a snapshot of everything up to entry ${index} (${bytes} bytes)`;
+    const message = `${node} saved a snapshot up to entry ${index} (${bytes} bytes)`;
     yield { event: 'snapshot', level: 'info', message, node, index, bytes };
   }
 
@@ -141,9 +141,9 @@ export class EventDetector {
       this.#silentSince.set(id, since);
       if (now - since < SILENT_MEMBER_WARNING_MS) return [];
       if (connections.isRejected(id))
-        return [`${id} at ${address} answers, but does not take part: raftline status says why`];
+        return [`${id} at ${address} responds, but does not participate: see raftline status`];
       const hint = `start it again, or run raftline remove-node ${id} if it is lost`;
-      return [`${id} at ${address} does not answer ${node}, which leads: ${hint}`];
+      return [`${id} at ${address} does not respond to its leader ${node}: ${hint}`];
     });
   }
 }
@@ -155,7 +155,7 @@ function* membershipEvents(previous: NodeStatus, { node, members }: NodeStatus):
     const previousRole = previousRoles.get(id);
     previousRoles.delete(id);
     if (previousRole === role) continue;
-    const phrase = previousRole === undefined ? 'is a member now, ' : 'is now ';
+    const phrase = previousRole === undefined ? 'joined as ' : 'is now ';
     const message = `${id} ${phrase}${role === 'voter' ? 'a voter' : 'a learner'}`;
     yield { event: 'member', level: 'info', message, node, member: id, role, address };
   }

@@ -48,7 +48,7 @@ export function checkInstances(instances: Instances, known: ReadonlyMap<string, 
 export function checkOwnEntry(nodes: readonly NodeAddress[], { id, address }: NodeAddress): void {
   const ownEntry = nodes.find(node => node.id === id);
   if (ownEntry === undefined)
-    rejectRequest('BAD_REQUEST', `this is ${id}, which is missing in the list; add ${id}=${address}`);
+    rejectRequest('BAD_REQUEST', `this node, ${id}, is missing from the list; add ${id}=${address}`);
   if (parseAddress(ownEntry.address).port !== parseAddress(address).port)
     rejectRequest(
       'BAD_REQUEST',

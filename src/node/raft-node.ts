@@ -482,7 +482,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
       const hint = 'to create another, give it another data directory, and keep this one';
       rejectRequest(
         'ALREADY_INITIALISED',
-        `${id} belongs to cluster ${this.#joined.cluster} already; ${hint}`,
+        `${id} already belongs to cluster ${this.#joined.cluster}; ${hint}`,
       );
     }
     if (this.#isInitialising)

@@ -49,7 +49,7 @@ function assertSameFixedLeader(data: string, { number, leader }: RaftStage, { te
     rejectRequest('BAD_REQUEST', `${message}: ${hint}`);
   }
   if (votedFor !== null && votedFor !== leader) {
-    const message = `${data} has ${votedFor} as its only leader, not ${leader}`;
+    const message = `${data} was written with the fixed leader ${votedFor}, not ${leader}`;
     rejectRequest('BAD_REQUEST', `${message}: give --nodes with ${votedFor} first, or ${hint}`);
   }
 }

@@ -133,7 +133,10 @@ export function targetMismatch(
   // A non-member counts no votes, and must be accepted: it may be a learner that needs its log from this node.
   const recordedInstance = getOwn(local.membershipView?.instances ?? {}, local.id);
   if (expects === undefined && member !== 0 && recordedInstance !== undefined)
-    return mismatch(`${local.id} was added since; the caller does not know it yet`, { retry: true });
+    return mismatch(
+      `${local.id} was added to the cluster recently, and the caller has not learned of that yet`,
+      { retry: true },
+    );
   return undefined;
 }
 
@@ -219,7 +222,7 @@ export function featureLevelMismatch(
 ): Failure | undefined {
   const callerLevel = featureLevelOf(handshake);
   if (callerLevel >= level) return undefined;
-  const message = `${quoted(handshake.from)} runs an earlier version of raftline than its cluster, which is at level ${level} and not ${callerLevel}`;
+  const message = `${quoted(handshake.from)} runs an earlier version of raftline, which supports feature level ${callerLevel}, but its cluster is at ${level}`;
   return mismatch(`${message}: start it with the version that the other nodes run`);
 }
 

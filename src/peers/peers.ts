@@ -316,7 +316,7 @@ export class Peers<Message> implements Transport<Message> {
     const wasReported = this.#wrongTransports.delete(from);
     if (connection.hasWrongTransport !== true) return undefined;
     this.#wrongTransports.add(from);
-    const message = `${from} speaks lines to other nodes, and ${this.#options.id} gRPC: start both with the same --transport`;
+    const message = `${from} uses the line transport, but ${this.#options.id} uses gRPC: start both with the same --transport`;
     if (!wasReported) emitEvent({ event: 'attention', level: 'warn', message, node: this.#options.id });
     return failure('CLUSTER_MISMATCH', message);
   }

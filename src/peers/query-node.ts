@@ -81,7 +81,7 @@ export async function queryNode(
     const details = { node: node.id ?? node.address };
     if (lastError instanceof PeerRejectedError)
       rejectRequest('NODE_UNREACHABLE', `${name} ${lastError.message}`, { ...details, rejected: true });
-    const message = `${name} does not answer (${lastError?.message}); start it, or correct its address`;
+    const message = `${name} does not respond (${lastError?.message}); start it, or correct its address`;
     rejectRequest('NODE_UNREACHABLE', message, details);
   }
 }
@@ -107,7 +107,7 @@ async function attemptQuery(node: TargetNode, request: object, attempt: Attempt)
       const restartTimer = () => {
         clearTimeout(timer);
         const timeoutMs = Math.min(Math.ceil(timeBudgetMs()), MAX_TIMER_MS);
-        timer = setTimeout(() => reject(new Error(`no answer within ${timeoutMs} ms`)), timeoutMs);
+        timer = setTimeout(() => reject(new Error(`no response within ${timeoutMs} ms`)), timeoutMs);
       };
       restartTimer();
       const lookup: LookupFunction = (name, options, done) =>

@@ -83,7 +83,7 @@ export class ClusterFeatureLevel {
     const { store } = this.#context;
     const level = levelNeededBy(request);
     const nodes = this.#membersBelow(level);
-    const message = `this ${request.op} needs a cluster of level ${level}, and this one is at ${store.level}`;
+    const message = `this ${request.op} requires feature level ${level}, but the cluster is at ${store.level}`;
     if (this.hold === undefined) {
       const hint =
         nodes.length === 0
@@ -91,7 +91,7 @@ export class ClusterFeatureLevel {
           : `${this.#upgradeHint(nodes)}, and try again`;
       return failure('CHANGE_IN_PROGRESS', `${message}; ${hint}`, { level, nodes });
     }
-    const heldNotice = 'the level is held, so that the upgrade can be rolled back';
+    const heldNotice = 'the feature level is held, so that the upgrade can be rolled back';
     const upgradeStep = nodes.length === 0 ? ':' : `; first ${this.#upgradeHint(nodes)}; then`;
     const hint = `${heldNotice}${upgradeStep} raftline hold-level off releases it`;
     return failure('CHANGE_IN_PROGRESS', `${message}; ${hint}`, { level, nodes, retry: false });
@@ -99,7 +99,7 @@ export class ClusterFeatureLevel {
 
   #upgradeHint(nodes: readonly string[]): string {
     const { id } = this.#context.state;
-    return `start ${nodes.join(', ')} with the version that ${id} runs, or remove the nodes that are gone`;
+    return `upgrade ${nodes.join(', ')} to the version that ${id} runs, or remove nodes that are permanently lost`;
   }
 
   /** Rejects a write that the leader does not support because it runs an earlier version. */
@@ -152,7 +152,7 @@ export class ClusterFeatureLevel {
       const { deadline, login } = responder;
       const reply: Responder['reply'] = outcome => {
         if (!outcome.ok) {
-          const message = `the level may not be held yet, since ${id} has not confirmed it: try again`;
+          const message = `the feature level may not be held yet, since ${id} has not confirmed it: try again`;
           responder.reply(failed(failure('NODE_UNREACHABLE', message, { definite: false })));
         } else if (unconfirmed.delete(id) && unconfirmed.size === 0) finish();
       };
@@ -177,7 +177,7 @@ export class ClusterFeatureLevel {
   }
 
   #releaseRejection(nodes: readonly string[]): Failure {
-    const message = `the level cannot rise yet, and stays held: ${this.#upgradeHint(nodes)}, and try again`;
+    const message = `the feature level cannot be raised yet, and stays held: ${this.#upgradeHint(nodes)}, and try again`;
     return failure('CHANGE_IN_PROGRESS', message, { nodes });
   }
 
@@ -206,7 +206,9 @@ export class ClusterFeatureLevel {
       if (this.hold === undefined) this.#replyWithLevel(responder);
       else
         responder.reply(
-          failed(failure('LEADER_LOST', 'the leader changed, and the level may still be held: try again')),
+          failed(
+            failure('LEADER_LOST', 'the leader changed, and the feature level may still be held: try again'),
+          ),
         );
     }
   }
@@ -220,12 +222,12 @@ export class ClusterFeatureLevel {
     );
     if (outdatedNodes.length === 0) return undefined;
     const subject = `${outdatedNodes.join(', ')} ${outdatedNodes.length === 1 ? 'runs' : 'run'} an earlier version`;
-    return `${subject} of raftline than ${state.id}, and the cluster stays at level ${store.level} until every member is upgraded`;
+    return `${subject} of raftline than ${state.id}, and the cluster stays at feature level ${store.level} until every member is upgraded`;
   }
 }
 
 function alreadyUpgraded(level: number): Failure {
-  const message = `the cluster is at level ${level} already, so there is nothing to hold`;
+  const message = `the cluster is already at feature level ${level}, so there is nothing to hold`;
   return failure(
     'BAD_REQUEST',
     `${message}; to go back to an earlier version, restore a backup from before the upgrade`,

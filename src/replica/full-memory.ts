@@ -59,7 +59,7 @@ export function describeMemoryUse(
     sizes[kind] > sizes[largestSoFar] ? kind : largestSoFar,
   );
   const [name, hint] = MEMORY_CONSUMERS[largest];
-  return `most of it holds ${name} (${Math.ceil(sizes[largest] / 1_000_000)} MB): ${hint}`;
+  return `most of it is used by ${name} (${Math.ceil(sizes[largest] / 1_000_000)} MB): ${hint}`;
 }
 
 export function memoryFullFailure(

@@ -38,7 +38,7 @@ export function noLeader({ state: { id, hasQuorum }, membership }: Core): Failur
   if (membership.isRemoved)
     return failure('NOT_LEADER', removedNodeMessage(id), { leader: null, removed: true });
   if (!hasQuorum) return noQuorum();
-  const message = 'no leader is known here: a majority of the nodes is down or out of reach; try again';
+  const message = 'no leader is known: a majority of the nodes is down or unreachable; try again';
   return failure('NO_LEADER', message);
 }
 
@@ -70,7 +70,7 @@ export function leaderOf({ leader: id, configuration }: State): NodeAddress | nu
 export function notLeader(leader: NodeAddress | null): Failure {
   const message =
     leader === null
-      ? 'no leader is known here; try again'
+      ? 'no leader is known; try again'
       : `the leader is ${leader.id} at ${leader.address}; send the request there, or omit "forward": false`;
   return failure('NOT_LEADER', message, { leader });
 }

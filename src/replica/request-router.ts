@@ -67,7 +67,7 @@ export class RequestRouter {
     const { clock, leaderTimeout } = this.#context;
     return new Promise(resolve => {
       const message =
-        'this node is too far behind the others to check this; try again later, or use another node';
+        'this node is too far behind to check permissions; try again later, or use another node';
       const timer = clock.after(leaderTimeout, () => resolve(failure('BUSY', message)));
       const finish = (error?: Failure) => {
         timer.stop();
@@ -95,7 +95,7 @@ export class RequestRouter {
       watches.watch(request, responder);
       return;
     }
-    if (isOfKind(request, 'node')) throw new Error(`${request.op} is not for a replica`);
+    if (isOfKind(request, 'node')) throw new Error(`a replica cannot handle ${request.op}`);
     switch (request.op) {
       case 'transfer-leader':
       case 'add-learner':
@@ -119,7 +119,7 @@ export class RequestRouter {
         this.#authorizeLocally(request, responder, () => compaction.requestSnapshot(responder));
         return;
       case 'init':
-        throw new Error('init is not for a replica');
+        throw new Error('a replica cannot handle init');
       default:
         request satisfies never;
     }

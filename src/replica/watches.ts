@@ -740,7 +740,7 @@ function charactersOf(events: readonly KeyEvent[], withPrev: boolean): number {
 
 /** Uses COMPACTED, since the client recovers in the same way. */
 function tooLargeFailure(rev: number): Failure {
-  const message = `revision ${rev} takes more than ${MAX_NOTIFICATION_CHARACTERS} characters, too many to send; list again, then watch from its rev + 1`;
+  const message = `revision ${rev} exceeds ${MAX_NOTIFICATION_CHARACTERS} characters, too many to send; list again, then watch from its rev + 1`;
   return failure('COMPACTED', message, { compacted: rev, limit: MAX_NOTIFICATION_CHARACTERS });
 }
 

@@ -119,7 +119,7 @@ export class Writes {
   /** Accepts a write from a client, or one that a peer has forwarded. */
   submit(request: WriteRequest, responder: Responder): void {
     if (request.op === 'set-user' && request.password !== undefined) {
-      const message = 'a password is hashed by the node that a client talks to, and never forwarded';
+      const message = 'a forwarded request must not contain a plaintext password';
       responder.reply(failed(failure('BAD_REQUEST', message, { field: 'password' })));
       return;
     }
@@ -326,7 +326,7 @@ export class Writes {
     if (proposed?.term !== term && requiredFeatureLevel(command) > MAX_FEATURE_LEVEL)
       throw new OutdatedVersionError(
         this.#state.id,
-        `entry ${index} of the log holds ${describeUnknownCommand(command)}`,
+        `entry ${index} of the log contains ${describeUnknownCommand(command)}`,
       );
     const outcome = isCommand(command) ? this.#applyCommand(term, command) : undefined;
     if (this.#longCommand !== undefined) return false;
@@ -434,7 +434,7 @@ export class Writes {
     if (proposed === undefined) return;
     this.#removeProposal(index, proposed);
     const hint = code === 'NO_SPACE' ? 'free some space there, and ' : '';
-    const message = `${reason} before this was committed; it may or may not happen: ${hint}read before you repeat it`;
+    const message = `${reason} before the write was committed; it may still be applied: ${hint}check before you retry`;
     // The client can retry at the leader, if one is known.
     const leader = leaderOf(this.#state);
     proposed.responder.reply(failed(failure(code, message, { definite: false, leader })));

@@ -188,7 +188,7 @@ function fieldsAboveLevel(op: string, fields: LoggedFields, level: number): stri
 export function describeUnknownCommand(command: unknown): string {
   const { op, level, version } = (command ?? {}) as Partial<UpgradeCommand>;
   if (op === 'upgrade' && Number(level) > MAX_FEATURE_LEVEL)
-    return `the cluster's step to level ${level}, which raftline ${version} knows, and this version does not`;
+    return `an upgrade to feature level ${level}, which raftline ${version} supports, but this version does not`;
   const name = JSON.stringify(truncateText(String(op)));
   if (!commandLevels.has(op)) return `the command ${name}, which this version of raftline does not know`;
   return `a command ${name} with a field that this version of raftline does not know`;
@@ -203,7 +203,7 @@ export class FutureFormatError extends Error {}
 export class OutdatedVersionError extends Error {
   constructor(id: string, reason: string) {
     super(
-      `${id} stops, and keeps its data: ${reason}. Start it with the version that the other nodes run, or a later one`,
+      `${id} is stopping with its data intact: ${reason}. Start it with the version that the other nodes run, or a later one`,
     );
     this.name = 'Outdated';
   }

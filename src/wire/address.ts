@@ -25,7 +25,7 @@ export function parseAddress(text: string, defaultPort = 7_001): Address {
   const match = /^(?:\[([0-9A-Fa-f:.]+(?:%[\w.-]+)?)\]|([^\s:/[\]]+)):(\d{1,5})$/.exec(hostPort);
   const port = Number(match?.[3]);
   if (match === null || port > 65_535 || !hostPort.isWellFormed()) {
-    const reason = port > 65_535 ? `port ${port} is beyond 65535` : addressHint(hostPort, defaultPort);
+    const reason = port > 65_535 ? `port ${port} exceeds 65535` : addressHint(hostPort, defaultPort);
     rejectRequest('BAD_REQUEST', `${excerpt(text)} is not an address: ${reason}`);
   }
   return { host: match[1] ?? match[2] ?? '', port };

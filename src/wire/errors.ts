@@ -61,10 +61,10 @@ export function failure(code: ErrorCode, message: string, details?: Record<strin
 }
 
 /** The hint for a write whose outcome is unknown. */
-export const UNKNOWN_OUTCOME = 'it may or may not have happened: read before you repeat it';
+export const UNKNOWN_OUTCOME = 'it may or may not have been applied: check before you retry';
 
 export function timeoutMessage(op: string, timeoutMs: number, isOutcomeUnknown: boolean): string {
-  return `${op} was not done within ${timeoutMs} ms; ${isOutcomeUnknown ? UNKNOWN_OUTCOME : 'try again'}`;
+  return `${op} timed out after ${timeoutMs} ms; ${isOutcomeUnknown ? UNKNOWN_OUTCOME : 'try again'}`;
 }
 
 /** A failure thrown as an exception. */

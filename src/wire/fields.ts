@@ -58,7 +58,10 @@ function text(input: unknown, name: string, type: string, limit: number): string
   if (isLongerThan(input, limit)) {
     rejectRequest('TOO_LARGE', `"${name}" is longer than ${limit} bytes of UTF-8`, { field: name, limit });
   }
-  if (!input.isWellFormed()) rejectRequest('BAD_REQUEST', `"${name}" has a lone surrogate`, { field: name });
+  if (!input.isWellFormed())
+    rejectRequest('BAD_REQUEST', `"${name}" is not valid Unicode: it contains a lone surrogate`, {
+      field: name,
+    });
   return input;
 }
 
@@ -73,7 +76,7 @@ function integer(type: string, min: number, max: number): Field<number> {
 }
 
 export const key: Field<string> = {
-  type: 'a string that is not empty',
+  type: 'a non-empty string',
   check: (input, name) =>
     input === '' ? rejectFieldType(name, key.type, input) : text(input, name, key.type, LIMITS.key),
 };
@@ -114,7 +117,7 @@ export const value: Field<string> = {
   check: (input, name) => {
     const checked = text(input, name, value.type, LIMITS.value);
     if (isTooLongAsJson(checked)) {
-      const errorMessage = `"${name}" takes more than ${MAX_VALUE_JSON_BYTES} bytes as JSON, escapes included`;
+      const errorMessage = `"${name}" exceeds ${MAX_VALUE_JSON_BYTES} bytes as JSON, including escapes`;
       rejectRequest('TOO_LARGE', errorMessage, { field: name, limit: MAX_VALUE_JSON_BYTES });
     }
     return checked;
@@ -174,7 +177,7 @@ export interface RoleLimits {
   readonly rate?: number;
 }
 
-const nonNegative = integer('an integer from 0', 0, LIMITS.integer);
+const nonNegative = integer('a non-negative integer', 0, LIMITS.integer);
 
 /** The fields of `limits`. 0 removes a limit. */
 export const ROLE_LIMITS: Readonly<Record<keyof RoleLimits, LoggedField<number>>> = {
@@ -187,13 +190,13 @@ export const ROLE_LIMITS: Readonly<Record<keyof RoleLimits, LoggedField<number>>
 };
 
 export const roleLimits: Field<RoleLimits> = {
-  type: 'an object with limits, as {"keys":1000,"rate":200}',
+  type: 'an object of limits, such as {"keys":1000,"rate":200}',
   check: (input, name, stage) => {
     if (typeof input !== 'object' || input === null || Array.isArray(input))
       rejectFieldType(name, roleLimits.type, input);
     for (const [limit, number] of Object.entries(input)) {
       if (!Object.hasOwn(ROLE_LIMITS, limit)) {
-        const errorMessage = `"${name}" has no limit ${excerpt(limit)}: use ${Object.keys(ROLE_LIMITS).join(', ')}`;
+        const errorMessage = `"${name}" has an unknown limit ${excerpt(limit)}: expected one of ${Object.keys(ROLE_LIMITS).join(', ')}`;
         rejectRequest('BAD_REQUEST', errorMessage, { field: name });
       }
       ROLE_LIMITS[limit as keyof RoleLimits].check(number, `${name}.${limit}`, stage);
@@ -253,7 +256,7 @@ export function parseLeaseId(digits: string): LeaseId | undefined {
 }
 
 export const leaseId: Field<LeaseId> = {
-  type: 'a positive integer (beyond 2^53-1 its digits as text, up to 2^63-1)',
+  type: 'a positive integer (above 2^53-1 a decimal string, up to 2^63-1)',
   check: (input, name) => {
     const isNumber = typeof input === 'number' && input > 0 && Number.isSafeInteger(input);
     // Each lease has only one form, so that equal ones are equal everywhere.
@@ -264,22 +267,22 @@ export const leaseId: Field<LeaseId> = {
 
 /** Larger batches would delay other requests. */
 const MAX_LEASES_PER_RENEW = 1_000;
-export const leaseIds = listOf(leaseId, 'a list of leases', MAX_LEASES_PER_RENEW);
+export const leaseIds = listOf(leaseId, 'a list of lease ids', MAX_LEASES_PER_RENEW);
 
 /** The lease that a key must have; 0 stands for none. */
 export const leaseOrNone: Field<LeaseId> = {
-  type: 'the number of a lease, or 0',
+  type: 'a lease id, or 0',
   check: (input, name, stage) => (input === 0 ? input : leaseId.check(input, name, stage)),
 };
 
 /** The number that `add` adds. */
 export const amount = integer('an integer within ±(2^53-1)', -LIMITS.integer, LIMITS.integer);
-export const revision = integer('a revision (an integer from 0)', 0, LIMITS.integer);
+export const revision = integer('a revision (a non-negative integer)', 0, LIMITS.integer);
 export const seconds = integer(`seconds (an integer from 1 to ${LIMITS.ttl})`, 1, LIMITS.ttl);
 export const pageSize = integer(`an integer from 1 to ${LIMITS.list}`, 1, LIMITS.list);
 
 export const time: Field<string> = {
-  type: 'a time with its zone, as 2026-12-22T18:00:00Z',
+  type: 'a timestamp with a time zone, such as 2026-12-22T18:00:00Z',
   check: (input, name) =>
     typeof input === 'string' && input.length <= 64 && parseIsoTime(input) !== undefined
       ? input
@@ -288,7 +291,7 @@ export const time: Field<string> = {
 
 /** A pagination cursor for `changes`. */
 export const changesCursor: Field<string> = {
-  type: 'the "next" of the page before',
+  type: 'the "next" cursor of the previous page',
   check: (input, name) =>
     typeof input === 'string' && /^\d{1,16}\.\d{1,16}$/.test(input)
       ? input
@@ -310,13 +313,14 @@ export const nodeId: Field<string> = {
 
 /** Nodes as `{id: address}`. The checked value is a list with canonical addresses. */
 export const nodeAddresses: Field<readonly NodeAddress[]> = {
-  type: 'an object that gives the address of each node, as {"n1":"127.0.0.1:7001"}',
+  type: 'an object that maps node ids to addresses, such as {"n1":"127.0.0.1:7001"}',
   check: (input, name, stage) => {
     const isObject = typeof input === 'object' && input !== null && !Array.isArray(input);
     if (!isObject || Object.keys(input).length === 0) rejectFieldType(name, nodeAddresses.type, input);
     const nodes = Object.entries(input).map(([id, address]) => {
       nodeId.check(id, `${name}: ${truncateText(id)}`, stage);
-      if (typeof address !== 'string') rejectFieldType(`${name}.${id}`, 'an address as host:port', address);
+      if (typeof address !== 'string')
+        rejectFieldType(`${name}.${id}`, 'an address of the form host:port', address);
       return { id, address: formatAddress(parseAddress(address)) };
     });
     checkNodes(nodes);
@@ -328,7 +332,7 @@ const MAX_INSTANCE_LENGTH = 64;
 
 /** The data-directory ids of nodes, as `{id: instance}`. */
 export const nodeInstances: Field<Readonly<Record<string, string>>> = {
-  type: 'an object that gives the "instance" from the status of each node',
+  type: 'an object that maps node ids to the "instance" in their status',
   check: (input, name, stage) => {
     if (typeof input !== 'object' || input === null || Array.isArray(input))
       rejectFieldType(name, nodeInstances.type, input);
@@ -343,7 +347,7 @@ export const nodeInstances: Field<Readonly<Record<string, string>>> = {
 
 /** One node as `{id, address}`, with the canonical address. */
 export const nodeAddress: Field<NodeAddress> = {
-  type: 'an object with the id and the address of a node, as {"id":"n4","address":"127.0.0.1:7004"}',
+  type: 'an object with the id and address of a node, such as {"id":"n4","address":"127.0.0.1:7004"}',
   check: (input, name, stage) => {
     if (typeof input !== 'object' || input === null || Array.isArray(input)) {
       rejectFieldType(name, nodeAddress.type, input);
@@ -351,11 +355,16 @@ export const nodeAddress: Field<NodeAddress> = {
     const { id, address, ...extraFields } = input as Record<string, unknown>;
     const [extraField] = Object.keys(extraFields);
     if (extraField !== undefined) {
-      rejectRequest('BAD_REQUEST', `"${name}" has no part ${excerpt(extraField)}: use id and address`, {
-        field: name,
-      });
+      rejectRequest(
+        'BAD_REQUEST',
+        `"${name}" has an unknown field ${excerpt(extraField)}: expected id and address`,
+        {
+          field: name,
+        },
+      );
     }
-    if (typeof address !== 'string') rejectFieldType(`${name}.address`, 'an address as host:port', address);
+    if (typeof address !== 'string')
+      rejectFieldType(`${name}.address`, 'an address of the form host:port', address);
     const node = {
       id: nodeId.check(id, `${name}.id`, stage),
       address: formatAddress(parseAddress(address)),
@@ -367,13 +376,13 @@ export const nodeAddress: Field<NodeAddress> = {
 
 /** A list of node ids without duplicates. */
 export const nodeIds: Field<readonly string[]> = {
-  type: 'a list of node ids that is not empty',
+  type: 'a non-empty list of node ids',
   check: (input, name, stage) => {
     if (!Array.isArray(input) || input.length === 0) rejectFieldType(name, nodeIds.type, input);
     const ids = input.map((id, index) => nodeId.check(id, `${name}[${index}]`, stage));
     const duplicate = ids.find((id, index) => ids.indexOf(id) !== index);
     if (duplicate !== undefined)
-      rejectRequest('BAD_REQUEST', `"${name}" names ${duplicate} twice`, { field: name });
+      rejectRequest('BAD_REQUEST', `"${name}" contains ${duplicate} twice`, { field: name });
     return ids;
   },
 };
@@ -395,7 +404,7 @@ export function fromLevel<T>(featureLevel: number, field: Field<T>): LoggedField
 
 /** Rejects a field that a later stage adds. */
 export function rejectWrongStage(name: string, firstStage: number, stage: number): never {
-  rejectRequest('WRONG_STAGE', `"${name}" comes with stage ${firstStage}; this node runs stage ${stage}`, {
+  rejectRequest('WRONG_STAGE', `"${name}" requires stage ${firstStage}; this node runs stage ${stage}`, {
     stage: firstStage,
   });
 }

@@ -79,7 +79,7 @@ export function messageTypeOf(name: string): MessageType {
   const cached = messageTypes.get(name);
   if (cached !== undefined) return cached;
   const definition = schema[`${PROTO_PACKAGE}.${name}`];
-  if (definition === undefined || !('type' in definition)) throw new Error(`there is no message ${name}`);
+  if (definition === undefined || !('type' in definition)) throw new Error(`unknown message type ${name}`);
   const { field, oneofDecl } = definition.type as Descriptor;
   const discriminator = oneofDecl.find(oneof => !oneof.name.startsWith('_'))?.name;
   const oneofNames = new Set(oneofDecl.map(oneof => oneof.name));
@@ -135,7 +135,7 @@ export const RAFT_SERVICE = `${PROTO_PACKAGE}.Raft`;
 
 export function serviceOf(name: string): Readonly<Record<string, MethodDefinition<object, object>>> {
   const definition = schema[name];
-  if (definition === undefined) throw new Error(`there is no service ${name}`);
+  if (definition === undefined) throw new Error(`unknown service ${name}`);
   return definition as Readonly<Record<string, MethodDefinition<object, object>>>;
 }
 
@@ -361,7 +361,7 @@ export function validateEncoding(messageType: MessageType, bytes: Buffer): void 
   const rejectMalformed = (): never =>
     rejectRequest(
       'BAD_REQUEST',
-      `the bytes are not a valid ${messageType.name}: they are cut off, or belong to another type`,
+      `the message is not a valid ${messageType.name}: it is truncated, or of another type`,
     );
   const nextVarint = (): number => {
     let result = 0;

@@ -31,10 +31,10 @@ export function findJsonFault(text: string): JsonFault | undefined {
     if (unit === undefined) return faultAtEnd(text, openBrackets, expected);
     if (isClosing && openBrackets.length > 0 && expected !== 'colon') {
       if (expected === 'name' || (expected === 'value' && openBrackets.at(-1) === '['))
-        return { at: lastCommaIndex, why: 'nothing follows this comma; remove it' };
+        return { at: lastCommaIndex, why: 'trailing comma; remove it' };
       if (expected === 'value') return { at: position, why: 'the value before it is missing' };
       if (openBrackets.pop() !== (unit === '}' ? '{' : '['))
-        return { at: position, why: 'this bracket closes another kind than was opened' };
+        return { at: position, why: 'this bracket does not match the opening one' };
       expected = 'comma';
       position += 1;
     } else if (expected === 'comma') {
@@ -161,7 +161,7 @@ function describeOddCharacter(text: string, position: number): string | undefine
   if (INVISIBLE.test(character)) return `an invisible character (${code}) is here; remove it`;
   if (character === '/' || character === '#') return 'JSON has no comments; remove it';
   if (character === '"' || !QUOTE_LOOKALIKES.test(character)) return undefined;
-  return `this quote is ${character} (${code}), and JSON takes only "`;
+  return `this quote is ${character} (${code}), but JSON accepts only "`;
 }
 
 function describeMissingComma(text: string, position: number, isComplete: boolean): string {
@@ -172,6 +172,6 @@ function describeMissingComma(text: string, position: number, isComplete: boolea
 
 function describeBadValue(unit: string): string {
   if (unit === ',' || unit === ':') return 'the value before it is missing';
-  if (/[-+.\d]/.test(unit)) return 'JSON has no such number';
+  if (/[-+.\d]/.test(unit)) return 'this is not a valid JSON number';
   return 'a string needs "double quotes"; other values are numbers, true, false, null, lists and objects';
 }

@@ -75,7 +75,7 @@ function condition(input: unknown, name: string, stage: number): Condition {
     if (!Object.hasOwn(CONDITION_FIELDS, fieldName)) {
       rejectRequest(
         'BAD_REQUEST',
-        `"${name}" has no condition ${excerpt(fieldName)}: ${conditionFieldsHint}`,
+        `"${name}" has an unknown condition ${excerpt(fieldName)}: ${conditionFieldsHint}`,
         {
           field: name,
         },
@@ -117,7 +117,7 @@ export const conditions: Field<readonly Condition[]> = conditionListField((input
   if (checked.to === undefined) return checked;
   rejectRequest(
     'BAD_REQUEST',
-    `"${name}" has "to", and only the "if" of a txn can be about a range of keys`,
+    `"${name}" cannot have "to": range conditions are allowed only in the "if" of a txn`,
     {
       field: `${name}.to`,
     },
@@ -128,7 +128,7 @@ export const conditions: Field<readonly Condition[]> = conditionListField((input
 export const txnConditions: Field<readonly Condition[]> = conditionListField((input, name, stage) => {
   const checked = condition(input, name, stage);
   if (checked.key !== undefined) return checked;
-  rejectRequest('BAD_REQUEST', 'in a txn, each condition of "if" needs a "key" of its own', { field: 'if' });
+  rejectRequest('BAD_REQUEST', 'in a txn, each condition in "if" requires a "key"', { field: 'if' });
 });
 
 /** The operations on keys, with the fields that they have in a transaction. */
@@ -224,7 +224,7 @@ export type KeyOp = SingleOp | NestedTxn;
 
 /** The operations of a transaction, in their order. */
 export const keyOps: Field<readonly KeyOp[]> = {
-  type: 'a list of operations, as [{"op":"set","key":"/a","value":"1"}]',
+  type: 'a list of operations, such as [{"op":"set","key":"/a","value":"1"}]',
   check: (input, name, stage) => {
     if (!Array.isArray(input)) rejectFieldType(name, keyOps.type, input);
     if (input.length > LIMITS.operations) {
@@ -264,7 +264,7 @@ const KEY_OP_SCHEMAS: ReadonlyMap<
 
 function checkKeyOp(input: unknown, name: string, stage: number): KeyOp {
   if (typeof input !== 'object' || input === null || Array.isArray(input)) {
-    rejectFieldType(name, 'an operation, as {"op":"set","key":"/a","value":"1"}', input);
+    rejectFieldType(name, 'an operation, such as {"op":"set","key":"/a","value":"1"}', input);
   }
   const content = input as Readonly<Record<string, unknown>>;
   const { op } = content;
@@ -298,15 +298,15 @@ function checkKeyOp(input: unknown, name: string, stage: number): KeyOp {
 /** `name` identifies the operation in error messages. */
 export function checkRemove(op: CheckedFields<typeof KEY_OPS.remove>, name: string): void {
   if ((op.key === undefined) === (op.prefix === undefined)) {
-    rejectRequest('BAD_REQUEST', `${name} needs either "key" or "prefix", and not both`, { field: 'key' });
+    rejectRequest('BAD_REQUEST', `${name} requires exactly one of "key" and "prefix"`, { field: 'key' });
   }
   if (op.to !== undefined && op.key === undefined) {
-    rejectRequest('BAD_REQUEST', `${name} has "to" without "key", where the range begins`, { field: 'to' });
+    rejectRequest('BAD_REQUEST', `${name}: "to" requires "key", the start of the range`, { field: 'to' });
   }
   const isSingleKey = op.prefix === undefined && op.to === undefined;
   if (!isSingleKey && op.if?.some(condition => condition.key === undefined)) {
     const rangeKind = op.prefix === undefined ? '"to"' : 'a prefix';
-    rejectRequest('BAD_REQUEST', `${name}: with ${rangeKind}, each condition needs a "key" of its own`, {
+    rejectRequest('BAD_REQUEST', `${name}: with ${rangeKind}, each condition requires a "key"`, {
       field: 'if',
     });
   }
@@ -321,7 +321,7 @@ export function checkSet(
   if (keep !== 'lease' && newValue !== '')
     rejectRequest('BAD_REQUEST', `${name} keeps the value, so its "value" must be ""`, { field: 'value' });
   if (keep !== 'value' && lease !== undefined)
-    rejectRequest('BAD_REQUEST', `${name} keeps the lease, so it has no "lease"`, { field: 'lease' });
+    rejectRequest('BAD_REQUEST', `${name} keeps the lease, so it cannot have "lease"`, { field: 'lease' });
 }
 
 /** All operations in both branches of a transaction, with nested transactions flattened. */

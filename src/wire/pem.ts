@@ -44,7 +44,7 @@ export function parseCertificates({ name, content }: NamedFile): X509Certificate
     try {
       return new X509Certificate(normalizePem(text));
     } catch {
-      return rejectFile(name, `its certificate at line ${line} is damaged; copy the file again`);
+      return rejectFile(name, `its certificate at line ${line} is corrupt; copy the file again`);
     }
   });
 }
@@ -62,7 +62,7 @@ export function parsePrivateKey({ name, content }: NamedFile): KeyObject {
   try {
     return process.getBuiltinModule('node:crypto').createPrivateKey(normalizePem(text));
   } catch {
-    return rejectFile(name, `its key at line ${line} is damaged, or of a kind that TLS does not use`);
+    return rejectFile(name, `its key at line ${line} is corrupt, or of a type that TLS does not support`);
   }
 }
 
@@ -75,7 +75,7 @@ export function parseKeyPair(certFile: NamedFile, keyFile: NamedFile): KeyPair {
   const key = parsePrivateKey(keyFile);
   const certificate = certificates.find(candidate => candidate.checkPrivateKey(key));
   if (certificate === undefined)
-    rejectFile(keyFile.name, `its key does not belong to the certificate in ${certFile.name}`);
+    rejectFile(keyFile.name, `its key does not match the certificate in ${certFile.name}`);
   const intermediates = certificates.filter(candidate => candidate !== certificate);
   return {
     certificate,
@@ -121,7 +121,7 @@ export function secureContext(options: SecureContextOptions, certName: string): 
     const { reason, message } = error as Error & { readonly reason?: string };
     return rejectFile(
       certName,
-      `OpenSSL refuses it (${reason ?? message}); create a new one with raftline certs`,
+      `OpenSSL rejects it (${reason ?? message}); create a new one with raftline certs`,
     );
   }
 }
@@ -136,7 +136,7 @@ export function describeInvalidPeriod(certificate: X509Certificate): string | un
   const validFromMs = Date.parse(certificate.validFrom);
   if (certificateExpiry(certificate) < Date.now())
     return `expired on ${formatDay(certificateExpiry(certificate))}`;
-  return validFromMs > Date.now() ? `is valid only from ${formatDay(validFromMs)} on` : undefined;
+  return validFromMs > Date.now() ? `is not valid before ${formatDay(validFromMs)}` : undefined;
 }
 
 export function certificateExpiry({ validTo }: X509Certificate): number {
@@ -168,7 +168,7 @@ function parsePemBlocks({ name, content }: NamedFile): PemBlock[] {
     const line = text.slice(0, beginMatch.index).split(/\r\n?|\n/).length;
     const nextBegin = text.indexOf('-----BEGIN ', from);
     if (end === -1 || (nextBegin !== -1 && nextBegin < end))
-      rejectFile(name, `its ${describeLabel(label)} at line ${line} has no end; copy the whole file again`);
+      rejectFile(name, `its ${describeLabel(label)} at line ${line} is truncated; copy the whole file again`);
     blocks.push({ label, line, text: text.slice(beginMatch.index, end + endLine.length) });
   }
   return blocks;

@@ -19,7 +19,7 @@ export function failed(error: Failure): Outcome {
 export function outcomeOfError(error: unknown): Outcome {
   if (error instanceof RaftlineError) return failed(error.failure);
   const message = error instanceof Error ? error.message : String(error);
-  return failed(failure('INTERNAL', `a fault in this node: ${message}`));
+  return failed(failure('INTERNAL', `internal error: ${message}`));
 }
 
 /**

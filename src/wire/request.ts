@@ -101,7 +101,7 @@ function parseInput(line: string): Input {
   if (typeof input !== 'object' || input === null || Array.isArray(input)) {
     rejectRequest(
       'BAD_REQUEST',
-      'a request is an object, as {"op":"get","key":"/app/db"}; the word help lists all',
+      'a request must be a JSON object, such as {"op":"get","key":"/app/db"}; send help for a list of operations',
     );
   }
   return input as Input;
@@ -113,7 +113,7 @@ function usageHint(line: string): string {
   const schema = OP_SCHEMAS.get(word.toLowerCase());
   return schema === undefined
     ? 'send one JSON object per line, or the word help'
-    : `write it as in ${schema.spec.example}; the word help lists all`;
+    : `write it as in ${schema.spec.example}; send help for a list of operations`;
 }
 
 function checkRequestId(id: unknown): RequestId {
@@ -165,7 +165,7 @@ export function checkRequest(input: Input, stage: number): Request {
   }
   for (const name in spec.required) {
     if (input[name] === undefined) {
-      rejectRequest('BAD_REQUEST', `${op} needs "${name}", as in ${spec.example}`, { field: name });
+      rejectRequest('BAD_REQUEST', `${op} requires "${name}", as in ${spec.example}`, { field: name });
     }
   }
   const request = input as unknown as Request;
@@ -183,24 +183,26 @@ export function checkRequest(input: Input, stage: number): Request {
  */
 function checkSize(request: WriteRequest): void {
   if (maxJsonBytesOf(request) <= LIMITS.line || jsonBytesOf(request) <= LIMITS.line) return;
-  const message = `${request.op} takes more than ${LIMITS.line} bytes in the log; split it into several`;
+  const message = `${request.op} would exceed ${LIMITS.line} bytes as a log entry; split it into several requests`;
   rejectRequest('TOO_LARGE', message, { limit: LIMITS.line });
 }
 
 function rejectUnknownOp(op: unknown, stage: number): never {
   if (op === undefined)
-    rejectRequest('BAD_REQUEST', 'the request has no "op"; the word help lists all', { field: 'op' });
+    rejectRequest('BAD_REQUEST', 'the request has no "op"; send help for a list of operations', {
+      field: 'op',
+    });
   if (typeof op !== 'string') rejectRequest('BAD_REQUEST', '"op" must be a string', { field: 'op' });
   const firstStage = OP_SCHEMAS.get(op)?.spec.stage;
   if (firstStage === undefined) {
     const suggestion = OP_ALIASES.get(op) ?? closestMatch(op, Object.keys(OPS));
     const hint = suggestion === undefined ? '' : ` (did you mean ${suggestion}?)`;
-    rejectRequest('UNKNOWN_OP', `there is no op ${excerpt(op)}${hint}; the word help lists all`);
+    rejectRequest('UNKNOWN_OP', `unknown op ${excerpt(op)}${hint}; send help for a list of operations`);
   }
   const availableOps = opsOfStage(stage).join(', ');
   rejectRequest(
     'WRONG_STAGE',
-    `${op} comes with stage ${firstStage}; this node runs stage ${stage}, which has ${availableOps}`,
+    `${op} requires stage ${firstStage}; this node runs stage ${stage}, which supports ${availableOps}`,
     {
       stage: firstStage,
     },
@@ -229,21 +231,20 @@ const CROSS_FIELD_CHECKS: { readonly [Name in Request['op']]?: (request: Request
 
 function checkList({ after, since, before }: RequestOf<'list'>): void {
   if ([after, since, before].filter(cursor => cursor !== undefined).length < 2) return;
-  const message =
-    'list takes one of "after", which continues by name, and "since" and "before", which go by age';
+  const message = 'list: "after", "since" and "before" are mutually exclusive';
   rejectRequest('BAD_REQUEST', message, { field: since === undefined ? 'before' : 'since' });
 }
 
 function checkRenew({ lease, leases }: RequestOf<'renew'>): void {
   if ((lease === undefined) === (leases === undefined))
-    rejectRequest('BAD_REQUEST', 'renew needs either "lease" or "leases", and not both', { field: 'lease' });
+    rejectRequest('BAD_REQUEST', 'renew requires exactly one of "lease" and "leases"', { field: 'lease' });
 }
 
 function checkChanges({ key, prefix, since, from }: RequestOf<'changes'>): void {
   if (key !== undefined && prefix !== undefined)
-    rejectRequest('BAD_REQUEST', 'changes has either "key" or "prefix", and not both', { field: 'prefix' });
+    rejectRequest('BAD_REQUEST', 'changes: "key" and "prefix" are mutually exclusive', { field: 'prefix' });
   if (since !== undefined && from !== undefined)
-    rejectRequest('BAD_REQUEST', 'changes begins either at a time ("since") or at a revision ("from")', {
+    rejectRequest('BAD_REQUEST', 'changes: "since" and "from" are mutually exclusive', {
       field: 'from',
     });
 }
@@ -251,22 +252,24 @@ function checkChanges({ key, prefix, since, from }: RequestOf<'changes'>): void 
 function checkWatch({ key, prefix, cluster, from, prev }: RequestOf<'watch'>): void {
   const targets = [key, prefix, cluster].filter(target => target !== undefined);
   if (targets.length !== 1) {
-    rejectRequest('BAD_REQUEST', 'watch needs one of "key", "prefix" and "cluster": true', { field: 'key' });
+    rejectRequest('BAD_REQUEST', 'watch requires exactly one of "key", "prefix" and "cluster": true', {
+      field: 'key',
+    });
   }
   if (cluster !== undefined && (from ?? prev) !== undefined) {
-    const message = 'a watch of the cluster starts with its current state, so it has no "from" and no "prev"';
+    const message = 'a cluster watch starts with the current state, and does not accept "from" or "prev"';
     rejectRequest('BAD_REQUEST', message, { field: from === undefined ? 'prev' : 'from' });
   }
 }
 
 function checkSessionFields({ op, session, seq, answered }: WriteRequest): void {
   if (answered !== undefined && !(seq !== undefined && answered < seq)) {
-    const message = `"answered" is the seq up to which the client has all replies, so it is below the "seq" of this ${op}`;
+    const message = `"answered" must be less than the "seq" of this ${op}: it is the seq up to which the client has all replies`;
     rejectRequest('BAD_REQUEST', message, { field: 'answered' });
   }
   if ((session === undefined) === (seq === undefined)) return;
   const missing = session === undefined ? 'session' : 'seq';
-  rejectRequest('BAD_REQUEST', `${op} has only one of "session" and "seq": give both, or neither`, {
+  rejectRequest('BAD_REQUEST', `${op}: "session" and "seq" must be given together`, {
     field: missing,
   });
 }

@@ -95,7 +95,7 @@ function decodeChunk(bytes: Uint8Array, encoding: string, name: string, line: nu
   try {
     return decode(bytes, encoding);
   } catch {
-    if (encoding !== 'utf-8') rejectEncoding(name, 'damaged UTF-16');
+    if (encoding !== 'utf-8') rejectEncoding(name, 'invalid UTF-16');
     return rejectInvalidUtf8(bytes, name, line);
   }
 }

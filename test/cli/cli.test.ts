@@ -435,7 +435,7 @@ describe('the command line', () => {
     const { status, err } = await run(['get', '/k', '--address', `${one},${two}`]);
     expect(status).to.equal(3);
     expect(err).to.equal(
-      `raftline: get /k: no node answers: ${one} refused the connection (ECONNREFUSED), ${two} refused the ` +
+      `raftline: get /k: no node is reachable: ${one} refused the connection (ECONNREFUSED), ${two} refused the ` +
         'connection (ECONNREFUSED); start a node there (raftline serve), or choose another with --address\n',
     );
   });
@@ -470,7 +470,7 @@ describe('the command line', () => {
     expect(status).to.equal(3);
     expect(err)
       .to.include(`did not respond within ${timeout} ms`)
-      .and.include('may or may not have happened');
+      .and.include('may or may not have been applied');
     await silent.close();
   });
 

@@ -56,7 +56,7 @@ describe('the client during failures', () => {
     const error = await failureOf<ClientError>(client([one, two], { failFast: true }).set('/k', 'v'));
     expect(error).to.include({ code: 'NODE_UNREACHABLE', definite: true, retry: true });
     expect(error.message).to.equal(
-      `no node answers: ${one} refused the connection (ECONNREFUSED), ${two} refused the connection (ECONNREFUSED)`,
+      `no node is reachable: ${one} refused the connection (ECONNREFUSED), ${two} refused the connection (ECONNREFUSED)`,
     );
   });
 
@@ -116,7 +116,7 @@ describe('the client during failures', () => {
     ]);
     expect(read, 'a read that times out changed nothing').to.include({ code: 'TIMEOUT', definite: true });
     expect(change).to.include({ code: 'TIMEOUT', definite: false, retry: true });
-    expect(change.message).to.include(`within ${timeout} ms`).and.include('read before you repeat it');
+    expect(change.message).to.include(`within ${timeout} ms`).and.include('check before you retry');
     expect(performance.now() - startedAt).to.be.at.least(timeout - 5);
     expect(silent.received[0]?.timeout, 'the node is told the time that is left').to.be.within(1, timeout);
   });
@@ -151,7 +151,7 @@ describe('the client during failures', () => {
     const error = await failureOf<ClientError>(user.set('/k', 'v', { timeout: 3_000 }));
     expect(error).to.include({ code: 'TIMEOUT', definite: false });
     expect(error.message).to.equal(
-      'set was not done within 3000 ms; it may or may not have happened: read before you repeat it; ' +
+      'set timed out after 3000 ms; it may or may not have been applied: check before you retry; ' +
         `earlier, ${node.address} replied NO_LEADER: NO_LEADER it is`,
     );
   });
@@ -180,7 +180,7 @@ describe('the client during failures', () => {
     const error = await failureOf<ClientError>(user.set('/k', 'v'));
     expect(error).to.include({ code: 'TIMEOUT', definite: true });
     expect(error.message).to.equal(
-      `${silent.address} does not answer: nothing was sent within 500 ms; try again`,
+      `${silent.address} does not respond: nothing was sent within 500 ms; try again`,
     );
   });
 
@@ -286,7 +286,7 @@ describe('the client during failures', () => {
       const node = await server((_, socket) => socket.destroy());
       const error = await failureOf<ClientError>(client(node.address).set('/k', 'v'));
       expect(error).to.include({ code: 'LEADER_LOST', definite: false, retry: true });
-      expect(error.message).to.include(node.address).and.include('may or may not have happened');
+      expect(error.message).to.include(node.address).and.include('may or may not have been applied');
       expect(node.received, 'sent once').to.have.length(1);
     });
 
@@ -442,7 +442,7 @@ describe('the client during failures', () => {
     const first = setAll(200, 60_000);
     for (const error of await Promise.all(setAll(20, 500))) {
       expect(error).to.include({ code: 'TIMEOUT', definite: true });
-      expect(error.message).to.include('takes no more requests');
+      expect(error.message).to.include('is not reading requests');
     }
     await user.close();
     const sent = (await Promise.all(first)).filter(({ definite }) => !definite).length;

@@ -59,9 +59,7 @@ describe('convenience methods for keys', function () {
 
   it('the error for a client without an address says what to do', () => {
     for (const addresses of [undefined, null])
-      expect(() => connect(addresses as never)).to.throw(
-        /^connect needs the addresses of nodes, and got none: write/,
-      );
+      expect(() => connect(addresses as never)).to.throw(/^no node addresses were given: pass them/);
   });
 });
 

@@ -141,7 +141,7 @@ describe('the session of a client', () => {
     const node = await server((_, socket) => socket.destroy());
     const cut = await failureOf<ClientError>(client(node.address).set('/k', 'v', { timeout }));
     expect(cut).to.include({ definite: false });
-    expect(cut.message).to.include('may or may not have happened');
+    expect(cut.message).to.include('may or may not have been applied');
 
     const busy = await server((request, socket, nth) => {
       if (nth === 1) socket.destroy();
@@ -185,7 +185,7 @@ describe('the session of a client', () => {
     const user = client(node.address);
     const error = await failureOf<ClientError>(user.set('/k', 'v'));
     expect(error).to.include({ code: 'SESSION_EXPIRED', definite: false });
-    expect(error.message).to.include('may or may not have happened');
+    expect(error.message).to.include('may or may not have been applied');
     expect(numbers(node)).to.deep.equal([
       [1, 1],
       [1, 1],

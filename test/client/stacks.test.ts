@@ -60,7 +60,7 @@ describe('the stack of a client error', () => {
       await client.get('/a');
     }
     const [message, first] = withoutNode((await failureOf(readSettings())).stack ?? '');
-    expect(message).to.match(/^ClientError: no node answers/);
+    expect(message).to.match(/^ClientError: no node is reachable/);
     expect(first).to.match(/at async readSettings/);
   });
 });

@@ -106,7 +106,7 @@ describe('a client over TLS', () => {
       [
         'key',
         readFileSync(certificates.path('admin.key')),
-        'its key does not belong to the certificate in tls.cert',
+        'its key does not match the certificate in tls.cert',
       ],
     ] as const)
       expect(() => connect(`raftlines://${node.address}`, { tls: { ...pem(), [part]: content } }))
@@ -133,7 +133,10 @@ describe('a client over TLS', () => {
         flags(key, cert),
         `RAFTLINE_TLS_CERT: ${key} cannot be used: it has a private key, and no certificate`,
       ],
-      [flags(cert, short), `RAFTLINE_TLS_KEY: ${short} cannot be used: its private key at line 1 has no end`],
+      [
+        flags(cert, short),
+        `RAFTLINE_TLS_KEY: ${short} cannot be used: its private key at line 1 is truncated`,
+      ],
       [
         flags(certificates.directory, key),
         `RAFTLINE_TLS_CERT: ${certificates.directory} is a directory (EISDIR)`,

@@ -39,7 +39,7 @@ describe('a client that starts before its cluster', function () {
         'a candidate in the election "early"',
         'the work "once/early/run"',
       ]) {
-        const message = `RaftlineWarning: ${what} waits for the store: no node answers: `;
+        const message = `RaftlineWarning: ${what} waits for the store: no node is reachable: `;
         await eventually(`${what} says that it waits`, () => warnings.some(one => one.startsWith(message)));
       }
       expect(cache.isCurrent).to.equal(false);

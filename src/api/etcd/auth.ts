@@ -262,7 +262,7 @@ export function createAuthService(node: EtcdNode) {
     const prefix = prefixOf(perm);
     if (perm.permType === PERMISSION.WRITE) {
       const hint = 'write access implies read access; grant readwrite';
-      throw unimplemented('permission to write without reading', hint);
+      throw unimplemented('write-only permissions', hint);
     }
     const permission = perm.permType === PERMISSION.READ ? 'read' : 'write';
     const role = withoutPrefix(prefix, await requireRole(name, call));
@@ -306,10 +306,10 @@ const ALL_KEYS_END = Buffer.alloc(1);
  */
 function prefixOf({ key, rangeEnd }: { readonly key: Buffer; readonly rangeEnd: Buffer }): string {
   if (rangeEnd.equals(ALL_KEYS_END) && (key.length === 0 || key.equals(ALL_KEYS_END))) return '';
-  const hint = 'a role allows all keys with a prefix; grant it with --prefix';
-  if (rangeEnd.length === 0) throw unimplemented('permission for a single key', hint);
+  const hint = 'permissions apply to prefixes; grant it with --prefix';
+  if (rangeEnd.length === 0) throw unimplemented('permissions for a single key', hint);
   if (!isUtf8(key) || !rangeEnd.equals(prefixRangeEnd(key)))
-    throw unimplemented('permission for a range that is not a prefix', hint);
+    throw unimplemented('permissions for a range that is not a prefix', hint);
   return key.toString();
 }
 

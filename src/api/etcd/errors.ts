@@ -25,13 +25,13 @@ export function invalidArgument(message: string): EtcdError {
 /** etcd accepts any bytes where raftline requires UTF-8. */
 export class NotUtf8Error extends EtcdError {
   constructor(what: string) {
-    super('INVALID_ARGUMENT', `the ${what} is not UTF-8, and raftline keeps only text`);
+    super('INVALID_ARGUMENT', `the ${what} is not valid UTF-8, which raftline requires`);
   }
 }
 
 /** `hint` names the alternative. */
 export function unimplemented(what: string, hint: string): EtcdError {
-  return new EtcdError('UNIMPLEMENTED', `raftline has no ${what}: ${hint}`);
+  return new EtcdError('UNIMPLEMENTED', `raftline does not support ${what}: ${hint}`);
 }
 
 /** Clients retry on this error. */
@@ -104,8 +104,5 @@ export function errorFromFailure(failure: Failure): EtcdError {
 /** Anything other than an `EtcdError` is a bug in this node. */
 export function errorFromThrown(thrown: unknown): EtcdError {
   if (thrown instanceof EtcdError) return thrown;
-  return new EtcdError(
-    'INTERNAL',
-    `a fault in this node: ${thrown instanceof Error ? thrown.message : thrown}`,
-  );
+  return new EtcdError('INTERNAL', `internal error: ${thrown instanceof Error ? thrown.message : thrown}`);
 }

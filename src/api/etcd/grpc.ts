@@ -54,8 +54,7 @@ export class GrpcServer {
     const path = headers.get(':path') ?? '';
     const endpoint = this.#endpoints.get(path);
     if (headers.has('origin')) call.end(crossOriginError());
-    else if (endpoint === undefined)
-      call.end(new EtcdError('UNIMPLEMENTED', `raftline has no method ${path}`));
+    else if (endpoint === undefined) call.end(new EtcdError('UNIMPLEMENTED', `unknown method ${path}`));
     else this.#dispatcher.dispatch(call, endpoint, headers.get('token') ?? headers.get('authorization'));
     return call;
   }
@@ -159,13 +158,13 @@ class GrpcCall extends ServerCall implements StreamHandler {
     if (!this.isAwaitingRequest && this.#incoming.size === 0) return;
     this.#incompleteSince ??= now;
     if (now - this.#incompleteSince > REQUEST_TIMEOUT_MS)
-      this.end(new EtcdError('DEADLINE_EXCEEDED', 'the request did not arrive in time'));
+      this.end(new EtcdError('DEADLINE_EXCEEDED', 'timed out while receiving the request'));
   }
 
   handleEnd(): void {
     if (this.isFinished || this.endpoint === undefined) return;
     if (this.#incoming.size > 0) this.end(new EtcdError('INTERNAL', 'the request is truncated'));
-    else if (this.isAwaitingRequest) this.end(new EtcdError('INTERNAL', 'the call has no request'));
+    else if (this.isAwaitingRequest) this.end(new EtcdError('INTERNAL', 'the call has no request message'));
     else this.deliverEnd();
   }
 

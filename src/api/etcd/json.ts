@@ -150,7 +150,7 @@ class JsonCall extends ServerCall {
     super.run(endpoint);
     if (this.isAwaitingRequest) {
       const onTimeout = () =>
-        this.end(new EtcdError('DEADLINE_EXCEEDED', 'the request did not arrive in time'));
+        this.end(new EtcdError('DEADLINE_EXCEEDED', 'timed out while receiving the request'));
       const timer = setTimeout(onTimeout, REQUEST_TIMEOUT_MS).unref();
       this.#request.once('close', () => clearTimeout(timer));
     }

@@ -109,8 +109,8 @@ export function createMaintenanceService(node: EtcdNode) {
   const Alarm: UnaryMethod<AlarmRequest, AlarmResponse> = async ({ action }, call) => {
     if (action !== ALARM_ACTION.GET)
       throw unimplemented(
-        'alarms that clients set or end',
-        'an alarm ends by itself when there is space again',
+        'activating or deactivating alarms',
+        'the NOSPACE alarm clears automatically once space is freed',
       );
     const { rev, node: id } = await fetchStatus(call);
     const isFull = node.server.service.vitals?.isFull === true;

@@ -59,7 +59,7 @@ function toKeyOp(
   if (requestRange === null) throw invalidArgument('etcdserver: key not found');
   if (requestRange.revision !== 0)
     throw invalidArgument(
-      'raftline reads earlier revisions only outside of a transaction: send the Range by itself',
+      'a transaction cannot read at an earlier revision: send the Range as a separate request',
     );
   return toRangeOp(requestRange);
 }
@@ -87,7 +87,7 @@ function toCondition(compare: Compare): Condition {
   if (name === 'value') {
     condition.value = encodeBinaryValue(compare.value);
     if ((operator === '<' || operator === '>') && isDataUrl(condition.value))
-      throw invalidArgument('raftline compares the order of values only with text; = and != take any bytes');
+      throw invalidArgument('< and > comparisons require a UTF-8 value; = and != accept any bytes');
   } else if (Number(compare[field]) < 0) {
     // No number in the store is negative, so the comparison holds for all keys or for none.
     condition.is = '<';

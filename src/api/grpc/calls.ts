@@ -46,7 +46,7 @@ export function readRequest(
 ): IncomingRequest {
   const size = bytes.length;
   if (size > LIMITS.line) {
-    const reason = `the request is longer than ${LIMITS.line} bytes; split it up`;
+    const reason = `the request exceeds ${LIMITS.line} bytes; split it up`;
     return { size, failure: failure('LINE_TOO_LONG', reason, { limit: LIMITS.line }) };
   }
   try {
@@ -55,7 +55,7 @@ export function readRequest(
     return { size, fields: { op, ...fields, ...impliedFields } };
   } catch (error) {
     if (error instanceof RaftlineError) return { size, failure: error.failure };
-    return { size, failure: failure('BAD_REQUEST', `the bytes are not a valid ${request.name}`) };
+    return { size, failure: failure('BAD_REQUEST', `the request is not a valid ${request.name}`) };
   }
 }
 
@@ -191,7 +191,7 @@ export class UnaryCall extends PendingRequest {
     } catch (error) {
       this.#server.log('%s: cannot encode reply: %O', this.#method.op, error);
       // The request was executed; only its reply cannot be encoded.
-      this.#done(serviceErrorOf(failure('INTERNAL', `a fault in this node: ${error}`)));
+      this.#done(serviceErrorOf(failure('INTERNAL', `internal error: ${error}`)));
       return;
     }
     this.#unreadBytes = bytes.length;
@@ -330,7 +330,7 @@ export class StreamCall extends PendingRequest implements Client {
       }
       if (cached.bytes.length > DEFAULT_CLIENT_MAX_MESSAGE_BYTES && rev > 0 && rev <= this.#replayEndRev) {
         // A client that cannot accept this message would reconnect and request it again forever.
-        const reason = `revision ${rev} takes ${cached.bytes.length} bytes, more than most gRPC clients accept`;
+        const reason = `revision ${rev} is ${cached.bytes.length} bytes long, more than most gRPC clients accept`;
         const hint = 'list again, then watch from its rev + 1';
         this.#endWithError('COMPACTED', `${reason}; ${hint}`, {
           compacted: rev,

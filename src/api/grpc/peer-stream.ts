@@ -33,7 +33,7 @@ export interface PeerMessages {
 }
 
 const converse = serviceOf(RAFT_SERVICE).Converse;
-if (converse === undefined) throw new Error('the schema has no method for nodes');
+if (converse === undefined) throw new Error('the schema has no peer method');
 /** The only method of the service between nodes. */
 export const CONVERSE_METHOD = converse;
 
@@ -169,7 +169,7 @@ export class RaftCall implements PeerConnection {
   }
 
   destroy(): void {
-    this.#reject({ ok: false, error: failure('CLUSTER_MISMATCH', 'this call has ended; call again') });
+    this.#reject({ ok: false, error: failure('CLUSTER_MISMATCH', 'the peer stream is closed; reconnect') });
   }
 
   #receiveAll({ messages = [] }: PeerMessages): void {

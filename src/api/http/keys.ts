@@ -102,7 +102,7 @@ function parseParameter(name: string, text: string): unknown {
 /** Throws if the result is not UTF-8. */
 function percentDecode(text: string): string {
   if (text.length > LIMITS.key * 9)
-    rejectRequest('TOO_LARGE', `a key has at most ${LIMITS.key} bytes`, { limit: LIMITS.key });
+    rejectRequest('TOO_LARGE', `the key exceeds ${LIMITS.key} bytes`, { limit: LIMITS.key });
   try {
     return decodeURIComponent(text);
   } catch {

@@ -43,20 +43,16 @@ const DISCONNECT_GRACE_MS = 250;
 
 /** The final reply on a connection that is closed because of its input. */
 const INPUT_FAILURES: Readonly<Record<InputFault, Failure>> = {
-  LINE_TOO_LONG: failure(
-    'LINE_TOO_LONG',
-    `a line is longer than ${LIMITS.line} bytes; the connection closes`,
-    {
-      limit: LIMITS.line,
-    },
-  ),
-  BAD_ENCODING: failure('BAD_ENCODING', 'a line is not UTF-8; the connection closes'),
-  BUSY: failure('BUSY', 'too many partially received long lines; the connection closes: try again later'),
+  LINE_TOO_LONG: failure('LINE_TOO_LONG', `the line exceeds ${LIMITS.line} bytes; closing the connection`, {
+    limit: LIMITS.line,
+  }),
+  BAD_ENCODING: failure('BAD_ENCODING', 'the line is not valid UTF-8; closing the connection'),
+  BUSY: failure('BUSY', 'too many partially received long lines; closing the connection: try again later'),
 };
 
 const EVICTED = failure(
   'BUSY',
-  'this node has too many clients that have not logged in; the connection closes: connect again and log in',
+  'too many unauthenticated clients; closing the connection: reconnect and log in',
 );
 
 const SHUTTING_DOWN = failure('SHUTTING_DOWN', 'this node is shutting down; use another node');

@@ -122,7 +122,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
     long.it('an invalid transaction is rejected with its position and the reason', async () => {
       for (const [input, message] of [
         ['{', 'invalid JSON at character 2'],
-        ['{\n"then": [1,]\n}', 'invalid JSON at line 2, character 11: nothing follows this comma'],
+        ['{\n"then": [1,]\n}', 'invalid JSON at line 2, character 11: trailing comma'],
         [Buffer.from('{"é":1}', 'latin1'), 'standard input, line 1, has bytes that are not UTF-8'],
         ['[]', 'an object with "then"'],
         ['{"op":"set"}', 'not the operation "set": wrap it as {"then":[{"op":…}]}'],
@@ -196,7 +196,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       }
       const { status, err } = await run(['watch', '/a', '--address', await freeAddress()]);
       expect(status).to.equal(3);
-      expect(err).to.include('no node answers');
+      expect(err).to.include('no node is reachable');
     });
   });
 

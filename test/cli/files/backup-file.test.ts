@@ -335,17 +335,20 @@ describe('raftline backup --check', () => {
     const lines = whole.split('\n');
     const third = Buffer.byteLength(lines.slice(0, 2).join('\n')) + 1;
     for (const [content, message] of [
-      [whole.replace('"pg"', '"pq"'), `is damaged at byte ${third}: the checksum`],
+      [whole.replace('"pg"', '"pq"'), `is corrupt at byte ${third}: the checksum`],
       [lines.slice(0, 4).join('\n'), 'it ends before its last record'],
-      [gzipSync(whole).subarray(0, 200), 'is a damaged gzip file: unexpected end of file'],
+      [gzipSync(whole).subarray(0, 200), 'is a corrupt gzip file: unexpected end of file'],
       ['', 'is empty'],
       ['a: 1\n', 'does not look like a backup: is it the right file?'],
-      ['{"key":"/a","value":"b"}\n', 'is what raftline export prints: use raftline import'],
+      [
+        '{"key":"/a","value":"b"}\n',
+        'is the output of raftline export, not a backup: load it into a running cluster with raftline import',
+      ],
     ] as const) {
       writeFileSync(file, content);
       const { status, out, err } = await runInProcess(['backup', '--check', file]);
       expect({ status, out }).to.deep.equal({ status: 2, out: '' });
-      expect(err).to.include(`backup: ${file} ${message.startsWith('it') ? 'is damaged at byte' : message}`);
+      expect(err).to.include(`backup: ${file} ${message.startsWith('it') ? 'is corrupt at byte' : message}`);
       expect(err).to.include(message);
     }
     const missing = await runInProcess(['backup', '--check', join(directory, 'none')]);

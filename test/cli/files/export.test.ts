@@ -161,6 +161,6 @@ describe('raftline export --from a backup', function () {
     writeFileSync(backup, readFileSync(backup).subarray(0, 200));
     const corrupt = await raftline(['export', '--from', '-'], { env, input: readFileSync(backup) });
     expect(corrupt).to.include({ status: 2, out: '' });
-    expect(corrupt.err).to.include('export: standard input is a damaged gzip file');
+    expect(corrupt.err).to.include('export: standard input is a corrupt gzip file');
   });
 });

@@ -181,9 +181,9 @@ describe('raftline restore', function () {
 
     const cut = await raftline(['restore', '-', ...data('cut')], { input: gzipSync(text).subarray(0, -20) });
     expect(cut).to.include({ status: 2, out: '' });
-    expect(cut.err).to.include('standard input is a damaged gzip file');
+    expect(cut.err).to.include('standard input is a corrupt gzip file');
     const half = await raftline(['restore', '-', ...data('half')], { input: text.subarray(0, 400) });
-    expect(half.err).to.include('standard input is damaged at byte');
+    expect(half.err).to.include('standard input is corrupt at byte');
     expect((await raftline(['restore', '-', ...data('none')])).err).to.include('standard input is empty');
     expect(readdirSync(join(directory, 'piped')).sort()).to.deep.equal(['gzip', 'named', 'plain']);
   });
@@ -222,7 +222,7 @@ describe('raftline restore', function () {
     const changed = {
       'without its last line': [lines.slice(0, -1).join('\r\n'), /: it ends before its last record/],
       'without the end of its last line': [crlf.slice(0, -9), /: it ends before its last record/],
-      'without a line': [lines.toSpliced(3, 1).join('\r\n'), /is damaged at byte/],
+      'without a line': [lines.toSpliced(3, 1).join('\r\n'), /is corrupt at byte/],
       'with a changed value': [crlf.replace('of /ä', 'of /a'), /checksum/],
       'with a line after its last': [`${crlf}more`, /data after its last record/],
       'in UTF-16 without a mark': [Buffer.from(text, 'utf16le'), /is UTF-16 without a byte-order mark/],
@@ -254,13 +254,15 @@ describe('raftline restore', function () {
       expect(corrupt.status).to.equal(2);
       expect(corrupt.err)
         .to.include(broken)
-        .and.to.match(/damaged at byte \d+/);
+        .and.to.match(/corrupt at byte \d+/);
 
       const exported = join(directory, 'exported.ndjson');
       writeFileSync(exported, '{"key":"/a","value":"1"}\n');
       const other = await raftline(['restore', exported, '--data', target, ...list]);
       expect(other).to.include({ status: 2 });
-      expect(other.err).to.include(`${exported} is what raftline export prints: use raftline import`);
+      expect(other.err).to.include(
+        `${exported} is the output of raftline export, not a backup: load it into a running cluster with raftline import`,
+      );
 
       const missing = await raftline(['restore', join(directory, 'none'), '--data', target, ...list]);
       expect(missing).to.deep.equal({

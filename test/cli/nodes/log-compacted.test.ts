@@ -83,7 +83,7 @@ describe('raftline log after a compaction', () => {
       const file = `${path}/snapshots/${name}`;
       corruptByte(file, statSync(file).size - 20);
       const { message } = await failureOf(scratch.open(path));
-      expect(message).to.include(name).and.include('the log does not go on from no older one');
+      expect(message).to.include(name).and.include('the log does not reach back to entry 1');
       const { status, out, err } = await raftline(['log', '--data', path]);
       expect({ status, err }).to.deep.equal({ status: 1, err: `raftline: log: ${message}\n` });
       expect(out).to.include('a snapshot replaces the log up to entry 70 of term 2');

@@ -131,14 +131,14 @@ describe('raftline log', () => {
     const lines = out.trimEnd().split('\n').slice(2);
     expect(lines.map(line => line.trim().split(/ {2}|: /)[0])).to.deep.equal([
       '2',
-      `damaged at byte ${offset} of 0000000000000001.ndjson`,
+      `corrupt at byte ${offset} of 0000000000000001.ndjson`,
       '4',
       'committed up to 2',
       'replaced from 3 on',
       '3',
       '4',
     ]);
-    expect(err).to.include(`${first} is damaged at byte ${offset}`);
+    expect(err).to.include(`${first} is corrupt at byte ${offset}`);
   });
 
   for (const [what, spoil, expected] of [
@@ -151,7 +151,7 @@ describe('raftline log', () => {
     [
       'a valid record is of an unknown kind',
       (path: string) => appendFileSync(segments(path)[0] ?? '', `${encodeRecord({ other: 5 })}\n`),
-      'neither an entry nor a commit point',
+      'neither an entry nor a commit index',
     ],
     ['the vote file is missing', (path: string) => rmSync(`${path}/vote.ndjson`), 'the vote of this node'],
     ['no vote is saved', (path: string) => writeFileSync(`${path}/vote.ndjson`, ''), 'an entry of term 1'],

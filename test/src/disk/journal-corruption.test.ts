@@ -220,7 +220,7 @@ describe('the journal: corrupt files', () => {
     writeFileSync(first, original);
     expect(() => journal.storage.read(1, 9, 1e9)).to.throw(
       DataDirectoryError,
-      `${first} is damaged at byte ${at}`,
+      `${first} is corrupt at byte ${at}`,
     );
   });
 });

@@ -103,7 +103,7 @@ describe('the data directory: its owner and its creation', () => {
     const error = await rejectionOf(path);
     expect(error.problem).to.equal('future');
     expect(error.message).to.match(
-      /entry 2 holds the command "rename".*use the version of raftline that wrote it/,
+      /entry 2 contains the command "rename".*use the version of raftline that wrote it/,
     );
   });
 

@@ -238,7 +238,7 @@ describe('the journal: the on-disk log', () => {
     expect(bench.storage.extent).to.include({ first: 41, last: 40, bytes: 0 });
     await fill(bench, 41, 60, 1);
     expect(summarize(bench.storage.read(41, 60, 1e9))).to.deep.equal(summarize(entries(41, 60)));
-    expect(() => bench.write({ resetTo: { index: 40, term: 1 } })).to.throw('back to 40');
+    expect(() => bench.write({ resetTo: { index: 40, term: 1 } })).to.throw('cannot restart the log at 40');
     await bench.close();
     // The node cannot start without the snapshot that replaces the earlier entries.
     await expectCorruption(path, 'begins after entry 40');
@@ -247,10 +247,10 @@ describe('the journal: the on-disk log', () => {
   it('a write that contradicts the log is rejected with an exception', async () => {
     const bench = await scratch.open(scratch.directory());
     bench.write({ vote, entries: entries(1, 4), commit: 2 });
-    expect(() => bench.write({ entries: entries(6, 6) })).to.throw('entry 6 after 4');
+    expect(() => bench.write({ entries: entries(6, 6) })).to.throw('entry 6 cannot follow entry 4');
     expect(() => bench.write({ entries: entries(2, 2) })).to.throw('committed');
-    expect(() => bench.write({ commit: 9 })).to.throw('beyond');
-    expect(() => bench.write({ entries: entries(5, 5, 2) })).to.throw('vote');
+    expect(() => bench.write({ commit: 9 })).to.throw('commit index 9 exceeds last index');
+    expect(() => bench.write({ entries: entries(5, 5, 2) })).to.throw('exceeds current term');
   });
 });
 

@@ -136,7 +136,7 @@ describe('snapshot files', () => {
       expect(bench.warnings).to.have.length(1);
       expect(bench.warnings[0])
         .to.include(broken)
-        .and.to.match(/damaged at byte \d+/);
+        .and.to.match(/corrupt at byte \d+/);
       expect(readFileSync(`${broken}.damaged`), 'it is kept, out of the way').to.deep.equal(corrupt);
       await fill(bench, 71, 80);
       await compact(bench, { index: 80, term: 1 });
@@ -173,7 +173,7 @@ describe('snapshot files', () => {
     const error = await failure(scratch.open(path));
     expect(error.file).to.equal(newest);
     expect(error.message)
-      .to.match(/damaged at byte \d+/)
+      .to.match(/corrupt at byte \d+/)
       .and.to.include('rejoin it with a new, empty directory');
     expect(contents(path)).to.deep.equal(before);
   });

@@ -120,7 +120,7 @@ describe('TLS', () => {
     for (const [options, message] of [
       [{ issuer: authority, from: -9, to: -1 }, 'the client certificate or its CA has expired'],
       [{ issuer: authority, from: 1 }, 'the client certificate is not valid yet'],
-      [{}, 'the client certificate is from another authority'],
+      [{}, 'the client certificate is from another CA'],
     ] as const) {
       const { cert, key } = await issueCertificate('app', options);
       const [line = ''] = await (await secured(address, undefined, { cert, key })).readUntilClosed();
@@ -218,8 +218,8 @@ describe('TLS', () => {
       };
       const certified = (address: string) => own.connect(address, 'app', { ca: authority });
       for (const [content, why] of [
-        [readFileSync(certificates.path('ca.crt')), 'it lacks the authority of '],
-        [authority.subarray(0, 300), 'its certificate at line 1 has no end'],
+        [readFileSync(certificates.path('ca.crt')), 'it lacks the CA of '],
+        [authority.subarray(0, 300), 'its certificate at line 1 is truncated'],
         ['', 'it is empty'],
       ] as const) {
         writeFileSync(own.path('ca.crt'), content);
@@ -240,9 +240,9 @@ describe('TLS', () => {
     const directory = next.directory;
     try {
       const wrong: [tls: object, file: string, why: string][] = [
-        [{ ca: next.path('ca.crt') }, next.path('ca.crt'), ' cannot be used: it lacks the authority of '],
+        [{ ca: next.path('ca.crt') }, next.path('ca.crt'), ' cannot be used: it lacks the CA of '],
         [{ ca: directory }, directory, ' is a directory (EISDIR)'],
-        [{ key: next.path('n1.key') }, next.path('n1.key'), ' cannot be used: its key does not belong to'],
+        [{ key: next.path('n1.key') }, next.path('n1.key'), ' cannot be used: its key does not match'],
         [
           certificates.files('n2'),
           certificates.path('n2.crt'),
@@ -281,7 +281,7 @@ describe('TLS', () => {
         security.close();
       }
       expect(notices).to.deep.equal([
-        'the authority of the TLS certificates expires on DAY: replace it as docs/guides/security.md describes',
+        'the CA certificate expires on DAY: replace it as docs/guides/security.md describes',
         'the TLS certificate of n2 expires on DAY: renew it with raftline certs',
         undefined,
       ]);

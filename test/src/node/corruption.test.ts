@@ -18,7 +18,7 @@ function hole(data: string, from: number, to: number): string {
   const start = bytes.lastIndexOf('\n', bytes.indexOf(`"/kept/${from}"`)) + 1;
   bytes.fill(0, start, bytes.indexOf(`"/kept/${to}"`));
   writeFileSync(segment, bytes);
-  return `${segment} is damaged at byte ${start}`;
+  return `${segment} is corrupt at byte ${start}`;
 }
 
 /** The error with which a node refuses to start. */
@@ -65,7 +65,7 @@ describe('a single node with a corrupt disk', function () {
     const before = contents(data);
     expect(await rejection())
       .to.include(position)
-      .and.to.include('raftline recover shows what is left here');
+      .and.to.include('raftline recover shows what can be recovered here');
     const log = await runInProcess(['log', '--data', data]);
     expect(log.status).to.equal(1);
     expect(log.out, 'the entries after the hole').to.include('"/kept/11"').and.to.include('"/kept/20"');
@@ -97,7 +97,7 @@ describe('a single node with a corrupt disk', function () {
     rmSync(join(data, 'vote.ndjson'));
     expect(await rejection()).to.include('and with it the vote of this node');
     expect((await recover()).out)
-      .to.include('vote.ndjson is damaged')
+      .to.include('vote.ndjson is corrupt')
       .and.not.to.include('lost');
     expect(await recover('--yes')).to.include({ status: 0, err: '' });
     await start();
@@ -107,9 +107,9 @@ describe('a single node with a corrupt disk', function () {
 
   long.it('raftline recover rebuilds node.json of a single node from its log', async () => {
     writeFileSync(join(data, 'node.json'), 'not a record\n');
-    expect(await rejection()).to.include('node.json is damaged at byte 0');
+    expect(await rejection()).to.include('node.json is corrupt at byte 0');
     expect((await recover()).out)
-      .to.include('node.json is damaged at byte 0')
+      .to.include('node.json is corrupt at byte 0')
       .and.to.include('n1 at 127.0.0.1');
     rmSync(join(data, 'node.json'));
     expect((await recover('--id', 'n2')).err).to.include('specify with --id which of n1 this node is');

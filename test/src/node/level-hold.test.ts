@@ -172,7 +172,7 @@ long.describe('stage 8: an upgrade with a held feature level', function () {
       );
       const { error } = await sendRequest(id, UNSUPPORTED_REQUEST);
       expect(error).to.include({ code: 'CHANGE_IN_PROGRESS', definite: true, retry: false });
-      expect(error?.message).to.match(/the level is held.*raftline hold-level off releases it/);
+      expect(error?.message).to.match(/the feature level is held.*raftline hold-level off releases it/);
       const status = await sendRequest(id, { op: 'status' });
       expect(status.level).to.equal(level);
       expect(status.hold.refused).to.include(UNSUPPORTED_REQUEST.op);
@@ -194,7 +194,7 @@ long.describe('stage 8: an upgrade with a held feature level', function () {
     await upgrade(true);
     for (const id of IDS) {
       const { error } = await sendRequest(id, UNSUPPORTED_REQUEST);
-      expect(error?.message, id).to.match(/the level is held/);
+      expect(error?.message, id).to.match(/the feature level is held/);
     }
   });
 

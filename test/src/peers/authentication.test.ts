@@ -165,7 +165,7 @@ describe('peer authentication', () => {
         const { id = '', address = '' } = nodes[at] ?? {};
         await cluster.start(id, { nodes, listen: parseAddress(address), security: made.security(id) });
       }
-      const message = `n2 at ${nodes[1]?.address} is not trusted: its certificate is not from the authority in --tls-ca`;
+      const message = `n2 at ${nodes[1]?.address} is not trusted: its certificate is not signed by the CA in --tls-ca`;
       await eventually('n1 says so', async () => (await cluster.status('n1')).notice === message);
     } finally {
       await cluster.close();

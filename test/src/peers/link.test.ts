@@ -149,7 +149,7 @@ describe('a link to another node', () => {
     expect(link?.isRejected, 'the other node has answered').to.equal(true);
     server.close();
     sockets.at(-1)?.destroy();
-    await eventually('no node answers any more', () => link?.isRejected === false);
+    await eventually('no node is reachable any more', () => link?.isRejected === false);
   });
 
   it('a link tries each address of a host name in turn', async () => {

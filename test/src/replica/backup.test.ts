@@ -177,7 +177,7 @@ describe('backups of a real cluster', function () {
       ]);
       await node.close();
       expect(status).to.equal(3);
-      expect(err).to.include('NO_LEADER').and.not.include('no node answers');
+      expect(err).to.include('NO_LEADER').and.not.include('no node is reachable');
     },
   );
 });

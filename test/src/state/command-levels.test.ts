@@ -33,12 +33,16 @@ describe('classifying the entries of the log', () => {
 
   it('a node reports whether the feature level, the command or a field is unknown to it', () => {
     const upgrade = (level: number) => ({ op: 'upgrade', level, version: '9.0.0' });
-    expect(describeUnknownCommand(upgrade(MAX_FEATURE_LEVEL + 1))).to.include('which raftline 9.0.0 knows');
+    expect(describeUnknownCommand(upgrade(MAX_FEATURE_LEVEL + 1))).to.include(
+      'which raftline 9.0.0 supports',
+    );
     expect(describeUnknownCommand(upgrade(MAX_FEATURE_LEVEL))).to.include('"upgrade" with a field');
     expect(describeUnknownCommand({ op: 'fly', level: MAX_FEATURE_LEVEL + 1 })).to.include(
       'the command "fly"',
     );
-    expect(String(new OutdatedVersionError('n1', 'why'))).to.match(/^Outdated: n1 stops/);
+    expect(String(new OutdatedVersionError('n1', 'why'))).to.match(
+      /^Outdated: n1 is stopping with its data intact/,
+    );
   });
 
   it('a held feature level lists the operations and fields that it rejects, without those of sessions', () => {

@@ -5,9 +5,9 @@ import { withSeed } from '../../../tools/shared/random.ts';
 
 describe('explaining invalid JSON', () => {
   const faults: [title: string, text: string, at: number, why: string][] = [
-    ['a comma at the end of an object', '{"op":"get","key":"/a",}', 22, 'nothing follows this comma'],
-    ['a comma at the end of a list', '[1, 2 , ]', 6, 'nothing follows this comma'],
-    ['a curly quote', '{“op”:1}', 1, 'this quote is “ (U+201C), and JSON takes only "'],
+    ['a comma at the end of an object', '{"op":"get","key":"/a",}', 22, 'trailing comma'],
+    ['a comma at the end of a list', '[1, 2 , ]', 6, 'trailing comma'],
+    ['a curly quote', '{“op”:1}', 1, 'this quote is “ (U+201C), but JSON accepts only "'],
     ['a single quote', "{'op':1}", 1, "this quote is ' (U+0027)"],
     ['a byte-order mark', '\ufeff{"op":1}', 0, 'an invisible byte-order mark (U+FEFF)'],
     ['a space that does not break', '{"op":\u00a01}', 6, 'an invisible character (U+00A0)'],
@@ -17,12 +17,12 @@ describe('explaining invalid JSON', () => {
     ['a missing colon', '{"a" 1}', 5, 'a colon is missing'],
     ['a missing value', '{"a":}', 5, 'the value before it is missing'],
     ['a missing bracket', '{"a":[1', 7, 'the closing ] is missing'],
-    ['a wrong bracket', '{"a":1]', 6, 'closes another kind'],
+    ['a wrong bracket', '{"a":1]', 6, 'does not match the opening one'],
     ['a missing quote', '{"a":"b}', 5, 'has no closing quote'],
     ['a path of Windows', '{"a":"C:\\data"}', 8, 'a backslash in a string must be escaped'],
     ['a tab in a text', '{"a":"b\tc"}', 7, 'must be written as \\n or \\t'],
-    ['a number with a zero in front', '{"a":007}', 5, 'JSON has no such number'],
-    ['a number that begins with a point', '{"a":.5}', 5, 'JSON has no such number'],
+    ['a number with a zero in front', '{"a":007}', 5, 'not a valid JSON number'],
+    ['a number that begins with a point', '{"a":.5}', 5, 'not a valid JSON number'],
     ['a comment', '{"a":1} // b', 8, 'JSON has no comments'],
     ['a comment in an object', '{\n  // b\n  "a":1}', 4, 'JSON has no comments'],
     ['a comment before it', '// b', 0, 'JSON has no comments'],
@@ -77,11 +77,11 @@ describe('explaining invalid JSON', () => {
       const read = parseRequestLine(line, 8);
       return 'failure' in read ? read.failure.message : '';
     };
-    expect(answer('{"op":"get","key":"/a",}')).to.match(/ is not JSON at character 23: nothing follows/);
+    expect(answer('{"op":"get","key":"/a",}')).to.match(/ is not JSON at character 23: trailing comma/);
     expect(answer('\ufeff{"op":"ping"}')).to.match(/^"\\ufeff\{.* at character 1: an invisible byte-order/);
     expect(answer('hi')).to.equal('"hi" is not JSON: send one JSON object per line, or the word help');
     expect(answer('get /a')).to.equal(
-      '"get /a" is not JSON: write it as in {"op":"get","key":"/app/db"}; the word help lists all',
+      '"get /a" is not JSON: write it as in {"op":"get","key":"/app/db"}; send help for a list of operations',
     );
     const secret = answer('{"op":"auth","user":"me","password":"hunter\\2"}');
     expect(secret).to.include('the line is not JSON at character 44').and.not.include('hunter');

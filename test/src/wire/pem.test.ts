@@ -52,16 +52,20 @@ describe('reading PEM files', () => {
       () => root.cert.replaceAll('CERTIFICATE', 'CERTIFICATE REQUEST'),
       'it has a certificate request, and no certificate',
     ],
-    ['that is cut off', () => `# next\n\n${next.cert.slice(0, 200)}`, 'its certificate at line 3 has no end'],
+    [
+      'that is cut off',
+      () => `# next\n\n${next.cert.slice(0, 200)}`,
+      'its certificate at line 3 is truncated',
+    ],
     [
       'that is cut off in the middle',
       () => root.cert.slice(0, 200) + next.cert,
-      'its certificate at line 1 has no end',
+      'its certificate at line 1 is truncated',
     ],
     [
-      'with a damaged certificate',
+      'with a corrupt certificate',
       () => `# next\n\n${next.cert.replace('MIIB', 'MIIC')}`,
-      'its certificate at line 3 is damaged',
+      'its certificate at line 3 is corrupt',
     ],
     ['in DER format', () => root.parsed.raw, 'it is in DER format; convert it to PEM with openssl x509'],
     [
@@ -99,7 +103,7 @@ describe('reading PEM files', () => {
     }
     const ssh = root.key.replaceAll('PRIVATE', 'OPENSSH PRIVATE');
     expect(() => parsePrivateKey(file(ssh, 'n1.key'))).to.throw(
-      'n1.key cannot be used: its key at line 1 is damaged',
+      'n1.key cannot be used: its key at line 1 is corrupt',
     );
     expect(() => parsePrivateKey(file(root.cert, 'n1.key'))).to.throw(
       'it has a certificate, and no private key',
@@ -119,7 +123,7 @@ describe('a certificate and its key', () => {
       'CN=middle',
     ]);
     expect(() => parseKeyPair(file(leaf.cert, 'n1.crt'), file(root.key, 'n1.key'))).to.throw(
-      'n1.key cannot be used: its key does not belong to the certificate in n1.crt',
+      'n1.key cannot be used: its key does not match the certificate in n1.crt',
     );
   });
 });
@@ -155,7 +159,7 @@ describe('the chain of a certificate', () => {
     expect(describeInvalidPeriod(old.parsed)).to.match(/^expired on \d{4}-\d\d-\d\d$/);
     expect(describeInvalidPeriod(renewed.parsed)).to.equal(undefined);
     expect(describeInvalidPeriod((await issueCertificate('early', { from: 2 })).parsed)).to.match(
-      /^is valid only from /,
+      /^is not valid before /,
     );
   });
 });

@@ -155,7 +155,7 @@ describe('reading request lines', () => {
         ['op', 'txn'],
         ['then', Array(count).fill(nuls)],
       ]);
-    expect(() => checkRequest(asked(2), 4)).to.throw('in the log');
+    expect(() => checkRequest(asked(2), 4)).to.throw('as a log entry');
     expect(checkRequest(asked(1), 4)).to.have.property('op', 'txn');
   });
 

@@ -45,7 +45,7 @@ describe('decoding text files', () => {
       Buffer.from('name', 'utf16le'),
       'a.conf is UTF-16 without a byte-order mark',
     ],
-    ['a file in UTF-16 with a lone surrogate is refused', utf16('a\ud800b'), 'a.conf is damaged UTF-16'],
+    ['a file in UTF-16 with a lone surrogate is refused', utf16('a\ud800b'), 'a.conf is invalid UTF-16'],
     ['a file in UTF-32 is refused', Buffer.from([0xff, 0xfe, 0, 0, 0x61, 0, 0, 0]), 'a.conf is UTF-32'],
   ];
   for (const [title, bytes, message] of rejected)
@@ -85,7 +85,7 @@ describe('decoding text that arrives in chunks', () => {
     for (const [bytes, message] of [
       [Buffer.from('a\nb\nGrö\nc', 'latin1'), 'a.conf, line 3, has bytes that are not UTF-8'],
       [Buffer.from('a\nö').subarray(0, 3), 'a.conf, line 2, has bytes that are not UTF-8'],
-      [utf16('a\ud800b'), 'a.conf is damaged UTF-16'],
+      [utf16('a\ud800b'), 'a.conf is invalid UTF-16'],
       [Buffer.from([0xff, 0xfe, 0, 0, 0x61, 0, 0, 0]), 'a.conf is UTF-32'],
     ] as const)
       for (let length = 1; length < 9; length += 1) {

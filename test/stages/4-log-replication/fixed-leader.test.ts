@@ -64,7 +64,7 @@ describe('the fixed leader of stages 4 and 5', () => {
         async () => (await LineClient.request(a.address, { op: 'hello' })).role === 'leader',
       );
       await Promise.all([a.close(), (await b).close()]);
-      const message = `${data} has a as its only leader, not b: give --nodes with a first, or run stage 6 or later on it`;
+      const message = `${data} was written with the fixed leader a, not b: give --nodes with a first, or run stage 6 or later on it`;
       expect(await startupError(stage, [B, A])).to.equal(message);
       await run(stage);
     });

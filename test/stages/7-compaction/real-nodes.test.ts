@@ -155,7 +155,7 @@ describe('compaction by real nodes', function () {
       await cluster.node(id).restart();
       expect(output.join('\n'))
         .to.include(path)
-        .and.to.match(/damaged at byte \d+.*not needed/);
+        .and.to.match(/corrupt at byte \d+.*not needed/);
       await allAgree();
     },
   );

@@ -150,7 +150,7 @@ describe('stage 8: changing the voters', function () {
   });
 
   for (const [members, message] of [
-    [[], 'not empty'],
+    [[], 'non-empty'],
     [['n1', 'n1'], 'twice'],
     ['n1', 'list'],
     [[1], 'node id'],

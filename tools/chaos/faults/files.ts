@@ -59,7 +59,7 @@ export const fileFaults = {
         writeFileSync(path, bytes);
         await world.checkStartFails(
           id,
-          new RegExp(`${path} is damaged at byte \\d+`),
+          new RegExp(`${path} is corrupt at byte \\d+`),
           `a bit flipped at byte ${offset}`,
         );
         world.check(

@@ -44,7 +44,7 @@ export const lastingFaults = {
   freeze: {
     leavesMajority: true,
     description: 'one node is paused (SIGSTOP) for over 10 s',
-    cause: /does not answer|has no connection to|no leader/,
+    cause: /does not (answer|respond to its leader)|has no connection to|no leader/,
     nodes: 3,
     draw: pickOneNode,
     begin(world, { on = [] }) {
@@ -59,7 +59,7 @@ export const lastingFaults = {
   },
   'long-partition': {
     description: 'for over 10 s one node cannot receive or cannot send, or no node reaches any other',
-    cause: /does not (answer|hear)|no leader|No member that answers is the leader/,
+    cause: /does not (answer|respond to its leader|hear)|no leader|No member that answers is the leader/,
     nodes: 3,
     draw: (rng, ids) =>
       rng.chance(0.3)

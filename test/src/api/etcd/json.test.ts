@@ -57,7 +57,7 @@ describe('the etcd JSON gateway', () => {
   it('the error for a plain-text key says that keys must be base64', async () => {
     const { status, content } = await ask('/v3/kv/range', '{"key":"/app/db"}');
     expect([status, content.code]).to.deep.equal([400, 3]);
-    expect(content.message).to.match(/not UTF-8.*write keys and values in base64/);
+    expect(content.message).to.match(/not valid UTF-8.*write keys and values in base64/);
   });
 
   it('idle connections do not delay a shutdown', async () => {

@@ -127,7 +127,7 @@ describe('the etcd KV service', () => {
   it('a key that is not UTF-8 is rejected, and a range may end within a character', async () => {
     const { code, error } = (await client.call('Put', { key: '\xff' })) as { code: number; error: string };
     expect(code).to.equal(3);
-    expect(error).to.include('the key is not UTF-8');
+    expect(error).to.include('the key is not valid UTF-8');
     // The end of a prefix has the last byte plus one, which is not valid UTF-8 here.
     await client.call('Put', { key: '\xd1\xbf/1' });
     const { count } = (await client.call('Range', { key: '\xd1\xbf', rangeEnd: '\xd1\xc0' })) as Range;
@@ -157,7 +157,7 @@ describe('the etcd KV service', () => {
     const ordered = await client.call('Txn', { compare: [{ ...compare, result: 1 }] });
     expect(ordered).to.deep.equal({
       code: 3,
-      error: 'raftline compares the order of values only with text; = and != take any bytes',
+      error: '< and > comparisons require a UTF-8 value; = and != accept any bytes',
     });
   });
 

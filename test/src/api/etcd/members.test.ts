@@ -118,6 +118,8 @@ describe('the etcd Cluster and Maintenance services', () => {
   it('membership changes fail with an error that points to the raftline CLI', async () => {
     const { cluster: members } = clientOf('n1');
     const failure = await members.memberRemove({ ID: '1' }).catch(error => error);
-    expect(failure.message).to.match(/UNIMPLEMENTED: raftline has no MemberRemove: .*raftline remove-node/);
+    expect(failure.message).to.match(
+      /UNIMPLEMENTED: raftline does not support MemberRemove: .*raftline remove-node/,
+    );
   });
 });

@@ -220,7 +220,7 @@ describe('watches of etcd clients', () => {
       { key, startRevision: -1 },
     );
     expect(await stream.next()).to.deep.equal({ rev, watchId: 5, created: true });
-    for (const reason of ['duplicate watch ID', 'range is empty', 'not UTF-8']) {
+    for (const reason of ['duplicate watch ID', 'range is empty', 'not valid UTF-8']) {
       const { cancelReason, ...refusal } = await stream.next();
       expect(refusal).to.deep.equal({ rev, watchId: -1, created: true, canceled: true });
       expect(cancelReason).to.include(reason);

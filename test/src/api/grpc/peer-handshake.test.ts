@@ -80,7 +80,7 @@ describe('peer calls over gRPC', () => {
     expect(error).to.include({
       code: 'CLUSTER_MISMATCH',
       retry: false,
-      message: 'n2 speaks lines to other nodes, and n1 gRPC: start both with the same --transport',
+      message: 'n2 uses the line transport, but n1 uses gRPC: start both with the same --transport',
     });
     await lines.close();
     await expectHealthy();
