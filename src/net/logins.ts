@@ -150,10 +150,11 @@ export class PasswordVerifier {
    * false if the caller's own queue would be at least as long with its new attempt.
    */
   #evictFromLongestQueue(ownQueueLength: number): boolean {
-    let longest: LoginAttempt[] = [];
-    for (const attempts of this.#waiting.values()) if (attempts.length > longest.length) longest = attempts;
-    if (longest.length <= ownQueueLength + 1) return false;
-    const last = longest.pop();
+    let longestQueue: LoginAttempt[] = [];
+    for (const attempts of this.#waiting.values())
+      if (attempts.length > longestQueue.length) longestQueue = attempts;
+    if (longestQueue.length <= ownQueueLength + 1) return false;
+    const last = longestQueue.pop();
     this.#waitingCount -= 1;
     setTimeout(() => last?.done(undefined), REJECTION_DELAY_MS).unref();
     return true;
