@@ -22,8 +22,8 @@ export interface ClientContext {
 
 /** How a request ended: with a reply; lost, so its outcome is unknown; or refused, because the node was down. */
 export type AttemptResult =
-  | { readonly how: 'answered'; readonly outcome: Outcome }
-  | { readonly how: 'lost' | 'refused'; readonly outcome?: undefined };
+  | { readonly kind: 'answered'; readonly outcome: Outcome }
+  | { readonly kind: 'lost' | 'refused'; readonly outcome?: undefined };
 
 /** One request on its way to a node and back. */
 export class Attempt {
@@ -59,7 +59,7 @@ export class Attempt {
     timeline.after(timeoutMs * MS, () => this.giveUp());
     timeline.after(100 + rng.exponential(300), () => {
       if (!this.#node.isRunning) {
-        this.#finish({ how: 'refused' });
+        this.#finish({ kind: 'refused' });
         return;
       }
       const { incarnation } = this.#node;
@@ -71,7 +71,7 @@ export class Attempt {
 
   /** Abandons the request. Its outcome stays unknown. */
   giveUp(): void {
-    this.#finish({ how: 'lost' });
+    this.#finish({ kind: 'lost' });
   }
 
   /** A crash closes the node's connections. The client notices a little later. */
@@ -94,7 +94,7 @@ export class Attempt {
     if (rng.chance(0.005)) return; // the connection breaks, and the reply is lost
     timeline.after(100 + rng.exponential(300), () => {
       if (!this.#isFinished) replyChecker.markSeen(rev);
-      this.#finish({ how: 'answered', outcome });
+      this.#finish({ kind: 'answered', outcome });
     });
   }
 

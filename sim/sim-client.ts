@@ -69,7 +69,7 @@ export class SimClient {
 
   #record(request: KeyRequest, attemptResult: AttemptResult, invoked: number): void {
     const { tally, history, name, timeline } = this.#options;
-    if (attemptResult.how === 'refused') {
+    if (attemptResult.kind === 'refused') {
       tally.rejected += 1;
       return;
     }
