@@ -157,8 +157,8 @@ function runInWorker(job: WorkerJob, signal: AbortSignal | undefined): Promise<V
         finish(undefined);
         return;
       }
-      if ('begins' in report) {
-        currentTest = report.begins;
+      if ('starting' in report) {
+        currentTest = report.starting;
         return;
       }
       tests += 1;

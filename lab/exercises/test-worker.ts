@@ -24,7 +24,7 @@ export interface TestResult {
 }
 
 /** The worker's messages: a test has started, a test has finished, or all have. */
-export type WorkerReport = { readonly begins: string } | TestResult | 'done';
+export type WorkerReport = { readonly starting: string } | TestResult | 'done';
 
 type SimulatorScenarios = typeof import('../../sim/scenarios.ts');
 
@@ -42,7 +42,7 @@ async function runJob({ tree, tests }: WorkerJob): Promise<void> {
 async function playScenario(tree: string, name: string): Promise<void> {
   const module = await import(pathToFileURL(join(tree, 'sim', 'scenarios.js')).href);
   const { playScenario: play } = module as SimulatorScenarios;
-  report({ begins: name });
+  report({ starting: name });
   const violation = play(name);
   report({ title: name, file: undefined, message: violation?.message, location: locationOf(violation) });
 }
@@ -60,7 +60,7 @@ async function runFile(tree: string, selection: Extract<TestSelection, { file: s
   };
   await new Promise<void>(resolve => {
     const runner = mocha.run(() => resolve());
-    runner.on('test', ({ title }) => report({ begins: title }));
+    runner.on('test', ({ title }) => report({ starting: title }));
     runner.on('pass', test => reportResult(test));
     runner.on('fail', (test, error) => reportResult(test, error));
   });
