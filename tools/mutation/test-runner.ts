@@ -37,9 +37,9 @@ export class TestRunner {
   }
 
   async judge(mutant: number): Promise<Verdict> {
-    const reaching = this.#testsFor(mutant);
-    if (reaching.length === 0) return 'unreached';
-    const tests = this.#inOrder(reaching).map(({ index, steps }) => ({
+    const coveringTests = this.#testsFor(mutant);
+    if (coveringTests.length === 0) return 'unreached';
+    const tests = this.#inOrder(coveringTests).map(({ index, steps }) => ({
       index,
       maxSteps: steps * STEP_LIMIT_FACTOR + MIN_STEP_LIMIT,
     }));
@@ -53,7 +53,7 @@ export class TestRunner {
     if (result === undefined || result.outcome === 'endless') return 'endless';
     if (result.outcome === 'survived') return 'survived';
     const { index } = result;
-    this.#lastKiller = reaching.find(profile => profile.index === index);
+    this.#lastKiller = coveringTests.find(profile => profile.index === index);
     return 'killed';
   }
 
@@ -77,15 +77,15 @@ export class TestRunner {
 
   /** Moves the last killer forward, behind the cheapest tests that together cost as much as it does. */
   #inOrder(tests: readonly Profile[]): readonly Profile[] {
-    const favourite = this.#lastKiller;
-    if (favourite === undefined || !tests.includes(favourite)) return tests;
-    const others = tests.filter(test => test !== favourite);
+    const lastKiller = this.#lastKiller;
+    if (lastKiller === undefined || !tests.includes(lastKiller)) return tests;
+    const others = tests.filter(test => test !== lastKiller);
     let position = 0;
     for (let cost = 0; position < others.length; position += 1) {
       cost += others[position]?.cpuMicros ?? 0;
-      if (cost > favourite.cpuMicros) break;
+      if (cost > lastKiller.cpuMicros) break;
     }
-    return others.toSpliced(position, 0, favourite);
+    return others.toSpliced(position, 0, lastKiller);
   }
 
   /** Returns undefined if the trial runs out of CPU time or memory. */
