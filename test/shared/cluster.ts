@@ -117,8 +117,8 @@ export async function leaderOf(
   let leader = '';
   await eventually('a leader is elected', async () => {
     const statuses = await Promise.all(ids.map(id => request(id, { op: 'status' }).catch(() => undefined)));
-    const leading = statuses.filter(status => status?.role === 'leader').sort((a, b) => b?.term - a?.term);
-    leader = leading[0]?.node ?? '';
+    const leaders = statuses.filter(status => status?.role === 'leader').sort((a, b) => b?.term - a?.term);
+    leader = leaders[0]?.node ?? '';
     return leader !== '';
   });
   return leader;

@@ -138,10 +138,10 @@ export class InProcessCluster {
 
   /** Repeats a request that may be repeated, as a client would: on a busy machine, nodes may answer too late. */
   async #requestWithRetry(id: string, request: object): Promise<Reply> {
-    for (let tries = 0; ; tries += 1) {
+    for (let attempts = 0; ; attempts += 1) {
       const reply = await this.request(id, request);
       const { code } = reply.error ?? {};
-      if (reply.ok || !TEMPORARY.has(code ?? '') || tries === 100) return reply;
+      if (reply.ok || !TEMPORARY.has(code ?? '') || attempts === 100) return reply;
       await new Promise(resolve => setTimeout(resolve, 50));
     }
   }

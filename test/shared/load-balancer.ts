@@ -39,7 +39,7 @@ export class LoadBalancer {
   async close(): Promise<void> {
     const closed = once(this.#server, 'close');
     this.#server.close();
-    for (const ends of this.#connections) for (const end of ends) end.destroy();
+    for (const sockets of this.#connections) for (const end of sockets) end.destroy();
     await closed;
   }
 
@@ -47,9 +47,9 @@ export class LoadBalancer {
     const target = this.#nodes[this.accepted % this.#nodes.length] ?? '';
     this.accepted += 1;
     const node = connect({ ...parseAddress(target), noDelay: true });
-    const ends = [client, node] as const;
-    this.#connections.push(ends);
+    const sockets = [client, node] as const;
+    this.#connections.push(sockets);
     client.pipe(node).pipe(client);
-    for (const end of ends) end.on('error', () => {});
+    for (const end of sockets) end.on('error', () => {});
   }
 }

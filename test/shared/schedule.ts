@@ -162,8 +162,8 @@ class Schedule {
       return;
     }
     const members = Object.keys(nodes);
-    const chosen = members.filter(() => this.#random.chance(0.6));
-    const next = chosen.length > 0 ? chosen : [this.#random.pick(members)];
+    const newVoters = members.filter(() => this.#random.chance(0.6));
+    const next = newVoters.length > 0 ? newVoters : [this.#random.pick(members)];
     this.cluster.changeMembership(leader, next, members, this.#random.chance(0.3));
   }
 

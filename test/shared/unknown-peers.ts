@@ -39,10 +39,10 @@ export function unknownPeerTests(stage: number, { takesLines }: { takesLines: bo
     };
 
     it('a handshake with a long or deeply nested field is rejected with a short error', async () => {
-      const deep = '['.repeat(200_000) + ']'.repeat(200_000);
-      const long = JSON.stringify('x'.repeat(500_000));
+      const deeplyNested = '['.repeat(200_000) + ']'.repeat(200_000);
+      const longString = JSON.stringify('x'.repeat(500_000));
       for (const field of ['protocol', 'cluster', 'from', 'to']) {
-        for (const content of [deep, long, '{}', 'null', '"../../x"', '1e999']) {
+        for (const content of [deeplyNested, longString, '{}', 'null', '"../../x"', '1e999']) {
           const hello = ['protocol', 'cluster', 'from', 'to']
             .map(
               name =>

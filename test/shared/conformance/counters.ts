@@ -71,15 +71,17 @@ export function counters({ connect, uniquePrefix }: Subject, stage: number): voi
 
     it('a counter stays within the range of safe integers', async () => {
       const key = `${uniquePrefix()}a`;
-      for (const extreme of [MAX_INTEGER, -MAX_INTEGER]) {
+      for (const extremeValue of [MAX_INTEGER, -MAX_INTEGER]) {
         await client.request({ op: 'remove', key });
-        expect(await client.request({ op: 'add', key, by: extreme })).to.include({ value: `${extreme}` });
+        expect(await client.request({ op: 'add', key, by: extremeValue })).to.include({
+          value: `${extremeValue}`,
+        });
         const error = expectRejection(
-          await client.request({ op: 'add', key, by: Math.sign(extreme) }),
+          await client.request({ op: 'add', key, by: Math.sign(extremeValue) }),
           'TOO_LARGE',
         );
         expect(error).to.include({ key, limit: MAX_INTEGER });
-        expect(await client.request({ op: 'add', key, by: -extreme })).to.include({ value: '0' });
+        expect(await client.request({ op: 'add', key, by: -extremeValue })).to.include({ value: '0' });
       }
       for (const delta of [1.5, '1', null, MAX_INTEGER + 1])
         expectRejection(await client.request({ op: 'add', key, by: delta }), 'BAD_REQUEST');
@@ -101,8 +103,8 @@ export function counters({ connect, uniquePrefix }: Subject, stage: number): voi
       const reply = await client.request(txn([add('a', 1), add('a', 1), add('b', 5)]));
       expect(reply.results.map(({ value }: { value: string }) => value)).to.deep.equal(['1', '2', '5']);
       await client.request({ op: 'set', key: `${keyPrefix}c`, value: 'text' });
-      const failing = await client.request(txn([add('a', 1), add('new', 1), add('c', 1)]));
-      expect(expectRejection(failing, 'BAD_REQUEST')).to.include({ index: 2 });
+      const failedTxn = await client.request(txn([add('a', 1), add('new', 1), add('c', 1)]));
+      expect(expectRejection(failedTxn, 'BAD_REQUEST')).to.include({ index: 2 });
       expect(await client.request({ op: 'get', key: `${keyPrefix}a` })).to.include({ value: '2' });
       expect(await client.request({ op: 'get', key: `${keyPrefix}new` })).to.include({ value: null });
     });

@@ -147,7 +147,7 @@ export function keys({ connect, uniquePrefix, exceptions }: Subject): void {
     it('every request accepts timeout and forward', async () => {
       const client = await connect();
       const key = `${uniquePrefix()}a`;
-      const common = { timeout: 3_000, forward: true };
+      const commonFields = { timeout: 3_000, forward: true };
       for (const request of [
         { op: 'help' },
         { op: 'hello' },
@@ -158,7 +158,7 @@ export function keys({ connect, uniquePrefix, exceptions }: Subject): void {
         { op: 'list', prefix: key },
         { op: 'remove', key },
       ]) {
-        expect((await client.request({ ...request, ...common })).ok, request.op).to.equal(true);
+        expect((await client.request({ ...request, ...commonFields })).ok, request.op).to.equal(true);
       }
     });
 

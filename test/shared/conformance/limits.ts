@@ -20,20 +20,20 @@ function nested(levels: number): string {
 export function limits({ connect, uniquePrefix }: Subject): void {
   describe('limits', () => {
     it('a line of 1 MiB is accepted, and a longer one closes the connection with LINE_TOO_LONG', async () => {
-      for (const ending of ['\n', '']) {
+      for (const lineEnding of ['\n', '']) {
         const client = await connect();
-        client.sendBytes(ping(MAX_LINE_BYTES) + ending);
-        if (ending === '') client.end();
+        client.sendBytes(ping(MAX_LINE_BYTES) + lineEnding);
+        if (lineEnding === '') client.end();
         expect((await client.readReply()).pong).to.equal(true);
         const other = await connect();
-        other.sendBytes(`${ping(20)}\n${ping(MAX_LINE_BYTES + 1)}${ending}`);
-        if (ending === '') other.end();
+        other.sendBytes(`${ping(20)}\n${ping(MAX_LINE_BYTES + 1)}${lineEnding}`);
+        if (lineEnding === '') other.end();
         else other.send('ping');
-        const [first, second, ...more] = (await other.readUntilClosed()).map(line => JSON.parse(line));
+        const [first, second, ...rest] = (await other.readUntilClosed()).map(line => JSON.parse(line));
         expect(first.pong).to.equal(true);
         expect(expectRejection(second, 'LINE_TOO_LONG').limit).to.equal(MAX_LINE_BYTES);
         expect(second.id).to.equal(null);
-        expect(more).to.deep.equal([]);
+        expect(rest).to.deep.equal([]);
       }
     });
 
@@ -106,8 +106,8 @@ export function limits({ connect, uniquePrefix }: Subject): void {
       expect(expectRejection(at16, 'BAD_REQUEST').message).to.contain('"key" must be');
       const at17 = await client.request(`{"op":"get","id":1,"key":${nested(16)}}`);
       expect(expectRejection(at17, 'BAD_REQUEST').message).to.contain('16 levels');
-      const deep = await client.request(`{"op":"get","id":1,"key":${nested(100_000)}}`);
-      expectRejection(deep, 'BAD_REQUEST');
+      const deeplyNested = await client.request(`{"op":"get","id":1,"key":${nested(100_000)}}`);
+      expectRejection(deeplyNested, 'BAD_REQUEST');
       expect((await client.request('ping')).pong).to.equal(true);
     });
 

@@ -138,8 +138,8 @@ export function lists({ connect, uniquePrefix, exceptions }: Subject): void {
       expect(await list({ before: created[3] })).to.deep.equal(['a', 'd', 'b', false]);
       expect(await list({ before: created[3], limit: 2 })).to.deep.equal(['a', 'd', true]);
       expect(await list({ before: created[0] })).to.deep.equal([false]);
-      const both = await client.request({ op: 'list', prefix, since: 1, before: 2 });
-      expectRejection(both, 'BAD_REQUEST');
+      const conflicting = await client.request({ op: 'list', prefix, since: 1, before: 2 });
+      expectRejection(conflicting, 'BAD_REQUEST');
     });
 
     it('a directory is listed without a value, unless a key has the same name', async () => {
@@ -168,12 +168,12 @@ export function lists({ connect, uniquePrefix, exceptions }: Subject): void {
           ['a', 'b', 'c/', 'd', 'e/'].map(key => keyPrefix + key),
         );
       }
-      const beyond = await client.request({ op: 'list', prefix: keyPrefix, after: `${keyPrefix}zzz` });
-      expect(beyond).to.deep.include({ keys: [], next: null });
-      const between = await client.request({ op: 'list', prefix: keyPrefix, after: `${keyPrefix}c` });
-      expect(between.keys).to.deep.equal(keys.slice(2));
-      const ahead = await client.request({ op: 'list', prefix: keyPrefix, after: '' });
-      expect(ahead.keys).to.deep.equal(keys);
+      const pastEnd = await client.request({ op: 'list', prefix: keyPrefix, after: `${keyPrefix}zzz` });
+      expect(pastEnd).to.deep.include({ keys: [], next: null });
+      const betweenKeys = await client.request({ op: 'list', prefix: keyPrefix, after: `${keyPrefix}c` });
+      expect(betweenKeys.keys).to.deep.equal(keys.slice(2));
+      const fromStart = await client.request({ op: 'list', prefix: keyPrefix, after: '' });
+      expect(fromStart.keys).to.deep.equal(keys);
     });
 
     it('a page has 1,000 keys by default, and at most 10,000', async () => {

@@ -92,8 +92,8 @@ export function transactions({ connect, uniquePrefix }: Subject): void {
       const client = await connect();
       const keyPrefix = uniquePrefix();
       const mod = await setAll(client, [`${keyPrefix}a`, `${keyPrefix}b`], 'x'.repeat(600_000));
-      const gets = ['a', 'b'].map(key => ({ op: 'get', key: keyPrefix + key }));
-      const reply = await client.request(txn([{ op: 'set', key: `${keyPrefix}c`, value: '' }, ...gets]));
+      const getOps = ['a', 'b'].map(key => ({ op: 'get', key: keyPrefix + key }));
+      const reply = await client.request(txn([{ op: 'set', key: `${keyPrefix}c`, value: '' }, ...getOps]));
       expect(expectRejection(reply, 'TOO_LARGE')).to.include({ index: 2 });
       expect(await client.request({ op: 'get', key: `${keyPrefix}c` })).to.include({ value: null, rev: mod });
       await client.request({ op: 'remove', prefix: keyPrefix });
@@ -130,10 +130,12 @@ export function transactions({ connect, uniquePrefix }: Subject): void {
         const error = expectRejection(await client.request(request), 'BAD_REQUEST');
         expect(error.message, JSON.stringify(request)).to.contain(fieldPath);
       }
-      const misspelt = await client.request(txn([set, { ...set, vlaue: '' }]));
-      expect(expectRejection(misspelt, 'BAD_REQUEST')).to.include({ field: 'then[1].vlaue' });
-      const long = txn([{ op: 'get', key: 'k'.repeat(1_025) }]);
-      expect(expectRejection(await client.request(long), 'TOO_LARGE').message).to.contain('then[0].key');
+      const misspeltField = await client.request(txn([set, { ...set, vlaue: '' }]));
+      expect(expectRejection(misspeltField, 'BAD_REQUEST')).to.include({ field: 'then[1].vlaue' });
+      const longKeyTxn = txn([{ op: 'get', key: 'k'.repeat(1_025) }]);
+      expect(expectRejection(await client.request(longKeyTxn), 'TOO_LARGE').message).to.contain(
+        'then[0].key',
+      );
       expect(await client.request({ op: 'get', key })).to.include({ value: null });
     });
 

@@ -54,9 +54,9 @@ export function byteLevelTests({ node, connect }: Target): void {
     it(`an HTTP request (${name}) closes the connection, and nothing after it is executed`, async () => {
       const witness = await connect();
       await witness.request({ op: 'set', key: '/witness', value: 'here' });
-      for (const ending of ['\r\n', '\n']) {
+      for (const lineEnding of ['\r\n', '\n']) {
         const client = await connect();
-        client.sendBytes([request, 'Host: localhost:7001', '', REMOVE_ALL, REMOVE_ALL, ''].join(ending));
+        client.sendBytes([request, 'Host: localhost:7001', '', REMOVE_ALL, REMOVE_ALL, ''].join(lineEnding));
         await client.waitForClose();
         await expectFails(client.readLine());
       }
@@ -150,20 +150,20 @@ export function byteLevelTests({ node, connect }: Target): void {
 
   it('a connection that pauses in the middle of a line is closed after a timeout', async () => {
     const idle = await connect();
-    const slow = await connect();
+    const slowClient = await connect();
     const stalled = await connect();
     stalled.sendBytes('{"op":"ping"}\n{"op":"pi');
     const startedAt = performance.now();
-    const typing = setInterval(() => slow.sendBytes(' '), MID_LINE_IDLE_TIMEOUT_MS / 5);
+    const keepAliveTimer = setInterval(() => slowClient.sendBytes(' '), MID_LINE_IDLE_TIMEOUT_MS / 5);
     try {
       await stalled.waitForClose(MID_LINE_IDLE_TIMEOUT_MS * 3);
       expect(performance.now() - startedAt).to.be.greaterThan(MID_LINE_IDLE_TIMEOUT_MS * 0.9);
       await pause(MID_LINE_IDLE_TIMEOUT_MS);
     } finally {
-      clearInterval(typing);
+      clearInterval(keepAliveTimer);
     }
     expect((await stalled.readReply()).pong).to.equal(true);
-    expect((await slow.request('ping')).pong).to.equal(true);
+    expect((await slowClient.request('ping')).pong).to.equal(true);
     expect((await idle.request('ping')).pong).to.equal(true);
   });
 }

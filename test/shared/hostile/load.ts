@@ -86,11 +86,11 @@ export function loadTests({ node, connect }: Target): void {
     nonReader.socket.resume();
     nonReader.socket.removeAllListeners('data');
     const sets = '{"op":"set","key":"/greedy","value":"x"}\n'.repeat(2_000);
-    const feed = () => {
+    const fillSocket = () => {
       while (nonReader.socket.write(sets));
     };
-    nonReader.socket.on('drain', feed);
-    feed();
+    nonReader.socket.on('drain', fillSocket);
+    fillSocket();
     for (let round = 0; round < 50; round += 1) expect((await bystander.request('ping')).pong).to.equal(true);
     nonReader.reset();
   });
