@@ -16,7 +16,7 @@ import { closeAfterEach } from './recipes/closing.ts';
 
 describe('a client whose node now belongs to another cluster', function () {
   this.timeout(30_000);
-  const closing = closeAfterEach();
+  const closeLater = closeAfterEach();
   let directory: string;
   let address: string;
   let node: RunningNode;
@@ -24,7 +24,7 @@ describe('a client whose node now belongs to another cluster', function () {
   beforeEach(async () => {
     directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     address = await freeAddress();
-    await begin('first');
+    await startCluster('first');
   });
   afterEach(async () => {
     await node.close();
@@ -32,42 +32,42 @@ describe('a client whose node now belongs to another cluster', function () {
   });
 
   /** Starts the only node of a cluster, whose data directory has this name. */
-  async function begin(name: string): Promise<void> {
+  async function startCluster(name: string): Promise<void> {
     const nodes = [{ id: 'n1', address }];
     const listen = parseAddress(address);
     node = await startNode(8, { nodes, listen, data: join(directory, name), transport: 'grpc' });
   }
 
   /** Collects the updates of a watch as they arrive. */
-  function heardBy(user: Client): WatchUpdate[] {
-    const heard: WatchUpdate[] = [];
+  function collectUpdates(client: Client): WatchUpdate[] {
+    const updates: WatchUpdate[] = [];
     void (async () => {
-      for await (const update of user.watch('/app/', { initial: true })) heard.push(update);
+      for await (const update of client.watch('/app/', { initial: true })) updates.push(update);
     })().catch(() => {});
-    return heard;
+    return updates;
   }
 
   const reasonOf = (signal: AbortSignal) => (signal.reason as ClientError | undefined)?.code;
 
   for (const scheme of ['', 'grpc://']) {
     it(`locks, leases and caches of the old cluster are reported as lost${scheme && ', over gRPC as well'}`, async () => {
-      const user = closing(connect(`${scheme}${address}`));
-      await user.set('/app/db', 'old');
-      const lock = await user.lock('job');
-      const lease = await user.lease(60);
-      const cached = user.cached('/app/');
-      const heard = heardBy(user);
+      const client = closeLater(connect(`${scheme}${address}`));
+      await client.set('/app/db', 'old');
+      const lock = await client.lock('job');
+      const lease = await client.lease(60);
+      const cached = client.cached('/app/');
+      const updates = collectUpdates(client);
       await cached.ready;
-      await eventually('the watch has begun', () => heard.length === 1);
+      await eventually('the watch has begun', () => updates.length === 1);
       await node.close();
-      const waiting = failureOf<ClientError>(user.set('/app/late', 'rests on the old cluster'));
-      await begin('second');
+      const waiting = failureOf<ClientError>(client.set('/app/late', 'rests on the old cluster'));
+      await startCluster('second');
 
       // What another client does there has the very same revisions, lease and session.
-      const other = closing(connect(`${scheme}${address}`));
+      const other = closeLater(connect(`${scheme}${address}`));
       await other.set('/app/db', 'new');
-      const theirs = await other.lock('job');
-      expect(theirs.fence).to.equal(lock.fence);
+      const otherLock = await other.lock('job');
+      expect(otherLock.fence).to.equal(lock.fence);
 
       expect(await waiting).to.include({ code: 'CLUSTER_MISMATCH', definite: true });
       expect([lock.isHeld, lease.isHeld]).to.deep.equal([false, false]);
@@ -75,78 +75,79 @@ describe('a client whose node now belongs to another cluster', function () {
         'CLUSTER_MISMATCH',
         'CLUSTER_MISMATCH',
       ]);
-      const guarded = await failureOf<ClientError>(user.set('/app/db', 'both', { if: lock.guard }));
-      expect(guarded.code).to.equal('CONFLICT');
+      const guardError = await failureOf<ClientError>(client.set('/app/db', 'both', { if: lock.guard }));
+      expect(guardError.code).to.equal('CONFLICT');
       await Promise.all([lock.release(), lease.revoke()]);
-      expect(theirs.isHeld && (await other.renew(1)).ok, 'the lease of the same number is another').to.equal(
-        true,
-      );
+      expect(
+        otherLock.isHeld && (await other.renew(1)).ok,
+        'the lease of the same number is another',
+      ).to.equal(true);
 
       await eventually('the cache is right', () => cached.get('/app/db') === 'new');
-      await eventually('the watch has begun anew', () => heard.length > 1);
-      expect(heard.slice(0, 2).map(({ type }) => type)).to.deep.equal(['reset', 'reset']);
-      const { mod } = await user.set('/app/on', 'done');
-      expect(await user.get('/app/on')).to.include({ value: 'done', mod });
-      await eventually('it hears of that', () => heard.at(-1)?.rev === mod);
+      await eventually('the watch has begun anew', () => updates.length > 1);
+      expect(updates.slice(0, 2).map(({ type }) => type)).to.deep.equal(['reset', 'reset']);
+      const { mod } = await client.set('/app/on', 'done');
+      expect(await client.get('/app/on')).to.include({ value: 'done', mod });
+      await eventually('it hears of that', () => updates.at(-1)?.rev === mod);
     });
   }
 
   long.it(
     'after a restore from a backup, a watch resets to the restored keys, and fencing tokens keep increasing',
     async () => {
-      const user = closing(connect(address));
-      await user.set('/app/db', 'kept');
-      const { index, term } = await user.request('snapshot');
-      const heard = heardBy(user);
-      await eventually('the watch has begun', () => heard.length === 1);
-      const lock = await user.lock('job');
-      for (let n = 0; n < 5; n += 1) await user.set('/app/lost', String(n));
-      await eventually('it has heard all', () => heard.length === 6);
+      const client = closeLater(connect(address));
+      await client.set('/app/db', 'kept');
+      const { index, term } = await client.request('snapshot');
+      const updates = collectUpdates(client);
+      await eventually('the watch has begun', () => updates.length === 1);
+      const lock = await client.lock('job');
+      for (let n = 0; n < 5; n += 1) await client.set('/app/lost', String(n));
+      await eventually('it has heard all', () => updates.length === 6);
       await node.close();
       const position = { index: Number(index), term: Number(term) };
       const backup = snapshotPath(join(directory, 'first', 'snapshots'), position);
       await restore({ backup, data: join(directory, 'restored'), id: 'n1', nodes: [{ id: 'n1', address }] });
-      await begin('restored');
+      await startCluster('restored');
 
       await eventually('the lock is lost', () => lock.lost.aborted);
-      const again = await user.lock('job');
-      expect(again.fence).to.be.above(lock.fence);
-      await eventually('what is there now is told', () => heard.length === 7);
-      expect(heard.at(-1)).to.deep.include({ type: 'reset' }).and.have.nested.property('entries.length', 1);
-      expect(heard.at(-1)?.rev).to.be.above(1_000_000_000_000);
+      const nextLock = await client.lock('job');
+      expect(nextLock.fence).to.be.above(lock.fence);
+      await eventually('what is there now is told', () => updates.length === 7);
+      expect(updates.at(-1)).to.deep.include({ type: 'reset' }).and.have.nested.property('entries.length', 1);
+      expect(updates.at(-1)?.rev).to.be.above(1_000_000_000_000);
     },
   );
 
   long.it('a transaction that has read from the old cluster runs again', async () => {
-    const user = closing(connect(address));
-    await user.set('/app/stock', '7');
+    const client = closeLater(connect(address));
+    await client.set('/app/stock', '7');
     let runs = 0;
-    await user.transaction(async tx => {
+    await client.transaction(async tx => {
       runs += 1;
       const stock = Number(await tx.get('/app/stock'));
       if (runs === 1) {
         await node.close();
-        await begin('second');
-        const other = closing(connect(address));
+        await startCluster('second');
+        const other = closeLater(connect(address));
         await other.set('/app/stock', '3');
       }
       tx.set('/app/stock', String(stock - 1));
     });
-    expect((await user.get('/app/stock')).value).to.equal('2');
+    expect((await client.get('/app/stock')).value).to.equal('2');
   });
 
   it('a restart of the node keeps locks, leases and watches', async () => {
-    const user = closing(connect(address));
-    const lease = await user.lease(60);
-    const lock = await user.lock('job');
-    const heard = heardBy(user);
-    await eventually('it watches', () => heard.length === 1);
+    const client = closeLater(connect(address));
+    const lease = await client.lease(60);
+    const lock = await client.lock('job');
+    const updates = collectUpdates(client);
+    await eventually('it watches', () => updates.length === 1);
     await node.close();
-    const waiting = user.set('/app/db', 'once');
-    await begin('first');
+    const waiting = client.set('/app/db', 'once');
+    await startCluster('first');
     await waiting;
     expect([lease.isHeld, lock.isHeld]).to.deep.equal([true, true]);
-    await eventually('it hears of that', () => heard.length === 2);
-    expect(heard.map(({ type }) => type)).to.deep.equal(['reset', 'events']);
+    await eventually('it hears of that', () => updates.length === 2);
+    expect(updates.map(({ type }) => type)).to.deep.equal(['reset', 'events']);
   });
 });

@@ -14,12 +14,12 @@ for (const transport of TRANSPORTS)
     `connections that a load balancer over ${transport} has silently dropped`,
     function () {
       this.timeout(60_000).slow(10_000);
-      const real = TestCluster.forSuite({ transport });
+      const fixture = TestCluster.forSuite({ transport });
       const open: { close(): Promise<void> }[] = [];
       let balancer: LoadBalancer;
 
       beforeEach(async () => {
-        balancer = await LoadBalancer.listen(...real.cluster.nodes.map(({ address }) => address));
+        balancer = await LoadBalancer.listen(...fixture.cluster.nodes.map(({ address }) => address));
       });
 
       afterEach(async () => {
@@ -27,62 +27,62 @@ for (const transport of TRANSPORTS)
         await balancer.close();
       });
 
-      const client = (options: ClientOptions = {}): Client => {
-        const one = connect(`${transport === 'grpc' ? 'grpc://' : ''}${balancer.address}`, {
+      const newClient = (options: ClientOptions = {}): Client => {
+        const client = connect(`${transport === 'grpc' ? 'grpc://' : ''}${balancer.address}`, {
           timeout: TIMEOUT,
           ...options,
         });
-        open.push(one);
-        return one;
+        open.push(client);
+        return client;
       };
 
       long.it('the client replaces a dropped connection, and a pending write is applied once', async () => {
-        const user = client();
-        await user.set('/forgotten/count', '0');
-        const { version } = await user.get('/forgotten/count');
+        const client = newClient();
+        await client.set('/forgotten/count', '0');
+        const { version } = await client.get('/forgotten/count');
         balancer.blackholeConnections();
-        await user.set('/forgotten/count', '1');
-        const after = await user.get('/forgotten/count');
+        await client.set('/forgotten/count', '1');
+        const after = await client.get('/forgotten/count');
         expect(after).to.include({ value: '1', version: version + 1 });
         expect(balancer.accepted).to.be.at.least(2);
       });
 
       long.it('a dropped connection causes no error, even for a request with a short timeout', async () => {
-        const user = client();
-        for (const timeout of [5_000, 2_000].map(quiet => Math.ceil(quiet * timeoutFactor()))) {
-          await user.get('/forgotten/any');
+        const client = newClient();
+        for (const timeout of [5_000, 2_000].map(idleMs => Math.ceil(idleMs * timeoutFactor()))) {
+          await client.get('/forgotten/any');
           balancer.blackholeConnections();
-          await user.get('/forgotten/any', { timeout });
+          await client.get('/forgotten/any', { timeout });
         }
       });
 
       long.it('a write without a session is not sent over a connection that was idle for long', async () => {
-        const user = client({ session: false });
-        await user.set('/forgotten/alone', '0');
+        const client = newClient({ session: false });
+        await client.set('/forgotten/alone', '0');
         balancer.blackholeConnections();
         await new Promise(resolve => setTimeout(resolve, 5_100)); // idle for longer than the client trusts it
-        const { version } = await real.client().get('/forgotten/alone');
-        await user.set('/forgotten/alone', '1');
-        expect(await user.get('/forgotten/alone')).to.include({ value: '1', version: version + 1 });
+        const { version } = await fixture.client().get('/forgotten/alone');
+        await client.set('/forgotten/alone', '1');
+        expect(await client.get('/forgotten/alone')).to.include({ value: '1', version: version + 1 });
       });
 
       long.it(
         'watches, caches and service lists miss no change when their connection is dropped',
         async () => {
-          const writer = real.client();
-          const user = client();
-          const cache = user.cached('/forgotten/cached/');
-          const services = user.services('forgotten');
-          const seen: string[] = [];
-          const watching = (async () => {
-            for await (const update of user.watch('/forgotten/watched/'))
+          const writer = fixture.client();
+          const client = newClient();
+          const cache = client.cached('/forgotten/cached/');
+          const services = client.services('forgotten');
+          const observed: string[] = [];
+          const watchLoop = (async () => {
+            for await (const update of client.watch('/forgotten/watched/'))
               if (update.type === 'events')
-                for (const event of update.events) if (event.type === 'set') seen.push(event.value);
+                for (const event of update.events) if (event.type === 'set') observed.push(event.value);
           })();
           await Promise.all([cache.ready, services.ready]);
           await eventually('the watch has begun', async () => {
             await writer.set('/forgotten/watched/key', 'first');
-            return seen.length > 0;
+            return observed.length > 0;
           });
           balancer.blackholeConnections();
           await writer.set('/forgotten/watched/key', 'last');
@@ -90,24 +90,24 @@ for (const transport of TRANSPORTS)
           await writer.register('forgotten', { id: 'one', address: '127.0.0.1:80' });
           await eventually('all of them have heard', () => {
             const isCached = cache.get('/forgotten/cached/key') === 'new';
-            return seen.at(-1) === 'last' && isCached && services.list().length === 1;
+            return observed.at(-1) === 'last' && isCached && services.list().length === 1;
           });
-          await user.close();
-          await watching;
+          await client.close();
+          await watchLoop;
         },
       );
 
       long.it('leases and locks with a short ttl survive a dropped connection', async () => {
-        const user = client();
+        const client = newClient();
         const times = timeoutFactor();
-        const lease = await user.lease(Math.ceil(2 * times));
-        const lock = await user.lock('forgotten', { ttl: Math.ceil(3 * times) });
+        const lease = await client.lease(Math.ceil(2 * times));
+        const lock = await client.lock('forgotten', { ttl: Math.ceil(3 * times) });
         balancer.blackholeConnections();
         const { accepted } = balancer;
         await eventually('there is another connection', () => balancer.accepted > accepted);
         await new Promise(resolve => setTimeout(resolve, 4_000 * times)); // longer than both last without a renewal
         expect([lease.lost.aborted, lock.lost.aborted]).to.deep.equal([false, false]);
-        await user.set('/forgotten/guarded', 'yes', { if: lock.guard });
+        await client.set('/forgotten/guarded', 'yes', { if: lock.guard });
         await lock.release();
       });
     },

@@ -15,7 +15,7 @@ import { long } from '../shared/long.ts';
 import { startNode } from '../shared/nodes.ts';
 import { type RunResult, raftline } from '../shared/program.ts';
 
-const LAST = STAGES.at(-1)?.number ?? 0;
+const LAST_STAGE = STAGES.at(-1)?.number ?? 0;
 
 describe('the client over gRPC', function () {
   this.timeout(60_000);
@@ -41,7 +41,7 @@ describe('the client over gRPC', function () {
   function start(grpc: string): Promise<RunningNode> {
     const nodes = [{ id: 'n1', address: `127.0.0.1:${port}` }];
     const listen = { host: '127.0.0.1', port };
-    return startNode(LAST, { nodes, data, listen, grpcListen: parseAddress(grpc) });
+    return startNode(LAST_STAGE, { nodes, data, listen, grpcListen: parseAddress(grpc) });
   }
 
   const run = (...args: string[]): Promise<RunResult> => raftline([...args, '--address', address]);
@@ -74,23 +74,23 @@ describe('the client over gRPC', function () {
 
   long.it('a watch resumes without a gap when its node has restarted', async () => {
     const client = connect(address);
-    const seen: unknown[] = [];
-    const watching = (async () => {
+    const updates: unknown[] = [];
+    const watchLoop = (async () => {
       for await (const update of client.watch('/w/', { initial: true })) {
-        seen.push(update);
-        if (seen.length === 3) return;
+        updates.push(update);
+        if (updates.length === 3) return;
       }
     })();
     try {
-      await eventually('it has begun', () => seen.length === 1);
+      await eventually('it has begun', () => updates.length === 1);
       await client.set('/w/a', 'first');
-      await eventually('it is told', () => seen.length === 2);
+      await eventually('it is told', () => updates.length === 2);
       await node.close();
       node = await start(node.grpcAddress ?? '');
       await client.set('/w/a', 'second');
-      await watching;
-      expect(JSON.stringify(seen[1])).to.contain('first');
-      expect(JSON.stringify(seen[2])).to.contain('second');
+      await watchLoop;
+      expect(JSON.stringify(updates[1])).to.contain('first');
+      expect(JSON.stringify(updates[2])).to.contain('second');
     } finally {
       await client.close();
     }

@@ -14,7 +14,7 @@ import { closeAfterEach } from './recipes/closing.ts';
 /** One name for several nodes, as that of a headless service is. */
 describe('a host name with several addresses', function () {
   this.timeout(30_000);
-  const closing = closeAfterEach();
+  const closeLater = closeAfterEach();
   const [FIRST_HOST, SECOND, THIRD_HOST] = ['127.0.0.2', '127.0.0.3', '127.0.0.4'] as const;
   let port: number;
 
@@ -23,20 +23,20 @@ describe('a host name with several addresses', function () {
   });
 
   /** A node of stage 1 at an address of its own, at the same port as all others. */
-  const nodeAt = async (host: string) => closing(await startNode(1, { listen: { host, port } }));
+  const nodeAt = async (host: string) => closeLater(await startNode(1, { listen: { host, port } }));
   const connectByName = (hosts: () => readonly string[], options = {}) =>
-    closing(connect(`nodes.test:${port}`, { lookup: async () => hosts(), ...options }));
+    closeLater(connect(`nodes.test:${port}`, { lookup: async () => hosts(), ...options }));
 
   it('the client tries the next address if one refuses connections or does not respond', async () => {
     const sockets = new Set<Socket>();
-    const mute = createServer(socket => sockets.add(socket)).listen(port, SECOND);
-    closing({
+    const silentServer = createServer(socket => sockets.add(socket)).listen(port, SECOND);
+    closeLater({
       close: () => {
         for (const socket of sockets) socket.destroy();
-        mute.close();
+        silentServer.close();
       },
     });
-    await once(mute, 'listening');
+    await once(silentServer, 'listening');
     await nodeAt(THIRD_HOST);
     const client = connectByName(() => [FIRST_HOST, SECOND, THIRD_HOST], { failFast: true });
     expect(await client.set('/a', '1')).to.include({ rev: 1 });
@@ -45,8 +45,8 @@ describe('a host name with several addresses', function () {
 
   it('the client tries the next address if one belongs to a node without a cluster', async () => {
     const data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    closing({ close: () => rmSync(data, { recursive: true }) });
-    closing(await startNode(8, { listen: { host: FIRST_HOST, port }, data }));
+    closeLater({ close: () => rmSync(data, { recursive: true }) });
+    closeLater(await startNode(8, { listen: { host: FIRST_HOST, port }, data }));
     await nodeAt(SECOND);
     const client = connectByName(() => [FIRST_HOST, SECOND], { failFast: true });
     expect((await client.get('/a')).value).to.equal(null);

@@ -20,13 +20,13 @@ describe('the table of pending requests', () => {
         model.set(id, call);
       };
       let next = 1;
-      let own = -1;
+      let ownRev = -1;
       for (let step = 0; step < (RUNS_LONG_TESTS ? 100_000 : 20_000); step += 1) {
         // Other connections take ids too, now and then very many.
         if (random.chance(0.01)) next += random.below(100);
         if (random.chance(0.0002)) next += 40_000;
         // The table alternately fills and empties, and some requests never get a reply.
-        if (random.chance(step % 20_000 < 10_000 ? 0.55 : 0.4)) set(random.chance(0.01) ? own-- : next++);
+        if (random.chance(step % 20_000 < 10_000 ? 0.55 : 0.4)) set(random.chance(0.01) ? ownRev-- : next++);
         else {
           const [oldest = 0] = model.keys();
           const id = random.chance(0.8) ? oldest : next - random.below(2_000);
@@ -49,15 +49,17 @@ describe('the table of pending requests', () => {
   it('entries may be added and deleted during an iteration', () => {
     const calls = new InFlightCalls();
     for (let id = 5; id < 10; id += 1) calls.set(id, callOf(id));
-    const seen: number[] = [];
+    const revisions: number[] = [];
     for (const [id] of calls) {
-      seen.push(id);
+      revisions.push(id);
       calls.delete(id);
       calls.delete(7);
       if (id === 6) calls.set(100_000, callOf(100_000));
     }
-    expect(seen).to.include.members([5, 6, 8, 9]).and.not.include(7);
-    expect([...calls.values()].map(({ id }) => id)).to.deep.equal(seen.includes(100_000) ? [] : [100_000]);
+    expect(revisions).to.include.members([5, 6, 8, 9]).and.not.include(7);
+    expect([...calls.values()].map(({ id }) => id)).to.deep.equal(
+      revisions.includes(100_000) ? [] : [100_000],
+    );
   });
 
   it('gaps between ids use no memory', () => {

@@ -11,19 +11,19 @@ const CLIENT = new URL('../../client/client.js', import.meta.url).href;
 
 describe('the events of a client', function () {
   this.timeout(90_000).slow(20_000);
-  const real = TestCluster.forSuite();
+  const fixture = TestCluster.forSuite();
 
   long.it('events show which node the client uses, and why it has left the previous one', async () => {
-    const [first = '', ...others] = real.cluster.ids;
-    const addressOf = (id: string) => real.cluster.node(id).address;
-    const client = real.client(undefined, { timeout: 30_000 });
+    const [first = '', ...others] = fixture.cluster.ids;
+    const addressOf = (id: string) => fixture.cluster.node(id).address;
+    const client = fixture.client(undefined, { timeout: 30_000 });
     const events: string[] = [];
     client.on('connected', ({ address }) => events.push(`connected ${address}`));
     client.on('disconnected', ({ address, reason }) => events.push(`disconnected ${address} ${reason}`));
     await client.set('/a', '1');
     await eventually('the first connection is reported', () => events.length > 0);
     expect(events).to.deep.equal([`connected ${addressOf(first)}`]);
-    await real.cluster.node(first).kill();
+    await fixture.cluster.node(first).kill();
     await client.set('/a', '2');
     await eventually('the next connection is reported', () => events.length > 2);
     expect(events[1]).to.match(new RegExp(`^disconnected ${addressOf(first)} (closed|reset) the connection`));
@@ -44,16 +44,16 @@ describe('the events of a client', function () {
   });
 
   long.it('an event reports each new leader until its listener is removed', async () => {
-    const [leader = ''] = await real.idsFromLeader();
-    const client = real.client(real.cluster.ids.filter(id => id !== leader));
+    const [leader = ''] = await fixture.idsFromLeader();
+    const client = fixture.client(fixture.cluster.ids.filter(id => id !== leader));
     const leaders: (string | null)[] = [];
     const stop = client.on('leader', ({ id }) => leaders.push(id));
     await eventually('the present one is told', () => leaders[0] === leader);
-    await real.cluster.node(leader).kill();
+    await fixture.cluster.node(leader).kill();
     await eventually('the next one is told', () => ![leader, null].includes(leaders.at(-1) ?? null));
     const { length } = leaders;
     stop();
-    await real.cluster.node(leader).start();
+    await fixture.cluster.node(leader).start();
     await client.request('transfer', { to: leader }).catch(() => {});
     expect(leaders).to.have.length(length);
   });
@@ -65,27 +65,27 @@ describe('the events of a client', function () {
       await client.set('/a', 'very secret');
       await client.get('/a');
       await client.close();`;
-    const dead = await freeAddress();
-    const [node = ''] = real.cluster.addresses;
-    const args = ['--input-type=module', '-e', program, `${dead},${node}`];
+    const deadAddress = await freeAddress();
+    const [node = ''] = fixture.cluster.addresses;
+    const args = ['--input-type=module', '-e', program, `${deadAddress},${node}`];
     const run = (DEBUG: string) =>
       promisify(execFile)(process.execPath, args, { env: { ...process.env, DEBUG }, timeout: 60_000 });
     const { stderr } = await run('raftline*');
     for (const line of [
-      `connecting to ${dead}`,
-      `disconnected from ${dead}: it refused the connection (ECONNREFUSED)`,
+      `connecting to ${deadAddress}`,
+      `disconnected from ${deadAddress}: it refused the connection (ECONNREFUSED)`,
       `connecting to ${node}`,
       `connected to ${node}`,
     ])
       expect(stderr).to.contain(`raftline:client ${line}`);
     expect(stderr).not.to.match(/secret|staple/);
-    const forgotten = `
+    const script = `
       import { connect } from ${JSON.stringify(CLIENT)};
       function saveSettings() {
         connect(process.argv[1], { failFast: true }).set('/a', '1');
       }
       saveSettings();`;
-    const crash = spawnSync(process.execPath, ['--input-type=module', '-e', forgotten, dead], {
+    const crash = spawnSync(process.execPath, ['--input-type=module', '-e', script, deadAddress], {
       env: { ...process.env, DEBUG: 'raftline*' },
       encoding: 'utf8',
       timeout: 60_000,

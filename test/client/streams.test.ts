@@ -27,7 +27,7 @@ interface RecordedStream {
 describe('streams of pushes in the client', () => {
   const open: { close(): Promise<void> }[] = [];
 
-  function closing<T extends { close(): Promise<void> }>(resource: T): T {
+  function closeLater<T extends { close(): Promise<void> }>(resource: T): T {
     open.push(resource);
     return resource;
   }
@@ -38,13 +38,13 @@ describe('streams of pushes in the client', () => {
 
   const server = async (
     handler: (request: ReceivedRequest, socket: Socket, requestNumber: number) => void,
-  ): Promise<ScriptedServer> => closing(await startScriptedServer(handler));
+  ): Promise<ScriptedServer> => closeLater(await startScriptedServer(handler));
   /** `options`: for a test of the checks, a shorter time between them. Others do not expect one among their requests. */
   const newExchange = (
     addresses: string | string[],
     options: { readonly checkEvery?: number } = {},
   ): Exchange =>
-    closing(
+    closeLater(
       new Exchange(parseAddresses(addresses), {
         dial: (address, owner) => new LineLink(address, owner),
         failFast: false,
@@ -124,12 +124,12 @@ describe('streams of pushes in the client', () => {
     sockets[0]?.destroy();
     await eventually('it has ended', () => interrupted.ends.length === 1);
     expect(interrupted.ends[0]).to.include({ code: 'LEADER_LOST', retry: true });
-    const left = follow(exchange);
-    await eventually('it is open', () => left.replies.length === 1);
+    const abandoned = follow(exchange);
+    await eventually('it is open', () => abandoned.replies.length === 1);
     await exchange.close();
-    expect(left.ends[0]).to.include({ code: 'SHUTTING_DOWN', retry: false });
-    const late = follow(exchange);
-    expect(late.ends[0]).to.include({ code: 'SHUTTING_DOWN' });
+    expect(abandoned.ends[0]).to.include({ code: 'SHUTTING_DOWN', retry: false });
+    const lateWatch = follow(exchange);
+    expect(lateWatch.ends[0]).to.include({ code: 'SHUTTING_DOWN' });
   });
 
   it('closing a stream ends its watch at the node, even if the reply is still pending', async () => {

@@ -15,7 +15,7 @@ import { closeAfterEach } from './recipes/closing.ts';
 
 describe('a client whose addresses lead to two clusters', function () {
   this.timeout(60_000);
-  const closing = closeAfterEach();
+  const closeLater = closeAfterEach();
   let cluster: InProcessCluster;
   let warnings: string[];
   let directory: string;
@@ -44,8 +44,8 @@ describe('a client whose addresses lead to two clusters', function () {
   for (const scheme of ['', 'grpc://']) {
     it(`reads and writes fail until only one cluster is left${scheme && ', over gRPC too'}`, async () => {
       // The first gRPC connection of a process loads the library, which the survey should not wait for.
-      await closing(connect(addresses(['b'], scheme))).ping();
-      const client = closing(connect(addresses(['a', 'b'], scheme), { shuffle: false }));
+      await closeLater(connect(addresses(['b'], scheme))).ping();
+      const client = closeLater(connect(addresses(['a', 'b'], scheme), { shuffle: false }));
       for (const request of [
         () => client.get('/name'),
         () => client.set('/name', 'x'),
@@ -101,7 +101,7 @@ describe('a client whose addresses lead to two clusters', function () {
       for (const id of ['n1', 'n2', 'n3']) await start(id);
       await cluster.initialise('n1', 'n2', 'n3');
       await cluster.stop('b');
-      const client = closing(
+      const client = closeLater(
         connect(addresses(['n1', 'b', 'n2', 'n3']), { shuffle: false, timeout: 30_000 }),
       );
       await cluster.request('n1', { op: 'transfer-leader', to: 'n2' });
@@ -122,7 +122,7 @@ describe('a client whose addresses lead to two clusters', function () {
     await cluster.initialise('n1', 'n2');
     await cluster.stop('n2');
     await eventually('n1 has no leader', async () => (await cluster.status('n1')).leader === null);
-    const client = closing(connect(addresses(['a', 'n1']), { shuffle: false }));
+    const client = closeLater(connect(addresses(['a', 'n1']), { shuffle: false }));
     expect((await client.get('/name')).value).to.equal('a');
     await eventually('it warns', () => warnings.some(message => message.includes('no leader')));
   });

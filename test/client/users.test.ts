@@ -51,11 +51,11 @@ describe('the client with a user and password', function () {
       'users are known',
       async () => (await root.request('status')).level === MAX_FEATURE_LEVEL,
     );
-    await must({ op: 'set-role', role: 'jobs', ...JOBS });
-    await must({ op: 'set-user', user: 'root', hash: cheapHash('root'), all: true });
-    await must({ op: 'set-user', user: 'app', hash: cheapHash('first'), roles: ['jobs'] });
-    await must({ op: 'access', on: true });
-    await must({ op: 'auth', user: 'root', password: 'root' });
+    await expectOk({ op: 'set-role', role: 'jobs', ...JOBS });
+    await expectOk({ op: 'set-user', user: 'root', hash: cheapHash('root'), all: true });
+    await expectOk({ op: 'set-user', user: 'app', hash: cheapHash('first'), roles: ['jobs'] });
+    await expectOk({ op: 'access', on: true });
+    await expectOk({ op: 'auth', user: 'root', password: 'root' });
   });
   afterEach(async () => {
     await Promise.all(clients.splice(0).map(client => client.close().catch(() => {})));
@@ -66,7 +66,7 @@ describe('the client with a user and password', function () {
     rmSync(data, { recursive: true, force: true });
   });
 
-  async function must(request: object): Promise<void> {
+  async function expectOk(request: object): Promise<void> {
     const reply = await root.request(request);
     expect(reply.ok, JSON.stringify(reply)).to.equal(true);
   }
@@ -77,20 +77,20 @@ describe('the client with a user and password', function () {
     return client;
   }
 
-  for (const way of ['lines', 'gRPC']) {
-    it(`locks, elections, services and caches need permissions for their own prefixes only, over ${way}`, async () => {
-      const address = way === 'gRPC' ? `grpc://${node.grpcAddress}` : `raftline://${node.address}`;
+  for (const transport of ['lines', 'gRPC']) {
+    it(`locks, elections, services and caches need permissions for their own prefixes only, over ${transport}`, async () => {
+      const address = transport === 'gRPC' ? `grpc://${node.grpcAddress}` : `raftline://${node.address}`;
       const app = clientOf({ user: 'app', password: 'first' }, address);
       const cache = app.cached('/jobs/');
       await cache.ready;
       const lock = await app.lock('jobs');
-      await app.set('/jobs/last', way, { if: lock.guard });
+      await app.set('/jobs/last', transport, { if: lock.guard });
       await lock.release();
-      await eventually('the cache has it', () => cache.get('/jobs/last') === way);
+      await eventually('the cache has it', () => cache.get('/jobs/last') === transport);
       const leadership = await app.elect('jobs', 'me');
       expect((await app.leader('jobs'))?.value).to.equal('me');
       await leadership.resign();
-      expect(await app.once('jobs', way, async () => {})).to.equal(true);
+      expect(await app.once('jobs', transport, async () => {})).to.equal(true);
       const registration = await app.register('jobs', { id: 'a', address: '10.0.0.1:80' });
       const services = app.services('jobs');
       await services.ready;
@@ -103,8 +103,8 @@ describe('the client with a user and password', function () {
   }
 
   long.it('a wrong password fails with UNAUTHENTICATED, and is not retried in a loop', async () => {
-    const stranger = clientOf({ user: 'app', password: 'wrong' });
-    const { code, message } = (await failureOf(stranger.get('/jobs/last'))) as ClientError;
+    const wrongPassword = clientOf({ user: 'app', password: 'wrong' });
+    const { code, message } = (await failureOf(wrongPassword.get('/jobs/last'))) as ClientError;
     expect(code).to.equal('UNAUTHENTICATED');
     expect(message)
       .to.match(/invalid user name or password/)
@@ -126,31 +126,31 @@ describe('the client with a user and password', function () {
       await app.set('/jobs/a', 'before');
       await eventually('the watch hears', () => heard.length > 0);
       writeFileSync(file, 'second\n');
-      await must({ op: 'set-user', user: 'app', hash: cheapHash('second') });
+      await expectOk({ op: 'set-user', user: 'app', hash: cheapHash('second') });
       await app.set('/jobs/a', 'after');
       await eventually('the watch goes on', () => heard.length > 1);
       stop.abort();
       expect((await listening).name).to.equal('AbortError');
     } finally {
       delete process.env.RAFTLINE_PASSWORD_FILE;
-      await must({ op: 'set-user', user: 'app', hash: cheapHash('first') });
+      await expectOk({ op: 'set-user', user: 'app', hash: cheapHash('first') });
     }
   });
 
   long.it('a request that was rejected for an old login is sent again after the new one', async () => {
     const file = join(data, 'next-password');
-    const ended = rejection('UNAUTHENTICATED', true, false);
+    const unauthenticated = rejection('UNAUTHENTICATED', true, false);
     let password = '';
-    let held: (() => void) | undefined;
+    let heldReply: (() => void) | undefined;
     const server = await startScriptedServer(({ op, id, key, password: sent }, socket) => {
       if (op === 'auth') {
         password = String(sent);
         reply(socket, id);
         // The login overtakes the reply to a request that was sent before it.
-        held?.();
+        heldReply?.();
       } else if (password === 'second') reply(socket, id);
-      else if (key === '/held') held = () => reply(socket, id, ended);
-      else reply(socket, id, ended);
+      else if (key === '/held') heldReply = () => reply(socket, id, unauthenticated);
+      else reply(socket, id, unauthenticated);
     });
     process.env.RAFTLINE_PASSWORD_FILE = file;
     try {
@@ -172,33 +172,35 @@ describe('the client with a user and password', function () {
 
   long.it('users are managed from the command line, and a denied request exits with 4', async () => {
     const env = { RAFTLINE_ADDRESS: node.address, RAFTLINE_USER: 'root', RAFTLINE_PASSWORD: 'root' };
-    const made = await run(['user', 'set', 'new', '--roles', 'jobs'], { env, input: 'typed\n' });
-    expect(made).to.deep.equal({ status: 0, out: 'user new is set\n', err: '' });
-    const own = { ...env, RAFTLINE_PASSWORD: 'typed' };
-    const [listed, denied, who, wrong] = await Promise.all([
+    const created = await run(['user', 'set', 'new', '--roles', 'jobs'], { env, input: 'typed\n' });
+    expect(created).to.deep.equal({ status: 0, out: 'user new is set\n', err: '' });
+    const envWithPassword = { ...env, RAFTLINE_PASSWORD: 'typed' };
+    const [listed, denied, whoami, wrongPassword] = await Promise.all([
       run(['users'], { env }),
-      run(['--user', 'new', 'get', '/secret'], { env: own }),
+      run(['--user', 'new', 'get', '/secret'], { env: envWithPassword }),
       run(['whoami', '--address', `raftline://new@${node.address}`], {
-        env: { ...own, RAFTLINE_USER: '' },
+        env: { ...envWithPassword, RAFTLINE_USER: '' },
       }),
-      run(['get', '/jobs/a'], { env: own }),
+      run(['get', '/jobs/a'], { env: envWithPassword }),
     ]);
-    const unlisted = await run(['--user', 'new', 'list', '/jobs'], { env: own });
-    expect(unlisted.err)
+    const deniedList = await run(['--user', 'new', 'list', '/jobs'], { env: envWithPassword });
+    expect(deniedList.err)
       .to.include('may not read all of /jobs;')
       .and.match(/use \/jobs\/\n$/);
     expect(listed.out).to.equal('app\tjobs\nnew\tjobs\nroot\tall\n');
     expect(denied.status).to.equal(4);
     expect(denied.err).to.match(/new may not read \/secret; .*--read.*\(DENIED\)/);
-    expect(who.out).to.equal(`new may write ${JOBS.write.join(' ')}\n`);
-    expect(wrong.status).to.equal(4);
-    expect([listed, denied, who, wrong].map(({ err }) => err).join()).not.to.include('typed');
+    expect(whoami.out).to.equal(`new may write ${JOBS.write.join(' ')}\n`);
+    expect(wrongPassword.status).to.equal(4);
+    expect([listed, denied, whoami, wrongPassword].map(({ err }) => err).join()).not.to.include('typed');
   });
 
   long.it('whoami says that a login was rejected', async () => {
     const env = { RAFTLINE_ADDRESS: node.address, RAFTLINE_PASSWORD: 'wrong' };
-    const wrong = await run(['whoami', '--user', 'app'], { env });
-    expect(wrong.out).to.equal('nobody: the login as app was refused; check the name and the password\n');
+    const wrongPassword = await run(['whoami', '--user', 'app'], { env });
+    expect(wrongPassword.out).to.equal(
+      'nobody: the login as app was refused; check the name and the password\n',
+    );
     expect((await run(['whoami'], { env })).out).to.equal(
       'nobody: log in with --user NAME, or set RAFTLINE_USER\n',
     );
@@ -208,15 +210,15 @@ describe('the client with a user and password', function () {
     const env = { RAFTLINE_ADDRESS: node.address, RAFTLINE_USER: 'root', RAFTLINE_PASSWORD: 'root' };
     const file = join(data, 'saved-password');
     const set = (input: Buffer) => run(['user', 'set', 'saved', '--roles', 'jobs'], { env, input });
-    for (const saved of [
+    for (const content of [
       Buffer.from('\ufeffGrün staple\r\n', 'utf16le'),
       Buffer.from('\ufeffGrün staple\r\n'),
       Buffer.from('Grün staple'),
     ]) {
-      expect((await set(saved)).status).to.equal(0);
+      expect((await set(content)).status).to.equal(0);
       const typed = { ...env, RAFTLINE_USER: 'saved', RAFTLINE_PASSWORD: 'Grün staple' };
       expect((await run(['whoami'], { env: typed })).out).to.include('saved may');
-      writeFileSync(file, saved);
+      writeFileSync(file, content);
       const fromFile = { ...typed, RAFTLINE_PASSWORD: '', RAFTLINE_PASSWORD_FILE: file };
       expect((await run(['whoami'], { env: fromFile })).out).to.include('saved may');
     }
@@ -233,15 +235,15 @@ describe('the client with a user and password', function () {
   long.it(
     'a login that takes longer than the usual timeout of a request is not taken for a rejected one',
     async () => {
-      await must({ op: 'set-user', user: 'patient', hash: cheapHash('right'), roles: ['jobs'] });
+      await expectOk({ op: 'set-user', user: 'patient', hash: cheapHash('right'), roles: ['jobs'] });
       // Each of these passwords takes a fifth of a second, and they are checked one after the other.
       const others = await Promise.all(Array.from({ length: 31 }, () => LineClient.connect(node.address)));
       try {
-        for (const [at, other] of others.entries())
-          other.send({ op: 'auth', user: `user${at}`, password: 'guess' });
+        for (const [index, other] of others.entries())
+          other.send({ op: 'auth', user: `user${index}`, password: 'guess' });
         await LineClient.request(node.address, 'ping'); // all of them have been read
-        const patient = clientOf({ user: 'patient', password: 'right', timeout: 60_000 });
-        expect(await patient.request('whoami')).to.include({ user: 'patient' });
+        const longTimeoutClient = clientOf({ user: 'patient', password: 'right', timeout: 60_000 });
+        expect(await longTimeoutClient.request('whoami')).to.include({ user: 'patient' });
       } finally {
         await Promise.all(others.map(other => other.close()));
       }
@@ -253,32 +255,32 @@ describe('the client with a user and password', function () {
     const { status } = await raftline(['reset-user', 'rescued', '--data', data], { input: 'again\n' });
     expect(status).to.equal(0);
     const events: string[] = [];
-    const forget = addEventsListener(({ event }) => events.push(event));
+    const removeListener = addEventsListener(({ event }) => events.push(event));
     node = await startNode(8, { data, listen: parseAddress(node.address) });
-    const stranger = await LineClient.connect(node.address);
+    const anonymous = await LineClient.connect(node.address);
     await eventually('the user is there', async () => {
-      const { error } = await stranger.request({ op: 'auth', user: 'rescued', password: 'again' });
+      const { error } = await anonymous.request({ op: 'auth', user: 'rescued', password: 'again' });
       return error === undefined;
     });
-    expect((await stranger.request({ op: 'whoami' })).all).to.equal(true);
+    expect((await anonymous.request({ op: 'whoami' })).all).to.equal(true);
     expect(events).to.include('user-reset');
-    forget();
-    await stranger.close();
+    removeListener();
+    await anonymous.close();
   });
 
   long.it('a client gets all its writes applied during a flood of logins', async () => {
     const port = await freePort();
     const nodes = [{ id: 'n1', address: `127.0.0.1:${port}` }];
     const listen = { host: '127.0.0.1', port };
-    const busy = await forkNode(8, { data: join(data, 'busy'), nodes, listen });
+    const busyNode = await forkNode(8, { data: join(data, 'busy'), nodes, listen });
     const attackers: LineClient[] = [];
-    let isOver = false;
+    let isDone = false;
     try {
-      const app = clientOf({}, busy.address);
+      const app = clientOf({}, busyNode.address);
       let logins = 0;
-      while (attackers.length < 100) attackers.push(await LineClient.connect(busy.address));
+      while (attackers.length < 100) attackers.push(await LineClient.connect(busyNode.address));
       const flood = attackers.map(async attacker => {
-        while (!isOver) {
+        while (!isDone) {
           const guess = { user: `user${logins % 5}`, password: `guess ${logins}` };
           await attacker.request({ op: 'auth', ...guess, timeout: 500 }).catch(() => {});
           logins += 1;
@@ -286,12 +288,12 @@ describe('the client with a user and password', function () {
       });
       // `npm run bench -- --table logins` measures how long a write takes.
       for (let count = 0; count < 200 || logins < 500; count += 1) await app.set('/a', `${count}`);
-      isOver = true;
+      isDone = true;
       await Promise.all(flood);
     } finally {
-      isOver = true;
+      isDone = true;
       await Promise.all(attackers.map(attacker => attacker.close()));
-      await busy.kill();
+      await busyNode.kill();
     }
   });
 });

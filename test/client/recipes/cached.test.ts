@@ -56,9 +56,9 @@ describe('caches and watches of a real cluster', function () {
     cache.close();
     await client.set('/c/a', '11');
     expect(cache.get('/c/a'), 'what was there when it was closed').to.equal('10');
-    const late = fixture.client().cached('/c/');
-    late.close();
-    expect(await failureOf<ClientError>(late.ready)).to.include({ code: 'SHUTTING_DOWN' });
+    const lateCache = fixture.client().cached('/c/');
+    lateCache.close();
+    expect(await failureOf<ClientError>(lateCache.ready)).to.include({ code: 'SHUTTING_DOWN' });
   });
 
   long.it(

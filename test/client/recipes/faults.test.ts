@@ -2,7 +2,7 @@ import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { TRANSPORTS, type TransportName } from '../../../src/node/options.ts';
 import { long } from '../../shared/long.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
-import { TRIALS, TTL } from './trials.ts';
+import { RECIPE_CASES, TTL_SECONDS } from './fault-cases.ts';
 
 const FAULTS = {
   'is killed': (cluster: Cluster, leader: string) => cluster.node(leader).kill(),
@@ -35,27 +35,27 @@ for (const transport of TRANSPORTS)
           const [leader = '', ...others] = await fixture.idsFromLeader();
           await fixture.client().remove({ prefix: '/trial/' });
           const faultController = new AbortController();
-          let victim: string | undefined;
-          let outlasted: Promise<void> | undefined;
-          const setting = {
-            victim: () => victim,
-            near: () => fixture.client([leader, ...others], { timeout: TIMEOUT }),
-            far: () => fixture.client([...others, leader], { timeout: TIMEOUT }),
-            struck: faultController.signal,
-            outlasted: async () => outlasted,
+          let faultedLeader: string | undefined;
+          let waitPastTtl: Promise<void> | undefined;
+          const context = {
+            faultedLeader: () => faultedLeader,
+            leaderClient: () => fixture.client([leader, ...others], { timeout: TIMEOUT }),
+            followerClient: () => fixture.client([...others, leader], { timeout: TIMEOUT }),
+            faultInjected: faultController.signal,
+            waitPastTtl: async () => waitPastTtl,
           };
-          const started = Object.entries(TRIALS).map(async ([title, testCase]) => {
-            expected.set(title, await testCase(setting));
+          const started = Object.entries(RECIPE_CASES).map(async ([title, testCase]) => {
+            expected.set(title, await testCase(context));
           });
           await Promise.all(started);
           // On a busy machine another node may lead by now.
-          [victim = leader] = await fixture.idsFromLeader();
-          await FAULTS[fault](fixture.cluster, victim);
-          outlasted = new Promise(resolve => setTimeout(resolve, (TTL + 0.5) * 1_000));
+          [faultedLeader = leader] = await fixture.idsFromLeader();
+          await FAULTS[fault](fixture.cluster, faultedLeader);
+          waitPastTtl = new Promise(resolve => setTimeout(resolve, (TTL_SECONDS + 0.5) * 1_000));
           faultController.abort();
         });
 
-        for (const title of Object.keys(TRIALS)) it(title, () => expected.get(title)?.());
+        for (const title of Object.keys(RECIPE_CASES)) it(title, () => expected.get(title)?.());
 
         after(() => fixture.reset());
       });

@@ -42,7 +42,7 @@ describe('leases in the client', function () {
   });
 
   long.it('a lease is renewed at another node if its own node answers the renewal with errors', async () => {
-    const closing: { close(): Promise<void> }[] = [];
+    const resources: { close(): Promise<void> }[] = [];
     try {
       const rejectingServer = await startScriptedServer(({ op, id }, socket) =>
         reply(
@@ -54,16 +54,16 @@ describe('leases in the client', function () {
       const other = await startScriptedServer(({ id }, socket) =>
         reply(socket, id, { ok: true, lease: 1, ttl: 3 }),
       );
-      closing.push(rejectingServer, other);
+      resources.push(rejectingServer, other);
       const client = connect([rejectingServer.address, other.address], { shuffle: false });
-      closing.unshift(client);
+      resources.unshift(client);
       const lease = await client.lease(3);
       await other.waitForRequests(1);
       expect(other.received[0]).to.include({ op: 'renew', lease: 1 });
       expect(rejectingServer.received.map(({ op }) => op)).to.deep.equal(['grant', 'renew']);
       expect(lease.isHeld).to.equal(true);
     } finally {
-      for (const resource of closing) await resource.close();
+      for (const resource of resources) await resource.close();
     }
   });
 

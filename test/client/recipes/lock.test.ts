@@ -183,13 +183,13 @@ describe('locks and elections in the client', function () {
       expect(error).to.include({ definite: false, retry: true });
       expect(error.message).to.include('not released yet').and.include(String(error.failure.until));
       expect(Date.parse(String(error.failure.until))).to.be.within(startedAt + 60_000, Date.now() + 62_000);
-      const closing = connect(fixture.cluster.addresses);
+      const closingClient = connect(fixture.cluster.addresses);
       for (const node of fixture.cluster.nodes) node.resume();
-      await eventually('it is released', async () => (await waiting(closing, 'unheard')) === 0);
-      await closing.lock('unclosed', { ttl: 60 });
+      await eventually('it is released', async () => (await waiting(closingClient, 'unheard')) === 0);
+      await closingClient.lock('unclosed', { ttl: 60 });
       for (const node of fixture.cluster.nodes) node.pause();
-      await closing.close();
-      expect(closing.unreleased?.failure).to.have.property('until');
+      await closingClient.close();
+      expect(closingClient.unreleased?.failure).to.have.property('until');
     },
   );
 
@@ -336,13 +336,13 @@ describe('locks and elections in the client', function () {
     };
     const queue = new LockQueue(context, '/locks/herd/');
     // Clients from before version 0.3.0 read the whole queue. They wait in the same one.
-    const earlier = new LockQueue({ ...context, clusterLevel: 3 }, '/locks/herd/');
+    const oldLevelQueue = new LockQueue({ ...context, clusterLevel: 3 }, '/locks/herd/');
     const heldEntries: QueueEntry[] = [];
     /** The queue positions of clients that read only their neighbours. */
     const limitedEntries = new Set<QueueEntry>();
-    const entering = Array.from({ length: 20 }, async (_, n) => {
+    const entrants = Array.from({ length: 20 }, async (_, n) => {
       const isEarlier = n % 3 === 0;
-      const ticket = await (isEarlier ? earlier : queue).acquire(String(n), { ttl: 60 });
+      const ticket = await (isEarlier ? oldLevelQueue : queue).acquire(String(n), { ttl: 60 });
       if (!isEarlier) limitedEntries.add(ticket);
       heldEntries.push(ticket);
     });
@@ -366,7 +366,7 @@ describe('locks and elections in the client', function () {
       const next = heldEntries[index + 1];
       if (next !== undefined && limitedEntries.has(next)) expect(requestCounts.entries).to.equal(1);
     }
-    await Promise.all(entering);
+    await Promise.all(entrants);
     expect(heldEntries.map(({ create }) => create)).to.deep.equal(
       heldEntries.map(({ create }) => create).sort((a, b) => a - b),
     );

@@ -163,8 +163,10 @@ describe('once: work that is done by one instance', function () {
       expect(await failureOf<ClientError>(client.once('a', 'b', async () => {}, options))).to.include({
         code: 'BAD_REQUEST',
       });
-    const misspelt = { kept: 5 } as object;
-    expect((await failureOf(client.once('a', 'b', async () => {}, misspelt))).message).to.contain('kept');
+    const misspeltOptions = { kept: 5 } as object;
+    expect((await failureOf(client.once('a', 'b', async () => {}, misspeltOptions))).message).to.contain(
+      'kept',
+    );
   });
 });
 
@@ -235,12 +237,12 @@ describe('lead: work that is done by the leader', function () {
       throw signal.reason;
     });
     await eventually('the first leads', async () => (await second.leader('closed'))?.value === 'one');
-    const waits = second.lead('closed', 'two', () => expect.fail('it leads'));
+    const waitingCandidate = second.lead('closed', 'two', () => expect.fail('it leads'));
     const queueEntries = () => collect(fixture.client().list('/elections/closed/'));
     await eventually('the second waits', async () => (await queueEntries()).length === 2);
     await second.close();
     await first.close();
-    expect(await Promise.all([leading, waits])).to.deep.equal([undefined, undefined]);
+    expect(await Promise.all([leading, waitingCandidate])).to.deep.equal([undefined, undefined]);
   });
 
   it('lead ends when it is aborted', async () => {

@@ -162,8 +162,10 @@ describe('transactions in the client', function () {
   it('a transaction with a misspelt condition is rejected', async () => {
     const client = fixture.client();
     // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-    const misspelt = { iff: { key: '/x', mod: 7 }, then: [{ op: 'set', key: '/x', value: '1' }] };
-    expect(await failureOf<ClientError>(client.txn(misspelt as never))).to.include({ code: 'BAD_REQUEST' });
+    const misspeltTxn = { iff: { key: '/x', mod: 7 }, then: [{ op: 'set', key: '/x', value: '1' }] };
+    expect(await failureOf<ClientError>(client.txn(misspeltTxn as never))).to.include({
+      code: 'BAD_REQUEST',
+    });
     expect((await client.get('/x')).value).to.equal(null);
   });
 
@@ -224,8 +226,8 @@ describe('transactions in the client', function () {
       },
     ];
     for (const work of bodies) {
-      const late = await failureOf<ClientError>(client.transaction(work, { timeout: 100 }));
-      expect(late).to.include({ code: 'TIMEOUT', definite: true });
+      const timeoutError = await failureOf<ClientError>(client.transaction(work, { timeout: 100 }));
+      expect(timeoutError).to.include({ code: 'TIMEOUT', definite: true });
       const abortError = await failureOf(client.transaction(work, { signal: AbortSignal.timeout(100) }));
       expect(abortError.name).to.equal('AbortError');
     }
@@ -240,8 +242,8 @@ describe('transactions in the client', function () {
       code: 'NODE_UNREACHABLE',
     });
     await lost.close();
-    const slow = () => new Promise<string>(resolve => setTimeout(resolve, 50, 'done'));
-    expect(await fixture.client().transaction(slow, { timeout: 3_000_000_000 })).to.equal('done');
+    const slowWork = () => new Promise<string>(resolve => setTimeout(resolve, 50, 'done'));
+    expect(await fixture.client().transaction(slowWork, { timeout: 3_000_000_000 })).to.equal('done');
   });
 
   it('a transaction that always conflicts ends at its timeout, or when it is aborted', async () => {
@@ -255,8 +257,8 @@ describe('transactions in the client', function () {
       tx.set('/busy/b', '1');
     };
     const timeout = Math.ceil(400 * timeoutFactor());
-    const late = await failureOf<ClientError>(client.transaction(work, { timeout }));
-    expect(late).to.include({ code: 'CONFLICT', definite: true, retry: true });
+    const timeoutError = await failureOf<ClientError>(client.transaction(work, { timeout }));
+    expect(timeoutError).to.include({ code: 'CONFLICT', definite: true, retry: true });
     const abort = new AbortController();
     const running = failureOf<ClientError>(client.transaction(work, { signal: abort.signal }));
     abort.abort();
@@ -273,10 +275,10 @@ describe('transactions in the client', function () {
     const client = connect(server.address, { session: false });
     const work = async (tx: Transaction) => tx.set('/a', `${await tx.get('/a')}1`);
     const timeout = Math.ceil(400 * timeoutFactor());
-    const late = await failureOf<ClientError>(client.transaction(work, { timeout }));
+    const timeoutError = await failureOf<ClientError>(client.transaction(work, { timeout }));
     await client.close();
     await server.close();
-    expect(late).to.include({ code: 'CONFLICT', definite: true, retry: true });
+    expect(timeoutError).to.include({ code: 'CONFLICT', definite: true, retry: true });
     // The last read may be sent again over another connection, since it gets no answer.
     expect(reads).to.be.at.least(2);
   });

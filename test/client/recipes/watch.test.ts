@@ -13,30 +13,30 @@ import {
 import { closeAfterEach } from './closing.ts';
 
 describe('watches in the client', () => {
-  const closing = closeAfterEach();
-  const newClient = (...args: Parameters<typeof connect>): Client => closing(connect(...args));
+  const closeLater = closeAfterEach();
+  const newClient = (...args: Parameters<typeof connect>): Client => closeLater(connect(...args));
   const server = async (
     handler: (request: ReceivedRequest, socket: Socket, requestNumber: number) => void,
-  ): Promise<ScriptedServer> => closing(await startScriptedServer(handler));
+  ): Promise<ScriptedServer> => closeLater(await startScriptedServer(handler));
 
   const event = (key: string, mod: number) => ({ type: 'set', key, value: `of ${mod}`, mod, version: 1 });
   /** A push of one event. */
   const push = (socket: Socket, rev: number, key = '/a/k') =>
     socket.write(`${JSON.stringify({ watch: 1, rev, events: [event(key, rev)] })}\n`);
-  const opened = (socket: Socket, { id }: ReceivedRequest, rev: number) =>
+  const acceptWatch = (socket: Socket, { id }: ReceivedRequest, rev: number) =>
     reply(socket, id, { ok: true, rev, watch: 1 });
 
   /** The next updates of an iterator. */
   async function take(updates: AsyncIterator<WatchUpdate>, count: number): Promise<WatchUpdate[]> {
-    const taken: WatchUpdate[] = [];
-    for (let n = 0; n < count; n += 1) taken.push((await updates.next()).value);
-    return taken;
+    const received: WatchUpdate[] = [];
+    for (let n = 0; n < count; n += 1) received.push((await updates.next()).value);
+    return received;
   }
   const revs = (updates: readonly WatchUpdate[]) => updates.map(({ rev }) => rev);
 
   it('a watch starts at the given revision, or else at the current one', async () => {
     const node = await server((request, socket) => {
-      opened(socket, request, 41);
+      acceptWatch(socket, request, 41);
       push(socket, request.from === undefined ? 42 : Number(request.from));
     });
     const client = newClient(node.address);
@@ -55,7 +55,7 @@ describe('watches in the client', () => {
 
   it('a watch ends without an error when its client is closed, and a new one is rejected', async () => {
     const node = await server((request, socket) => {
-      opened(socket, request, 10);
+      acceptWatch(socket, request, 10);
       push(socket, 11);
     });
     const client = newClient(node.address);
@@ -70,7 +70,7 @@ describe('watches in the client', () => {
 
   it('a watch resumes after its last revision when its connection is lost', async () => {
     const node = await server((request, socket, requestNumber) => {
-      opened(socket, request, 10);
+      acceptWatch(socket, request, 10);
       if (requestNumber === 1) {
         push(socket, 11);
         push(socket, 13);
@@ -86,7 +86,7 @@ describe('watches in the client', () => {
 
   it('a watch resumes after the last progress message, or from its start revision', async () => {
     const node = await server((request, socket, requestNumber) => {
-      opened(socket, request, 10 * requestNumber);
+      acceptWatch(socket, request, 10 * requestNumber);
       if (requestNumber === 2) socket.write('{"watch":1,"rev":500,"progress":true}\n');
       if (requestNumber < 3) socket.end();
       else push(socket, 501);
@@ -97,11 +97,11 @@ describe('watches in the client', () => {
 
   it('a watch resumes at another node when its own goes down', async () => {
     const other = await server((request, socket) => {
-      opened(socket, request, 20);
+      acceptWatch(socket, request, 20);
       push(socket, 12);
     });
     const first: ScriptedServer = await server((request, socket) => {
-      opened(socket, request, 10);
+      acceptWatch(socket, request, 10);
       push(socket, 11);
       void first.close();
     });
@@ -117,7 +117,7 @@ describe('watches in the client', () => {
       attempts.push(performance.now());
       if (attempts.length > 1) socket.destroy();
       else {
-        opened(socket, request, 10);
+        acceptWatch(socket, request, 10);
         // A watch that has lasted for more than a second is resumed at once, but only the first time.
         setTimeout(() => socket.destroy(), 1_100);
       }
@@ -132,7 +132,7 @@ describe('watches in the client', () => {
 
   it('a watch that was cancelled as too slow resumes at the revision that the node reports', async () => {
     const node = await server((request, socket, requestNumber) => {
-      opened(socket, request, 10);
+      acceptWatch(socket, request, 10);
       if (requestNumber === 2) push(socket, 12);
       else {
         push(socket, 11);
@@ -147,7 +147,7 @@ describe('watches in the client', () => {
   for (const code of ['SHUTTING_DOWN', 'SLOW_CONSUMER', 'A_CODE_OF_TOMORROW']) {
     it(`a watch resumes when the node closes it with ${code}`, async () => {
       const node = await server((request, socket, requestNumber) => {
-        opened(socket, request, 10);
+        acceptWatch(socket, request, 10);
         push(socket, 10 + requestNumber);
         if (requestNumber === 1)
           socket.write(`${JSON.stringify({ watch: 1, closed: { code, message: 'so it is' } })}\n`);
@@ -163,7 +163,7 @@ describe('watches in the client', () => {
       if (requestNumber === 2 || requestNumber === 3 || request.prefix === '/new/')
         reply(socket, request.id, full);
       else {
-        opened(socket, request, 10);
+        acceptWatch(socket, request, 10);
         push(socket, 10 + requestNumber);
         if (requestNumber === 1) socket.end();
       }
@@ -183,13 +183,13 @@ describe('watches in the client', () => {
         if (request.op === 'list') {
           reply(socket, request.id, { ok: true, rev: 60, entries: [ENTRY], next: null });
         } else if (isLost) {
-          opened(socket, request, 60);
+          acceptWatch(socket, request, 60);
           push(socket, 61);
         } else {
           isLost = true;
           if (delivery === 'as a refusal') reply(socket, request.id, { ok: false, error });
           else {
-            opened(socket, request, 40);
+            acceptWatch(socket, request, 40);
             const { definite, retry, ...closed } = error;
             socket.write(`${JSON.stringify({ watch: 1, closed })}\n`);
           }
@@ -211,7 +211,7 @@ describe('watches in the client', () => {
     const node = await server((request, socket) => {
       if (request.op === 'get') reply(socket, request.id, { ok: true, rev: 60, ...ENTRY });
       else {
-        opened(socket, request, 60);
+        acceptWatch(socket, request, 60);
         push(socket, 61);
       }
     });
@@ -228,7 +228,7 @@ describe('watches in the client', () => {
       } else if (op === 'list') {
         reply(socket, id, { ok: true, rev: 65, entries: [{ ...ENTRY, key: '/a/z', mod: 64 }], next: null });
       } else {
-        opened(socket, request, 65);
+        acceptWatch(socket, request, 65);
         for (const [rev, key] of [
           [61, '/a/z'],
           [62, '/a/k'],
@@ -248,13 +248,13 @@ describe('watches in the client', () => {
       if (request.op === 'list') {
         reply(socket, request.id, { ok: true, rev: 2, entries: [], next: null });
       } else if (requestNumber === 1) {
-        opened(socket, request, 10);
+        acceptWatch(socket, request, 10);
         push(socket, 11);
         socket.end();
       } else if (Number(request.from) > 3) {
         reply(socket, request.id, rejection('FUTURE_REV', true, false));
       } else {
-        opened(socket, request, 2);
+        acceptWatch(socket, request, 2);
         push(socket, 3);
       }
     });
@@ -264,28 +264,28 @@ describe('watches in the client', () => {
   });
 
   it('a watch throws errors that only the caller can correct', async () => {
-    const rejecting = await server((request, socket) =>
+    const rejectingServer = await server((request, socket) =>
       reply(socket, request.id, rejection('WRONG_STAGE', true, false)),
     );
-    const error = await failureOf<ClientError>(take(newClient(rejecting.address).watch('/a/'), 1));
+    const error = await failureOf<ClientError>(take(newClient(rejectingServer.address).watch('/a/'), 1));
     expect(error).to.include({ code: 'WRONG_STAGE' });
-    const future = await server((request, socket) =>
+    const futureRevServer = await server((request, socket) =>
       reply(socket, request.id, rejection('FUTURE_REV', true, false)),
     );
-    const client = newClient(future.address, { timeout: 200 });
-    const beyond = await failureOf<ClientError>(take(client.watch('/a/', { from: 9 }), 1));
-    expect(beyond).to.include({ code: 'FUTURE_REV' });
-    const silent = await server(() => {});
-    const mute = newClient(silent.address, { timeout: 100, failFast: true });
-    expect(await failureOf<ClientError>(take(mute.watch('/a/'), 1))).to.include({ code: 'TIMEOUT' });
-    const denying = await server((request, socket, requestNumber) => {
+    const client = newClient(futureRevServer.address, { timeout: 200 });
+    const futureRevError = await failureOf<ClientError>(take(client.watch('/a/', { from: 9 }), 1));
+    expect(futureRevError).to.include({ code: 'FUTURE_REV' });
+    const silentServer = await server(() => {});
+    const silentClient = newClient(silentServer.address, { timeout: 100, failFast: true });
+    expect(await failureOf<ClientError>(take(silentClient.watch('/a/'), 1))).to.include({ code: 'TIMEOUT' });
+    const denyingServer = await server((request, socket, requestNumber) => {
       if (requestNumber === 1) {
-        opened(socket, request, 10);
+        acceptWatch(socket, request, 10);
         push(socket, 11);
         socket.end();
       } else reply(socket, request.id, rejection('DENIED', true, false));
     });
-    const updates = newClient(denying.address).watch('/a/');
+    const updates = newClient(denyingServer.address).watch('/a/');
     await take(updates, 1);
     expect(await failureOf<ClientError>(take(updates, 1))).to.include({ code: 'DENIED' });
   });
@@ -293,7 +293,7 @@ describe('watches in the client', () => {
   it('a watch ends when it is aborted, when its loop ends, and when its client is closed', async () => {
     const node = await server((request, socket) => {
       if (request.op !== 'watch') return;
-      opened(socket, request, 10);
+      acceptWatch(socket, request, 10);
       push(socket, 11);
     });
     const client = newClient(node.address);
@@ -324,7 +324,7 @@ describe('watches in the client', () => {
     let max = 0;
     const node = await server((request, socket) => {
       if (request.op === 'watch') {
-        opened(socket, request, 0);
+        acceptWatch(socket, request, 0);
         let rev = Number(request.from ?? 1);
         const first = rev;
         for (; rev <= COUNT; rev += 1) {

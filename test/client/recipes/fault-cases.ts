@@ -12,59 +12,67 @@ import { eventually } from '../../shared/cluster.ts';
 import { collect } from '../../shared/scripted-server.ts';
 
 /** The TTL of leases in seconds: several times as long as a failover takes. */
-export const TTL = 10;
+export const TTL_SECONDS = 10;
 
 /** The environment in which a recipe is tested. */
-export interface Setting {
+export interface FaultContext {
   /** Who led when the fault struck. */
-  victim(): string | undefined;
+  faultedLeader(): string | undefined;
   /** A client that prefers the leader. */
-  near(): Client;
+  leaderClient(): Client;
   /** A client that prefers a follower. */
-  far(): Client;
+  followerClient(): Client;
   /** Signals that the fault has been injected. */
-  readonly struck: AbortSignal;
-  /** Resolves when more than `TTL` has passed since. */
-  outlasted(): Promise<void>;
+  readonly faultInjected: AbortSignal;
+  /** Resolves when more than `TTL_SECONDS` has passed since. */
+  waitPastTtl(): Promise<void>;
 }
 
 /** Starts a recipe, and resolves with the check that must hold during and after the fault. */
-export type Trial = (setting: Setting) => Promise<() => Promise<void>>;
+export type RecipeCase = (context: FaultContext) => Promise<() => Promise<void>>;
 
 /** Repeats an action until it has completed a given number of times after the fault. */
-function again(struck: AbortSignal, times: number, work: (iteration: number) => Promise<unknown>) {
+function repeatPastFault(
+  faultInjected: AbortSignal,
+  times: number,
+  work: (iteration: number) => Promise<unknown>,
+) {
   let signalStarted = () => {};
   const started = new Promise<void>(resolve => {
     signalStarted = resolve;
   });
   const done = (async () => {
-    for (let iteration = 0, left = times; left > 0; iteration += 1) {
+    for (let iteration = 0, remaining = times; remaining > 0; iteration += 1) {
       await work(iteration);
       signalStarted();
-      if (struck.aborted) left -= 1;
+      if (faultInjected.aborted) remaining -= 1;
     }
   })();
   // Prevents an unhandled rejection. The caller that awaits it still sees the failure.
   done.catch(() => {});
-  return { begun: Promise.race([started, done]), done };
+  return { firstRun: Promise.race([started, done]), done };
 }
 
 /** The items of an iterator so far, and its error if it failed. */
-function follow<T>(items: AsyncIterable<T>): { readonly heard: T[]; failure?: unknown } {
-  const followed: { readonly heard: T[]; failure?: unknown } = { heard: [] };
+function follow<T>(items: AsyncIterable<T>): { readonly received: T[]; failure?: unknown } {
+  const followed: { readonly received: T[]; failure?: unknown } = { received: [] };
   (async () => {
-    for await (const item of items) followed.heard.push(item);
+    for await (const item of items) followed.received.push(item);
   })().catch(error => {
     followed.failure = error;
   });
   return followed;
 }
 
-async function keepsItsLock({ near, far, outlasted }: Setting): Promise<() => Promise<void>> {
-  const [firstClient, secondClient] = [near(), far()];
-  const first = await firstClient.lock('trial', { ttl: TTL });
+async function keepsLock({
+  leaderClient,
+  followerClient,
+  waitPastTtl,
+}: FaultContext): Promise<() => Promise<void>> {
+  const [firstClient, secondClient] = [leaderClient(), followerClient()];
+  const first = await firstClient.lock('trial', { ttl: TTL_SECONDS });
   let second: Lock | undefined;
-  const waiter = secondClient.lock('trial', { ttl: TTL }).then(lock => {
+  const waiter = secondClient.lock('trial', { ttl: TTL_SECONDS }).then(lock => {
     second = lock;
     return lock;
   });
@@ -72,7 +80,7 @@ async function keepsItsLock({ near, far, outlasted }: Setting): Promise<() => Pr
   await eventually('it waits', async () => (await collect(firstClient.list('/locks/trial/'))).length === 2);
   return async () => {
     await firstClient.set('/trial/lock', 'one', { if: first.guard });
-    await outlasted();
+    await waitPastTtl();
     expect(first.lost.aborted, String(first.lost.reason)).to.equal(false);
     expect(first.isHeld).to.equal(true);
     expect(second).to.equal(undefined);
@@ -83,23 +91,27 @@ async function keepsItsLock({ near, far, outlasted }: Setting): Promise<() => Pr
   };
 }
 
-async function hasOneLeader({ near, far, struck }: Setting): Promise<() => Promise<void>> {
-  const observer = far();
-  let leading = 0;
+async function hasOneLeader({
+  leaderClient,
+  followerClient,
+  faultInjected,
+}: FaultContext): Promise<() => Promise<void>> {
+  const observer = followerClient();
+  let leaderCount = 0;
   let terms = 0;
-  const candidates = [near(), far(), far()].map((client, index) =>
-    again(struck, 3, async () => {
+  const candidates = [leaderClient(), followerClient(), followerClient()].map((client, index) =>
+    repeatPastFault(faultInjected, 3, async () => {
       const leadership = await client.elect('trial', String(index), { ttl: 60 });
-      leading += 1;
-      expect(leading).to.equal(1);
+      leaderCount += 1;
+      expect(leaderCount).to.equal(1);
       await client.set('/trial/elected', String(index), { if: leadership.guard });
       expect(leadership.isHeld).to.equal(true);
       terms += 1;
-      leading -= 1;
+      leaderCount -= 1;
       await leadership.resign();
     }),
   );
-  await Promise.all(candidates.map(({ begun }) => begun));
+  await Promise.all(candidates.map(({ firstRun }) => firstRun));
   return async () => {
     await Promise.all(candidates.map(({ done }) => done));
     expect(await observer.leader('trial')).to.equal(null);
@@ -107,43 +119,53 @@ async function hasOneLeader({ near, far, struck }: Setting): Promise<() => Promi
   };
 }
 
-async function hearsEachRevisionOnce({ near, far, struck }: Setting): Promise<() => Promise<void>> {
-  const writer = far();
+async function deliversEachRevisionOnce({
+  leaderClient,
+  followerClient,
+  faultInjected,
+}: FaultContext): Promise<() => Promise<void>> {
+  const writer = followerClient();
   const prefix = '/trial/watched/';
   const { rev } = await writer.set(`${prefix}both`, '');
   const written = [rev];
-  const watches = [near(), far()].map(client => follow<WatchUpdate>(client.watch(prefix, { from: rev })));
+  const watches = [leaderClient(), followerClient()].map(client =>
+    follow<WatchUpdate>(client.watch(prefix, { from: rev })),
+  );
   const set = (key: string) => ({ op: 'set', key: `${prefix}${key}`, value: '' }) as const;
-  const writeLoop = again(struck, 20, async iteration => {
+  const writeLoop = repeatPastFault(faultInjected, 20, async iteration => {
     // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
     const reply = await writer.txn({ then: [set(String(iteration)), set('both')] });
     written.push(reply.rev);
   });
-  await writeLoop.begun;
+  await writeLoop.firstRun;
   return async () => {
     await writeLoop.done;
     for (const watch of watches) {
-      await eventually('all has been heard', () => watch.failure || watch.heard.length >= written.length);
+      await eventually('all has been heard', () => watch.failure || watch.received.length >= written.length);
       expect(watch.failure).to.equal(undefined);
-      expect(watch.heard.map(update => update.rev)).to.deep.equal(written);
-      for (const update of watch.heard.slice(1)) {
+      expect(watch.received.map(update => update.rev)).to.deep.equal(written);
+      for (const update of watch.received.slice(1)) {
         expect(update.type === 'events' && update.events.length, 'both keys of each').to.equal(2);
       }
     }
   };
 }
 
-async function cacheConverges({ near, far, struck }: Setting): Promise<() => Promise<void>> {
-  const writer = near();
+async function cacheConverges({
+  leaderClient,
+  followerClient,
+  faultInjected,
+}: FaultContext): Promise<() => Promise<void>> {
+  const writer = leaderClient();
   const prefix = '/trial/cached/';
   await writer.set(`${prefix}0`, 'begin');
-  const caches = [near(), far()].map(client => client.cached(prefix));
+  const caches = [leaderClient(), followerClient()].map(client => client.cached(prefix));
   await Promise.all(caches.map(({ ready }) => ready));
-  const writeLoop = again(struck, 20, async iteration => {
+  const writeLoop = repeatPastFault(faultInjected, 20, async iteration => {
     await writer.set(`${prefix}${iteration % 17}`, String(iteration));
     if (iteration % 5 === 0) await writer.remove(`${prefix}${(iteration * 7) % 17}`);
   });
-  await writeLoop.begun;
+  await writeLoop.firstRun;
   return async () => {
     await writeLoop.done;
     const { rev } = await writer.set(`${prefix}last`, 'yes');
@@ -155,9 +177,13 @@ async function cacheConverges({ near, far, struck }: Setting): Promise<() => Pro
   };
 }
 
-async function losesNothingAndMakesNothing({ near, far, struck }: Setting): Promise<() => Promise<void>> {
-  const clients = [near(), far()];
-  const [client = near()] = clients;
+async function appliesTransfersOnce({
+  leaderClient,
+  followerClient,
+  faultInjected,
+}: FaultContext): Promise<() => Promise<void>> {
+  const clients = [leaderClient(), followerClient()];
+  const [client = leaderClient()] = clients;
   const names = ['a', 'b', 'c', 'd', 'e', 'f', 'g'] as const;
   await Promise.all(names.map(name => client.set(`/trial/bank/${name}`, '100')));
   const transfer = (client: Client, name: string, iteration: number) => {
@@ -172,12 +198,12 @@ async function losesNothingAndMakesNothing({ near, far, struck }: Setting): Prom
   };
   let count = 0;
   const transfers = clients.map((client, index) =>
-    again(struck, 10, async iteration => {
+    repeatPastFault(faultInjected, 10, async iteration => {
       await transfer(client, String(index), iteration);
       count += 1;
     }),
   );
-  await Promise.all(transfers.map(({ begun }) => begun));
+  await Promise.all(transfers.map(({ firstRun }) => firstRun));
   return async () => {
     await Promise.all(transfers.map(({ done }) => done));
     const log = await collect<Entry>(client.list('/trial/log/', { values: true }));
@@ -192,16 +218,20 @@ async function losesNothingAndMakesNothing({ near, far, struck }: Setting): Prom
   };
 }
 
-async function happensOnce({ near, far, struck }: Setting): Promise<() => Promise<void>> {
+async function appliesWritesOnce({
+  leaderClient,
+  followerClient,
+  faultInjected,
+}: FaultContext): Promise<() => Promise<void>> {
   let count = 0;
-  const clients = [near(), far()];
+  const clients = [leaderClient(), followerClient()];
   const writes = Array.from({ length: 8 }, (_, index) =>
-    again(struck, 10, async iteration => {
+    repeatPastFault(faultInjected, 10, async iteration => {
       await clients[index % 2]?.set('/trial/once', `${index} ${iteration}`);
       count += 1;
     }),
   );
-  await Promise.all(writes.map(({ begun }) => begun));
+  await Promise.all(writes.map(({ firstRun }) => firstRun));
   return async () => {
     await Promise.all(writes.map(({ done }) => done));
     const { version } = (await clients[0]?.get('/trial/once')) ?? {};
@@ -209,16 +239,20 @@ async function happensOnce({ near, far, struck }: Setting): Promise<() => Promis
   };
 }
 
-async function keepsItsLease({ near, far, outlasted }: Setting): Promise<() => Promise<void>> {
-  const [first, second] = [far(), near()];
+async function keepsLease({
+  leaderClient,
+  followerClient,
+  waitPastTtl,
+}: FaultContext): Promise<() => Promise<void>> {
+  const [first, second] = [followerClient(), leaderClient()];
   const clients = [first, second];
   const keys = () => collect(first.list('/trial/leased/'));
-  const leases = await Promise.all(clients.map(client => client.lease(TTL)));
+  const leases = await Promise.all(clients.map(client => client.lease(TTL_SECONDS)));
   await Promise.all(
     leases.map((lease, index) => clients[index]?.set(`/trial/leased/${index}`, '', { lease: lease.id })),
   );
   return async () => {
-    await outlasted();
+    await waitPastTtl();
     for (const lease of leases) {
       expect(lease.lost.aborted, String(lease.lost.reason)).to.equal(false);
       expect(lease.isHeld).to.equal(true);
@@ -230,19 +264,23 @@ async function keepsItsLease({ near, far, outlasted }: Setting): Promise<() => P
   };
 }
 
-async function staysRegistered({ near, far, outlasted }: Setting): Promise<() => Promise<void>> {
+async function staysRegistered({
+  leaderClient,
+  followerClient,
+  waitPastTtl,
+}: FaultContext): Promise<() => Promise<void>> {
   const ids = ['a', 'b'];
   const registrations = await Promise.all(
-    [near(), far()].map((client, index) =>
-      client.register('trial', { id: ids[index] ?? '', address: 'x' }, { ttl: TTL }),
+    [leaderClient(), followerClient()].map((client, index) =>
+      client.register('trial', { id: ids[index] ?? '', address: 'x' }, { ttl: TTL_SECONDS }),
     ),
   );
-  const lists = [near(), far()].map(client => client.services('trial'));
+  const lists = [leaderClient(), followerClient()].map(client => client.services('trial'));
   await Promise.all(lists.map(({ ready }) => ready));
   const changes: (readonly Instance[])[] = [];
   for (const list of lists) list.onChange(instances => changes.push(instances));
   return async () => {
-    await outlasted();
+    await waitPastTtl();
     for (const registration of registrations) expect(registration.isThere).to.equal(true);
     for (const list of lists) expect(list.list().map(({ id }) => id)).to.deep.equal(ids);
     expect(changes).to.deep.equal([]);
@@ -251,22 +289,23 @@ async function staysRegistered({ near, far, outlasted }: Setting): Promise<() =>
   };
 }
 
-async function reportsLeader({ victim, far }: Setting): Promise<() => Promise<void>> {
-  const { heard } = follow<ClusterEvent>(far().watchCluster());
-  const leaders = () => heard.flatMap(event => (event.type === 'leader' && event.id ? [event.id] : []));
+async function reportsLeader({ faultedLeader, followerClient }: FaultContext): Promise<() => Promise<void>> {
+  const { received } = follow<ClusterEvent>(followerClient().watchCluster());
+  const leaders = () => received.flatMap(event => (event.type === 'leader' && event.id ? [event.id] : []));
   await eventually('it is told of one', () => leaders().length > 0);
-  return () => eventually('it is told of another', () => ![undefined, victim()].includes(leaders().at(-1)));
+  return () =>
+    eventually('it is told of another', () => ![undefined, faultedLeader()].includes(leaders().at(-1)));
 }
 
 /** The recipes, each with the guarantee that it must keep. */
-export const TRIALS: Readonly<Record<string, Trial>> = {
+export const RECIPE_CASES: Readonly<Record<string, RecipeCase>> = {
   'an election has one leader at a time': hasOneLeader,
-  'a watch gets each revision once and in order': hearsEachRevisionOnce,
+  'a watch gets each revision once and in order': deliversEachRevisionOnce,
   'a cache ends with the same keys as the store': cacheConverges,
-  'each transaction is applied exactly once': losesNothingAndMakesNothing,
-  'each change is applied once, even if its reply was lost': happensOnce,
+  'each transaction is applied exactly once': appliesTransfersOnce,
+  'each change is applied once, even if its reply was lost': appliesWritesOnce,
   'a watch of the cluster reports the new leader': reportsLeader,
-  'a lease is renewed far beyond its time, and its key remains': keepsItsLease,
-  'a lock is kept, and then passes to the next client': keepsItsLock,
+  'a lease is renewed far beyond its time, and its key remains': keepsLease,
+  'a lock is kept, and then passes to the next client': keepsLock,
   'a registered instance never disappears from the list': staysRegistered,
 };
