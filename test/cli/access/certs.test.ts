@@ -72,20 +72,20 @@ describe('raftline certs', () => {
   describe('replacing the CA', () => {
     let dir: string;
     const files = (name: string) => readFileSync(join(dir, name));
-    const make = (options = {}) => makeCertificates(dir, { days: 30, ...options });
+    const generate = (options = {}) => makeCertificates(dir, { days: 30, ...options });
 
     beforeEach(async () => {
       dir = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-      await make({ nodes });
+      await generate({ nodes });
     });
     afterEach(() => rmSync(dir, { recursive: true }));
 
     it('new certificates are signed by the CA whose key is present, wherever it is in ca.crt', async () => {
       const ownCa = files('ca.crt');
-      const earlier = readFileSync(join(directory, 'ca.crt'));
-      for (const bundle of [`${earlier}${ownCa}`, `${ownCa}${earlier}`]) {
+      const previousCa = readFileSync(join(directory, 'ca.crt'));
+      for (const bundle of [`${previousCa}${ownCa}`, `${ownCa}${previousCa}`]) {
         writeFileSync(join(dir, 'ca.crt'), bundle);
-        await make();
+        await generate();
         const certificate = new X509Certificate(files('n1.crt'));
         expect(certificate.verify(new X509Certificate(ownCa).publicKey)).to.equal(true);
       }
@@ -93,9 +93,9 @@ describe('raftline certs', () => {
 
     it('a copy of the previous CA is left unchanged', async () => {
       writeFileSync(join(dir, 'old-ca.crt'), readFileSync(join(directory, 'ca.crt')));
-      expect(await make()).to.have.members(['n1', 'n2', 'admin']);
+      expect(await generate()).to.have.members(['n1', 'n2', 'admin']);
       expect(files('old-ca.crt')).to.deep.equal(readFileSync(join(directory, 'ca.crt')));
-      expect(await make({ users: ['old-ca'] }).catch(error => error.message)).to.include(
+      expect(await generate({ users: ['old-ca'] }).catch(error => error.message)).to.include(
         'old-ca is the name of the authority',
       );
     });
@@ -103,14 +103,14 @@ describe('raftline certs', () => {
     it('a key of another CA or with a password is rejected', async () => {
       const key = createPrivateKey(files('ca.key'));
       writeFileSync(join(dir, 'ca.key'), files('n1.key'));
-      expect(await make().catch(error => error.message)).to.match(
+      expect(await generate().catch(error => error.message)).to.match(
         /ca\.key does not belong to ca\.crt: restore/,
       );
       writeFileSync(
         join(dir, 'ca.key'),
         key.export({ type: 'pkcs8', format: 'pem', cipher: 'aes-256-cbc', passphrase: 'x' }),
       );
-      expect(await make().catch(error => error.message)).to.match(
+      expect(await generate().catch(error => error.message)).to.match(
         /ca\.key .*its key is encrypted with a password/,
       );
     });
@@ -118,7 +118,7 @@ describe('raftline certs', () => {
     it('a key without its certificate is never replaced', async () => {
       const key = files('ca.key');
       unlinkSync(join(dir, 'ca.crt'));
-      expect(await make({ nodes }).catch(error => error.message)).to.include('has ca.key, but no ca.crt');
+      expect(await generate({ nodes }).catch(error => error.message)).to.include('has ca.key, but no ca.crt');
       expect(files('ca.key')).to.deep.equal(key);
     });
   });

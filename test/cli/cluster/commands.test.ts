@@ -11,7 +11,7 @@ describe('managing a cluster from the command line', function () {
   this.timeout(60_000);
   let data: string;
   let nodes: RunningNode[] = [];
-  const address = (at: number) => nodes[at]?.address ?? '';
+  const address = (index: number) => nodes[index]?.address ?? '';
 
   beforeEach(async () => {
     data = mkdtempSync(join(tmpdir(), 'raftline-test-'));

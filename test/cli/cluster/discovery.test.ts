@@ -15,22 +15,22 @@ describe('discovery through another cluster', function () {
   let addresses: readonly string[] = [];
   /** Each test has a token of its own with the registry. */
   let tokens = 0;
-  const at = (index: number) => addresses[index] ?? '';
-  const token = () => `${at(0)}/orders-${tokens}`;
+  const addressAt = (index: number) => addresses[index] ?? '';
+  const token = () => `${addressAt(0)}/orders-${tokens}`;
 
   before(async () => {
     data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     addresses = await freeAddresses(1);
-    registry = start('registry', 0, '--nodes', `registry=${at(0)}`);
+    registry = start('registry', 0, '--nodes', `registry=${addressAt(0)}`);
     await registry.waitForOutput(/ listens on /);
     await eventually('the registry leads', async () => {
-      return (await run(['set', '/a', '1', '--address', at(0)])).status === 0;
+      return (await run(['set', '/a', '1', '--address', addressAt(0)])).status === 0;
     });
     programs.length = 0;
   });
   beforeEach(async () => {
     tokens += 1;
-    addresses = [at(0), ...(await freeAddresses(4))];
+    addresses = [addressAt(0), ...(await freeAddresses(4))];
   });
   afterEach(() => Promise.all(programs.splice(0).map(program => program.end())));
   after(async () => {
@@ -39,8 +39,8 @@ describe('discovery through another cluster', function () {
   });
 
   function start(id: string, index: number, ...flags: string[]): Program {
-    const own = ['--id', id, '--listen', at(index), '--data', join(data, `${tokens}`, id)];
-    const program = new Program(['serve', ...own, ...flags]);
+    const nodeFlags = ['--id', id, '--listen', addressAt(index), '--data', join(data, `${tokens}`, id)];
+    const program = new Program(['serve', ...nodeFlags, ...flags]);
     programs.push(program);
     return program;
   }
@@ -49,7 +49,7 @@ describe('discovery through another cluster', function () {
     start(id, index, '--discovery', token(), '--size', String(size));
 
   async function roles(index: number): Promise<Record<string, string>> {
-    const { out } = await run(['members', '--json', '--address', at(index)]);
+    const { out } = await run(['members', '--json', '--address', addressAt(index)]);
     const { members } = JSON.parse(out) as { members: { id: string; role: string }[] };
     return Object.fromEntries(members.map(({ id, role }) => [id, role]));
   }
@@ -86,8 +86,8 @@ describe('discovery through another cluster', function () {
       },
       30_000,
     );
-    const nobody = await run(['discover', `${at(0)}/nobody`]);
-    expect(nobody).to.include({ status: 1, out: '' });
+    const unknownToken = await run(['discover', `${addressAt(0)}/nobody`]);
+    expect(unknownToken).to.include({ status: 1, out: '' });
   });
 
   // The last one, since it ends the registry.
@@ -99,22 +99,22 @@ describe('discovery through another cluster', function () {
       const c = discover('c', 3);
       await Promise.all([a, b, c].map(program => program.waitForOutput(/begins a cluster of/)));
       await eventually('it takes changes', async () => {
-        return (await run(['set', '/order', '66', '--address', at(1)])).status === 0;
+        return (await run(['set', '/order', '66', '--address', addressAt(1)])).status === 0;
       });
       const d = discover('d', 4);
       await d.waitForOutput(/is a learner now/);
       await eventually('the first node knows it, too', async () => (await roles(1)).d !== undefined);
       expect(await roles(1)).to.deep.equal({ a: 'voter', b: 'voter', c: 'voter', d: 'learner' });
       await eventually('the latecomer has everything', async () => {
-        return (await run(['get', '/order', '--address', at(4)])).out === '66\n';
+        return (await run(['get', '/order', '--address', addressAt(4)])).out === '66\n';
       });
 
       await a.end();
       await registry.end();
-      const again = discover('a', 1);
-      await again.waitForOutput(/ listens on /);
+      const retried = discover('a', 1);
+      await retried.waitForOutput(/ listens on /);
       await eventually('it is back, though the registry is away', async () => {
-        const { role } = JSON.parse((await run(['status', '--json', '--address', at(1)])).out);
+        const { role } = JSON.parse((await run(['status', '--json', '--address', addressAt(1)])).out);
         return role === 'follower' || role === 'leader';
       });
       expect((await roles(1)).a).to.equal('voter');

@@ -15,7 +15,7 @@ describe('raftline recover --survivor', function () {
   let cluster: Cluster;
   let survivor: NodeProcess | undefined;
   let newNode: NodeProcess | undefined;
-  const ask = requesterFor(() => cluster);
+  const request = requesterFor(() => cluster);
 
   beforeEach(async () => {
     data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
@@ -33,11 +33,11 @@ describe('raftline recover --survivor', function () {
 
   /** Writes something, waits until n2 has it, and kills every node. */
   async function loseAll(): Promise<void> {
-    await leaderOf(cluster.ids, ask);
+    await leaderOf(cluster.ids, request);
     const client = connectWithLongTimeout(cluster.addresses);
     for (let number = 0; number < 20; number += 1) await client.set(`/kept/${number}`, `${number}`);
     await client.close();
-    await eventually('n2 has it all', async () => (await ask('n2', { op: 'status' })).keys === 20);
+    await eventually('n2 has it all', async () => (await request('n2', { op: 'status' })).keys === 20);
     await Promise.all(cluster.nodes.map(node => node.kill()));
   }
 
@@ -50,20 +50,20 @@ describe('raftline recover --survivor', function () {
       .and.match(/are lost/)
       .and.match(/Nothing was changed/);
     await Promise.all(cluster.nodes.map(node => node.start()));
-    await leaderOf(cluster.ids, ask);
-    expect((await ask('n1', { op: 'get', key: '/kept/7' })).value).to.equal('7');
+    await leaderOf(cluster.ids, request);
+    expect((await request('n1', { op: 'get', key: '/kept/7' })).value).to.equal('7');
   });
 
   long.it('recover rejects the directory of a running node, and one that is no data directory', async () => {
     const running = await recover('--survivor', '--yes');
     expect(running.status).to.equal(2);
     expect(running.err).to.match(/a node runs on .*: .*stop every node first/);
-    const none = await raftline(['recover', '--data', join(data, 'no such'), '--survivor']);
-    expect(none.status).to.equal(2);
-    expect(none.err).to.match(/^raftline: recover: .* is not a data directory/);
-    const unsaid = await recover('--yes');
-    expect(unsaid.status).to.equal(2);
-    expect(unsaid.err).to.match(/--survivor/);
+    const missingDirectory = await raftline(['recover', '--data', join(data, 'no such'), '--survivor']);
+    expect(missingDirectory.status).to.equal(2);
+    expect(missingDirectory.err).to.match(/^raftline: recover: .* is not a data directory/);
+    const withoutSurvivor = await recover('--yes');
+    expect(withoutSurvivor.status).to.equal(2);
+    expect(withoutSurvivor.err).to.match(/--survivor/);
   });
 
   long.it(
@@ -77,42 +77,42 @@ describe('raftline recover --survivor', function () {
 
       // With or without the list of nodes as it was.
       await cluster.node('n2').start();
-      await leaderOf(['n2'], ask);
+      await leaderOf(['n2'], request);
       await cluster.node('n2').stop();
       const { address } = cluster.node('n2');
       survivor = new NodeProcess({ id: 'n2', address }, { flags: ['--data', join(data, 'n2')] });
       await survivor.start();
       await Promise.all(['n1', 'n3'].map(id => cluster.node(id).start()));
-      await leaderOf(['n2'], ask);
+      await leaderOf(['n2'], request);
       const client = connectWithLongTimeout(address);
       for (let number = 0; number < 20; number += 1) {
         expect((await client.get(`/kept/${number}`)).value).to.equal(`${number}`);
       }
       const { mod } = await client.set('/kept/on', 'yes');
       expect(mod, 'beyond what the lost members may have given out').to.equal(1_000_000_000_021);
-      expect(await ask('n2', { op: 'watch', prefix: '/', from: 21 })).to.have.nested.property(
+      expect(await request('n2', { op: 'watch', prefix: '/', from: 21 })).to.have.nested.property(
         'error.code',
         'COMPACTED',
       );
       expect((await client.grant(60)).lease).to.be.above(1_000_000_000_000);
       await client.close();
-      const after = await ask('n2', { op: 'status' });
+      const after = await request('n2', { op: 'status' });
       expect(after.members.map(({ id }: { id: string }) => id)).to.deep.equal(['n2']);
       expect(before).not.to.include(after.cluster);
       // The others still are a majority of the old cluster; it goes on without n2, and neither hears of the other.
-      await leaderOf(['n1', 'n3'], ask);
-      expect((await ask('n1', { op: 'get', key: '/kept/on' })).value).to.equal(null);
+      await leaderOf(['n1', 'n3'], request);
+      expect((await request('n1', { op: 'get', key: '/kept/on' })).value).to.equal(null);
 
       // In the new cluster an old id is as good as a new one, on an empty data directory.
       await cluster.node('n1').kill();
-      const own = { id: 'n1', address: cluster.node('n1').address };
-      newNode = new NodeProcess(own, { flags: ['--data', join(data, 'n1 anew'), '--join', address] });
+      const self = { id: 'n1', address: cluster.node('n1').address };
+      newNode = new NodeProcess(self, { flags: ['--data', join(data, 'n1 anew'), '--join', address] });
       await newNode.start();
       await eventually('it votes', async () => {
-        const { members } = await ask('n2', { op: 'status' });
+        const { members } = await request('n2', { op: 'status' });
         return members.some(({ id, role }: { id: string; role: string }) => id === 'n1' && role === 'voter');
       });
-      expect((await ask('n1', { op: 'get', key: '/kept/on' })).value).to.equal('yes');
+      expect((await request('n1', { op: 'get', key: '/kept/on' })).value).to.equal('yes');
     },
   );
 });

@@ -131,19 +131,23 @@ describe('the output of raftline status', () => {
 
   it('status reports members with different states after the same entry', () => {
     const first = statusOf('n1', { hash: 'a-12' });
-    const same = statusOf('n2', { hash: 'a-12' });
+    const sameHash = statusOf('n2', { hash: 'a-12' });
     const other = statusOf('n3', { hash: 'b-12' });
-    expect(collectFindings(first, probesOf({ n1: first, n2: same, n3: other }))).to.deep.equal([
+    expect(collectFindings(first, probesOf({ n1: first, n2: sameHash, n3: other }))).to.deep.equal([
       'n3 and n1, n2 hold different states after entry 40, as no two members may: keep a copy of each data directory ' +
         'before anything else, and compare them with raftline log --data DIR.',
     ]);
     const laggingN3 = statusOf('n3', { hash: 'b-11', applied: 39 });
-    expect(collectFindings(first, probesOf({ n1: first, n2: same, n3: laggingN3 }))[0]).to.match(
+    expect(collectFindings(first, probesOf({ n1: first, n2: sameHash, n3: laggingN3 }))[0]).to.match(
       /^All is well/,
     );
   });
 
-  const former = statusOf('n2', { role: 'leader', term: 3, leader: { id: 'n2', address: address('n2') } });
+  const formerLeader = statusOf('n2', {
+    role: 'leader',
+    term: 3,
+    leader: { id: 'n2', address: address('n2') },
+  });
   const withLaggard = statusOf('n1', {
     members: n1.members.map(member => (member.id === 'n3' ? { ...member, lag: 5_210 } : member)),
   });
@@ -207,7 +211,7 @@ describe('the output of raftline status', () => {
     ],
     [
       'a former leader does not know the new one yet',
-      { n1, n2: former, n3 },
+      { n1, n2: formerLeader, n3 },
       ['n2 takes n2 for the leader; n1 leads in term 4.'],
     ],
     ['a member knows no leader', { n1, n2: candidate, n3 }, ['n2 knows no leader; n1 leads in term 4.']],
@@ -326,8 +330,8 @@ describe('the output of raftline status', () => {
   });
 
   it('status of a single node does not mention majorities', () => {
-    const single = statusOf('n1', { role: 'single' });
-    expect(collectFindings(single, probesOf({ n1: single }))).to.deep.equal([
+    const singleNode = statusOf('n1', { role: 'single' });
+    expect(collectFindings(singleNode, probesOf({ n1: singleNode }))).to.deep.equal([
       'This is a single node with one copy of the data: no other node can take over when it fails.',
     ]);
     const waiting = statusOf('n1', { role: 'uninitialised', members: [] });
@@ -335,7 +339,7 @@ describe('the output of raftline status', () => {
   });
 
   it('status queries every member, and names one that does not respond', async () => {
-    const dead = await freeAddress();
+    const deadAddress = await freeAddress();
     const members: MemberStatus[] = [];
     const localStatus = (id: string) => statusOf(id, { members, address: '' });
     const first = await startScriptedServer((request, socket) =>
@@ -347,13 +351,13 @@ describe('the output of raftline status', () => {
     members.push(
       { id: 'n1', address: first.address, role: 'voter', lag: 0 },
       { id: 'n2', address: second.address, role: 'voter', lag: 3 },
-      { id: 'n3', address: dead, role: 'voter', lag: 9 },
+      { id: 'n3', address: deadAddress, role: 'voter', lag: 9 },
     );
     const { status, out } = await raftline(['status', '--address', first.address]);
     expect(status).to.equal(0);
     expect(out).to.match(/^n2 .* 3 {2}yes$/m);
     expect(out).to.match(/^n3 .* 9 {2}NO$/m);
-    expect(out).to.include(`n3 does not answer: ${dead} refused the connection (ECONNREFUSED).`);
+    expect(out).to.include(`n3 does not answer: ${deadAddress} refused the connection (ECONNREFUSED).`);
     expect(first.received, 'the node that was asked is not asked twice').to.have.length(1);
     await second.close();
     // Only a minority is left, and the exit status reports that.

@@ -26,7 +26,7 @@ describe('managing a cluster with processes and the command line', function () {
     rmSync(data, { recursive: true, force: true });
   });
 
-  const at = (index: number) => addresses[index] ?? '';
+  const addressAt = (index: number) => addresses[index] ?? '';
 
   /** Starts a node with an id, at one of the addresses, on a data directory of its own. */
   function serve(id: string, index: number, ...flags: string[]): Promise<Program> {
@@ -39,8 +39,8 @@ describe('managing a cluster with processes and the command line', function () {
     index: number,
     ...flags: string[]
   ): Promise<Program> {
-    const own = ['--id', id, '--listen', at(index), '--data', join(data, id)];
-    const program = new Program(['serve', ...own, ...flags], 'pipe', env);
+    const nodeFlags = ['--id', id, '--listen', addressAt(index), '--data', join(data, id)];
+    const program = new Program(['serve', ...nodeFlags, ...flags], 'pipe', env);
     programs.push(program);
     await program.waitForOutput(/ listens on /);
     return program;
@@ -54,7 +54,7 @@ describe('managing a cluster with processes and the command line', function () {
   }
 
   async function roles(index = 0): Promise<Record<string, string>> {
-    const out = await raftline('members', '--address', at(index));
+    const out = await raftline('members', '--address', addressAt(index));
     return Object.fromEntries(
       out
         .trim()
@@ -66,12 +66,12 @@ describe('managing a cluster with processes and the command line', function () {
 
   /** Waits until a node knows that these are the members. It may learn it later than the node that was asked for the change. */
   function hasRoles(index: number, expected: Record<string, string>): Promise<void> {
-    let known: Record<string, string> = {};
+    let addressById: Record<string, string> = {};
     return eventually(
-      () => `${at(index)} knows ${JSON.stringify(expected)} and not ${JSON.stringify(known)}`,
+      () => `${addressAt(index)} knows ${JSON.stringify(expected)} and not ${JSON.stringify(addressById)}`,
       async () => {
-        known = await roles(index);
-        return isDeepStrictEqual(known, expected);
+        addressById = await roles(index);
+        return isDeepStrictEqual(addressById, expected);
       },
     );
   }
@@ -79,109 +79,115 @@ describe('managing a cluster with processes and the command line', function () {
   it('init bootstraps a cluster of two waiting nodes, and a third node becomes a learner and then a voter', async () => {
     const nodes = await Promise.all(['1', '2', '3'].map((id, index) => serve(id, index)));
     await Promise.all(nodes.map(node => node.waitForOutput(/ waits for a cluster: add it to one/)));
-    await raftline('init', '--address', at(0), '--nodes', `1=http://${at(0)},2=http://${at(1)}`);
+    await raftline(
+      'init',
+      '--address',
+      addressAt(0),
+      '--nodes',
+      `1=http://${addressAt(0)},2=http://${addressAt(1)}`,
+    );
     await eventually('it takes changes', async () => {
-      return (await run(['set', '/app/name', 'confer', '--address', at(0)])).status === 0;
+      return (await run(['set', '/app/name', 'confer', '--address', addressAt(0)])).status === 0;
     });
-    await raftline('add-learner', '--address', at(0), '--node', `3=http://${at(2)}`);
+    await raftline('add-learner', '--address', addressAt(0), '--node', `3=http://${addressAt(2)}`);
     await hasRoles(0, { 1: 'voter', 2: 'voter', 3: 'learner' });
-    await raftline('change-membership', '--address', at(1), '--members', '1,2,3');
+    await raftline('change-membership', '--address', addressAt(1), '--members', '1,2,3');
     await hasRoles(0, { 1: 'voter', 2: 'voter', 3: 'voter' });
-    expect(await raftline('get', '/app/name', '--address', at(2))).to.equal('confer\n');
+    expect(await raftline('get', '/app/name', '--address', addressAt(2))).to.equal('confer\n');
     // Three voters: any one of them may be lost.
     await programs[0]?.end();
     await eventually('the others go on', async () => {
-      return (await run(['set', '/app/name', 'raftline', '--address', at(1)])).status === 0;
+      return (await run(['set', '/app/name', 'raftline', '--address', addressAt(1)])).status === 0;
     });
-    await raftline('remove-node', '1', '--address', at(1));
+    await raftline('remove-node', '1', '--address', addressAt(1));
     await hasRoles(1, { 2: 'voter', 3: 'voter' });
   });
 
   long.it(
     'a node that listens on another address than its cluster expects is told how to change that address',
     async () => {
-      const nodes = `n1=${at(0)},n2=${at(1)}`;
+      const nodes = `n1=${addressAt(0)},n2=${addressAt(1)}`;
       await serve('n1', 0, '--nodes', nodes);
       const moved = await serve('n2', 1, '--nodes', nodes);
       await eventually(
         'they lead',
-        async () => (await run(['set', '/a', '1', '--address', at(0)])).status === 0,
+        async () => (await run(['set', '/a', '1', '--address', addressAt(0)])).status === 0,
       );
       await eventually('n2 says who leads', () => / n2 (leads|follows n1) \(term \d+\)\n/.test(moved.errors));
       expect(moved.errors).to.not.contain('looks for it');
       await moved.end();
-      const there = await serve('n2', 2, '--nodes', nodes);
-      const message = `n2 listens on ${at(2)}, but its cluster knows it at ${at(1)}`;
-      await eventually(`there is: ${message}`, () => there.errors.includes(message));
-      const { out } = await run(['status', '--address', at(2)]);
-      expect(out).to.contain(`raftline add-learner --node n2=${at(2)}`);
+      const misplaced = await serve('n2', 2, '--nodes', nodes);
+      const message = `n2 listens on ${addressAt(2)}, but its cluster knows it at ${addressAt(1)}`;
+      await eventually(`there is: ${message}`, () => misplaced.errors.includes(message));
+      const { out } = await run(['status', '--address', addressAt(2)]);
+      expect(out).to.contain(`raftline add-learner --node n2=${addressAt(2)}`);
     },
   );
 
   long.it('add-learner with a wrong address changes nothing', async () => {
-    await serve('1', 0, '--nodes', `1=${at(0)}`);
+    await serve('1', 0, '--nodes', `1=${addressAt(0)}`);
     await eventually(
       'it leads',
-      async () => (await run(['set', '/a', '1', '--address', at(0)])).status === 0,
+      async () => (await run(['set', '/a', '1', '--address', addressAt(0)])).status === 0,
     );
-    const wrong = await run(['add-learner', '--address', at(0), '--node', `2=${at(4)}`]);
-    expect(wrong.status).to.equal(3);
-    expect(wrong.err).to.contain('NODE_UNREACHABLE').and.contain(at(4));
+    const rejected = await run(['add-learner', '--address', addressAt(0), '--node', `2=${addressAt(4)}`]);
+    expect(rejected.status).to.equal(3);
+    expect(rejected.err).to.contain('NODE_UNREACHABLE').and.contain(addressAt(4));
     expect(await roles()).to.deep.equal({ 1: 'voter' });
-    const unknown = await run(['change-membership', '--address', at(0), '--members', '1,7']);
+    const unknown = await run(['change-membership', '--address', addressAt(0), '--members', '1,7']);
     expect(unknown.status).to.equal(2);
     expect(unknown.err).to.contain('UNKNOWN_NODE').and.contain('7');
   });
 
   long.it('serve --join adds two nodes as voters at the same time, and can be repeated', async () => {
-    await serve('n1', 0, '--nodes', `n1=${at(0)}`);
+    await serve('n1', 0, '--nodes', `n1=${addressAt(0)}`);
     await eventually(
       'it leads',
-      async () => (await run(['set', '/a', '1', '--address', at(0)])).status === 0,
+      async () => (await run(['set', '/a', '1', '--address', addressAt(0)])).status === 0,
     );
     const joining = await Promise.all([
-      serve('n2', 1, '--join', at(0)),
-      serve('n3', 2, '--join', `${at(4)},${at(0)}`),
+      serve('n2', 1, '--join', addressAt(0)),
+      serve('n3', 2, '--join', `${addressAt(4)},${addressAt(0)}`),
     ]);
     await Promise.all(joining.map(program => program.waitForOutput(/is a voter now/)));
     await hasRoles(2, { n1: 'voter', n2: 'voter', n3: 'voter' });
     await joining[0]?.end();
-    const again = await serve('n2', 1, '--join', at(0), '--stop-with-stdin');
+    const restarted = await serve('n2', 1, '--join', addressAt(0), '--stop-with-stdin');
     await eventually('it is back', async () => {
-      const status = JSON.parse(await raftline('status', '--json', '--address', at(1)));
+      const status = JSON.parse(await raftline('status', '--json', '--address', addressAt(1)));
       return status.role === 'follower' || status.role === 'leader';
     });
-    expect(await raftline('get', '/a', '--address', at(1))).to.equal('1\n');
-    again.child.stdin?.end();
-    expect((await again.exit).status).to.equal(0);
+    expect(await raftline('get', '/a', '--address', addressAt(1))).to.equal('1\n');
+    restarted.child.stdin?.end();
+    expect((await restarted.exit).status).to.equal(0);
   });
 
   long.it('serve --join contacts the members through --peer-proxy, even when it has to log in', async () => {
-    await serve('n1', 0, '--nodes', `n1=${at(0)}`);
+    await serve('n1', 0, '--nodes', `n1=${addressAt(0)}`);
     await eventually(
       'it leads',
-      async () => (await run(['set', '/a', '1', '--address', at(0)])).status === 0,
+      async () => (await run(['set', '/a', '1', '--address', addressAt(0)])).status === 0,
     );
     const board = new Switchboard();
     await board.open();
     try {
-      board.register('n2', at(1));
-      board.register('n3', at(2));
-      const second = await serve('n2', 1, '--join', at(0), '--peer-proxy', board.proxyOf('n2'));
+      board.register('n2', addressAt(1));
+      board.register('n3', addressAt(2));
+      const second = await serve('n2', 1, '--join', addressAt(0), '--peer-proxy', board.proxyOf('n2'));
       await second.waitForOutput(
         /n2 cannot join yet, and tries again: .*the proxy responded with status 404/,
       );
       expect(await roles()).to.deep.equal({ n1: 'voter' });
-      board.register('n1', at(0));
+      board.register('n1', addressAt(0));
       await second.waitForOutput(/n2 is a voter now/);
       const root = { op: 'set-user', user: 'root', hash: cheapHash('secret'), all: true };
       for (const request of [root, { op: 'access', on: true }])
-        expect(await requestOnce(at(0), JSON.stringify(request), 5_000)).to.contain('"ok":true');
-      const flags = ['--join', at(0), '--peer-proxy', board.proxyOf('n3')];
+        expect(await requestOnce(addressAt(0), JSON.stringify(request), 5_000)).to.contain('"ok":true');
+      const flags = ['--join', addressAt(0), '--peer-proxy', board.proxyOf('n3')];
       const login = { RAFTLINE_USER: 'root', RAFTLINE_PASSWORD: 'secret' };
       await (await serveWith(login, 'n3', 2, ...flags)).waitForOutput(/n3 is a voter now/);
-      const wrong = { ...login, RAFTLINE_PASSWORD: 'wrong' };
-      const rejected = await serveWith(wrong, 'n4', 3, ...flags);
+      const wrongLogin = { ...login, RAFTLINE_PASSWORD: 'wrong' };
+      const rejected = await serveWith(wrongLogin, 'n4', 3, ...flags);
       expect((await rejected.exit).status).to.equal(2);
       expect(rejected.errors).to.contain('password');
     } finally {
@@ -191,76 +197,78 @@ describe('managing a cluster with processes and the command line', function () {
   });
 
   long.it('a member that has lost its data says so at its start, and cannot --join again', async () => {
-    await serve('n1', 0, '--nodes', `n1=${at(0)}`);
+    await serve('n1', 0, '--nodes', `n1=${addressAt(0)}`);
     await eventually(
       'it leads',
-      async () => (await run(['set', '/a', '1', '--address', at(0)])).status === 0,
+      async () => (await run(['set', '/a', '1', '--address', addressAt(0)])).status === 0,
     );
-    await (await serve('n2', 1, '--join', at(0))).waitForOutput(/is a voter now/);
-    const third = await serve('n3', 2, '--join', at(0));
+    await (await serve('n2', 1, '--join', addressAt(0))).waitForOutput(/is a voter now/);
+    const third = await serve('n3', 2, '--join', addressAt(0));
     await third.waitForOutput(/is a voter now/);
     await third.end();
     rmSync(join(data, 'n3'), { recursive: true });
     const message = 'n3 has lost its data, and so its votes: run raftline remove-node n3';
-    const waits = await serve('n3', 2);
-    await waits.waitForOutput(new RegExp(message));
-    await waits.end();
-    const own = ['--id', 'n3', '--listen', at(2), '--data', join(data, 'n3')];
-    const again = new Program(['serve', ...own, '--join', at(0)]);
-    programs.push(again);
-    expect((await again.exit).status).to.equal(2);
-    expect(again.errors).to.contain(message);
+    const waitingNode = await serve('n3', 2);
+    await waitingNode.waitForOutput(new RegExp(message));
+    await waitingNode.end();
+    const nodeFlags = ['--id', 'n3', '--listen', addressAt(2), '--data', join(data, 'n3')];
+    const restarted = new Program(['serve', ...nodeFlags, '--join', addressAt(0)]);
+    programs.push(restarted);
+    expect((await restarted.exit).status).to.equal(2);
+    expect(restarted.errors).to.contain(message);
     expect(await roles()).to.deep.equal({ n1: 'voter', n2: 'voter', n3: 'voter' });
   });
 
   long.it('serve --join does not add a removed node again, but add-learner does', async () => {
-    await serve('n1', 0, '--nodes', `n1=${at(0)}`);
+    await serve('n1', 0, '--nodes', `n1=${addressAt(0)}`);
     await eventually(
       'it leads',
-      async () => (await run(['set', '/a', '1', '--address', at(0)])).status === 0,
+      async () => (await run(['set', '/a', '1', '--address', addressAt(0)])).status === 0,
     );
-    const joined = await serve('n2', 1, '--join', at(0));
+    const joined = await serve('n2', 1, '--join', addressAt(0));
     await joined.waitForOutput(/is a voter now/);
-    await raftline('remove-node', 'n2', '--address', at(0));
+    await raftline('remove-node', 'n2', '--address', addressAt(0));
     await joined.waitForOutput(/n2 was removed from its cluster, and serves no requests/);
     expect(joined.output).not.to.include('waits for a cluster');
-    expect((await run(['status', '--address', at(1)])).out).to.match(/^n2 .* removed .* yes$/m);
+    expect((await run(['status', '--address', addressAt(1)])).out).to.match(/^n2 .* removed .* yes$/m);
     await joined.end();
-    const own = ['--id', 'n2', '--listen', at(1), '--data', join(data, 'n2')];
-    const again = new Program(['serve', ...own, '--join', at(0)]);
-    programs.push(again);
-    expect((await again.exit).status).to.equal(2);
-    expect(again.errors).to.contain('n2 was removed from its cluster').and.contain('add-learner');
+    const nodeFlags = ['--id', 'n2', '--listen', addressAt(1), '--data', join(data, 'n2')];
+    const restarted = new Program(['serve', ...nodeFlags, '--join', addressAt(0)]);
+    programs.push(restarted);
+    expect((await restarted.exit).status).to.equal(2);
+    expect(restarted.errors).to.contain('n2 was removed from its cluster').and.contain('add-learner');
     expect(await roles()).to.deep.equal({ n1: 'voter' });
-    const asked = await serve('n2', 1);
-    await asked.waitForOutput(/n2 was removed/);
-    await raftline('add-learner', '--address', at(0), '--node', `n2=${at(1)}`);
-    await asked.waitForOutput(/n2 is a member of a cluster now/);
+    const joiner = await serve('n2', 1);
+    await joiner.waitForOutput(/n2 was removed/);
+    await raftline('add-learner', '--address', addressAt(0), '--node', `n2=${addressAt(1)}`);
+    await joiner.waitForOutput(/n2 is a member of a cluster now/);
     expect(await roles()).to.deep.equal({ n1: 'voter', n2: 'learner' });
     // A restarted learner resumes where it was.
     await eventually('it has everything', async () => {
-      return (await run(['get', '/a', '--address', at(1)])).out === '1\n';
+      return (await run(['get', '/a', '--address', addressAt(1)])).out === '1\n';
     });
-    await asked.end();
-    await (await serve('n2', 1, '--join', at(0))).waitForOutput(/is a voter now/);
+    await joiner.end();
+    await (await serve('n2', 1, '--join', addressAt(0))).waitForOutput(/is a voter now/);
     expect(await roles()).to.deep.equal({ n1: 'voter', n2: 'voter' });
   });
 
   long.it('serve --join exits with the reason when the cluster rejects the node', async () => {
-    await serve('n1', 0, '--nodes', `n1=${at(0)}`);
-    await serve('m1', 1, '--nodes', `m1=${at(1)}`);
+    await serve('n1', 0, '--nodes', `n1=${addressAt(0)}`);
+    await serve('m1', 1, '--nodes', `m1=${addressAt(1)}`);
     await eventually('they lead', async () => {
-      const done = await Promise.all([0, 1].map(index => run(['set', '/a', '1', '--address', at(index)])));
+      const done = await Promise.all(
+        [0, 1].map(index => run(['set', '/a', '1', '--address', addressAt(index)])),
+      );
       return done.every(({ status }) => status === 0);
     });
     await programs[1]?.end();
-    const stranger = new Program([
+    const foreignNode = new Program([
       'serve',
-      ...['--id', 'm1', '--listen', at(1), '--data', join(data, 'm1'), '--join', at(0)],
+      ...['--id', 'm1', '--listen', addressAt(1), '--data', join(data, 'm1'), '--join', addressAt(0)],
     ]);
-    programs.push(stranger);
-    expect((await stranger.exit).status).to.equal(2);
-    expect(stranger.errors).to.contain('belongs to cluster').and.contain('keep this one');
+    programs.push(foreignNode);
+    expect((await foreignNode.exit).status).to.equal(2);
+    expect(foreignNode.errors).to.contain('belongs to cluster').and.contain('keep this one');
     expect(await roles()).to.deep.equal({ n1: 'voter' });
   });
 });

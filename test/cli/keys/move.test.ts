@@ -75,7 +75,7 @@ describe('raftline move', function () {
       let added = 0;
       let isDone = false;
       /** Keeps incrementing the old keys, like an application that does not know the new names yet. */
-      const counting = (async () => {
+      const counterLoop = (async () => {
         for (; !isDone; added += 1) await client.add(`/a/${(added * 7) % 50}`, 1);
       })();
       const killed = startProgram(['move', '/a/', '/b/', '--address', store.address]);
@@ -83,7 +83,7 @@ describe('raftline move', function () {
       killed.kill('SIGKILL');
       await once(killed, 'exit');
       isDone = true;
-      await counting;
+      await counterLoop;
       const sum = async () => Object.values(await entries()).reduce((sum, value) => sum + Number(value), 0);
       expect(await sum()).to.equal(added);
       // Neither the keys that were rewritten under the old names nor those under the new names are discarded.

@@ -109,9 +109,9 @@ describe('raftline serve', () => {
   });
 
   long.it('a node can be stopped while its start hangs', async () => {
-    const hang = "import{Server}from'node:net';Server.prototype.listen=()=>setInterval(()=>{},1000)";
+    const hangScript = "import{Server}from'node:net';Server.prototype.listen=()=>setInterval(()=>{},1000)";
     const args = ['serve', '--stage', '0', '--listen', '127.0.0.1:0', '--stop-with-stdin'];
-    const preload = `--import=data:text/javascript,${encodeURIComponent(hang)}`;
+    const preload = `--import=data:text/javascript,${encodeURIComponent(hangScript)}`;
     const node = new Program(args, 'pipe', { NODE_OPTIONS: preload });
     started.push(node);
     node.child.stdin?.end();

@@ -143,16 +143,16 @@ describe('the settings of serve', () => {
 
   it('a data directory that an earlier version named with a trailing comment is still found', () => {
     const expectedPath = join(directory, 'data');
-    const earlier = `${expectedPath} ; of n1`;
-    writeFileSync(file, `data = ${earlier}\n`);
+    const previousText = `${expectedPath} ; of n1`;
+    writeFileSync(file, `data = ${previousText}\n`);
     const settled = () => withSettings(serve, parseInvocation(serve, ['--config', file]), {});
     const store = (path: string) => {
       mkdirSync(path);
       writeFileSync(join(path, 'node.json'), '');
     };
     expect(settled()).to.deep.include({ notices: [], flags: { config: file, data: expectedPath } });
-    store(earlier);
-    expect(settled().flags.data).to.equal(earlier);
+    store(previousText);
+    expect(settled().flags.data).to.equal(previousText);
     expect(settled().notices.join()).to.match(
       /conf, line 1: the data is in ".* ; of n1": stop the node, and rename/,
     );

@@ -47,8 +47,8 @@ describe('the timing flags of serve', function () {
   it('times are converted to ticks, and omitted flags keep their defaults', () => {
     expect(read({})).to.equal(undefined);
     expect(read({ tick: 10 })).to.deep.equal({ tick: 10, heartbeatTicks: 10, electionTicks: 50 });
-    const slow = { heartbeat: 500, 'election-timeout': 3_000 };
-    expect(read(slow)).to.deep.equal({ tick: 50, heartbeatTicks: 10, electionTicks: 60 });
+    const slowTiming = { heartbeat: 500, 'election-timeout': 3_000 };
+    expect(read(slowTiming)).to.deep.equal({ tick: 50, heartbeatTicks: 10, electionTicks: 60 });
     expect(read({ tick: 100, heartbeat: 1 })).to.include({ heartbeatTicks: 1 });
   });
 
