@@ -48,7 +48,7 @@ export class FaultyDisk implements FileSystem {
   }
 
   open(path: string, flags: string, mode?: number): number {
-    this.#note('open', path);
+    this.#recordCall('open', path);
     if (this.#paths.size >= this.maxOpenFiles) throw systemError('EMFILE', 'open');
     const isNew = !existsSync(path);
     const fd = REAL_FILE_SYSTEM.open(path, flags, mode);
@@ -67,7 +67,7 @@ export class FaultyDisk implements FileSystem {
   }
 
   write(fd: number, buffer: Buffer, offset: number, length: number, position: number): number {
-    this.#note('write', this.#path(fd));
+    this.#recordCall('write', this.#path(fd));
     const size = Math.min(length, this.freeBytes);
     if (size === 0 && length > 0) throw systemError('ENOSPC', 'write');
     this.freeBytes -= size;
@@ -75,7 +75,7 @@ export class FaultyDisk implements FileSystem {
   }
 
   truncate(fd: number, length: number): void {
-    this.#note('truncate', this.#path(fd));
+    this.#recordCall('truncate', this.#path(fd));
     const path = this.#path(fd);
     this.#durable.set(path, Math.min(this.#durable.get(path) ?? 0, length));
     REAL_FILE_SYSTEM.truncate(fd, length);
@@ -90,12 +90,12 @@ export class FaultyDisk implements FileSystem {
   }
 
   fsyncNow(fd: number): void {
-    this.#note('fsyncNow', this.#path(fd));
-    this.#survives(this.#path(fd), fstatSync(fd).size);
+    this.#recordCall('fsyncNow', this.#path(fd));
+    this.#markDurable(this.#path(fd), fstatSync(fd).size);
   }
 
   rename(from: string, to: string): void {
-    this.#note('rename', to);
+    this.#recordCall('rename', to);
     const before = `${to}.before`;
     if (existsSync(to)) copyFileSync(to, before);
     this.#unsynced.set(to, existsSync(to) ? before : undefined);
@@ -111,7 +111,7 @@ export class FaultyDisk implements FileSystem {
   }
 
   remove(path: string): boolean {
-    this.#note('remove', path);
+    this.#recordCall('remove', path);
     return REAL_FILE_SYSTEM.remove(path);
   }
 
@@ -124,10 +124,10 @@ export class FaultyDisk implements FileSystem {
   }
 
   /** Finishes a pending sync, by default the first. */
-  finishSync(at = 0): void {
-    const [sync] = this.#syncing.splice(at, 1);
+  finishSync(index = 0): void {
+    const [sync] = this.#syncing.splice(index, 1);
     if (sync === undefined) return;
-    this.#survives(sync.path, sync.size);
+    this.#markDurable(sync.path, sync.size);
     sync.done(null);
   }
 
@@ -167,14 +167,14 @@ export class FaultyDisk implements FileSystem {
     if (!this.holdsSyncs) setImmediate(() => this.finishSync());
   }
 
-  #survives(path: string, size: number): void {
+  #markDurable(path: string, size: number): void {
     this.#durable.set(path, Math.max(size, this.#durable.get(path) ?? 0));
     for (const name of this.#unsynced.keys()) {
       if (join(name, '..') === path) this.#unsynced.delete(name);
     }
   }
 
-  #note(call: string, path: string): void {
+  #recordCall(call: string, path: string): void {
     const code = this.#failureOf(call, path);
     if (code !== undefined) throw systemError(code, call);
   }

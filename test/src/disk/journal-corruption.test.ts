@@ -49,8 +49,8 @@ function expectCorrupt(path: string, file: string, offset?: number): DataDirecto
 }
 
 /** The offset of the line that contains this byte. */
-function lineAt(bytes: Buffer, at: number): number {
-  return at === 0 ? 0 : bytes.lastIndexOf('\n', at - 1) + 1;
+function lineAt(bytes: Buffer, offset: number): number {
+  return offset === 0 ? 0 : bytes.lastIndexOf('\n', offset - 1) + 1;
 }
 
 /** With --all, every byte of a file is tried. */
@@ -98,9 +98,9 @@ describe('the journal: corrupt files', () => {
     for (const file of files) {
       const original = readFileSync(file);
       for (let index = 0; index < original.length; index += STEP) {
-        const broken = Buffer.from(original);
-        broken[index] = (original[index] ?? 0) ^ (1 << (index % 8));
-        writeFileSync(file, broken);
+        const corrupted = Buffer.from(original);
+        corrupted[index] = (original[index] ?? 0) ^ (1 << (index % 8));
+        writeFileSync(file, corrupted);
         expectCorrupt(path, file, lineAt(original, index));
       }
       writeFileSync(file, original);

@@ -37,7 +37,7 @@ class Model {
     return this.votes.at(-1)?.term ?? 0;
   }
 
-  cast(vote: Vote): void {
+  recordVote(vote: Vote): void {
     this.votes.push(vote);
   }
 
@@ -55,7 +55,7 @@ class Model {
   /** A model that begins with what was recovered. */
   static after({ vote, entries, commit }: TestJournal['opened']['recovered']): Model {
     const model = new Model();
-    model.cast(vote);
+    model.recordVote(vote);
     model.append(entries);
     model.commit = commit;
     model.marks[0] = { log: model.logs.length - 1, vote: 1 };
@@ -68,7 +68,7 @@ function writeRandomBatch(journal: TestJournal, model: Model, randomBelow: (n: n
   let vote: Vote | undefined;
   if (model.term === 0 || randomBelow(9) === 0) {
     vote = { term: model.term + 1, votedFor: randomBelow(1) === 0 ? 'n1' : null };
-    model.cast(vote);
+    model.recordVote(vote);
   }
   const isReplacing = randomBelow(9) === 0;
   const first = isReplacing
@@ -92,15 +92,15 @@ function check(
   mark: number,
   context: string,
 ): void {
-  const promised = model.marks[mark];
+  const durableState = model.marks[mark];
   const found = summarize(recovered.entries).join('\n');
   const log = model.logs.findLastIndex(state => state.join('\n') === found);
   expect(log, `${context}: a log that never was`).to.be.at.least(0);
-  expect(log, `${context}: promised entries are gone`).to.be.at.least(promised?.log ?? 0);
+  expect(log, `${context}: promised entries are gone`).to.be.at.least(durableState?.log ?? 0);
   const vote = model.votes.findLastIndex(
     ({ term, votedFor }) => term === recovered.vote.term && votedFor === recovered.vote.votedFor,
   );
-  expect(vote, `${context}: a promised vote is gone`).to.be.at.least(promised?.vote ?? 0);
+  expect(vote, `${context}: a promised vote is gone`).to.be.at.least(durableState?.vote ?? 0);
   expect(recovered.vote.term, `${context}: entries before their vote`).to.be.at.least(
     recovered.entries.at(-1)?.term ?? 0,
   );
@@ -126,7 +126,7 @@ describe('the journal: power loss', () => {
         }
         const next = journals.directory();
         disk.crash(path, next, randomBelow);
-        const promised = journal.durableMarks.at(-1) ?? 0;
+        const durableMark = journal.durableMarks.at(-1) ?? 0;
         disk.holdsSyncs = false;
         while (disk.pendingSyncs > 0) {
           disk.finishSync();
@@ -138,7 +138,7 @@ describe('the journal: power loss', () => {
         path = next;
         const reopened = await journals.open(path, { segmentBytes: 700, voteFileBytes: 150 });
         const { recovered } = reopened.opened;
-        check(recovered, model, promised, context);
+        check(recovered, model, durableMark, context);
         torn += reopened.warnings.length;
         await reopened.close();
         model = Model.after(recovered);
@@ -175,15 +175,15 @@ describe('the journal: real processes and system calls', () => {
       skip(this, 'needs the permission to trace processes');
     expect(run.status, run.stderr.toString()).to.equal(0);
     let written = 0;
-    const covering = new Map<string, number>();
+    const markBySegment = new Map<string, number>();
     let durable = 0;
     let reports = 0;
     for (const line of readFileSync(trace, 'utf8').split('\n')) {
       const thread = line.split(' ')[0] ?? '';
       const isEnd = line.endsWith('= 0');
-      if (/\b(fdatasync|fsync)\(/.test(line)) covering.set(thread, written);
+      if (/\b(fdatasync|fsync)\(/.test(line)) markBySegment.set(thread, written);
       if (/\b(fdatasync|fsync)[( ]/.test(line) && isEnd)
-        durable = Math.max(durable, covering.get(thread) ?? 0);
+        durable = Math.max(durable, markBySegment.get(thread) ?? 0);
       if (line.includes('pwrite64(')) {
         for (const [, index] of line.matchAll(/ \[(\d+),/g)) written = Math.max(written, Number(index));
       }

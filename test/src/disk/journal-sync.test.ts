@@ -165,8 +165,8 @@ describe('the journal: when writes are durable', () => {
         `{"term":${term},"vote":"n${term}"}\n`,
       );
     }
-    const at = disk.calls.indexOf('rename vote.ndjson');
-    expect(disk.calls.slice(at - 3, at + 2)).to.deep.equal([
+    const renameIndex = disk.calls.indexOf('rename vote.ndjson');
+    expect(disk.calls.slice(renameIndex - 3, renameIndex + 2)).to.deep.equal([
       'open vote.ndjson.tmp',
       'write vote.ndjson.tmp',
       'fdatasync vote.ndjson.tmp',

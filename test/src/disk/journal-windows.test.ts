@@ -15,9 +15,9 @@ function scannedDisk(): FileSystem {
   const rejections = new Map<string, number>();
   const paths = new Map<number, string>();
   const check = (call: string, path: string) => {
-    const left = rejections.get(path) ?? 0;
-    rejections.set(path, left - 1);
-    if (left > 0) throw systemError(left % 2 === 0 ? 'EBUSY' : 'EPERM', call);
+    const remaining = rejections.get(path) ?? 0;
+    rejections.set(path, remaining - 1);
+    if (remaining > 0) throw systemError(remaining % 2 === 0 ? 'EBUSY' : 'EPERM', call);
   };
   const calls = withSharingRetries({
     open: (path, flags, mode) => {
@@ -44,9 +44,11 @@ function scannedDisk(): FileSystem {
 }
 
 async function write(journal: TestJournal, from: number, to: number): Promise<void> {
-  for (let at = from; at <= to; at += 5) {
-    const vote = { term: at, votedFor: 'n1' };
-    await journal.durable(journal.write({ vote, entries: keyedEntries(at, at + 4), commit: at + 4 }));
+  for (let index = from; index <= to; index += 5) {
+    const vote = { term: index, votedFor: 'n1' };
+    await journal.durable(
+      journal.write({ vote, entries: keyedEntries(index, index + 4), commit: index + 4 }),
+    );
   }
 }
 

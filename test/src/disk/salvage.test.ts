@@ -45,8 +45,8 @@ describe('recovering the entries of a corrupt log', () => {
       const second = bytes.indexOf('\n') + 1;
       bytes.fill(0, second, second + 20);
       writeFileSync(segment, bytes);
-      const left = { entries: summarize(entries(1, last)), lost: 9, commit: 7, term: 3, end: 9 };
-      expect(salvageOf(path)).to.deep.equal(left);
+      const expected = { entries: summarize(entries(1, last)), lost: 9, commit: 7, term: 3, end: 9 };
+      expect(salvageOf(path)).to.deep.equal(expected);
     });
   }
 

@@ -35,10 +35,10 @@ class Incarnation {
   }
 
   /** Waits for an event, or for the power loss. */
-  async #untilPowerLoss<T>(awaited: Promise<T>): Promise<T> {
+  async #untilPowerLoss<T>(promise: Promise<T>): Promise<T> {
     let result: { readonly value: T } | undefined;
     let thrown: unknown;
-    awaited.then(
+    promise.then(
       value => {
         result = { value };
       },
@@ -94,7 +94,7 @@ class Incarnation {
 }
 
 /** A run in which snapshots are taken, superseded and received, both matching the log and not. */
-async function live(incarnation: Incarnation): Promise<void> {
+async function runIncarnation(incarnation: Incarnation): Promise<void> {
   await incarnation.vote(1);
   await incarnation.fill(1, 20, 1);
   await incarnation.compact({ index: 20, term: 1 });
@@ -138,7 +138,7 @@ describe('snapshots: power loss between any two disk operations', () => {
     const incarnation = new Incarnation(journal, lines);
     let isDone = true;
     try {
-      await live(incarnation);
+      await runIncarnation(incarnation);
     } catch (error) {
       if (error !== POWER_LOST && !/the power is gone/.test(String(error))) throw error;
       isDone = false;
@@ -161,10 +161,10 @@ describe('snapshots: power loss between any two disk operations', () => {
     return isDone;
   }
 
-  function check(journal: TestJournal, promised: DurablePosition, context: string): void {
+  function check(journal: TestJournal, durable: DurablePosition, context: string): void {
     const { recovered } = journal.opened;
     const last = Math.max(recovered.entries.at(-1)?.index ?? 0, recovered.snapshot?.index ?? 0);
-    expect(last, `${context}: promised entries are gone`).to.be.at.least(promised.index);
+    expect(last, `${context}: promised entries are gone`).to.be.at.least(durable.index);
     expect(recovered.base.index, context).to.be.at.most(recovered.snapshot?.index ?? 0);
     expect(stateOf(journal).hash, `${context}: another state`).to.equal(
       stateAt(recovered.commit, termOfEntry).hash,

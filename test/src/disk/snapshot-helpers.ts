@@ -19,18 +19,19 @@ export function termOfEntry(index: number): number {
 /** The state after the first entries up to an index, each of which sets one of twenty keys. */
 export function stateAt(index: number, term: (index: number) => number = () => 1): Store {
   const store = new Store();
-  for (let position = 1; position <= index; position += 1) applyTo(store, keyed(position, term(position)));
+  for (let position = 1; position <= index; position += 1)
+    applyTo(store, keyedEntry(position, term(position)));
   return store;
 }
 
 /** An entry that sets one of twenty keys. */
-function keyed(index: number, term = 1): Entry {
+function keyedEntry(index: number, term = 1): Entry {
   const command: WriteRequest = { op: 'set', key: `/${index % 20}`, value: `${index} in ${term}` };
   return { index, term, command, size: 60 };
 }
 
 export function keyedEntries(from: number, to: number, term = 1): Entry[] {
-  return Array.from({ length: to - from + 1 }, (_, index) => keyed(from + index, term));
+  return Array.from({ length: to - from + 1 }, (_, index) => keyedEntry(from + index, term));
 }
 
 function applyTo(store: Store, { command }: Entry): void {

@@ -83,8 +83,8 @@ describe('unauthenticated clients', function () {
       node.send('http', 'GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n'.repeat(1_500)).resume(),
   };
 
-  for (const [what, open] of Object.entries(FLOODS)) {
-    long.it(`${what} are limited by a budget of their own, and users are served`, async () => {
+  for (const [description, open] of Object.entries(FLOODS)) {
+    long.it(`${description} are limited by a budget of their own, and users are served`, async () => {
       const user = await logIn('root');
       let closed = 0;
       for (let n = 0; n < 40; n += 1) {
@@ -151,14 +151,14 @@ describe('unauthenticated clients', function () {
             framed(requestSerialize({ key: '/b' })),
           ),
         );
-      const established = node.http2('grpc');
-      expect(await get(established)).to.be.above(0);
+      const session = node.http2('grpc');
+      expect(await get(session)).to.be.above(0);
 
-      const guessing = node.http2('grpc');
+      const guessingSession = node.http2('grpc');
       let guesses = 0;
       const guess = () => {
         guesses += 1;
-        const call = openCall(guessing, path, { authorization: basic('victim', `guess ${guesses}`) });
+        const call = openCall(guessingSession, path, { authorization: basic('victim', `guess ${guesses}`) });
         return replySize(call.end(framed(requestSerialize({ key: '/b' }))));
       };
       /** Resolves when one guess has found the queue full. */
@@ -181,7 +181,7 @@ describe('unauthenticated clients', function () {
           return !(await Promise.race([attempt().catch(() => false), fillQueue().then(() => false)]));
         });
       }
-      expect(await get(established)).to.be.above(0);
+      expect(await get(session)).to.be.above(0);
       expect((await node.get('/keys/', { authorization: `Bearer ${token}` })).status).to.equal(200);
       await logIn('root');
     },
@@ -193,7 +193,7 @@ describe('a client certificate', () => {
     const users = new Set<string | undefined>();
     const service = {
       isAccessControlOn: true,
-      recognizes: (who: Identity | string) => users.has((who as Identity).user),
+      recognizes: (identity: Identity | string) => users.has((identity as Identity).user),
     };
     const clients = new AnonymousClients(
       { service, received: new MemoryBudget(1_000_000), now: () => 0 },
@@ -223,14 +223,14 @@ describe('the connection limit with access control on', () => {
         clients.push(client);
         return client;
       };
-      const certified = await connect('n1');
+      const withCertificate = await connect('n1');
       const root = { op: 'set-user', user: 'root', hash: cheapHash('root'), all: true };
-      await eventually('it takes users', async () => (await certified.request(root)).ok);
-      expect((await certified.request({ op: 'access', on: true })).ok).to.equal(true);
+      await eventually('it takes users', async () => (await withCertificate.request(root)).ok);
+      expect((await withCertificate.request({ op: 'access', on: true })).ok).to.equal(true);
       for (let n = 0; n < 6; n += 1) await (await connect()).request('ping');
       const auth = { op: 'auth', user: 'root', password: 'root' };
       await eventually('a user gets a slot', async () => (await (await connect()).request(auth)).ok);
-      expect((await certified.request({ op: 'get', key: '/a' })).ok).to.equal(true);
+      expect((await withCertificate.request({ op: 'get', key: '/a' })).ok).to.equal(true);
     } finally {
       await Promise.all(clients.map(client => client.close()));
       await cluster.close();

@@ -17,11 +17,11 @@ import {
 const VALUE = 'v'.repeat(900_000);
 const KEYS = 11;
 const RANGE = '/etcdserverpb.KV/Range';
-const UNREAD = 'raftline_unread_characters';
+const UNREAD_METRIC = 'raftline_unread_characters';
 const DEADLINE_MS = 60_000;
 
-const times = <Item>(count: number, make: (n: number) => Item): Item[] =>
-  Array.from({ length: count }, (_, n) => make(n));
+const times = <Item>(count: number, create: (n: number) => Item): Item[] =>
+  Array.from({ length: count }, (_, n) => create(n));
 const base64 = (text: string): string => Buffer.from(text).toString('base64');
 
 async function fill(node: SmallHeapNode): Promise<void> {
@@ -50,7 +50,7 @@ describe('backpressure for large replies', function () {
   });
   afterEach(async () => {
     node.closeConnections();
-    await eventually('the replies are freed', async () => (await node.metric(UNREAD)) === 0);
+    await eventually('the replies are freed', async () => (await node.metric(UNREAD_METRIC)) === 0);
     await eventually(
       'the requests are freed',
       async () => (await node.metric('raftline_received_bytes')) === 0,
@@ -76,12 +76,12 @@ describe('backpressure for large replies', function () {
 
   /** Sends 2,000 reads, and returns a function that reads more replies than the budget has room for, and counts them. */
   type UnreadReplies = () => () => Promise<number>;
-  const READ_LATER = 50;
+  const DEFERRED_READ_COUNT = 50;
 
   const pipelined = (socket: Socket) => async () =>
-    Math.floor((await receive(socket, READ_LATER * VALUE.length)) / VALUE.length);
+    Math.floor((await receive(socket, DEFERRED_READ_COUNT * VALUE.length)) / VALUE.length);
   const multiplexed = (calls: ClientHttp2Stream[]) => async () => {
-    const sizes = await Promise.all(calls.map(replySize).slice(0, READ_LATER));
+    const sizes = await Promise.all(calls.map(replySize).slice(0, DEFERRED_READ_COUNT));
     return sizes.filter(size => size > VALUE.length).length;
   };
   const PROTOCOLS: Readonly<Record<string, UnreadReplies>> = {
@@ -113,13 +113,13 @@ describe('backpressure for large replies', function () {
       `replies are built only as fast as their client reads them: ${protocol}`,
       async () => {
         const readLater = send();
-        await eventually('replies wait', async () => (await node.metric(UNREAD)) > 0);
+        await eventually('replies wait', async () => (await node.metric(UNREAD_METRIC)) > 0);
         const other = await node.lines();
         for (let n = 0; n < 5; n += 1) {
           expect((await other.request({ op: 'get', key: '/big/1' })).value).to.have.length(VALUE.length);
-          expect(await node.metric(UNREAD)).to.be.below(BUDGET_BYTES / 4);
+          expect(await node.metric(UNREAD_METRIC)).to.be.below(BUDGET_BYTES / 4);
         }
-        expect(await readLater()).to.be.at.least(READ_LATER);
+        expect(await readLater()).to.be.at.least(DEFERRED_READ_COUNT);
       },
     );
   }
@@ -127,11 +127,14 @@ describe('backpressure for large replies', function () {
   long.it('a client that reads is served while hundreds of connections do not read', async () => {
     const request = framed(stringFields('/big/0'));
     for (let n = 0; n < 300; n += 1) openCall(node.http2('etcd'), RANGE).end(request);
-    await eventually('the budget is in use', async () => (await node.metric(UNREAD)) > BUDGET_BYTES / 4);
+    await eventually(
+      'the budget is in use',
+      async () => (await node.metric(UNREAD_METRIC)) > BUDGET_BYTES / 4,
+    );
     const reader = await node.lines();
     for (let n = 0; n < 3; n += 1) {
       expect((await reader.request({ op: 'get', key: '/big/1' }, DEADLINE_MS)).ok).to.equal(true);
-      expect(await node.metric(UNREAD)).to.be.below(BUDGET_BYTES);
+      expect(await node.metric(UNREAD_METRIC)).to.be.below(BUDGET_BYTES);
     }
     expect(await node.metric('raftline_connections'), 'it did not wait for all of them').to.be.above(100);
   });
@@ -140,7 +143,7 @@ describe('backpressure for large replies', function () {
     const nodes = await SmallHeapNode.startCluster(3);
     try {
       const statuses = await Promise.all(
-        nodes.map(each => LineClient.request(each.address('lines'), 'status')),
+        nodes.map(member => LineClient.request(member.address('lines'), 'status')),
       );
       const follower = nodes[statuses.findIndex(({ role }) => role === 'follower')] as SmallHeapNode;
       await fill(follower);
@@ -149,7 +152,7 @@ describe('backpressure for large replies', function () {
       const unread = follower.send('lines', line.repeat(2_000));
       const readers = times(12, () => receive(follower.send('lines', line.repeat(10)), 10 * VALUE.length));
       expect(Math.min(...(await Promise.all(readers)))).to.be.at.least(10 * VALUE.length);
-      expect(await follower.metric(UNREAD)).to.be.below(BUDGET_BYTES / 4);
+      expect(await follower.metric(UNREAD_METRIC)).to.be.below(BUDGET_BYTES / 4);
       unread.destroy();
     } finally {
       for (const each of nodes) each.closeConnections();

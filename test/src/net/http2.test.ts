@@ -28,7 +28,7 @@ describe('HTTP/2 for gRPC', () => {
   let server: Server;
   let calls: Call[] = [];
   /** What each call is answered with, when the client has sent everything. */
-  let answer: (call: Call) => void;
+  let respond: (call: Call) => void;
   let clients: ClientHttp2Session[] = [];
   let unread = 0;
   let hasRoom: (call: Call) => void;
@@ -40,7 +40,7 @@ describe('HTTP/2 for gRPC', () => {
     calls = [];
     clients = [];
     hasRoom = () => {};
-    answer = ({ stream }) => {
+    respond = ({ stream }) => {
       stream.write(Buffer.from('done'));
       stream.end(0);
     };
@@ -60,7 +60,7 @@ describe('HTTP/2 for gRPC', () => {
             handleData: bytes => {
               call.bytes += bytes.length;
             },
-            handleEnd: () => answer(call),
+            handleEnd: () => respond(call),
             handleCancel: () => {
               call.isCancelled = true;
             },
@@ -90,7 +90,7 @@ describe('HTTP/2 for gRPC', () => {
     return client;
   }
 
-  async function ask(
+  async function request(
     client: ClientHttp2Session,
     headers = {},
     body: Buffer = Buffer.alloc(0),
@@ -104,14 +104,14 @@ describe('HTTP/2 for gRPC', () => {
       .on('trailers', found => {
         trailers = found;
       });
-    const [answered] = await once(stream, 'response');
+    const [responseHeaders] = await once(stream, 'response');
     if (!stream.closed) await once(stream, 'close');
-    return { headers: answered, trailers, body: Buffer.concat(parts) };
+    return { headers: responseHeaders, trailers, body: Buffer.concat(parts) };
   }
 
   it('concurrent calls on one connection all get replies', async () => {
     const client = open();
-    const replies = await Promise.all(Array.from({ length: 500 }, () => ask(client)));
+    const replies = await Promise.all(Array.from({ length: 500 }, () => request(client)));
     for (const { headers, trailers, body } of replies) {
       expect([headers[':status'], headers['content-type']]).to.deep.equal([200, 'application/grpc']);
       expect([String(body), trailers['grpc-status']]).to.deep.equal(['done', '0']);
@@ -121,13 +121,13 @@ describe('HTTP/2 for gRPC', () => {
   it('replies of every size arrive as they were sent, together and one by one', async () => {
     const sizes = [1, 100, 3_000, 16_000, 16_384, 1, 16_375, 5_000, 12_000, 40_000, 7];
     const contentOf = (size: string) => Buffer.alloc(Number(size), `${size} bytes `);
-    answer = ({ headers, stream }) => {
+    respond = ({ headers, stream }) => {
       stream.write(contentOf(headers.get('size') ?? ''));
       stream.end(0);
     };
     const client = open();
     const check = async (size: number) => {
-      const { body } = await ask(client, { size: String(size) });
+      const { body } = await request(client, { size: String(size) });
       expect(body.equals(contentOf(String(size))), `${size} bytes`).to.equal(true);
     };
     for (const size of sizes) await check(size);
@@ -135,14 +135,14 @@ describe('HTTP/2 for gRPC', () => {
   });
 
   it('a reply may be larger than all flow-control windows', async () => {
-    const large = Buffer.alloc(1_000_000, 'large');
-    answer = ({ stream }) => {
-      stream.write(large);
+    const largeBody = Buffer.alloc(1_000_000, 'large');
+    respond = ({ stream }) => {
+      stream.write(largeBody);
       stream.write(Buffer.from('.'));
       stream.end(0);
     };
-    const { body, trailers } = await ask(open({ initialWindowSize: 1_000 }));
-    expect(body.equals(Buffer.concat([large, Buffer.from('.')]))).to.equal(true);
+    const { body, trailers } = await request(open({ initialWindowSize: 1_000 }));
+    expect(body.equals(Buffer.concat([largeBody, Buffer.from('.')]))).to.equal(true);
     expect(trailers['grpc-status']).to.equal('0');
     await eventually('nothing is unread', () => unread === 0);
   });
@@ -151,84 +151,90 @@ describe('HTTP/2 for gRPC', () => {
     const client = open({ initialWindowSize: 4_000_000 });
     await once(client, 'connect');
     client.setLocalWindowSize(4_000_000);
-    answer = ({ stream }) => {
+    respond = ({ stream }) => {
       stream.write(Buffer.alloc(12_000_000));
       stream.end(0);
     };
-    const { body } = await ask(client);
+    const { body } = await request(client);
     expect(body).to.have.length(12_000_000);
   });
 
   long.it('a stream is notified each time it drains', async () => {
-    let left = 20;
+    let remaining = 20;
     hasRoom = ({ stream }) => {
-      for (; left > 0 && !stream.isFull; left -= 1) stream.write(Buffer.alloc(1_000_000));
-      if (left === 0) stream.end(0);
+      for (; remaining > 0 && !stream.isFull; remaining -= 1) stream.write(Buffer.alloc(1_000_000));
+      if (remaining === 0) stream.end(0);
     };
-    answer = hasRoom;
-    const { body } = await ask(open());
+    respond = hasRoom;
+    const { body } = await request(open());
     expect(body).to.have.length(20_000_000);
   });
 
   it('a request may be larger than all flow-control windows', async () => {
-    await ask(open(), {}, Buffer.alloc(20_000_000));
+    await request(open(), {}, Buffer.alloc(20_000_000));
     expect(calls[0]?.bytes).to.equal(20_000_000);
   });
 
   it('headers may be long, repeated, or contain any character', async () => {
     const client = open();
-    const every = String.fromCharCode(...Array.from({ length: 94 }, (_, at) => at + 33));
-    const long = 'long '.repeat(8_000).trim();
-    for (const headers of [{ every }, { every, long }, { every: `${every}!` }, { every }]) {
-      await ask(client, headers);
-      const got = calls.at(-1)?.headers;
-      for (const [name, value] of Object.entries(headers)) expect(got?.get(name)).to.equal(value);
+    const printableAscii = String.fromCharCode(...Array.from({ length: 94 }, (_, index) => index + 33));
+    const longValue = 'long '.repeat(8_000).trim();
+    for (const headers of [
+      { every: printableAscii },
+      { every: printableAscii, long: longValue },
+      { every: `${printableAscii}!` },
+      { every: printableAscii },
+    ]) {
+      await request(client, headers);
+      const receivedHeaders = calls.at(-1)?.headers;
+      for (const [name, value] of Object.entries(headers)) expect(receivedHeaders?.get(name)).to.equal(value);
     }
     // Enough to push the earlier ones out of the table that both sides keep.
-    for (let at = 0; at < 200; at += 1) await ask(client, { [`name-${at}`]: `value ${at}`, every });
+    for (let index = 0; index < 200; index += 1)
+      await request(client, { [`name-${index}`]: `value ${index}`, every: printableAscii });
     expect(calls.at(-1)?.headers.get('name-199')).to.equal('value 199');
-    expect(calls.at(-1)?.headers.get('every')).to.equal(every);
+    expect(calls.at(-1)?.headers.get('every')).to.equal(printableAscii);
   });
 
   it('a client without an HPACK dynamic table can read replies', async () => {
     const client = open({ headerTableSize: 0 });
-    for (let at = 0; at < 3; at += 1) {
-      const { headers, trailers } = await ask(client);
+    for (let index = 0; index < 3; index += 1) {
+      const { headers, trailers } = await request(client);
       expect([headers['content-type'], trailers['grpc-status']]).to.deep.equal(['application/grpc', '0']);
     }
   });
 
   it('an error with any characters is sent in one frame', async () => {
-    answer = ({ stream }) => stream.end(5, 'no key „ä“ at 100 %');
-    const { headers } = await ask(open());
+    respond = ({ stream }) => stream.end(5, 'no key „ä“ at 100 %');
+    const { headers } = await request(open());
     expect(headers['grpc-status']).to.equal('5');
     expect(decodeURIComponent(String(headers['grpc-message']))).to.equal('no key „ä“ at 100 %');
   });
 
   it('an error that does not fit a frame is truncated', async () => {
-    answer = ({ stream }) => stream.end(5, 'ä'.repeat(100_000));
-    const { headers } = await ask(open());
+    respond = ({ stream }) => stream.end(5, 'ä'.repeat(100_000));
+    const { headers } = await request(open());
     expect(decodeURIComponent(String(headers['grpc-message']))).to.match(/^ä{1000}/);
   });
 
   long.it('a new call is accepted while thousands are pending', async () => {
-    answer = ({ headers, stream }) => {
+    respond = ({ headers, stream }) => {
       if (headers.get(':path') !== '/wait') stream.end(0);
     };
     const client = open();
     for (let count = 0; count < 2_000; count += 1)
       client.request({ ':method': 'POST', ':path': '/wait' }).on('error', () => {});
-    const { headers } = await ask(client);
+    const { headers } = await request(client);
     expect(headers['grpc-status']).to.equal('0');
   });
 
   it('a cancelled call and a disconnected client are detected', async () => {
-    answer = () => {};
+    respond = () => {};
     const client = open();
-    const given = client.request({ ':method': 'POST', ':path': '/1' });
+    const stream = client.request({ ':method': 'POST', ':path': '/1' });
     client.request({ ':method': 'POST', ':path': '/2' }).on('error', () => {});
     await eventually('both are there', () => calls.length === 2);
-    given.on('error', () => {}).close(8);
+    stream.on('error', () => {}).close(8);
     await eventually('one is cancelled', () => calls[0]?.isCancelled === true);
     expect(calls[1]?.isCancelled).to.equal(false);
     client.destroy();
@@ -236,7 +242,7 @@ describe('HTTP/2 for gRPC', () => {
   });
 
   it('a PING acknowledgement is sent with the reply to a call, or alone if there is none', async () => {
-    answer = ({ stream }) => setImmediate(() => stream.end(0));
+    respond = ({ stream }) => setImmediate(() => stream.end(0));
     const socket = dial(port(), '127.0.0.1');
     await eventually('the server has begun', () => writes.length === 1);
     const ping = Buffer.from([0, 0, 8, 6, 0, 0, 0, 0, 0, ...Buffer.from('the ping')]);
@@ -250,15 +256,15 @@ describe('HTTP/2 for gRPC', () => {
   });
 
   it('a connection that violates the protocol is closed', async () => {
-    const wrong = {
+    const malformed = {
       'no preface': Buffer.from('GET / HTTP/1.1\r\nhost: localhost\r\n\r\n'),
       'a huge frame': Buffer.from([0xff, 0xff, 0xff, 0, 0, 0, 0, 0, 1]),
       'headers that refer to nothing': Buffer.from([0, 0, 1, 1, 4, 0, 0, 0, 1, 0xff]),
       'a stream of the server': Buffer.from([0, 0, 1, 1, 4, 0, 0, 0, 2, 0x82]),
       'data behind the end': Buffer.from([0, 0, 1, 1, 5, 0, 0, 0, 1, 0x82, 0, 0, 1, 0, 0, 0, 0, 0, 1, 0]),
     };
-    answer = () => {};
-    for (const [name, bytes] of Object.entries(wrong)) {
+    respond = () => {};
+    for (const [name, bytes] of Object.entries(malformed)) {
       const socket = dial(port(), '127.0.0.1');
       socket.on('error', () => {}).resume();
       socket.write(name === 'no preface' ? bytes : Buffer.concat([Buffer.from(PREFACE), bytes]));

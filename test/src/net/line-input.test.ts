@@ -9,7 +9,7 @@ import { withSeed } from '../../../tools/shared/random.ts';
 import { long } from '../../shared/long.ts';
 
 /** The combined output for these packets, and the framing error that ends it, if any. */
-function through(packets: readonly Buffer[], limit: number, budget?: MemoryBudget) {
+function splitPackets(packets: readonly Buffer[], limit: number, budget?: MemoryBudget) {
   const chunks: Buffer[] = [];
   const lines = new LineBuffer(chunk => chunks.push(chunk), limit, budget);
   for (const packet of packets) lines.receive(packet);
@@ -18,20 +18,24 @@ function through(packets: readonly Buffer[], limit: number, budget?: MemoryBudge
 }
 
 const VALID_INPUT = Buffer.from('ab\n\n\u{1f600}é\r\n{"a":"€"}\nlast');
-const BAD = Buffer.concat([Buffer.from('ok\né\n'), Buffer.from([0x61, 0xc3, 0x0a]), Buffer.from('never\n')]);
-const LONG = Buffer.from('1234567890\n12345678901\nnever\n');
+const INVALID_UTF8 = Buffer.concat([
+  Buffer.from('ok\né\n'),
+  Buffer.from([0x61, 0xc3, 0x0a]),
+  Buffer.from('never\n'),
+]);
+const OVERLONG_LINES = Buffer.from('1234567890\n12345678901\nnever\n');
 
 describe('splitting received bytes into lines', () => {
   it('lines are the same wherever packets are split, and no chunk ends inside a character', () => {
     for (let a = 0; a <= VALID_INPUT.length; a += 1) {
       for (let b = a; b <= VALID_INPUT.length; b += 1) {
         const packets = [VALID_INPUT.subarray(0, a), VALID_INPUT.subarray(a, b), VALID_INPUT.subarray(b)];
-        const { chunks, text, fault } = through(packets, 100);
+        const { chunks, text, fault } = splitPackets(packets, 100);
         expect([text, fault]).to.deep.equal([VALID_INPUT.toString('latin1'), undefined]);
         for (const chunk of chunks.slice(0, -1)) expect(chunk.at(-1)).to.equal(0x0a);
       }
     }
-    const bytewise = through(
+    const bytewise = splitPackets(
       [...VALID_INPUT].map(byte => Buffer.from([byte])),
       100,
     );
@@ -39,15 +43,15 @@ describe('splitting received bytes into lines', () => {
   });
 
   it('input ends after the last valid line before a framing error, wherever packets are split', () => {
-    for (const [bytes, good, wanted] of [
-      [BAD, 'ok\n\u00c3\u00a9\n', 'BAD_ENCODING'],
-      [LONG, '1234567890\n', 'LINE_TOO_LONG'],
+    for (const [bytes, validPrefix, expected] of [
+      [INVALID_UTF8, 'ok\n\u00c3\u00a9\n', 'BAD_ENCODING'],
+      [OVERLONG_LINES, '1234567890\n', 'LINE_TOO_LONG'],
     ] as const) {
       for (let a = 0; a <= bytes.length; a += 1) {
         for (let b = a; b <= bytes.length; b += 1) {
           const packets = [bytes.subarray(0, a), bytes.subarray(a, b), bytes.subarray(b)];
-          const { text, fault } = through(packets, 10);
-          expect([text, fault], `${a} ${b}`).to.deep.equal([good, wanted]);
+          const { text, fault } = splitPackets(packets, 10);
+          expect([text, fault], `${a} ${b}`).to.deep.equal([validPrefix, expected]);
         }
       }
     }
@@ -58,31 +62,31 @@ describe('splitting received bytes into lines', () => {
       for (let time = 0; time < 300; time += 1) {
         const bytes = Buffer.from(random.text(['a', 'é', '\u{1f600}', '\n', '\r', ' '], 200));
         const packets: Buffer[] = [];
-        for (let at = 0; at < bytes.length; ) {
-          const to = at + 1 + random.below(20);
-          packets.push(bytes.subarray(at, to));
-          at = to;
+        for (let index = 0; index < bytes.length; ) {
+          const to = index + 1 + random.below(20);
+          packets.push(bytes.subarray(index, to));
+          index = to;
         }
-        const whole = through([bytes], 40);
-        const cut = through(packets, 40);
-        expect([cut.text, cut.fault]).to.deep.equal([whole.text, whole.fault]);
+        const unfragmented = splitPackets([bytes], 40);
+        const fragmented = splitPackets(packets, 40);
+        expect([fragmented.text, fragmented.fault]).to.deep.equal([unfragmented.text, unfragmented.fault]);
         const lines = bytes.toString('latin1').split('\n');
         const isLong = lines.some(line => line.length > 40);
-        expect(whole.fault).to.equal(isLong ? 'LINE_TOO_LONG' : undefined);
-        if (!isLong) expect(whole.text).to.equal(bytes.toString('latin1'));
+        expect(unfragmented.fault).to.equal(isLong ? 'LINE_TOO_LONG' : undefined);
+        if (!isLong) expect(unfragmented.text).to.equal(bytes.toString('latin1'));
       }
     }));
 
   it('partial lines share a budget, and free their part of it when their connection ends', () => {
     const budget = new MemoryBudget(50_000);
-    const long = Buffer.alloc(40_000, 'x');
+    const longLine = Buffer.alloc(40_000, 'x');
     const first = new LineBuffer(() => {}, 100_000, budget);
-    first.receive(long);
-    first.receive(long.subarray(0, 10_000));
-    const rejected = through([long, long.subarray(0, 10_000)], 100_000, budget);
+    first.receive(longLine);
+    first.receive(longLine.subarray(0, 10_000));
+    const rejected = splitPackets([longLine, longLine.subarray(0, 10_000)], 100_000, budget);
     expect(rejected).to.include({ fault: 'BUSY', text: '' });
-    const short = through([long.subarray(0, 10_000), Buffer.from('\n')], 100_000, budget);
-    expect(short.fault).to.equal(undefined);
+    const shortLine = splitPackets([longLine.subarray(0, 10_000), Buffer.from('\n')], 100_000, budget);
+    expect(shortLine.fault).to.equal(undefined);
     first.takePartial();
     expect(budget.reserve(50_000)).to.equal(true);
     expect(budget.reserve(1)).to.equal(false);
@@ -103,10 +107,10 @@ describe('splitting received bytes into lines', () => {
 });
 
 /** A connection's input, the lines that it has delivered, and the calls on its socket. */
-class Watched {
+class ObservedInput {
   readonly seen: string[] = [];
   /** Called with every line, before the next. */
-  hear: (line: string) => void = () => {};
+  onEachLine: (line: string) => void = () => {};
   readonly input = new LineInput(
     { pause: () => this.seen.push('(socket paused)'), resume: () => this.seen.push('(socket resumed)') },
     { onLine: line => this.#onLine(line), onEnd: () => this.seen.push(`(end: ${this.input.fault})`) },
@@ -116,7 +120,7 @@ class Watched {
 
   #onLine(line: string): void {
     this.seen.push(line);
-    this.hear(line);
+    this.onEachLine(line);
   }
 }
 
@@ -127,11 +131,11 @@ function heap(): number {
   return process.memoryUsage().heapUsed;
 }
 
-const turn = () => new Promise(resolve => setImmediate(resolve));
+const nextTick = () => new Promise(resolve => setImmediate(resolve));
 
 describe('the input of a connection', () => {
   it('lines arrive one by one, and an unfinished last line arrives when the input ends', () => {
-    const { input, seen } = new Watched();
+    const { input, seen } = new ObservedInput();
     input.receive(Buffer.from('one\n\ntwo\r\nth'));
     input.receive(Buffer.from('ree\né€\u{1f600}\nla'));
     input.end();
@@ -139,55 +143,55 @@ describe('the input of a connection', () => {
   });
 
   it('a paused input delivers no lines until it is resumed', async () => {
-    const watched = new Watched();
-    const { input, seen } = watched;
-    watched.hear = line => line === 'two' && input.pause();
+    const observed = new ObservedInput();
+    const { input, seen } = observed;
+    observed.onEachLine = line => line === 'two' && input.pause();
     input.receive(Buffer.from('one\ntwo\nthree\n'));
     input.receive(Buffer.from('four\nfi'));
     input.end();
     expect(seen.splice(0)).to.deep.equal(['one', 'two', '(socket paused)']);
     input.resume();
     expect(seen).to.deep.equal([]);
-    await turn();
+    await nextTick();
     expect(seen).to.deep.equal(['three', 'four', 'fi', '(end: undefined)', '(socket resumed)']);
   });
 
   it('lines keep their order when a handler pauses and resumes the input', async () => {
-    const watched = new Watched();
-    const { input, seen } = watched;
-    watched.hear = () => {
+    const observed = new ObservedInput();
+    const { input, seen } = observed;
+    observed.onEachLine = () => {
       input.pause();
       input.resume();
     };
     input.receive(Buffer.from('one\ntwo\n'));
-    watched.hear = line => {
+    observed.onEachLine = line => {
       if (line === 'four') input.pause();
     };
     input.receive(Buffer.from('three\nfour\nfive\n'));
-    const heard = () => seen.filter(line => !line.startsWith('('));
-    await turn();
-    expect(heard()).to.deep.equal(['one', 'two', 'three', 'four']);
+    const receivedLines = () => seen.filter(line => !line.startsWith('('));
+    await nextTick();
+    expect(receivedLines()).to.deep.equal(['one', 'two', 'three', 'four']);
     input.resume();
-    await turn();
-    expect(heard()).to.deep.equal(['one', 'two', 'three', 'four', 'five']);
+    await nextTick();
+    expect(receivedLines()).to.deep.equal(['one', 'two', 'three', 'four', 'five']);
   });
 
   it('a framing error is reported once, after the lines before it', async () => {
-    const watched = new Watched();
-    const { input, seen } = watched;
-    watched.hear = () => input.pause();
+    const observed = new ObservedInput();
+    const { input, seen } = observed;
+    observed.onEachLine = () => input.pause();
     input.receive(Buffer.concat([Buffer.from('one\ntwo\n'), Buffer.alloc(101, 'x')]));
     input.receive(Buffer.from('never\n'));
     for (let time = 0; time < 3; time += 1) {
       input.resume();
-      await turn();
+      await nextTick();
     }
     input.receive(Buffer.from('never\n'));
     input.end();
     // It was paused again before it resumed, so its socket has stayed paused.
     const paused = '(socket paused)';
-    const wanted = ['one', paused, 'two', paused, '(end: LINE_TOO_LONG)', '(socket resumed)'];
-    expect(seen).to.deep.equal(wanted);
+    const expected = ['one', paused, 'two', paused, '(end: LINE_TOO_LONG)', '(socket resumed)'];
+    expect(seen).to.deep.equal(expected);
   });
 
   long.it('a long line that was processed uses no memory while later lines wait', () => {
@@ -209,25 +213,25 @@ describe('the input of a connection', () => {
 
   it('long lines are also delivered as bytes, but only from a trusted sender, since they hold memory while queued', () => {
     const line = 'x'.repeat(3_000);
-    const seen: (string | undefined)[] = [];
-    const onLine = (_: string, bytes?: Buffer) => seen.push(bytes?.toString());
+    const received: (string | undefined)[] = [];
+    const onLine = (_: string, bytes?: Buffer) => received.push(bytes?.toString());
     const source = { pause: () => {}, resume: () => {} };
     const input = new LineInput(source, { onLine, onEnd: () => {} }, 5_000, new MemoryBudget(10_000));
     input.receive(Buffer.from(`${line}\n`));
     input.trustSender(5_000);
     input.receive(Buffer.from(`short\n${line}\n`));
-    expect(seen.map(bytes => bytes?.length)).to.deep.equal([undefined, undefined, 3_001]);
+    expect(received.map(bytes => bytes?.length)).to.deep.equal([undefined, undefined, 3_001]);
   });
 
   it('a destroyed input delivers none of its waiting lines', async () => {
-    const watched = new Watched();
-    watched.hear = () => watched.input.pause();
-    watched.input.receive(Buffer.from('one\ntwo\n'));
-    watched.input.destroy();
-    watched.input.resume();
-    await turn();
-    watched.input.end();
-    expect(watched.seen).to.not.include('two').and.not.include('(end: undefined)');
+    const observed = new ObservedInput();
+    observed.onEachLine = () => observed.input.pause();
+    observed.input.receive(Buffer.from('one\ntwo\n'));
+    observed.input.destroy();
+    observed.input.resume();
+    await nextTick();
+    observed.input.end();
+    expect(observed.seen).to.not.include('two').and.not.include('(end: undefined)');
   });
 });
 
@@ -235,13 +239,13 @@ describe('an input that is destroyed by its line handler', () => {
   it('no line is delivered after the one that destroys the input, wherever packets are split', () => {
     for (const tail of ['never\n', 'never\n\xff\n']) {
       const bytes = Buffer.from(`one\nbad\nnever\n${tail}`, 'latin1');
-      for (let at = 0; at <= bytes.length; at += 1) {
-        const watched = new Watched();
-        watched.hear = line => line === 'bad' && watched.input.destroy();
-        watched.input.receive(bytes.subarray(0, at));
-        watched.input.receive(bytes.subarray(at));
-        watched.input.end();
-        expect(watched.seen, `cut at ${at}`).to.deep.equal(['one', 'bad']);
+      for (let index = 0; index <= bytes.length; index += 1) {
+        const observed = new ObservedInput();
+        observed.onEachLine = line => line === 'bad' && observed.input.destroy();
+        observed.input.receive(bytes.subarray(0, index));
+        observed.input.receive(bytes.subarray(index));
+        observed.input.end();
+        expect(observed.seen, `cut at ${index}`).to.deep.equal(['one', 'bad']);
       }
     }
   });
@@ -249,13 +253,13 @@ describe('an input that is destroyed by its line handler', () => {
 
 describe('splitting a stream into lines', () => {
   const linesOf = async (...chunks: string[]) => {
-    const whole = new WholeLineStream(10);
+    const stream = new WholeLineStream(10);
     const out: string[] = [];
-    const lines = whole.pipe(split2('\n')).on('data', line => out.push(line));
-    for (const chunk of chunks) whole.write(chunk);
-    whole.end();
+    const lines = stream.pipe(split2('\n')).on('data', line => out.push(line));
+    for (const chunk of chunks) stream.write(chunk);
+    stream.end();
     await once(lines, 'end');
-    return [out, whole.fault];
+    return [out, stream.fault];
   };
 
   it('a stream gives the same lines as its whole text', async () => {
@@ -263,7 +267,7 @@ describe('splitting a stream into lines', () => {
   });
 
   it('a stream gives no lines after one that is too long', async () => {
-    const long = ['one\n12345678901', '23\n', 'never\n', 'x'.repeat(20)];
-    expect(await linesOf(...long)).to.deep.equal([['one'], 'LINE_TOO_LONG']);
+    const longLineChunks = ['one\n12345678901', '23\n', 'never\n', 'x'.repeat(20)];
+    expect(await linesOf(...longLineChunks)).to.deep.equal([['one'], 'LINE_TOO_LONG']);
   });
 });

@@ -22,12 +22,12 @@ describe('logins', () => {
   const login = access.user('app')?.login;
   /** The events that the node has logged. */
   const events: NodeEvent[] = [];
-  let forget: () => void;
+  let resetLogins: () => void;
 
   before(() => {
-    forget = addEventsListener(event => events.push(event));
+    resetLogins = addEventsListener(event => events.push(event));
   });
-  after(() => forget());
+  after(() => resetLogins());
 
   const verifiers: PasswordVerifier[] = [];
   function createVerifier(): PasswordVerifier {
@@ -56,19 +56,19 @@ describe('logins', () => {
   it('a wrong password, a user without one and an unknown user get the same error', async () => {
     const logins = createVerifier();
     expect(await logins.logIn('app', 'app', '10.0.0.1')).to.equal(login);
-    const answers = await Promise.all(
+    const replies = await Promise.all(
       ['app', 'nobody', ''].map(name => logins.logIn(name, 'wrong', '10.0.0.1')),
     );
-    expect(answers[0]).to.include({ code: 'UNAUTHENTICATED' });
-    for (const answer of answers) expect(answer).to.deep.equal(answers[0]);
+    expect(replies[0]).to.include({ code: 'UNAUTHENTICATED' });
+    for (const reply of replies) expect(reply).to.deep.equal(replies[0]);
   });
 
   it('simultaneous logins of one user compute one password hash', async () => {
     const logins = createVerifier();
-    const all = await Promise.all(
+    const results = await Promise.all(
       Array.from({ length: 1_000 }, () => logins.logIn('app', 'app', '10.0.0.1')),
     );
-    expect(new Set(all)).to.deep.equal(new Set([login]));
+    expect(new Set(results)).to.deep.equal(new Set([login]));
   });
 
   it('wrong passwords from one network delay no other network', async () => {
@@ -76,16 +76,16 @@ describe('logins', () => {
     await logins.logIn('app', 'app', '2001:db8::1');
     let guesses = 0;
     const flood = Array.from({ length: 100 }, async (_, guess) => {
-      const answer = await logins.logIn('app', `guess ${guess}`, `2001:db8:0:0:${guess}::1`);
+      const reply = await logins.logIn('app', `guess ${guess}`, `2001:db8:0:0:${guess}::1`);
       guesses += 1;
-      return answer;
+      return reply;
     });
     expect(await logins.logIn('app', 'app', '2001:db9::1')).to.equal(login);
     expect(guesses, 'at once').to.equal(0);
     expect(await logins.logIn('other', 'other', '10.0.0.2')).to.equal(access.user('other')?.login);
     expect(guesses, 'in its turn').to.be.below(5);
     const codes = new Set(
-      (await Promise.all(flood.slice(40))).map(answer => (answer as { code: string }).code),
+      (await Promise.all(flood.slice(40))).map(reply => (reply as { code: string }).code),
     );
     expect(codes, 'beyond what may wait').to.deep.equal(new Set(['BUSY']));
   });
@@ -111,10 +111,10 @@ describe('logins', () => {
     const logins = createVerifier();
     const guess = (n: number) => void logins.logIn('app', `guess ${n}`, '10.0.0.1');
     guess(0);
-    const legitimate = logins.logIn('app', 'app', '10.0.0.1');
+    const validLogin = logins.logIn('app', 'app', '10.0.0.1');
     for (let n = 1; n < 100; n += 1) guess(n);
     expect(await logins.logIn('app', 'app', '10.0.0.1')).to.include({ code: 'BUSY' });
-    expect(await legitimate).to.equal(login);
+    expect(await validLogin).to.equal(login);
   });
 
   it('clients that repeat an outdated password delay nobody, not even at their own address', async () => {
@@ -126,8 +126,8 @@ describe('logins', () => {
         rejected += 1;
       });
     }
-    const all = Array.from({ length: 1_000 }, (_, n) => logins.logIn('app', 'app', `10.0.1.${n % 250}`));
-    expect(new Set(await Promise.all(all))).to.deep.equal(new Set([login]));
+    const attempts = Array.from({ length: 1_000 }, (_, n) => logins.logIn('app', 'app', `10.0.1.${n % 250}`));
+    expect(new Set(await Promise.all(attempts))).to.deep.equal(new Set([login]));
     expect(rejected).to.equal(0);
   });
 
@@ -155,10 +155,10 @@ describe('logins', () => {
   });
 
   it('password hashes have a random salt, and users can log in with them', async () => {
-    const [hash, again] = [await hashPassword('secret'), await hashPassword('secret')];
+    const [hash, secondHash] = [await hashPassword('secret'), await hashPassword('secret')];
     expect(hash)
       .to.match(/^\$scrypt\$ln=14,r=8,p=5\$/)
-      .and.not.equal(again);
+      .and.not.equal(secondHash);
     const next = access.withChange({ op: 'set-user', user: 'new', hash }, undefined) as Access;
     const logins = new PasswordVerifier(() => next);
     expect(await logins.logIn('new', 'secret', '10.0.0.1')).to.equal(next.user('new')?.login);
@@ -177,9 +177,17 @@ describe('logins', () => {
   it('a tampered or malformed token authenticates nobody', () => {
     const token = createToken(access, login ?? 0, 'app') ?? '';
     const other = access.user('other')?.login;
-    const changed = [token.slice(0, -2), `${token}AA`, token.replace(/^\d+/, String(other))];
-    for (const wrong of [...changed, token.replace(/^\d+/, '0'), '', '1', '1.', `${login}.AAAA`, 'a b'])
-      expect(decodeToken(access, wrong), wrong).to.equal(undefined);
+    const alteredTokens = [token.slice(0, -2), `${token}AA`, token.replace(/^\d+/, String(other))];
+    for (const invalidToken of [
+      ...alteredTokens,
+      token.replace(/^\d+/, '0'),
+      '',
+      '1',
+      '1.',
+      `${login}.AAAA`,
+      'a b',
+    ])
+      expect(decodeToken(access, invalidToken), invalidToken).to.equal(undefined);
   });
 
   it('a token cannot be forged from the password hash, and its length reveals nothing', async () => {

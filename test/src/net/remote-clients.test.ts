@@ -88,15 +88,15 @@ describe('a remote client', () => {
     expect(await replyOf({ ...node, catchUp: async () => undefined })).to.equal('UNAUTHENTICATED');
     const lag = failure('BUSY', 'too far behind');
     expect(await replyOf({ ...node, catchUp: async () => lag })).to.equal('BUSY');
-    const late: { isAccessControlOn: boolean } & Service = {
+    const lateService: { isAccessControlOn: boolean } & Service = {
       ...node,
       isAccessControlOn: false,
       catchUp: async () => {
-        late.isAccessControlOn = true;
+        lateService.isAccessControlOn = true;
         return undefined;
       },
     };
-    expect(await replyOf(late)).to.equal('ok');
+    expect(await replyOf(lateService)).to.equal('ok');
   });
 
   it('a remote client waits for a node that is about to join its cluster, like a local one', async () => {

@@ -23,17 +23,17 @@ const ROLES = {
 };
 type User = keyof typeof ROLES | 'guest';
 
-const WITH: Readonly<Record<Permission, User>> = {
+const USER_WITH_PERMISSION: Readonly<Record<Permission, User>> = {
   ...{ none: 'guest', login: 'guest', read: 'reader', write: 'writer', parts: 'writer' },
   ...{ cluster: 'operator', backup: 'nightly', all: 'root' },
 };
-const WITHOUT: Readonly<Record<Permission, User | undefined>> = {
+const USER_WITHOUT_PERMISSION: Readonly<Record<Permission, User | undefined>> = {
   ...{ none: undefined, login: undefined, read: 'operator', write: 'reader', parts: 'reader' },
   ...{ cluster: 'writer', backup: 'staff', all: 'staff' },
 };
 
 /** Requests that change nothing of what the others need. For all other operations it is the example of `help`. */
-const HARMLESS: { readonly [Name in OpName]?: object } = {
+const SAMPLE_FIELDS_BY_OP: { readonly [Name in OpName]?: object } = {
   auth: { user: 'guest', password: 'guest' },
   'set-user': { user: 'other', roles: [] },
   'remove-user': { user: 'no-such-user' },
@@ -47,7 +47,7 @@ const HARMLESS: { readonly [Name in OpName]?: object } = {
 };
 
 function requestOf(op: OpName): AnyRequest {
-  const request = HARMLESS[op];
+  const request = SAMPLE_FIELDS_BY_OP[op];
   return request === undefined ? JSON.parse(OPS[op].example) : { op, ...request };
 }
 
@@ -58,7 +58,7 @@ interface AnyRequest {
 
 /** The transports to test. Each connection sends one request at a time. */
 interface Requester {
-  ask(request: AnyRequest): Promise<Reply>;
+  send(request: AnyRequest): Promise<Reply>;
   close(): void;
 }
 
@@ -66,7 +66,7 @@ async function overLines(connected: Promise<LineClient>, user?: string, password
   const client = await connected;
   if (user !== undefined) await client.request({ op: 'auth', user, password });
   return {
-    ask: async request => {
+    send: async request => {
       client.send({ id: request.op, ...request });
       for (;;) {
         const reply = await client.readReply();
@@ -83,9 +83,9 @@ async function overGrpc(address: string, user?: string, password = user): Promis
   if (user !== undefined)
     metadata.set('authorization', `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`);
   return {
-    ask: async request => {
+    send: async request => {
       const { op, ...fields } = checkRequest({ ...request }, 8);
-      const method = METHODS.find(each => each.op === op);
+      const method = METHODS.find(candidate => candidate.op === op);
       if (method === undefined) throw new Error(`gRPC has no ${op}`);
       const { name, definition, reply: shape } = method;
       if (!definition.responseStream) return (await client.call(name, fields, {}, metadata)).reply;
@@ -109,9 +109,9 @@ async function overGrpc(address: string, user?: string, password = user): Promis
 async function overHttp(address: string, user?: string, password = user): Promise<Requester> {
   const authorization = `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`;
   return {
-    ask: async ({ op, key = '', prefix = '' }) => {
-      const which = op === 'get' ? `key=${key}` : `prefix=${prefix}`;
-      const url = `http://${address}/keys?${which}${op === 'watch' ? '&wait=0&timeout=1' : ''}`;
+    send: async ({ op, key = '', prefix = '' }) => {
+      const query = op === 'get' ? `key=${key}` : `prefix=${prefix}`;
+      const url = `http://${address}/keys?${query}${op === 'watch' ? '&wait=0&timeout=1' : ''}`;
       const response = await fetch(url, user === undefined ? {} : { headers: { authorization } });
       const text = await response.text();
       if (response.ok || response.status === 404) return { ok: true };
@@ -144,16 +144,16 @@ describe('access control on every interface', function () {
     leader = await cluster.initialise(...ids);
     follower = leader === 'n1' ? 'n2' : 'n1';
     const setUp = await overLines(connect(leader));
-    const must = async (request: AnyRequest) =>
-      expect((await setUp.ask(request)).ok, JSON.stringify(request)).to.equal(true);
+    const expectOk = async (request: AnyRequest) =>
+      expect((await setUp.send(request)).ok, JSON.stringify(request)).to.equal(true);
     for (const [role, permissions] of Object.entries(ROLES))
-      await must({ op: 'set-role', role, ...permissions });
+      await expectOk({ op: 'set-role', role, ...permissions });
     for (const user of [...Object.keys(ROLES), 'guest', 'leaver']) {
       const role = user === 'leaver' ? 'root' : user;
       const fields = { user, hash: cheapHash(user), roles: user === 'guest' ? [] : [role] };
-      await must({ op: 'set-user', ...fields });
+      await expectOk({ op: 'set-user', ...fields });
     }
-    await must({ op: 'access', on: true });
+    await expectOk({ op: 'access', on: true });
     setUp.close();
     root = await overLines(connect(leader), 'root');
   });
@@ -168,37 +168,40 @@ describe('access control on every interface', function () {
   }
 
   /** The replies to a `get` of clients with these certificates, from a node with access control and the user admin. */
-  async function askWith(names: string[], clientAuth: boolean): Promise<Reply[]> {
-    const own = new InProcessCluster();
+  async function requestWithCertificate(names: string[], clientAuth: boolean): Promise<Reply[]> {
+    const ownCluster = new InProcessCluster();
     try {
       const security = certificates.security('n3', { clientAuth, isOptional: true });
-      await own.start('n3', { security });
-      await own.request('n3', { op: 'init', nodes: { n3: own.address('n3') } });
-      await own.leader('n3');
-      const must = async (request: AnyRequest) =>
-        eventually(JSON.stringify(request), async () => (await own.request('n3', request)).ok === true);
-      await must({ op: 'set-user', user: 'admin', hash: cheapHash('admin'), all: true });
-      await must({ op: 'access', on: true });
+      await ownCluster.start('n3', { security });
+      await ownCluster.request('n3', { op: 'init', nodes: { n3: ownCluster.address('n3') } });
+      await ownCluster.leader('n3');
+      const expectOk = async (request: AnyRequest) =>
+        eventually(
+          JSON.stringify(request),
+          async () => (await ownCluster.request('n3', request)).ok === true,
+        );
+      await expectOk({ op: 'set-user', user: 'admin', hash: cheapHash('admin'), all: true });
+      await expectOk({ op: 'access', on: true });
       const replies: Reply[] = [];
       for (const name of names) {
-        const client = await certificates.connect(own.address('n3'), name);
+        const client = await certificates.connect(ownCluster.address('n3'), name);
         replies.push(await client.request({ op: 'get', key: '/a' }));
         client.close();
       }
       return replies;
     } finally {
-      await own.close();
+      await ownCluster.close();
     }
   }
 
   it('a certificate whose user does not exist is rejected with the command that creates the user', async () => {
-    const [admin, app] = await askWith(['admin', 'app'], true);
+    const [admin, app] = await requestWithCertificate(['admin', 'app'], true);
     expect(admin?.ok).to.equal(true);
     expect(app?.error?.message).to.match(/names the user app, .* raftline user set app$/);
   });
 
   it('without --tls-client-auth, a client that has only a certificate is told of this flag', async () => {
-    const [admin] = await askWith(['admin'], false);
+    const [admin] = await requestWithCertificate(['admin'], false);
     expect(admin?.error?.code).to.equal('UNAUTHENTICATED');
     expect(admin?.error?.message).to.match(/names the user admin, but .* --tls-client-auth/);
   });
@@ -207,8 +210,8 @@ describe('access control on every interface', function () {
     const client = await LineClient.connect(cluster.address(follower));
     const login = { op: 'auth', user: 'reader', password: 'reader' };
     client.send(login, { op: 'get', key: '/a' }, { ...login, password: 'wrong' }, { op: 'whoami' });
-    const [right, read, wrong, who] = await client.readReplies(4);
-    expect([right?.ok, read?.ok, wrong?.error?.code, who?.user]).to.deep.equal([
+    const [right, read, wrongPassword, whoami] = await client.readReplies(4);
+    expect([right?.ok, read?.ok, wrongPassword?.error?.code, whoami?.user]).to.deep.equal([
       ...[true, true, 'UNAUTHENTICATED'],
       // A login that fails changes nothing.
       'reader',
@@ -236,15 +239,15 @@ describe('access control on every interface', function () {
   });
 
   it('status warns that anyone can impersonate a node while no --secret-file is set', async () => {
-    const { notice } = await root.ask({ op: 'status' });
+    const { notice } = await root.send({ op: 'status' });
     expect(notice).to.match(/can impersonate a node.*--secret-file/);
   });
 
   it('only users who may read everything see the state hash in status', async () => {
     const hashFor = async (user: string) => {
-      const asker = await overLines(connect(follower), user);
-      const { ok, hash } = await asker.ask({ op: 'status' });
-      asker.close();
+      const requester = await overLines(connect(follower), user);
+      const { ok, hash } = await requester.send({ op: 'status' });
+      requester.close();
       return [ok, typeof hash];
     };
     expect(await hashFor('reader')).to.deep.equal([true, 'string']);
@@ -255,21 +258,21 @@ describe('access control on every interface', function () {
   long.it(
     'a user without permission to set passwords cannot make the node compute password hashes',
     async () => {
-      const staff = await LineClient.connect(cluster.address(follower));
-      await staff.request({ op: 'auth', user: 'staff', password: 'staff' });
+      const adminClient = await LineClient.connect(cluster.address(follower));
+      await adminClient.request({ op: 'auth', user: 'staff', password: 'staff' });
       const attempts = Array.from({ length: 100 }, (_, id) => ({
         id,
         op: 'set-user',
         user: 'x',
         password: 'x',
       }));
-      staff.send(...attempts);
+      adminClient.send(...attempts);
       const admin = await overLines(connect(follower), 'root');
-      expect(await admin.ask({ op: 'set-user', user: 'other', password: 'other' })).to.include({ ok: true });
-      const codes = (await staff.readReplies(attempts.length)).map(({ error }) => error?.code);
+      expect(await admin.send({ op: 'set-user', user: 'other', password: 'other' })).to.include({ ok: true });
+      const codes = (await adminClient.readReplies(attempts.length)).map(({ error }) => error?.code);
       expect(new Set(codes)).to.deep.equal(new Set(['DENIED']));
       admin.close();
-      await staff.close();
+      await adminClient.close();
     },
   );
 
@@ -277,7 +280,7 @@ describe('access control on every interface', function () {
     const watcher = await LineClient.connect(cluster.address(follower));
     await watcher.request({ op: 'auth', user: 'reader', password: 'reader' });
     await watcher.request({ op: 'watch', prefix: '/watched/' });
-    await root.ask({ op: 'set', key: '/watched/a', value: 'may be seen' });
+    await root.send({ op: 'set', key: '/watched/a', value: 'may be seen' });
     expect((await watcher.readReply()).events?.[0].value).to.equal('may be seen');
     const admin = await LineClient.connect(cluster.address(leader));
     await admin.request({ op: 'auth', user: 'root', password: 'root' });
@@ -294,91 +297,104 @@ describe('access control on every interface', function () {
       'read',
       '/watched/',
     ]);
-    await root.ask({ op: 'set-role', role: 'reader', read: [''] });
+    await root.send({ op: 'set-role', role: 'reader', read: [''] });
     await watcher.close();
   });
 
-  const ways: readonly [name: string, open: (user?: string, password?: string) => Promise<Requester>][] = [
+  const transports: readonly [
+    name: string,
+    open: (user?: string, password?: string) => Promise<Requester>,
+  ][] = [
     ['the leader', (...login) => overLines(connect(leader), ...login)],
     ['a follower', (...login) => overLines(connect(follower), ...login)],
     ['TLS', (...login) => overLines(certificates.connect(cluster.address(follower)), ...login)],
     ['gRPC', (...login) => overGrpc(cluster.address(follower), ...login)],
     ['HTTP', (...login) => overHttp(cluster.httpAddress(follower), ...login)],
   ];
-  for (const [way, open] of ways) {
+  for (const [transport, open] of transports) {
     const ops = (Object.keys(OPS) as OpName[]).filter(
       op =>
         op !== 'quit' &&
-        (way !== 'gRPC' || METHODS.some(each => each.op === op)) &&
-        (way !== 'HTTP' || OVER_HTTP.includes(op)),
+        (transport !== 'gRPC' || METHODS.some(method => method.op === op)) &&
+        (transport !== 'HTTP' || OVER_HTTP.includes(op)),
     );
-    const guarded = ops.filter(op => OPS[op].right !== 'none');
+    const protectedOps = ops.filter(op => OPS[op].right !== 'none');
 
     /** Sends every operation, and returns the replies that are not as expected. */
-    const wrong = async (
-      of: readonly OpName[],
+    const findMismatches = async (
+      opNames: readonly OpName[],
       expected: string,
-      askerOf: (op: OpName) => Promise<Requester> | Requester,
+      requesterOf: (op: OpName) => Promise<Requester> | Requester,
     ): Promise<string[]> => {
       const check = async (op: OpName): Promise<string[]> => {
-        const { error } = await (await askerOf(op)).ask(requestOf(op));
+        const { error } = await (await requesterOf(op)).send(requestOf(op));
         const isDenial = error?.code === 'UNAUTHENTICATED' || error?.code === 'DENIED';
         const outcome = isDenial ? error.code : 'allowed';
         return outcome === expected ? [] : [`${op}: ${outcome} ${JSON.stringify(error)}`];
       };
-      if (way === 'gRPC') return (await Promise.all(of.map(check))).flat();
+      if (transport === 'gRPC') return (await Promise.all(opNames.map(check))).flat();
       const found: string[] = [];
-      for (const op of of) found.push(...(await check(op)));
+      for (const op of opNames) found.push(...(await check(op)));
       return found;
     };
 
-    describe(way, () => {
-      const askers = new Map<string, Promise<Requester>>();
-      const as = (user: string): Promise<Requester> => {
-        const asker = askers.get(user) ?? open(user);
-        askers.set(user, asker);
-        return asker;
+    describe(transport, () => {
+      const requesters = new Map<string, Promise<Requester>>();
+      const requesterAs = (user: string): Promise<Requester> => {
+        const requester = requesters.get(user) ?? open(user);
+        requesters.set(user, requester);
+        return requester;
       };
       after(async () => {
-        for (const asker of askers.values()) (await asker).close();
+        for (const requester of requesters.values()) (await requester).close();
       });
 
       it('without a login, only requests that need no user are answered', async () => {
-        const nobody = await open();
-        expect(await wrong(guarded, 'UNAUTHENTICATED', () => nobody)).to.deep.equal([]);
-        const free = ops.filter(op => !guarded.includes(op));
-        expect(await wrong(free, 'allowed', () => nobody)).to.deep.equal([]);
-        nobody.close();
+        const anonymous = await open();
+        expect(await findMismatches(protectedOps, 'UNAUTHENTICATED', () => anonymous)).to.deep.equal([]);
+        const free = ops.filter(op => !protectedOps.includes(op));
+        expect(await findMismatches(free, 'allowed', () => anonymous)).to.deep.equal([]);
+        anonymous.close();
       });
 
       long.it('a wrong password gives the same error for known and unknown users', async () => {
         for (const user of ['root', 'no-such-user']) {
-          const stranger = await open(user, 'wrong');
-          expect(await wrong(guarded.slice(0, 1), 'UNAUTHENTICATED', () => stranger)).to.deep.equal([]);
-          stranger.close();
+          const wrongPassword = await open(user, 'wrong');
+          expect(
+            await findMismatches(protectedOps.slice(0, 1), 'UNAUTHENTICATED', () => wrongPassword),
+          ).to.deep.equal([]);
+          wrongPassword.close();
         }
       });
 
       it('each user can execute exactly the requests that their permissions allow', async () => {
-        expect(await wrong(ops, 'allowed', op => as(WITH[OPS[op].right]))).to.deep.equal([]);
-        const rejected = ops.filter(op => WITHOUT[OPS[op].right] !== undefined);
-        expect(await wrong(rejected, 'DENIED', op => as(WITHOUT[OPS[op].right] ?? ''))).to.deep.equal([]);
+        expect(
+          await findMismatches(ops, 'allowed', op => requesterAs(USER_WITH_PERMISSION[OPS[op].right])),
+        ).to.deep.equal([]);
+        const rejected = ops.filter(op => USER_WITHOUT_PERMISSION[OPS[op].right] !== undefined);
+        expect(
+          await findMismatches(rejected, 'DENIED', op =>
+            requesterAs(USER_WITHOUT_PERMISSION[OPS[op].right] ?? ''),
+          ),
+        ).to.deep.equal([]);
       });
 
       it('a removed user can do nothing more on an open connection', async () => {
-        const leaver = await open('leaver');
-        expect((await leaver.ask({ op: way === 'HTTP' ? 'list' : 'users' })).ok).to.equal(true);
-        await root.ask({ op: 'remove-user', user: 'leaver' });
+        const removedUser = await open('leaver');
+        expect((await removedUser.send({ op: transport === 'HTTP' ? 'list' : 'users' })).ok).to.equal(true);
+        await root.send({ op: 'remove-user', user: 'leaver' });
         // A node decides these by what it knows itself, and may hear of the removal a moment later.
-        const ownOps = guarded.filter(op => OPS[op].kind === 'node' || op === 'init' || op === 'snapshot');
-        const others = guarded.filter(op => !ownOps.includes(op));
-        expect(await wrong(others, 'UNAUTHENTICATED', () => leaver)).to.deep.equal([]);
+        const ownOps = protectedOps.filter(
+          op => OPS[op].kind === 'node' || op === 'init' || op === 'snapshot',
+        );
+        const others = protectedOps.filter(op => !ownOps.includes(op));
+        expect(await findMismatches(others, 'UNAUTHENTICATED', () => removedUser)).to.deep.equal([]);
         await eventually('the node has heard of it', async () => {
-          return (await wrong(ownOps, 'UNAUTHENTICATED', () => leaver)).length === 0;
+          return (await findMismatches(ownOps, 'UNAUTHENTICATED', () => removedUser)).length === 0;
         });
-        leaver.close();
-        const again = { user: 'leaver', hash: cheapHash('leaver'), roles: ['root'] };
-        await root.ask({ op: 'set-user', ...again });
+        removedUser.close();
+        const recreatedUser = { user: 'leaver', hash: cheapHash('leaver'), roles: ['root'] };
+        await root.send({ op: 'set-user', ...recreatedUser });
       });
     });
   }

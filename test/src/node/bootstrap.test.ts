@@ -78,8 +78,8 @@ describe('bootstrapping a cluster with --nodes', function () {
     await Promise.all(['n1', 'n2', 'n3'].map(id => start(id)));
     await Promise.all(['n1', 'n2', 'n3'].map(isMember));
     const address = await freeAddress();
-    const more = [...nodes, { id: 'n4', address }];
-    await cluster.start('n4', { nodes: more, listen: parseAddress(address), timing: SLOW_ELECTIONS });
+    const withN4 = [...nodes, { id: 'n4', address }];
+    await cluster.start('n4', { nodes: withN4, listen: parseAddress(address), timing: SLOW_ELECTIONS });
     const { error } = await cluster.request('n4', { op: 'get', key: '/a', timeout: 60_000 });
     expect(error).to.include({ code: 'NOT_INITIALISED', definite: true, retry: true });
     expect(error?.message).to.contain('add it with raftline add-learner --node n4=');

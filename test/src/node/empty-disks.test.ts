@@ -12,31 +12,31 @@ describe('nodes with empty data directories', function () {
   this.timeout(120_000);
   let data: string;
   let cluster: Cluster;
-  const more: NodeProcess[] = [];
-  const ask = requesterFor(() => cluster);
-  const statusOf = (id: string) => ask(id, { op: 'status' });
+  const extraNodes: NodeProcess[] = [];
+  const request = requesterFor(() => cluster);
+  const statusOf = (id: string) => request(id, { op: 'status' });
   const show = (id: string) => raftline(['status', '--address', cluster.node(id).address]);
 
-  beforeEach(() => begin());
+  beforeEach(() => startNodes());
 
-  async function begin(flags: readonly string[] = []): Promise<void> {
+  async function startNodes(flags: readonly string[] = []): Promise<void> {
     data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     cluster = await startCluster({ nodes: 3, data, flags });
-    await leaderOf(cluster.ids, ask);
+    await leaderOf(cluster.ids, request);
     await eventually('a value is stored', async () => {
-      const { ok } = await ask('n1', { op: 'set', key: '/app/db', value: 'pg' });
+      const { ok } = await request('n1', { op: 'set', key: '/app/db', value: 'pg' });
       return ok;
     });
     await eventually('every node has it', async () => {
-      const all = await Promise.all(cluster.ids.map(statusOf));
-      return all.every(({ keys }) => keys === 1);
+      const statuses = await Promise.all(cluster.ids.map(statusOf));
+      return statuses.every(({ keys }) => keys === 1);
     });
   }
 
   afterEach(() => end());
 
   async function end(): Promise<void> {
-    await Promise.all(more.splice(0).map(node => node.stop()));
+    await Promise.all(extraNodes.splice(0).map(node => node.stop()));
     await cluster.stop();
     rmSync(data, { recursive: true, force: true });
   }
@@ -56,10 +56,10 @@ describe('nodes with empty data directories', function () {
     await cluster.node('n1').kill();
     await Promise.all(['n2', 'n3'].map(id => cluster.node(id).restart()));
     expect(await statusOf('n2')).to.include({ role: 'uninitialised', lost: true, cluster: null });
-    expect((await ask('n2', { op: 'get', key: '/app/db' })).error?.code).to.equal('NOT_INITIALISED');
+    expect((await request('n2', { op: 'get', key: '/app/db' })).error?.code).to.equal('NOT_INITIALISED');
     expect((await show('n2')).status).to.equal(1);
     await cluster.node('n1').start();
-    expect((await ask('n1', { op: 'get', key: '/app/db', read: 'stale' })).value).to.equal('pg');
+    expect((await request('n1', { op: 'get', key: '/app/db', read: 'stale' })).value).to.equal('pg');
   });
 
   long.it('nodes without data wait for a node that may have it', async () => {
@@ -81,12 +81,12 @@ describe('nodes with empty data directories', function () {
     expect(recovered.status, recovered.err).to.equal(0);
     await cluster.node('n1').start();
     await eventually('all vote again, and have the data', async () => {
-      const all = await Promise.all(cluster.ids.map(statusOf));
-      return all.every(({ keys, members }) => keys === 1 && members.length === 3);
+      const statuses = await Promise.all(cluster.ids.map(statusOf));
+      return statuses.every(({ keys, members }) => keys === 1 && members.length === 3);
     });
     await Promise.all(cluster.nodes.map(node => node.restart()));
     await eventually('the value is there', async () => {
-      return (await ask('n2', { op: 'get', key: '/app/db' })).value === 'pg';
+      return (await request('n2', { op: 'get', key: '/app/db' })).value === 'pg';
     });
   });
 
@@ -94,7 +94,7 @@ describe('nodes with empty data directories', function () {
     await wipe('n3');
     await cluster.node('n3').start();
     await isLost('n3');
-    await leaderOf(['n1', 'n2'], ask); // n3 may have been the leader
+    await leaderOf(['n1', 'n2'], request); // n3 may have been the leader
     const { status, err } = await raftline(['remove-node', 'n3', '--address', cluster.node('n1').address]);
     expect(status, err).to.equal(0);
     await eventually('n3 votes again', async () => {
@@ -109,13 +109,15 @@ describe('nodes with empty data directories', function () {
     'over gRPC, a removed node without data joins again as quickly, despite its old connections',
     async () => {
       await end();
-      await begin(['--transport', 'grpc']);
-      const leader = await leaderOf(cluster.ids, ask);
+      await startNodes(['--transport', 'grpc']);
+      const leader = await leaderOf(cluster.ids, request);
       const lost = cluster.ids.find(id => id !== leader) ?? '';
       await wipe(lost);
       await cluster.node(lost).start();
       await isLost(lost);
-      expect(await retryUntilFinal(ask, leader, { op: 'remove-node', node: lost })).to.include({ ok: true });
+      expect(await retryUntilFinal(request, leader, { op: 'remove-node', node: lost })).to.include({
+        ok: true,
+      });
       await eventually(`${lost} has the data`, async () => (await statusOf(lost)).keys === 1);
     },
   );
@@ -125,16 +127,16 @@ describe('a node of stage 6 with an empty data directory', function () {
   this.timeout(120_000);
   let data: string;
   let cluster: Cluster;
-  const ask = requesterFor(() => cluster);
-  const statusOf = (id: string) => ask(id, { op: 'status' });
+  const request = requesterFor(() => cluster);
+  const statusOf = (id: string) => request(id, { op: 'status' });
 
   beforeEach(async () => {
     data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     cluster = await startCluster({ stage: 6, nodes: 3, data });
-    await leaderOf(cluster.ids, ask);
+    await leaderOf(cluster.ids, request);
     await eventually(
       'a value is stored',
-      async () => (await ask('n1', { op: 'set', key: '/a', value: '1' })).ok,
+      async () => (await request('n1', { op: 'set', key: '/a', value: '1' })).ok,
     );
     await eventually('every node has it', async () => {
       return (await Promise.all(cluster.ids.map(statusOf))).every(({ keys }) => keys === 1);
@@ -154,7 +156,7 @@ describe('a node of stage 6 with an empty data directory', function () {
   long.it(
     'a former leader without data gets everything from a majority, and waits if there is none',
     async () => {
-      const leader = await leaderOf(cluster.ids, ask);
+      const leader = await leaderOf(cluster.ids, request);
       await wipe(leader);
       await eventually('it has the data again', async () => (await statusOf(leader)).keys === 1);
       const [lost = '', other = '', last = ''] = cluster.ids;

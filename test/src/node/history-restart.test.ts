@@ -99,8 +99,8 @@ describe('the history of real nodes', function () {
           return snapshot.index > 0;
         });
         await expectWholeHistory(follower.address);
-        const saved = await raftline(['backup', backup, '--address', follower.address]);
-        expect(saved, saved.err).to.include({ status: 0 });
+        const backupResult = await raftline(['backup', backup, '--address', follower.address]);
+        expect(backupResult, backupResult.err).to.include({ status: 0 });
       } finally {
         await cluster.stop();
       }

@@ -72,7 +72,7 @@ describe('point-in-time reads and the audit log', function () {
 
   it('keys that fill several pages can be read at a past revision after a bulk removal', async () => {
     const value = 'x'.repeat(400_000);
-    await Promise.all(Array.from({ length: 5 }, (_, at) => client.set(`/large/${at}`, value)));
+    await Promise.all(Array.from({ length: 5 }, (_, index) => client.set(`/large/${index}`, value)));
     const before = await keysNow('/large/');
     const { rev } = await client.remove({ prefix: '/large/' });
     expect(await keysAt('/large/', rev - 1)).to.deep.equal(before);
@@ -141,11 +141,16 @@ describe('point-in-time reads and the audit log', function () {
     'a login rejected by any node is in the audit log, without the name if there is no such user',
     async () => {
       await client.request('set-user', { user: 'ann', hash: cheapHash('ann') });
-      const stranger = await LineClient.connect(cluster.address(follower));
+      const anonymous = await LineClient.connect(cluster.address(follower));
       const guess = { op: 'auth', user: 'ann', password: 'a guess' };
-      stranger.send(guess, guess, guess, { op: 'auth', user: 'my-password', password: 'ann' });
-      expect((await stranger.readReplies(4)).map(({ ok }) => ok)).to.deep.equal([false, false, false, false]);
-      await stranger.close();
+      anonymous.send(guess, guess, guess, { op: 'auth', user: 'my-password', password: 'ann' });
+      expect((await anonymous.readReplies(4)).map(({ ok }) => ok)).to.deep.equal([
+        false,
+        false,
+        false,
+        false,
+      ]);
+      await anonymous.close();
       const rejected = async () => {
         const logins: unknown[] = [];
         for await (const change of client.changes('/', { since: new Date(Date.now() - 600_000) }))

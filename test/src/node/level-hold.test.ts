@@ -85,7 +85,7 @@ it('a hold that is overtaken by a raise to the older version’s feature level h
 long.describe('stage 8: an upgrade with a held feature level', function () {
   this.timeout(300_000);
   const next = join(DIST_DIR, 'next', `held-${process.pid}`);
-  let later = PROGRAM;
+  let newProgram = PROGRAM;
   let cluster: Cluster;
   let data: string;
   /** The level of the earlier version. */
@@ -96,7 +96,7 @@ long.describe('stage 8: an upgrade with a held feature level', function () {
   before(() => {
     if (PREVIOUS_RELEASE !== undefined) return;
     const tree = makeVariant(next, ['bin', 'src', 'stages', 'client', 'cli', 'lab'], NEXT_VERSION_PATCHES);
-    later = join(tree, 'bin/raftline.js');
+    newProgram = join(tree, 'bin/raftline.js');
   });
   after(() => rmSync(next, { recursive: true, force: true }));
   beforeEach(async () => {
@@ -141,21 +141,21 @@ long.describe('stage 8: an upgrade with a held feature level', function () {
     runInProcess(['hold-level', mode, '--address', cluster.node(id).address]);
 
   /** The later version with RAFTLINE_HOLD_LEVEL. */
-  function holding(): string {
+  function writeHoldScript(): string {
     const file = join(data, 'holding.mjs');
-    const program = JSON.stringify(pathToFileURL(later));
+    const program = JSON.stringify(pathToFileURL(newProgram));
     writeFileSync(file, `process.env.RAFTLINE_HOLD_LEVEL = 'yes';\nawait import(${program});\n`);
     return file;
   }
 
   /** Upgrades all nodes. The level is held after the first, or from its start. */
   async function upgrade(isHeldFromStart = false): Promise<void> {
-    await restart('n1', isHeldFromStart ? holding() : later);
+    await restart('n1', isHeldFromStart ? writeHoldScript() : newProgram);
     if (!isHeldFromStart) {
       const message = `the level of the cluster is held at ${level}: raftline hold-level off releases it\n`;
       expect(await hold('on', 'n1')).to.deep.equal({ status: 0, out: message, err: '' });
     }
-    for (const id of ['n2', 'n3']) await restart(id, later);
+    for (const id of ['n2', 'n3']) await restart(id, newProgram);
     await eventually('the leader knows that all members know a higher level', async () => {
       const statuses = await Promise.all(IDS.map(id => sendRequest(id, { op: 'status' })));
       const leader = statuses.find(({ role }) => role === 'leader');

@@ -71,11 +71,11 @@ describe('a node with little memory', function () {
   });
 
   async function withConnection<T>(
-    use: (request: (request: object) => Promise<Reply>) => Promise<T>,
+    callback: (request: (request: object) => Promise<Reply>) => Promise<T>,
   ): Promise<T> {
     const client = await LineClient.connect(node.address);
     try {
-      return await use(async request => {
+      return await callback(async request => {
         client.send(request);
         return JSON.parse(await client.readLine(60_000)) as Reply;
       });

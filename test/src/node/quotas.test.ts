@@ -103,9 +103,9 @@ describe('a user with quotas alongside one without', function () {
       definite: true,
       retry: true,
     });
-    const waits = errors.map(({ wait }) => Number(wait));
-    expect(Math.min(...waits)).to.be.above(0);
-    expect(Math.max(...waits)).to.be.within(201, 1_000);
+    const waitTimes = errors.map(({ wait }) => Number(wait));
+    expect(Math.min(...waitTimes)).to.be.above(0);
+    expect(Math.max(...waitTimes)).to.be.within(201, 1_000);
     const startedAt = performance.now();
     noisy.send(...requests('noisy').slice(0, 20));
     expect(codesIn(await noisy.readReplies(20))).to.include.keys('LIMIT_REACHED');
@@ -203,8 +203,8 @@ describe('a user with quotas alongside one without', function () {
       expect((await client.set(key, 'x')).mod).to.be.above(0);
     }
     const { users } = await root.request({ op: 'users', usage: true });
-    const busy = users.find(({ user }: { readonly user: string }) => user === 'busy');
-    expect(busy).to.include({ keys: 2, sessions: 1 });
+    const busyUser = users.find(({ user }: { readonly user: string }) => user === 'busy');
+    expect(busyUser).to.include({ keys: 2, sessions: 1 });
   });
 
   long.it(
@@ -224,7 +224,7 @@ describe('a user with quotas alongside one without', function () {
       clients.push(client);
       const stop = new AbortController();
       let iterations = 0;
-      const leading = client.lead(
+      const leadership = client.lead(
         'limits',
         'me',
         ({ signal }) => {
@@ -233,7 +233,7 @@ describe('a user with quotas alongside one without', function () {
         },
         { signal: stop.signal },
       );
-      const outcome = leading.then(
+      const outcome = leadership.then(
         () => undefined,
         (error: unknown) => error,
       );

@@ -110,13 +110,15 @@ long.describe(
         await restart(node, ['--secret-file', secret, '--insecure']);
         await old.isServed(`after the upgrade of n${node}`);
       }
-      const at = ['--address', addressOf(1)];
-      expect(run(['user', 'set', 'me', '--all', ...at], 'mine\n', '')).to.equal('user me is set\n');
-      expect(run(['user', 'set', 'app', '--all', ...at], 'its own\n', '')).to.equal('user app is set\n');
+      const addressFlags = ['--address', addressOf(1)];
+      expect(run(['user', 'set', 'me', '--all', ...addressFlags], 'mine\n', '')).to.equal('user me is set\n');
+      expect(run(['user', 'set', 'app', '--all', ...addressFlags], 'its own\n', '')).to.equal(
+        'user app is set\n',
+      );
       const upgraded = program({ RAFTLINE_USER: 'app', RAFTLINE_PASSWORD: 'its own' });
       await upgraded.isServed('with its user');
       old.end();
-      expect(run(['access', 'on', ...at])).to.include('access control is on');
+      expect(run(['access', 'on', ...addressFlags])).to.include('access control is on');
       for (const node of IDS) {
         await restart(node, ['--secret-file', secret]);
         await upgraded.isServed(`after the last restart of n${node}`);

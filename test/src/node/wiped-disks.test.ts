@@ -31,7 +31,7 @@ class Deployment {
   registry: RunningNode | undefined;
   readonly #running = new Map<string, () => Promise<void>>();
 
-  readonly ask = (id: string, request: object): Promise<Reply> =>
+  readonly request = (id: string, request: object): Promise<Reply> =>
     LineClient.request(this.node(id).address, request);
 
   node(id: string): NodeAddress {
@@ -43,7 +43,7 @@ class Deployment {
   }
 
   status(id: string): Promise<Reply> {
-    return this.ask(id, { op: 'status' });
+    return this.request(id, { op: 'status' });
   }
 
   async start(...ids: string[]): Promise<void> {
@@ -64,14 +64,14 @@ class Deployment {
       ...(nodes && { nodes }),
     });
     const stop = new AbortController();
-    const common = { self, log: () => {}, signal: stop.signal };
+    const commonOptions = { self, log: () => {}, signal: stop.signal };
     const { cluster } = await this.status(id);
     let entering: Promise<void> | undefined;
     if (this.flags === '--join' && !isFounder)
-      entering = joinCluster({ ...common, cluster, seeds: this.node('n1').address, wantsVote: true });
+      entering = joinCluster({ ...commonOptions, cluster, seeds: this.node('n1').address, wantsVote: true });
     if (this.flags === '--discovery') {
       const discovery = { addresses: this.registry?.address ?? '', token: 'test' };
-      entering = formCluster({ ...common, discoveryTarget: discovery, size: IDS.length, data });
+      entering = formCluster({ ...commonOptions, discoveryTarget: discovery, size: IDS.length, data });
     }
     // `serve` exits when it is rejected. Here the node keeps running, which is the harder case.
     const entered = entering?.catch(() => {});
@@ -92,7 +92,7 @@ class Deployment {
 
   init(id: string): Promise<Reply> {
     const nodes = Object.fromEntries(this.nodes.map(node => [node.id, node.address]));
-    return this.ask(id, { op: 'init', nodes });
+    return this.request(id, { op: 'init', nodes });
   }
 
   async waitForVoters(...ids: string[]): Promise<void> {
@@ -130,7 +130,7 @@ const BOOTSTRAP_METHODS: Readonly<Record<string, (deployment: Deployment) => Pro
   },
   async restore(deployment) {
     await deployment.startAll('--nodes');
-    const { index, term } = await deployment.ask('n1', { op: 'snapshot' });
+    const { index, term } = await deployment.request('n1', { op: 'snapshot' });
     await deployment.stop(...IDS);
     const backup = join(deployment.root, 'backup');
     cpSync(snapshotPath(join(deployment.directory('n1'), 'snapshots'), { index, term }), backup);
@@ -162,7 +162,7 @@ for (const [method, form] of Object.entries(BOOTSTRAP_METHODS)) {
     let deployment: Deployment;
     let origin: string;
     const stored = (id: string): Promise<Reply> =>
-      deployment.ask(id, { op: 'get', key: '/lock', read: 'stale' });
+      deployment.request(id, { op: 'get', key: '/lock', read: 'stale' });
     const waitUntilStopped = (id: string): Promise<void> =>
       eventually(
         `${id} knows that it lost its data`,
@@ -173,8 +173,8 @@ for (const [method, form] of Object.entries(BOOTSTRAP_METHODS)) {
       deployment = new Deployment();
       for (const id of IDS) deployment.nodes.push({ id, address: await freeAddress() });
       await form(deployment);
-      await retryUntilFinal(deployment.ask, 'n1', { op: 'set', key: '/lock', value: 'A' });
-      for (const id of IDS) await retryUntilFinal(deployment.ask, id, { op: 'get', key: '/lock' });
+      await retryUntilFinal(deployment.request, 'n1', { op: 'set', key: '/lock', value: 'A' });
+      for (const id of IDS) await retryUntilFinal(deployment.request, id, { op: 'get', key: '/lock' });
       ({ origin } = await deployment.status('n1'));
       await deployment.stop(...IDS);
       cpSync(join(deployment.root, 'data'), join(deployment.root, 'formed'), { recursive: true });
@@ -201,7 +201,7 @@ for (const [method, form] of Object.entries(BOOTSTRAP_METHODS)) {
       }
       if (survivors.length < 2) return;
       const write = { op: 'set', key: '/other', value: '1' };
-      expect(await retryUntilFinal(deployment.ask, survivors[0] ?? '', write)).to.include({ ok: true });
+      expect(await retryUntilFinal(deployment.request, survivors[0] ?? '', write)).to.include({ ok: true });
     }
 
     for (const wiped of SUBSETS) {
@@ -212,13 +212,13 @@ for (const [method, form] of Object.entries(BOOTSTRAP_METHODS)) {
         it('with all disks wiped, the nodes wait or form one new cluster, which has another origin', async () => {
           deployment.wipe(...wiped);
           await deployment.start(...wiped);
-          const waits = method === 'init' || method === 'discovery';
-          if (!waits) await deployment.waitForVoters(...IDS);
+          const shouldWait = method === 'init' || method === 'discovery';
+          if (!shouldWait) await deployment.waitForVoters(...IDS);
           const origins = new Set(
             await Promise.all(IDS.map(async id => (await deployment.status(id)).origin)),
           );
           expect(origins).to.have.lengthOf(1).and.not.to.include(origin);
-          expect(origins.has(undefined)).to.equal(waits);
+          expect(origins.has(undefined)).to.equal(shouldWait);
         });
         continue;
       }

@@ -23,9 +23,9 @@ describe('the peer message codec', () => {
   });
 
   it('a line that is not the valid record of the expected entry is rejected', () => {
-    const sound = encodeRecord([1, 1, { op: 'no-op' }]);
-    expect(raftCodec.decode(APPEND, [sound])).to.have.nested.property('entries[0].index', 1);
-    for (const line of [sound.replace('no-op', 'no-oq'), encodeRecord([2, 1, null]), '', '{}'])
+    const validRecord = encodeRecord([1, 1, { op: 'no-op' }]);
+    expect(raftCodec.decode(APPEND, [validRecord])).to.have.nested.property('entries[0].index', 1);
+    for (const line of [validRecord.replace('no-op', 'no-oq'), encodeRecord([2, 1, null]), '', '{}'])
       expect(() => raftCodec.decode(APPEND, [line]), line).to.throw('corrupt or out-of-order');
   });
 

@@ -110,14 +110,14 @@ describe('requests that this node forwarded to the leader', () => {
   });
 
   it('a former leader can still answer a forwarded request for a short time', () => {
-    const [change, late] = [
+    const [change, lateWrite] = [
       forward({ op: 'set', key: '/a', value: '1' }),
       forward({ op: 'set', key: '/a', value: '2' }),
     ];
-    const deliverReply = (at: number): void =>
+    const deliverReply = (index: number): void =>
       forwarding.step('n2', {
         type: 'forwarded',
-        number: sent[at]?.number ?? 0,
+        number: sent[index]?.number ?? 0,
         op: 'set',
         outcome: { ok: true, rev: 1, mod: 1 },
       });
@@ -126,8 +126,8 @@ describe('requests that this node forwarded to the leader', () => {
     pass(2_000, 'n3');
     deliverReply(1);
     expect(change).to.deep.equal([{ ok: true, rev: 1, mod: 1 }]);
-    expect(late, 'one answer each').to.have.length(1);
-    expect(late[0]).to.have.property('ok', false);
+    expect(lateWrite, 'one answer each').to.have.length(1);
+    expect(lateWrite[0]).to.have.property('ok', false);
   });
 
   it('a forwarded request that never left its node fails with a definite error', () => {

@@ -27,13 +27,13 @@ describe('the end of an event-loop iteration', () => {
     const listeners = process.listeners('uncaughtException');
     process.removeAllListeners('uncaughtException');
     try {
-      const caught = once(process, 'uncaughtException');
+      const uncaught = once(process, 'uncaughtException');
       decideSoon(() => {
         throw new Error('a fault');
       });
       decideSoon(() => done.push('decide'));
       sendSoon(() => done.push('send'));
-      const [error] = (await caught) as [Error];
+      const [error] = (await uncaught) as [Error];
       expect(error.message).to.equal('a fault');
       await nextIteration();
       expect(done).to.deep.equal(['decide', 'send']);

@@ -53,10 +53,10 @@ describe('cluster time', () => {
     const timeEntries = () => {
       const times: number[] = [];
       for (const end = leader.clock + 5_000; leader.clock < end; leader.clock += 100) {
-        const at = leader.time.dueTime();
-        if (at === undefined) continue;
-        times.push(at);
-        store.advanceTime(at);
+        const dueTime = leader.time.dueTime();
+        if (dueTime === undefined) continue;
+        times.push(dueTime);
+        store.advanceTime(dueTime);
       }
       return times.length;
     };
@@ -104,9 +104,9 @@ describe('cluster time', () => {
       for (let heartbeats = 0; heartbeats < 10; heartbeats += 1, leader.clock += 100) leader.time.dueTime();
       leader.clock += pause;
       leader.time.dueTime();
-      const at = leader.time.now();
-      store.epoch = leader.time.timeOfDay(at)?.epoch ?? store.epoch;
-      const error = (store.epoch ?? 0) + at - (NOON + leader.clock);
+      const now = leader.time.now();
+      store.epoch = leader.time.timeOfDay(now)?.epoch ?? store.epoch;
+      const error = (store.epoch ?? 0) + now - (NOON + leader.clock);
       expect(Math.abs(error), `after ${pause} ms`).to.be.at.most(50);
     }
   });

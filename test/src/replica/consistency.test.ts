@@ -133,14 +133,14 @@ describe('comparing the states of members after the same entry', () => {
 
   it('states are compared only after the same entry, even if one member is behind or ahead', () => {
     const members = new Members({ n1: 'B', n2: 'B', n3: 'A' });
-    const [, , late] = members.all;
-    if (late === undefined) return;
-    late.state.lastApplied = LAST_INDEX - 1;
+    const [, , lateMember] = members.all;
+    if (lateMember === undefined) return;
+    lateMember.state.lastApplied = LAST_INDEX - 1;
     expect(members.pass(3).stopped, 'behind').to.deep.equal({});
-    late.state.lastApplied = LAST_INDEX + 1;
-    late.consistency.captureHash();
+    lateMember.state.lastApplied = LAST_INDEX + 1;
+    lateMember.consistency.captureHash();
     expect(members.pass(3).stopped, 'ahead').to.deep.equal({});
-    late.state.lastApplied = LAST_INDEX;
+    lateMember.state.lastApplied = LAST_INDEX;
     expect(members.pass(3).stopped).to.deep.equal({ n3: 'outvoted' });
   });
 

@@ -64,7 +64,7 @@ class SingleNode {
     this.replica.onDurable(this.#written);
   }
 
-  turn(): void {
+  runScheduled(): void {
     for (const callback of this.#callbacks.splice(0)) callback();
   }
 
@@ -72,7 +72,7 @@ class SingleNode {
   tick(): void {
     this.#now += 100;
     for (const run of this.#timers) run();
-    this.turn();
+    this.runScheduled();
   }
 
   /** Lets seconds pass, with a disk that is fast. */
@@ -80,7 +80,7 @@ class SingleNode {
     for (let step = 0; step < 100; step += 1) {
       this.tick();
       this.store();
-      this.turn();
+      this.runScheduled();
     }
   }
 
@@ -131,7 +131,7 @@ describe('stage 8: replies to membership changes', () => {
     node.pass();
     expect(node.replica.core.state.role).to.equal('leader');
     const first = node.add('n2');
-    node.turn();
+    node.runScheduled();
     node.store(); // committed, and applied in the next Ready cycle
     const second = node.add('n3');
     node.pass();

@@ -126,8 +126,8 @@ describe('watches of real nodes under load', function () {
   async function start(nodes: number, ...flags: string[]) {
     const ports = await freePorts(2 * nodes);
     const portsOf = (id: string) => {
-      const at = 2 * (Number(id.slice(1)) - 1);
-      return { grpc: `127.0.0.1:${ports[at]}`, etcd: `127.0.0.1:${ports[at + 1]}` };
+      const offset = 2 * (Number(id.slice(1)) - 1);
+      return { grpc: `127.0.0.1:${ports[offset]}`, etcd: `127.0.0.1:${ports[offset + 1]}` };
     };
     const flagsOf = (id: string) => ['--grpc-listen', portsOf(id).grpc, '--etcd', portsOf(id).etcd, ...flags];
     const data = mkdtempSync(join(tmpdir(), 'raftline-test-'));

@@ -48,20 +48,20 @@ class ManualClock {
 class Reader implements Client {
   readonly lines: Line[] = [];
   readonly isClosed = false;
-  room: number;
+  capacity: number;
   #listener: ClientListener | undefined;
 
   constructor(capacity = Number.POSITIVE_INFINITY) {
-    this.room = capacity;
+    this.capacity = capacity;
   }
 
   push(notifications: Notification, watch?: number): void {
     this.lines.push(JSON.parse(`{"watch":${watch},${notifications.text}}`) as Line);
-    this.room -= 1;
+    this.capacity -= 1;
   }
 
   get isFull(): boolean {
-    return this.room <= 0;
+    return this.capacity <= 0;
   }
 
   setListener(listener: ClientListener): void {
@@ -69,7 +69,7 @@ class Reader implements Client {
   }
 
   read(capacity: number): void {
-    this.room = capacity;
+    this.capacity = capacity;
     this.#listener?.onDrain();
   }
 
@@ -91,8 +91,8 @@ class Reader implements Client {
 }
 
 class WatchFixture {
-  readonly hands = new ManualClock();
-  readonly clock = this.hands.clock;
+  readonly manualClock = new ManualClock();
+  readonly clock = this.manualClock.clock;
   readonly store: Store;
   readonly watches: Watches;
   isConfirmed = true;
@@ -125,7 +125,7 @@ class WatchFixture {
     this.do({ op: 'set', key, value });
   }
 
-  ask(client: Client, request: WatchRequest): Outcome {
+  request(client: Client, request: WatchRequest): Outcome {
     let outcome: Outcome | undefined;
     const responder = {
       client,
@@ -147,10 +147,10 @@ describe('watches', () => {
   it('events are sent in separate event-loop iterations, after the write is applied', () => {
     const fixture = new WatchFixture();
     const reader = new Reader();
-    fixture.ask(reader, watchAll);
+    fixture.request(reader, watchAll);
     fixture.set('/a');
     expect(reader.lines).to.deep.equal([]);
-    fixture.hands.run();
+    fixture.manualClock.run();
     expect(reader.revs).to.deep.equal([1]);
   });
 
@@ -158,7 +158,7 @@ describe('watches', () => {
     withSeed(random => {
       for (let game = 0; game < 30; game += 1) {
         const fixture = new WatchFixture({ revisions: 100_000, characters: 100_000_000 });
-        fixture.hands.cost = random.pick([0, 1, 4, 20]); // 20: one step takes longer than a turn
+        fixture.manualClock.cost = random.pick([0, 1, 4, 20]); // 20: one step takes longer than a turn
         const watches: { reader: Reader; key?: string; prefix?: string; from: number }[] = [];
         for (let step = 0; step < 400; step += 1) {
           const key = random.pick(['/a', '/a/b', '/a/b/c', '/b', '/\u{1f600}']);
@@ -169,16 +169,16 @@ describe('watches', () => {
             const from = 1 + random.below(fixture.store.rev + 1);
             const reader = new Reader(random.chance(0.5) ? random.below(5) : Number.POSITIVE_INFINITY);
             expect(
-              fixture.ask(reader, { op: 'watch', ...selection, from, prev: random.chance(0.5) }).ok,
+              fixture.request(reader, { op: 'watch', ...selection, from, prev: random.chance(0.5) }).ok,
             ).to.equal(true);
             watches.push({ reader, from, ...selection });
           } else if (random.chance(0.1)) fixture.do({ op: 'remove', prefix: key });
           else fixture.set(key, String(step));
-          if (random.chance(0.3)) fixture.hands.due.shift()?.();
+          if (random.chance(0.3)) fixture.manualClock.due.shift()?.();
           if (random.chance(0.2) && watches.length > 0) random.pick(watches).reader.read(random.below(20));
         }
         for (const { reader } of watches) reader.read(Number.POSITIVE_INFINITY);
-        fixture.hands.run();
+        fixture.manualClock.run();
         for (const { reader, key, prefix = '', from } of watches) {
           const expected: object[] = [];
           for (let rev = from; rev <= fixture.store.rev; rev += 1) {
@@ -211,11 +211,11 @@ describe('watches', () => {
     const set = { op: 'set', key: '/a/b', value } as const;
     fixture.do(set);
     for (const [index, reader] of readers.entries()) {
-      fixture.ask(reader, { op: 'watch', prefix: '/a/b'.slice(0, index % 5), from: 1 });
+      fixture.request(reader, { op: 'watch', prefix: '/a/b'.slice(0, index % 5), from: 1 });
     }
-    fixture.hands.run();
+    fixture.manualClock.run();
     fixture.do(set);
-    fixture.hands.run();
+    fixture.manualClock.run();
     expect(written).to.equal(2);
     for (const { revs } of readers) expect(revs).to.deep.equal([1, 2]);
   });
@@ -226,11 +226,11 @@ describe('watches', () => {
     reader.push = () => {};
     const key = 'x'.repeat(1_000);
     for (let length = 1; length <= 1_000; length += 1)
-      fixture.ask(reader, { op: 'watch', prefix: key.slice(0, length) });
+      fixture.request(reader, { op: 'watch', prefix: key.slice(0, length) });
     const before = process.memoryUsage().heapUsed;
     for (let rev = 0; rev < 5; rev += 1) {
       fixture.set(key, 'y'.repeat(400_000));
-      fixture.hands.run();
+      fixture.manualClock.run();
     }
     expect(process.memoryUsage().heapUsed - before).to.be.lessThan(256 * 1_048_576);
   });
@@ -238,34 +238,34 @@ describe('watches', () => {
   it('sending to many watches is split into slices of a few milliseconds', () => {
     const fixture = new WatchFixture();
     const readers = Array.from({ length: 200 }, () => new Reader());
-    for (const reader of readers) fixture.ask(reader, watchAll);
-    fixture.hands.run();
-    fixture.hands.cost = 1;
+    for (const reader of readers) fixture.request(reader, watchAll);
+    fixture.manualClock.run();
+    fixture.manualClock.cost = 1;
     fixture.set('/a');
-    expect(fixture.hands.run()).to.be.greaterThan(10);
+    expect(fixture.manualClock.run()).to.be.greaterThan(10);
     for (const { revs } of readers) expect(revs).to.deep.equal([1]);
   });
 
   it('a removal of many keys is one revision for a watch, even beyond the limit of the history', () => {
     const fixture = new WatchFixture({ revisions: 1_000, characters: 200_000 });
-    const [allKeys, prefix, late] = [new Reader(), new Reader(), new Reader(1)];
+    const [allKeys, prefix, lateReader] = [new Reader(), new Reader(), new Reader(1)];
     for (let n = 0; n < 5_000; n += 1) apply(fixture.store, { op: 'set', key: `/big/${n}`, value: 'x' });
     fixture.do();
-    fixture.ask(allKeys, watchAll);
-    fixture.ask(prefix, { op: 'watch', prefix: '/big/1', prev: true });
-    fixture.ask(late, watchAll);
-    fixture.hands.run();
-    fixture.hands.cost = 1;
+    fixture.request(allKeys, watchAll);
+    fixture.request(prefix, { op: 'watch', prefix: '/big/1', prev: true });
+    fixture.request(lateReader, watchAll);
+    fixture.manualClock.run();
+    fixture.manualClock.cost = 1;
     fixture.set('/before');
     fixture.do({ op: 'remove', prefix: '/big/' }, { op: 'set', key: '/after', value: '' });
-    expect(fixture.hands.run()).to.be.greaterThan(10);
-    late.read(10);
-    fixture.hands.run();
+    expect(fixture.manualClock.run()).to.be.greaterThan(10);
+    lateReader.read(10);
+    fixture.manualClock.run();
     expect(allKeys.revs).to.deep.equal([5_001, 5_002, 5_003]);
     expect(allKeys.lines[1]?.events).to.have.length(5_000);
     expect(prefix.lines.map(({ rev, events }) => [rev, events.length])).to.deep.equal([[5_002, 1_111]]);
     expect(prefix.lines[0]?.events[0]).to.deep.include({ type: 'remove', key: '/big/1' });
-    expect(late.revs).to.deep.equal(allKeys.revs);
+    expect(lateReader.revs).to.deep.equal(allKeys.revs);
     expect(fixture.store.history.characters).to.be.at.most(200_000);
   });
 
@@ -277,19 +277,19 @@ describe('watches', () => {
     const addReader = () => {
       const reader = new Reader();
       reader.push = notifications => void received.add(notifications);
-      fixture.ask(reader, { ...watchAll, from: 5_001 });
+      fixture.request(reader, { ...watchAll, from: 5_001 });
     };
     for (let n = 0; n < 50; n += 1) addReader();
-    fixture.hands.run();
+    fixture.manualClock.run();
     addReader();
-    fixture.hands.run();
+    fixture.manualClock.run();
     expect(received.size).to.equal(1);
     const [text] = received;
-    fixture.hands.time += 60_000;
+    fixture.manualClock.time += 60_000;
     fixture.watches.sweep();
     received.clear();
     addReader();
-    fixture.hands.run();
+    fixture.manualClock.run();
     expect([...received], 'it is not kept for ever').to.not.include(text);
   });
 
@@ -299,16 +299,16 @@ describe('watches', () => {
     // Each of these characters takes six in a line.
     const value = '\u0001'.repeat(500_000);
     for (let n = 0; n < 30; n += 1) fixture.set(`/big/${n}`, value);
-    fixture.ask(allKeys, { ...watchAll, prev: true });
-    fixture.ask(part, { op: 'watch', prefix: '/big/1' });
-    fixture.hands.run();
+    fixture.request(allKeys, { ...watchAll, prev: true });
+    fixture.request(part, { op: 'watch', prefix: '/big/1' });
+    fixture.manualClock.run();
     fixture.do({ op: 'remove', prefix: '/big/' });
-    fixture.hands.run();
+    fixture.manualClock.run();
     expect(allKeys.revs).to.deep.equal([]);
     expect(allKeys.closed).to.include({ code: 'COMPACTED', compacted: 31 });
     expect(part.revs).to.deep.equal([31]);
-    fixture.ask(fromHistory, { ...watchAll, prev: true, from: 31 });
-    fixture.hands.run();
+    fixture.request(fromHistory, { ...watchAll, prev: true, from: 31 });
+    fixture.manualClock.run();
     expect(fromHistory.closed).to.include({ code: 'COMPACTED', compacted: 31 });
     expect(fixture.watches.count).to.equal(1);
   });
@@ -316,31 +316,31 @@ describe('watches', () => {
   it('a slow client delays no other watch, and gets every event later', () => {
     const fixture = new WatchFixture();
     const [quick, slow] = [new Reader(), new Reader(2)];
-    for (const reader of [quick, slow]) fixture.ask(reader, watchAll);
+    for (const reader of [quick, slow]) fixture.request(reader, watchAll);
     for (let rev = 1; rev <= 100; rev += 1) fixture.set('/a', 'x');
-    fixture.hands.run();
+    fixture.manualClock.run();
     expect([quick.revs.length, slow.revs.length]).to.deep.equal([100, 2]);
     slow.read(3);
-    fixture.hands.run();
+    fixture.manualClock.run();
     expect(slow.revs).to.deep.equal([1, 2, 3, 4, 5]);
     slow.read(1_000);
-    fixture.hands.run();
+    fixture.manualClock.run();
     fixture.set('/a', 'y');
-    fixture.hands.run();
+    fixture.manualClock.run();
     expect(slow.revs).to.deep.equal(quick.revs);
   });
 
   it('a stalled watch with too much unsent data ends with SLOW_CONSUMER and the revision at which to resume', () => {
     const fixture = new WatchFixture();
     const [quick, slow] = [new Reader(), new Reader(1)];
-    for (const reader of [quick, slow]) fixture.ask(reader, watchAll);
+    for (const reader of [quick, slow]) fixture.request(reader, watchAll);
     for (let rev = 1; rev <= 20; rev += 1) {
       fixture.set('/a', 'x'.repeat(500_000));
-      fixture.hands.run();
+      fixture.manualClock.run();
     }
     fixture.watches.sweep();
     expect(slow.closed, 'a short hiccup is no stall').to.equal(undefined);
-    fixture.hands.time += 4_000;
+    fixture.manualClock.time += 4_000;
     fixture.watches.sweep();
     expect(slow.revs).to.deep.equal([1]);
     expect(slow.closed).to.include({ code: 'SLOW_CONSUMER', resume: 2 });
@@ -348,8 +348,11 @@ describe('watches', () => {
     expect(quick.revs).to.have.length(20);
     expect(fixture.watches.count).to.equal(1);
     slow.read(100);
-    expect(fixture.ask(slow, { ...watchAll, from: slow.closed?.resume })).to.include({ ok: true, watch: 2 });
-    fixture.hands.run();
+    expect(fixture.request(slow, { ...watchAll, from: slow.closed?.resume })).to.include({
+      ok: true,
+      watch: 2,
+    });
+    fixture.manualClock.run();
     expect(slow.revs).to.deep.equal(quick.revs);
   });
 
@@ -358,8 +361,8 @@ describe('watches', () => {
     for (const key of ['/a', '/b', '/a', '/c']) fixture.set(key);
     const received = (key: string, from: number) => {
       const reader = new Reader();
-      fixture.ask(reader, { op: 'watch', key, from });
-      fixture.hands.run();
+      fixture.request(reader, { op: 'watch', key, from });
+      fixture.manualClock.run();
       return reader.lines.map(({ rev, progress = false }) => [rev, progress]);
     };
     expect(received('/a', 1)).to.deep.equal([
@@ -376,14 +379,14 @@ describe('watches', () => {
     const fixture = new WatchFixture();
     for (let rev = 1; rev <= 50; rev += 1) fixture.set('/a', 'x'.repeat(500_000));
     const reader = new Reader(1);
-    fixture.ask(reader, { ...watchAll, from: 1 });
+    fixture.request(reader, { ...watchAll, from: 1 });
     for (let rev = 51; rev <= 100; rev += 1) {
       fixture.set('/a', 'x'.repeat(500_000));
-      fixture.hands.run();
+      fixture.manualClock.run();
     }
     for (let readCount = 0; readCount < 99; readCount += 1) {
       reader.read(1);
-      fixture.hands.run();
+      fixture.manualClock.run();
     }
     expect(reader.revs).to.have.length(100);
     expect(reader.closed).to.equal(undefined);
@@ -392,40 +395,40 @@ describe('watches', () => {
   it('a slow watch ends with SLOW_CONSUMER when the history no longer has its next revision', () => {
     const fixture = new WatchFixture({ revisions: 10, characters: 1_000_000 });
     const reader = new Reader(1);
-    fixture.ask(reader, watchAll);
+    fixture.request(reader, watchAll);
     for (let rev = 1; rev <= 50; rev += 1) {
       fixture.set('/a');
-      fixture.hands.run();
+      fixture.manualClock.run();
     }
     reader.read(10);
-    fixture.hands.run();
+    fixture.manualClock.run();
     expect(reader.revs).to.deep.equal([1]);
     expect(reader.closed).to.include({ code: 'SLOW_CONSUMER', resume: 2 });
-    const rejected = fixture.ask(reader, { ...watchAll, from: 2 });
+    const rejected = fixture.request(reader, { ...watchAll, from: 2 });
     expect(rejected).to.have.property('error').that.includes({ code: 'COMPACTED', compacted: 40 });
-    expect(fixture.ask(reader, { ...watchAll, from: 41 }).ok).to.equal(true);
+    expect(fixture.request(reader, { ...watchAll, from: 41 }).ok).to.equal(true);
   });
 
   it('a watch gets all revisions of one event-loop iteration, even beyond the limit of the history', () => {
     const fixture = new WatchFixture({ revisions: 100, characters: 1_000_000 });
     const reader = new Reader();
-    fixture.ask(reader, watchAll);
-    fixture.hands.run();
+    fixture.request(reader, watchAll);
+    fixture.manualClock.run();
     fixture.do(...Array.from({ length: 1_000 }, (): Command => ({ op: 'set', key: '/a', value: '' })));
-    fixture.hands.run();
+    fixture.manualClock.run();
     expect(reader.revs).to.deep.equal(Array.from({ length: 1_000 }, (_, index) => index + 1));
   });
 
   it('a node delays applying its next entry while its watches are far behind', () => {
     const fixture = new WatchFixture({ revisions: 10, characters: 1_000_000 });
     const readers = Array.from({ length: 20 }, () => new Reader());
-    for (const reader of readers) fixture.ask(reader, watchAll);
-    fixture.hands.run();
+    for (const reader of readers) fixture.request(reader, watchAll);
+    fixture.manualClock.run();
     for (let rev = 1; rev <= 9; rev += 1) apply(fixture.store, { op: 'set', key: '/a', value: '' });
-    fixture.hands.cost = 1;
+    fixture.manualClock.cost = 1;
     let iterations = 1;
     for (; !fixture.watches.dispatchBeforeApply(); iterations += 1)
-      expect(fixture.hands.time).to.be.at.most(iterations * 12);
+      expect(fixture.manualClock.time).to.be.at.most(iterations * 12);
     expect(iterations).to.be.greaterThan(5);
     for (const { revs } of readers) expect(revs).to.include(4);
   });
@@ -437,14 +440,14 @@ describe('watches', () => {
     ] as const) {
       const fixture = new WatchFixture();
       const reader = new Reader();
-      fixture.ask(reader, watchAll);
+      fixture.request(reader, watchAll);
       fixture.set('/a');
-      fixture.hands.run();
+      fixture.manualClock.run();
       const other = new Store(undefined, { revisions, characters: 1_000_000 });
       for (let rev = 1; rev <= 20; rev += 1) apply(other, { op: 'set', key: '/a', value: '' });
       fixture.store.replaceWith(other);
       fixture.watches.afterReadyCycle();
-      fixture.hands.run();
+      fixture.manualClock.run();
       expect(reader.closed?.code).to.equal(expected);
       if (expected === undefined) expect(reader.revs).to.have.length(20);
       else expect(reader.closed).to.include({ compacted: 15 });
@@ -455,15 +458,15 @@ describe('watches', () => {
     const fixture = new WatchFixture();
     const [idle, busy, lagging] = [new Reader(), new Reader(), new Reader(0)];
     fixture.set('/before');
-    fixture.ask(idle, { op: 'watch', key: '/none' });
-    fixture.ask(busy, watchAll);
-    fixture.ask(lagging, { ...watchAll, from: 1 });
+    fixture.request(idle, { op: 'watch', key: '/none' });
+    fixture.request(busy, watchAll);
+    fixture.request(lagging, { ...watchAll, from: 1 });
     const cluster = new Reader();
-    fixture.ask(cluster, { op: 'watch', cluster: true });
+    fixture.request(cluster, { op: 'watch', cluster: true });
     for (let second = 0; second < 25; second += 1) {
       fixture.set('/a');
-      fixture.hands.run();
-      fixture.hands.time += 1_000;
+      fixture.manualClock.run();
+      fixture.manualClock.time += 1_000;
       fixture.watches.sweep();
     }
     expect(idle.lines).to.deep.equal([
@@ -482,46 +485,46 @@ describe('watches', () => {
     const fixture = new WatchFixture();
     const reader = new Reader();
     fixture.isConfirmed = false;
-    expect(() => fixture.ask(reader, { ...watchAll, from: 5 })).to.throw('no answer');
-    expect(() => fixture.ask(reader, watchAll)).to.throw('no answer');
-    expect(fixture.ask(reader, { ...watchAll, from: 1 }).ok).to.equal(true);
+    expect(() => fixture.request(reader, { ...watchAll, from: 5 })).to.throw('no answer');
+    expect(() => fixture.request(reader, watchAll)).to.throw('no answer');
+    expect(fixture.request(reader, { ...watchAll, from: 1 }).ok).to.equal(true);
     fixture.isConfirmed = true;
-    const rejected = fixture.ask(reader, { ...watchAll, from: 5 });
-    const future = { code: 'FUTURE_REV', definite: true, rev: 0 };
+    const rejected = fixture.request(reader, { ...watchAll, from: 5 });
+    const futureRevError = { code: 'FUTURE_REV', definite: true, rev: 0 };
     expect(rejected)
       .to.have.property('error')
-      .that.includes({ ...future, retry: false });
+      .that.includes({ ...futureRevError, retry: false });
     fixture.hasHeartbeats = false;
-    const earlyWatch = fixture.ask(reader, { ...watchAll, from: 5 });
+    const earlyWatch = fixture.request(reader, { ...watchAll, from: 5 });
     expect(earlyWatch)
       .to.have.property('error')
-      .that.includes({ ...future, retry: true });
+      .that.includes({ ...futureRevError, retry: true });
   });
 
   it('watches end when their client disconnects, and free their memory', () => {
     const fixture = new WatchFixture();
     const readers = Array.from({ length: 10 }, () => new Reader(1));
     for (const reader of readers) {
-      fixture.ask(reader, watchAll);
-      fixture.ask(reader, { op: 'watch', key: '/a' });
-      fixture.ask(reader, { op: 'watch', cluster: true });
+      fixture.request(reader, watchAll);
+      fixture.request(reader, { op: 'watch', key: '/a' });
+      fixture.request(reader, { op: 'watch', cluster: true });
     }
     expect(fixture.watches.count).to.equal(30);
     for (let rev = 0; rev < 5; rev += 1) fixture.set('/a');
-    fixture.hands.run();
+    fixture.manualClock.run();
     for (const reader of readers) reader.leave();
     fixture.set('/a');
-    fixture.hands.run();
+    fixture.manualClock.run();
     expect(fixture.watches.count).to.equal(0);
-    expect(fixture.ask(new Reader(), watchAll)).to.include({ watch: 1 });
+    expect(fixture.request(new Reader(), watchAll)).to.include({ watch: 1 });
   });
 
   it('a node that stops cancels its watches with the revision at which to resume', () => {
     const fixture = new WatchFixture();
     const [caughtUp, lagging] = [new Reader(), new Reader(1)];
-    for (const reader of [caughtUp, lagging]) fixture.ask(reader, watchAll);
+    for (const reader of [caughtUp, lagging]) fixture.request(reader, watchAll);
     for (let rev = 1; rev <= 5; rev += 1) fixture.set('/a');
-    fixture.hands.run();
+    fixture.manualClock.run();
     for (const reader of [caughtUp, lagging]) reader.shutDown();
     expect(caughtUp.closed).to.include({ code: 'SHUTTING_DOWN', resume: 6 });
     expect(lagging.closed).to.include({ code: 'SHUTTING_DOWN', resume: 2 });
@@ -531,10 +534,10 @@ describe('watches', () => {
   it('a removed node cancels its watches with NOT_LEADER, and accepts no new ones', () => {
     const fixture = new WatchFixture();
     const [caughtUp, lagging] = [new Reader(), new Reader(1)];
-    for (const reader of [caughtUp, lagging]) fixture.ask(reader, watchAll);
-    fixture.ask(caughtUp, { op: 'watch', cluster: true });
+    for (const reader of [caughtUp, lagging]) fixture.request(reader, watchAll);
+    fixture.request(caughtUp, { op: 'watch', cluster: true });
     for (let rev = 1; rev <= 5; rev += 1) fixture.set('/a');
-    fixture.hands.run();
+    fixture.manualClock.run();
     fixture.watches.sweep();
     expect(fixture.watches.count).to.equal(3);
     fixture.core.membership.isRemoved = true;
@@ -543,7 +546,7 @@ describe('watches', () => {
     expect(lagging.closed).to.include({ code: 'NOT_LEADER', removed: true, resume: 2 });
     expect(fixture.watches.count).to.equal(0);
     for (const request of [{ ...watchAll, from: 2 }, { op: 'watch', cluster: true } as const])
-      expect(fixture.ask(new Reader(), request)).to.have.nested.property('error.code', 'NOT_LEADER');
+      expect(fixture.request(new Reader(), request)).to.have.nested.property('error.code', 'NOT_LEADER');
   });
 
   it('a progress request gets its reply once all watches of the connection have caught up', () => {
@@ -559,19 +562,19 @@ describe('watches', () => {
       return outcomes;
     };
     expect(progressOf(slow)).to.deep.equal([{ ok: true, rev: 0 }]);
-    for (const reader of [slow, caughtUp]) fixture.ask(reader, watchAll);
-    fixture.ask(slow, { op: 'watch', key: '/b' });
+    for (const reader of [slow, caughtUp]) fixture.request(reader, watchAll);
+    fixture.request(slow, { op: 'watch', key: '/b' });
     for (const key of ['/a', '/b', '/a']) fixture.set(key);
     const [slowProgress, caughtUpProgress] = [progressOf(slow), progressOf(caughtUp)];
-    fixture.hands.run();
+    fixture.manualClock.run();
     expect(caughtUpProgress).to.deep.equal([{ ok: true, rev: 3 }]);
     expect(slowProgress).to.deep.equal([]);
     slow.read(2);
     fixture.set('/a');
-    fixture.hands.run();
+    fixture.manualClock.run();
     expect(slowProgress).to.deep.equal([]);
     slow.read(10);
-    fixture.hands.run();
+    fixture.manualClock.run();
     expect(slowProgress).to.deep.equal([{ ok: true, rev: 4 }]);
     expect(slow.lines).to.have.length(5);
   });
@@ -579,11 +582,12 @@ describe('watches', () => {
   it('a connection can have at most 10,000 watches', () => {
     const fixture = new WatchFixture();
     const reader = new Reader();
-    for (let count = 0; count < 10_000; count += 1) fixture.ask(reader, { op: 'watch', key: `/${count}` });
-    const rejected = fixture.ask(reader, watchAll);
+    for (let count = 0; count < 10_000; count += 1)
+      fixture.request(reader, { op: 'watch', key: `/${count}` });
+    const rejected = fixture.request(reader, watchAll);
     expect(rejected).to.have.property('error').that.includes({ code: 'BUSY', retry: true });
-    fixture.ask(reader, { op: 'unwatch', watch: 7 });
-    expect(fixture.ask(reader, watchAll)).to.include({ ok: true, watch: 10_001 });
+    fixture.request(reader, { op: 'unwatch', watch: 7 });
+    expect(fixture.request(reader, watchAll)).to.include({ ok: true, watch: 10_001 });
   });
 });
 
@@ -611,9 +615,9 @@ describe('watches whose clients encode a large revision in steps', () => {
     for (let n = 0; n < KEYS; n += 1) apply(fixture.store, { op: 'set', key: `/${n}`, value: '' });
     fixture.do();
     if (isReplay) fixture.do({ op: 'remove', prefix: '/' });
-    for (const reader of readers) fixture.ask(reader, { ...watchAll, from: REMOVAL });
+    for (const reader of readers) fixture.request(reader, { ...watchAll, from: REMOVAL });
     if (!isReplay) {
-      fixture.hands.run();
+      fixture.manualClock.run();
       fixture.do({ op: 'remove', prefix: '/' });
     }
     return { scene: fixture, steps, readers };
@@ -621,7 +625,7 @@ describe('watches whose clients encode a large revision in steps', () => {
 
   it('replaying watches encode one after the other', () => {
     const { scene, steps, readers } = watchRemoval(true);
-    scene.hands.run();
+    scene.manualClock.run();
     expect(steps).to.have.length(3 * STEPS);
     expect(steps.filter((index, position) => index !== steps[position - 1])).to.have.members([0, 1, 2]);
     expect(readers.map(({ revs }) => revs)).to.deep.equal(Array(3).fill([REMOVAL]));
@@ -630,9 +634,9 @@ describe('watches whose clients encode a large revision in steps', () => {
   it('a client that disconnects or fills up while it encodes does not block the others', () => {
     const { scene, readers } = watchRemoval(false, (reader, index) => {
       if (index === 0) reader.leave();
-      if (index === 1) reader.room = 0;
+      if (index === 1) reader.capacity = 0;
     });
-    scene.hands.run();
+    scene.manualClock.run();
     expect(readers.map(({ revs }) => revs)).to.deep.equal([[], [REMOVAL], [REMOVAL]]);
   });
 
@@ -640,7 +644,7 @@ describe('watches whose clients encode a large revision in steps', () => {
     const { scene, steps, readers } = watchRemoval(false);
     scene.set('/after', 'x'.repeat(300_000));
     expect([scene.watches.dispatchBeforeApply(), steps]).to.deep.equal([true, []]);
-    scene.hands.run();
+    scene.manualClock.run();
     expect(readers.map(({ revs }) => revs)).to.deep.equal(Array(3).fill([REMOVAL, REMOVAL + 1]));
   });
 });
@@ -664,7 +668,7 @@ describe('watches of a saturated node', () => {
       if (notification.revision === undefined) super.push(notification, watch);
       else {
         this.received.push(notification.revision.rev);
-        this.room -= 1;
+        this.capacity -= 1;
       }
     }
 
@@ -681,7 +685,7 @@ describe('watches of a saturated node', () => {
    * size of the history.
    */
   function saturate(fixture: WatchFixture, readers: readonly TimedReader[], lastRev: number, writers = 30) {
-    const { hands, store, watches } = fixture;
+    const { manualClock, store, watches } = fixture;
     const { state } = fixture.core;
     const result = { pausedMs: 0, maxCharacters: 0 };
     while (store.rev < lastRev) {
@@ -690,16 +694,16 @@ describe('watches of a saturated node', () => {
       while (store.rev < Math.min(before + 30, state.commit) && watches.dispatchBeforeApply()) {
         apply(store, { op: 'set', key: `/${store.rev % 10}`, value: VALUE });
         state.applied = store.rev;
-        hands.time += 0.5;
+        manualClock.time += 0.5;
         result.maxCharacters = Math.max(result.maxCharacters, store.history.characters);
       }
       if (store.rev === before) {
-        hands.time += 0.25;
+        manualClock.time += 0.25;
         result.pausedMs += 0.25;
       }
       watches.afterReadyCycle();
-      for (const reader of readers) reader.poll(hands.time);
-      hands.run();
+      for (const reader of readers) reader.poll(manualClock.time);
+      manualClock.run();
       watches.sweep();
     }
     return result;
@@ -707,15 +711,15 @@ describe('watches of a saturated node', () => {
 
   function fixtureWith(readers: readonly TimedReader[]): WatchFixture {
     const fixture = new WatchFixture(HISTORY);
-    for (const reader of readers) fixture.ask(reader, watchAll);
-    fixture.hands.run();
+    for (const reader of readers) fixture.request(reader, watchAll);
+    fixture.manualClock.run();
     return fixture;
   }
 
   it('applying waits for dispatch by bytes, so events never pile up', () => {
     const reader = new TimedReader(0);
     const fixture = fixtureWith([reader]);
-    reader.room = Number.POSITIVE_INFINITY;
+    reader.capacity = Number.POSITIVE_INFINITY;
     for (let rev = 1; rev <= 300; rev += 1) {
       expect(fixture.watches.dispatchBeforeApply()).to.equal(true);
       apply(fixture.store, { op: 'set', key: '/a', value: VALUE });
@@ -730,7 +734,7 @@ describe('watches of a saturated node', () => {
     expect(prompt.closed).to.equal(undefined);
     expect(prompt.received.length, 'it is never far behind').to.be.greaterThan(550);
     prompt.read(Number.POSITIVE_INFINITY);
-    fixture.hands.run();
+    fixture.manualClock.run();
     expect(prompt.received).to.deep.equal(Array.from({ length: 600 }, (_, index) => index + 1));
   });
 
@@ -738,7 +742,7 @@ describe('watches of a saturated node', () => {
     const nonReader = new TimedReader(Number.POSITIVE_INFINITY);
     const fixture = fixtureWith([nonReader]);
     const { pausedMs, maxCharacters } = saturate(fixture, [nonReader], 600);
-    fixture.hands.time += 4_000;
+    fixture.manualClock.time += 4_000;
     fixture.watches.sweep();
     expect(pausedMs).to.equal(0);
     expect(maxCharacters).to.be.at.most(2 * HISTORY.characters + 2 * VALUE.length);
@@ -757,7 +761,7 @@ describe('watches of a saturated node', () => {
     const slow = new TimedReader(100);
     const fixture = fixtureWith([slow]);
     const { pausedMs } = saturate(fixture, [slow], 600);
-    expect(pausedMs / fixture.hands.time).to.be.below(0.1);
+    expect(pausedMs / fixture.manualClock.time).to.be.below(0.1);
     expect(slow.closed).to.include({ code: 'SLOW_CONSUMER' });
   });
 
@@ -801,11 +805,11 @@ describe('watches of a saturated node', () => {
   it('the watches of one connection share its capacity', () => {
     const fixture = new WatchFixture();
     const reader = new Reader(0);
-    for (let count = 0; count < 2; count += 1) fixture.ask(reader, watchAll);
+    for (let count = 0; count < 2; count += 1) fixture.request(reader, watchAll);
     for (let rev = 1; rev <= 10; rev += 1) fixture.set('/a');
     for (let count = 0; count < 4; count += 1) {
       reader.read(1);
-      fixture.hands.run();
+      fixture.manualClock.run();
     }
     expect(reader.lines.map(({ watch }) => watch)).to.have.members([1, 1, 2, 2]);
   });

@@ -82,7 +82,7 @@ describe('the time and author of a revision', () => {
     const store = storeWithHistory();
     store.rebaseForNewCluster();
     const { history, rev, accessLog } = read(serializeStore(store, true));
-    expect(accessLog.records.map(note => note.rev)).to.deep.equal([REVISION_JUMP + 2]);
+    expect(accessLog.records.map(record => record.rev)).to.deep.equal([REVISION_JUMP + 2]);
     expect([history.compacted, history.lastRev, history.inherited]).to.deep.equal([REVISION_JUMP, rev, rev]);
     expect(history.attributionOf(REVISION_JUMP + 3)).to.deep.equal({ date: NOON + 2_000, user: 'ann' });
     expect(read(serializeStore(store, false)).history.compacted).to.equal(rev);

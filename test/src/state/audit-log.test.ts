@@ -5,7 +5,7 @@ import { UNATTRIBUTED } from '../../../src/state/history.ts';
 import type { Store } from '../../../src/state/store.ts';
 import { fill, read, set, storeAfter, txn } from './stores.ts';
 
-const changed = (log: AccessLog, request: object, rev = 1) =>
+const withChange = (log: AccessLog, request: object, rev = 1) =>
   log.withAccessChange(request as AccessRequest, rev, UNATTRIBUTED);
 
 describe('the audit log of permission changes', () => {
@@ -27,19 +27,19 @@ describe('the audit log of permission changes', () => {
     [{ op: 'access', on: true }, undefined, 'on'],
     [{ op: 'access', on: false }, undefined, 'off'],
   ];
-  for (const [request, name, about] of cases) {
-    it(`${JSON.stringify(request)} is recorded as ${about ?? 'granting nothing'}`, () => {
-      expect(changed(new AccessLog(), request).rights[0]).to.include({ name, about });
+  for (const [request, name, description] of cases) {
+    it(`${JSON.stringify(request)} is recorded as ${description ?? 'granting nothing'}`, () => {
+      expect(withChange(new AccessLog(), request).rights[0]).to.include({ name, about: description });
     });
   }
 
   it('the log keeps the latest 1,000 records, or fewer if they are long', () => {
-    const retentionOf = (about: string | undefined) => {
+    const retentionOf = (description: string | undefined) => {
       const notes = Array.from(
         { length: 1_200 },
-        (_, rev) => ({ ...UNATTRIBUTED, rev, op: 'access', name: 'n', about }) as const,
+        (_, rev) => ({ ...UNATTRIBUTED, rev, op: 'access', name: 'n', about: description }) as const,
       );
-      return changed(new AccessLog(notes), { op: 'remove-user', user: 'u' }).rights.length;
+      return withChange(new AccessLog(notes), { op: 'remove-user', user: 'u' }).rights.length;
     };
     // The newest record takes 256 of 480,000 bytes, and each other one 256 and 6 for each character.
     expect([retentionOf(undefined), retentionOf('x'.repeat(124))]).to.deep.equal([1_000, 480]);
@@ -69,38 +69,41 @@ describe('the audit log of permission changes', () => {
   });
 
   it('records are ordered by revision and date, and move with the revisions of a restored cluster', () => {
-    const note = (rev: number, date: number) =>
+    const recordAt = (rev: number, date: number) =>
       ({ rev, date, user: undefined, op: 'auth', name: 'n' }) as const;
-    const log = new AccessLog([note(1, 50), note(2, 20)], [note(1, 40), note(1, 60), note(3, 10)]);
+    const log = new AccessLog(
+      [recordAt(1, 50), recordAt(2, 20)],
+      [recordAt(1, 40), recordAt(1, 60), recordAt(3, 10)],
+    );
     expect(log.rebase(100).records).to.deep.equal([
-      note(101, 40),
-      note(101, 50),
-      note(101, 60),
-      note(102, 20),
-      note(103, 10),
+      recordAt(101, 40),
+      recordAt(101, 50),
+      recordAt(101, 60),
+      recordAt(102, 20),
+      recordAt(103, 10),
     ]);
   });
 });
 
 describe('pagination of changes', () => {
   const EPOCH = Date.UTC(2026, 0, 1);
-  const at = (second: number) => ({ at: second * 1_000, epoch: EPOCH });
+  const atSecond = (second: number) => ({ at: second * 1_000, epoch: EPOCH });
   const rejected = (user: string, second: number) => ({
     op: 'refused',
     logins: [[user, 1, 'host']],
-    ...at(second),
+    ...atSecond(second),
   });
 
   /** Revisions 1, 3 and 4 change keys, revision 2 changes a role, and logins are rejected in between. */
-  const audited = () =>
+  const auditedStore = () =>
     storeAfter(
-      set('/a', 'x', at(1)),
+      set('/a', 'x', atSecond(1)),
       rejected('ann', 2),
       rejected('bob', 3),
-      { op: 'set-role', role: 'r', ...at(4) },
-      { ...txn(set('/b'), set('/c')), ...at(5) },
+      { op: 'set-role', role: 'r', ...atSecond(4) },
+      { ...txn(set('/b'), set('/c')), ...atSecond(5) },
       rejected('cat', 6),
-      set('/d', 'x', at(7)),
+      set('/d', 'x', atSecond(7)),
     );
 
   /** Each page as the keys and names in it, followed by its cursor. */
@@ -117,8 +120,8 @@ describe('pagination of changes', () => {
   }
 
   it('audit records follow the events of their revision, and a page can start at any of them', () => {
-    expect(pagesOf(audited(), {})).to.deep.equal(['/a ann bob r /b /c cat /d']);
-    expect(pagesOf(audited(), { limit: 1 })).to.deep.equal([
+    expect(pagesOf(auditedStore(), {})).to.deep.equal(['/a ann bob r /b /c cat /d']);
+    expect(pagesOf(auditedStore(), { limit: 1 })).to.deep.equal([
       '/a 1.1000000000',
       'ann 1.1000000001',
       'bob 2.1000000000',
@@ -131,8 +134,8 @@ describe('pagination of changes', () => {
   });
 
   it('audit records before the requested revision or time are left out', () => {
-    expect(pagesOf(audited(), { from: 2 })).to.deep.equal(['r /b /c cat /d']);
-    expect(pagesOf(audited(), { since: new Date(EPOCH + 3_000).toISOString() })).to.deep.equal([
+    expect(pagesOf(auditedStore(), { from: 2 })).to.deep.equal(['r /b /c cat /d']);
+    expect(pagesOf(auditedStore(), { since: new Date(EPOCH + 3_000).toISOString() })).to.deep.equal([
       'bob r /b /c cat /d',
     ]);
   });

@@ -107,10 +107,10 @@ describe('the list of changes', () => {
     ]);
     for (const limit of [1, 2, 3, 5])
       expect(timed.list({ limit }), `${limit} a page`).to.deep.equal(allChanges);
-    const large = new TimedStore();
-    for (let count = 0; count < 5; count += 1) large.do(set('/a', `${count}`.padEnd(400_000)));
-    expect(large.page().changes.length).to.be.within(1, 2);
-    expect(revs(large.list())).to.deep.equal([1, 2, 3, 4, 5]);
+    const largeStore = new TimedStore();
+    for (let count = 0; count < 5; count += 1) largeStore.do(set('/a', `${count}`.padEnd(400_000)));
+    expect(largeStore.page().changes.length).to.be.within(1, 2);
+    expect(revs(largeStore.list())).to.deep.equal([1, 2, 3, 4, 5]);
   });
 
   it('users see changes of the keys that they may read, and only those with all permissions see changes of permissions', () => {

@@ -17,19 +17,19 @@ function hex(hash: Hash): string {
 describe('the hash functions of the state', () => {
   it('every hash function gives the result of release 0.3.0', () => {
     const entry = { value: 'v', create: 2 ** 32 + 1, mod: 2 ** 33 + 2, version: 3 };
-    const long = 'é😀x'.repeat(256);
+    const longValue = 'é😀x'.repeat(256);
     const hashes = [
       hashOf('/k', entry),
       hashOf('/k', { ...entry, lease: 7 }, 9),
       hashOf('/k', { ...entry, lease: '9007199254740993' }),
-      hashOf('/k', { ...entry, value: long }),
-      hashOf('/k', { ...entry, value: long }, 0, true),
+      hashOf('/k', { ...entry, value: longValue }),
+      hashOf('/k', { ...entry, value: longValue }, 0, true),
       hashOf('/k', entry, 0, true),
       hashOfNumbers(1, 2 ** 40),
-      hashOfText(long),
-      hashOfText(long, true),
-      fingerprintOf({ a: [1, 'x', null, long], b: { c: true }, d: undefined, e: 1 }, new Set(['e'])),
-      fingerprintOf({ a: [long] }, undefined, true),
+      hashOfText(longValue),
+      hashOfText(longValue, true),
+      fingerprintOf({ a: [1, 'x', null, longValue], b: { c: true }, d: undefined, e: 1 }, new Set(['e'])),
+      fingerprintOf({ a: [longValue] }, undefined, true),
     ];
     // Recorded with that release. Other values would make the nodes of a mixed cluster diverge.
     expect(hashes.map(hex)).to.deep.equal([

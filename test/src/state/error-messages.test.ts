@@ -7,7 +7,7 @@ import { read, set, storeAfter, write } from './stores.ts';
 
 /** The user ann, whose login is 3, may do nothing. */
 const ANN_ID = 3;
-const secured = () =>
+const securedStore = () =>
   storeAfter(
     { op: 'set-user', user: 'root', hash: 'h', all: true },
     { op: 'set-role', role: 'r', limits: { watches: 2 } },
@@ -27,20 +27,20 @@ describe('the error messages of the store', () => {
   ];
   for (const [request, action, flag] of denials) {
     it(`a user who may not ${action} is told that ${flag} allows it`, () => {
-      expect(read(secured(), request, ANN_ID).error.message).to.equal(
+      expect(read(securedStore(), request, ANN_ID).error.message).to.equal(
         `ann may not ${action}; a role can allow it (raftline role set … ${flag})`,
       );
     });
   }
 
   it('the error says whether a connection never logged in or its login was revoked', () => {
-    const message = (login?: number) => read(secured(), { op: 'get', key: '/a' }, login).error.message;
+    const message = (login?: number) => read(securedStore(), { op: 'get', key: '/a' }, login).error.message;
     expect(message()).to.include('has not logged in');
     expect(message(99)).to.include('no longer valid');
   });
 
   it('a quota error names the user, the role and the limit', () => {
-    expect(limitReached(secured().access, ANN_ID, 'watches', { retry: true })).to.include({
+    expect(limitReached(securedStore().access, ANN_ID, 'watches', { retry: true })).to.include({
       user: 'ann',
       role: 'r',
       limit: 2,

@@ -19,10 +19,12 @@ const SMALL_KEYS_RANGE = { op: 'range', key: '/small/', to: '/small0' };
  * Released hashes depend on it: add to it only together with a new hash from the release.
  */
 export function failingWrites(level: number): Command[] {
-  const comparisons = ['=', '!=', '<', '>'].flatMap(is => {
-    const offset = is === '=' ? 1 : 0;
+  const comparisons = ['=', '!=', '<', '>'].flatMap(comparison => {
+    const offset = comparison === '=' ? 1 : 0;
     const tests = [{ mod: 1 + offset }, { create: 1 + offset }, { version: 1 + offset }, { lease: offset }];
-    return [...tests, { value: `text${offset || ''}` }].map(test => set('/a', '', { if: [{ ...test, is }] }));
+    return [...tests, { value: `text${offset || ''}` }].map(test =>
+      set('/a', '', { if: [{ ...test, is: comparison }] }),
+    );
   });
   const setup = [
     { op: 'upgrade', level, version: '' },
@@ -35,7 +37,7 @@ export function failingWrites(level: number): Command[] {
     ...times(513, batch => txn(times(128, index => set(`/small/${batch}/${index}`, '')))),
     { op: 'set-role', role: 'app', write: [''], limits: { keys: 1, bytes: 20, leases: 1, sessions: 1 } },
   ];
-  const failing = [
+  const failingCommands = [
     ...comparisons,
     set('/a', '', { if: [{ absent: true }] }),
     set(LONG_KEY, '', { if: [{ exists: true }] }),
@@ -75,7 +77,7 @@ export function failingWrites(level: number): Command[] {
   ];
   return [
     ...setup,
-    ...failing.map((command, index) => ({ ...command, session: 1, seq: index + 1 })),
+    ...failingCommands.map((command, index) => ({ ...command, session: 1, seq: index + 1 })),
     ...users,
     ...overQuota.map((command, index) => ({ ...command, by: delta, session: 2, seq: index + 1 })),
   ] as Command[];

@@ -105,7 +105,7 @@ describe('the records of a snapshot', () => {
   });
 
   it('a date is written only for a revision whose date differs from the one before', () => {
-    const timedSet = (key: string, at: number) => set(key, 'x', { at, epoch: 5_000 });
+    const timedSet = (key: string, time: number) => set(key, 'x', { at: time, epoch: 5_000 });
     const records = [
       ...serializeStore(storeAfter(timedSet('/a', 100), timedSet('/b', 150), timedSet('/c', 200))),
     ];

@@ -77,8 +77,8 @@ describe('leases', () => {
     const store = populatedStore();
     for (const lease of [2, 3, '9223372036854775807']) apply(store, { op: 'grant', ttl: 10, lease, at: 0 });
     const count = { op: 'add', key: '/a', by: 1, ttl: 5 } as const;
-    const failing = txn([count, { op: 'get', key: '/a' }, { ...count, key: '/b', if: [{ mod: 7 }] }]);
-    expect(codeOf(apply(store, failing))).to.equal('CONFLICT');
+    const failingTxn = txn([count, { op: 'get', key: '/a' }, { ...count, key: '/b', if: [{ mod: 7 }] }]);
+    expect(codeOf(apply(store, failingTxn))).to.equal('CONFLICT');
     expect([...store.leases.entries(0)].map(({ id }) => id)).to.deep.equal([1, 2, 3, '9223372036854775807']);
     expect(apply(store, { op: 'grant', ttl: 10, at: 0 })).to.include({ lease: 4 });
   });
@@ -94,9 +94,9 @@ describe('leases', () => {
     expect(copy.get(`/${lease}`)).to.include({ lease });
     expect(apply(copy, { op: 'time', at: 11_000 })).to.deep.equal(apply(store, { op: 'time', at: 11_000 }));
     expect([copy.size, copy.hash]).to.deep.equal([0, store.hash]);
-    const late = restored(store);
-    late.downgradeForBackup();
-    expect(late.level, 'the history has the lease').to.equal(5);
+    const lateCopy = restored(store);
+    lateCopy.downgradeForBackup();
+    expect(lateCopy.level, 'the history has the lease').to.equal(5);
   });
 
   it('revoking a lease removes its keys in one revision', () => {
@@ -173,11 +173,11 @@ describe('leases', () => {
     apply(store, set('/second', 2));
     apply(store, { op: 'session', ttl: 1, at: SECOND });
     const batch = { op: 'time', at: 60 * SECOND, most: 4 } as const;
-    const left = [1, 2, 3].map(() => {
+    const remaining = [1, 2, 3].map(() => {
       apply(store, batch);
       return [store.leases.size, store.size, store.sessions.size];
     });
-    expect(left).to.deep.equal([
+    expect(remaining).to.deep.equal([
       [9, 1, 1],
       [6, 0, 1],
       [2, 0, 1],

@@ -61,11 +61,11 @@ describe('feature levels: which version supports which command', () => {
   it('long values use the new hash from its feature level on, even after a snapshot', () => {
     const store = new Store();
     const send = senderTo(store);
-    const [long, other] = ['x'.repeat(5_000), `${'x'.repeat(4_999)}y`];
-    const first = { op: 'set', key: '/a', value: long } as const;
+    const [longValue, other] = ['x'.repeat(5_000), `${'x'.repeat(4_999)}y`];
+    const first = { op: 'set', key: '/a', value: longValue } as const;
     send(first);
     apply(store, { op: 'upgrade', level: FEATURE_LEVEL.fastHash, version: '' });
-    send({ op: 'set', key: '/b', value: long });
+    send({ op: 'set', key: '/b', value: longValue });
     send({ op: 'remove', key: '/a', if: [{ value: 'x' }] }); // rejected
     const copy = restored(store);
     expect([copy.hash, copy.fastHashAfterRev]).to.deep.equal([store.hash, 1]);
@@ -133,8 +133,10 @@ describe('feature levels: which version supports which command', () => {
     for (const text of texts) {
       const hashes = new Set([JSON.stringify(hashOfText(text, true))]);
       const positions = [0, 1, 7, 8, 8_190, 8_191, 8_193, text.length - 9, text.length - 2, text.length - 1];
-      for (const at of positions)
-        hashes.add(JSON.stringify(hashOfText(`${text.slice(0, at)}~${text.slice(at + 1)}`, true)));
+      for (const position of positions)
+        hashes.add(
+          JSON.stringify(hashOfText(`${text.slice(0, position)}~${text.slice(position + 1)}`, true)),
+        );
       hashes.add(JSON.stringify(hashOfText(`${text}\0`, true)));
       expect(hashes.size).to.equal(positions.length + 2);
     }
@@ -147,8 +149,14 @@ describe('feature levels: which version supports which command', () => {
     const get = { op: 'get', key: '/a' } as const;
     // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
     const read = (...ops: KeyOp[]) => send({ op: 'txn', then: ops });
-    const broken = [{ mod: 7 }, { create: 7 }, { version: 7 }, { absent: true }, { value: 'x' }] as const;
-    for (const condition of broken) send({ op: 'remove', key: '/a', if: [condition] });
+    const failingConditions = [
+      { mod: 7 },
+      { create: 7 },
+      { version: 7 },
+      { absent: true },
+      { value: 'x' },
+    ] as const;
+    for (const condition of failingConditions) send({ op: 'remove', key: '/a', if: [condition] });
     for (const condition of [{ exists: true }, { value: 'x' }] as const)
       send({ op: 'remove', key: '/b', if: [condition] });
     send({ op: 'set', key: '/b', value: '1', lease: 9 });

@@ -31,10 +31,10 @@ class StoreWithUsers {
   app: number;
 
   constructor() {
-    this.must({ op: 'set-role', role: 'web', read: ['/app/'], write: ['/app/web/', '/locks/web/'] });
-    this.must({ op: 'set-user', user: 'root', hash: HASH, all: true });
-    this.must({ op: 'set-user', user: 'app', hash: HASH, roles: ['web'] });
-    this.must({ op: 'access', on: true });
+    this.expectOk({ op: 'set-role', role: 'web', read: ['/app/'], write: ['/app/web/', '/locks/web/'] });
+    this.expectOk({ op: 'set-user', user: 'root', hash: HASH, all: true });
+    this.expectOk({ op: 'set-user', user: 'app', hash: HASH, roles: ['web'] });
+    this.expectOk({ op: 'access', on: true });
     this.root = this.loginOf('root');
     this.app = this.loginOf('app');
   }
@@ -43,14 +43,14 @@ class StoreWithUsers {
     return this.store.access.user(user)?.login ?? -1;
   }
 
-  must(command: Command): Outcome {
+  expectOk(command: Command): Outcome {
     const outcome = apply(this.store, command);
     expect(summarize(outcome), JSON.stringify(command)).to.equal('ok');
     return outcome;
   }
 
   asRoot(command: object): Outcome {
-    return this.must({ ...command, by: this.root } as Command);
+    return this.expectOk({ ...command, by: this.root } as Command);
   }
 
   asApp(command: object): string {
@@ -143,11 +143,11 @@ describe('users, roles and permissions', () => {
   it('a lease or session belongs to its user, even after a change of the password', () => {
     const fixture = new StoreWithUsers();
     const { store } = fixture;
-    fixture.must({ op: 'access', on: false, by: fixture.root });
-    fixture.must({ op: 'grant', ttl: 5 });
-    fixture.must({ op: 'access', on: true });
-    fixture.must({ op: 'grant', ttl: 5, by: fixture.app });
-    fixture.must({ op: 'session', by: fixture.app });
+    fixture.expectOk({ op: 'access', on: false, by: fixture.root });
+    fixture.expectOk({ op: 'grant', ttl: 5 });
+    fixture.expectOk({ op: 'access', on: true });
+    fixture.expectOk({ op: 'grant', ttl: 5, by: fixture.app });
+    fixture.expectOk({ op: 'session', by: fixture.app });
     fixture.asRoot({ op: 'set-user', user: 'other', hash: HASH, roles: ['web'] });
     fixture.asRoot({ op: 'set-user', user: 'app', hash: HASH });
     const other = fixture.loginOf('other');
@@ -175,7 +175,7 @@ describe('users, roles and permissions', () => {
   it('a user renews and sees only their own leases', () => {
     const fixture = new StoreWithUsers();
     const { store, app, root } = fixture;
-    for (const login of [root, app]) fixture.must({ op: 'grant', ttl: 5, by: login });
+    for (const login of [root, app]) fixture.expectOk({ op: 'grant', ttl: 5, by: login });
     expect(apply(store, { op: 'renew', leases: [1, 2, 3], by: app })).to.deep.include({ ttls: [0, 5, 0] });
     const leaseFor = (lease: number, login?: number) => readStore(store, { op: 'leases', lease }, login);
     expect(leaseFor(2, app)).to.deep.include({ leases: [{ lease: 2, ttl: 5, left: 5, keys: 0 }] });
@@ -206,18 +206,18 @@ describe('users, roles and permissions', () => {
     fixture.asRoot({ op: 'set-user', user: 'root', roles: ['admin'] });
     expect(lockoutResult({ op: 'remove-role', role: 'admin' })).to.equal('BAD_REQUEST');
     expect(lockoutResult({ op: 'set-role', role: 'admin', cluster: true })).to.equal('BAD_REQUEST');
-    const fresh = new Store();
-    expect(summarize(apply(fresh, { op: 'access', on: true }))).to.equal('BAD_REQUEST');
-    apply(fresh, { op: 'set-user', user: 'root', all: true });
-    expect(summarize(apply(fresh, { op: 'access', on: true })), 'nobody knows a password').to.equal(
+    const emptyStore = new Store();
+    expect(summarize(apply(emptyStore, { op: 'access', on: true }))).to.equal('BAD_REQUEST');
+    apply(emptyStore, { op: 'set-user', user: 'root', all: true });
+    expect(summarize(apply(emptyStore, { op: 'access', on: true })), 'nobody knows a password').to.equal(
       'BAD_REQUEST',
     );
   });
 
   it('users and roles are part of snapshots and of the state hash', () => {
     const fixture = new StoreWithUsers();
-    fixture.must({ op: 'grant', ttl: 5, by: fixture.app });
-    fixture.must({ op: 'session', by: fixture.app });
+    fixture.expectOk({ op: 'grant', ttl: 5, by: fixture.app });
+    fixture.expectOk({ op: 'session', by: fixture.app });
     const reader = new ImageReader();
     const lines = [...serializeStore(fixture.store)].map(record => JSON.stringify(record));
     for (const line of lines) reader.addRecord(JSON.parse(line));

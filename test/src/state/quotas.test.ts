@@ -41,14 +41,14 @@ class StoreWithQuotas {
   }
 
   /** The outcome of a command: `ok`, or the code and the resource whose quota is reached. */
-  said(user: string, command: object): string {
+  summaryAs(user: string, command: object): string {
     const outcome = this.as(user, command);
     if (outcome.ok) return 'ok';
     return [outcome.error.code, outcome.error.resource].filter(Boolean).join(' ');
   }
 
   set(user: string, key: string, value = 'x'): string {
-    return this.said(user, { op: 'set', key, value });
+    return this.summaryAs(user, { op: 'set', key, value });
   }
 
   holds(user: string): object {
@@ -60,10 +60,10 @@ const KEY_QUOTA_ERROR = 'LIMIT_REACHED keys';
 
 describe('the quotas of a role', () => {
   it('a user who reaches a quota gets an error that names it, and other users can still write', () => {
-    const shared = new StoreWithQuotas({ keys: 2 });
-    expect([1, 2].map(key => shared.set('noisy', `/noisy/${key}`))).to.deep.equal(['ok', 'ok']);
-    const { hash } = shared.store;
-    const rejected = shared.as('noisy', { op: 'set', key: '/noisy/3', value: 'x' });
+    const fixture = new StoreWithQuotas({ keys: 2 });
+    expect([1, 2].map(key => fixture.set('noisy', `/noisy/${key}`))).to.deep.equal(['ok', 'ok']);
+    const { hash } = fixture.store;
+    const rejected = fixture.as('noisy', { op: 'set', key: '/noisy/3', value: 'x' });
     if (rejected.ok) throw new Error('it was accepted');
     const { message, ...error } = rejected.error;
     expect(error).to.deep.equal({
@@ -73,112 +73,112 @@ describe('the quotas of a role', () => {
     expect(message)
       .to.include('role limited limits noisy to 2 keys')
       .and.include('raftline role set limited --max-keys');
-    expect(shared.store.hash, 'nothing is changed').to.equal(hash);
-    for (const user of ['calm', 'root']) expect(shared.set(user, `/${user}`)).to.equal('ok');
+    expect(fixture.store.hash, 'nothing is changed').to.equal(hash);
+    for (const user of ['calm', 'root']) expect(fixture.set(user, `/${user}`)).to.equal('ok');
   });
 
   it('a user at a quota can still remove keys and overwrite existing ones', () => {
-    const shared = new StoreWithQuotas({ keys: 2, bytes: 20 });
-    for (const key of ['/a', '/b']) shared.set('noisy', key, '12345678');
-    expect(shared.set('noisy', '/a', '87654321')).to.equal('ok');
-    expect(shared.set('noisy', '/a', '123456789')).to.equal('LIMIT_REACHED bytes');
-    expect(shared.said('noisy', { op: 'add', key: '/c', by: 1 })).to.equal(KEY_QUOTA_ERROR);
-    expect(shared.said('noisy', { op: 'remove', prefix: '/a' })).to.equal('ok');
-    expect(shared.said('noisy', { op: 'add', key: '/c', by: 1 })).to.equal('ok');
+    const fixture = new StoreWithQuotas({ keys: 2, bytes: 20 });
+    for (const key of ['/a', '/b']) fixture.set('noisy', key, '12345678');
+    expect(fixture.set('noisy', '/a', '87654321')).to.equal('ok');
+    expect(fixture.set('noisy', '/a', '123456789')).to.equal('LIMIT_REACHED bytes');
+    expect(fixture.summaryAs('noisy', { op: 'add', key: '/c', by: 1 })).to.equal(KEY_QUOTA_ERROR);
+    expect(fixture.summaryAs('noisy', { op: 'remove', prefix: '/a' })).to.equal('ok');
+    expect(fixture.summaryAs('noisy', { op: 'add', key: '/c', by: 1 })).to.equal('ok');
   });
 
   it('a user’s byte usage is the UTF-8 size of their keys and values', () => {
-    const shared = new StoreWithQuotas({ bytes: 12 });
-    expect(shared.set('noisy', '/ä', '€😀')).to.equal('ok');
-    expect(shared.holds('noisy')).to.deep.equal({ keys: 1, bytes: 10, leases: 0, sessions: 0 });
-    expect(shared.set('noisy', '/ä', '😀€€'), 'one character more, and three bytes').to.equal(
+    const fixture = new StoreWithQuotas({ bytes: 12 });
+    expect(fixture.set('noisy', '/ä', '€😀')).to.equal('ok');
+    expect(fixture.holds('noisy')).to.deep.equal({ keys: 1, bytes: 10, leases: 0, sessions: 0 });
+    expect(fixture.set('noisy', '/ä', '😀€€'), 'one character more, and three bytes').to.equal(
       'LIMIT_REACHED bytes',
     );
-    expect(shared.set('noisy', '/ä', 'abc')).to.equal('ok');
-    expect(shared.holds('noisy')).to.deep.equal({ keys: 1, bytes: 6, leases: 0, sessions: 0 });
+    expect(fixture.set('noisy', '/ä', 'abc')).to.equal('ok');
+    expect(fixture.holds('noisy')).to.deep.equal({ keys: 1, bytes: 6, leases: 0, sessions: 0 });
   });
 
   it('a key is charged to its last writer, so nobody can use up another user’s quota', () => {
-    const shared = new StoreWithQuotas({ keys: 1 });
-    shared.set('noisy', '/a', 'short');
-    shared.set('calm', '/a', 'much longer than before');
-    expect(shared.holds('noisy')).to.deep.equal({ keys: 0, bytes: 0, leases: 0, sessions: 0 });
-    expect(shared.set('noisy', '/b')).to.equal('ok');
-    expect(shared.set('noisy', '/a'), 'it would be a second key').to.equal(KEY_QUOTA_ERROR);
-    expect(shared.holds('calm')).to.deep.equal({ keys: 1, bytes: 25, leases: 0, sessions: 0 });
+    const fixture = new StoreWithQuotas({ keys: 1 });
+    fixture.set('noisy', '/a', 'short');
+    fixture.set('calm', '/a', 'much longer than before');
+    expect(fixture.holds('noisy')).to.deep.equal({ keys: 0, bytes: 0, leases: 0, sessions: 0 });
+    expect(fixture.set('noisy', '/b')).to.equal('ok');
+    expect(fixture.set('noisy', '/a'), 'it would be a second key').to.equal(KEY_QUOTA_ERROR);
+    expect(fixture.holds('calm')).to.deep.equal({ keys: 1, bytes: 25, leases: 0, sessions: 0 });
   });
 
   it('a transaction is charged as a whole, and rolled back as a whole', () => {
-    const shared = new StoreWithQuotas({ keys: 1, leases: 1 });
-    shared.set('noisy', '/a');
+    const fixture = new StoreWithQuotas({ keys: 1, leases: 1 });
+    fixture.set('noisy', '/a');
     // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-    const txn = (...ops: object[]) => shared.said('noisy', { op: 'txn', then: ops, at: 1_000 });
+    const txn = (...ops: object[]) => fixture.summaryAs('noisy', { op: 'txn', then: ops, at: 1_000 });
     const move = [
       { op: 'set', key: '/b', value: 'x' },
       { op: 'remove', key: '/a' },
     ];
     expect(txn(...move)).to.equal('ok');
-    const { hash } = shared.store;
-    const before = shared.holds('noisy');
+    const { hash } = fixture.store;
+    const before = fixture.holds('noisy');
     expect(txn({ op: 'add', key: '/c', by: 1, ttl: 5 })).to.equal(KEY_QUOTA_ERROR);
     expect(txn(...[1, 2].map(key => ({ op: 'add', key: `/${key}`, by: 1, ttl: 5 })))).to.equal(
       'LIMIT_REACHED leases',
     );
-    expect(shared.holds('noisy')).to.deep.equal(before);
-    expect(shared.store.hash).to.equal(hash);
+    expect(fixture.holds('noisy')).to.deep.equal(before);
+    expect(fixture.store.hash).to.equal(hash);
   });
 
   it('a lease and its keys count towards the quota until the lease ends', () => {
-    const shared = new StoreWithQuotas({ keys: 1, leases: 1 });
+    const fixture = new StoreWithQuotas({ keys: 1, leases: 1 });
     const grant = { op: 'grant', ttl: 1, at: 1_000 };
-    const granted = shared.as('noisy', grant);
-    expect(shared.said('noisy', grant)).to.equal('LIMIT_REACHED leases');
-    expect(shared.said('calm', grant)).to.equal('ok');
+    const granted = fixture.as('noisy', grant);
+    expect(fixture.summaryAs('noisy', grant)).to.equal('LIMIT_REACHED leases');
+    expect(fixture.summaryAs('calm', grant)).to.equal('ok');
     const { lease } = granted as unknown as { lease: number };
-    expect(shared.said('noisy', { op: 'set', key: '/a', value: 'x', lease })).to.equal('ok');
-    expect(shared.said('noisy', { op: 'renew', lease, at: 1_500 })).to.equal('ok');
-    apply(shared.store, { op: 'time', at: 9_000 });
-    expect(shared.holds('noisy')).to.deep.equal({ keys: 0, bytes: 0, leases: 0, sessions: 0 });
-    expect(shared.said('noisy', { ...grant, at: 9_000 })).to.equal('ok');
-    expect(shared.set('noisy', '/b')).to.equal('ok');
+    expect(fixture.summaryAs('noisy', { op: 'set', key: '/a', value: 'x', lease })).to.equal('ok');
+    expect(fixture.summaryAs('noisy', { op: 'renew', lease, at: 1_500 })).to.equal('ok');
+    apply(fixture.store, { op: 'time', at: 9_000 });
+    expect(fixture.holds('noisy')).to.deep.equal({ keys: 0, bytes: 0, leases: 0, sessions: 0 });
+    expect(fixture.summaryAs('noisy', { ...grant, at: 9_000 })).to.equal('ok');
+    expect(fixture.set('noisy', '/b')).to.equal('ok');
   });
 
   it('a session counts towards the quota until it ends, and other users can still open sessions', () => {
-    const shared = new StoreWithQuotas({ sessions: 2 });
+    const fixture = new StoreWithQuotas({ sessions: 2 });
     const open = { op: 'session', ttl: 1, at: 1_000 };
-    const opened = [1, 2, 3].map(() => shared.said('noisy', open));
+    const opened = [1, 2, 3].map(() => fixture.summaryAs('noisy', open));
     expect(opened).to.deep.equal(['ok', 'ok', 'LIMIT_REACHED sessions']);
-    expect(shared.said('calm', open)).to.equal('ok');
-    const copy = restored(shared.store);
-    for (const store of [shared.store, copy]) {
-      shared.store = store;
-      expect(shared.holds('noisy')).to.include({ sessions: 2 });
+    expect(fixture.summaryAs('calm', open)).to.equal('ok');
+    const copy = restored(fixture.store);
+    for (const store of [fixture.store, copy]) {
+      fixture.store = store;
+      expect(fixture.holds('noisy')).to.include({ sessions: 2 });
       apply(store, { op: 'time', at: 9_000 });
-      expect(shared.holds('noisy')).to.include({ sessions: 0 });
-      expect(shared.said('noisy', { ...open, at: 9_000 })).to.equal('ok');
+      expect(fixture.holds('noisy')).to.include({ sessions: 0 });
+      expect(fixture.summaryAs('noisy', { ...open, at: 9_000 })).to.equal('ok');
     }
     copy.rebaseForNewCluster();
-    expect(shared.holds('noisy'), 'a new cluster has no session').to.include({ sessions: 0 });
+    expect(fixture.holds('noisy'), 'a new cluster has no session').to.include({ sessions: 0 });
   });
 
   it('a quota that is set later counts existing usage, and a lowered one only forbids growth', () => {
-    const shared = new StoreWithQuotas();
-    for (const key of ['/a', '/b', '/c']) shared.set('noisy', key);
-    shared.as('root', { op: 'set-role', role: 'limited', limits: { keys: 2 } });
-    expect(shared.set('noisy', '/d')).to.equal(KEY_QUOTA_ERROR);
-    expect(shared.set('noisy', '/a', 'another')).to.equal('ok');
-    shared.as('root', { op: 'set-role', role: 'limited', limits: { keys: 0 } });
-    expect(shared.set('noisy', '/d'), 'no limit any more').to.equal('ok');
+    const fixture = new StoreWithQuotas();
+    for (const key of ['/a', '/b', '/c']) fixture.set('noisy', key);
+    fixture.as('root', { op: 'set-role', role: 'limited', limits: { keys: 2 } });
+    expect(fixture.set('noisy', '/d')).to.equal(KEY_QUOTA_ERROR);
+    expect(fixture.set('noisy', '/a', 'another')).to.equal('ok');
+    fixture.as('root', { op: 'set-role', role: 'limited', limits: { keys: 0 } });
+    expect(fixture.set('noisy', '/d'), 'no limit any more').to.equal('ok');
   });
 
   it('quotas and permissions change independently, and so does each quota', () => {
-    const shared = new StoreWithQuotas({ keys: 2, leases: 3 });
+    const fixture = new StoreWithQuotas({ keys: 2, leases: 3 });
     const role = () => {
-      const login = shared.store.access.user('root')?.login;
-      const { roles } = readStore(shared.store, { op: 'roles' }, login) as unknown as { roles: object[] };
+      const login = fixture.store.access.user('root')?.login;
+      const { roles } = readStore(fixture.store, { op: 'roles' }, login) as unknown as { roles: object[] };
       return roles[0];
     };
-    const set = (fields: object) => shared.as('root', { op: 'set-role', role: 'limited', ...fields });
+    const set = (fields: object) => fixture.as('root', { op: 'set-role', role: 'limited', ...fields });
     set({ read: ['/app/'] });
     set({ limits: { keys: 5, rate: 7 } });
     const permissions = { role: 'limited', read: ['/app/'], write: [], cluster: false, all: false };
@@ -188,37 +188,37 @@ describe('the quotas of a role', () => {
   });
 
   it('the largest quota of a user’s roles applies, and a role without one has no effect', () => {
-    const shared = new StoreWithQuotas({ keys: 1 });
-    shared.as('root', { op: 'set-role', role: 'generous', limits: { keys: 2 } });
-    shared.as('root', { op: 'set-user', user: 'root', roles: ['limited', 'generous'], all: true });
-    for (const key of ['/a', '/b']) expect(shared.set('root', key), key).to.equal('ok');
-    const rejected = shared.as('root', { op: 'set', key: '/c', value: 'x' });
+    const fixture = new StoreWithQuotas({ keys: 1 });
+    fixture.as('root', { op: 'set-role', role: 'generous', limits: { keys: 2 } });
+    fixture.as('root', { op: 'set-user', user: 'root', roles: ['limited', 'generous'], all: true });
+    for (const key of ['/a', '/b']) expect(fixture.set('root', key), key).to.equal('ok');
+    const rejected = fixture.as('root', { op: 'set', key: '/c', value: 'x' });
     expect(rejected).to.have.property('error').that.includes({ role: 'generous', limit: 2 });
-    shared.as('root', { op: 'set-user', user: 'root', all: true });
-    expect(shared.set('root', '/c'), 'all rights, and no role').to.equal('ok');
+    fixture.as('root', { op: 'set-user', user: 'root', all: true });
+    expect(fixture.set('root', '/c'), 'all rights, and no role').to.equal('ok');
   });
 
   it('the keys of a removed user stay, and are charged to nobody', () => {
-    const shared = new StoreWithQuotas({ keys: 1 });
-    shared.set('noisy', '/a');
-    shared.as('root', { op: 'remove-user', user: 'noisy' });
-    shared.as('root', { op: 'set-user', user: 'noisy', hash: 'noisy', roles: ['writer', 'limited'] });
-    expect(shared.set('noisy', '/b')).to.equal('ok');
-    expect(shared.store.get('/a')).to.include({ value: 'x' });
+    const fixture = new StoreWithQuotas({ keys: 1 });
+    fixture.set('noisy', '/a');
+    fixture.as('root', { op: 'remove-user', user: 'noisy' });
+    fixture.as('root', { op: 'set-user', user: 'noisy', hash: 'noisy', roles: ['writer', 'limited'] });
+    expect(fixture.set('noisy', '/b')).to.equal('ok');
+    expect(fixture.store.get('/a')).to.include({ value: 'x' });
   });
 
   it('no quota applies while access control is off', () => {
-    const shared = new StoreWithQuotas({ keys: 1 });
-    shared.as('root', { op: 'access', on: false });
-    for (const key of ['/a', '/b']) expect(shared.set('noisy', key), key).to.equal('ok');
-    shared.as('root', { op: 'access', on: true });
-    expect(shared.set('noisy', '/c')).to.equal(KEY_QUOTA_ERROR);
+    const fixture = new StoreWithQuotas({ keys: 1 });
+    fixture.as('root', { op: 'access', on: false });
+    for (const key of ['/a', '/b']) expect(fixture.set('noisy', key), key).to.equal('ok');
+    fixture.as('root', { op: 'access', on: true });
+    expect(fixture.set('noisy', '/c')).to.equal(KEY_QUOTA_ERROR);
   });
 
   it('quota usage is the same on every node after a snapshot', () => {
     return withSeed(random => {
-      const shared = new StoreWithQuotas({ keys: 8, bytes: 60, leases: 4 });
-      let at = 1_000;
+      const fixture = new StoreWithQuotas({ keys: 8, bytes: 60, leases: 4 });
+      let time = 1_000;
       const key = () => `/${random.below(16)}`;
       const op = () =>
         random.pick([
@@ -229,7 +229,7 @@ describe('the quotas of a role', () => {
           { op: 'remove', prefix: `/${random.below(2)}` },
         ]);
       for (let step = 0; step < 150; step += 1) {
-        at += random.below(300);
+        time += random.below(300);
         const user = random.pick(['noisy', 'calm']);
         // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
         const txn = { op: 'txn', then: [op(), op(), op()] };
@@ -237,21 +237,21 @@ describe('the quotas of a role', () => {
           ...[op(), op(), txn, { op: 'grant', ttl: 2 }],
           { op: 'revoke', lease: 1 + random.below(8) },
         ]);
-        shared.as(user, { ...command, at });
-        if (random.chance(0.2)) apply(shared.store, { op: 'time', at });
+        fixture.as(user, { ...command, at: time });
+        if (random.chance(0.2)) apply(fixture.store, { op: 'time', at: time });
         if (random.chance(0.1)) {
-          const copy = restored(shared.store);
-          expect(copy.hash).to.equal(shared.store.hash);
-          const before = ['noisy', 'calm'].map(name => shared.holds(name));
+          const copy = restored(fixture.store);
+          expect(copy.hash).to.equal(fixture.store.hash);
+          const before = ['noisy', 'calm'].map(name => fixture.holds(name));
           // Whatever the copy does from now on, the first store must not notice.
-          const earlier = shared.store;
-          shared.store = random.chance(0.5) ? copy : new Store(earlier);
-          expect(['noisy', 'calm'].map(name => shared.holds(name))).to.deep.equal(before);
-          apply(earlier, { op: 'remove', prefix: '' });
-          expect(['noisy', 'calm'].map(name => shared.holds(name))).to.deep.equal(before);
+          const previousStore = fixture.store;
+          fixture.store = random.chance(0.5) ? copy : new Store(previousStore);
+          expect(['noisy', 'calm'].map(name => fixture.holds(name))).to.deep.equal(before);
+          apply(previousStore, { op: 'remove', prefix: '' });
+          expect(['noisy', 'calm'].map(name => fixture.holds(name))).to.deep.equal(before);
         }
       }
-      expect(shared.holds('noisy')).to.satisfy(
+      expect(fixture.holds('noisy')).to.satisfy(
         ({ keys, bytes, leases }: Required<RoleLimits>) => keys <= 8 && bytes <= 60 && leases <= 4,
       );
     });
@@ -259,14 +259,14 @@ describe('the quotas of a role', () => {
 
   it('until every node supports quotas, the log has none, and keys have no owners', () => {
     const { level } = OPS['set-role'].optional.limits;
-    const shared = new StoreWithQuotas({}, level - 1);
+    const fixture = new StoreWithQuotas({}, level - 1);
     expect(requiredFeatureLevel({ op: 'set-role', role: 'web', limits: { keys: 1 } })).to.equal(level);
     expect(requiredFeatureLevel({ op: 'set-role', role: 'web', limits: { unheardOf: 1 } })).to.be.above(
       MAX_FEATURE_LEVEL,
     );
-    shared.set('noisy', '/a');
-    expect(shared.holds('noisy')).to.deep.equal({ keys: 0, bytes: 0, leases: 0, sessions: 0 });
-    const records = [...serializeStore(shared.store)].filter(Array.isArray);
+    fixture.set('noisy', '/a');
+    expect(fixture.holds('noisy')).to.deep.equal({ keys: 0, bytes: 0, leases: 0, sessions: 0 });
+    const records = [...serializeStore(fixture.store)].filter(Array.isArray);
     expect(records).to.deep.equal([['/a', 'x', 7, 7, 1]]);
   });
 });
@@ -275,7 +275,7 @@ describe('the per-user rate limit of a node', () => {
   const request = { op: 'get', key: '/a' } as const;
 
   /** The retry delays of requests at these times, or 0 for those that are accepted. */
-  function waits(rate: number, times: readonly number[]): unknown[] {
+  function waitTimes(rate: number, times: readonly number[]): unknown[] {
     const { store } = new StoreWithQuotas({ rate });
     const rates = new RateLimiter();
     const login = store.access.user('noisy')?.login;
@@ -283,15 +283,15 @@ describe('the per-user rate limit of a node', () => {
   }
 
   it('a user gets as many requests per second as the limit allows, and each rejected one gets its own retry time', () => {
-    expect(waits(4, [0, 0, 0, 0, 0, 0, 0, 0, 0, 0])).to.deep.equal([
+    expect(waitTimes(4, [0, 0, 0, 0, 0, 0, 0, 0, 0, 0])).to.deep.equal([
       ...[0, 0, 0, 0],
       ...[250, 500, 750, 1_000, 1_000, 1_000],
     ]);
   });
 
   it('a rejected request is accepted at its retry time', () => {
-    expect(waits(4, [0, 0, 0, 0, 0, 0, 250, 500])).to.deep.equal([0, 0, 0, 0, 250, 500, 0, 0]);
-    expect(waits(2, [0, 0, 0, 60_000, 60_000, 60_000]), 'after a long pause').to.deep.equal([
+    expect(waitTimes(4, [0, 0, 0, 0, 0, 0, 250, 500])).to.deep.equal([0, 0, 0, 0, 250, 500, 0, 0]);
+    expect(waitTimes(2, [0, 0, 0, 60_000, 60_000, 60_000]), 'after a long pause').to.deep.equal([
       ...[0, 0, 500],
       ...[0, 0, 500],
     ]);

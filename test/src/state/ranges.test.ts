@@ -39,8 +39,8 @@ function keysInRange(
   return [...keys].filter(([name]) => isNamed(name)).sort(([a], [b]) => compare(a, b));
 }
 
-function passes(order: number, is: Comparison = '='): boolean {
-  return { '=': order === 0, '!=': order !== 0, '<': order < 0, '>': order > 0 }[is];
+function passes(order: number, comparison: Comparison = '='): boolean {
+  return { '=': order === 0, '!=': order !== 0, '<': order < 0, '>': order > 0 }[comparison];
 }
 
 function holds(keys: Keys, condition: Condition): boolean {
@@ -98,7 +98,7 @@ function rangeOf(keys: Keys, query: Omit<RangeQuery, 'op'>): object {
   const matching = keysInRange(keys, query);
   const { by = 'key', desc, limit = 1_000, only } = query;
   const { minMod = 0, maxMod = 1e9, minCreate = 0, maxCreate = 1e9 } = query;
-  const left = matching
+  const filtered = matching
     .filter(([, { mod }]) => mod >= minMod && mod <= maxMod)
     .filter(([, { create }]) => create >= minCreate && create <= maxCreate);
   const order = ([a, entryA]: [string, Entry], [b, other]: [string, Entry]) =>
@@ -107,12 +107,12 @@ function rangeOf(keys: Keys, query: Omit<RangeQuery, 'op'>): object {
       : by === 'value'
         ? compare(entryA.value, other.value)
         : entryA[by] - other[by];
-  left.sort((a, b) => (desc ? order(b, a) : order(a, b)));
+  filtered.sort((a, b) => (desc ? order(b, a) : order(a, b)));
   if (only === 'count') return { entries: [], count: matching.length, more: false };
-  const entries = left
+  const entries = filtered
     .slice(0, limit)
     .map(([key, entry]) => ({ key, ...entry, ...(only && { value: null }) }));
-  return { entries, count: matching.length, more: left.length > limit };
+  return { entries, count: matching.length, more: filtered.length > limit };
 }
 
 const PARTS = ['a', 'b', 'ab', '\0', '\uff5e', '\u{1f600}', '0'];
@@ -137,8 +137,8 @@ function condition(random: Random, rev: number): Condition {
     ],
     { mod: number, version: 1 },
   ]);
-  const is = random.pick(['=', '!=', '<', '>'] as const);
-  return { ...target(random), ...test, ...(random.chance(0.8) && { is }) };
+  const comparison = random.pick(['=', '!=', '<', '>'] as const);
+  return { ...target(random), ...test, ...(random.chance(0.8) && { is: comparison }) };
 }
 
 function query(random: Random, rev: number): Omit<RangeQuery, 'op'> {
@@ -187,11 +187,11 @@ describe('ranges and nested transactions', () => {
         const request: RequestOf<'txn'> = { op: 'txn', ...branches(random, store.rev) };
         expect(apply(store, request), JSON.stringify(request)).to.deep.equal(model.txn(request));
         keysByRevision[store.rev] = model.keys;
-        const then = random.below(keysByRevision.length);
-        const before = query(random, then);
-        const old = readStore(store, { op: 'range', ...before, rev: then });
-        expect(old, JSON.stringify([then, before])).to.deep.include(
-          rangeOf(keysByRevision[then] ?? new Map(), before),
+        const pastRev = random.below(keysByRevision.length);
+        const before = query(random, pastRev);
+        const old = readStore(store, { op: 'range', ...before, rev: pastRev });
+        expect(old, JSON.stringify([pastRev, before])).to.deep.include(
+          rangeOf(keysByRevision[pastRev] ?? new Map(), before),
         );
         const randomQuery = query(random, store.rev);
         const { ok, rev, ...found } = readStore(store, { op: 'range', ...randomQuery }) as {
@@ -206,10 +206,11 @@ describe('ranges and nested transactions', () => {
   it('a range at a compacted or future revision is rejected', () => {
     const store = new Store(undefined, { revisions: 2, characters: 1_000 });
     for (const value of ['1', '2', '3', '4']) apply(store, { op: 'set', key: '/a', value });
-    const at = (rev: number) => readStore(store, { op: 'range', key: '/a', rev }) as unknown as RangeResult;
-    expect([2, 3, 4].map(rev => at(rev).entries[0]?.value)).to.deep.equal(['2', '3', '4']);
-    expect(at(1).error).to.include({ code: 'COMPACTED', compacted: 2 });
-    expect(at(5).error).to.include({ code: 'FUTURE_REV', rev: 4 });
+    const readAt = (rev: number) =>
+      readStore(store, { op: 'range', key: '/a', rev }) as unknown as RangeResult;
+    expect([2, 3, 4].map(rev => readAt(rev).entries[0]?.value)).to.deep.equal(['2', '3', '4']);
+    expect(readAt(1).error).to.include({ code: 'COMPACTED', compacted: 2 });
+    expect(readAt(5).error).to.include({ code: 'FUTURE_REV', rev: 4 });
   });
 
   it('a transaction reads a bounded number of keys', () => {

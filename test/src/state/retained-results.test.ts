@@ -12,12 +12,12 @@ const VALUE = 'x'.repeat(1_000_000);
 const CAPACITY = Math.floor(MAX_EVICTABLE_CHARACTERS / VALUE.length);
 
 /** A write with a large result. */
-function increment(session: number, at: number): Command {
+function increment(session: number, time: number): Command {
   const then = [
     { op: 'add', key: '/count', by: 1 },
     { op: 'get', key: '/big' },
   ] as const;
-  return { op: 'txn', then, session, seq: 1, at };
+  return { op: 'txn', then, session, seq: 1, at: time };
 }
 
 describe('the results that all sessions retain together', function () {

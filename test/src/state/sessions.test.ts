@@ -157,25 +157,25 @@ describe('sessions', () => {
   it('large results are evicted, but their writes are still not applied again', () => {
     const store = populatedStore();
     apply(store, { op: 'set', key: '/a', value: 'x'.repeat(500_000) });
-    const large = (seq: number) => set(seq, { value: 'x'.repeat(500_000), prev: true });
-    for (let seq = 2; seq <= 40; seq += 1) expect(codeOf(apply(store, large(seq)))).to.equal('ok');
+    const largeWrite = (seq: number) => set(seq, { value: 'x'.repeat(500_000), prev: true });
+    for (let seq = 2; seq <= 40; seq += 1) expect(codeOf(apply(store, largeWrite(seq)))).to.equal('ok');
     expect(store.sessions.get(1)?.characters).to.be.lessThan(9_000_000);
-    expect(codeOf(apply(store, large(40)))).to.equal('ok');
+    expect(codeOf(apply(store, largeWrite(40)))).to.equal('ok');
     for (const target of [store, restored(store)]) {
-      const retried = apply(target, large(2));
+      const retried = apply(target, largeWrite(2));
       expect(retried.ok ? undefined : retried.error).to.include({
         ...{ code: 'SESSION_EXPIRED', definite: false, retry: false, done: true, rev: 2 },
       });
       expect(target.rev).to.equal(40);
     }
     // A late write with a lower sequence number is still a first attempt.
-    expect(codeOf(apply(store, large(1)))).to.equal('ok');
+    expect(codeOf(apply(store, largeWrite(1)))).to.equal('ok');
     expect(store.rev).to.equal(41);
     expect(store.sessions.get(1)?.floor).to.equal(0);
     // A copy retains the same results, whatever their sizes and order of arrival.
     for (const seq of [60, 50, 70, 45, 65]) {
       apply(store, { op: 'set', key: '/a', value: 'y'.repeat(seq * 7_001) });
-      apply(store, large(seq));
+      apply(store, largeWrite(seq));
     }
     expect(restored(store).hash).to.equal(store.hash);
   });
@@ -243,12 +243,12 @@ describe('sessions', () => {
       const stores = [populatedStore()];
       for (let game = 0; game < 200; game += 1) {
         const images = stores.map(store => [...serializeStore(store)]);
-        const chosen = random.below(stores.length);
-        const store = stores[chosen] as Store;
+        const storeIndex = random.below(stores.length);
+        const store = stores[storeIndex] as Store;
         const seq = 1 + random.below(2_000);
         for (let extra = random.below(3); extra >= 0; extra -= 1) apply(store, set(seq + extra));
         for (const [index, image] of images.entries())
-          if (index !== chosen) expect([...serializeStore(stores[index] as Store)]).to.deep.equal(image);
+          if (index !== storeIndex) expect([...serializeStore(stores[index] as Store)]).to.deep.equal(image);
         if (random.chance(0.1) && stores.length < 6) stores.push(new Store(store));
       }
     }));

@@ -32,16 +32,16 @@ describe('which commands run in steps', () => {
     expect(commands.filter(command => isStepped(store, command))).to.deep.equal([]);
     write(store, set('/b', 'x', { lease: 1 }));
     expect(commands.filter(command => isStepped(store, command))).to.deep.equal(commands);
-    const single = [
+    const singleStep = [
       { op: 'remove', key: '/a' },
       txn({ op: 'remove', key: '/a' }, { op: 'list', prefix: '/' }),
       set('/a'),
     ];
-    expect(single.filter(command => isStepped(store, command))).to.deep.equal([]);
+    expect(singleStep.filter(command => isStepped(store, command))).to.deep.equal([]);
   });
 
   it('a transaction runs in steps if it has more than 256 operations, or works on stored values', () => {
-    const many = (count: number) => txn(...Array(count).fill(set('/a')));
+    const txnOfSets = (count: number) => txn(...Array(count).fill(set('/a')));
     const comparesValues = {
       ...txn(),
       if: [
@@ -50,7 +50,7 @@ describe('which commands run in steps', () => {
       ],
     };
     const stepped = [
-      many(257),
+      txnOfSets(257),
       comparesValues,
       txn(comparesValues),
       txn(set('/a'), { op: 'range', ...ALL, by: 'value' }),
@@ -58,7 +58,7 @@ describe('which commands run in steps', () => {
       txn(set('/a', '', { keep: 'both' })),
     ];
     const singleStepCommands = [
-      many(256),
+      txnOfSets(256),
       {
         ...txn(),
         if: [

@@ -22,9 +22,9 @@ describe('the size of the results of a transaction', () => {
   }
 
   it('the results may fill a page to the byte, and no more', () => {
-    const gets = txn(...Array(64).fill(GET));
-    expect(errorOf(storeWithResultsOf(MAX_PAGE_BYTES / 64), gets)).to.equal(undefined);
-    expect(errorOf(storeWithResultsOf(MAX_PAGE_BYTES / 64 + 1), gets)).to.include({
+    const getOps = txn(...Array(64).fill(GET));
+    expect(errorOf(storeWithResultsOf(MAX_PAGE_BYTES / 64), getOps)).to.equal(undefined);
+    expect(errorOf(storeWithResultsOf(MAX_PAGE_BYTES / 64 + 1), getOps)).to.include({
       code: 'TOO_LARGE',
       index: 63,
     });
@@ -89,9 +89,9 @@ describe('the edges of ranges', () => {
       { op: 'grant', lease: 1, ttl: 9, at: 0 },
       { op: 'grant', lease: 3, ttl: 9, at: 0 },
     );
-    const adds = ['/a', '/b'].map(key => ({ op: 'add', key, by: 1, ttl: 5 }));
+    const addOps = ['/a', '/b'].map(key => ({ op: 'add', key, by: 1, ttl: 5 }));
     const { hash } = store;
-    expect(errorOf(store, txn(...adds, set('/c', 'x', { lease: 99 })))).to.include({
+    expect(errorOf(store, txn(...addOps, set('/c', 'x', { lease: 99 })))).to.include({
       code: 'LEASE_NOT_FOUND',
     });
     expect([...store.leases.entries(0)].map(({ id }) => id)).to.deep.equal([1, 3]);

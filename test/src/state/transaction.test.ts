@@ -55,16 +55,16 @@ describe('transactions', () => {
 
   it('`else` is applied when a condition fails', () => {
     const store = populatedStore();
-    const unmet = {
+    const unmetConditions = {
       if: [
         { key: '/a', mod: 2 },
         { key: '/b', absent: true as const },
       ],
     };
-    const outcome = apply(store, txn([set('/a', 'never')], { ...unmet, else: [get('/b')] }));
+    const outcome = apply(store, txn([set('/a', 'never')], { ...unmetConditions, else: [get('/b')] }));
     expect(outcome).to.deep.include({ ok: true, rev: 3, succeeded: false });
     expect(outcome).to.have.property('results').that.has.length(1);
-    expect(apply(store, txn([set('/a', 'never')], unmet))).to.deep.equal({
+    expect(apply(store, txn([set('/a', 'never')], unmetConditions))).to.deep.equal({
       ...{ ok: true, rev: 3, succeeded: false, results: [] },
     });
   });
@@ -104,19 +104,19 @@ describe('transactions', () => {
   });
 
   it('a transaction with a failed operation changes nothing', () => {
-    const big = 'x'.repeat(500_000);
-    for (const [failing, code] of [
+    const largeValue = 'x'.repeat(500_000);
+    for (const [command, code] of [
       [set('/b', '2', { if: [{ mod: 7 }] }), 'CONFLICT'],
       [set('/b', '2', { lease: 9 }), 'LEASE_NOT_FOUND'],
       [get('/big'), 'TOO_LARGE'],
     ] as const) {
       const store = populatedStore();
-      for (const key of ['/big', '/big/2', '/big/3']) apply(store, { op: 'set', key, value: big });
+      for (const key of ['/big', '/big/2', '/big/3']) apply(store, { op: 'set', key, value: largeValue });
       const before = new Store(store);
       const ops = [set('/a', '1'), remove('/b'), set('/c', '1'), remove('/c'), get('/big/2'), get('/big/3')];
       const outcome = apply(
         store,
-        txn(code === 'TOO_LARGE' ? [...ops, failing] : [...ops.slice(0, 4), failing]),
+        txn(code === 'TOO_LARGE' ? [...ops, command] : [...ops.slice(0, 4), command]),
       );
       expect(codeOf(outcome)).to.equal(code);
       if (!outcome.ok)

@@ -31,8 +31,8 @@ describe('string helpers', () => {
   });
 
   it('long strings become the same JSON as with JSON.stringify', () => {
-    const long = 'configuration '.repeat(200);
-    for (const value of [long, `${long}\n"é"`, `${long}\ud800`]) {
+    const longText = 'configuration '.repeat(200);
+    for (const value of [longText, `${longText}\n"é"`, `${longText}\ud800`]) {
       const request = { op: 'set', 'a "key"': value, ttl: undefined, if: [{ mod: 3 }, undefined], on: true };
       for (const content of [request, [1, 2, request], { when: new Date(0), value }, value, null, undefined])
         expect(stringifyLong(content)).to.equal(JSON.stringify(content));
@@ -72,9 +72,9 @@ describe('string helpers', () => {
       }
       for (let unit = 0; unit < 0x120; unit += 1) {
         const text = 'x'.repeat(2_048 + random.below(9_000));
-        const at = random.below(text.length);
-        const long = `${text.slice(0, at)}${String.fromCharCode(unit)}${text.slice(at)}`;
-        expect(quoteJson(long)).to.equal(JSON.stringify(long));
+        const position = random.below(text.length);
+        const longText = `${text.slice(0, position)}${String.fromCharCode(unit)}${text.slice(position)}`;
+        expect(quoteJson(longText)).to.equal(JSON.stringify(longText));
       }
     }));
 

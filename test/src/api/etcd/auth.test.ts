@@ -16,7 +16,7 @@ async function messageOf(call: Promise<unknown>): Promise<string> {
 
 describe('etcd Auth: users and roles', function () {
   this.timeout(60_000);
-  const real = TestCluster.withoutReset({ ...SINGLE_NODE_IF_QUICK, hasEtcd: true });
+  const fixture = TestCluster.withoutReset({ ...SINGLE_NODE_IF_QUICK, hasEtcd: true });
   let client: Etcd3;
 
   before(async () => {
@@ -29,12 +29,12 @@ describe('etcd Auth: users and roles', function () {
   });
 
   function etcdClient(id: string, options: Omit<IOptions, 'hosts'> = {}): Etcd3 {
-    const etcd = new Etcd3({ hosts: real.etcdAddress(id), ...options });
+    const etcd = new Etcd3({ hosts: fixture.etcdAddress(id), ...options });
     etcdClients.push(etcd);
     return etcd;
   }
 
-  const rolesOf = async () => (await real.request('n1', { op: 'roles' })).roles;
+  const rolesOf = async () => (await fixture.request('n1', { op: 'roles' })).roles;
   const grant = (role: string, key: string, end: string, permType: 'Read' | 'Write' | 'Readwrite') =>
     client.auth.roleGrantPermission({
       name: role,
@@ -61,7 +61,7 @@ describe('etcd Auth: users and roles', function () {
     const prefixes = ['/a/', '/b/', '/c/', '/d/', '/e/', '/f/'];
     const ranges = prefixes.map(prefix => client.range({ prefix }));
     const roles = ['n1', 'n2', 'n3'].map(id => etcdClient(id).role('many'));
-    await Promise.all(ranges.map((range, at) => roles[at % 3]?.grant({ permission: 'Read', range })));
+    await Promise.all(ranges.map((range, index) => roles[index % 3]?.grant({ permission: 'Read', range })));
     expect((await role.permissions()).map(({ range }) => range)).to.have.deep.members(ranges);
     await role.delete();
   });
@@ -100,7 +100,7 @@ describe('etcd Auth: users and roles', function () {
       before(async () => {
         const passwords = { root: 'secret', ann: 'first' };
         for (const [user, password] of Object.entries(passwords))
-          await real.request('n1', { op: 'set-user', user, hash: cheapHash(password) });
+          await fixture.request('n1', { op: 'set-user', user, hash: cheapHash(password) });
         await client.user('root').addRole('root');
         await client.auth.authEnable();
         root = etcdClient('n1', login);
@@ -112,38 +112,47 @@ describe('etcd Auth: users and roles', function () {
       });
 
       /** Looks up the user `name` at a node, authenticated by a token. */
-      const ask = (id: string, token?: string, name = 'ann') => {
+      const request = (id: string, token?: string, name = 'ann') => {
         const metadata = new Metadata();
         if (token !== undefined) metadata.set('token', token);
-        const asker = new Client(real.etcdAddress(id), credentials.createInsecure());
+        const grpcClient = new Client(fixture.etcdAddress(id), credentials.createInsecure());
         const request = Buffer.from([0x0a, name.length, ...Buffer.from(name)]);
-        const bytes = (each: Buffer) => each;
+        const bytes = (buffer: Buffer) => buffer;
         return new Promise<string>(resolve => {
-          asker.makeUnaryRequest('/etcdserverpb.Auth/UserGet', bytes, bytes, request, metadata, error => {
-            asker.close();
-            resolve(error === null ? 'answered' : `${error.code} ${error.details}`);
-          });
+          grpcClient.makeUnaryRequest(
+            '/etcdserverpb.Auth/UserGet',
+            bytes,
+            bytes,
+            request,
+            metadata,
+            error => {
+              grpcClient.close();
+              resolve(error === null ? 'answered' : `${error.code} ${error.details}`);
+            },
+          );
         });
       };
-      const everywhere = (token?: string, name?: string) =>
-        Promise.all(['n1', 'n2', 'n3'].map(id => ask(id, token, name)));
-      const all = (answer: string) => [answer, answer, answer];
+      const callOnAllNodes = (token?: string, name?: string) =>
+        Promise.all(['n1', 'n2', 'n3'].map(id => request(id, token, name)));
+      const onAllNodes = (reply: string) => [reply, reply, reply];
 
       it('every node accepts a token, until the user has a new password', async () => {
         const { token } = await client.auth.authenticate({ name: 'ann', password: 'first' });
-        expect(await everywhere(token)).to.deep.equal(all('answered'));
+        expect(await callOnAllNodes(token)).to.deep.equal(onAllNodes('answered'));
         await root.auth.userChangePassword({ name: 'ann', password: 'second' });
-        await eventually('the token has ended', async () => (await ask('n3', token)) !== 'answered');
-        expect(await everywhere(token)).to.deep.equal(all('16 etcdserver: invalid auth token'));
-        const again = await client.auth.authenticate({ name: 'ann', password: 'second' });
-        expect(await everywhere(again.token)).to.deep.equal(all('answered'));
+        await eventually('the token has ended', async () => (await request('n3', token)) !== 'answered');
+        expect(await callOnAllNodes(token)).to.deep.equal(onAllNodes('16 etcdserver: invalid auth token'));
+        const secondLogin = await client.auth.authenticate({ name: 'ann', password: 'second' });
+        expect(await callOnAllNodes(secondLogin.token)).to.deep.equal(onAllNodes('answered'));
       });
 
       it('a call without a token, with a wrong one or without permission gets etcd’s error', async () => {
         const { token } = await client.auth.authenticate({ name: 'root', password: 'secret' });
-        expect(await everywhere()).to.deep.equal(all('3 etcdserver: user name is empty'));
-        expect(await everywhere('lol')).to.deep.equal(all('16 etcdserver: invalid auth token'));
-        expect(await everywhere(`${token}x`)).to.deep.equal(all('16 etcdserver: invalid auth token'));
+        expect(await callOnAllNodes()).to.deep.equal(onAllNodes('3 etcdserver: user name is empty'));
+        expect(await callOnAllNodes('lol')).to.deep.equal(onAllNodes('16 etcdserver: invalid auth token'));
+        expect(await callOnAllNodes(`${token}x`)).to.deep.equal(
+          onAllNodes('16 etcdserver: invalid auth token'),
+        );
         const ann = etcdClient('n2', { auth: { username: 'ann', password: 'second' } });
         expect(await messageOf(ann.getUsers())).to.include('etcdserver: permission denied');
         expect(await messageOf(root.user('root').delete())).to.include('etcdserver: invalid auth management');

@@ -67,8 +67,8 @@ describe('the election service of etcd', () => {
     const { lease } = await node.request({ op: 'get', key: String(leader.key) });
     expect(lease).to.equal(leader.lease);
     await elections.call('Resign', { leader });
-    const late = elections.call('Proclaim', { leader, value: 'late' });
-    expect(await detailsOf(late)).to.equal('election: not leader');
+    const lateProclaim = elections.call('Proclaim', { leader, value: 'late' });
+    expect(await detailsOf(lateProclaim)).to.equal('election: not leader');
     expect(await detailsOf(elections.call('Proclaim', { value: 'x' }))).to.include('"leader" field');
   });
 

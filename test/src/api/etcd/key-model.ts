@@ -79,7 +79,7 @@ export class KeyModel {
   }
 
   range(request: RangeRequest) {
-    return { revision: this.revision, ...rangeOf(this.#at(request.revision), request) };
+    return { revision: this.revision, ...rangeOf(this.#keysAt(request.revision), request) };
   }
 
   put(request: PutRequest) {
@@ -100,7 +100,7 @@ export class KeyModel {
     return this.#states.at(-1) ?? [];
   }
 
-  #at(revision = 0): readonly KeyValue[] {
+  #keysAt(revision = 0): readonly KeyValue[] {
     if (revision <= 0) return this.#present;
     const state = this.#states[revision - this.#first];
     if (state === undefined) throw new Error('etcdserver: mvcc: required revision is a future revision');
@@ -113,7 +113,7 @@ export class KeyModel {
     check(this.#present, ops);
     let keys = this.#present;
     let revision = before;
-    const run = (chosen: readonly ResolvedOp[]): readonly Response[] => chosen.map(runOne);
+    const run = (resolvedOps: readonly ResolvedOp[]): readonly Response[] => resolvedOps.map(runOne);
     const runOne = (op: ResolvedOp): Response => {
       if ('ops' in op) return { responseTxn: { succeeded: op.succeeded, responses: run(op.ops) } };
       const { requestRange, requestPut, requestDeleteRange } = op;
@@ -183,11 +183,11 @@ function rangeOf(keys: readonly KeyValue[], request: RangeRequest): RangeRespons
   const { limit = 0, sortOrder = 0, sortTarget = 0, keysOnly = false, countOnly = false } = request;
   const matching = keys.filter(({ key }) => isWithin(key, request));
   if (countOnly) return { kvs: [], count: matching.length, more: false };
-  const is = (number: number, min = 0, max = 0) => number >= min && (max === 0 || number <= max);
+  const isInRange = (number: number, min = 0, max = 0) => number >= min && (max === 0 || number <= max);
   const found = matching.filter(
     ({ createRevision, modRevision }) =>
-      is(modRevision, request.minModRevision, request.maxModRevision) &&
-      is(createRevision, request.minCreateRevision, request.maxCreateRevision),
+      isInRange(modRevision, request.minModRevision, request.maxModRevision) &&
+      isInRange(createRevision, request.minCreateRevision, request.maxCreateRevision),
   );
   const column = COLUMNS[sortTarget] ?? 'key';
   const sign = sortOrder === 2 ? -1 : 1;
@@ -200,8 +200,8 @@ function rangeOf(keys: readonly KeyValue[], request: RangeRequest): RangeRespons
 /** Chooses the branches of a transaction and of its nested ones, all against the state before it. */
 function decide(keys: readonly KeyValue[], { compare, success, failure }: TxnRequest): Decision {
   const succeeded = compare.every(comparison => holds(keys, comparison));
-  const chosen = succeeded ? success : failure;
-  const ops = chosen.map(op => (op.requestTxn === undefined ? op : decide(keys, op.requestTxn)));
+  const branch = succeeded ? success : failure;
+  const ops = branch.map(op => (op.requestTxn === undefined ? op : decide(keys, op.requestTxn)));
   return { succeeded, ops };
 }
 
@@ -237,9 +237,9 @@ interface Write {
   readonly path: readonly number[];
 }
 
-function writesOf(ops: readonly RequestOp[], above: readonly number[]): readonly Write[] {
+function writesOf(ops: readonly RequestOp[], parentPath: readonly number[]): readonly Write[] {
   return ops.flatMap((op, index) => {
-    const path = [...above, index];
+    const path = [...parentPath, index];
     if (op.requestTxn === undefined) return [{ op, path }];
     const { success, failure } = op.requestTxn;
     return [...writesOf(success, [...path, 0]), ...writesOf(failure, [...path, 1])];

@@ -40,8 +40,8 @@ describe('the etcd Lease service', () => {
   it('a lease TTL is at least 2 s and at most a year', async () => {
     expect(await leases.call('LeaseGrant', { TTL: 1 })).to.include({ TTL: 2 });
     expect(await leases.call('LeaseGrant', { TTL: 0 })).to.include({ TTL: 2 });
-    const late = leases.call('LeaseGrant', { TTL: 9_000_000_001 });
-    expect(await detailsOf(late)).to.equal('11 etcdserver: too large lease TTL');
+    const tooLongGrant = leases.call('LeaseGrant', { TTL: 9_000_000_001 });
+    expect(await detailsOf(tooLongGrant)).to.equal('11 etcdserver: too large lease TTL');
   });
 
   it('TimeToLive returns the remaining seconds and the keys, and -1 for an expired lease', async () => {

@@ -100,13 +100,13 @@ describe('the lock service of etcd', function () {
     await eventually('it waits', async () => (await keysOf('moved')).length === 2);
     const version = async () =>
       (await fixture.request('n1', { op: 'get', key: `moved/${lease.toString(16)}` })).version;
-    const late = lock('moved', lease, 'n3');
+    const secondLock = lock('moved', lease, 'n3');
     await eventually('the later one waits, too', async () => (await version()) === 2);
     firstLock.cancel();
     await firstLock.catch(() => {});
     await unlock(key);
-    expect(await keysOf('moved')).to.deep.equal([String((await late).key)]);
-    await unlock((await late).key);
+    expect(await keysOf('moved')).to.deep.equal([String((await secondLock).key)]);
+    await unlock((await secondLock).key);
   });
 
   it('a waiter whose lease expires gets an error at once', async () => {
@@ -140,9 +140,9 @@ describe('the lock service of etcd', function () {
     await eventually('both wait', async () => (await entries()).length === 3);
     await fixture.cluster.node(leader).kill();
     const { key } = await Promise.race(waiting);
-    const left = await entries();
-    expect(left.map(({ create }) => create).sort((a, b) => a - b)[0]).to.equal(
-      left.find(entry => entry.key === String(key))?.create,
+    const remaining = await entries();
+    expect(remaining.map(({ create }) => create).sort((a, b) => a - b)[0]).to.equal(
+      remaining.find(entry => entry.key === String(key))?.create,
     );
     await unlock(key, first);
     await Promise.all(waiting);

@@ -47,7 +47,7 @@ describe('watches of etcd clients when nodes fail', function () {
       const needsLeader = new Metadata();
       needsLeader.set('hasleader', 'true');
       const [strict, lenient] = [open(needsLeader), open(new Metadata())];
-      const ending = new Promise(resolve => strict.on('error', resolve));
+      const streamError = new Promise(resolve => strict.on('error', resolve));
       lenient.on('error', () => {});
       /** Creates a watch of the key "a", and resolves with the reply. */
       const watch = (stream: typeof strict) => {
@@ -57,7 +57,7 @@ describe('watches of etcd clients when nodes fail', function () {
       };
       await Promise.all([watch(strict), watch(lenient)]);
       await Promise.all(['n2', 'n3'].map(id => fixture.cluster.node(id).kill()));
-      expect(await ending).to.include({ code: 14, details: 'etcdserver: no leader' });
+      expect(await streamError).to.include({ code: 14, details: 'etcdserver: no leader' });
       const created = Buffer.of(0x10, 1, 0x18, 1); // the watch 1 is created
       expect((await watch(lenient)).includes(created)).to.equal(true);
       lenient.cancel();

@@ -34,14 +34,14 @@ type ReflectionReply = Readonly<Record<string, never>> & {
 describe('gRPC server reflection', () => {
   let node: RunningNode;
   let client: Client;
-  const opened: Client[] = [];
+  const openClients: Client[] = [];
 
   beforeEach(async () => {
     node = await startNode(0, { grpcListen: { host: '127.0.0.1', port: 0 } });
     client = connectTo(Client);
   });
   afterEach(async () => {
-    for (const resource of opened.splice(0)) resource.close();
+    for (const resource of openClients.splice(0)) resource.close();
     await node.close();
   });
 
@@ -52,7 +52,7 @@ describe('gRPC server reflection', () => {
       'grpc.use_local_subchannel_pool': 1,
       'grpc.enable_http_proxy': 0,
     });
-    opened.push(client);
+    openClients.push(client);
     return client;
   }
 

@@ -46,8 +46,8 @@ describe('the gRPC services for clients', () => {
     const if1 = [{ mod: Number.MAX_SAFE_INTEGER }];
     const { reply } = await client.call('Set', { key: '/numbers', value: '', if: if1 });
     expect(reply.error?.message).to.contain('9007199254740991');
-    const beyond = await client.call('Set', { key: '/numbers', value: '', if: [{ mod: 2 ** 53 }] });
-    expect(beyond.reply.error).to.include({ code: 'BAD_REQUEST' });
+    const outOfRange = await client.call('Set', { key: '/numbers', value: '', if: [{ mod: 2 ** 53 }] });
+    expect(outOfRange.reply.error).to.include({ code: 'BAD_REQUEST' });
   });
 
   it('a failed call ends with a matching gRPC status, and with the error details in its trailing metadata', async () => {
@@ -279,8 +279,8 @@ describe('a call over gRPC', () => {
     const startedAt = performance.now();
     const { code } = await client.call('Set', { key: '/a', value: '1' }, { deadline: Date.now() + timeout });
     expect(code).to.equal(status.DEADLINE_EXCEEDED);
-    const left = (service.pending[0]?.responder.deadline ?? 0) - startedAt;
-    expect(left).to.be.within(0, performance.now() - startedAt + timeout);
+    const remainingMs = (service.pending[0]?.responder.deadline ?? 0) - startedAt;
+    expect(remainingMs).to.be.within(0, performance.now() - startedAt + timeout);
   });
 
   it('a call ends after its timeout field, with the error of the line protocol', async () => {
@@ -349,9 +349,9 @@ describe('a call over gRPC', () => {
     expect((await get).code).to.equal(0);
     client.close();
     await closed;
-    const late = new GrpcClient(address);
-    expect((await late.call('Ping')).code).to.equal(status.UNAVAILABLE);
-    late.close();
+    const lateClient = new GrpcClient(address);
+    expect((await lateClient.call('Ping')).code).to.equal(status.UNAVAILABLE);
+    lateClient.close();
   });
 
   describe('calls that have not arrived completely', () => {

@@ -43,8 +43,8 @@ describe('watches over gRPC', function () {
   } {
     const messages: Message[] = [];
     stream.on('data', message => messages.push(message));
-    const ended = new Promise<ServiceError>(resolve => stream.on('error', resolve));
-    return { messages, ended };
+    const failed = new Promise<ServiceError>(resolve => stream.on('error', resolve));
+    return { messages, ended: failed };
   }
 
   const codeOf = ({ metadata }: ServiceError) => metadata.get('raftline-code')[0];
@@ -85,8 +85,8 @@ describe('watches over gRPC', function () {
       code: 'FUTURE_REV',
       definite: true,
     });
-    const wrong = await collect(client.stream('Watch', {})).ended;
-    expect(codeOf(wrong)).to.equal('BAD_REQUEST');
+    const rejected = await collect(client.stream('Watch', {})).ended;
+    expect(codeOf(rejected)).to.equal('BAD_REQUEST');
   });
 
   long.it('a watch can resume after a revision that exceeds the message limit of the client', async () => {
@@ -96,9 +96,9 @@ describe('watches over gRPC', function () {
     await eventually('it has begun', () => first.messages.length === 1);
     const { rev = 0 } = (await client.call('Remove', { prefix: '/long/' })).reply as { rev?: number };
     expect((await first.ended).code).to.equal(status.RESOURCE_EXHAUSTED);
-    const again = await collect(client.stream('Watch', { prefix: '/long/', prev: true, from: rev })).ended;
-    expect(codeOf(again)).to.equal('COMPACTED');
-    expect(again.details).to.include('list again, then watch from its rev + 1');
+    const replayed = await collect(client.stream('Watch', { prefix: '/long/', prev: true, from: rev })).ended;
+    expect(codeOf(replayed)).to.equal('COMPACTED');
+    expect(replayed.details).to.include('list again, then watch from its rev + 1');
     const next = collect(client.stream('Watch', { prefix: '/long/', prev: true, from: rev + 1 }));
     await set('/long/new', 'y');
     await eventually('the next revision is told', () => next.messages.length > 1);
@@ -112,19 +112,19 @@ describe('watches over gRPC', function () {
       await once(stream, 'data');
       stream.pause();
       const value = 'v'.repeat(500_000);
-      const quick = collect(client.stream('Watch', { prefix: '/slow/' }));
+      const fastWatch = collect(client.stream('Watch', { prefix: '/slow/' }));
       await eventually('both have begun', async () => (await watches()) === 2);
       let last = 0;
       // A paused reader still takes a few messages, and both the connection and the node buffer some more.
       for (let count = 0; count < 80; count += 1) last = await set(`/slow/${count}`, value);
-      await eventually('the other one is told all', () => quick.messages.at(-1)?.rev === last);
+      await eventually('the other one is told all', () => fastWatch.messages.at(-1)?.rev === last);
       await eventually('the slow one is closed', async () => (await watches()) === 1);
-      const slow = collect(stream);
+      const slowWatch = collect(stream);
       stream.resume();
-      const error = await slow.ended;
+      const error = await slowWatch.ended;
       expect(codeOf(error)).to.equal('SLOW_CONSUMER');
       const failure = failureFromTrailers(error.details, name => error.metadata.get(name)[0]?.toString());
-      const received = slow.messages.filter(({ events }) => events !== undefined);
+      const received = slowWatch.messages.filter(({ events }) => events !== undefined);
       expect(failure?.resume).to.equal(Number(received.at(-1)?.rev) + 1);
     },
   );

@@ -48,8 +48,13 @@ describe('the HTTP port', () => {
   });
 
   /** Requests a path without normalising it. */
-  function get(path: string, headers: OutgoingHttpHeaders = {}, method = 'GET', at = node): Promise<Reply> {
-    const { host, port } = parseAddress(at.httpAddress ?? '');
+  function get(
+    path: string,
+    headers: OutgoingHttpHeaders = {},
+    method = 'GET',
+    target = node,
+  ): Promise<Reply> {
+    const { host, port } = parseAddress(target.httpAddress ?? '');
     return new Promise((resolve, reject) => {
       const sent = request({ host, port, path, method, headers, agent: false }, response => {
         let text = '';
@@ -203,12 +208,12 @@ describe('the HTTP port', () => {
 
   it('?wait= returns at the next change of a key or prefix after that revision', async () => {
     const first = await set('/wait/a', '1');
-    const late = get(`/keys/wait/a?wait=${first}`);
+    const lateWait = get(`/keys/wait/a?wait=${first}`);
     const prefixWait = get(`/keys/wait/?wait=${first}`);
     await eventually('both watch', async () => (await client.request('status')).watches === 2);
     await set('/other', '1');
     await set('/wait/a', '2');
-    expect((await late).text).to.equal('2');
+    expect((await lateWait).text).to.equal('2');
     expect(JSON.parse((await prefixWait).text).entries[0].value).to.equal('2');
     expect((await get(`/keys/wait/a?wait=${first}`)).text, 'at once').to.equal('2');
     expect((await get('/keys/wait/a?wait=999999')).text, 'of another cluster').to.equal('2');
@@ -325,15 +330,19 @@ describe('the HTTP port', () => {
     const closed = { security: certificates.security('n1', { clientAuth: true }), http };
     const open = { security: certificates.security('n1'), http };
     const [strict, other] = await Promise.all([startNode(0, closed), startNode(0, open)]);
-    const request = (at: RunningNode, name?: string) =>
+    const request = (target: RunningNode, name?: string) =>
       new Promise<string>((resolve, reject) => {
         const read = (file: string) => readFileSync(certificates.path(file));
         const clientCertificate = name && { cert: read(`${name}.crt`), key: read(`${name}.key`) };
         const files = { ca: read('ca.crt'), ...(clientCertificate || {}) };
-        const sent = securely(`https://${at.httpAddress}/keys/none`, { ...files, agent: false }, response => {
-          response.resume();
-          resolve(`${response.statusCode}`);
-        });
+        const sent = securely(
+          `https://${target.httpAddress}/keys/none`,
+          { ...files, agent: false },
+          response => {
+            response.resume();
+            resolve(`${response.statusCode}`);
+          },
+        );
         sent.on('error', reject).end();
       });
     try {

@@ -48,8 +48,8 @@ describe('the memory and connection limits of a server', function () {
       expect(reply.id).to.equal(null);
       expect(reply.error).to.include({ code: 'BUSY', definite: true, retry: true });
     }
-    const left = holders.filter(client => !isClosed(client));
-    expect(left.length).to.be.within(8, 16);
+    const stillOpen = holders.filter(client => !isClosed(client));
+    expect(stillOpen.length).to.be.within(8, 16);
     expect((await node?.usage())?.rss).to.be.lessThan(160 * MEBIBYTE);
 
     for (let n = 0; n < 100; n += 1) {
@@ -58,14 +58,14 @@ describe('the memory and connection limits of a server', function () {
       other.sendBytes(`"id":${n}}\n`);
       expect((await other.readReply()).id).to.equal(n);
     }
-    for (const client of left) {
+    for (const client of stillOpen) {
       client.sendBytes('}\n');
       expect((await client.readReply()).id).to.equal(1);
     }
     // Their share of the budget is free again.
-    const late = await connect();
-    late.sendBytes(`${half}}\n`);
-    expect((await late.readReply()).id).to.equal(1);
+    const lateClient = await connect();
+    lateClient.sendBytes(`${half}}\n`);
+    expect((await lateClient.readReply()).id).to.equal(1);
   });
 
   it('a connection that closes in the middle of a line frees its share of the budget', async () => {
@@ -129,8 +129,8 @@ describe('the memory and connection limits of a server', function () {
     }
     const fourth = await connect();
     fourth.send({ op: 'set', key: '/a', value: '1' });
-    const silent = await connect();
-    for (const client of [fourth, silent]) {
+    const idleClient = await connect();
+    for (const client of [fourth, idleClient]) {
       const errors = (await client.readUntilClosed()).map(line => JSON.parse(line).error);
       expect(errors).to.have.length(1);
       expect(errors[0]).to.include({ code: 'BUSY', definite: true, retry: true, connections: 3 });

@@ -221,9 +221,10 @@ describe('a client connection whose handler replies late', () => {
       Array.from({ length: count }, (_, id) => set(value, { id, timeout: 20_000 }));
     const first = await connect();
     first.send(...requests(12));
-    const busy = await first.readReplies(3);
-    for (const reply of busy) expect(reply.error).to.include({ code: 'BUSY', definite: true, retry: true });
-    expect(busy.map(reply => reply.id)).to.deep.equal([9, 10, 11]);
+    const replies = await first.readReplies(3);
+    for (const reply of replies)
+      expect(reply.error).to.include({ code: 'BUSY', definite: true, retry: true });
+    expect(replies.map(reply => reply.id)).to.deep.equal([9, 10, 11]);
     for (let n = 0; n < 9; n += 1) service.reply(n);
     await first.readReplies(9);
     const disconnected = await connect();
@@ -242,12 +243,12 @@ describe('a client connection whose handler replies late', () => {
     client.send(set('a'), get);
     await waitForPending(1);
     const closed = service.server.close();
-    const late = await client.request(set('late', { id: 'late' }));
+    const lateReply = await client.request(set('late', { id: 'late' }));
     service.reply(0);
     const [done, waiting, ...rest] = (await client.readUntilClosed()).map(line => JSON.parse(line));
     expect(done).to.deep.equal({ ok: true, rev: 0 });
     expect(rest).to.deep.equal([]);
-    for (const rejected of [late, waiting])
+    for (const rejected of [lateReply, waiting])
       expect(rejected.error).to.include({ code: 'SHUTTING_DOWN', definite: true, retry: true });
     await closed;
     expect(pendingRequests()).to.deep.equal(['a']);
@@ -258,12 +259,12 @@ describe('a client connection whose handler replies late', () => {
     client.socket.pause();
     client.send(...Array.from({ length: 20 }, (_, n) => ({ ...get, id: n })), 'quit');
     await waitForPending(21);
-    const big = 'x'.repeat(500_000);
-    for (const { responder } of service.pending) responder.reply({ ok: true, rev: 0, big });
-    const silent = await LineClient.connect(address, { halfOpen: true });
-    clients.push(silent);
-    silent.sendBytes(Uint8Array.of(0xff, 0x0a));
-    expect((await silent.readReply()).error?.code).to.equal('BAD_ENCODING');
+    const largeValue = 'x'.repeat(500_000);
+    for (const { responder } of service.pending) responder.reply({ ok: true, rev: 0, big: largeValue });
+    const idleClient = await LineClient.connect(address, { halfOpen: true });
+    clients.push(idleClient);
+    idleClient.sendBytes(Uint8Array.of(0xff, 0x0a));
+    expect((await idleClient.readReply()).error?.code).to.equal('BAD_ENCODING');
     await eventually('both are closed', () => service.server.connections === 0, 5_000);
   });
 
