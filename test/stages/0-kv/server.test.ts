@@ -61,7 +61,7 @@ describe('the small server', () => {
   });
 
   it('rejects a malformed line, and keeps the connection open', async () => {
-    const deep = `${'['.repeat(20_000)}${']'.repeat(20_000)}`;
+    const deeplyNested = `${'['.repeat(20_000)}${']'.repeat(20_000)}`;
     for (const [line, code] of [
       ['{', 'BAD_JSON'],
       ['null', 'BAD_REQUEST'],
@@ -70,8 +70,8 @@ describe('the small server', () => {
       ['{"op":"list","limit":1e999}', 'BAD_REQUEST'],
       ['{"op":"set","key":"a"}', 'BAD_REQUEST'],
       ['{"op":"set","key":"a","value":"","iff":{"mod":1}}', 'BAD_REQUEST'],
-      [`{"op":"ping","id":${deep}}`, 'BAD_REQUEST'],
-      [`{"op":"remove","key":"a","if":${deep}}`, 'BAD_REQUEST'],
+      [`{"op":"ping","id":${deeplyNested}}`, 'BAD_REQUEST'],
+      [`{"op":"remove","key":"a","if":${deeplyNested}}`, 'BAD_REQUEST'],
     ] as const)
       expectRejection(await client.request(line), code);
     client.sendBytes(Buffer.from('{"op":"set","key":"a","value":"\xff"}\n', 'latin1'));

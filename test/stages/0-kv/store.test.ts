@@ -53,7 +53,7 @@ class Model {
     return { ok: true, rev: this.rev, removed: keysToRemove.length };
   }
 
-  answer(request: KeyRead): object {
+  replyTo(request: KeyRead): object {
     const absent = { value: null, create: 0, mod: 0, version: 0 };
     if (request.op === 'get') {
       return { ok: true, rev: this.rev, key: request.key, ...(this.map.get(request.key) ?? absent) };
@@ -99,7 +99,7 @@ function key(random: Random): string {
   return parts.join('/') || 'a';
 }
 
-function conditions(random: Random, at: number): { if?: Condition[] } {
+function conditions(random: Random, index: number): { if?: Condition[] } {
   if (random.chance(0.6)) return {};
   const randomCondition = (): Condition => ({
     key: key(random),
@@ -107,8 +107,8 @@ function conditions(random: Random, at: number): { if?: Condition[] } {
       ...([
         { absent: true },
         { exists: true },
-        { mod: random.below(at + 2) },
-        { create: random.below(at + 2) },
+        { mod: random.below(index + 2) },
+        { create: random.below(index + 2) },
       ] as const),
       ...([
         { version: random.below(3) },
@@ -120,8 +120,8 @@ function conditions(random: Random, at: number): { if?: Condition[] } {
   return { if: Array.from({ length: random.below(3) }, randomCondition) };
 }
 
-function change(random: Random, at: number): KeyWrite {
-  const common = conditions(random, at);
+function change(random: Random, index: number): KeyWrite {
+  const common = conditions(random, index);
   if (random.chance(0.7)) {
     return {
       op: 'set',
@@ -219,7 +219,7 @@ describe('the store', () => {
             model.apply(write),
           );
           const query = read(random);
-          expect(readStore(store, query), JSON.stringify(query)).to.deep.equal(model.answer(query));
+          expect(readStore(store, query), JSON.stringify(query)).to.deep.equal(model.replyTo(query));
           expect([store.rev, store.size]).to.deep.equal([model.rev, model.map.size]);
         }
       }
@@ -239,7 +239,7 @@ describe('the store', () => {
         for (const { store, model } of pairs) {
           expect(store.hash).to.equal(hashOf(model));
           const listAll = { op: 'list', values: true, limit: 10_000 } as const;
-          expect(readStore(store, listAll)).to.deep.equal(model.answer(listAll));
+          expect(readStore(store, listAll)).to.deep.equal(model.replyTo(listAll));
         }
       }
     }));
@@ -347,9 +347,9 @@ describe('the store', () => {
     }
     store.put('/other', '');
     expect(store.deleteFirst({ from: '/k/', to: '/k0' }, 10_000)).to.equal(10_000);
-    const ending = store.commitInSteps();
+    const commitSteps = store.commitInSteps();
     let steps = 0;
-    while (ending.next().done !== true) steps += 1;
+    while (commitSteps.next().done !== true) steps += 1;
     expect(steps).to.be.at.least(5);
     expect([store.rev, store.size]).to.deep.equal([10_001, 1]);
   });

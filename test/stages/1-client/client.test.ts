@@ -52,7 +52,7 @@ describe('the client', () => {
   });
 
   it('an option of another call is ignored, unless it is a condition', async () => {
-    const shared = {
+    const sharedOptions = {
       timeout: 5_000,
       failFast: true,
       attempts: 5,
@@ -60,10 +60,10 @@ describe('the client', () => {
       from: 1,
       values: true,
     } as object;
-    await client.set('/a', '1', shared);
-    expect(await client.get('/a', { ...shared, read: 'linearizable' })).to.include({ value: '1' });
-    expect(await client.transaction(tx => tx.get('/a'), shared)).to.equal('1');
-    await client.ping(shared);
+    await client.set('/a', '1', sharedOptions);
+    expect(await client.get('/a', { ...sharedOptions, read: 'linearizable' })).to.include({ value: '1' });
+    expect(await client.transaction(tx => tx.get('/a'), sharedOptions)).to.equal('1');
+    await client.ping(sharedOptions);
     const pendingGet = client.get('/a', { if: { mod: 7 } } as object);
     expect(await failureOf<ClientError>(pendingGet)).to.include({ code: 'BAD_REQUEST' });
   });
@@ -72,10 +72,10 @@ describe('the client', () => {
     const nodes = [node, await startNode(0), await startNode(0)];
     const addresses = nodes.map(({ address }) => address);
     const lookup = async () => ['127.0.0.1', '127.0.0.2'];
-    const firstOf = async (count: number, make: () => Client): Promise<string[]> => {
+    const firstOf = async (count: number, createClient: () => Client): Promise<string[]> => {
       const used: string[] = [];
       while (used.length < count) {
-        const first = make();
+        const first = createClient();
         await first.ping();
         await first.close();
         used.push(first.address);
@@ -152,9 +152,9 @@ describe('the client', () => {
       await client.set(`/t/${text}`, text);
       expect((await client.get(`/t/${text}`)).value).to.equal(text);
     }
-    const large = '語'.repeat(170_000);
-    await client.set('/large', large);
-    expect((await client.get('/large')).value).to.equal(large);
+    const largeValue = '語'.repeat(170_000);
+    await client.set('/large', largeValue);
+    expect((await client.get('/large')).value).to.equal(largeValue);
   });
 
   it('a paginated list neither skips nor repeats keys', async () => {
@@ -190,8 +190,8 @@ describe('the client', () => {
   });
 
   it('a client rejects invalid requests and addresses without contacting a node', async () => {
-    const long = await failureOf<ClientError>(client.set('/k', '\u0001'.repeat(500_000)));
-    expect(long).to.include({ code: 'LINE_TOO_LONG', definite: true });
+    const tooLongError = await failureOf<ClientError>(client.set('/k', '\u0001'.repeat(500_000)));
+    expect(tooLongError).to.include({ code: 'LINE_TOO_LONG', definite: true });
     for (const timeout of [0, -1, 1.5, Number.NaN, Number.POSITIVE_INFINITY]) {
       expect(await failureOf<ClientError>(client.get('/k', { timeout }))).to.include({ code: 'BAD_REQUEST' });
     }
@@ -206,11 +206,11 @@ describe('the client', () => {
   });
 
   it('a client accepts addresses in every notation, and tries them in turn', async () => {
-    const dead = await freeAddress();
+    const deadAddress = await freeAddress();
     const spellings = [
-      `${dead},${node.address}`,
-      [dead, `tcp://${node.address}`],
-      [`http://${dead}/`, ` ${node.address} `],
+      `${deadAddress},${node.address}`,
+      [deadAddress, `tcp://${node.address}`],
+      [`http://${deadAddress}/`, ` ${node.address} `],
       `${node.address},${node.address},`,
     ];
     for (const addresses of spellings) {

@@ -45,14 +45,14 @@ describe('the small client', () => {
 
   async function startScripted(onRequest: (socket: Socket, id: number) => void, timeoutMs = 60_000) {
     received = [];
-    const scripted = createServer(socket => {
+    const scriptedServer = createServer(socket => {
       socket.on('error', () => {});
       socket.pipe(ndjson.parse()).on('data', request => {
         received.push(request);
         onRequest(socket, request.id);
       });
     });
-    server = await listenOnLoopback(scripted);
+    server = await listenOnLoopback(scriptedServer);
     client = new KvClient({ port: portOf(server), timeoutMs });
   }
   const reply = (socket: Socket, fields: object) =>
@@ -99,8 +99,8 @@ describe('the small client', () => {
   });
 
   it('retries a write after a definite, temporary error', async () => {
-    const busy = { ok: false, error: failure('BUSY', 'busy') };
-    await startScripted((socket, id) => reply(socket, { id, ...(received.length === 1 && busy) }));
+    const busyReply = { ok: false, error: failure('BUSY', 'busy') };
+    await startScripted((socket, id) => reply(socket, { id, ...(received.length === 1 && busyReply) }));
     await client.set('a', '');
     expect(received).to.have.length(2);
   });

@@ -9,14 +9,14 @@ import {
 /** A leader of a cluster of this size, without connections. */
 class Leader {
   readonly store = new Store();
-  readonly answers: Outcome[] = [];
+  readonly outcomes: Outcome[] = [];
   readonly sent: NaiveMessage[] = [];
   readonly replication: NaiveReplication;
 
   constructor(followers: readonly string[]) {
     const send = (_to: string, message: NaiveMessage) => this.sent.push(message) > 0;
     this.replication = new NaiveReplication({ store: this.store, followers, send });
-    this.replication.propose({ op: 'set', key: '/k', value: 'v' }, outcome => this.answers.push(outcome));
+    this.replication.propose({ op: 'set', key: '/k', value: 'v' }, outcome => this.outcomes.push(outcome));
   }
 
   written(writer: string): void {
@@ -25,22 +25,22 @@ class Leader {
 }
 
 describe('stage 2: a write at the leader', () => {
-  for (const [nodes, needed] of [
+  for (const [nodes, neededAcks] of [
     [2, 1],
     [3, 1],
     [4, 2],
     [5, 2],
   ] as const) {
-    it(`a leader of ${nodes} nodes acknowledges a write when ${needed} of its followers ${needed === 1 ? 'has' : 'have'} written it`, () => {
+    it(`a leader of ${nodes} nodes acknowledges a write when ${neededAcks} of its followers ${neededAcks === 1 ? 'has' : 'have'} written it`, () => {
       const followers = ['n2', 'n3', 'n4', 'n5'].slice(0, nodes - 1);
       const leader = new Leader(followers);
       expect(leader.sent).to.have.length(followers.length);
-      for (const id of followers.slice(0, needed)) {
-        expect(leader.answers, `before ${id} has written it`).to.deep.equal([]);
+      for (const id of followers.slice(0, neededAcks)) {
+        expect(leader.outcomes, `before ${id} has written it`).to.deep.equal([]);
         expect(leader.store.get('/k')).to.equal(undefined);
         leader.written(id);
       }
-      expect(leader.answers).to.deep.equal([{ ok: true, rev: 1, mod: 1 }]);
+      expect(leader.outcomes).to.deep.equal([{ ok: true, rev: 1, mod: 1 }]);
       expect(leader.store.get('/k')?.value).to.equal('v');
     });
   }
@@ -49,15 +49,15 @@ describe('stage 2: a write at the leader', () => {
     const leader = new Leader(['n2', 'n3', 'n4', 'n5']);
     leader.written('n2');
     leader.written('n2');
-    expect(leader.answers).to.deep.equal([]);
+    expect(leader.outcomes).to.deep.equal([]);
   });
 
   it('a write fails when too many followers are down to form a majority', () => {
     const leader = new Leader(['n2', 'n3']);
     leader.replication.onFollowerDown('n2');
-    expect(leader.answers).to.deep.equal([]);
+    expect(leader.outcomes).to.deep.equal([]);
     leader.replication.onFollowerDown('n3');
-    expect(leader.answers).to.have.length(1);
-    expect(leader.answers[0]).to.have.nested.property('error.code', 'NO_QUORUM');
+    expect(leader.outcomes).to.have.length(1);
+    expect(leader.outcomes[0]).to.have.nested.property('error.code', 'NO_QUORUM');
   });
 });

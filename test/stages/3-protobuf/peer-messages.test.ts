@@ -60,9 +60,9 @@ describe('peer messages in protobuf', () => {
     const part = (number: number, content: Buffer | string) =>
       Buffer.concat([Buffer.from([number * 8 + 2, content.length]), Buffer.from(content)]);
     const forwarded = (set: Buffer[]) => part(1, part(15, part(3, part(2, Buffer.concat(set)))));
-    const sound = [part(1, '/a'), part(2, '1')];
-    const withUnknownField = [...sound, part(15, 'a guard of a later version')];
-    const { messages } = readMessages(Buffer.concat([forwarded(sound), forwarded(withUnknownField)]));
+    const validFields = [part(1, '/a'), part(2, '1')];
+    const withUnknownField = [...validFields, part(15, 'a guard of a later version')];
+    const { messages } = readMessages(Buffer.concat([forwarded(validFields), forwarded(withUnknownField)]));
     const [first, second] = messages.map(message => decodeFrame(message).header.request as object);
     const check = (request: object | undefined) => () => checkRequest({ ...request }, 8);
     expect(check(first)()).to.deep.equal({ op: 'set', key: '/a', value: '1' });

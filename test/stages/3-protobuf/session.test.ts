@@ -192,9 +192,9 @@ describe('the same requests over gRPC and the line protocol', function () {
     const client = new GrpcClient(node.address);
     try {
       await eventually('it leads', async () => (await client.call('Hello')).reply.role === 'leader');
-      const answered: unknown[] = [];
-      for (const [op, fields] of SESSION) answered.push(await replyOverGrpc(client, op, fields as Fields));
-      replies.set('calls', answered);
+      const results: unknown[] = [];
+      for (const [op, fields] of SESSION) results.push(await replyOverGrpc(client, op, fields as Fields));
+      replies.set('calls', results);
     } finally {
       client.close();
       await node.close();

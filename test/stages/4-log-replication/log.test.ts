@@ -29,9 +29,9 @@ describe('stage 4: the log', () => {
       const { entries } = diskWith(terms);
       const log = new Log({ index: 0, term: 0 }, entries);
       log.truncate(index);
-      const fresh = new Log({ index: 0, term: 0 }, entries.slice(0, index - 1));
-      expect(log.last).to.include({ index: fresh.last.index, term: fresh.last.term });
-      expect(log.cachedBytes).to.equal(fresh.cachedBytes);
+      const rebuiltLog = new Log({ index: 0, term: 0 }, entries.slice(0, index - 1));
+      expect(log.last).to.include({ index: rebuiltLog.last.index, term: rebuiltLog.last.term });
+      expect(log.cachedBytes).to.equal(rebuiltLog.cachedBytes);
       log.append([entry(index, 8)]);
       expect(log.termAt(index)).to.equal(8);
       expect(log.termAt(index - 1)).to.equal(terms[index - 2] ?? 0);
@@ -42,8 +42,9 @@ describe('stage 4: the log', () => {
     const log = new Log({ index: 0, term: 0 }, diskWith(terms).entries);
     for (let index = 0; index <= 12; index += 1) {
       for (let term = 0; term <= 8; term += 1) {
-        const slow = terms.findLastIndex((entryTerm, position) => position < index && entryTerm <= term) + 1;
-        expect(log.findConflictByTerm(index, term), `${index} ${term}`).to.equal(slow);
+        const expected =
+          terms.findLastIndex((entryTerm, position) => position < index && entryTerm <= term) + 1;
+        expect(log.findConflictByTerm(index, term), `${index} ${term}`).to.equal(expected);
       }
     }
   });
@@ -97,9 +98,9 @@ describe('stage 4: a quorum', () => {
     for (let voters = 1; voters <= 5; voters += 1) {
       const quorum = new Quorum(ids.slice(0, voters));
       for (let grantedCount = 0; grantedCount <= voters; grantedCount += 1) {
-        const agreed = ids.slice(0, grantedCount);
+        const agreeingIds = ids.slice(0, grantedCount);
         expect(
-          quorum.hasMajority(id => agreed.includes(id)),
+          quorum.hasMajority(id => agreeingIds.includes(id)),
           `${grantedCount} of ${voters}`,
         ).to.equal(grantedCount * 2 > voters);
       }

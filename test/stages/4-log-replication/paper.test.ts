@@ -40,10 +40,10 @@ class Server {
     });
     const { term } = this.state;
     this.replication.step('n2', { type: 'append', term, prevIndex, prevTerm, entries, commit });
-    return this.answer();
+    return this.takeReply();
   }
 
-  answer(): Message | undefined {
+  takeReply(): Message | undefined {
     const { mark, messagesAfterSync: answers } = this.state.ready();
     this.state.onDurable(mark);
     return answers[0]?.message;
@@ -318,11 +318,11 @@ describe('stage 4: the Raft paper’s rules for leaders', () => {
 });
 
 describe('stage 4: the Raft paper’s rules for a whole cluster', () => {
-  const make = (disks = {}) =>
+  const makeCluster = (disks = {}) =>
     new CoreCluster({ nodes: NODES, disks, make: initialState => new Raft(initialState, 'n1') });
 
   it('every node applies committed entries in the order of the log (Figure 2, all servers)', () => {
-    const cluster = make();
+    const cluster = makeCluster();
     cluster.propose('n1', 'a');
     cluster.propose('n1', 'b', 'c');
     expect(cluster.applied('n1')).to.deep.equal([]);
@@ -331,7 +331,7 @@ describe('stage 4: the Raft paper’s rules for a whole cluster', () => {
   });
 
   it('term, vote, log and commit index survive a crash (Figure 2, persistent state)', () => {
-    const cluster = make();
+    const cluster = makeCluster();
     cluster.propose('n1', 'a', 'b');
     cluster.deliverAll();
     const before = cluster.durable('n2');
@@ -344,7 +344,7 @@ describe('stage 4: the Raft paper’s rules for a whole cluster', () => {
   });
 
   it('a minority of slow or crashed nodes delays no entry (§2, §5.3)', () => {
-    const cluster = make();
+    const cluster = makeCluster();
     cluster.crash('n3');
     cluster.propose('n1', 'a');
     cluster.deliverAll();
@@ -352,7 +352,7 @@ describe('stage 4: the Raft paper’s rules for a whole cluster', () => {
   });
 
   it('no entry is committed without a majority (§5.3)', () => {
-    const cluster = make();
+    const cluster = makeCluster();
     cluster.crash('n2');
     cluster.crash('n3');
     cluster.propose('n1', 'a');
@@ -361,7 +361,7 @@ describe('stage 4: the Raft paper’s rules for a whole cluster', () => {
   });
 
   it('a leader retries until every node has all entries (§5.3)', () => {
-    const cluster = make();
+    const cluster = makeCluster();
     cluster.crash('n3');
     cluster.propose('n1', 'a', 'b', 'c');
     cluster.deliverAll();
@@ -371,7 +371,7 @@ describe('stage 4: the Raft paper’s rules for a whole cluster', () => {
   });
 
   it('a duplicated message is idempotent (§5.5)', () => {
-    const cluster = make();
+    const cluster = makeCluster();
     cluster.propose('n1', 'a');
     cluster.duplicate('n1', 'n2');
     cluster.deliverRound();
@@ -382,7 +382,7 @@ describe('stage 4: the Raft paper’s rules for a whole cluster', () => {
   });
 
   it('messages that arrive in any order lead to the same log (§5.3)', () => {
-    const cluster = make();
+    const cluster = makeCluster();
     cluster.deliverAll();
     for (const command of ['a', 'b', 'c', 'd']) cluster.propose('n1', command);
     cluster.reverse('n1', 'n2');

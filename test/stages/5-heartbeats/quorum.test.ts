@@ -7,7 +7,7 @@ import { long } from '../../shared/long.ts';
 describe('heartbeats between real nodes', function () {
   this.timeout(60_000);
   let cluster: Cluster;
-  const ask = requesterFor(() => cluster);
+  const request = requesterFor(() => cluster);
 
   before(async () => {
     cluster = await startCluster({ stage: 5, nodes: 3 });
@@ -16,7 +16,7 @@ describe('heartbeats between real nodes', function () {
     await healCluster(cluster);
     await eventually(
       'changes are taken',
-      async () => (await ask('n2', { op: 'set', key: '/a', value: '1' })).ok,
+      async () => (await request('n2', { op: 'set', key: '/a', value: '1' })).ok,
     );
   });
   after(() => cluster.stop());
@@ -28,59 +28,61 @@ describe('heartbeats between real nodes', function () {
     const inFlight = client.request({ op: 'set', key: '/a', value: '2', timeout: 10_000 }, 20_000);
     expect((await inFlight).error).to.include({ code: 'NO_QUORUM', definite: false });
     await client.close();
-    expect((await ask('n1', { op: 'set', key: '/a', value: '3' })).error).to.include({
+    expect((await request('n1', { op: 'set', key: '/a', value: '3' })).error).to.include({
       code: 'NO_QUORUM',
       definite: true,
       retry: true,
     });
-    const read = await ask('n1', { op: 'get', key: '/a' });
+    const read = await request('n1', { op: 'get', key: '/a' });
     expect(read.error, 'never the value that may be old').to.include({ code: 'NO_QUORUM', definite: true });
     cluster.heal();
-    await eventually('it goes on by itself', async () => (await ask('n1', { op: 'get', key: '/a' })).ok);
+    await eventually('it goes on by itself', async () => (await request('n1', { op: 'get', key: '/a' })).ok);
   });
 
   it('a read at a follower returns the latest committed value', async () => {
     for (let number = 2; number < 30; number += 1) {
-      await ask('n1', { op: 'set', key: '/a', value: `${number}` });
-      expect(await ask('n3', { op: 'get', key: '/a' })).to.include({ value: `${number}` });
+      await request('n1', { op: 'set', key: '/a', value: `${number}` });
+      expect(await request('n3', { op: 'get', key: '/a' })).to.include({ value: `${number}` });
     }
   });
 
   it('an isolated follower returns a value only for stale reads', async () => {
     await eventually(
       'n3 has it',
-      async () => (await ask('n3', { op: 'get', key: '/a', read: 'stale' })).value === '1',
+      async () => (await request('n3', { op: 'get', key: '/a', read: 'stale' })).value === '1',
     );
     cluster.partition([['n3'], ['n1', 'n2']]);
-    await ask('n1', { op: 'set', key: '/a', value: '2' });
-    expect((await ask('n3', { op: 'get', key: '/a', timeout: 1_000 })).error).to.include({ definite: true });
-    expect(await ask('n3', { op: 'get', key: '/a', read: 'stale' })).to.include({ value: '1' });
+    await request('n1', { op: 'set', key: '/a', value: '2' });
+    expect((await request('n3', { op: 'get', key: '/a', timeout: 1_000 })).error).to.include({
+      definite: true,
+    });
+    expect(await request('n3', { op: 'get', key: '/a', read: 'stale' })).to.include({ value: '1' });
   });
 
   long.it('status at a follower shows the time since last leader contact', async () => {
-    expect((await ask('n2', { op: 'status' })).silence).to.be.a('number');
+    expect((await request('n2', { op: 'status' })).silence).to.be.a('number');
     cluster.node('n1').pause();
-    await eventually('n2 counts', async () => (await ask('n2', { op: 'status' })).silence >= 500);
+    await eventually('n2 counts', async () => (await request('n2', { op: 'status' })).silence >= 500);
     cluster.node('n1').resume();
-    await eventually('n2 hears it again', async () => (await ask('n2', { op: 'status' })).silence < 300);
+    await eventually('n2 hears it again', async () => (await request('n2', { op: 'status' })).silence < 300);
   });
 
   long.it('a write without a reachable leader gets a definite NO_LEADER at once', async () => {
     await cluster.node('n1').kill();
-    const removal = () => ask('n2', { op: 'remove', key: '/none' });
+    const removal = () => request('n2', { op: 'remove', key: '/none' });
     await eventually('n2 has lost the connection', async () => (await removal()).error?.definite);
     for (const timeout of [5_000, 100]) {
-      const { error } = await ask('n2', { op: 'set', key: '/unled', value: '1', timeout });
+      const { error } = await request('n2', { op: 'set', key: '/unled', value: '1', timeout });
       expect(error).to.include({ code: 'NO_LEADER', definite: true, retry: true });
     }
     await cluster.node('n1').restart();
-    await eventually('n1 is back', async () => (await ask('n2', { op: 'get', key: '/a' })).ok);
-    expect(await ask('n2', { op: 'get', key: '/unled' })).to.include({ value: null });
+    await eventually('n1 is back', async () => (await request('n2', { op: 'get', key: '/a' })).ok);
+    expect(await request('n2', { op: 'get', key: '/unled' })).to.include({ value: null });
   });
 
   it('still breaks: a dead leader is never replaced', async () => {
     await cluster.node('n1').kill();
-    await eventually('n2 hears nothing', async () => (await ask('n2', { op: 'status' })).silence > 2_000);
-    expect(await ask('n2', { op: 'status' })).to.deep.include({ role: 'follower', term: 1 });
+    await eventually('n2 hears nothing', async () => (await request('n2', { op: 'status' })).silence > 2_000);
+    expect(await request('n2', { op: 'status' })).to.deep.include({ role: 'follower', term: 1 });
   });
 });

@@ -16,7 +16,7 @@ for (const [transport, { stage, kills }] of Object.entries(RUNS))
   describe(`five real nodes over ${transport}`, function () {
     this.timeout(180_000);
     let cluster: Cluster;
-    const ask = requesterFor(() => cluster);
+    const request = requesterFor(() => cluster);
 
     before(async () => {
       cluster = await startCluster({ stage, nodes: 5, flags: ['--transport', transport] });
@@ -26,7 +26,7 @@ for (const [transport, { stage, kills }] of Object.entries(RUNS))
 
     async function hashesAgree(): Promise<void> {
       await eventually('all have applied the same, to the same effect', async () => {
-        const hashes = await Promise.all(cluster.ids.map(id => ask(id, { op: 'hash' })));
+        const hashes = await Promise.all(cluster.ids.map(id => request(id, { op: 'hash' })));
         const [first] = hashes;
         return hashes.every(({ applied, hash }) => applied === first?.applied && hash === first?.hash);
       });
@@ -44,21 +44,21 @@ for (const [transport, { stage, kills }] of Object.entries(RUNS))
           // Not acknowledged, so it may or may not have been applied.
         }
       };
-      const writing = (async () => {
+      const writeLoop = (async () => {
         for (let number = 0; !isDone; number += 4) {
           await Promise.all([0, 1, 2, 3].map(offset => write(number + offset)));
           await pause(10);
         }
       })();
       for (let kill = 0; kill < kills; kill += 1) {
-        const leader = await leaderOf(cluster.ids, ask);
+        const leader = await leaderOf(cluster.ids, request);
         await cluster.node(leader).kill();
         const before = acknowledged.length;
         await eventually('writes succeed again', () => acknowledged.length > before + 8);
         await cluster.node(leader).restart();
       }
       isDone = true;
-      await writing;
+      await writeLoop;
       const found = new Map<string, string | null>();
       for await (const { key, value } of client.list('/written/', { values: true })) found.set(key, value);
       await client.close();
@@ -73,44 +73,46 @@ for (const [transport, { stage, kills }] of Object.entries(RUNS))
     long.it(
       'a cluster of five works without two nodes, and replies with NO_LEADER without three',
       async () => {
-        const leader = await leaderOf(cluster.ids, ask);
+        const leader = await leaderOf(cluster.ids, request);
         const [second, third, fourth] = cluster.ids.filter(id => id !== leader);
         const rest = cluster.ids.filter(id => ![leader, second, third].includes(id));
         const [last = ''] = rest.filter(id => id !== fourth);
-        await ask(leader, { op: 'set', key: '/a', value: '1' });
+        await request(leader, { op: 'set', key: '/a', value: '1' });
         for (const id of [leader, second ?? '']) await cluster.node(id).kill();
         const remaining = cluster.ids.filter(id => id !== leader && id !== second);
-        await leaderOf(remaining, ask);
-        expect(await ask(last, { op: 'set', key: '/a', value: '2' })).to.include({ ok: true });
+        await leaderOf(remaining, request);
+        expect(await request(last, { op: 'set', key: '/a', value: '2' })).to.include({ ok: true });
         await cluster.node(third ?? '').kill();
         await eventually('no leader is known any more', async () => {
-          const { error } = await ask(last, { op: 'get', key: '/a' });
+          const { error } = await request(last, { op: 'get', key: '/a' });
           return error?.code === 'NO_LEADER';
         });
         // However short its timeout, a write gets a definite NO_LEADER rather than an unknown outcome.
         for (const timeout of [700, 30]) {
-          const { error } = await ask(last, { op: 'set', key: '/a', value: '3', timeout });
+          const { error } = await request(last, { op: 'set', key: '/a', value: '3', timeout });
           expect(error).to.include({ code: 'NO_LEADER', definite: true, retry: true });
         }
-        expect(await ask(last, { op: 'get', key: '/a', read: 'stale' })).to.include({ value: '2' });
+        expect(await request(last, { op: 'get', key: '/a', read: 'stale' })).to.include({ value: '2' });
         await cluster.node(leader).restart();
         await leaderOf(
           cluster.ids.filter(id => id !== second && id !== third),
-          ask,
+          request,
         );
-        expect(await ask(leader, { op: 'get', key: '/a' })).to.include({ value: '2' });
+        expect(await request(leader, { op: 'get', key: '/a' })).to.include({ value: '2' });
       },
     );
 
     long.it('no acknowledged write is lost when all nodes are killed at once', async () => {
-      const leader = await leaderOf(cluster.ids, ask);
+      const leader = await leaderOf(cluster.ids, request);
       for (let number = 0; number < 20; number += 1) {
-        expect((await ask(leader, { op: 'set', key: `/a/${number}`, value: `${number}` })).ok).to.equal(true);
+        expect((await request(leader, { op: 'set', key: `/a/${number}`, value: `${number}` })).ok).to.equal(
+          true,
+        );
       }
       await Promise.all(cluster.nodes.map(node => node.kill()));
       await Promise.all(cluster.nodes.map(node => node.restart()));
-      await leaderOf(cluster.ids, ask);
-      const { keys } = await ask('n3', { op: 'list', prefix: '/a/' });
+      await leaderOf(cluster.ids, request);
+      const { keys } = await request('n3', { op: 'list', prefix: '/a/' });
       expect(keys).to.have.length(20);
       await hashesAgree();
     });

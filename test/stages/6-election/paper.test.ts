@@ -343,8 +343,9 @@ describe('stage 6: elections (§5.2)', () => {
   it('nodes that lose their leader at the same moment soon elect another, because their timeouts are random (§5.2)', () => {
     for (let seed = 1; seed <= 20; seed += 1) {
       const random = new Random(seed);
-      const make: MakeCore = (initialState, timing) => new Raft(initialState, timing, () => random.next());
-      const cluster = new CoreCluster({ nodes: ['n1', 'n2', 'n3', 'n4'], make });
+      const makeCore: MakeCore = (initialState, timing) =>
+        new Raft(initialState, timing, () => random.next());
+      const cluster = new CoreCluster({ nodes: ['n1', 'n2', 'n3', 'n4'], make: makeCore });
       for (let ticks = 0; cluster.leaders.length === 0; ticks += 1) {
         expect(ticks, `ticks without a leader, with seed ${seed}`).to.be.below(
           12 * cluster.timing.electionTicks,
@@ -357,8 +358,8 @@ describe('stage 6: elections (§5.2)', () => {
 
   it('the election timeout is random, between one and two times its minimum (§5.2)', () => {
     const timeouts = [0, 0.25, 0.5, 0.75, 0.999_999].map(randomValue => {
-      const make: MakeCore = (initialState, timing) => new Raft(initialState, timing, () => randomValue);
-      const cluster = new CoreCluster({ nodes: ['n1', 'n2'], make });
+      const makeCore: MakeCore = (initialState, timing) => new Raft(initialState, timing, () => randomValue);
+      const cluster = new CoreCluster({ nodes: ['n1', 'n2'], make: makeCore });
       let ticks = 0;
       for (; cluster.core('n1').state.role === 'follower'; ticks += 1) cluster.tick('n1');
       return ticks / cluster.timing.electionTicks;

@@ -7,7 +7,7 @@ import { long } from '../../shared/long.ts';
 describe('leadership transfer between real nodes', function () {
   this.timeout(60_000);
   let cluster: Cluster;
-  const ask = requesterFor(() => cluster);
+  const request = requesterFor(() => cluster);
 
   before(async () => {
     cluster = await startCluster({ stage: 6, nodes: 3 });
@@ -16,21 +16,24 @@ describe('leadership transfer between real nodes', function () {
   after(() => cluster.stop());
 
   it('transfer-leader works at any node, and makes the named node the leader', async () => {
-    const leader = await leaderOf(cluster.ids, ask);
-    const [one = '', other = ''] = cluster.ids.filter(id => id !== leader);
-    await eventually('they know each other', async () => (await ask(one, { op: 'get', key: '/a' })).ok);
-    const reply = await ask(one, { op: 'transfer-leader', to: other });
+    const leader = await leaderOf(cluster.ids, request);
+    const [first = '', other = ''] = cluster.ids.filter(id => id !== leader);
+    await eventually('they know each other', async () => (await request(first, { op: 'get', key: '/a' })).ok);
+    const reply = await request(first, { op: 'transfer-leader', to: other });
     expect(reply.leader).to.deep.equal({ id: other, address: cluster.node(other).address });
-    expect(await leaderOf(cluster.ids, ask)).to.equal(other);
+    expect(await leaderOf(cluster.ids, request)).to.equal(other);
   });
 
   long.it('writes of one connection keep their order during a leadership transfer', async () => {
-    const leader = await leaderOf(cluster.ids, ask);
-    const [other = '', asked = ''] = cluster.ids.filter(id => id !== leader);
-    await eventually('they know each other', async () => (await ask(asked, { op: 'get', key: '/a' })).ok);
-    const client = await LineClient.connect(cluster.node(asked).address);
+    const leader = await leaderOf(cluster.ids, request);
+    const [other = '', contacted = ''] = cluster.ids.filter(id => id !== leader);
+    await eventually(
+      'they know each other',
+      async () => (await request(contacted, { op: 'get', key: '/a' })).ok,
+    );
+    const client = await LineClient.connect(cluster.node(contacted).address);
     cluster.delay(leader, 200);
-    const transfer = ask(leader, { op: 'transfer-leader', to: other });
+    const transfer = request(leader, { op: 'transfer-leader', to: other });
     const values = Array.from({ length: 40 }, (_, n) => `${n}`);
     for (const value of values) {
       client.send({ op: 'set', key: '/a', value, timeout: 30_000 });
@@ -46,60 +49,63 @@ describe('leadership transfer between real nodes', function () {
   });
 
   it('transfer-leader without a name chooses a successor', async () => {
-    const leader = await leaderOf(cluster.ids, ask);
-    const reply = await ask(leader, { op: 'transfer-leader' });
+    const leader = await leaderOf(cluster.ids, request);
+    const reply = await request(leader, { op: 'transfer-leader' });
     expect(reply.ok, JSON.stringify(reply)).to.equal(true);
     expect(reply.leader.id).to.not.equal(leader);
   });
 
   long.it('a transfer to an unreachable node times out, and the leader continues', async () => {
-    const leader = await leaderOf(cluster.ids, ask);
-    const [away = ''] = cluster.ids.filter(id => id !== leader);
-    await cluster.node(away).kill();
-    await ask(leader, { op: 'set', key: '/a', value: '1' });
-    const { error } = await ask(leader, { op: 'transfer-leader', to: away });
+    const leader = await leaderOf(cluster.ids, request);
+    const [isolated = ''] = cluster.ids.filter(id => id !== leader);
+    await cluster.node(isolated).kill();
+    await request(leader, { op: 'set', key: '/a', value: '1' });
+    const { error } = await request(leader, { op: 'transfer-leader', to: isolated });
     expect(error?.code).to.equal('TIMEOUT');
-    expect(await ask(leader, { op: 'set', key: '/a', value: '2' })).to.include({ ok: true });
-    expect(await ask(leader, { op: 'status' })).to.include({ role: 'leader' });
+    expect(await request(leader, { op: 'set', key: '/a', value: '2' })).to.include({ ok: true });
+    expect(await request(leader, { op: 'status' })).to.include({ role: 'leader' });
   });
 
   it('a transfer to a node that is not a member is rejected', async () => {
-    const leader = await leaderOf(cluster.ids, ask);
-    const { error } = await ask(leader, { op: 'transfer-leader', to: 'nobody' });
+    const leader = await leaderOf(cluster.ids, request);
+    const { error } = await request(leader, { op: 'transfer-leader', to: 'nobody' });
     expect(error).to.include({ code: 'UNKNOWN_NODE', definite: true });
   });
 
   it('a node that returns from isolation does not replace the leader', async () => {
-    const leader = await leaderOf(cluster.ids, ask);
+    const leader = await leaderOf(cluster.ids, request);
     const [isolated = ''] = cluster.ids.filter(id => id !== leader);
     cluster.partition([[isolated], cluster.ids.filter(id => id !== isolated)]);
     await eventually(
       'it looks for votes',
-      async () => (await ask(isolated, { op: 'status' })).role === 'candidate',
+      async () => (await request(isolated, { op: 'status' })).role === 'candidate',
     );
-    const { term } = await ask(leader, { op: 'status' });
+    const { term } = await request(leader, { op: 'status' });
     cluster.heal();
-    await eventually('it follows', async () => (await ask(isolated, { op: 'status' })).leader?.id === leader);
-    expect(await ask(leader, { op: 'status' })).to.include({ role: 'leader', term });
+    await eventually(
+      'it follows',
+      async () => (await request(isolated, { op: 'status' })).leader?.id === leader,
+    );
+    expect(await request(leader, { op: 'status' })).to.include({ role: 'leader', term });
   });
 
   long.it('a leader that can send but not receive is replaced', async () => {
-    const leader = await leaderOf(cluster.ids, ask);
+    const leader = await leaderOf(cluster.ids, request);
     for (const id of cluster.ids) if (id !== leader) cluster.cut(id, leader);
     const others = cluster.ids.filter(id => id !== leader);
     await eventually('another leads', async () => {
-      const statuses = await Promise.all(others.map(id => ask(id, { op: 'status' })));
+      const statuses = await Promise.all(others.map(id => request(id, { op: 'status' })));
       return statuses.some(({ role }) => role === 'leader');
     });
-    expect((await ask(leader, { op: 'status' })).role).to.not.equal('leader');
+    expect((await request(leader, { op: 'status' })).role).to.not.equal('leader');
   });
 
   long.it('a leader that can receive but not send is replaced', async () => {
-    const leader = await leaderOf(cluster.ids, ask);
+    const leader = await leaderOf(cluster.ids, request);
     for (const id of cluster.ids) if (id !== leader) cluster.cut(leader, id);
     const others = cluster.ids.filter(id => id !== leader);
     await eventually('another leads', async () => {
-      const statuses = await Promise.all(others.map(id => ask(id, { op: 'status' })));
+      const statuses = await Promise.all(others.map(id => request(id, { op: 'status' })));
       return statuses.some(({ role }) => role === 'leader');
     });
   });

@@ -21,8 +21,8 @@ describe('stage 7: the snapshot of a leader', () => {
   });
 
   it('a follower gets a newer snapshot at once if the log was compacted beyond the first one', () => {
-    const make: MakeCore = (initialState, timing, random) => new Raft(initialState, timing, random);
-    const cluster = new CoreCluster({ nodes: ['n1', 'n2', 'n3'], make });
+    const makeCore: MakeCore = (initialState, timing, random) => new Raft(initialState, timing, random);
+    const cluster = new CoreCluster({ nodes: ['n1', 'n2', 'n3'], make: makeCore });
     cluster.timeOut('n1');
     cluster.deliverAll();
     cluster.isolate('n3');

@@ -98,9 +98,9 @@ describe('stage 8: adding a node', function () {
   it('adding a node is idempotent', async () => {
     await cluster.start('n3');
     await cluster.addLearner('n3');
-    const again = await cluster.addLearner('n3');
-    expect(again.ok, JSON.stringify(again)).to.equal(true);
-    expect(again.members).to.have.length(3);
+    const readded = await cluster.addLearner('n3');
+    expect(readded.ok, JSON.stringify(readded)).to.equal(true);
+    expect(readded.members).to.have.length(3);
   });
 
   long.it('a learner that restarts with an empty log is still a learner', async () => {

@@ -70,7 +70,7 @@ describe('stage 8: what a node derives from its configurations', () => {
 
 describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
   /** A leader that waits for n4, which lacks the last entry. */
-  function promoting(force = false): Node {
+  function promotingLeader(force = false): Node {
     const node = start({ configuration: THREE_AND_LEARNER }).lead();
     node.propose();
     commitAll(node);
@@ -100,7 +100,7 @@ describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
   });
 
   it('a forced change appends the joint configuration at once, although the learner lags', () => {
-    expect(promoting(true).state.configuration.old).to.deep.equal(THREE_VOTERS.voters);
+    expect(promotingLeader(true).state.configuration.old).to.deep.equal(THREE_VOTERS.voters);
   });
 
   it('a new learner is probed at the end of the log', () => {
@@ -110,7 +110,7 @@ describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
   });
 
   it('a learner that was slow must also get the entries that were appended meanwhile', () => {
-    const node = promoting();
+    const node = promotingLeader();
     node.tick(electionTicks, ['n2', 'n4']);
     node.acknowledge('n4');
     node.propose();
@@ -140,7 +140,7 @@ describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
   });
 
   it('a pending membership change does not start during a leadership transfer', () => {
-    const node = promoting();
+    const node = promotingLeader();
     node.raft.election.transferLeadership('n2');
     node.acknowledge('n4');
     node.runReady();
@@ -148,7 +148,7 @@ describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
   });
 
   it('a re-elected leader has dropped the pending membership change of its earlier term', () => {
-    expect(promoting().depose().lead().state.configuration).to.deep.equal(THREE_AND_LEARNER);
+    expect(promotingLeader().depose().lead().state.configuration).to.deep.equal(THREE_AND_LEARNER);
   });
 });
 
@@ -161,7 +161,7 @@ describe('stage 8: removing a member (thesis §4.2.2)', () => {
   }
 
   /** A leader that has committed its own removal. n2 and n3 lack its last entry. */
-  function retiring(): Node {
+  function retiringLeader(): Node {
     const node = start().lead();
     node.raft.membership.proposeChange(WITHOUT_N1, false);
     commitAll(node);
@@ -198,7 +198,7 @@ describe('stage 8: removing a member (thesis §4.2.2)', () => {
   });
 
   it('a removed leader waits for its successor to catch up, for one election timeout', () => {
-    const node = retiring();
+    const node = retiringLeader();
     node.tick(electionTicks - 1, ['n2', 'n3']);
     expect(node.state.role).to.equal('leader');
     node.tick(1, ['n2', 'n3']);
@@ -206,6 +206,6 @@ describe('stage 8: removing a member (thesis §4.2.2)', () => {
   });
 
   it('a leader that was removed and added again can lead again', () => {
-    expect(deposeWith(retiring(), THREE_VOTERS).lead().state.role).to.equal('leader');
+    expect(deposeWith(retiringLeader(), THREE_VOTERS).lead().state.role).to.equal('leader');
   });
 });

@@ -80,14 +80,14 @@ describe('stage 8: replacing nodes during writes', function () {
     for (const id of ['n4', 'n5', 'n6']) await cluster.start(id);
     const writeLoop = writer(['n1', 'n2', 'n3', 'n4', 'n5', 'n6']);
     let voters = ['n1', 'n2', 'n3'];
-    for (const [old, fresh] of [
+    for (const [old, newId] of [
       ['n1', 'n4'],
       ['n2', 'n5'],
       ['n3', 'n6'],
     ] as const) {
       const via = voters.find(id => id !== old) ?? '';
-      expect((await cluster.addLearner(fresh, via)).ok).to.equal(true);
-      voters = [...voters.filter(id => id !== old), fresh];
+      expect((await cluster.addLearner(newId, via)).ok).to.equal(true);
+      voters = [...voters.filter(id => id !== old), newId];
       const reply = await cluster.setVoters(voters, via);
       expect(reply.ok, JSON.stringify(reply)).to.equal(true);
       await cluster.stop(old);

@@ -10,7 +10,7 @@ for (const transport of RUNS_LONG_TESTS ? TRANSPORTS : ['lines'])
   describe(`stage 8: a rolling restart over ${transport}`, function () {
     this.timeout(120_000);
     let cluster: Cluster;
-    const ask = requesterFor(() => cluster);
+    const request = requesterFor(() => cluster);
 
     before(async () => {
       cluster = await startCluster({ stage: 8, nodes: 3, flags: ['--transport', transport] });
@@ -20,54 +20,54 @@ for (const transport of RUNS_LONG_TESTS ? TRANSPORTS : ['lines'])
     long.it(
       'a leader transfers its leadership before it stops, so that no client gets an error',
       async () => {
-        await leaderOf(cluster.ids, ask);
+        await leaderOf(cluster.ids, request);
         // Without a session, a write with an unknown outcome is not retried, so every reply must be definite.
         const client = connectWithLongTimeout(cluster.addresses, { session: false });
-        let isOver = false;
+        let isDone = false;
         let written = 0;
-        const writing = (async () => {
-          while (!isOver) {
+        const writeLoop = (async () => {
+          while (!isDone) {
             await client.set(`/w/${written}`, String(written));
             expect((await client.get(`/w/${written}`)).value).to.equal(String(written));
             written += 1;
             await pause(5);
           }
         })();
-        writing.catch(() => {});
+        writeLoop.catch(() => {});
         try {
           for (const id of cluster.ids) {
-            const leader = await leaderOf(cluster.ids, ask);
+            const leader = await leaderOf(cluster.ids, request);
             const next = id === cluster.ids.at(-1) ? leader : id;
             const others = cluster.ids.filter(other => other !== next);
-            const { term } = await ask(leader, { op: 'status' });
+            const { term } = await request(leader, { op: 'status' });
             await cluster.node(next).stop();
-            const after = await ask(await leaderOf(others, ask), { op: 'status' });
+            const after = await request(await leaderOf(others, request), { op: 'status' });
             if (next === leader) expect(after.term).to.equal(term + 1);
             else expect(after).to.include({ node: leader, term });
             await cluster.node(next).start();
             await eventually(`${next} is back`, async () => {
-              const { members } = await ask(after.node, { op: 'status' });
+              const { members } = await request(after.node, { op: 'status' });
               return members.every(({ active }: { active: boolean }) => active);
             });
           }
         } finally {
-          isOver = true;
-          await writing.finally(() => client.close());
+          isDone = true;
+          await writeLoop.finally(() => client.close());
         }
         expect(written).to.be.greaterThan(10);
-        const [any = ''] = cluster.ids;
-        expect((await ask(any, { op: 'remove', prefix: '/w/' })).removed).to.equal(written);
+        const [anyId = ''] = cluster.ids;
+        expect((await request(anyId, { op: 'remove', prefix: '/w/' })).removed).to.equal(written);
       },
     );
 
     long.it('restarting all nodes at once loses nothing', async () => {
-      const leader = await leaderOf(cluster.ids, ask);
+      const leader = await leaderOf(cluster.ids, request);
       await eventually(
         'it takes changes',
-        async () => (await ask(leader, { op: 'set', key: '/a', value: '1' })).ok,
+        async () => (await request(leader, { op: 'set', key: '/a', value: '1' })).ok,
       );
       await Promise.all(cluster.nodes.map(node => node.restart()));
-      await leaderOf(cluster.ids, ask);
-      expect((await ask(leader, { op: 'get', key: '/a' })).value).to.equal('1');
+      await leaderOf(cluster.ids, request);
+      expect((await request(leader, { op: 'get', key: '/a' })).value).to.equal('1');
     });
   });
