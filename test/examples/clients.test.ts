@@ -40,8 +40,8 @@ function buildGo(directory: string): string[] {
   copyFileSync(join(programs, 'drive.go'), join(directory, 'main.go'));
   writeFileSync(join(directory, 'go.mod'), 'module drive\n\ngo 1.21\n');
   const env = { ...process.env, GOPROXY: 'off', GOTOOLCHAIN: 'local', GOFLAGS: '' };
-  const built = spawnSync('go', ['build', '-o', 'drive', '.'], { cwd: directory, env, encoding: 'utf8' });
-  expect(built, built.stderr).to.include({ status: 0 });
+  const build = spawnSync('go', ['build', '-o', 'drive', '.'], { cwd: directory, env, encoding: 'utf8' });
+  expect(build, build.stderr).to.include({ status: 0 });
   return [join(directory, 'drive')];
 }
 
@@ -126,8 +126,8 @@ for (const [language, { tool, build }] of Object.entries(LANGUAGES)) {
         const denied = await run(program, { ...env, DB_PASSWORD: 'wrong' });
         expect(denied.said).to.deep.equal([]);
         expect(denied.errors).to.include('UNAUTHENTICATED');
-        const foreign = { ...env, CA: others.path('ca.crt'), DB_PASSWORD: 'secret', TIMEOUT: '1' };
-        const rejected = await run(program, foreign);
+        const foreignEnv = { ...env, CA: others.path('ca.crt'), DB_PASSWORD: 'secret', TIMEOUT: '1' };
+        const rejected = await run(program, foreignEnv);
         expect(rejected.said).to.deep.equal([]);
         expect(rejected.errors).to.match(/certificate/i);
       } finally {

@@ -79,7 +79,7 @@ describe('the page for users of other stores', function () {
     chmodSync(join(directory, path), 0o755);
   }
 
-  const has = (...programs: string[]) =>
+  const hasPrograms = (...programs: string[]) =>
     programs.every(name => spawnSync('sh', ['-c', `command -v ${name}`]).status === 0);
 
   /** Runs a line as a shell does; one without an end gets Ctrl-C once it has printed something. */
@@ -146,7 +146,7 @@ describe('the page for users of other stores', function () {
   }
 
   it('the commands for users of etcd work, and all keys can be moved there and back', async function () {
-    const isInstalled = has('etcd', 'etcdctl', 'jq');
+    const isInstalled = hasPrograms('etcd', 'etcdctl', 'jq');
     if (isInstalled) {
       const [clients = '', peers = ''] = (await freeAddresses(2)).map(address => `http://${address}`);
       const etcdFlags = ['--data-dir', join(directory, 'etcd'), '--log-level', 'error'];
@@ -176,7 +176,7 @@ describe('the page for users of other stores', function () {
     await client.register('other', { id: 'one', address: '10.0.0.1:80' });
     const { rows, from, to } = sectionOf('Consul');
     for (const [, raftlineCommand] of rows) await run(raftlineCommand);
-    if (!has('jq')) skip(this, 'export and import need jq');
+    if (!hasPrograms('jq')) skip(this, 'export and import need jq');
     // It keeps what `consul kv import` gets, and gives it back as `consul kv export` does.
     program('bin/consul', 'case "$2" in import) cat > kv.json;; export) cat kv.json;; *) exit 1;; esac');
     await fill();
@@ -195,7 +195,7 @@ describe('the page for users of other stores', function () {
   long.it(
     'the commands for users of Redis work, and all keys can be moved there and back',
     async function () {
-      const isInstalled = has('redis-server', 'redis-cli', 'jq');
+      const isInstalled = hasPrograms('redis-server', 'redis-cli', 'jq');
       if (isInstalled) {
         const [address = ''] = await freeAddresses(1);
         const port = address.split(':')[1] ?? '';

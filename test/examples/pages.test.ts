@@ -65,8 +65,8 @@ long.describe('the programs in the documentation', function () {
   });
 
   /** What the comments behind `console.log(…);` say that a program prints. */
-  const printed = (program: string) =>
-    [...program.matchAll(/console\.log\(.*\); \/\/ (.*)$/gm)].map(([, printed = '']) => printed);
+  const printedBy = (program: string) =>
+    [...program.matchAll(/console\.log\(.*\); \/\/ (.*)$/gm)].map(([, comment = '']) => comment);
 
   const pages: [page: string, heading?: string][] = [
     ['guides/client-library.md'],
@@ -83,12 +83,12 @@ long.describe('the programs in the documentation', function () {
         const prelude = `import { connect } from 'raftline'; const client = connect('${store.address}');`;
         // A change reaches a cache, or a listener, a moment after the program has made it.
         const end = `const { setTimeout: pause } = await import('node:timers/promises');
-          for (let nth = 0; nth < 500 && lines < ${printed(program).length}; nth += 1) await pause(10);
+          for (let nth = 0; nth < 500 && lines < ${printedBy(program).length}; nth += 1) await pause(10);
           await client.close();`;
         const count = `let lines = 0; const { log } = console; console.log = (...all) => { lines += 1; log(...all); };`;
         const source = program.startsWith('import') ? program : [prelude, count, program, end].join('\n');
         expect(run(source), program).to.equal(
-          printed(program)
+          printedBy(program)
             .map(line => `${line}\n`)
             .join(''),
         );

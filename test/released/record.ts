@@ -53,9 +53,12 @@ async function recordPrograms(data: string): Promise<void> {
 async function recordData(data: string): Promise<void> {
   const node = await startNode(data);
   await withClient(node.address, async client => {
-    const numbered = await fill(client);
+    const sessionWrites = await fill(client);
     const content = await contentOf(client);
-    writeFileSync(join(release, 'content.json'), `${JSON.stringify({ ...content, numbered }, null, 1)}\n`);
+    writeFileSync(
+      join(release, 'content.json'),
+      `${JSON.stringify({ ...content, numbered: sessionWrites }, null, 1)}\n`,
+    );
   });
   const script = join(data, 'backup.sh');
   writeFileSync(script, `raftline backup '${join(release, 'backup.ndjson')}'`);

@@ -38,16 +38,16 @@ export class ReleasedNode {
   static async start(program: string, data: string, ...flags: readonly string[]): Promise<ReleasedNode> {
     const args = ['serve', '--id', 'n1', '--data', data, ...flags];
     const child = spawn(process.execPath, [program, ...args], { stdio: ['ignore', 'pipe', 'pipe'] });
-    let printed = '';
+    let output = '';
     const address = await new Promise<string>((resolve, reject) => {
       const read = (chunk: Buffer) => {
-        printed += chunk;
-        const listening = /^raftline n1 listens on (\S+)/m.exec(printed);
+        output += chunk;
+        const listening = /^raftline n1 listens on (\S+)/m.exec(output);
         if (listening?.[1] !== undefined) resolve(listening[1]);
       };
       child.stdout.on('data', read);
       child.stderr.on('data', read);
-      child.once('close', status => reject(new Error(`raftline serve ended with ${status}: ${printed}`)));
+      child.once('close', status => reject(new Error(`raftline serve ended with ${status}: ${output}`)));
     });
     return new ReleasedNode(child, address);
   }
@@ -144,18 +144,18 @@ export async function fill(client: Client): Promise<SessionWrite[]> {
     await client.request('set-user', { user: 'app', password: 'battery staple', roles: ['web'] });
   }
   const { session } = await client.request('session', { ttl: ONE_YEAR_SECONDS });
-  const numbered: SessionWrite[] = [];
+  const sessionWrites: SessionWrite[] = [];
   const change = async (op: string, fields: Readonly<Record<string, unknown>>) => {
-    const sessionFields = { ...fields, session, seq: numbered.length + 1 };
+    const sessionFields = { ...fields, session, seq: sessionWrites.length + 1 };
     const { id, ...reply } = await client.request(op, sessionFields);
-    numbered.push({ op, fields: sessionFields, reply });
+    sessionWrites.push({ op, fields: sessionFields, reply });
   };
   await change('set', { key: '/kept/numbered', value: 'once' });
   await client.request('snapshot', {});
   // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
   await change('txn', { then: [{ op: 'set', key: '/kept/numbered', value: 'twice', prev: true }] });
   await change('remove', { key: '/kept/1' });
-  return numbered;
+  return sessionWrites;
 }
 
 /** Reads the whole store. */

@@ -34,13 +34,13 @@ function expectShown(found: string, expected: string): void {
 for (const release of directoriesIn(releases))
   long.describe(`data and programs of raftline ${release}`, function () {
     this.timeout(180_000).slow(30_000);
-    const at = (...path: readonly string[]) => join(releases, release, ...path);
-    const { numbered, ...content } = JSON.parse(readFileSync(at('content.json'), 'utf8'));
+    const releasePath = (...path: readonly string[]) => join(releases, release, ...path);
+    const { numbered, ...content } = JSON.parse(readFileSync(releasePath('content.json'), 'utf8'));
 
     it('a data directory opens with all its data, and a repeated write is not applied again', () =>
       withTempDirectory(async directory => {
         const data = join(directory, 'n1');
-        cpSync(at('data'), data, { recursive: true });
+        cpSync(releasePath('data'), data, { recursive: true });
         const status = await withNode(PROGRAM, data, ['--listen', '127.0.0.1:0'], ({ address }) =>
           withClient(address, async client => {
             for (const { op, fields, reply } of numbered)
@@ -55,7 +55,7 @@ for (const release of directoriesIn(releases))
       withTempDirectory(async directory => {
         const data = join(directory, 'n1');
         const address = `127.0.0.1:${await freePort()}`;
-        const restore = ['restore', at('backup.ndjson'), '--data', data, '--id', 'n1'];
+        const restore = ['restore', releasePath('backup.ndjson'), '--data', data, '--id', 'n1'];
         const restored = await raftline([...restore, '--nodes', `n1=${address}`]);
         expect(restored, restored.err).to.include({ status: 0 });
         await withNode(PROGRAM, data, ['--listen', address], async node => {
@@ -74,7 +74,7 @@ for (const release of directoriesIn(releases))
             'it takes every change',
             async () => (await client.request('status')).level === MAX_FEATURE_LEVEL,
           );
-          for (const line of protocolExamples(at('PROTOCOL.md'))) {
+          for (const line of protocolExamples(releasePath('PROTOCOL.md'))) {
             if (line.startsWith('> ')) client.send(line.slice(2));
             else expectShown(await client.readLine(), line);
           }
@@ -97,11 +97,11 @@ for (const release of directoriesIn(releases))
         rmSync(directory, { recursive: true });
       });
 
-      for (const file of readdirSync(at('programs')).filter(file => /\.(js|sh)$/.test(file)))
+      for (const file of readdirSync(releasePath('programs')).filter(file => /\.(js|sh)$/.test(file)))
         it(`${file} prints the same as with raftline ${release}`, async () => {
-          const { status, out, err } = await run(at('programs', file), PROGRAM, node.address);
+          const { status, out, err } = await run(releasePath('programs', file), PROGRAM, node.address);
           expect(status, `${out}${err}`).to.equal(0);
-          const recorded = at('programs', `${file}.out`);
+          const recorded = releasePath('programs', `${file}.out`);
           if (existsSync(recorded)) expect(out).to.equal(readFileSync(recorded, 'utf8'));
         });
     });

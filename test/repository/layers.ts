@@ -83,8 +83,8 @@ function* importsOf(text: string): Generator<{ line: number; specifier: string }
     /^[ \t]*(?:import|export)\b[^'"`;=]*?['"](\.[^'"]*)['"]|\bimport\(\s*['"`](\.[^'"`]*)['"`]/gm;
   for (const match of text.matchAll(pattern)) {
     const specifier = match[1] ?? match[2] ?? '';
-    const at = match.index + match[0].indexOf(specifier);
-    yield { line: text.slice(0, at).split('\n').length, specifier };
+    const offset = match.index + match[0].indexOf(specifier);
+    yield { line: text.slice(0, offset).split('\n').length, specifier };
   }
 }
 

@@ -53,19 +53,21 @@ describe('links in the documentation', () => {
   const links = listPages().flatMap(linksOf);
 
   it('every link points to an existing file', () => {
-    const broken = links.filter(({ file }) => !existsSync(join(root, file)));
-    expect(broken.map(({ page, file }) => `${page}: ${file}`).join('\n')).to.equal('');
+    const brokenLinks = links.filter(({ file }) => !existsSync(join(root, file)));
+    expect(brokenLinks.map(({ page, file }) => `${page}: ${file}`).join('\n')).to.equal('');
   });
 
   it('every anchor matches a heading of the linked page', () => {
     const anchored = links.filter(({ anchor }) => anchor !== undefined);
-    const broken = anchored.filter(({ file, anchor = '' }) => {
+    const brokenAnchors = anchored.filter(({ file, anchor = '' }) => {
       // A link to a directory shows its README.
       const target = file.endsWith('.md') ? file : join(file, 'README.md');
       return !existsSync(join(root, target)) || !anchorsOf(readPage(target)).includes(anchor);
     });
     expect(anchored).not.to.deep.equal([]);
-    expect(broken.map(({ page, file, anchor }) => `${page}: ${file}#${anchor}`).join('\n')).to.equal('');
+    expect(brokenAnchors.map(({ page, file, anchor }) => `${page}: ${file}#${anchor}`).join('\n')).to.equal(
+      '',
+    );
   });
 
   it('anchors ignore punctuation and code blocks, and number repeated headings', () => {

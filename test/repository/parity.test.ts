@@ -62,16 +62,17 @@ describe('the gRPC schema and the line protocol', () => {
     expect(missing, 'operations that PROTOCOL.md lacks').to.deep.equal([]);
   });
 
-  const built = METHODS.filter(({ op }) => Object.hasOwn(OPS, op));
-  for (const { op, service, name, request, impliedFields: fixed } of built) {
+  const generatedMethods = METHODS.filter(({ op }) => Object.hasOwn(OPS, op));
+  for (const { op, service, name, request, impliedFields: fixed } of generatedMethods) {
     it(`${op} has the same fields in the line protocol and in ${service}.${name}`, () => {
       const { required, optional }: Op = OPS[op as keyof typeof OPS];
       const names = Object.keys({ ...required, ...optional, ...COMMON_FIELDS });
       // A field that the choice of method implies is omitted, and so are the fields of the other method.
       const others = METHODS.filter(method => method.op === op && method.name !== name);
       const impliedElsewhere = others.flatMap(method => Object.keys(method.impliedFields));
-      const shared = others.length === 0 ? names : names.filter(field => fieldsOf(request).includes(field));
-      const expected = shared.filter(
+      const sharedFields =
+        others.length === 0 ? names : names.filter(field => fieldsOf(request).includes(field));
+      const expected = sharedFields.filter(
         field => !Object.hasOwn(fixed, field) && !impliedElsewhere.includes(field),
       );
       expect(fieldsOf(request).sort()).to.deep.equal(expected.sort());

@@ -34,7 +34,7 @@ describe('determinism of the simulator', () => {
     const forbidden = (name: string) => () => {
       throw new Error(`${name} was called`);
     };
-    const saved = names.map(name => globalThis[name]);
+    const originals = names.map(name => globalThis[name]);
     const { random } = Math;
     const { now } = Date;
     const performanceNow = performance.now;
@@ -45,7 +45,7 @@ describe('determinism of the simulator', () => {
       performance.now = forbidden('performance.now');
       expect(simulate(3, { duration }).violation?.message).to.equal(undefined);
     } finally {
-      for (const [index, name] of names.entries()) Object.assign(globalThis, { [name]: saved[index] });
+      for (const [index, name] of names.entries()) Object.assign(globalThis, { [name]: originals[index] });
       Math.random = random;
       Date.now = now;
       performance.now = performanceNow;

@@ -13,9 +13,9 @@ import { Random } from '../../tools/shared/random.ts';
 let clients = 0;
 
 /** One operation on the key `k`, by a client of its own. */
-function op(invoked: number, returnedAt: number, action: Action, result: Result, key = 'k'): Operation {
+function op(invokedAt: number, returnedAt: number, action: Action, result: Result, key = 'k'): Operation {
   clients += 1;
-  return { key, client: `c${clients}`, action, invoked, returned: returnedAt, result };
+  return { key, client: `c${clients}`, action, invoked: invokedAt, returned: returnedAt, result };
 }
 
 const set = (value: string, mod?: number): [Action, Result] => [
@@ -126,7 +126,7 @@ describe('the linearizability checker', () => {
     });
   }
 
-  const bad: Readonly<Record<string, readonly Operation[]>> = {
+  const nonLinearizable: Readonly<Record<string, readonly Operation[]>> = {
     'a stale read': [op(1, 2, ...set('a')), op(3, 4, ...set('b')), op(5, 6, ...get('a'))],
     'a read of what was never written': [op(1, 2, ...set('a')), op(3, 4, ...get('x'))],
     'a read of what is written only later': [op(1, 2, ...get('a')), op(3, 4, ...set('a'))],
@@ -176,7 +176,7 @@ describe('the linearizability checker', () => {
     'a revision of another write': [op(1, 2, ...set('a', 9)), op(3, 4, ...get('a', 8))],
     'a removal of nothing that removed something': [op(1, 2, ...remove(1))],
   };
-  for (const [description, history] of Object.entries(bad)) {
+  for (const [description, history] of Object.entries(nonLinearizable)) {
     it(`the checker rejects ${description}`, () => {
       expect(checkLinearizable(history)).to.include({ ok: false, isUndecided: false, key: 'k' });
     });
@@ -270,7 +270,7 @@ describe('the linearizability checker', () => {
 /** Up to six operations with results that may or may not fit. */
 function smallHistory(random: Random): readonly Operation[] {
   return Array.from({ length: 2 + random.below(5) }, () => {
-    const invoked = random.below(8);
+    const invokedAt = random.below(8);
     const value = `${random.below(2)}`;
     const mod = random.below(3) === 0 ? {} : { mod: 1 + random.below(3) };
     const condition = [undefined, undefined, { mod: random.below(4) }, { absent: true } as const][
@@ -282,7 +282,7 @@ function smallHistory(random: Random): readonly Operation[] {
       { op: 'set', value, ...guard } as const,
       { op: 'remove', ...guard } as const,
     ][[0, 0, 1, 1, 1, 2][random.below(6)] ?? 0] ?? { op: 'get' };
-    return op(invoked, invoked + random.below(4), action, smallResult(random, action, mod, value));
+    return op(invokedAt, invokedAt + random.below(4), action, smallResult(random, action, mod, value));
   });
 }
 
@@ -320,14 +320,14 @@ function longHistory(random: Random, clientCount: number, count: number): Operat
   for (let done = 0; done < count; done += 1) {
     time += 10;
     const client = random.below(clientCount);
-    const invoked = Math.max((now[client] ?? 0) + 1, time - random.below(40 * clientCount));
+    const invokedAt = Math.max((now[client] ?? 0) + 1, time - random.below(40 * clientCount));
     const returnedAt = time + random.below(40 * clientCount);
     now[client] = returnedAt;
-    time = Math.max(time, invoked);
+    time = Math.max(time, invokedAt);
     const isUnknown = random.below(50) === 0;
     const value = `v${done}`;
     const kind = random.below(10);
-    const base = { key: 'k', client: `c${client}`, invoked, returned: Math.max(returnedAt, time) };
+    const base = { key: 'k', client: `c${client}`, invoked: invokedAt, returned: Math.max(returnedAt, time) };
     now[client] = base.returned;
     if (kind < 5) {
       history.push({ ...base, action: { op: 'get' }, result: { kind: 'ok', ...register } });

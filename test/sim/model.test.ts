@@ -18,7 +18,7 @@ function compareWithModel(workload: Workload): Set<string> {
   const store = new Store(undefined, UNBOUNDED_HISTORY);
   const codes = new Set<string>();
   for (let index = 1; index <= workload.length; index += 1) {
-    const where = `entry ${index} of seed ${workload.seed}`;
+    const context = `entry ${index} of seed ${workload.seed}`;
     const check = (request: object, outcome: Outcome, expected: ExpectedReply): void => {
       if (!outcome.ok) {
         const { code, resource, limit } = outcome.error;
@@ -28,7 +28,7 @@ function compareWithModel(workload: Workload): Set<string> {
         !outcome.ok || Object.keys(outcome).length === Object.keys(expected.fields).length + 1;
       if (matches(outcome, expected) && hasNoOtherFields) return;
       expect.fail(
-        `${where}: ${abbreviate(request)}\nstore: ${abbreviate(outcome)}\nmodel: ${abbreviate(expected)}`,
+        `${context}: ${abbreviate(request)}\nstore: ${abbreviate(outcome)}\nmodel: ${abbreviate(expected)}`,
       );
     };
     const command = generator.next();
@@ -41,12 +41,12 @@ function compareWithModel(workload: Workload): Set<string> {
         entry: after.value === null ? undefined : after,
         prev: before.value === null ? undefined : before,
       }));
-      if (!isDeepStrictEqual(events, expected)) expect(events, where).to.deep.equal(expected);
+      if (!isDeepStrictEqual(events, expected)) expect(events, context).to.deep.equal(expected);
     }
     const read = generator.requests.read();
     const login = generator.requests.login(read);
     check({ ...read, login }, readStore(store, read, login), model.read(read, login));
-    if (index % COMMANDS_PER_STATE_CHECK === 0) checkState(where, store, model);
+    if (index % COMMANDS_PER_STATE_CHECK === 0) checkState(context, store, model);
   }
   return codes;
 }

@@ -5,19 +5,19 @@ import { applyPatch, patchedFile } from '../../sim/variants.ts';
 import { long } from '../shared/long.ts';
 
 long.describe('mutants', () => {
-  const caught = new Map<string, string>();
+  const testByMutant = new Map<string, string>();
 
   before(async function () {
     this.timeout(300_000);
     await testMutants(MUTANTS, { skipsBaseline: true }, ({ mutant, finding }) => {
-      if (finding !== undefined) caught.set(mutant.name, finding.property);
+      if (finding !== undefined) testByMutant.set(mutant.name, finding.property);
     });
   });
 
   for (const { name, caughtBy } of MUTANTS) {
     const testTitle = typeof caughtBy === 'string' ? caughtBy : caughtBy.title;
     it(`a mutant is caught: ${name}, by "${testTitle}"`, () => {
-      expect(caught.get(name)).to.be.a('string');
+      expect(testByMutant.get(name)).to.be.a('string');
     });
   }
 });

@@ -12,7 +12,7 @@ describe('the simulated operator', () => {
       expect(world.run(3_000), world.violation?.message).to.equal(true);
       operator.stop();
       expect(
-        world.nodes.filter(({ isDecommissioned: isGone, isWiped: isLost }) => isGone || isLost),
+        world.nodes.filter(({ isDecommissioned, isWiped: isLost }) => isDecommissioned || isLost),
       ).to.deep.equal([]);
     }
   });
@@ -25,8 +25,8 @@ describe('the simulated operator', () => {
       expect(world.run(20_000), world.violation?.message).to.equal(true);
       operator.stop();
       const { voters } = world.invariants.configuration;
-      const sound = world.members.filter(({ id }) => voters.includes(id));
-      expect(sound.length * 2).to.be.greaterThan(voters.length);
+      const intactVoters = world.members.filter(({ id }) => voters.includes(id));
+      expect(intactVoters.length * 2).to.be.greaterThan(voters.length);
     }
   });
 });

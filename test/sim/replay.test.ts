@@ -41,7 +41,7 @@ function stateOf(store: Store): unknown {
 /** Applies a log to one store straight through, and to another that often restarts or installs a snapshot. */
 function compareReplays(workload: Workload): void {
   const rng = new Rng(workload.seed).fork();
-  const straight = new Store(undefined, UNBOUNDED_HISTORY);
+  const uninterrupted = new Store(undefined, UNBOUNDED_HISTORY);
   let interrupted = new Store(undefined, rng.pick(HISTORY_SETTINGS));
   for (const [index, command] of generateLog(workload).entries()) {
     const expectEqual = (actual: unknown, expected: unknown): void => {
@@ -51,17 +51,17 @@ function compareReplays(workload: Workload): void {
       expect(a, `entry ${index} of seed ${workload.seed}: ${abbreviate(command)}`).to.deep.equal(b);
     };
     const logged = JSON.parse(JSON.stringify(command)) as typeof command;
-    expectEqual(applyLikeNode(interrupted, logged), apply(straight, command));
-    expectEqual(interrupted.hash, straight.hash);
+    expectEqual(applyLikeNode(interrupted, logged), apply(uninterrupted, command));
+    expectEqual(interrupted.hash, uninterrupted.hash);
     const roll = rng.next();
     if (index === Math.floor(workload.length * 0.9)) {
       // A backup starts a new cluster.
       interrupted = reload(interrupted, true);
-      for (const store of [interrupted, straight]) store.rebaseForNewCluster();
+      for (const store of [interrupted, uninterrupted]) store.rebaseForNewCluster();
     } else if (roll < 0.02) {
       interrupted = new Store(undefined, rng.pick(HISTORY_SETTINGS));
       interrupted.replaceWith(
-        reload(straight.history.characters < 20_000 ? straight : trimmed(straight), false),
+        reload(uninterrupted.history.characters < 20_000 ? uninterrupted : trimmed(uninterrupted), false),
       );
     } else if (roll < 0.05) {
       interrupted = reload(interrupted, rng.chance(0.3));
@@ -72,9 +72,9 @@ function compareReplays(workload: Workload): void {
       interrupted = new Store(original);
       apply(original, { op: 'time', at: original.time + 10_000 });
     } else continue;
-    expectEqual(stateOf(interrupted), stateOf(straight));
+    expectEqual(stateOf(interrupted), stateOf(uninterrupted));
   }
-  expect(stateOf(interrupted)).to.deep.equal(stateOf(straight));
+  expect(stateOf(interrupted)).to.deep.equal(stateOf(uninterrupted));
 }
 
 /** A copy with a short history, whose snapshot is quick to write. */

@@ -16,7 +16,7 @@ describe('random simulations', () => {
       summary.add(result);
       return summary.findings.length > 0 ? 'stop' : 'go on';
     };
-    const seeds = Array.from({ length: SEEDS }, (_, at) => at + 1);
+    const seeds = Array.from({ length: SEEDS }, (_, index) => index + 1);
     await runSeeds(seeds, onResult, { duration: FAULT_SECONDS * 1_000 });
     expect(summary.findings.map(describeFinding).join('\n')).to.equal('');
   });

@@ -38,42 +38,42 @@ function contentOf({ disk }: Machine, path: string): string | undefined {
 
 /** What a power loss leaves of a file, over many seeds. */
 function contentAfterCrash(path: string, prepare: (machine: Machine) => void): Set<string | undefined> {
-  const left = new Set<string | undefined>();
+  const contents = new Set<string | undefined>();
   for (let seed = 0; seed < 2_000; seed += 1) {
     const first = machine(seed);
     prepare(first);
     first.disk.losePower();
-    left.add(contentOf(first, path));
+    contents.add(contentOf(first, path));
   }
-  return left;
+  return contents;
 }
 
 describe('the simulated disk', () => {
   it('a crash keeps synced bytes and any part of the later ones, sometimes with NUL bytes after them', () => {
-    const left = contentAfterCrash('/a', ({ files }) => {
+    const contents = contentAfterCrash('/a', ({ files }) => {
       const fd = files.open('/a', 'a');
       write(files, fd, 'kept', 0);
       files.fsyncNow(fd);
       files.fsyncNow(files.open('/', 'r'));
       write(files, fd, 'new', 4);
     });
-    expect([...left]).to.have.members([
+    expect([...contents]).to.have.members([
       ...['kept', 'keptn', 'keptne', 'keptnew'],
       ...['kept\0', 'kept\0\0', 'kept\0\0\0', 'keptn\0', 'keptn\0\0', 'keptne\0'],
     ]);
   });
 
   it('a crash may lose a synced file whose directory was not synced', () => {
-    const left = contentAfterCrash('/a', ({ files }) => {
+    const contents = contentAfterCrash('/a', ({ files }) => {
       const fd = files.open('/a', 'a');
       write(files, fd, 'a', 0);
       files.fsyncNow(fd);
     });
-    expect([...left]).to.have.members([undefined, 'a']);
+    expect([...contents]).to.have.members([undefined, 'a']);
   });
 
   it('after a crash, an unsynced rename has happened or not', () => {
-    const left = contentAfterCrash('/a', ({ files }) => {
+    const contents = contentAfterCrash('/a', ({ files }) => {
       for (const [path, text] of [
         ['/a', 'old'],
         ['/b', 'new'],
@@ -86,11 +86,11 @@ describe('the simulated disk', () => {
       files.fsyncNow(files.open('/', 'r'));
       files.rename('/b', '/a');
     });
-    expect([...left]).to.have.members(['old', 'new']);
+    expect([...contents]).to.have.members(['old', 'new']);
   });
 
   it('a sync covers only what was written before it started', () => {
-    const left = contentAfterCrash('/a', ({ files, timeline }) => {
+    const contents = contentAfterCrash('/a', ({ files, timeline }) => {
       const fd = files.open('/a', 'a');
       files.fsyncNow(files.open('/', 'r'));
       write(files, fd, 'x', 0);
@@ -98,7 +98,7 @@ describe('the simulated disk', () => {
       write(files, fd, 'y', 1);
       timeline.step(1_000 * MS);
     });
-    expect([...left]).to.have.members(['x', 'xy', 'x\0']);
+    expect([...contents]).to.have.members(['x', 'xy', 'x\0']);
   });
 
   it('a full disk writes a part of the bytes, and then fails with ENOSPC', () => {

@@ -32,8 +32,8 @@ describe('a test cluster of real processes', () => {
     );
 
   it('a node process shows whether it was stopped, was killed or exited on its own', async () => {
-    const ends: string[] = [];
-    const cluster = await start({ stage: 0, onEnd: node => ends.push(node.id) });
+    const exits: string[] = [];
+    const cluster = await start({ stage: 0, onEnd: node => exits.push(node.id) });
     const node = cluster.node('n1');
     expect([node.state, node.exit]).to.deep.equal(['running', undefined]);
     await node.stop();
@@ -43,9 +43,9 @@ describe('a test cluster of real processes', () => {
     expect([node.state, node.exit]).to.deep.equal(['killed', { status: null, signal: 'SIGKILL' }]);
     expect(node.pid).to.equal(undefined);
     await node.restart();
-    expect(ends).to.deep.equal([]);
+    expect(exits).to.deep.equal([]);
     process.kill(node.pid ?? 0, 'SIGTERM');
-    await eventually('it is heard of', () => ends.length === 1);
+    await eventually('it is heard of', () => exits.length === 1);
     expect([node.state, node.exit]).to.deep.equal(['ended', { status: 0, signal: null }]);
   });
 

@@ -41,12 +41,12 @@ describe('raftline lab', () => {
     let found: RegExpExecArray | null = null;
     await eventually(`status shows ${pattern}`, async () => {
       const before = program.output.length;
-      const fits = () => {
+      const hasMatched = () => {
         found = pattern.exec(program.output.slice(before));
         return found !== null;
       };
       program.child.stdin?.write('status\n');
-      await eventually('it fits', fits, 2_000).catch(() => {});
+      await eventually('it fits', hasMatched, 2_000).catch(() => {});
       return found !== null;
     });
     return found as unknown as RegExpExecArray;
@@ -201,7 +201,7 @@ describe('raftline lab', () => {
       });
     });
 
-    const mistakes: [line: string, words: RegExp][] = [
+    const invalidLines: [line: string, words: RegExp][] = [
       ['stauts', /unknown command stauts: did you mean status\?/],
       ['kill n7', /unknown node "n7": did you mean n1\?/],
       ['status n1', /usage: status; @n2 status asks one node/],
@@ -224,7 +224,7 @@ describe('raftline lab', () => {
     ];
     long.it('an invalid command gets a hint, and the lab continues', async () => {
       const program = await lab(['0']);
-      for (const [line, words] of mistakes) await program.sendAndWait(line, words);
+      for (const [line, message] of invalidLines) await program.sendAndWait(line, message);
       await program.sendAndWait('help', /partition n1,n2 \| n3,n4,n5/);
       await program.sendAndWait('use n1', /asks n1/);
       await program.sendAndWait('ping', /pong/);
@@ -283,37 +283,37 @@ describe('raftline lab', () => {
         });
       // Another lab that has reserved the usual ports may need one again for a node that is down. It may also end at any time, and
       // then only the rest is certain.
-      const [usual] = portBlocks(7_001, 1);
-      const isOurs = (await canOpen(usual?.claim)) && (await canOpen(7_001));
-      const [one, two] = await Promise.all([lab(['0']), lab(['0'])]);
-      for (const program of [one, two]) {
-        if (isOurs) expect(program.output).to.contain('the usual ports from 7001 are in use');
+      const [defaultBlock] = portBlocks(7_001, 1);
+      const isPortFree = (await canOpen(defaultBlock?.claim)) && (await canOpen(7_001));
+      const [first, second] = await Promise.all([lab(['0']), lab(['0'])]);
+      for (const program of [first, second]) {
+        if (isPortFree) expect(program.output).to.contain('the usual ports from 7001 are in use');
         await program.sendAndWait('ping', /pong/);
       }
-      expect(one.nodes[0]?.address).not.to.equal(two.nodes[0]?.address);
+      expect(first.nodes[0]?.address).not.to.equal(second.nodes[0]?.address);
       for (const server of servers) server.close();
     });
   });
 
   describe('with data', () => {
     long.it('the lab deletes its temporary data directory, and keeps one given with --data', async () => {
-      const own = await lab(['--nodes', '1']);
-      const [, directory = ''] = /^data: (.*) \(removed at the end\)$/m.exec(own.output) ?? [];
+      const ownLab = await lab(['--nodes', '1']);
+      const [, directory = ''] = /^data: (.*) \(removed at the end\)$/m.exec(ownLab.output) ?? [];
       expect(existsSync(join(directory, 'n1', 'node.json'))).to.equal(true);
-      await own.sendAndWait('set /a 1', /"ok":true/);
-      own.child.stdin?.write('quit\n');
-      expect((await own.exit).status).to.equal(0);
+      await ownLab.sendAndWait('set /a 1', /"ok":true/);
+      ownLab.child.stdin?.write('quit\n');
+      expect((await ownLab.exit).status).to.equal(0);
       expect(existsSync(directory)).to.equal(false);
 
-      const given = mkdtempSync(join(tmpdir(), 'raftline-given-'));
+      const dataDirectory = mkdtempSync(join(tmpdir(), 'raftline-given-'));
       try {
-        const first = await lab(['--nodes', '1', '--data', given]);
+        const first = await lab(['--nodes', '1', '--data', dataDirectory]);
         await first.sendAndWait('set /a kept', /"ok":true/);
         first.child.kill('SIGTERM');
         await first.exit;
-        expect(existsSync(join(given, 'n1', 'node.json'))).to.equal(true);
+        expect(existsSync(join(dataDirectory, 'n1', 'node.json'))).to.equal(true);
       } finally {
-        rmSync(given, { recursive: true });
+        rmSync(dataDirectory, { recursive: true });
       }
     });
   });
@@ -331,12 +331,12 @@ describe('raftline lab', () => {
       const certificate = Object.fromEntries(Array.from(variables, ([, name, value]) => [name, value]));
       const addresses = program.nodes.map(({ address }) => address);
       const [command = '', ...lines] = connectionExamples(addresses, certificate, 'win32');
-      const words = Array.from(
+      const args = Array.from(
         command.matchAll(/"([^"]+)"|(\S+)/g),
         ([, quoted, word]) => quoted ?? word ?? '',
       );
-      expect(words.slice(0, 2)).to.deep.equal(['npx', 'raftline']);
-      const raftline = new Program(words.slice(2), 'pipe');
+      expect(args.slice(0, 2)).to.deep.equal(['npx', 'raftline']);
+      const raftline = new Program(args.slice(2), 'pipe');
       raftline.child.stdin?.end(`${lines.join('\n')}\n`);
       expect((await raftline.exit).status, raftline.errors).to.equal(0);
       expect(raftline.output).to.contain('"value":"pg"');
@@ -369,17 +369,17 @@ describe('raftline lab', () => {
     }
   });
 
-  const wrong: [title: string, args: string[], words: RegExp][] = [
+  const invalidCases: [title: string, args: string[], words: RegExp][] = [
     ['a stage that does not exist yet', ['99'], /unknown stage 99: the stages are 0, 1/],
     ['an invalid stage', ['six'], /invalid stage "six": expected a number/],
     ['a lab without nodes', ['0', '--nodes', '0'], /a lab has 1 to/],
     ['several nodes at stage 0', ['0', '--nodes', '3'], /stage 0 \(.*\) runs one node/],
   ];
-  for (const [index, [title, args, words]] of wrong.entries()) {
+  for (const [index, [title, args, message]] of invalidCases.entries()) {
     long.unless(index === 0)(`raftline lab rejects ${title} with exit status 2`, async () => {
       const program = new Program(['lab', ...args]);
       expect((await program.exit).status).to.equal(2);
-      expect(program.errors).to.match(words);
+      expect(program.errors).to.match(message);
     });
   }
 
@@ -389,13 +389,13 @@ describe('raftline lab', () => {
       async () => {
         const program = await lab(['8', '--nodes', '3', '--secure']);
         const [, leader = ''] = await status(program, /(n\d) .*running +leader/);
-        const far = leader === 'n3' ? 'n2' : 'n3';
-        await program.sendAndWait(`delay ${far} 200ms`, /is 200 ms away/);
+        const remoteNode = leader === 'n3' ? 'n2' : 'n3';
+        await program.sendAndWait(`delay ${remoteNode} 200ms`, /is 200 ms away/);
         await program.sendAndWait(`@${leader} {"op":"access","on":false}`, /"ok":true/);
         await program.sendAndWait(`@${leader} {"op":"remove-user","user":"admin"}`, /"ok":true/);
-        await program.sendAndWait(`@${far} get /a`, /"value":null/); // now it has removed the user, too
+        await program.sendAndWait(`@${remoteNode} get /a`, /"value":null/); // now it has removed the user, too
         await program.sendAndWait(`@${leader} {"op":"set-user","user":"admin","all":true}`, /"ok":true/);
-        await program.sendAndWait(`@${far} {"op":"access","on":true}`, /"ok":true/);
+        await program.sendAndWait(`@${remoteNode} {"op":"access","on":true}`, /"ok":true/);
       },
     );
 
@@ -411,19 +411,19 @@ describe('raftline lab', () => {
     long.it('a partitioned node shows the old value until the partition is healed', async () => {
       const program = await lab(['2', '--nodes', '3']);
       // At this stage a disconnected follower never catches up, so the write is repeated until n3 has it.
-      const reaches = (text: string) =>
+      const waitForValue = (text: string) =>
         eventually(`n3 has ${text}`, async () => {
           await program.sendAndWait(`@n1 set /a ${text}`, /"ok":true/);
           const [reply] = await program.sendAndWait('@n3 get /a --stale', /"value":.*\n/);
           return reply.includes(`"${text}"`);
         });
-      await reaches('old');
+      await waitForValue('old');
       await program.sendAndWait('partition n1,n2 | n3', /cut: n1,n2 \| n3/);
       await program.sendAndWait('status', /cut: n1,n2 \| n3/);
       await program.sendAndWait('@n1 {"op":"set","key":"/a","value":"new","timeout":500}', /n1.*\n/);
       await program.sendAndWait('@n3 get /a --stale', /"value":"old"/);
       await program.sendAndWait('heal', /no link is cut/);
-      await reaches('newest');
+      await waitForValue('newest');
     });
 
     long.it('delay slows down the links of a node', async () => {

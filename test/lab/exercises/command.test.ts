@@ -36,7 +36,7 @@ class Learn {
   }
 }
 
-const prints = (run: Learn, text: string) =>
+const waitForOutput = (run: Learn, text: string) =>
   eventually(
     () => `"${text}" is printed after ${run.output}`,
     () => run.output.includes(text),
@@ -77,10 +77,10 @@ long.describe('npm run learn', function () {
   it('an exercise is judged each time its file is saved, until every test passes', async () => {
     const before = ORIGINALS.map(file => readFileSync(join(PROJECT_ROOT, file), 'utf8'));
     const run = learn('2/majority');
-    await prints(run, 'Judging your file');
-    await prints(run, '3 of 6 tests fail.');
+    await waitForOutput(run, 'Judging your file');
+    await waitForOutput(run, '3 of 6 tests fail.');
     edit(WRONG_SOLUTION, 'proposal.written.size >= majority');
-    await prints(run, '4 of 6 tests fail.');
+    await waitForOutput(run, '4 of 6 tests fail.');
     edit('proposal.written.size >= majority', CORRECT_SOLUTION);
     expect(await run.exit).to.equal(0);
     expect(run.output).to.include('Done: all 6 tests pass.').and.include('What production does');
@@ -94,9 +94,9 @@ long.describe('npm run learn', function () {
   it('with --once, the exit status says whether every test passes', async () => {
     expect(await learn('2/majority', '--once').exit).to.equal(1);
     edit(WRONG_SOLUTION, `proposal.written.size + 1 >= majorty`);
-    const misspelt = learn('2/majority', '--once');
-    expect(await misspelt.exit).to.equal(1);
-    expect(misspelt.output).to.include('majorty');
+    const misspeltFlag = learn('2/majority', '--once');
+    expect(await misspeltFlag.exit).to.equal(1);
+    expect(misspeltFlag.output).to.include('majorty');
     edit('majorty', 'majority');
     expect(await learn('2/majority', '--once').exit).to.equal(0);
   });

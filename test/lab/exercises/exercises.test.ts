@@ -31,12 +31,12 @@ import { SCENARIOS } from '../../../sim/scenarios.ts';
 import { long } from '../../shared/long.ts';
 
 /** Judges a text as if it were the learner's file. */
-function judged(exercise: Exercise, text: string): Promise<Verdict> {
+function verdictFor(exercise: Exercise, text: string): Promise<Verdict> {
   return judge(exercise, { text, directory: directoryOf(exercise), path: fileOf(exercise) });
 }
 
 /** The exercise with only the first of its tests. If that one fails, all of them together fail, too. */
-function withFirstTrial(exercise: Exercise): Exercise {
+function withFirstTestOnly(exercise: Exercise): Exercise {
   // The scenario that catches a bug comes before the others.
   return { ...exercise, tests: exercise.kind === 'find the bug' ? [] : exercise.tests.slice(0, 1) };
 }
@@ -74,7 +74,7 @@ const OTHER_SOLUTIONS: readonly (readonly [name: string, code: string])[] = [
 ];
 
 /** Mistakes that people are likely to make, in the place of the rule. */
-const MISTAKES: readonly (readonly [name: string, code: string])[] = [
+const WRONG_SOLUTIONS: readonly (readonly [name: string, code: string])[] = [
   ['4/majority', '  return values.toSorted((a, b) => b - a)[Math.ceil(values.length / 2) - 1] ?? 0;'],
   [
     '5/stale-read',
@@ -162,19 +162,19 @@ describe('the exercises', () => {
     async () => {
       const exercise = EXERCISES.find(({ name }) => name === '6/old-votes') as Exercise;
       const text = `${brokenSourceOf(exercise)}// a line of the learner\n`;
-      const shown = await serveReplay(exercise, {
+      const replay = await serveReplay(exercise, {
         text,
         directory: directoryOf(exercise),
         path: fileOf(exercise),
       });
       try {
-        expect(shown?.violation).to.include('a leader was elected by a majority');
-        const map = await fetch(new URL('stages/6-election/election.js.map', shown?.address));
+        expect(replay?.violation).to.include('a leader was elected by a majority');
+        const map = await fetch(new URL('stages/6-election/election.js.map', replay?.address));
         expect(await map.text()).to.include('a line of the learner');
-        const { hash } = new URL(shown?.address ?? '');
+        const { hash } = new URL(replay?.address ?? '');
         expect(parseRoute(hash)).to.include({ show: 'film', of: scenarioOf(exercise) });
       } finally {
-        await shown?.close();
+        await replay?.close();
       }
     },
   );
@@ -183,22 +183,22 @@ describe('the exercises', () => {
     const exercise = EXERCISES.find(({ name }) => name === '6/old-votes') as Exercise;
     const text = brokenSourceOf(exercise);
     const attempt = { text, directory: directoryOf(exercise), path: fileOf(exercise) };
-    const { leaders, events: happenings } = await withAttempt(exercise, attempt, async tree => {
+    const { leaders, events } = await withAttempt(exercise, attempt, async tree => {
       const { Replay } = await import(pathToFileURL(join(tree, 'sim', 'replay.js')).href);
       const replay = new Replay(scenarioOf(exercise));
       replay.goTo(replay.end);
       return replay.scene as Scene;
     });
     expect(leaders.map(({ id }) => id)).to.deep.equal(['n1']);
-    expect(happenings.at(-1)).to.include({ kind: 'alarm' });
+    expect(events.at(-1)).to.include({ kind: 'alarm' });
   });
 
   long.describe('each exercise', () => {
     for (const exercise of EXERCISES) {
       it(`the file that the learner gets does not pass ${exercise.name}`, async () => {
-        const hole = await judged(withFirstTrial(exercise), brokenSourceOf(exercise));
-        expect(hole.error).to.equal(undefined);
-        expect(hole.failures).to.not.deep.equal([]);
+        const stubResult = await verdictFor(withFirstTestOnly(exercise), brokenSourceOf(exercise));
+        expect(stubResult.error).to.equal(undefined);
+        expect(stubResult.failures).to.not.deep.equal([]);
       });
     }
 
@@ -211,8 +211,8 @@ describe('the exercises', () => {
         const selections = new Map(
           exercises.flatMap(testsOf).map(selection => [JSON.stringify(selection), selection]),
         );
-        const all = { ...(exercises[0] as Exercise), tests: [...selections.values()] };
-        const verdict = await judged(all, sourceOf(all));
+        const combined = { ...(exercises[0] as Exercise), tests: [...selections.values()] };
+        const verdict = await verdictFor(combined, sourceOf(combined));
         expect(verdict.error).to.equal(undefined);
         expect(verdict.failures).to.deep.equal([]);
         expect(isPassed(verdict)).to.equal(true);
@@ -220,7 +220,7 @@ describe('the exercises', () => {
     }
 
     /** The exercise of this name, and its file with other code in the place of the rule. */
-    const solved = (name: string, code: string) => {
+    const verdictForSolution = (name: string, code: string) => {
       const exercise = EXERCISES.find(other => other.name === name);
       if (exercise?.kind !== 'write the rule') throw new Error(`${name} has no rule to write`);
       return { exercise, text: sourceOf(exercise).replace(exercise.code, () => code) };
@@ -229,15 +229,15 @@ describe('the exercises', () => {
     it('a failure names the line of an exception, even where paths have backslashes', async () => {
       const stack = 'Error: mine\n    at C:\\raftline\\src\\kv\\replies.ts:7:3';
       const code = `throw Object.assign(new Error('mine'), { stack: ${JSON.stringify(stack)} });`;
-      const { exercise, text } = solved('0/get', code);
-      const [failure] = (await judged(exercise, text)).failures;
+      const { exercise, text } = verdictForSolution('0/get', code);
+      const [failure] = (await verdictFor(exercise, text)).failures;
       expect(failure?.location).to.equal('src/kv/replies.ts:7');
     });
 
-    for (const [name, code] of MISTAKES) {
+    for (const [name, code] of WRONG_SOLUTIONS) {
       it(`a likely mistake does not pass ${name}, and the tests say what is wrong`, async () => {
-        const { exercise, text } = solved(name, code);
-        const verdict = await judged(withFirstTrial(exercise), text);
+        const { exercise, text } = verdictForSolution(name, code);
+        const verdict = await verdictFor(withFirstTestOnly(exercise), text);
         expect(verdict.error).to.equal(undefined);
         expect(verdict.failures).to.not.deep.equal([]);
       });
@@ -245,8 +245,8 @@ describe('the exercises', () => {
 
     for (const [name, code] of OTHER_SOLUTIONS) {
       it(`another correct solution passes ${name}`, async () => {
-        const { exercise, text } = solved(name, code);
-        const verdict = await judged(exercise, text);
+        const { exercise, text } = verdictForSolution(name, code);
+        const verdict = await verdictFor(exercise, text);
         expect(verdict.error).to.equal(undefined);
         expect(verdict.failures).to.deep.equal([]);
         expect(isPassed(verdict)).to.equal(true);

@@ -52,7 +52,8 @@ async function allNodesShow(page: Page, key: string, value: string): Promise<boo
   return values.length > 0 && values.every(actual => actual === value);
 }
 
-const until = (description: string, holds: () => Promise<boolean>) => eventually(description, holds, 40_000);
+const until = (description: string, condition: () => Promise<boolean>) =>
+  eventually(description, condition, 40_000);
 
 long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})` : ''}`, function () {
   this.timeout(120_000).slow(20_000);
@@ -120,11 +121,11 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
 
     it('a line drawn across the ring partitions the cluster, and a click heals it', async () => {
       const box = (await page.locator('#ring').boundingBox()) ?? { x: 0, y: 0, width: 0, height: 0 };
-      const at = (x: number, y: number) => [box.x + box.width * x, box.y + box.height * y] as const;
-      await page.mouse.move(...at(0.06, 0.3));
+      const pointAt = (x: number, y: number) => [box.x + box.width * x, box.y + box.height * y] as const;
+      await page.mouse.move(...pointAt(0.06, 0.3));
       await page.mouse.down();
-      await page.mouse.move(...at(0.5, 0.34), { steps: 4 });
-      await page.mouse.move(...at(0.94, 0.3), { steps: 4 });
+      await page.mouse.move(...pointAt(0.5, 0.34), { steps: 4 });
+      await page.mouse.move(...pointAt(0.94, 0.3), { steps: 4 });
       await page.mouse.up();
       await page.locator('.lane.cut').first().waitFor({ state: 'attached' });
       await lab.waitForOutput(/cut: /);
@@ -264,10 +265,10 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       );
       expect(logs).to.deep.equal(Array(5).fill('10 11 15'));
       await page.click('#guide a.large');
-      const give = (voter: string, candidate: string) =>
+      const grantVote = (voter: string, candidate: string) =>
         page.click(`#guide button[aria-label="${voter} votes for ${candidate}"]`);
-      for (const voter of ['n1', 'n3', 'n4']) await give(voter, 'n1');
-      for (const voter of ['n2', 'n5', 'n4']) await give(voter, 'n2');
+      for (const voter of ['n1', 'n3', 'n4']) await grantVote(voter, 'n1');
+      for (const voter of ['n2', 'n5', 'n4']) await grantVote(voter, 'n2');
       await page.locator('.node.wrong[data-node=n4]').waitFor();
       expect(await leaders(page)).to.deep.equal(['n1', 'n2']);
     });

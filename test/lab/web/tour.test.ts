@@ -14,7 +14,7 @@ const SEEDS = 3;
 const MORE_SEEDS = 20;
 
 /** Lets simulated time pass until the walk has seen what it waits for. */
-async function see(walk: TourProgress, sandbox: Sandbox, seed: number): Promise<void> {
+async function expectStepOutcome(walk: TourProgress, sandbox: Sandbox, seed: number): Promise<void> {
   const end = sandbox.scene.now + TIMEOUT_MS;
   while (!walk.checkOutcome()) {
     if (sandbox.scene.now >= end) {
@@ -33,7 +33,7 @@ async function play(tour: Tour, seed: number): Promise<void> {
   const walk = new TourProgress(tour, sandbox, line => sandbox.execute(line));
   for (const _ of tour.steps) {
     walk.runStep();
-    await see(walk, sandbox, seed);
+    await expectStepOutcome(walk, sandbox, seed);
     walk.nextStep();
   }
 }
@@ -41,7 +41,11 @@ async function play(tour: Tour, seed: number): Promise<void> {
 async function playNext(tour: Tour, seed: number): Promise<void> {
   if (tour.next === undefined) return;
   const sandbox = clusterFor(tour, tour.next.stage, seed);
-  await see(new TourProgress(tour, sandbox, line => sandbox.execute(line), true), sandbox, seed);
+  await expectStepOutcome(
+    new TourProgress(tour, sandbox, line => sandbox.execute(line), true),
+    sandbox,
+    seed,
+  );
 }
 
 async function playAll(play: (tour: Tour, seed: number) => Promise<void>, tour: Tour, seeds: number) {
@@ -69,11 +73,11 @@ describe('each step of the tour shows what its text says, whichever node leads',
     const sandbox = clusterFor(tour, 2, 1);
     const walk = new TourProgress(tour, sandbox, line => sandbox.execute(line));
     walk.runStep();
-    await see(walk, sandbox, 1);
+    await expectStepOutcome(walk, sandbox, 1);
     walk.nextStep();
     await sandbox.execute('kill n4');
     walk.runStep();
-    await see(walk, sandbox, 1);
+    await expectStepOutcome(walk, sandbox, 1);
     expect(walk.phase).to.equal('seen');
   });
 });

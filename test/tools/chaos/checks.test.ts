@@ -13,7 +13,7 @@ import { History, type Insertion, type RevisionObservation } from '../../../tool
 import { Verdicts } from '../../../tools/chaos/verdicts.ts';
 
 /** The names of the checks that fail. */
-function failing(check: (history: History, verdicts: Verdicts) => unknown): string[] {
+function failuresOf(check: (history: History, verdicts: Verdicts) => unknown): string[] {
   const verdicts = new Verdicts();
   check(new History(), verdicts);
   return verdicts.all.filter(({ failures }) => failures.length > 0).map(({ name }) => name);
@@ -22,21 +22,21 @@ function failing(check: (history: History, verdicts: Verdicts) => unknown): stri
 describe('the checks of a chaos run', () => {
   const observation = (
     kind: RevisionObservation['kind'],
-    invoked: number,
+    invokedAt: number,
     returnedAt: number,
     rev: number,
   ): RevisionObservation => {
-    return { kind, invoked, returned: returnedAt, rev, what: `${kind} ${rev}` };
+    return { kind, invoked: invokedAt, returned: returnedAt, rev, what: `${kind} ${rev}` };
   };
   const failuresForObservations = (...observations: RevisionObservation[]) =>
-    failing((history, verdicts) => {
+    failuresOf((history, verdicts) => {
       history.observations.push(...observations);
       checkRevisions(history, verdicts);
     });
 
   it('the checks find an error that no fault explains', () => {
     const failuresForCode = (code: string) =>
-      failing((history, verdicts) => {
+      failuresOf((history, verdicts) => {
         history.countOutcome('set', {
           ok: false,
           error: { code, message: '', definite: false, retry: false },
@@ -101,7 +101,7 @@ describe('the checks of a chaos run', () => {
   });
 
   function failuresForWatch(events: [rev: number, key: string, value: string][]): string[] {
-    return failing((history, verdicts) => {
+    return failuresOf((history, verdicts) => {
       history.insertions.push(inserted, { ...inserted, key: '/refused', outcome: 'failed', mod: 0 });
       checkWatchEvents(history, verdicts, watched('w', events));
     });
@@ -126,7 +126,7 @@ describe('the checks of a chaos run', () => {
   });
 
   it('the checks find two watches with different events', () => {
-    const names = failing((_history, verdicts) => {
+    const names = failuresOf((_history, verdicts) => {
       checkAgreement(watched('a', [[2, '/k', 'v']]), watched('b', [[2, '/k', 'w']]), verdicts);
     });
     expect(names).to.have.length(1);
@@ -135,7 +135,7 @@ describe('the checks of a chaos run', () => {
   it('the checks find a state that changed during a restart, if no other entry can have changed it', () => {
     const before = { hash: 'a', applied: 10, term: 2 };
     const restarted = (hash: string, applied: number, term: number) =>
-      failing((_history, verdicts) => checkRestart(before, { hash, applied, term }, verdicts));
+      failuresOf((_history, verdicts) => checkRestart(before, { hash, applied, term }, verdicts));
     expect(restarted('b', 11, 3)).to.deep.equal(['a restart changes nothing']);
     expect(restarted('a', 11, 3)).to.deep.equal([]);
     // One of two terms had no leader, and the second new entry is the time for leases.
@@ -143,17 +143,17 @@ describe('the checks of a chaos run', () => {
   });
 
   it('the checks find a history that is not linearizable', () => {
-    const names = failing((history, verdicts) => {
-      const common = { key: '/k', client: 'c', action: { op: 'get' } } as const;
+    const names = failuresOf((history, verdicts) => {
+      const commonFields = { key: '/k', client: 'c', action: { op: 'get' } } as const;
       history.operations.push(
         {
-          ...common,
+          ...commonFields,
           action: { op: 'set', value: 'v' },
           invoked: 1,
           returned: 2,
           result: { kind: 'ok', mod: 1 },
         },
-        { ...common, invoked: 3, returned: 4, result: { kind: 'ok', value: null, mod: 0 } },
+        { ...commonFields, invoked: 3, returned: 4, result: { kind: 'ok', value: null, mod: 0 } },
       );
       checkHistory(history, verdicts);
     });

@@ -17,13 +17,13 @@ describe('the fault schedule of a chaos run', () => {
   });
 
   it('every kind of fault occurs once before any is repeated', () => {
-    const drawn = draw(3)
+    const drawnKinds = draw(3)
       .flatMap(({ faults }) => faults)
       .map(({ kind }) => kind);
-    for (let from = 0; from + kinds.length <= drawn.length; from += kinds.length) {
-      expect(new Set(drawn.slice(from, from + kinds.length)).size).to.equal(kinds.length);
+    for (let from = 0; from + kinds.length <= drawnKinds.length; from += kinds.length) {
+      expect(new Set(drawnKinds.slice(from, from + kinds.length)).size).to.equal(kinds.length);
     }
-    expect(drawn.length).to.be.greaterThan(2 * kinds.length);
+    expect(drawnKinds.length).to.be.greaterThan(2 * kinds.length);
   });
 
   it('some partitions cut off the current leader, and others a random node', () => {

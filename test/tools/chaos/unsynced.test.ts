@@ -85,11 +85,11 @@ describe('simulating a power loss', () => {
       write('old', 0);
       unsynced.onSync(path, unsynced.writtenEnd(path));
       unsynced.onSync(directory, 0);
-      const fresh = `${path}.tmp`;
-      write('new', 0, fresh);
-      unsynced.onSync(fresh, unsynced.writtenEnd(fresh));
-      unsynced.beforeRename(fresh, path);
-      renameSync(fresh, path);
+      const tempPath = `${path}.tmp`;
+      write('new', 0, tempPath);
+      unsynced.onSync(tempPath, unsynced.writtenEnd(tempPath));
+      unsynced.beforeRename(tempPath, path);
+      renameSync(tempPath, path);
     });
     expect([...found].sort()).to.deep.equal(['new', 'old']);
   });
