@@ -64,7 +64,8 @@ import { RootContext } from './root.ts';
 export type { ErrorCode, Failure } from '../src/wire/errors.ts';
 export type * from './options.ts';
 export type { CacheChange } from './recipes/cached.ts';
-export type { SettingChange, SettingProblem, Validator } from './recipes/settings.ts';
+export type { SettingProblem, Validator } from './recipes/setting-reader.ts';
+export type { SettingChange } from './recipes/settings.ts';
 export type * from './results.ts';
 export type {
   Cached,
@@ -393,7 +394,8 @@ export class Client implements StoreMethods {
 
   /**
    * Returns an object whose properties track the keys under a prefix. `defaults` defines the properties and their
-   * types: string, number, boolean or JSON. An invalid value is reported, and the last valid one is kept.
+   * types: string, number, boolean or JSON. An object is also read from the keys below its name. An invalid value is
+   * reported, and the setting keeps its last valid value, or its default if there was none.
    *
    *     const settings = client.settings('/app/', { pageSize: 20, banner: null as Banner | null });
    *     settings.pageSize;

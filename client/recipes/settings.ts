@@ -3,22 +3,7 @@ import { excerpt } from '../../src/wire/text.ts';
 import { localError } from '../errors.ts';
 import { type CacheChange, Cached } from './cached.ts';
 import { type ClientContext, notifyListeners, warn } from './context.ts';
-
-/**
- * The part of a Standard Schema validator (https://standardschema.dev) that the client uses. Schemas of zod, valibot
- * and arktype implement it.
- */
-export interface Validator<Value> {
-  readonly '~standard': {
-    readonly version: 1;
-    readonly vendor: string;
-    readonly validate: (value: unknown) => Validated<Value> | Promise<Validated<Value>>;
-  };
-}
-
-type Validated<Value> =
-  | { readonly value: Value; readonly issues?: undefined }
-  | { readonly issues: readonly { readonly message: string }[] };
+import { type SettingProblem, SettingReader, type Validator } from './setting-reader.ts';
 
 /** A setting whose value has changed. */
 export type SettingChange<Values> = {
@@ -28,13 +13,6 @@ export type SettingChange<Values> = {
     readonly before: Values[Name];
   };
 }[keyof Values];
-
-/** A key whose value is invalid for its setting. */
-export interface SettingProblem {
-  readonly name: string;
-  readonly key: string;
-  readonly message: string;
-}
 
 export interface SettingsOptions<Values> {
   /** Additional validators by setting name. Each receives the parsed value, and must be synchronous. */
@@ -57,6 +35,8 @@ export type Settings<Values> = Readonly<Values> & {
    * function that removes the listener.
    */
   $onChange(listener: (changes: readonly SettingChange<Values>[]) => void): () => void;
+  /** The keys whose stored values are currently invalid. */
+  readonly $problems: readonly SettingProblem[];
   /** Stops the updates. The settings keep their values. */
   $close(): void;
 };
@@ -77,24 +57,26 @@ export function settings<Values extends object>(
     Object.defineProperty(current, name, { value, enumerable: true, configurable: true });
   for (const [name, value] of Object.entries(defaults)) defineSetting(name, value);
 
+  const readers = new Map<string, SettingReader>();
+  for (const [name, value] of Object.entries(defaults))
+    readers.set(name, new SettingReader(cache, name, value, validators[name]));
+
   const applyChanges = (changes: readonly CacheChange[]) => {
+    const changedKeys = new Set(changes.map(({ key }) => key));
+    const paths = new Set(changes.flatMap(({ key }) => pathsOf(key.slice(directory.length))));
     const changed: { name: string; value: unknown; before: unknown }[] = [];
     const problems: SettingProblem[] = [];
-    for (const { key, entry } of changes) {
-      const name = key.slice(directory.length);
-      if (!Object.hasOwn(defaults, name)) continue;
-      const defaultValue = (defaults as Readonly<Record<string, unknown>>)[name];
-      const before = current[name];
-      const text = entry?.value ?? undefined;
-      const parsed =
-        text === undefined ? { value: defaultValue } : readSetting(text, defaultValue, validators[name]);
-      if ('problem' in parsed) {
-        const message = `${excerpt(key)} ${parsed.problem}: the setting keeps its last value`;
-        problems.push({ name, key, message });
-      } else if (!isDeepStrictEqual(parsed.value, before)) {
-        defineSetting(name, parsed.value);
-        changed.push({ name, value: parsed.value, before });
-      }
+    for (const name of paths) {
+      const reader = readers.get(name);
+      if (reader === undefined) continue;
+      const known = new Set(reader.problems.map(({ message }) => message));
+      const value = reader.read();
+      problems.push(
+        ...reader.problems.filter(({ key, message }) => changedKeys.has(key) || !known.has(message)),
+      );
+      if (isDeepStrictEqual(value, current[name])) continue;
+      changed.push({ name, value, before: current[name] });
+      defineSetting(name, value);
     }
     if (changed.length > 0)
       notifyListeners(listeners, changed as unknown as readonly SettingChange<Values>[]);
@@ -105,6 +87,7 @@ export function settings<Values extends object>(
   return Object.defineProperties(current, {
     $ready: { value: cache.ready },
     $isCurrent: { get: () => cache.isCurrent },
+    $problems: { get: () => [...readers.values()].flatMap(({ problems }) => problems) },
     $onChange: {
       value: (listener: (changes: readonly SettingChange<Values>[]) => void) => {
         listeners.add(listener);
@@ -113,6 +96,11 @@ export function settings<Values extends object>(
     },
     $close: { value: () => cache.close() },
   }) as Settings<Values>;
+}
+
+/** `a/b/c` has the paths `a`, `a/b` and `a/b/c`. */
+function pathsOf(name: string): string[] {
+  return name.split('/').map((_, index, parts) => parts.slice(0, index + 1).join('/'));
 }
 
 /** Rejects a default from which no type can be inferred. */
@@ -128,75 +116,4 @@ function checkDefault(name: string, value: unknown): void {
   if (name.startsWith('$')) rejectDefault('needs a name that does not begin with $');
   if (['bigint', 'function', 'symbol'].includes(typeof value))
     rejectDefault(`has a ${typeof value} as its default: use a string, a number, a boolean, or a JSON value`);
-}
-
-type ParseResult = { readonly value: unknown } | { readonly problem: string };
-
-const BOOLEAN_WORDS: ReadonlyMap<string, boolean> = new Map([
-  ['true', true],
-  ['yes', true],
-  ['on', true],
-  ['1', true],
-  ['false', false],
-  ['no', false],
-  ['off', false],
-  ['0', false],
-]);
-
-/** Parses a value as the type of its default, and validates it. */
-function readSetting(
-  text: string,
-  defaultValue: unknown,
-  validator: Validator<unknown> | undefined,
-): ParseResult {
-  const parsed = parseLikeDefault(text, defaultValue);
-  if ('problem' in parsed || validator === undefined) return parsed;
-  try {
-    const result = validator['~standard'].validate(parsed.value);
-    if (result instanceof Promise) {
-      result.catch(() => {});
-      return { problem: 'cannot be checked: its validator is asynchronous, and must not be' };
-    }
-    if (result.issues === undefined) return { value: result.value };
-    return { problem: `is not valid (${result.issues.map(({ message }) => message).join('; ')})` };
-  } catch (error) {
-    return { problem: `cannot be checked: its validator has thrown ${error}` };
-  }
-}
-
-function parseLikeDefault(text: string, defaultValue: unknown): ParseResult {
-  if (typeof defaultValue === 'string') return { value: text };
-  const trimmed = text.trim();
-  if (typeof defaultValue === 'number') {
-    const value = Number(trimmed);
-    return trimmed !== '' && Number.isFinite(value) ? { value } : { problem: 'is not a number' };
-  }
-  if (typeof defaultValue === 'boolean') {
-    const value = BOOLEAN_WORDS.get(trimmed.toLowerCase());
-    return value === undefined ? { problem: 'is neither true nor false' } : { value };
-  }
-  let value: unknown;
-  try {
-    value = JSON.parse(text);
-  } catch {
-    return { problem: 'is not JSON' };
-  }
-  // Check at least the JSON type. A null default accepts any.
-  const kind = kindOf(defaultValue);
-  return kind === 'null' || kindOf(value) === kind
-    ? { value }
-    : { problem: `is not ${KIND_DESCRIPTIONS[kind]}` };
-}
-
-const KIND_DESCRIPTIONS = {
-  array: 'a JSON array',
-  object: 'a JSON object',
-  null: 'null',
-  other: 'of the right kind',
-};
-
-function kindOf(value: unknown): keyof typeof KIND_DESCRIPTIONS {
-  if (value === null || value === undefined) return 'null';
-  if (Array.isArray(value)) return 'array';
-  return typeof value === 'object' ? 'object' : 'other';
 }

@@ -80,13 +80,66 @@ describe('live settings in the client', function () {
       ['port', '70000', 'is not valid (too large)'],
     ]) {
       await client.set(`/checked/${name}`, text as string);
-      const message = `"/checked/${name}" ${expected}: the setting keeps its last value`;
+      const consequence = name === 'size' ? 'keeps its last value' : 'uses its default';
+      const message = `"/checked/${name}" ${expected}: the setting ${consequence}`;
       await eventually(message, () => problems.at(-1)?.message === message);
     }
     expect({ ...settings }).to.deep.equal({ size: 30, hosts: ['a'], isOpen: true, port: 80 });
     await client.set('/checked/port', '8080');
     await eventually('it goes on with the next good value', () => settings.port === 8_080);
     expect(problems).to.have.length(6);
+  });
+
+  it('a process that starts with an invalid value uses the default, and lists the problem until it is corrected', async () => {
+    const client = fixture.client();
+    await client.set('/restarted/size', '5O');
+    const settings = client.settings('/restarted/', { size: 20 }, { onInvalid: () => {} });
+    await settings.$ready;
+    const message = '"/restarted/size" is not a number: the setting uses its default';
+    expect(settings.$problems).to.deep.equal([
+      { name: 'size', key: '/restarted/size', message, usesDefault: true },
+    ]);
+    await client.set('/restarted/size', '50');
+    await eventually('the corrected value is used', () => settings.size === 50);
+    expect(settings.$problems).to.deep.equal([]);
+  });
+
+  it('an object is read from the keys below its name, unless its own key exists', async () => {
+    const client = fixture.client().namespace('/nested/');
+    const stored = {
+      'db/host': 'prod-db',
+      'db/pool/size': '8',
+      'db/port': 'x',
+      'db/other': '1',
+      'labels/a/b': '1',
+    };
+    for (const [key, value] of Object.entries(stored)) await client.set(key, value);
+    const db = { host: 'localhost', port: 5_432, pool: { size: 1, isLazy: true } };
+    const problems: string[] = [];
+    const settings = client.settings(
+      '',
+      { db, labels: {} },
+      {
+        validate: { db: validator<typeof db>(({ pool }) => (pool.size > 0 ? undefined : 'empty pool')) },
+        onInvalid: ({ message }) => problems.push(message),
+      },
+    );
+    await settings.$ready;
+    const loaded = { host: 'prod-db', port: 5_432, pool: { size: 8, isLazy: true } };
+    expect({ ...settings }).to.deep.equal({ db: loaded, labels: { a: { b: '1' } } });
+    await client.set('db/pool/size', 'many');
+    await client.set('db/pool/size', '0');
+    await eventually('three problems are reported', () => problems.length === 3);
+    expect(problems).to.deep.equal([
+      '"db/port" is not a number: the setting uses its default',
+      '"db/pool/size" is not a number: the setting keeps its last value',
+      '"db" is not valid (empty pool): the setting keeps its last value',
+    ]);
+    expect(settings.db).to.deep.equal(loaded);
+    await client.set('db', '{"host":"whole","pool":{"size":2}}');
+    await eventually('the JSON value is used', () => settings.db.host === 'whole');
+    await client.remove({ prefix: 'db' });
+    await eventually('the default is back', () => settings.db === db);
   });
 
   it('a default of an unsupported type and a reserved name are rejected', () => {
