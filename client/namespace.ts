@@ -2,6 +2,7 @@ import type { Condition } from '../src/wire/key-ops.ts';
 import { byCodePoint, prefixEnd } from '../src/wire/key-order.ts';
 import type { Success } from '../src/wire/reply.ts';
 import type { Fields } from './call.ts';
+import { anchorOf } from './guards.ts';
 import type { Stream, StreamListener } from './link.ts';
 import type { CallOptions } from './options.ts';
 import type { ClientContext } from './recipes/context.ts';
@@ -73,6 +74,10 @@ export class Namespace implements ClientContext {
     return key.startsWith('/') ? key : `/${key}`;
   }
 
+  absoluteKey(key: string): string {
+    return this.#parent.absoluteKey(this.#addPrefix(key));
+  }
+
   switchNode(reason: string): void {
     this.#parent.switchNode(reason);
   }
@@ -87,6 +92,7 @@ export class Namespace implements ClientContext {
 
   /** Prefixes the keys of a request, or of an operation in a `txn`. */
   #prefixFields(op: unknown, fields: Fields): Fields {
+    if (anchorOf(fields) !== undefined) return fields;
     const prefixed: Record<string, unknown> = { ...fields };
     // Without a prefix, a list would have all keys of the store.
     if (op === 'list') prefixed.prefix ??= '';
@@ -104,7 +110,7 @@ export class Namespace implements ClientContext {
 
   #prefixCondition(condition: Condition): Condition {
     const { key, to } = condition;
-    if (key === undefined) return condition;
+    if (key === undefined || anchorOf(condition) !== undefined) return condition;
     const prefixed = { ...condition, key: this.#addPrefix(key) };
     return to === undefined ? prefixed : { ...prefixed, to: this.#prefixRangeEnd(key, to) };
   }

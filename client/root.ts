@@ -5,6 +5,7 @@ import { parseTargets } from './addresses.ts';
 import { Call, type Fields } from './call.ts';
 import { type ClientError, localError, rethrowWithCallerStack } from './errors.ts';
 import { Exchange } from './exchange.ts';
+import { resolveAnchors } from './guards.ts';
 import type { Stream, StreamListener } from './link.ts';
 import { type ClientEvents, ConnectionMonitor } from './monitor.ts';
 import { type CallOptions, type ClientOptions, checkOptions } from './options.ts';
@@ -110,7 +111,13 @@ export class RootContext implements ClientContext {
       const sentTimeout =
         timeout === undefined && defaultTimeout > DEFAULT_REQUEST_TIMEOUT_MS ? defaultTimeout : undefined;
       const call = new Call(
-        { op, fields, timeout: timeout ?? DEFAULT_REQUEST_TIMEOUT_MS, sentTimeout, wantsLine },
+        {
+          op,
+          fields: resolveAnchors(fields),
+          timeout: timeout ?? DEFAULT_REQUEST_TIMEOUT_MS,
+          sentTimeout,
+          wantsLine,
+        },
         resolve,
         fail,
       );
@@ -123,6 +130,10 @@ export class RootContext implements ClientContext {
   }
 
   canonicalKey(key: string): string {
+    return key;
+  }
+
+  absoluteKey(key: string): string {
     return key;
   }
 

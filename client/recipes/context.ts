@@ -24,6 +24,8 @@ export interface ClientContext {
   open(op: string, fields: Fields, listener: StreamListener): Stream;
   /** Normalises a key. Only in a namespace can two different strings name the same key. */
   canonicalKey(key: string): string;
+  /** A key with the prefixes of all namespaces. */
+  absoluteKey(key: string): string;
   /** A lower bound for the cluster's feature level. */
   readonly clusterLevel: number;
   /**

@@ -4,6 +4,7 @@ import type { Condition } from '../../src/wire/key-ops.ts';
 import { MAX_TIMER_MS } from '../../src/wire/limits.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import { localError } from '../errors.ts';
+import { anchor } from '../guards.ts';
 import type { CallOptions, KeepOptions, LockOptions } from '../options.ts';
 import type { Entry, PageReply, SetReply } from '../results.ts';
 import { clearTimeout, setTimeout } from '../timers.ts';
@@ -73,7 +74,7 @@ export async function lock(context: ClientContext, name: string, options: LockOp
   const { value = `${hostname()} ${process.pid}`, ...rest } = options;
   const queue = new LockQueue(context, queuePrefix(LOCKS_PREFIX, name));
   const queueEntry = await waitForTurn(queue, `the lock ${excerpt(name)}`, value, rest);
-  return Object.assign(toHandle(queueEntry), { name, release: () => queueEntry.release() });
+  return Object.assign(toHandle(context, queueEntry), { name, release: () => queueEntry.release() });
 }
 
 /** A failed release does not affect the result; it is retried in the background. */
@@ -112,7 +113,7 @@ export async function elect(
     campaign,
     mayTimeOut,
   );
-  return Object.assign(toHandle(queueEntry), { name, value, resign: () => queueEntry.release() });
+  return Object.assign(toHandle(context, queueEntry), { name, value, resign: () => queueEntry.release() });
 }
 
 /** Waits until this client is first in the queue. If the wait ends earlier, the error names the holder. */
@@ -175,12 +176,12 @@ function queuePrefix(root: string, name: string): string {
   throw localError('BAD_REQUEST', 'a lock or an election needs a name', { op: 'lock' });
 }
 
-function toHandle(queueEntry: QueueEntry): Held {
+function toHandle(context: ClientContext, queueEntry: QueueEntry): Held {
   const { key, create } = queueEntry;
   return {
     key,
     fence: create,
-    guard: { key, create },
+    guard: anchor({ key, create }, context.absoluteKey(key)),
     lost: queueEntry.lost,
     get isHeld() {
       return queueEntry.isHeld;

@@ -2,6 +2,7 @@ import type { Condition } from '../../src/wire/key-ops.ts';
 import { LIMITS, MAX_TIMER_MS } from '../../src/wire/limits.ts';
 import type { Success } from '../../src/wire/reply.ts';
 import { ClientError, localError } from '../errors.ts';
+import { anchor, anchorOf } from '../guards.ts';
 import type { CallOptions, TxnOp } from '../options.ts';
 import type { Entry, GetReply, TxnReply } from '../results.ts';
 import { clearTimeout, performance, setTimeout } from '../timers.ts';
@@ -323,7 +324,9 @@ class Attempt implements Transaction {
     const fields = { if: conditions, then: writes };
     // If the transaction fails, it also reads the keys of the guards, to see whether a guard has failed or a key has
     // changed.
-    const guardReads = guards.map(({ key = '' }): TxnOp => ({ op: 'get', key }));
+    const guardReads = guards.map(guard =>
+      anchor<TxnOp>({ op: 'get', key: guard.key ?? '' }, anchorOf(guard)),
+    );
     return {
       ...fields,
       ...(conditions.length === 0 && { if: undefined }),

@@ -1,7 +1,10 @@
 import { expect } from 'chai';
 import type { Fields } from '../../client/call.ts';
+import type { Client, ClientError, Condition } from '../../client/client.ts';
 import { Namespace } from '../../client/namespace.ts';
 import type { ClientContext } from '../../client/recipes/context.ts';
+import { failureOf } from '../shared/scripted-server.ts';
+import { TestCluster } from '../shared/test-cluster.ts';
 
 describe('a namespace', () => {
   it('a range never leaves the namespace, and keeps its order there', async () => {
@@ -20,6 +23,39 @@ describe('a namespace', () => {
     ] as const) {
       await namespace.request('remove', { key, to });
       expect(requests.pop(), `${key} to ${to}`).to.include({ key: from, to: end });
+    }
+  });
+});
+
+describe('the guard of a lock', function () {
+  this.timeout(90_000).slow(20_000);
+  const fixture = TestCluster.forSuite({ nodes: 1 });
+
+  const guardedWrites = (client: Client, guard: Condition) => [
+    () => client.set('k', '1', { if: guard }),
+    () => client.add('k', 1, { if: [guard, { exists: true }] }),
+    () => client.remove('k', { if: guard }),
+    () => client.transaction(tx => tx.set('k', '2'), { if: guard }),
+    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+    () => client.txn({ then: [{ op: 'set', key: 'k', value: '3', if: guard }] }),
+  ];
+
+  it('a guard works in every namespace while its lock is held, and in none afterwards', async () => {
+    const root = fixture.client();
+    const clients = [
+      root,
+      root.namespace('/a/'),
+      root.namespace('/a/').namespace('b'),
+      root.namespace('/c/'),
+    ];
+    for (const holder of clients) {
+      const lock = await holder.lock('job');
+      expect((await holder.get(lock.guard.key)).create).to.equal(lock.fence);
+      const writes = clients.flatMap(client => guardedWrites(client, lock.guard));
+      for (const write of writes) await write();
+      await lock.release();
+      for (const write of writes)
+        expect(await failureOf<ClientError>(write())).to.include({ code: 'CONFLICT' });
     }
   });
 });

@@ -325,6 +325,7 @@ describe('locks and elections in the client', function () {
         return exchange.open(op, fields, 5_000, listener);
       },
       canonicalKey: key => key,
+      absoluteKey: key => key,
       switchNode: () => {},
       get clusterLevel() {
         return exchange.clusterLevel;
