@@ -14,8 +14,9 @@ import {
   printError,
   quoteIfNeeded,
 } from '../program/output.ts';
+import { FORMATS, type Format } from './input-layout.ts';
 import { summariseProblems } from './key-directory.ts';
-import { FORMATS, type Format, type KeySource, openSource } from './key-sources.ts';
+import { type KeySource, openSource } from './key-sources.ts';
 
 /** What an import does to a key. */
 type KeyWrite =
@@ -26,12 +27,15 @@ export const importKeys: ClientCommand = clientCommand({
   name: 'import',
   hasSession: true,
   about: 'writes keys from a file, a directory or another store',
-  usage: 'import [FILE | DIRECTORY | -] [--prefix PREFIX] [--format FORMAT] [--prune] [--compare]',
+  usage:
+    'import [FILE | DIRECTORY | -] [--prefix PREFIX] [--format FORMAT] [--document N] [--prune] [--compare]',
   details: `Reads a FILE, a DIRECTORY, or standard input. Recognises the output of raftline export, consul kv export and
 etcdctl get -w json. The input may be gzip-compressed.
 
 In a configuration file (.env, .json, .toml, .yaml, .properties or .ini), each setting becomes a key: in YAML, "db: {host: x}" is
-the key db/host. Values are kept as written, so 007 and 1.10 keep their digits. A list becomes one JSON value.
+the key db/host. Values are kept as written, so 007 and 1.10 keep their digits. A list becomes one JSON value, and a setting
+that is null is skipped. JSON may have comments. If a YAML or Spring properties file has several documents, --document 2 reads the
+second, and --document 1,2 applies the second over the first.
 
 In a DIRECTORY, each file becomes a key with the file's content as its value. .git, names that start with "..", and files such
 as .DS_Store are ignored.
@@ -65,6 +69,11 @@ cluster, and its value in the source.
       value: 'FORMAT',
       about: `${FORMATS.join(', ')}; needed if the format cannot be detected`,
     },
+    document: {
+      type: 'string',
+      value: 'N[,M…]',
+      about: 'the documents to read from a file that has several; later ones override earlier ones',
+    },
     prune: { type: 'boolean', about: 'also remove keys that are not in the DIRECTORY or configuration file' },
     compare: { type: 'boolean', about: 'print what would change, and write nothing' },
     yes: { type: 'boolean', about: 'allow --prune for the whole store, as with the prefix /' },
@@ -83,7 +92,11 @@ cluster, and its value in the source.
       throw new UsageError('import: missing argument FILE or DIRECTORY, and standard input is a terminal');
     const progress = new ProgressReporter(flags.progress === true);
     const source = await withNothingWrittenNote(
-      openSource(from, flags.prefix as string | undefined, parseFormatFlag(invocation)),
+      openSource(from, {
+        prefix: flags.prefix as string | undefined,
+        format: parseFormatFlag(invocation),
+        documents: parseDocumentFlag(invocation),
+      }),
     );
     try {
       const prefix = prunedPrefix(source, invocation);
@@ -97,6 +110,9 @@ cluster, and its value in the source.
         throw new UsageError(
           `import: ${quoteIfNeeded(source.name)} has no files or settings, and --prune would remove all keys below ${quoteIfNeeded(prefix ?? '')}`,
         );
+      if (source.warnings.size > 0) progress.end();
+      if (!flags.quiet)
+        for (const warning of source.warnings) printError(`import: ${source.name}: ${warning}`);
       if (flags.compare)
         return await compareAll(writesFromSource(source, scan), staleKeys, client, invocation, scan.count);
       const counts = await writeAll(writesFromSource(source, scan), staleKeys, client, progress, scan.count);
@@ -122,12 +138,20 @@ function parseFormatFlag({ flags: { format } }: Invocation): Format | undefined 
   );
 }
 
+function parseDocumentFlag({ flags: { document } }: Invocation): number[] | undefined {
+  if (document === undefined) return undefined;
+  if (/^[1-9]\d*(?:,[1-9]\d*)*$/.test(String(document))) return String(document).split(',').map(Number);
+  throw new UsageError(
+    `import: --document must be numbers starting at 1, such as 2 or 1,2, not ${quoteIfNeeded(String(document))}`,
+  );
+}
+
 /** The prefix below which other keys are removed; undefined without --prune. */
 function prunedPrefix({ prefix }: KeySource, { flags }: Invocation): string | undefined {
   if (!flags.prune) return undefined;
   if (prefix === undefined) throw new UsageError('import: --prune needs a DIRECTORY or a configuration file');
   if (containsName(prefix) || flags.yes || flags.compare) return keyPrefix(prefix);
-  const message = `import: --prune would remove all keys without a file here from ${quoteIfNeeded(prefix)}, the whole store`;
+  const message = `import: --prune would remove every other key under ${quoteIfNeeded(prefix)}, the whole store`;
   throw new UsageError(`${message}: limit it with --prefix, such as /app/, or add --yes`);
 }
 
@@ -221,7 +245,10 @@ async function* writesFromSource(source: KeySource, { repeated }: SourceScan): A
   for await (const { key, value, isLeased } of source.read()) {
     index += 1;
     if (isLeased || (repeated.get(key) ?? index) !== index) continue;
-    if (value === undefined) throw new UsageError(`import: ${quoteIfNeeded(key)} is not text any more`);
+    if (value === undefined)
+      throw new UsageError(
+        `import: ${quoteIfNeeded(key)} changed during the import and cannot be read; run the import again`,
+      );
     yield { op: 'set', key, value };
   }
 }

@@ -1,23 +1,29 @@
 import { findJsonFault, lineAt } from '../../src/wire/json-fault.ts';
+import { LIMITS } from '../../src/wire/limits.ts';
 import { UsageError } from '../program/command-spec.ts';
 
-/** An object as text, with the line where it begins. */
+/** The longest object that holds one key. White space and escapes may double its size. */
+export const MAX_OBJECT_CHARS = 2 * LIMITS.line;
+
+/** A parsed JSON object. */
+export type JsonRecord = Readonly<Record<string, unknown>>;
+
+/** The text of an object, and the line on which it starts. */
 export interface JsonObject {
   readonly text: string;
   readonly line: number;
 }
 
-/** How a list ends, and the text with it. */
+/** The closing bracket of a list that ends the input. */
 const END_OF_LIST = /^\s*\]\s*$/;
 
 /**
- * Streams the objects of a JSON text, which may be concatenated or in an array. Only one object of at most `maxChars`
- * characters is held in memory. Objects are delimited by their braces, not parsed. `end` matches what follows the last
+ * Streams the objects of a JSON text, which may be concatenated or in an array. Only one object of at most MAX_OBJECT_CHARS
+ * characters is held in memory. Objects are delimited by their braces, not parsed. `listEnd` matches what follows the last
  * item of an array.
  */
 export async function* jsonObjects(
   chunks: AsyncIterable<string>,
-  maxChars: number,
   listEnd = END_OF_LIST,
 ): AsyncGenerator<JsonObject> {
   /** The unconsumed input, its first line number, and how far it has been scanned. */
@@ -26,8 +32,8 @@ export async function* jsonObjects(
   let offset = 0;
   let depth = 0;
   let isInString = false;
-  /** What must stand before the next object; after the first it is known whether this is a list. */
-  let expectedSeparator = /^\s*\[?\s*$/;
+  /** What must precede the next object. The text before the first one decides whether this is a list. */
+  let expectedSeparator = /^\s*(?:\[\s*)?$/;
   let isList = false;
   /** A stand-in for the preceding text, used to diagnose a syntax error in a fragment. */
   let syntheticPrefix = '';
@@ -50,12 +56,14 @@ export async function* jsonObjects(
       else if (match[0] === '{') {
         if (depth === 0) {
           const separator = text.slice(0, match.index);
+          // An object after the list belongs to the enclosing text, which `listEnd` checks.
+          if (isList && listEnd !== END_OF_LIST && /^\s*\]/.test(separator)) continue;
           isList ||= separator.includes('[');
           if (!expectedSeparator.test(separator))
             throwSyntaxError(syntheticPrefix, separator, isList ? '{}]' : '{}', line);
           syntheticPrefix = isList ? '[0' : '0';
           expectedSeparator = isList ? /^\s*,\s*$/ : /^\s*$/;
-          line = lineAt(text, match.index) + line - 1;
+          line += lineAt(separator, separator.length) - 1;
           text = text.slice(match.index);
           offset = 1;
         }
@@ -70,9 +78,9 @@ export async function* jsonObjects(
         offset = 0;
       }
     }
-    if (text.length > maxChars)
+    if (text.length > MAX_OBJECT_CHARS)
       throw new UsageError(
-        `import: line ${line} begins an object that is longer than ${maxChars} characters`,
+        `import: line ${line} starts an object that exceeds the limit of ${MAX_OBJECT_CHARS} characters`,
       );
   }
   if (depth > 0) throwSyntaxError('', text, '', line);
@@ -81,7 +89,7 @@ export async function* jsonObjects(
     throwSyntaxError(syntheticPrefix, text, '', line);
 }
 
-/** Says why a part of the text is wrong. `before` and `after` stand for the correct text around it. */
+/** Reports the syntax error in a fragment. `before` and `after` stand in for the valid text around it. */
 function throwSyntaxError(before: string, part: string, after: string, line: number): never {
   const problem = findJsonFault(before + part + after);
   const errorOffset = problem === undefined ? part.search(/[^\s,[]/) : problem.at - before.length;

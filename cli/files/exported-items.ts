@@ -1,0 +1,125 @@
+import { isUtf8 } from 'node:buffer';
+import { encodeBinaryValue } from '../../src/wire/binary-value.ts';
+import { describeJsonFault, findJsonFault, lineAt } from '../../src/wire/json-fault.ts';
+import { UsageError } from '../program/command-spec.ts';
+import { formatCount, quoteIfNeeded } from '../program/output.ts';
+import { decodeBase64 } from './base64.ts';
+import type { EtcdTotals } from './input-layout.ts';
+import { type JsonRecord, jsonObjects } from './json-objects.ts';
+
+/* Streams the keys of an export from raftline, Consul or etcd. */
+
+export interface ExportedItem {
+  /** Where the item is in the input, for error messages. */
+  readonly location: string;
+  readonly key: string;
+  readonly value: string;
+  readonly isLeased?: boolean;
+}
+
+/** The end of the list of keys in an etcd response, and the fields after it. */
+const ETCD_LIST_END = /^\s*\](?:\s*,\s*"\w+"\s*:\s*(?:[\w"]+|\{[^{}]*\}))*\s*\}\s*$/;
+
+/** The items of `raftline export`: one JSON object on each line. */
+export async function* lineItems(lines: AsyncIterable<string>): AsyncGenerator<ExportedItem> {
+  let lineNumber = 0;
+  for await (const line of lines) {
+    lineNumber += 1;
+    if (/^[ \t\r]*$/.test(line)) continue;
+    if (!/^[ \t]*\{/.test(line))
+      throw lineError(lineNumber, `is not a JSON object: ${quoteIfNeeded(line.slice(0, 60))}`);
+    yield parseExportedItem(line, lineNumber);
+  }
+}
+
+/** The items of `raftline export` in a list, or as objects with line breaks. */
+export async function* objectItems(text: AsyncIterable<string>): AsyncGenerator<ExportedItem> {
+  for await (const object of jsonObjects(text)) yield parseExportedItem(object.text, object.line);
+}
+
+/** The items of `consul kv export`, or of Consul's HTTP API, whose field names are capitalised. */
+export async function* consulItems(text: AsyncIterable<string>): AsyncGenerator<ExportedItem> {
+  for await (const { text: object, line } of jsonObjects(text)) {
+    const { Key, Value, key = Key, value = Value } = parseObject(object, line);
+    if (typeof key !== 'string') throw lineError(line, 'has no "key", unlike the items of consul kv export');
+    // Consul represents a directory as a key without a value; raftline needs no key for it.
+    if (key.endsWith('/') && !value) continue;
+    yield {
+      location: `line ${line}`,
+      key,
+      value: encodeBinaryValue(decodeField(value ?? '', 'value', line)),
+    };
+  }
+}
+
+/** The items of `etcdctl get -w json`. Warns if the response has only some of the keys in its range. */
+export async function* etcdItems(
+  text: AsyncIterable<string>,
+  { count, hasMore }: EtcdTotals,
+  warn: (message: string) => void,
+): AsyncGenerator<ExportedItem> {
+  let found = 0;
+  for await (const { text: object, line } of jsonObjects(etcdKeyList(text), ETCD_LIST_END)) {
+    const { key, value, lease } = parseObject(object, line);
+    const name = decodeField(key, 'key', line);
+    if (!isUtf8(name)) throw lineError(line, 'has a key that is not UTF-8');
+    found += 1;
+    yield {
+      location: `line ${line}`,
+      key: name.toString(),
+      value: encodeBinaryValue(decodeField(value ?? '', 'value', line)),
+      // etcd's gateway writes 64-bit integers as strings, where "0" means no lease.
+      isLeased: lease !== undefined && Number(lease) !== 0,
+    };
+  }
+  if (!hasMore && count <= found) return;
+  const share = count > found ? `${found} of ${count} keys` : `the first ${formatCount(found, 'key')}`;
+  warn(`the etcd response has only ${share}; to get all, run etcdctl get without --limit or --count-only`);
+}
+
+/** The array of keys in an etcd response, without the text before it. A response without keys has no array. */
+async function* etcdKeyList(text: AsyncIterable<string>): AsyncGenerator<string> {
+  let head: string | undefined = '';
+  for await (const chunk of text) {
+    if (head === undefined) {
+      yield chunk;
+      continue;
+    }
+    head += chunk;
+    const start = head.indexOf('[');
+    if (start === -1) continue;
+    // Keep the preceding newlines, so that line numbers stay correct.
+    yield head.slice(0, start).replace(/[^\n]+/g, '') + head.slice(start);
+    head = undefined;
+  }
+}
+
+function parseObject(text: string, line: number): JsonRecord {
+  try {
+    return JSON.parse(text);
+  } catch {
+    if (!text.includes('\n')) throw lineError(line, `is not JSON${describeJsonFault(text)}`);
+    const { at: offset = 0, why = 'it is nested too deeply' } = findJsonFault(text) ?? {};
+    throw lineError(line + lineAt(text, offset) - 1, `is not JSON: ${why}`);
+  }
+}
+
+function parseExportedItem(text: string, line: number): ExportedItem {
+  const { key, value, lease } = parseObject(text, line);
+  if (typeof key !== 'string' || typeof value !== 'string')
+    throw lineError(line, 'is not an object with "key" and "value", both strings');
+  return { location: `line ${line}`, key, value, isLeased: lease !== undefined && lease !== null };
+}
+
+function decodeField(field: unknown, name: string, line: number): Buffer {
+  const bytes = typeof field === 'string' ? decodeBase64(field) : undefined;
+  // Many words are valid base64 without padding, but then rarely that of text.
+  const isPlausible =
+    bytes !== undefined && (String(field).replace(/\s/g, '').length % 4 === 0 || isUtf8(bytes));
+  if (isPlausible) return bytes;
+  throw lineError(line, `has a "${name}" that is not base64; Consul and etcd exports must encode it`);
+}
+
+function lineError(lineNumber: number, message: string): UsageError {
+  return new UsageError(`import: line ${lineNumber} ${message}`);
+}

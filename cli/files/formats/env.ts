@@ -1,0 +1,71 @@
+import { parse as parseDotenv } from 'dotenv';
+import { type ConfigDocument, type ConfigMap, rejectDuplicate, rejectLine } from './tree.ts';
+
+/** The first line of a setting: its name, the opening quote of its value, and the rest. */
+const SETTING = /^\s*(?:export\s+)?([\w.-]+)\s*[=:]\s*(["'`]?)(.*)$/s;
+const NOT_A_SETTING = 'is not NAME=value; correct it, or comment it out with #';
+/** A drive, `.\` or `%VARIABLE%\` at the start of a path, or a backslash before a letter that is no escape. */
+const WINDOWS_PATH = /(?:^|[;=])(?:[A-Za-z]:|\.\.?|%\w+%)\\|\\[A-Za-mo-qsv-z]/;
+
+/** Reads values as dotenv does, and rejects syntax that a shell or Docker Compose would read differently. */
+export function parse(text: string): ConfigDocument[] {
+  const root: ConfigMap = new Map();
+  const lines = text.split('\n');
+  for (let index = 0; index < lines.length; index += 1) {
+    const line = index + 1;
+    const first = lines[index] ?? '';
+    if (/^\s*(?:#|$)/.test(first)) continue;
+    const [, name, quote, rest = ''] = SETTING.exec(first) ?? [];
+    if (name === undefined) rejectLine(line, NOT_A_SETTING);
+    // A quoted value may span lines.
+    for (let part = rest; quote && !hasClosingQuote(part, quote); part = lines[index] ?? '') {
+      index += 1;
+      if (index === lines.length) rejectLine(line, 'has a quote that is not closed; close it');
+    }
+    const setting = lines.slice(line - 1, index + 1).join('\n');
+    // The library ignores what it does not understand, so it gets one setting at a time.
+    const value = parseDotenv(setting)[name];
+    if (value === undefined) rejectLine(line, NOT_A_SETTING);
+    if (quote && hasClosingQuote(value, quote))
+      rejectLine(line, 'has text after the closing quote; put the whole value in quotes');
+    if (quote === '"') checkEscapes(setting, line);
+    if (!quote) checkUnquoted(first, lines[index + 1] ?? '', line);
+    if (root.has(name)) rejectDuplicate(line, name);
+    root.set(name, value);
+  }
+  return [{ line: 1, root }];
+}
+
+/** A backslash does not escape a single quote. */
+function hasClosingQuote(part: string, quote: string): boolean {
+  return (quote === "'" ? part : part.replace(/\\./g, '')).includes(quote);
+}
+
+/** In double quotes, dotenv expands only `\n` and `\r`. A shell keeps those, and removes other backslashes. */
+function checkEscapes(setting: string, line: number): void {
+  const [, raw = ''] = /"((?:\\.|[^"\\])*)/s.exec(setting) ?? [];
+  const [ambiguous] = /\\["$\\]/.exec(raw) ?? (WINDOWS_PATH.test(raw) ? /\\[nr]/.exec(raw) : null) ?? [];
+  if (ambiguous !== undefined)
+    rejectLine(
+      line,
+      `has ${ambiguous} in a value, which parsers read differently; put the value in single quotes`,
+    );
+  if (raw.includes('\\\n')) rejectContinuation(line);
+}
+
+function checkUnquoted(content: string, nextLine: string, line: number): void {
+  const [beforeComment = ''] = content.split(/\s#/, 1);
+  if (beforeComment.includes('#'))
+    rejectLine(line, 'has a # in a value, which starts a comment in some parsers; put the value in quotes');
+  // `DIR=C:\data\` before another setting is a path, not a continuation.
+  const looksContinued = /[\s,;=&|]\\$/.test(content) || /^[\s-]/.test(nextLine);
+  if (beforeComment === content && content.endsWith('\\') && nextLine.trim() !== '' && looksContinued)
+    rejectContinuation(line);
+}
+
+function rejectContinuation(line: number): never {
+  rejectLine(
+    line,
+    'ends with \\, which continues the line in a shell but not in dotenv; join the lines, or put the value in single quotes',
+  );
+}

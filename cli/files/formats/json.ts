@@ -1,0 +1,76 @@
+import { visit } from 'jsonc-parser';
+import { describeJsonFault, lineAt } from '../../../src/wire/json-fault.ts';
+import {
+  type ConfigDocument,
+  type ConfigMap,
+  type ConfigNode,
+  checkDepth,
+  Literal,
+  rejectDuplicate,
+  SettingsError,
+} from './tree.ts';
+
+/**
+ * Parses JSON with the comments and trailing commas that .NET and TypeScript allow. `JSON.parse` would also lose the
+ * digits of numbers, and all but the last of two equal names.
+ */
+export function parse(text: string): ConfigDocument[] {
+  const values: ConfigNode[] = [];
+  const containers: (ConfigNode[] | ConfigMap)[] = [values];
+  let name = '';
+  /** The comments and trailing commas so far, which must not be reported as the cause of a syntax error. */
+  const extensions: [offset: number, length: number][] = [];
+  let pendingComma: number | undefined;
+
+  function add(node: ConfigNode): void {
+    const parent = containers.at(-1) ?? values;
+    if (Array.isArray(parent)) parent.push(node);
+    else parent.set(name, node);
+    pendingComma = undefined;
+  }
+  function open(container: ConfigNode[] | ConfigMap): void {
+    checkDepth(containers.length);
+    add(container);
+    containers.push(container);
+  }
+  function close(): void {
+    if (pendingComma !== undefined) extensions.push([pendingComma, 1]);
+    pendingComma = undefined;
+    containers.pop();
+  }
+
+  visit(
+    text,
+    {
+      onObjectBegin: () => open(new Map()),
+      onArrayBegin: () => open([]),
+      onObjectEnd: close,
+      onArrayEnd: close,
+      onObjectProperty(property, offset) {
+        if ((containers.at(-1) as ConfigMap).has(property)) rejectDuplicate(lineAt(text, offset), property);
+        name = property;
+      },
+      onLiteralValue(value, offset, length) {
+        add(typeof value === 'string' || value === null ? value : new Literal(text.substr(offset, length)));
+      },
+      onSeparator(character, offset) {
+        if (character === ',') pendingComma = offset;
+      },
+      onComment: (offset, length) => extensions.push([offset, length]),
+      onError() {
+        throw new SettingsError(`invalid JSON${describeJsonFault(blankOut(text, extensions))}`);
+      },
+    },
+    { allowTrailingComma: true },
+  );
+  return values.map(root => ({ line: 1, root }));
+}
+
+/** Replaces ranges with spaces, so that the rest of the text keeps its lines and columns. */
+function blankOut(text: string, ranges: readonly [offset: number, length: number][]): string {
+  const characters = text.split('');
+  for (const [offset, length] of ranges)
+    for (let index = offset; index < offset + length; index += 1)
+      if (characters[index] !== '\n') characters[index] = ' ';
+  return characters.join('');
+}

@@ -1,0 +1,60 @@
+import { Properties } from 'properties-file/parser';
+import { lineAt } from '../../../src/wire/json-fault.ts';
+import {
+  type ConfigDocument,
+  type ConfigMap,
+  hasInvisibleEdge,
+  type ParseOptions,
+  rejectDuplicate,
+  rejectInvisibleSpace,
+  rejectLine,
+} from './tree.ts';
+
+/** Spring Boot separates documents with this comment. */
+const DOCUMENT_SEPARATOR = /^[#!]---\s*$/;
+/** `C:\data`, which Java reads as `C:data`. */
+const UNESCAPED_WINDOWS_PATH = /^[A-Za-z]\\?:\\[^\\ntrf]/;
+
+export function parse(text: string, options: ParseOptions): ConfigDocument[] {
+  let root: ConfigMap = new Map();
+  const sections = [{ line: 1, root }];
+  for (const node of parseNodes(text)) {
+    if (node.type === 'comment' && DOCUMENT_SEPARATOR.test(node.rawLine)) {
+      root = new Map();
+      sections.push({ line: node.lineNumber, root });
+    }
+    if (node.type !== 'property') continue;
+    const { key, escapedKey, value, escapedValue, startingLineNumber: line } = node;
+    if (/^\[.*\]$/.test(`${key} ${value}`.trim()))
+      rejectLine(line, 'is a section of an INI file; use --format ini');
+    if (key.split('.').includes('')) rejectLine(line, 'has an empty name or name segment; write NAME=value');
+    if (hasInvisibleEdge(escapedKey)) rejectInvisibleSpace(line);
+    // Dots express nesting, as in `db.host`.
+    const name = key.replaceAll('.', '/');
+    if (root.has(name)) rejectDuplicate(line, key);
+    if (UNESCAPED_WINDOWS_PATH.test(escapedValue))
+      options.warn(`line ${line} has a Windows path that loses its backslashes, as in Java; write \\\\ or /`);
+    root.set(name, value);
+  }
+  const documents = sections.filter(section => section.root.size > 0);
+  if (options.documents !== undefined) return documents;
+  // Outside Spring the separator is an ordinary comment, so it counts only if the sections are alternatives.
+  const entries = documents.flatMap(document => [...document.root]);
+  const merged = new Map(entries);
+  const hasAlternatives =
+    merged.size < entries.length || entries.some(([name]) => name.startsWith('spring/config/activate/'));
+  return hasAlternatives ? documents : [{ line: 1, root: merged }];
+}
+
+function parseNodes(text: string): Properties['nodes'] {
+  try {
+    return new Properties(text).nodes;
+  } catch (error) {
+    // The library's only error has no position.
+    const escapes = text.matchAll(/^[ \t\f]*[#!].*|\\\\|(\\u(?![\da-fA-F]{4}))/gm);
+    for (const { 1: malformed, index } of escapes)
+      if (malformed !== undefined)
+        rejectLine(lineAt(text, index), 'has \\u without four hex digits; write a backslash as \\\\');
+    throw error;
+  }
+}

@@ -1,0 +1,218 @@
+import { isUtf8 } from 'node:buffer';
+import { UsageError } from '../program/command-spec.ts';
+import { quoteIfNeeded } from '../program/output.ts';
+import { type JsonRecord, jsonObjects } from './json-objects.ts';
+import { SETTING_FORMATS, type SettingFormat, settingFormatsOf } from './settings.ts';
+
+/* Detects the format of an input from its file name and its content. */
+
+/** Export formats, named after the tool that writes them. */
+const EXPORT_FORMATS = ['raftline', 'consul', 'etcd'] as const;
+export type Format = SettingFormat | (typeof EXPORT_FORMATS)[number];
+export const FORMATS: readonly Format[] = [...SETTING_FORMATS, ...EXPORT_FORMATS];
+
+/** The syntax of an input. raftline's own format can be JSON lines, pretty-printed objects, or an array. */
+export type InputLayout =
+  | { readonly kind: 'settings'; readonly formats: readonly SettingFormat[] }
+  | { readonly kind: 'lines' | 'objects'; readonly ignoredFields?: readonly string[] }
+  | { readonly kind: 'consul' }
+  | ({ readonly kind: 'etcd' } & EtcdTotals);
+
+/** What an etcd response says about the keys in the requested range, of which it may contain only the first page. */
+export interface EtcdTotals {
+  readonly count: number;
+  readonly hasMore: boolean;
+}
+
+/** Reads the input from its start. */
+type TextReader = () => AsyncIterable<string>;
+
+/** The number of characters that are enough to recognise the format. */
+const SNIFF_CHARS = 4_096;
+/** The start of a backup: a checksum and the first record. */
+const BACKUP_HEADER = /^[0-9a-f]{8} \{"format":/;
+/** An etcd response up to its list of keys. */
+const ETCD_LIST_START = /^\{[^[\]]*"kvs"\s*:\s*\[/;
+const ETCD_EMPTY_FIELDS = ['header', 'count', 'more'];
+const ETCD_HEADER_FIELDS = ['cluster_id', 'member_id', 'revision', 'raft_term'];
+/** The fields of a key in the JSON output of `export`, `get`, `list` and `watch`. */
+const RECORD_FIELDS = 'key value lease create mod version rev ok id type time prev'.split(' ');
+/** An empty list, or the start of a list of objects. */
+const JSON_LIST = /^\[\s*(?:\]\s*$|\{\s*")/;
+/** Base64 that a tool has broken into lines, usually of 60, 64 or 76 characters. */
+const WRAPPED_BASE64 = /^[^\r\n]{60,}\r?\n./;
+const JSON_SETTINGS: InputLayout = { kind: 'settings', formats: ['json'] };
+
+/** `from` is the path of the input or `-`, and `format` the user's choice, if any. */
+export async function detectLayout(
+  from: string,
+  format: Format | undefined,
+  text: TextReader,
+): Promise<InputLayout> {
+  if (format === 'consul') return { kind: format };
+  if (format !== undefined && format !== 'raftline' && format !== 'etcd')
+    return { kind: 'settings', formats: [format] };
+  const head = await readHead(text());
+  if (BACKUP_HEADER.test(head)) {
+    const file = from === '-' ? 'FILE' : quoteIfNeeded(from);
+    const hint = `import its keys with raftline export --from ${file} | raftline import`;
+    throw new UsageError(`import: this is a backup file: ${hint}`);
+  }
+  const totals = format === 'raftline' ? undefined : await readEtcdTotals(head, text, format === 'etcd');
+  if (totals !== undefined) return { kind: 'etcd', ...totals };
+  if (format === 'etcd' && head !== '')
+    throw new UsageError('import: the input is not the output of etcdctl get -w json: it has no "kvs" list');
+
+  // A file that is named like a configuration file may hold an export, as after `raftline export > prod.env`.
+  const formats = format === undefined ? settingFormatsOf(from) : [];
+  const start = head.startsWith('{') ? await readFirstObject(text()) : undefined;
+  if (formats.length > 0 && !JSON_LIST.test(head) && !isExport(start, formats))
+    return { kind: 'settings', formats };
+  if (head === '') return { kind: 'lines' };
+  // A list of keys starts with an object. Other text after the bracket is a section of an INI or TOML file.
+  if (/^\[\s*(?:[{\]]|$)/.test(head))
+    return { kind: format === undefined ? await detectListLayout(text()) : 'objects' };
+  if (format === undefined && /^\/[/*]/.test(head)) return JSON_SETTINGS;
+  if (start === undefined) {
+    const line = quoteIfNeeded(head.split('\n', 1)[0]?.trimEnd().slice(0, 60) ?? '');
+    const hint = `if it is a configuration file, name its format with --format (${SETTING_FORMATS.join(', ')})`;
+    throw new UsageError(`import: line 1 is not a JSON object: ${line}; ${hint}`);
+  }
+  // Lines can also end with a carriage return alone.
+  const kind = start.isOneLine && !/\r(?!\n)/.test(head) ? 'lines' : 'objects';
+  return format === undefined ? detectObjectLayout(from, start, kind) : { kind };
+}
+
+/** The first object of an input. */
+interface FirstObject {
+  /** Empty if the object is not strict JSON. */
+  readonly fields: JsonRecord;
+  readonly isOneLine: boolean;
+  readonly isFollowedByObject: boolean;
+}
+
+async function readFirstObject(text: AsyncIterable<string>): Promise<FirstObject> {
+  let first: FirstObject = { fields: {}, isOneLine: false, isFollowedByObject: false };
+  let count = 0;
+  try {
+    for await (const object of jsonObjects(text)) {
+      count += 1;
+      if (count > 1) return { ...first, isFollowedByObject: true };
+      // A record with a trailing comma is an invalid export, not two settings named "key" and "value".
+      const fields = tryParseObject(object.text.replace(/,\s*\}$/, '}')) ?? {};
+      first = { ...first, fields, isOneLine: !object.text.includes('\n') };
+    }
+  } catch (error) {
+    // The reader of the detected format reports syntax errors. Comments are among them only in an export.
+    if (!(error instanceof UsageError)) throw error;
+  }
+  return first;
+}
+
+function isExport(start: FirstObject | undefined, formatsByName: readonly SettingFormat[]): boolean {
+  if (start === undefined) return false;
+  if (start.isFollowedByObject) return true;
+  const { key, value, lease: _, ...others } = start.fields;
+  if (typeof key !== 'string' || typeof value !== 'string') return false;
+  // One JSON object is also valid YAML, whose other settings must not be dropped.
+  return formatsByName[0] !== 'yaml' || Object.keys(others).length === 0;
+}
+
+/** Tells an export from a JSON configuration file, which may have settings named "key" and "value". */
+function detectObjectLayout(from: string, start: FirstObject, kind: 'lines' | 'objects'): InputLayout {
+  const { key, value } = start.fields;
+  if (key === undefined || value === undefined) return JSON_SETTINGS;
+  const ignoredFields = Object.keys(start.fields).filter(name => !RECORD_FIELDS.includes(name));
+  if (start.isFollowedByObject || ignoredFields.length === 0) return { kind };
+  if (typeof key !== 'string' || typeof value !== 'string') return JSON_SETTINGS;
+  if (key.startsWith('/') || /\.(?:ndjson|jsonl)(?:\.gz)?$/i.test(from)) return { kind, ignoredFields };
+  throw new UsageError(
+    'import: this object has "key", "value" and other fields: specify --format json to import each field, or --format raftline to import one key',
+  );
+}
+
+/** Undefined unless the input is an etcd response. Its fields can be in any order, before or after the keys. */
+async function readEtcdTotals(
+  head: string,
+  text: TextReader,
+  isExpected: boolean,
+): Promise<EtcdTotals | undefined> {
+  const [beforeKeys] = ETCD_LIST_START.exec(head) ?? [];
+  let response: JsonRecord | undefined;
+  if (beforeKeys === undefined) {
+    response = head.startsWith('{') ? tryParseObject(head) : undefined;
+    if (!hasOnlyFields(response, ETCD_EMPTY_FIELDS) || !hasOnlyFields(response?.header, ETCD_HEADER_FIELDS))
+      return undefined;
+  } else {
+    let tail = '';
+    for await (const chunk of text()) tail = (tail + chunk).slice(-SNIFF_CHARS);
+    response = tryParseObject(beforeKeys + tail.slice(tail.lastIndexOf(']')));
+    // If the response is truncated, reading its keys reports where.
+    const hasHeader =
+      response === undefined
+        ? /"header"\s*:\s*\{/.test(beforeKeys)
+        : hasOnlyFields(response.header, ETCD_HEADER_FIELDS) || 'revision' in Object(response.header);
+    if (!hasHeader && !isExpected) return undefined;
+  }
+  return { count: Number(response?.count ?? 0), hasMore: response?.more === true };
+}
+
+function hasOnlyFields(value: unknown, names: readonly string[]): boolean {
+  return (
+    typeof value === 'object' && value !== null && Object.keys(value).every(name => names.includes(name))
+  );
+}
+
+/** The first characters of a text after white space. */
+async function readHead(text: AsyncIterable<string>): Promise<string> {
+  let head = '';
+  for await (const chunk of text) {
+    head = (head + chunk).trimStart();
+    if (head.length >= SNIFF_CHARS) break;
+  }
+  return head.slice(0, SNIFF_CHARS);
+}
+
+/**
+ * Whether a list is from Consul, whose values are base64, or has the objects of `raftline export`, whose values are
+ * plain strings. Consul gives each key `flags`, but scripts leave them out. Then the list is from Consul if every value
+ * is the base64 of text. Values such as `true` and `8080` are base64 too, of other bytes: if the list has nothing else,
+ * the user has to choose.
+ */
+async function detectListLayout(text: AsyncIterable<string>): Promise<'objects' | 'consul'> {
+  let isEncoded = false;
+  let isAmbiguous = false;
+  for await (const object of jsonObjects(text)) {
+    const item = tryParseObject(object.text);
+    if (item === undefined) continue; // it is rejected when it is read
+    if ('flags' in item || 'Flags' in item || 'Key' in item) return 'consul';
+    const { value = null } = item;
+    if (value === '') continue;
+    if (value !== null) {
+      if (typeof value !== 'string' || 'lease' in item) return 'objects';
+      const unwrapped = value.replace(/\r?\n/g, '');
+      const bytes = Buffer.from(unwrapped, 'base64');
+      if (bytes.toString('base64') !== unwrapped) return 'objects';
+      if (unwrapped === value || WRAPPED_BASE64.test(value)) isAmbiguous ||= !isUtf8(bytes);
+      // A word with a newline, as `echo` writes it, is more likely than the base64 of unprintable bytes.
+      else if (!isPrintable(bytes)) return 'objects';
+    }
+    isEncoded = true;
+  }
+  if (!isAmbiguous) return isEncoded ? 'consul' : 'objects';
+  throw new UsageError(
+    'import: the values of this list could be plain text, or base64 as from Consul: specify --format raftline or --format consul',
+  );
+}
+
+function isPrintable(bytes: Buffer): boolean {
+  return bytes.length > 0 && isUtf8(bytes) && !/[^\P{Cc}\t\r\n]/u.test(bytes.toString());
+}
+
+function tryParseObject(text: string): JsonRecord | undefined {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,122 @@
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import type { Format } from '../../../cli/files/input-layout.ts';
+import { openSource } from '../../../cli/files/key-sources.ts';
+
+describe('detecting and reading the input of import', () => {
+  let directory: string;
+  before(() => {
+    directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+  });
+  after(() => rmSync(directory, { recursive: true }));
+
+  async function read(name: string, content: string | object, format?: Format) {
+    const file = join(directory, name);
+    writeFileSync(file, typeof content === 'string' ? content : JSON.stringify(content));
+    const source = await openSource(file, { prefix: '', format, documents: undefined });
+    const keys: Record<string, string | undefined> = {};
+    for await (const { key, value } of source.read()) keys[key] = value;
+    await source.close();
+    return { keys, warnings: [...source.warnings].join('\n') };
+  }
+  const keysOf = async (...args: Parameters<typeof read>) => (await read(...args)).keys;
+  const rejectionOf = (...args: Parameters<typeof read>) =>
+    read(...args).then(
+      () => 'accepted',
+      error => error.message,
+    );
+
+  it('JSON with comments is recognised, whatever the comments contain', async () => {
+    for (const text of ['// shop\n{"a":1}', '/* shop */{"a":1}', '{ // 5" }\n"a":1,}', '{"a":1} // {"b":2}'])
+      expect(await keysOf('appsettings.json', text), text).to.deep.equal({ a: '1' });
+  });
+
+  it('a record with a trailing comma is an invalid export, not a configuration file', async () => {
+    expect(await rejectionOf('keys.json', '{"key":"/a","value":"1",}')).to.include('line 1 is not JSON');
+  });
+
+  it('a file name with several extensions is read in the format that fits', async () => {
+    for (const [name, text, keys] of [
+      ['.env.yaml', 'db:\n  host: a', { 'db/host': 'a' }],
+      ['.env.yaml', 'A=1', { A: '1' }],
+      ['.env.json', '{"db":{"host":"a"}}', { 'db/host': 'a' }],
+      ['.env.properties', 'A="1"', { A: '1' }],
+      ['.env.ini', '[db]\nhost=a', { 'db/host': 'a' }],
+      ['web.env.sample', 'A=1', { A: '1' }],
+      ['web.toml.converted', '{"a":1}', { a: '1' }],
+    ] as const)
+      expect(await keysOf(name, text), name).to.deep.equal(keys);
+  });
+
+  it('fields next to "key" and "value" in a single object are never dropped silently', async () => {
+    const header = { key: 'Accept', value: 'text', retries: 3 };
+    expect(await rejectionOf('a.json', header)).to.include('specify --format json');
+    expect(await keysOf('a.json', header, 'json')).to.have.keys('key', 'value', 'retries');
+    expect(await keysOf('a.json', header, 'raftline')).to.deep.equal({ Accept: 'text' });
+    expect(await keysOf('a.json', { ...header, value: 1 })).to.have.keys('key', 'value', 'retries');
+    for (const { keys, warnings } of [
+      await read('a.ndjson', header),
+      await read('a.json', { ...header, key: '/a' }),
+    ]) {
+      expect(Object.values(keys)).to.deep.equal(['text']);
+      expect(warnings).to.include('ignored, such as retries');
+    }
+    const reply = { ok: true, rev: 1, key: 'a', value: '1', create: 1, mod: 1, version: 1 };
+    expect(await read('a.json', reply)).to.deep.equal({ keys: { a: '1' }, warnings: '' });
+  });
+
+  const header = { cluster_id: 1, revision: 4 };
+  const kvs = [{ key: btoa('/k'), value: btoa('v') }];
+
+  it('the fields of an etcd response may be in any order', async () => {
+    for (const response of [
+      { kvs, header, count: 1 },
+      { count: '1', kvs, more: false, header },
+      { header, count: 1, kvs },
+    ])
+      for (const indent of [0, 2])
+        expect(await read('etcd.json', JSON.stringify(response, null, indent))).to.deep.equal({
+          keys: { '/k': 'v' },
+          warnings: '',
+        });
+  });
+
+  it('a configuration file with a list named "kvs" is not an etcd response', async () => {
+    expect(await keysOf('a.json', { kvs })).to.have.keys('kvs');
+    expect(await keysOf('a.json', { header: { title: 'a' }, kvs })).to.have.keys('header/title', 'kvs');
+    expect(await rejectionOf('a.json', { a: 1 }, 'etcd')).to.include('has no "kvs" list');
+  });
+
+  it('an etcd response with only some of the keys causes a warning, and a truncated one an error', async () => {
+    expect((await read('etcd.json', { header, kvs, more: true, count: 5 })).warnings).to.include(
+      '1 of 5 keys',
+    );
+    expect((await read('etcd.json', { header, kvs, more: true })).warnings).to.include('the first 1 key');
+    expect((await read('etcd.json', { header, count: 5 })).warnings).to.include('0 of 5 keys');
+    expect(await rejectionOf('etcd.json', JSON.stringify({ header, kvs }).slice(0, -2))).to.include(
+      'is not JSON',
+    );
+  });
+
+  it('text in place of base64 is rejected in Consul and etcd exports', async () => {
+    for (const value of ['redis://cache', 'two words', 'localhost', 'prodsvc', 'a=b=', 8080, {}]) {
+      const message = 'line 1 has a "value" that is not base64';
+      expect(await rejectionOf('a.json', [{ key: 'a', flags: 0, value }]), String(value)).to.include(message);
+      expect(await rejectionOf('a.json', { header, kvs: [{ key: btoa('a'), value }] })).to.include(message);
+    }
+    for (const item of [{ key: '/app.db' }, { value: btoa('a') }])
+      expect(await rejectionOf('a.json', { header, kvs: [item] })).to.include(
+        'has a "key" that is not base64',
+      );
+  });
+
+  it('base64 may be wrapped, unpadded or URL-safe', async () => {
+    const text = '???>'.repeat(25);
+    const wrapped = btoa(text).replace(/.{76}/, '$&\n');
+    expect(await keysOf('a.json', [{ key: 'a', value: wrapped }])).to.deep.equal({ a: text });
+    const value = Buffer.from(text).toString('base64url');
+    expect(await keysOf('a.json', [{ key: 'a', value }], 'consul')).to.deep.equal({ a: text });
+  });
+});
