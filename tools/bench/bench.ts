@@ -1,4 +1,4 @@
-import { rmSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import { cpus } from 'node:os';
 import { resolve } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -6,12 +6,10 @@ import { describeDisk, makeDirectory } from './disk.ts';
 import { findEtcd } from './etcd.ts';
 import { FIGURES, type Figure, type MeasuredFigure } from './figures.ts';
 import { type Measurement, measureTable, type Plan } from './measure.ts';
-
 import { type MeasuredTable, printFigure, printLoad, printRemarks, toMarkdown } from './report.ts';
 import { scale } from './scale.ts';
-
-import { allTables, comparisonTable, comparisonValuesTable, type Table } from './tables.ts';
-import { transports } from './transports.ts';
+import { allTables, comparisonTables, type Table, transportsTable } from './tables.ts';
+import { transportBytes } from './transports.ts';
 
 const FULL_PLAN: Plan = { rounds: 5, warmUp: 150, duration: 600, isQuick: false };
 const QUICK_PLAN: Plan = { rounds: 3, warmUp: 50, duration: 150, isQuick: true };
@@ -31,8 +29,7 @@ process and syncs to a real disk. A machine's speed varies from minute to minute
 interleaved rounds, and the result is the ratio between them: the median of the rounds, with the minimum and maximum.
 
   --quick          fewer and shorter rounds
-  --table NAME,…   only these tables: limit, etcd, open, values, nodes, security, page, start, replay, logins,
-                   snapshots, crowds
+  --table NAME,…   only these tables: limit, etcd, open, values, security, snapshots, crowds
   --only WORD,…    only rows with one of these words in their name, and the rows that they are compared with
   --etcd PATH      the etcd binary to compare with (default: built with Go, or else found on PATH)
   --directory DIR  where the nodes keep their data during the run. It must be on a real disk, or fsync costs nothing
@@ -73,11 +70,6 @@ function selectRows({ rows }: Table, only: readonly string[] | undefined): Table
   return rows.filter(({ name }) => needed.has(name));
 }
 
-/** Figures have no rows, so `--only` excludes them. */
-function selectFigures({ tables, only }: Flags): readonly Figure[] {
-  return only === undefined ? FIGURES.filter(({ name }) => tables?.includes(name) ?? true) : [];
-}
-
 function estimateSeconds(
   tables: readonly Table[],
   figures: readonly Figure[],
@@ -112,36 +104,25 @@ async function main(): Promise<void> {
       help: { type: 'boolean', short: 'h' },
     },
   });
-  if (values.help) {
-    console.log(USAGE);
-    return;
-  }
-  if (values.scale) {
-    await scale({ keys: Number(values.keys), directory: values.directory });
-    return;
-  }
-  if (values.transports) {
-    await transports({ isQuick: values.quick === true, directory: values.directory });
-    return;
-  }
+  if (values.help) return console.log(USAGE);
+  const directory = makeDirectory(values.directory);
+  if (values.scale) return scale(Number(values.keys), directory);
   const flags = { tables: values.table?.split(','), only: values.only?.split(',') };
-  const needsEtcd =
-    values.beside === undefined && (flags.tables?.some(name => ETCD_TABLES.includes(name)) ?? true);
+  const isDefaultSuite = values.beside === undefined && !values.transports;
+  const needsEtcd = isDefaultSuite && (flags.tables?.some(name => ETCD_TABLES.includes(name)) ?? true);
   const etcd = needsEtcd ? findEtcd(values.etcd) : undefined;
   if (needsEtcd && etcd === undefined && values.etcd !== undefined)
     throw new Error(`--etcd ${values.etcd}: not an etcd binary`);
-  const baselineProgram = values.beside;
-  const comparisonTables =
-    baselineProgram === undefined
-      ? []
-      : [comparisonTable, comparisonValuesTable].map(make => make(resolve(baselineProgram)));
-  const tables = selectTables(baselineProgram === undefined ? allTables(etcd) : comparisonTables, flags);
-  const figures = baselineProgram === undefined ? selectFigures(flags) : [];
+  const [suiteTables, suiteFigures] =
+    values.beside !== undefined
+      ? [comparisonTables(resolve(values.beside)), []]
+      : values.transports
+        ? [[transportsTable()], [transportBytes]]
+        : [allTables(etcd), FIGURES];
+  const tables = selectTables(suiteTables, flags);
+  // Figures have no rows, so `--only` excludes them.
+  const figures = flags.only ? [] : suiteFigures.filter(({ name }) => flags.tables?.includes(name) ?? true);
   const plan = values.quick ? QUICK_PLAN : FULL_PLAN;
-  const directory = makeDirectory(values.directory);
-  const cleanUp = () => rmSync(directory, { recursive: true, force: true });
-  process.on('exit', cleanUp);
-  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, () => process.exit(130));
 
   const processors = cpus();
   const machine = [

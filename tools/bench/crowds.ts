@@ -1,62 +1,34 @@
+import { EventEmitter, once } from 'node:events';
+import { mkdtempSync } from 'node:fs';
 import { connect as openSocket, type Socket } from 'node:net';
-import { type Client, connect } from '../../client/client.ts';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { connect } from '../../client/client.ts';
 import { availableDescriptors } from '../../src/net/client-limits.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 import { ByteCounter } from './byte-counter.ts';
-import { withNode } from './one-node.ts';
-import { echo } from './subjects.ts';
+import { type Subject, withNode } from './subjects.ts';
 
 const SETUP_CONCURRENCY = 500;
 /** File descriptors that a process needs besides those of its clients. */
 const RESERVED_DESCRIPTORS = 1_000;
-
-/**
- * The bytes that a node keeps for each client that overwrites a few keys. The history has one revision, so that it does not
- * count.
- */
-export function measureSessions(directory: string, clients: number, writes: number): Promise<number> {
-  return withNode(directory, ['--history-revisions', '1'], async (client, { address }) => {
-    await client.set('/k/0', 'v');
-    const { bytes: before = 0 } = await client.status();
-    const connections = Array.from({ length: clients }, () => connect(address, { timeout: 60_000 }));
-    await Promise.all(
-      connections.map(async (connection, index) => {
-        for (let write = 0; write < writes; write += 1)
-          await connection.set(`/k/${(index + write) % 16}`, 'v');
-      }),
-    );
-    const { bytes: after = 0 } = await client.status();
-    await Promise.all(connections.map(connection => connection.close()));
-    return (after - before) / clients;
-  });
-}
 
 /** The number of connections that the descriptor limit allows, capped at `max`. */
 export function possibleConnections(max: number): number {
   return Math.min(max, (availableDescriptors() ?? Number.POSITIVE_INFINITY) - RESERVED_DESCRIPTORS);
 }
 
-/** Seconds until all of `count` simultaneously connecting clients have a reply, from a node and from a bare server. */
+/** Seconds until all of `count` simultaneously connecting clients have a reply. */
 export async function measureConnections(
+  subject: Subject,
   directory: string,
   count: number,
-): Promise<{ readonly node: number; readonly bare: number }> {
-  const server = await echo(100).start('');
-  try {
-    const bare = await connectAll(server.address, count);
-    return { node: await withNode(directory, [], (_, node) => connectAll(node.address, count)), bare };
-  } finally {
-    await server.stop();
-  }
-}
-
-async function connectAll(serverAddress: string, count: number): Promise<number> {
-  const address = parseAddress(serverAddress);
+): Promise<number> {
+  const server = await subject.start(mkdtempSync(`${directory}-`));
   const sockets: Socket[] = [];
   const startedAt = performance.now();
   const connectAndPing = () =>
     new Promise<void>((resolve, reject) => {
-      const socket = openSocket(address, () => socket.write('{"op":"ping"}\n'));
+      const socket = openSocket(parseAddress(server.address), () => socket.write('{"op":"ping"}\n'));
       sockets.push(socket);
       socket.once('data', () => resolve()).on('error', reject);
       socket.on('close', () => reject(new Error('the server has closed a connection')));
@@ -66,6 +38,7 @@ async function connectAll(serverAddress: string, count: number): Promise<number>
     return (performance.now() - startedAt) / 1_000;
   } finally {
     for (const socket of sockets) socket.destroy();
+    await server.stop();
   }
 }
 
@@ -96,7 +69,7 @@ export function measureLeases(directory: string, count: number): Promise<number>
       const before = keys;
       ({ keys } = await client.status());
       if (keys < before) maxLatencyMs = Math.max(maxLatencyMs, elapsedMs);
-      else await new Promise(resolve => setTimeout(resolve, 2));
+      else await sleep(2);
     }
     return maxLatencyMs;
   });
@@ -104,19 +77,20 @@ export function measureLeases(directory: string, count: number): Promise<number>
 
 /** The bytes that the next waiter exchanges with its node when it acquires a contended lock. */
 export function measureHandover(directory: string, waiterCount: number): Promise<number> {
-  return withNode(directory, [], async (client, node) => {
+  return withNode(directory, [], async (client, address) => {
     const counter = new ByteCounter();
-    const proxy = await counter.proxyTo(node.address);
+    const proxy = await counter.proxyTo(address);
     const next = connect(proxy.address);
     try {
       const held = await client.lock('bench', { ttl: 600 });
-      let isWaiting = false;
-      const onWait = () => {
-        isWaiting = true;
-      };
-      const nextLock = next.lock('bench', { ttl: 600, onWait });
-      while (!isWaiting) await new Promise(resolve => setTimeout(resolve, 5));
-      await enqueueWaiters(client, waiterCount);
+      const queue = new EventEmitter();
+      const nextLock = next.lock('bench', { ttl: 600, onWait: () => queue.emit('waiting') });
+      await once(queue, 'waiting');
+      // The entries that further waiting clients would add to the queue.
+      const { lease } = await client.grant(600);
+      await Promise.all(
+        Array.from({ length: waiterCount }, (_, n) => client.set(`/locks/bench/${n}`, 'x', { lease })),
+      );
       const before = counter.bytes;
       await held.release();
       await nextLock;
@@ -127,13 +101,4 @@ export function measureHandover(directory: string, waiterCount: number): Promise
       counter.close();
     }
   });
-}
-
-/** Adds entries to the lock's queue, as waiting clients would. */
-async function enqueueWaiters(client: Client, count: number): Promise<void> {
-  const { lease } = await client.grant(600);
-  const queueEntries = Array.from({ length: count }, (_, index) =>
-    client.set(`/locks/bench/${index}`, 'x', { lease }),
-  );
-  await Promise.all(queueEntries);
 }

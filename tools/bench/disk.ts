@@ -29,11 +29,18 @@ const FILE_SYSTEM_NAMES: ReadonlyMap<number, string> = new Map([
 const IN_MEMORY_FILE_SYSTEMS: ReadonlySet<string> = new Set(['tmpfs', 'ramfs']);
 const SYNC_SAMPLES = 50;
 
-/** Creates a data directory, by default inside the project, because the system's temporary directory may be in memory. */
-export function makeDirectory(parent: string | undefined): string {
-  const parentDir = parent ?? fileURLToPath(new URL('../../../.raftline', import.meta.url));
-  mkdirSync(parentDir, { recursive: true });
-  return mkdtempSync(join(parentDir, 'bench-'));
+/**
+ * Creates a data directory that is removed when this process exits. By default it is inside the project, because the
+ * system's temporary directory may be in memory.
+ */
+export function makeDirectory(
+  parent = fileURLToPath(new URL('../../../.raftline', import.meta.url)),
+): string {
+  mkdirSync(parent, { recursive: true });
+  const directory = mkdtempSync(join(parent, 'bench-'));
+  process.on('exit', () => rmSync(directory, { recursive: true, force: true }));
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, () => process.exit(130));
+  return directory;
 }
 
 function fileSystemOf(path: string): string {

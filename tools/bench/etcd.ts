@@ -2,10 +2,9 @@ import { spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { freePorts } from './ports.ts';
+import { until } from '../../lab/cluster/poll.ts';
+import { freePorts } from '../shared/free-ports.ts';
 import { Daemon, type RunningSubject } from './processes.ts';
-
-const ELECTION_TIMEOUT_MS = 30_000;
 
 /** An etcd binary and its version. */
 export interface Etcd {
@@ -69,7 +68,7 @@ export interface EtcdCluster extends RunningSubject {
 }
 
 /**
- * Starts an etcd cluster with default settings, and these flags. Each node has its own process and directory. With `encrypted`,
+ * Starts an etcd cluster with default settings, and these flags. Each node has its own process and directory. With `tlsAddress`,
  * a single node also listens with TLS at this address.
  */
 export async function startEtcd(
@@ -93,17 +92,9 @@ export async function startEtcd(
     const listen = tlsAddress === undefined ? client : `${client},https://${tlsAddress}`;
     const clientFlags = ['--listen-client-urls', listen, '--advertise-client-urls', client];
     const peerFlags = ['--listen-peer-urls', peer, '--initial-advertise-peer-urls', peer];
-    const flags = [
-      '--name',
-      name,
-      '--data-dir',
-      data,
-      ...clientFlags,
-      ...peerFlags,
-      '--initial-cluster',
-      initialCluster,
-    ];
-    return { address, process: new Daemon(program, [...flags, ...moreFlags]) };
+    const memberFlags = ['--name', name, '--data-dir', data, '--initial-cluster', initialCluster];
+    const flags = [...memberFlags, ...clientFlags, ...peerFlags, ...moreFlags];
+    return { address, process: new Daemon(program, flags) };
   });
   const stop = async () => {
     await Promise.all(nodes.map(node => node.process.stop()));
@@ -119,25 +110,26 @@ export async function startEtcd(
   }
 }
 
-/** Waits until all nodes agree on a leader, and returns it. */
-async function waitForLeader(nodes: readonly EtcdNode[]): Promise<EtcdNode> {
-  for (const deadline = performance.now() + ELECTION_TIMEOUT_MS; performance.now() < deadline; ) {
-    const statuses = await Promise.all(nodes.map(({ address }) => fetchStatus(`http://${address}`)));
-    const leader = nodes[statuses.findIndex(status => status !== undefined && status.leader === status.id)];
-    if (leader !== undefined && statuses.every(status => status?.leader === statuses[0]?.leader))
-      return leader;
-    await new Promise(resolve => setTimeout(resolve, 100));
-  }
-  const addresses = nodes.map(({ address }) => address);
-  throw new Error(`etcd at ${addresses.join(', ')} has no leader after ${ELECTION_TIMEOUT_MS / 1_000} s`);
+function waitForLeader(nodes: readonly EtcdNode[]): Promise<EtcdNode> {
+  return until('the nodes of etcd agree on a leader', async () => {
+    const statuses = await Promise.all(nodes.map(({ address }) => postToEtcd(address, 'maintenance/status')));
+    const leader = statuses[0]?.leader;
+    const isAgreed = statuses.every(status => status.leader === leader);
+    return isAgreed && nodes[statuses.findIndex(({ header }) => header.member_id === leader)];
+  });
 }
 
-async function fetchStatus(address: string): Promise<{ id: string; leader: string } | undefined> {
-  try {
-    const response = await fetch(`${address}/v3/maintenance/status`, { method: 'POST', body: '{}' });
-    const { header, leader } = (await response.json()) as { header: { member_id: string }; leader?: string };
-    return leader === undefined ? undefined : { id: header.member_id, leader };
-  } catch {
-    return undefined; // it does not listen yet
-  }
+/** Sends a request to etcd as JSON over HTTP. */
+export async function postToEtcd(address: string, path: string, body: object = {}) {
+  const response = await fetch(`http://${address}/v3/${path}`, {
+    method: 'POST',
+    body: JSON.stringify(body),
+  });
+  const text = await response.text();
+  if (!response.ok) throw new Error(`etcd rejected ${path}: ${text}`);
+  return JSON.parse(text) as {
+    header: { member_id: string; revision: string };
+    leader?: string;
+    hash?: number;
+  };
 }

@@ -22,38 +22,23 @@ export async function openLineCallers(task: Task, latencies: Histogram): Promise
   const lineCallers = sockets.map(
     (socket, n) => new LineCaller(socket, { ring, count: lines.length, first: n * 37 }, latencies),
   );
-  const opened = new LineCallers(lineCallers, depth);
+  let next = 0;
+  const opened: Callers = {
+    start() {
+      for (const caller of lineCallers) caller.start(depth);
+    },
+    send(count, due) {
+      for (const end = next + count; next < end; next += 1) lineCallers[next % callers]?.send(1, due);
+    },
+    async stop() {
+      for (const caller of lineCallers) caller.close();
+      const failed = lineCallers.find(caller => caller.failure !== undefined);
+      if (failed !== undefined) throw new Error(failed.failure);
+    },
+  };
   await Promise.all(lineCallers.map(caller => caller.checkReady()));
   if (lineCallers.some(caller => caller.failure !== undefined)) await opened.stop();
   return opened;
-}
-
-class LineCallers implements Callers {
-  readonly #callers: readonly LineCaller[];
-  readonly #depth: number;
-  #nextCaller = 0;
-
-  constructor(callers: readonly LineCaller[], depth: number) {
-    this.#callers = callers;
-    this.#depth = depth;
-  }
-
-  start(): void {
-    for (const caller of this.#callers) caller.start(this.#depth);
-  }
-
-  send(count: number, due: number): void {
-    for (let remaining = count; remaining > 0; remaining -= 1) {
-      this.#callers[this.#nextCaller]?.send(1, due);
-      this.#nextCaller = (this.#nextCaller + 1) % this.#callers.length;
-    }
-  }
-
-  async stop(): Promise<void> {
-    for (const caller of this.#callers) caller.close();
-    const failed = this.#callers.find(caller => caller.failure !== undefined);
-    if (failed !== undefined) throw new Error(failed.failure);
-  }
 }
 
 /** The lines that a caller sends in turn. `ring` has all of them twice, so any consecutive lines are one slice. */

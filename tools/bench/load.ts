@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import { Histogram } from './histogram.ts';
 import { openLineCallers } from './line-callers.ts';
 import { openPromiseCallers, writeAll } from './promise-callers.ts';
@@ -12,12 +13,12 @@ async function run(task: Task): Promise<LoadResult> {
       : await openPromiseCallers(task, latencies);
   if (rate === undefined) callers.start();
   const pacer = rate === undefined ? undefined : startPacer(rate, callers);
-  await pause(warmUp);
+  await sleep(warmUp);
 
   latencies.clear();
   const cpu = process.cpuUsage();
   const startedAt = performance.now();
-  await pause(duration);
+  await sleep(duration);
   const elapsedMs = performance.now() - startedAt;
   const { user, system } = process.cpuUsage(cpu);
   const result = {
@@ -49,8 +50,6 @@ function startPacer(rate: number, callers: Callers): NodeJS.Timeout {
     }
   }, 1);
 }
-
-const pause = (ms: number) => new Promise(resolve => setTimeout(resolve, ms));
 
 async function execute(command: GeneratorCommand): Promise<GeneratorReply> {
   if ('run' in command) return { seen: await run(command.run) };

@@ -59,65 +59,44 @@ export async function writeAll({ clientKind, address, size }: Task): Promise<voi
 /** Opens callers that share one client. Each waits for its reply before it sends the next request. */
 export async function openPromiseCallers(task: Task, latencies: Histogram): Promise<Callers> {
   const client = clientOf(task);
-  const key = keysOf(task.size)[0] ?? '';
-  if (task.op === 'get' && (await client.get(key)) !== valueOfSize(task.size)) {
-    throw new Error(`${task.clientKind} read another value from ${key} than it wrote`);
-  }
-  return new PromiseCallers(client, task, latencies);
-}
-
-class PromiseCallers implements Callers {
-  readonly #call: (key: string) => Promise<unknown>;
-  readonly #keys: readonly string[];
-  readonly #callers: number;
-  readonly #latencies: Histogram;
-  #next = 0;
-  #isStopped = false;
-  readonly #inFlight = new Set<Promise<void>>();
-  #error: unknown;
-
-  constructor(client: PromiseClient, { op, size, callers, depth }: Task, latencies: Histogram) {
-    const value = valueOfSize(size);
-    this.#call = op === 'get' ? key => client.get(key) : key => client.set(key, value);
-    this.#keys = keysOf(size);
-    this.#callers = callers * depth;
-    this.#latencies = latencies;
-  }
-
-  start(): void {
-    for (let caller = 0; caller < this.#callers; caller += 1) this.#track(this.#loop());
-  }
-
-  send(count: number, due: number): void {
-    for (let remaining = count; remaining > 0; remaining -= 1) this.#track(this.#request(due));
-  }
-
-  async stop(): Promise<void> {
-    this.#isStopped = true;
-    await Promise.all(this.#inFlight);
-    if (this.#error !== undefined) throw this.#error;
-  }
-
-  async #loop(): Promise<void> {
-    while (!this.#isStopped) await this.#request(performance.now());
-  }
-
-  async #request(due: number): Promise<void> {
-    const key = this.#keys[this.#next] ?? '';
-    this.#next = (this.#next + 1) % this.#keys.length;
-    await this.#call(key);
-    this.#latencies.add(performance.now() - due, 1);
-  }
-
-  #track(work: Promise<void>): void {
+  const keys = keysOf(task.size);
+  const value = valueOfSize(task.size);
+  if (task.op === 'get' && (await client.get(keys[0] ?? '')) !== value)
+    throw new Error(`${task.clientKind} read another value from ${keys[0]} than it wrote`);
+  const inFlight = new Set<Promise<void>>();
+  let next = 0;
+  let isStopped = false;
+  let firstError: unknown;
+  const request = async (due: number) => {
+    const key = keys[next] ?? '';
+    next = (next + 1) % keys.length;
+    await (task.op === 'get' ? client.get(key) : client.set(key, value));
+    latencies.add(performance.now() - due, 1);
+  };
+  const loop = async () => {
+    while (!isStopped) await request(performance.now());
+  };
+  const track = (work: Promise<void>) => {
     const tracked: Promise<void> = work.then(
-      () => void this.#inFlight.delete(tracked),
+      () => void inFlight.delete(tracked),
       error => {
-        this.#error ??= error;
-        this.#isStopped = true;
-        this.#inFlight.delete(tracked);
+        firstError ??= error;
+        isStopped = true;
       },
     );
-    this.#inFlight.add(tracked);
-  }
+    inFlight.add(tracked);
+  };
+  return {
+    start() {
+      for (let caller = 0; caller < task.callers * task.depth; caller += 1) track(loop());
+    },
+    send(count, due) {
+      for (let remaining = count; remaining > 0; remaining -= 1) track(request(due));
+    },
+    async stop() {
+      isStopped = true;
+      await Promise.all(inFlight);
+      if (firstError !== undefined) throw firstError;
+    },
+  };
 }

@@ -1,6 +1,6 @@
 import type { Client } from '../../client/client.ts';
 import { type Spread, spread } from './measure.ts';
-import { withNode } from './one-node.ts';
+import { withNode } from './subjects.ts';
 
 /** Concurrent calls, all through one client. */
 const CALLER_COUNT = 64;
@@ -14,7 +14,6 @@ const NO_COMPACTION_FLAGS = ['--compact-entries', '100000000', '--compact-bytes'
 interface WriteStats {
   readonly p50: number;
   readonly pause: number;
-  readonly perSecond: number;
 }
 
 /** Writes with 64 callers until `shouldStop` returns true. */
@@ -25,8 +24,7 @@ async function write(
   shouldStop: () => boolean,
 ): Promise<WriteStats> {
   const times: number[] = [];
-  const startedAt = performance.now();
-  let lastReplyAt = startedAt;
+  let lastReplyAt = performance.now();
   let pause = 0;
   let next = 0;
   const caller = async () => {
@@ -42,7 +40,7 @@ async function write(
   };
   await Promise.all(Array.from({ length: CALLER_COUNT }, caller));
   const p50 = times.sort((a, b) => a - b)[times.length >> 1] ?? Number.NaN;
-  return { p50, pause, perSecond: (times.length * 1_000) / (performance.now() - startedAt) };
+  return { p50, pause };
 }
 
 function writeFor(client: Client, keys: number, value: string, milliseconds: number): Promise<WriteStats> {
@@ -98,20 +96,4 @@ export function measureSnapshots(
       pause: spread(samples.map(({ during }) => during.pause)),
     };
   });
-}
-
-/** The rate of writes to a thousand keys of 1 KB, divided by the rate of a node that makes no snapshots. */
-export function measureCompaction(directory: string, milliseconds: number, rounds: number): Promise<Spread> {
-  const [keys, value] = [1_000, 'v'.repeat(1_000)];
-  return withNode(directory, [], compacting =>
-    withNode(directory, NO_COMPACTION_FLAGS, async nonCompacting => {
-      for (const client of [compacting, nonCompacting]) await writeFor(client, keys, value, milliseconds / 2);
-      const ratios: number[] = [];
-      for (let round = 0; round < rounds; round += 1) {
-        const { perSecond } = await writeFor(compacting, keys, value, milliseconds);
-        ratios.push(perSecond / (await writeFor(nonCompacting, keys, value, milliseconds)).perSecond);
-      }
-      return spread(ratios);
-    }),
-  );
 }

@@ -1,13 +1,13 @@
+import { mkdtempSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { makeCertificates } from '../../cli/access/certificates.ts';
-import { connect } from '../../client/client.ts';
-import { Cluster } from '../../lab/cluster/cluster.ts';
-import { LiveCluster } from '../../lab/cluster/live.ts';
-import { NodeProcess } from '../../lab/cluster/node-process.ts';
-import { STAGES } from '../../stages/stages.ts';
+import { type Client, connect } from '../../client/client.ts';
+import { NodeProcess, PROGRAM } from '../../lab/cluster/node-process.ts';
+import { until } from '../../lab/cluster/poll.ts';
+import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
+import { freeAddresses } from '../shared/free-ports.ts';
 import { type Etcd, startEtcd } from './etcd.ts';
-import { freePorts } from './ports.ts';
 import { type RunningSubject, startProcess, stopProcess } from './processes.ts';
 import { CA_PATH_ENV } from './requests.ts';
 
@@ -16,10 +16,6 @@ export interface Subject {
   readonly name: string;
   readonly start: (directory: string) => Promise<RunningSubject>;
 }
-
-/** The stage that `raftline serve` runs. */
-const LAST_STAGE = STAGES.at(-1)?.number ?? 0;
-const ELECTION_TIMEOUT_MS = 30_000;
 
 /** The echo server. It answers every `get` with a value of this size. */
 export function echo(size: number): Subject {
@@ -34,25 +30,24 @@ export function echo(size: number): Subject {
   };
 }
 
-/** One node of a stage without a log. */
-export function stage(number: number, flags: readonly string[] = []): Subject {
-  const stageFlags = ['--stage', String(number), ...flags];
-  return { name: `stage ${number}`, start: () => startNodes(1, stageFlags, undefined) };
-}
-
-/** A cluster of the last stage. `nameSuffix` describes the flags. `program` selects another version of raftline. */
+/** `nameSuffix` describes the flags. `program` selects another version of raftline. */
 export function cluster(
   size: number,
   flags: readonly string[] = [],
   nameSuffix = '',
-  program: string | undefined = undefined,
+  program = PROGRAM,
 ): Subject {
-  const all = ['--stage', String(LAST_STAGE), ...flags];
   return {
     name: `${size === 1 ? '1 node' : `${size} nodes`}${nameSuffix}`,
-    start: directory => startNodes(size, all, directory, undefined, program),
+    start: directory => startNodes(size, directory, () => flags, program),
   };
 }
+
+/** One node of stage 0, which has no log. */
+export const stageZero: Subject = {
+  name: 'stage 0',
+  start: () => startNodes(1, undefined, () => ['--stage', '0']),
+};
 
 /** A cluster whose nodes and clients speak TLS. */
 export function encrypted(size: number): Subject {
@@ -60,17 +55,14 @@ export function encrypted(size: number): Subject {
     name: `${size} nodes with TLS`,
     start: async directory => {
       const certificates = join(directory, 'certificates');
-      const nodes = Array.from({ length: size }, (_, index) => ({
-        id: `n${index + 1}`,
-        address: '127.0.0.1:1',
-      }));
+      const nodes = nodeIds(size).map(id => ({ id, address: '127.0.0.1:1' }));
       await makeCertificates(certificates, { nodes, days: 1 });
       const path = (file: string) => join(certificates, file);
       const flagsOf = (id: string) => [
         ...['--tls-cert', path(`${id}.crt`), '--tls-key', path(`${id}.key`), '--tls-ca', path('ca.crt')],
-        '--tls-optional', // `leaderOf` connects without TLS
+        '--tls-optional', // `startNodes` connects without TLS
       ];
-      const running = await startNodes(size, ['--stage', String(LAST_STAGE)], directory, flagsOf);
+      const running = await startNodes(size, directory, flagsOf);
       // The load generators, which start later, read the CA certificate from this path.
       process.env[CA_PATH_ENV] = path('ca.crt');
       return { ...running, address: `raftlines://${running.address}` };
@@ -101,39 +93,14 @@ export function withAccessControl({ name, start }: Subject): Subject {
   };
 }
 
-/** A cluster of the lab. With `isWatched`, the lab also sends all events to a page. */
-export function lab(size: number, isWatched: boolean): Subject {
-  return {
-    name: isWatched ? 'lab with a page' : 'lab',
-    start: async directory => {
-      let live: LiveCluster | undefined;
-      const cluster = await Cluster.start({
-        nodes: size,
-        data: directory,
-        onReport: (node, report) => live?.report(node, report),
-      });
-      live = new LiveCluster(cluster, () => {});
-      if (isWatched) live.watch(() => {});
-      const leader = await cluster.waitForLeader(ELECTION_TIMEOUT_MS);
-      if (leader === undefined) {
-        await cluster.stop();
-        throw new Error(`no leader after ${ELECTION_TIMEOUT_MS / 1_000} s`);
-      }
-      const pids = cluster.nodes.map(node => node.pid ?? 0);
-      return { address: leader.address, pids, stop: () => cluster.stop() };
-    },
-  };
-}
-
 /** The port for etcd's clients at the leader of a cluster. */
 export function etcdPort(size: number): Subject {
   return {
     name: `${size} nodes with etcd's client`,
     start: async directory => {
-      const ports = await freePorts(size);
-      const addressOf = (id: string) => `127.0.0.1:${ports[Number(id.slice(1)) - 1]}`;
-      const flags = ['--stage', String(LAST_STAGE)];
-      const running = await startNodes(size, flags, directory, id => ['--etcd', addressOf(id)]);
+      const addresses = await freeAddresses(size);
+      const addressOf = (id: string) => addresses[nodeIds(size).indexOf(id)] ?? '';
+      const running = await startNodes(size, directory, id => ['--etcd', addressOf(id)]);
       const client = connect(running.address);
       const { node } = await client.status().finally(() => client.close());
       return { ...running, address: addressOf(node) };
@@ -145,47 +112,59 @@ export function etcdCluster(etcd: Etcd, size: number): Subject {
   return { name: `etcd × ${size}`, start: directory => startEtcd(etcd, size, directory) };
 }
 
-/** Starts a process of `raftline serve` for each node, and waits for a leader. */
-async function startNodes(
+const nodeIds = (size: number) => Array.from({ length: size }, (_, index) => `n${index + 1}`);
+
+/** Starts a process of `raftline serve` for each node, and waits until all agree on a leader. */
+export async function startNodes(
   size: number,
-  stageFlags: readonly string[],
   directory: string | undefined,
-  flagsOf: (id: string) => readonly string[] = () => [],
-  program?: string,
+  flagsOf: (id: string) => readonly string[],
+  program = PROGRAM,
 ): Promise<RunningSubject> {
-  const ports = await freePorts(size);
-  const addresses = ports.map((port, index) => ({ id: `n${index + 1}`, address: `127.0.0.1:${port}` }));
-  const memberList = addresses.map(({ id, address }) => `${id}=${address}`).join(',');
-  const nodes = addresses.map(({ id, address }) => {
+  const members = (await freeAddresses(size)).map((address, index) => ({ id: `n${index + 1}`, address }));
+  const memberList = members.map(({ id, address }) => `${id}=${address}`).join(',');
+  const nodes = members.map(({ id, address }) => {
     const data = directory === undefined ? [] : ['--nodes', memberList, '--data', join(directory, id)];
-    const flags = [...stageFlags, ...data, ...flagsOf(id)];
-    return new NodeProcess({ id, address }, { flags, ...(program !== undefined && { program }) });
+    return new NodeProcess({ id, address }, { flags: [...data, ...flagsOf(id)], program });
   });
   const stop = async () => {
     await Promise.all(nodes.map(node => node.stop()));
   };
+  const clients = members.map(({ address }) => connect(address));
   try {
     await Promise.all(nodes.map(node => node.start()));
-    const address = await waitForLeader(addresses.map(node => node.address));
+    const address = await until('the nodes agree on a leader', async () => {
+      const [first, ...others] = await Promise.all(
+        clients.map(async client => (await client.status()).leader),
+      );
+      return others.every(other => other?.id === first?.id) && first?.address;
+    });
     return { address, pids: nodes.map(node => node.pid ?? 0), stop };
   } catch (error) {
     await stop();
     throw error;
+  } finally {
+    await Promise.all(clients.map(client => client.close()));
   }
 }
 
-/** Waits until all nodes agree on a leader, and returns its address. */
-async function waitForLeader(addresses: readonly string[]): Promise<string> {
-  const clients = addresses.map(address => connect(address));
+/** Starts one node and a client of it, and stops both after use. */
+export async function withNode<T>(
+  directory: string,
+  flags: readonly string[],
+  use: (client: Client, address: string) => Promise<T>,
+): Promise<T> {
+  const { address, stop } = await startNodes(1, mkdtempSync(`${directory}-`), () => flags);
+  const client = connect(address, { timeout: 120_000 });
   try {
-    for (const deadline = performance.now() + ELECTION_TIMEOUT_MS; performance.now() < deadline; ) {
-      const statuses = await Promise.all(clients.map(client => client.status()));
-      const leader = statuses[0]?.leader?.address;
-      if (leader !== undefined && statuses.every(status => status.leader?.address === leader)) return leader;
-      await new Promise(resolve => setTimeout(resolve, 50));
-    }
-    throw new Error(`no leader after ${ELECTION_TIMEOUT_MS / 1_000} s`);
+    // A new cluster starts at the lowest feature level. Clients that connect from here on use every feature.
+    await until(
+      'the feature level is raised',
+      async () => (await client.status()).level === MAX_FEATURE_LEVEL,
+    );
+    return await use(client, address);
   } finally {
-    await Promise.all(clients.map(client => client.close()));
+    await client.close();
+    await stop();
   }
 }

@@ -6,9 +6,8 @@ import {
   encrypted,
   etcdCluster,
   etcdPort,
-  lab,
   type Subject,
-  stage,
+  stageZero,
   withAccessControl,
 } from './subjects.ts';
 
@@ -36,9 +35,8 @@ export interface Row {
   readonly against?: string;
   /** In an open loop, the row whose rate is used. The default is this row itself. */
   readonly rateOf?: string;
-  /** The goals for each load: the lowest ratio of the rates, and the highest ratio of the median latencies. */
+  /** For each load, the lowest ratio of the rates that meets the goal. */
   readonly goals?: readonly number[];
-  readonly latencyGoals?: readonly (number | undefined)[];
 }
 
 export interface Table {
@@ -49,7 +47,7 @@ export interface Table {
   readonly loads: readonly Load[];
   readonly rows: readonly Row[];
   /** What the cells show in Markdown. */
-  readonly shows: 'ratio' | 'rate' | 'latency';
+  readonly shows: 'ratio' | 'latency';
 }
 
 const DEFAULT_VALUE_CHARS = 100;
@@ -77,6 +75,10 @@ function comparedWith(other: string, rows: readonly Row[]): Row[] {
   return rows.map(row => ({ ...row, against: `${OP_LABELS[row.op]}, ${other}` }));
 }
 
+function labelled(label: string, rows: readonly Row[]): Row[] {
+  return rows.map(row => ({ ...row, name: `${row.name}, ${label}` }));
+}
+
 /** The same rows, with goals for each operation. */
 function withGoals(goals: Readonly<Record<Operation, readonly number[]>>, rows: readonly Row[]): Row[] {
   return rows.map(row => ({ ...row, goals: goals[row.op] }));
@@ -94,7 +96,7 @@ function limitTable(): Table {
     shows: 'ratio',
     rows: [
       ...rowsOf(echo(DEFAULT_VALUE_CHARS), 'lines'),
-      ...withGoals({ set: [0, 0, 0, 0.7], get: [0, 0, 0, 0.7] }, compared(stage(0))),
+      ...withGoals({ set: [0, 0, 0, 0.7], get: [0, 0, 0, 0.7] }, compared(stageZero)),
       ...compared(cluster(1)),
       ...withGoals({ set: [0.14, 0.24, 0.4, 0.2], get: [0.7, 0.65, 0.75, 0.7] }, compared(cluster(3))),
       ...compared(cluster(5)),
@@ -111,8 +113,6 @@ function etcdTable(etcd: Etcd): Table {
   const other = etcdCluster(etcd, 3);
   const ours = cluster(3);
   const compared = (rows: readonly Row[]) => comparedWith(other.name, rows);
-  const labelled = (label: string, rows: readonly Row[]) =>
-    rows.map(row => ({ ...row, name: `${row.name}, ${label}` }));
   const unnumbered = rowsOf(ours, 'unnumbered').filter(row => row.op === 'set');
   return {
     name: 'etcd',
@@ -171,42 +171,6 @@ const VALUE_SIZES = [
   ['100 KiB', 100 * KIB],
 ] as const;
 
-function valuesTable(etcd: Etcd | undefined): Table {
-  return {
-    name: 'values',
-    title: 'Larger values',
-    about: 'As in the table “Compared with etcd”, with 64 callers and values of 1, 10 and 100 KiB.',
-    loads: [CONCURRENT_LOAD],
-    shows: 'ratio',
-    rows: VALUE_SIZES.flatMap(([label, size]) => {
-      const labelled = (rows: Row[]) => rows.map(row => ({ ...row, name: `${row.name}, ${label}` }));
-      const ours = labelled(rowsOf(cluster(3), 'raftline', size));
-      if (etcd === undefined) return ours;
-      const other = etcdCluster(etcd, 3);
-      const compared = comparedWith(`${other.name}, ${label}`, ours);
-      return [
-        ...labelled(rowsOf(other, etcdClientKind(etcd), size)),
-        ...withGoals({ set: [2], get: [2] }, compared),
-      ];
-    }),
-  };
-}
-
-function nodesTable(): Table {
-  return {
-    name: 'nodes',
-    title: 'From one to seven nodes',
-    about:
-      'All nodes share one machine, so each takes CPU time from the others. 64 callers, each with its own socket.',
-    loads: [CONCURRENT_LOAD],
-    shows: 'ratio',
-    rows: [
-      ...rowsOf(cluster(1), 'lines'),
-      ...[3, 5, 7].flatMap(size => comparedWith('1 node', rowsOf(cluster(size), 'lines'))),
-    ],
-  };
-}
-
 function securityTable(): Table {
   const plain = cluster(3);
   const goals = { set: [0.95, 0.95], get: [0.95, 0.95] };
@@ -228,77 +192,81 @@ function securityTable(): Table {
   };
 }
 
-function pageTable(): Table {
-  const unwatched = lab(3, false);
-  const goals = { set: [0.97, 0.97], get: [0.97, 0.97] };
+/** Three nodes with larger values, compared with another subject if there is one. */
+function largeValueRows(other: Subject | undefined, otherClient: ClientKind, goal: number): Row[] {
+  return VALUE_SIZES.flatMap(([label, size]) => {
+    const ours = labelled(label, rowsOf(cluster(3), 'raftline', size));
+    if (other === undefined) return ours;
+    const compared = withGoals({ set: [goal], get: [goal] }, comparedWith(`${other.name}, ${label}`, ours));
+    return [...labelled(label, rowsOf(other, otherClient, size)), ...compared];
+  });
+}
+
+function valuesTable(etcd: Etcd | undefined): Table {
   return {
-    name: 'page',
-    title: 'What the lab’s web page costs',
-    about:
-      'Three nodes of the lab, with and without a page that shows them. All callers share one client, which is ' +
-      'connected to the leader. Values have 100 bytes.',
-    loads: CLOSED_LOOP_LOADS.slice(0, 2),
+    name: 'values',
+    title: 'Larger values',
+    about: 'As in the table “Compared with etcd”, with 64 callers and values of 1, 10 and 100 KiB.',
+    loads: [CONCURRENT_LOAD],
     shows: 'ratio',
-    rows: [
-      ...rowsOf(unwatched, 'raftline'),
-      ...withGoals(goals, comparedWith(unwatched.name, rowsOf(lab(3, true), 'raftline'))),
-    ],
+    rows: largeValueRows(etcd && etcdCluster(etcd, 3), etcd ? etcdClientKind(etcd) : 'etcd3', 2),
   };
 }
 
 /** Compares this version with another one. A new version should not be slower. */
-export function comparisonTable(program: string): Table {
+export function comparisonTables(program: string): Table[] {
+  const otherVersion = (size: number) => cluster(size, [], ' of the other version', program);
+  const goals = [0.97, 0.97, 0.97, 0.97];
+  return [
+    {
+      name: 'beside',
+      title: 'Compared with another version',
+      about: `Compared with the nodes of ${program}. Each caller has its own socket. Values have 100 bytes. Reads are linearizable.`,
+      loads: [...CLOSED_LOOP_LOADS, PIPELINED_LOAD],
+      shows: 'ratio',
+      rows: [1, 3].flatMap(size => {
+        const other = otherVersion(size);
+        const ours = comparedWith(other.name, rowsOf(cluster(size), 'lines'));
+        return [...rowsOf(other, 'lines'), ...withGoals({ set: goals, get: goals }, ours)];
+      }),
+    },
+    {
+      name: 'beside-values',
+      title: 'Compared with another version, with larger values',
+      about: `Compared with the nodes of ${program}. 64 callers share one client, which is connected to the leader.`,
+      loads: [CONCURRENT_LOAD],
+      shows: 'ratio',
+      rows: largeValueRows(otherVersion(3), 'raftline', 0.97),
+    },
+  ];
+}
+
+export function transportsTable(): Table {
+  const lines = cluster(3, ['--transport', 'lines']);
+  const grpc = cluster(3, ['--transport', 'grpc'], ' over gRPC');
   return {
-    name: 'beside',
-    title: 'Compared with another version',
-    about: `Compared with the nodes of ${program}. Each caller has its own socket. Values have 100 bytes. Reads are linearizable.`,
-    loads: [...CLOSED_LOOP_LOADS, PIPELINED_LOAD],
+    name: 'transports',
+    title: 'JSON lines and gRPC',
+    about: 'All callers share one client, which is connected to the leader. Values have 100 bytes.',
+    loads: CLOSED_LOOP_LOADS.slice(0, 2),
     shows: 'ratio',
-    rows: [1, 3].flatMap(size => {
-      const ours = cluster(size);
-      const other = cluster(size, [], ' of the other version', program);
-      const goals = [0.97, 0.97, 0.97, 0.97];
-      return [
-        ...rowsOf(other, 'lines'),
-        ...withGoals({ set: goals, get: goals }, comparedWith(other.name, rowsOf(ours, 'lines'))),
-      ];
-    }),
+    rows: [
+      ...rowsOf(lines, 'raftline'),
+      ...comparedWith(lines.name, [
+        ...rowsOf(grpc, 'raftline'),
+        ...labelled('client too', rowsOf(grpc, 'grpc')),
+      ]),
+    ],
   };
 }
 
-/** The same comparison with larger values. */
-export function comparisonValuesTable(program: string): Table {
-  const ours = cluster(3);
-  const other = cluster(3, [], ' of the other version', program);
-  const goals = { set: [0.97], get: [0.97] };
-  return {
-    name: 'beside-values',
-    title: 'Compared with another version, with larger values',
-    about: `Compared with the nodes of ${program}. 64 callers share one client, which is connected to the leader.`,
-    loads: [CONCURRENT_LOAD],
-    shows: 'ratio',
-    rows: VALUE_SIZES.flatMap(([label, size]) => {
-      const labelled = (rows: Row[]) => rows.map(row => ({ ...row, name: `${row.name}, ${label}` }));
-      return [
-        ...labelled(rowsOf(other, 'raftline', size)),
-        ...withGoals(
-          goals,
-          comparedWith(`${other.name}, ${label}`, labelled(rowsOf(ours, 'raftline', size))),
-        ),
-      ];
-    }),
-  };
-}
-
-/** All tables. The comparison with etcd is left out if there is no etcd. */
+/** The default tables. The comparison with etcd is left out if there is no etcd. */
 export function allTables(etcd: Etcd | undefined): Table[] {
   return [
     limitTable(),
-    ...(etcd === undefined ? [] : [etcdTable(etcd)]),
+    ...(etcd ? [etcdTable(etcd)] : []),
     openTable(etcd),
     valuesTable(etcd),
-    nodesTable(),
     securityTable(),
-    pageTable(),
   ];
 }

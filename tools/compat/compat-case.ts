@@ -1,6 +1,8 @@
 import { spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
 import { fileURLToPath } from 'node:url';
 import { buildWithGo } from '../bench/etcd.ts';
 import type { Server, ServerRequirements } from './servers.ts';
@@ -95,41 +97,15 @@ export async function runForLines(
   }, timeout);
   process.on('exit', killAll);
   child.on('exit', killAll);
-  let [output, errors] = ['', ''];
-  child.stdout.setEncoding('utf8').on('data', text => {
-    output += text;
-  });
-  child.stderr.setEncoding('utf8').on('data', text => {
-    errors += text;
-  });
-  const status = await new Promise<number | null>((resolve, reject) => {
-    child.on('error', reject);
-    child.on('close', resolve);
-  });
+  const [output, errors, [status]] = await Promise.all([
+    text(child.stdout),
+    text(child.stderr),
+    once(child, 'close'),
+  ]);
   clearTimeout(timer);
   process.off('exit', killAll);
   const reason = hasTimedOut ? `timed out after ${timeout / 1_000} s` : `exited with ${status}`;
   if (hasTimedOut || (status !== 0 && !mayFail))
     throw new Error(`${command} ${reason}: ${errors.slice(-2_000)}\n${output.slice(-2_000)}`);
   return output.trimEnd().split('\n');
-}
-
-/** Waits until a condition holds. An error counts as false. */
-export async function until(
-  description: string,
-  holds: () => Promise<boolean>,
-  timeout = 30_000,
-): Promise<void> {
-  let lastError: unknown;
-  for (const deadline = performance.now() + timeout; performance.now() < deadline; ) {
-    try {
-      if (await holds()) return;
-    } catch (error) {
-      lastError = error;
-    }
-    await new Promise(resolve => setTimeout(resolve, 100));
-  }
-  throw new Error(
-    `timed out after ${timeout / 1_000} s: ${description}${lastError instanceof Error ? `, last ${lastError.message}` : ''}`,
-  );
 }

@@ -1,9 +1,9 @@
-import { chmodSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { chmodSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { parseArgs } from 'node:util';
+import { isDeepStrictEqual, parseArgs } from 'node:util';
 import { makeDirectory } from '../bench/disk.ts';
 import { type Etcd, findEtcd } from '../bench/etcd.ts';
-import { type CompatCase, MissingDependencyError, type PreparedCase } from './compat-case.ts';
+import { type CompatCase, MissingDependencyError, type PreparedCase, runForLines } from './compat-case.ts';
 import { coredns } from './coredns.ts';
 import { failover, go } from './go-client.ts';
 import { kubernetes } from './kubernetes.ts';
@@ -50,33 +50,27 @@ async function main(): Promise<void> {
     },
   });
   if (values.help) return console.log(USAGE);
+  const names = TEST_CASES.map(({ name }) => name);
   if (values.list)
-    return console.log(
-      TEST_CASES.map(({ name, description }) => `${name.padEnd(10)}${description}`).join('\n'),
-    );
-  const unknown = positionals.find(arg => !TEST_CASES.some(({ name }) => name === arg));
+    return console.log(TEST_CASES.map(each => each.name.padEnd(10) + each.description).join('\n'));
+  const unknown = positionals.find(arg => !names.includes(arg));
   if (unknown !== undefined)
-    throw new Error(
-      `unknown test case "${unknown}"; expected one of ${TEST_CASES.map(({ name }) => name).join(', ')}`,
-    );
+    throw new Error(`unknown test case "${unknown}"; expected one of ${names.join(', ')}`);
   const etcd = findEtcd(values.etcd);
   if (etcd === undefined) throw new Error('etcd not found: install Go or etcd, or pass --etcd PATH');
 
-  const directory = makeDirectory(undefined);
+  const directory = makeDirectory();
   chmodSync(directory, 0o711); // PostgreSQL may have to run as another user
-  process.on('exit', () => rmSync(directory, { recursive: true, force: true }));
-  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, () => process.exit(130));
   const counts = { passed: 0, failed: 0, skipped: 0 };
-  for (const testCase of TEST_CASES.filter(
-    ({ name }) => positionals.length === 0 || positionals.includes(name),
-  )) {
+  for (const testCase of TEST_CASES) {
+    if (positionals.length > 0 && !positionals.includes(testCase.name)) continue;
     const folder = join(directory, testCase.name);
     try {
       const prepared = testCase.prepare({ checkout: values.checkout });
       const outputs = await runAgainstBoth(prepared, etcd, folder);
       if (values.save !== undefined)
         writeFileSync(join(values.save, `${testCase.name}.txt`), `${outputs.etcd.join('\n')}\n`);
-      const lines = diffLines(outputs.etcd, outputs.raftline);
+      const lines = await diffLines(outputs, folder);
       counts[lines.length === 0 ? 'passed' : 'failed'] += 1;
       const sameMessage = `${outputs.etcd.length} lines are the same at etcd ${etcd.version} and at raftline`;
       console.log(
@@ -119,37 +113,13 @@ async function runAgainstBoth(
   return { etcd: await runAgainst('etcd'), raftline: await runAgainst('raftline') };
 }
 
-/** The lines that only one of them has, as `diff` marks them, each group after the last line that both have. */
-function diffLines(before: readonly string[], after: readonly string[]): string[] {
-  // common[a][b] is the length of the longest common subsequence of the lines from a and from b on.
-  const common = Array.from({ length: before.length + 1 }, () => new Uint32Array(after.length + 1));
-  const commonAt = (a: number, b: number) => common[a]?.[b] ?? 0;
-  for (let a = before.length - 1; a >= 0; a -= 1) {
-    for (let b = after.length - 1; b >= 0; b -= 1) {
-      const longest =
-        before[a] === after[b]
-          ? 1 + commonAt(a + 1, b + 1)
-          : Math.max(commonAt(a + 1, b), commonAt(a, b + 1));
-      (common[a] as Uint32Array)[b] = longest;
-    }
-  }
-  const diff: string[] = [];
-  let isShown = true;
-  for (let a = 0, b = 0; a < before.length || b < after.length; ) {
-    if (a < before.length && b < after.length && before[a] === after[b]) {
-      isShown = false;
-      a += 1;
-      b += 1;
-      continue;
-    }
-    if (!isShown && a > 0) diff.push(`  ${before[a - 1]}`);
-    isShown = true;
-    const isRemoved = b === after.length || (a < before.length && commonAt(a + 1, b) >= commonAt(a, b + 1));
-    diff.push(isRemoved ? `- ${before[a]}` : `+ ${after[b]}`);
-    if (isRemoved) a += 1;
-    else b += 1;
-  }
-  return diff;
+/** The lines that differ, as `git diff` marks them, each with one line of context. */
+async function diffLines(outputs: Record<Server['name'], readonly string[]>, cwd: string): Promise<string[]> {
+  for (const [name, lines] of Object.entries(outputs))
+    writeFileSync(join(cwd, `${name}.txt`), `${lines.join('\n')}\n`);
+  if (isDeepStrictEqual(outputs.etcd, outputs.raftline)) return [];
+  const args = ['diff', '--no-index', '--no-color', '--text', '--unified=1', 'etcd.txt', 'raftline.txt'];
+  return runForLines('git', args, { cwd, timeout: 10_000, mayFail: true });
 }
 
 try {

@@ -1,9 +1,10 @@
 import { Resolver } from 'node:dns/promises';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { freePorts } from '../bench/ports.ts';
+import { until } from '../../lab/cluster/poll.ts';
 import { Daemon } from '../bench/processes.ts';
-import { buildGoProgram, type CompatCase, until } from './compat-case.ts';
+import { freePorts } from '../shared/free-ports.ts';
+import { buildGoProgram, type CompatCase } from './compat-case.ts';
 
 /** Service records as SkyDNS defines them, which the plugin `etcd` of CoreDNS reads. */
 const RECORDS: Readonly<Record<string, object>> = {
@@ -37,13 +38,8 @@ export const coredns: CompatCase = {
             const reply = await resolver
               .resolve(name, type)
               .catch((error: NodeJS.ErrnoException) => error.code ?? error.message);
-            const text = Array.isArray(reply)
-              ? reply
-                  .map(record => JSON.stringify(record))
-                  .sort()
-                  .join(' ')
-              : reply;
-            return `${name} ${type}: ${text}`;
+            const records = Array.isArray(reply) ? reply.map(record => JSON.stringify(record)) : [reply];
+            return `${name} ${type}: ${records.sort().join(' ')}`;
           };
           await until(
             'CoreDNS answers',

@@ -1,7 +1,8 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
-import { buildGoProgram, type CompatCase, runForLines, until } from './compat-case.ts';
+import { until } from '../../lab/cluster/poll.ts';
+import { buildGoProgram, type CompatCase, runForLines } from './compat-case.ts';
 
 /** Our programs with etcd's Go client: the package and the name of the program. */
 const GO_CLIENTS = ['.', 'compat-clients'] as const;

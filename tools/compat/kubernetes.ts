@@ -2,9 +2,10 @@ import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { freePorts } from '../bench/ports.ts';
+import { until } from '../../lab/cluster/poll.ts';
 import { Daemon } from '../bench/processes.ts';
-import { type CompatCase, findPrograms, runForLines, until } from './compat-case.ts';
+import { freePorts } from '../shared/free-ports.ts';
+import { type CompatCase, findPrograms, runForLines } from './compat-case.ts';
 
 const PROGRAMS = ['kube-apiserver', 'kube-controller-manager', 'kube-scheduler', 'kubectl'];
 /** The packages of conda-forge that have them. */
@@ -64,8 +65,13 @@ export const kubernetes: CompatCase = {
     return {
       requirements: { nodes: 3 },
       run: async (server, directory) => {
-        const plane = await ControlPlane.start(binDir, server.endpoints, directory);
-        const { kubectl, create } = plane;
+        const plane = await startControlPlane(binDir, server.endpoints, directory);
+        const { kubectl } = plane;
+        const create = async (object: object) => {
+          const file = join(directory, 'object.json');
+          writeFileSync(file, JSON.stringify(object));
+          await kubectl('create', `--filename=${file}`);
+        };
         const output: string[] = [];
         const record = async (...args: string[]) => output.push(...(await kubectl(...args)));
         const eventually = async (expected: string, ...args: string[]) => {
@@ -121,91 +127,67 @@ export const kubernetes: CompatCase = {
   },
 };
 
-/** The API server, the controllers and the scheduler. */
-class ControlPlane {
-  readonly #kubectl: string;
-  readonly #config: string;
-  readonly #directory: string;
-  readonly #daemons: readonly Daemon[];
-
-  private constructor(binDir: string, config: string, directory: string, daemons: readonly Daemon[]) {
-    this.#kubectl = join(binDir, 'kubectl');
-    this.#config = config;
-    this.#directory = directory;
-    this.#daemons = daemons;
-  }
-
-  static async start(binDir: string, endpoints: readonly string[], directory: string): Promise<ControlPlane> {
-    const [port, controllers, scheduler] = await freePorts(3);
-    const path = (name: string) => join(directory, name);
-    const key = path('accounts.key');
-    const { status, stderr } = spawnSync('openssl', ['genrsa', '-out', key, '2048'], { encoding: 'utf8' });
-    if (status !== 0) throw new Error(`openssl failed to generate a key: ${stderr}`);
-    writeFileSync(path('tokens.csv'), 'compat,admin,1,"system:masters"\n');
-    const named = (kind: string, fields: object) => ({ [`${kind}s`]: [{ name: 'compat', ...fields }] });
-    const address = { server: `https://127.0.0.1:${port}`, 'insecure-skip-tls-verify': true };
-    const config = path('config');
-    writeFileSync(
-      config,
-      JSON.stringify({
-        apiVersion: 'v1',
-        kind: 'Config',
-        ...named('cluster', { cluster: address }),
-        ...named('user', { user: { token: 'compat' } }),
-        ...named('context', { context: { cluster: 'compat', user: 'compat' } }),
-        'current-context': 'compat',
-      }),
+/** Starts the API server, the controllers and the scheduler. */
+async function startControlPlane(binDir: string, endpoints: readonly string[], directory: string) {
+  const [port, controllers, scheduler] = await freePorts(3);
+  const path = (name: string) => join(directory, name);
+  const key = path('accounts.key');
+  const { status, stderr } = spawnSync('openssl', ['genrsa', '-out', key, '2048'], { encoding: 'utf8' });
+  if (status !== 0) throw new Error(`openssl failed to generate a key: ${stderr}`);
+  writeFileSync(path('tokens.csv'), 'compat,admin,1,"system:masters"\n');
+  const named = (kind: string, fields: object) => ({ [`${kind}s`]: [{ name: 'compat', ...fields }] });
+  const address = { server: `https://127.0.0.1:${port}`, 'insecure-skip-tls-verify': true };
+  const config = path('config');
+  writeFileSync(
+    config,
+    JSON.stringify({
+      apiVersion: 'v1',
+      kind: 'Config',
+      ...named('cluster', { cluster: address }),
+      ...named('user', { user: { token: 'compat' } }),
+      ...named('context', { context: { cluster: 'compat', user: 'compat' } }),
+      'current-context': 'compat',
+    }),
+  );
+  const daemon = (name: string, securePort: number | undefined, flags: readonly string[]) =>
+    new Daemon(
+      join(binDir, name),
+      ['--bind-address=127.0.0.1', `--secure-port=${securePort}`, `--cert-dir=${path(name)}`, ...flags],
+      { log: path(`${name}.log`) },
     );
-    const daemon = (name: string, securePort: number | undefined, flags: readonly string[]) =>
-      new Daemon(
-        join(binDir, name),
-        ['--bind-address=127.0.0.1', `--secure-port=${securePort}`, `--cert-dir=${path(name)}`, ...flags],
-        { log: path(`${name}.log`) },
-      );
-    const daemons = [
-      daemon('kube-apiserver', port, [
-        `--etcd-servers=${endpoints.map(endpoint => `http://${endpoint}`).join(',')}`,
-        '--etcd-compaction-interval=5s',
-        '--event-ttl=5s',
-        '--endpoint-reconciler-type=none',
-        '--service-cluster-ip-range=10.0.0.0/24',
-        '--service-account-issuer=https://compat',
-        `--service-account-key-file=${key}`,
-        `--service-account-signing-key-file=${key}`,
-        `--token-auth-file=${path('tokens.csv')}`,
-        '--authorization-mode=RBAC',
-      ]),
-      daemon('kube-controller-manager', controllers, [`--kubeconfig=${config}`]),
-      daemon('kube-scheduler', scheduler, [`--kubeconfig=${config}`]),
-    ];
-    const plane = new ControlPlane(binDir, config, directory, daemons);
-    try {
-      for (const component of daemons) {
-        await component.start();
-        const isReady = async () => (await plane.kubectl('get', '--raw=/readyz')).join() === 'ok';
-        await until('the API server is ready', isReady, CONVERGE_TIMEOUT_MS);
-      }
-    } catch (error) {
-      await plane.stop();
-      throw error;
-    }
-    return plane;
-  }
-
+  const daemons = [
+    daemon('kube-apiserver', port, [
+      `--etcd-servers=${endpoints.map(endpoint => `http://${endpoint}`).join(',')}`,
+      '--etcd-compaction-interval=5s',
+      '--event-ttl=5s',
+      '--endpoint-reconciler-type=none',
+      '--service-cluster-ip-range=10.0.0.0/24',
+      '--service-account-issuer=https://compat',
+      `--service-account-key-file=${key}`,
+      `--service-account-signing-key-file=${key}`,
+      `--token-auth-file=${path('tokens.csv')}`,
+      '--authorization-mode=RBAC',
+    ]),
+    daemon('kube-controller-manager', controllers, [`--kubeconfig=${config}`]),
+    daemon('kube-scheduler', scheduler, [`--kubeconfig=${config}`]),
+  ];
   /** Runs a command of kubectl, and resolves with the lines that it prints, also those of an error. */
-  readonly kubectl = (...args: string[]): Promise<string[]> =>
-    runForLines('/bin/sh', ['-c', '"$0" "$@" 2>&1', this.#kubectl, `--kubeconfig=${this.#config}`, ...args], {
-      timeout: KUBECTL_TIMEOUT_MS,
-      mayFail: true,
-    });
-
-  readonly create = async (object: object): Promise<void> => {
-    const file = join(this.#directory, 'object.json');
-    writeFileSync(file, JSON.stringify(object));
-    await this.kubectl('create', `--filename=${file}`);
+  const kubectl = (...args: string[]) => {
+    const command = ['-c', '"$0" "$@" 2>&1', join(binDir, 'kubectl'), `--kubeconfig=${config}`, ...args];
+    return runForLines('/bin/sh', command, { timeout: KUBECTL_TIMEOUT_MS, mayFail: true });
   };
-
-  async stop(): Promise<void> {
-    for (const daemon of this.#daemons.toReversed()) await daemon.stop();
+  const stop = async () => {
+    for (const component of daemons.toReversed()) await component.stop();
+  };
+  try {
+    for (const component of daemons) {
+      await component.start();
+      const isReady = async () => (await kubectl('get', '--raw=/readyz')).join() === 'ok';
+      await until('the API server is ready', isReady, CONVERGE_TIMEOUT_MS);
+    }
+  } catch (error) {
+    await stop();
+    throw error;
   }
+  return { kubectl, stop };
 }

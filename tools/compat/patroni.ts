@@ -2,9 +2,10 @@ import { spawnSync } from 'node:child_process';
 import { chownSync, existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { freePorts } from '../bench/ports.ts';
+import { until } from '../../lab/cluster/poll.ts';
 import { Daemon } from '../bench/processes.ts';
-import { type CompatCase, MissingDependencyError, runForLines, until } from './compat-case.ts';
+import { freePorts } from '../shared/free-ports.ts';
+import { type CompatCase, MissingDependencyError, runForLines } from './compat-case.ts';
 
 /** The version of Patroni that is installed, with what it needs for etcd. */
 const PACKAGES = ['patroni[etcd3]==4.1.5', 'psycopg[binary]'];
@@ -29,7 +30,7 @@ export const patroni: CompatCase = {
     const binDir = installPatroni();
     const user = unprivilegedUser();
     return {
-      run: async (server, directory) => {
+      run: async ({ endpoints }, directory) => {
         const makeOwnedDirectory = (path: string) => {
           mkdirSync(path, { recursive: true, mode: 0o700 });
           if (user !== undefined) chownSync(path, user.uid, user.gid);
@@ -39,14 +40,7 @@ export const patroni: CompatCase = {
         const nodes = ['one', 'two'].map((name, index) => {
           const nodeDir = makeOwnedDirectory(join(directory, name));
           const [api, database] = [ports[2 * index] ?? 0, ports[2 * index + 1] ?? 0];
-          const settings = settingsOf({
-            name,
-            nodeDir,
-            api,
-            database,
-            binaries,
-            endpoints: server.endpoints,
-          });
+          const settings = settingsOf({ name, nodeDir, api, database, binaries, endpoints });
           const file = join(nodeDir, 'patroni.json'); // JSON is YAML, too
           writeFileSync(file, JSON.stringify(settings));
           if (user !== undefined) chownSync(file, user.uid, user.gid);
@@ -86,6 +80,10 @@ export const patroni: CompatCase = {
         };
         const describeRowCount = async (node: Node) =>
           `${node.name} has ${await sql(node, 'SELECT count(*) FROM t')} rows`;
+        const waitForRows = (node: Node, count: number) => {
+          const hasRows = async () => (await describeRowCount(node)).includes(`${count}`);
+          return until(`${node.name} has all rows`, hasRows, FAILOVER_TIMEOUT_MS);
+        };
 
         const [one, two] = nodes as [Node, Node];
         const result: string[] = [];
@@ -105,11 +103,7 @@ export const patroni: CompatCase = {
           await waitUntilLeads(two, 1);
           result.push(await describeRowCount(two));
           await sql(two, 'INSERT INTO t SELECT generate_series(101, 200)');
-          await until(
-            'one has all rows',
-            async () => (await describeRowCount(one)).includes('200'),
-            FAILOVER_TIMEOUT_MS,
-          );
+          await waitForRows(one, 200);
 
           const postmaster = Number(
             readFileSync(join(two.folder, 'data', 'postmaster.pid'), 'utf8').split('\n')[0],
@@ -121,33 +115,19 @@ export const patroni: CompatCase = {
           await sql(one, 'INSERT INTO t SELECT generate_series(201, 300)');
           await two.daemon.start();
           await waitUntilLeads(one, 1);
-          await until(
-            'two has all rows',
-            async () => (await describeRowCount(two)).includes('300'),
-            FAILOVER_TIMEOUT_MS,
-          );
+          await waitForRows(two, 300);
           result.push(`two is back: ${await describeRowCount(two)}`);
 
-          const control = ['-c', one.file];
-          const list = await runForLines(
-            join(binDir, 'patronictl'),
-            [...control, 'list', '--format', 'json'],
-            {
+          const patronictl = async (command: string): Promise<Record<string, string>[]> => {
+            const args = ['-c', one.file, command, '--format', 'json'];
+            const lines = await runForLines(join(binDir, 'patronictl'), args, {
               timeout: STATEMENT_TIMEOUT_MS,
-            },
-          );
-          const members = JSON.parse(list.join('')) as { Member: string; Role: string; State: string }[];
-          result.push(
-            ...members.map(({ Member, Role, State }) => `patronictl list: ${Member} ${Role} ${State}`),
-          );
-          const history = await runForLines(
-            join(binDir, 'patronictl'),
-            [...control, 'history', '--format', 'json'],
-            {
-              timeout: STATEMENT_TIMEOUT_MS,
-            },
-          );
-          const changes = JSON.parse(history.join('')) as { 'New Leader': string }[];
+            });
+            return JSON.parse(lines.join(''));
+          };
+          for (const { Member, Role, State } of await patronictl('list'))
+            result.push(`patronictl list: ${Member} ${Role} ${State}`);
+          const changes = await patronictl('history');
           result.push(`patronictl history: ${changes.map(change => change['New Leader']).join(', ')}`);
           return result;
         } finally {

@@ -2,8 +2,9 @@ import { join } from 'node:path';
 import { makeCertificates } from '../../cli/access/certificates.ts';
 import { Cluster } from '../../lab/cluster/cluster.ts';
 import { requestOnce } from '../../lab/cluster/node-process.ts';
-import { type Etcd, startEtcd } from '../bench/etcd.ts';
-import { freePorts } from '../bench/ports.ts';
+import { until } from '../../lab/cluster/poll.ts';
+import { type Etcd, postToEtcd, startEtcd } from '../bench/etcd.ts';
+import { freeAddress, freeAddresses } from '../shared/free-ports.ts';
 
 /** Milliseconds that a cluster has to elect a leader, to answer a request, and to bring all nodes to the same state. */
 const TIMEOUT_MS = 30_000;
@@ -49,12 +50,10 @@ async function makeCertificate(directory: string): Promise<Certificate> {
 export async function startEtcdServer(
   etcd: Etcd,
   directory: string,
-  requirements: ServerRequirements,
+  { isEncrypted = false, nodes = 1 }: ServerRequirements,
 ): Promise<Server> {
-  const { isEncrypted = false, nodes = 1 } = requirements;
   const certificate = isEncrypted ? await makeCertificate(join(directory, 'certificates')) : undefined;
-  const [port] = await freePorts(1);
-  const tlsAddress = `127.0.0.1:${port}`;
+  const tlsAddress = await freeAddress();
   // etcd listens with and without TLS, and this module asks it without.
   const flags = certificate && ['--cert-file', certificate.cert, '--key-file', certificate.key];
   const cluster = await startEtcd(etcd, nodes, directory, flags, certificate && tlsAddress);
@@ -64,7 +63,7 @@ export async function startEtcdServer(
     endpoints: certificate ? [tlsAddress] : cluster.nodes.map(node => node.address),
     ...(certificate && { certificate }),
     set: async (key, value) => {
-      await post(address, 'kv/put', { key: base64(key), value: base64(value) });
+      await postToEtcd(address, 'kv/put', { key: base64(key), value: base64(value) });
     },
     killLeader: async () => {
       const leader = await cluster.leader();
@@ -74,7 +73,7 @@ export async function startEtcdServer(
     hashes: async () => {
       await cluster.leader();
       return convergedHashes(cluster.nodes, async node => {
-        const { hash, header } = await post(node.address, 'maintenance/hashkv', {});
+        const { hash, header } = await postToEtcd(node.address, 'maintenance/hashkv', {});
         return { hash: String(hash), applied: Number(header.revision) };
       });
     },
@@ -84,24 +83,12 @@ export async function startEtcdServer(
 
 const base64 = (text: string) => Buffer.from(text).toString('base64');
 
-/** Sends a request to etcd as JSON over HTTP. */
-async function post(address: string, path: string, body: object) {
-  const response = await fetch(`http://${address}/v3/${path}`, {
-    method: 'POST',
-    body: JSON.stringify(body),
-  });
-  const text = await response.text();
-  if (!response.ok) throw new Error(`etcd rejected ${path}: ${text}`);
-  return JSON.parse(text) as { readonly header: { readonly revision: string }; readonly hash?: number };
-}
-
 export async function startRaftlineServer(
   directory: string,
-  requirements: ServerRequirements,
+  { isEncrypted = false, nodes = 1 }: ServerRequirements,
 ): Promise<Server> {
-  const { isEncrypted = false, nodes = 1 } = requirements;
   const certificate = isEncrypted ? await makeCertificate(join(directory, 'certificates')) : undefined;
-  const endpoints = (await freePorts(nodes)).map(port => `127.0.0.1:${port}`);
+  const endpoints = await freeAddresses(nodes);
   const tlsFlags = certificate && [
     ...['--tls-cert', certificate.cert, '--tls-key', certificate.key],
     ...['--tls-ca', certificate.authority, '--tls-optional'],
@@ -148,14 +135,12 @@ export async function startRaftlineServer(
 }
 
 /** Asks all nodes for their hash until they have applied the same changes. */
-async function convergedHashes<Node>(
+function convergedHashes<Node>(
   nodes: readonly Node[],
   fetchHash: (node: Node) => Promise<{ readonly hash: string; readonly applied: number }>,
 ): Promise<readonly string[]> {
-  for (const deadline = performance.now() + TIMEOUT_MS; performance.now() < deadline; ) {
+  return until('the nodes have applied the same changes', async () => {
     const states = await Promise.all(nodes.map(fetchHash));
-    if (states.every(({ applied }) => applied === states[0]?.applied)) return states.map(({ hash }) => hash);
-    await new Promise(resolve => setTimeout(resolve, 50));
-  }
-  throw new Error(`the nodes have different states after ${TIMEOUT_MS / 1_000} s`);
+    return states.every(({ applied }) => applied === states[0]?.applied) && states.map(({ hash }) => hash);
+  });
 }

@@ -1,8 +1,9 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { freePorts } from '../bench/ports.ts';
+import { until } from '../../lab/cluster/poll.ts';
 import { Daemon } from '../bench/processes.ts';
-import { type CompatCase, findPrograms, until } from './compat-case.ts';
+import { freePorts } from '../shared/free-ports.ts';
+import { type CompatCase, findPrograms } from './compat-case.ts';
 
 /** Milliseconds that Vault has to start, and to take over from an instance that was killed. */
 const TIMEOUT_MS = 60_000;
@@ -40,11 +41,7 @@ export const vault: CompatCase = {
         const [first, second] = instances as [VaultInstance, VaultInstance];
         try {
           for (const { daemon } of instances) await daemon.start();
-          await until(
-            'Vault listens',
-            async () => (await first.request('GET', 'sys/init')).status === 200,
-            TIMEOUT_MS,
-          );
+          await first.waitUntilOk('sys/init');
           const shares = { secret_shares: 1, secret_threshold: 1 };
           const { content } = await first.request('PUT', 'sys/init', shares);
           const { keys, root_token: token } = content as { keys: string[]; root_token: string };
@@ -52,11 +49,7 @@ export const vault: CompatCase = {
             vaultInstance.token = token;
             await vaultInstance.request('PUT', 'sys/unseal', { key: keys[0] });
             // The first one becomes active before the second one is there.
-            await until(
-              'it is ready',
-              async () => (await vaultInstance.request('GET', 'sys/leader')).status === 200,
-              TIMEOUT_MS,
-            );
+            await vaultInstance.waitUntilOk('sys/leader');
             await until('it knows the active one', async () => (await first.isActive()) === true, TIMEOUT_MS);
           }
           const output: string[] = [];
@@ -99,6 +92,14 @@ class VaultInstance {
     const response = await fetch(`${this.#address}/${path}`, options);
     const text = await response.text();
     return { status: response.status, content: text === '' ? undefined : JSON.parse(text) };
+  }
+
+  async waitUntilOk(path: string): Promise<void> {
+    await until(
+      `Vault serves ${path}`,
+      async () => (await this.request('GET', path)).status === 200,
+      TIMEOUT_MS,
+    );
   }
 
   async isActive(): Promise<boolean> {
