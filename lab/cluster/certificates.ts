@@ -29,16 +29,8 @@ export class LabCertificates {
   /** The flags of `serve` for a node. Creates a certificate if the node is new. */
   flagsOf(id: string): readonly string[] {
     if (!existsSync(join(this.#directory, `${id}.crt`))) this.#createCertificates([id]);
-    const path = (file: string) => join(this.#directory, file);
-    const files = [
-      '--tls-cert',
-      path(`${id}.crt`),
-      '--tls-key',
-      path(`${id}.key`),
-      '--tls-ca',
-      path('ca.crt'),
-    ];
-    return [...files, '--tls-client-auth'];
+    const [cert, key, ca] = [`${id}.crt`, `${id}.key`, 'ca.crt'].map(file => join(this.#directory, file));
+    return [`--tls-cert=${cert}`, `--tls-key=${key}`, `--tls-ca=${ca}`, '--tls-client-auth'];
   }
 
   /** The environment variables with which `raftline` connects as the user. */

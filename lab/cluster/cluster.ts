@@ -15,21 +15,21 @@ import { STAGES, type Stage } from '../../stages/stages.ts';
 import type { LabCluster } from './commands.ts';
 import { LoadGenerator } from './load.ts';
 import { NodeProcess, type ProcessOptions, requestOnce, StartFailure } from './node-process.ts';
+import { poll } from './poll.ts';
 import { arePortsFree, etcdPortFor, type PortBlock, portBlocks, randomFirstPort } from './ports.ts';
 import { Switchboard } from './switchboard.ts';
 
 /** Blocks of ports that are tried before giving up. */
 const MAX_PORT_BLOCKS = 100;
 
-/** The interval of the checks for a leader, and the timeout of each. */
-const POLL_INTERVAL_MS = 25;
 const POLL_TIMEOUT_MS = 500;
+const JOIN_TIMEOUT_MS = 60_000;
 /** How often a watched node reports, at real speed and in slow motion. */
 const REPORT_INTERVAL_MS = 200;
 const SLOW_MOTION_REPORT_INTERVAL_MS = 20;
 const REMOVE_TIMEOUT_MS = 10_000;
 
-export interface ClusterOptions {
+export interface ClusterOptions extends Pick<ProcessOptions, 'program' | 'onEnd' | 'onLine'> {
   /** The number of the stage; by default the last one. */
   readonly stage?: number;
   /** The number of nodes; by default `defaultClusterSize` of the stage. Their ids are n1, n2, … */
@@ -46,16 +46,10 @@ export interface ClusterOptions {
   readonly flags?: readonly string[];
   /** Further flags for one node, such as those that name its certificate. */
   readonly flagsOf?: (id: string) => readonly string[];
-  /** The program that the nodes run; by default that of this package. */
-  readonly program?: string;
   /** Flags for Node.js in the process of a node. */
   readonly nodeFlags?: (id: string) => readonly string[];
-  /** Called when a node exits by itself. */
-  readonly onEnd?: (node: NodeProcess) => void;
-  /** Called with each line that a node writes to standard error. */
-  readonly onLine?: (node: NodeProcess, line: string) => void;
   /** Receives the reports of nodes while the cluster is watched. Slow motion needs it, too. */
-  readonly onReport?: ProcessOptions['onReport'];
+  readonly onReport?: NonNullable<ProcessOptions['onReport']>;
 }
 
 /**
@@ -156,16 +150,11 @@ export class Cluster implements LabCluster {
    * Waits until a node leads and is connected to all others, and resolves with it. Undefined when that takes longer
    * than `timeout` milliseconds. Before that, a write may be rejected, and early stages do not retry it.
    */
-  async waitForLeader(timeout = 10_000): Promise<NodeProcess | undefined> {
-    const deadline = performance.now() + timeout;
-    do {
+  waitForLeader(timeout = 10_000): Promise<NodeProcess | undefined> {
+    return poll(async () => {
       const running = this.nodes.filter(node => node.state === 'running');
-      const isLeaderByIndex = await Promise.all(running.map(isConnectedLeader));
-      const leader = running.find((_, index) => isLeaderByIndex[index]);
-      if (leader !== undefined) return leader;
-      await new Promise(resolve => setTimeout(resolve, POLL_INTERVAL_MS));
-    } while (performance.now() < deadline);
-    return undefined;
+      return running[(await Promise.all(running.map(isConnectedLeader))).indexOf(true)];
+    }, timeout);
   }
 
   get nodes(): readonly NodeProcess[] {
@@ -288,11 +277,8 @@ export class Cluster implements LabCluster {
     return this.#switchboard.delays;
   }
 
-  /**
-   * Adds a node, first as a learner and then as a voter, and resolves when it is a voter. By default it gets the next
-   * free id. `timeout` is in milliseconds.
-   */
-  async add(id = this.#nextId(), timeout = 60_000): Promise<NodeProcess> {
+  /** Adds a node, first as a learner and then as a voter, and resolves when it is a voter. */
+  async add(id = this.#nextId()): Promise<NodeProcess> {
     this.#requireStage('add-learner');
     if (!isNodeId(id)) throw new Error(`${JSON.stringify(id)} is not a node id: use ${NODE_ID_RULE}`);
     if (this.#nodes.has(id)) throw new Error(`${id} already exists: choose another id, or omit it`);
@@ -304,24 +290,18 @@ export class Cluster implements LabCluster {
     const address = formatAddress({ host: '127.0.0.1', port: await this.#freePort() });
     this.#switchboard.register(id, address);
     const member = { id, address };
-    const clusterFlags = [
-      '--join',
-      joinAddresses.join(','),
-      ...(await etcdFlags(member, this.stage, this.#options)),
-    ];
+    const etcd = await etcdFlags(member, this.stage, this.#options);
+    const clusterFlags = ['--join', joinAddresses.join(','), ...etcd];
     const node = createNodeProcess(member, clusterFlags, this.#switchboard, this.stage, this.#options);
     this.#nodes.set(id, node);
     node.configureReporting(this.#reportSettings);
     await node.start();
-    const deadline = performance.now() + timeout;
-    while (!(await isVoter(node))) {
+    const isVoter = async () => {
       if (node.state !== 'running') throw new StartFailure(id, node.exit, node.stderr);
-      if (performance.now() > deadline) {
-        throw new Error(`${id} is running, but is not a voter after ${timeout / 1_000} s: see status`);
-      }
-      await new Promise(resolve => setTimeout(resolve, POLL_INTERVAL_MS));
-    }
-    return node;
+      return (await fetchRoles(node))?.get(id) === 'voter';
+    };
+    if (await poll(isVoter, JOIN_TIMEOUT_MS)) return node;
+    throw new Error(`${id} is running, but is not a voter after ${JOIN_TIMEOUT_MS / 1_000} s: see status`);
   }
 
   /** Removes a node from the cluster, and ends its process. */
@@ -379,9 +359,7 @@ export class Cluster implements LabCluster {
 export function findStage(number: number | undefined): Stage {
   const stage = number === undefined ? STAGES.at(-1) : STAGES.find(candidate => candidate.number === number);
   if (stage !== undefined) return stage;
-  throw new Error(
-    `unknown stage ${number}: the stages are ${STAGES.map(candidate => candidate.number).join(', ')}`,
-  );
+  throw new Error(`unknown stage ${number}: the stages are ${STAGES.map(each => each.number).join(', ')}`);
 }
 
 export function defaultClusterSize({ hasPeers }: Stage): number {
@@ -403,24 +381,13 @@ function createNodeProcess(
   clusterFlags: readonly string[],
   switchboard: Switchboard,
   stage: Stage,
-  { data, flags = [], flagsOf, program, nodeFlags, onEnd, onLine, onReport }: ClusterOptions,
+  { data, flags = [], flagsOf, nodeFlags, ...others }: ClusterOptions,
 ): NodeProcess {
-  const stageFlags = ['--stage', String(stage.number)];
-  if (stage.hasPeers) {
-    stageFlags.push(...clusterFlags, '--peer-proxy', switchboard.proxyOf(id));
-  }
-  if (data !== undefined) stageFlags.push('--data', join(data, id));
-  return new NodeProcess(
-    { id, address },
-    {
-      flags: [...stageFlags, ...flags, ...(flagsOf?.(id) ?? [])],
-      ...(program !== undefined && { program }),
-      ...(nodeFlags && { nodeFlags: nodeFlags(id) }),
-      ...(onEnd && { onEnd }),
-      ...(onLine && { onLine }),
-      ...(onReport && { onReport }),
-    },
-  );
+  const allFlags = ['--stage', String(stage.number)];
+  if (stage.hasPeers) allFlags.push(...clusterFlags, '--peer-proxy', switchboard.proxyOf(id));
+  if (data !== undefined) allFlags.push('--data', join(data, id));
+  allFlags.push(...flags, ...(flagsOf?.(id) ?? []));
+  return new NodeProcess({ id, address }, { ...others, flags: allFlags, nodeFlags: nodeFlags?.(id) ?? [] });
 }
 
 /** Whether a node leads, and all other members are connected to it. */
@@ -444,15 +411,13 @@ async function fetchRoles({ address }: NodeProcess): Promise<ReadonlyMap<string,
   }
 }
 
-async function isVoter(node: NodeProcess): Promise<boolean> {
-  return (await fetchRoles(node))?.get(node.id) === 'voter';
-}
-
 /**
  * Asks the other nodes to remove a node. A lost reply leaves the outcome unknown: a leader that removes itself may exit
  * before it replies. The remaining nodes are then checked, and the request is retried if necessary.
  */
 async function removeMember(id: string, others: readonly NodeProcess[]): Promise<void> {
+  const isRemoved = async () =>
+    (await Promise.all(others.map(fetchRoles))).some(roles => roles?.has(id) === false);
   // The client retries if the leader has just died.
   const client = connect(others.map(({ address }) => address));
   try {
@@ -462,22 +427,12 @@ async function removeMember(id: string, others: readonly NodeProcess[]): Promise
         return;
       } catch (error) {
         const isUnknown = error instanceof ClientError && !error.definite;
-        if (isUnknown && (await waitUntilRemoved(id, others))) return;
+        if (isUnknown && (await poll(isRemoved, 10 * POLL_TIMEOUT_MS))) return;
         if (!isUnknown || performance.now() > deadline) throw error;
       }
     }
   } finally {
     await client.close();
-  }
-}
-
-/** Whether one of these nodes learns within a moment that another one is no longer a member. */
-async function waitUntilRemoved(id: string, nodes: readonly NodeProcess[]): Promise<boolean> {
-  for (const deadline = performance.now() + 10 * POLL_TIMEOUT_MS; ; ) {
-    const rolesByNode = await Promise.all(nodes.map(fetchRoles));
-    if (rolesByNode.some(roles => roles?.has(id) === false)) return true;
-    if (performance.now() > deadline) return false;
-    await new Promise(resolve => setTimeout(resolve, POLL_INTERVAL_MS));
   }
 }
 

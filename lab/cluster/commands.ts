@@ -219,15 +219,9 @@ export const COMMANDS: Readonly<Record<string, LabCommand>> = {
     usage: 'load on|off|50',
     about: `changes keys below /load/ all the time, at any node: ${DEFAULT_WRITES_PER_SECOND} or N times per second`,
     run: (cluster, args) => {
-      const rate =
-        args === 'on'
-          ? DEFAULT_WRITES_PER_SECOND
-          : args === 'off'
-            ? 0
-            : /^\d+$/.test(args)
-              ? Number(args)
-              : -1;
-      if (rate < 0 || rate > MAX_WRITES_PER_SECOND)
+      const digits = args === 'on' ? `${DEFAULT_WRITES_PER_SECOND}` : args === 'off' ? '0' : args;
+      const rate = Number(digits);
+      if (!/^\d+$/.test(digits) || rate > MAX_WRITES_PER_SECOND)
         throw new Error(`usage: load on|off|50, at most ${MAX_WRITES_PER_SECOND}`);
       cluster.load = rate;
       return rate === 0 ? 'the load has stopped' : `${rate} changes per second`;
@@ -288,9 +282,8 @@ async function formatStatus(cluster: LabCluster): Promise<string> {
   const loginHints = rows.some(row => row.includes(NEEDS_LOGIN))
     ? ['access control is on: log in with {"op":"auth","user":"…","password":"…"}']
     : [];
-  return [nodes, ...loginHints, ...cuts(cluster), ...delays(cluster), ...describePaceAndLoad(cluster)].join(
-    '\n',
-  );
+  const delays = cluster.delays.map(([id, milliseconds]) => describeDelay(id, milliseconds));
+  return [nodes, ...loginHints, ...cuts(cluster), ...delays, ...describePaceAndLoad(cluster)].join('\n');
 }
 
 /** The status of a node, in the order of the columns. */
@@ -329,10 +322,6 @@ function sidesOf({ ids, cuts }: LabCluster): string[] | undefined {
   const sideOf = (a: string) => ids.filter(b => !isCut(a, b)).join(',');
   const isPartition = ids.every(a => ids.every(b => isCut(a, b) === (sideOf(a) !== sideOf(b))));
   return isPartition ? [...new Set(ids.map(sideOf))] : undefined;
-}
-
-function delays(cluster: LabCluster): string[] {
-  return cluster.delays.map(([id, milliseconds]) => describeDelay(id, milliseconds));
 }
 
 /** Slow motion and load, which last until a command ends them. */

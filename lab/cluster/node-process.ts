@@ -131,9 +131,7 @@ export class NodeProcess implements LabNode {
     for (const pipe of [child.stdin, child.stdio[PAUSE_PIPE_FD]]) pipe?.on('error', () => {});
     child.stderr.pipe(split2()).on('data', (line: string) => this.#onStderrLine(line));
     this.#closed = once(child, 'close');
-    child.on('close', (status: number | null, signal: NodeJS.Signals | null) =>
-      this.#onExit({ status, signal }),
-    );
+    child.on('close', (status, signal) => this.#onExit({ status, signal }));
     await this.#waitUntilListening(child);
   }
 

@@ -1,4 +1,5 @@
 import { timingSafeEqual } from 'node:crypto';
+import { once } from 'node:events';
 import { readFile } from 'node:fs/promises';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
@@ -58,21 +59,15 @@ export class PageServer {
   }
 
   /** Listens, and resolves with the address to open. */
-  open(): Promise<string> {
-    return new Promise((resolve, reject) => {
-      this.#server
-        .once('error', reject)
-        .listen(this.#options.port ?? 0, '127.0.0.1', () => resolve(this.address));
-    });
-  }
-
-  get #port(): number {
-    return (this.#server.address() as AddressInfo).port;
+  async open(): Promise<string> {
+    await once(this.#server.listen(this.#options.port ?? 0, '127.0.0.1'), 'listening');
+    return this.address;
   }
 
   get address(): string {
     const { token } = this.#options;
-    return `http://127.0.0.1:${this.#port}/${token === undefined ? '' : `?token=${token}`}`;
+    const { port } = this.#server.address() as AddressInfo;
+    return `http://127.0.0.1:${port}/${token === undefined ? '' : `?token=${token}`}`;
   }
 
   close(): Promise<void> {

@@ -4,8 +4,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 export async function poll<T>(probe: () => T | Promise<T>, timeoutMs: number, intervalMs = 25): Promise<T> {
   const deadline = performance.now() + timeoutMs;
   for (;;) {
+    // The last probe starts after the deadline, in case this process itself was stalled.
+    const isLast = performance.now() >= deadline;
     const result = await probe();
-    if (result || performance.now() >= deadline) return result;
+    if (result || isLast) return result;
     await sleep(intervalMs);
   }
 }

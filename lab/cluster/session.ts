@@ -1,6 +1,7 @@
 import { resolveAlias } from '../../cli/program/command-spec.ts';
 import { formatColumns } from '../../cli/program/layout.ts';
 import { splitWords, withoutComment } from '../../cli/program/split-words.ts';
+import { getOwn } from '../../src/wire/get-own.ts';
 import { closestMatch } from '../../src/wire/suggestions.ts';
 import { COMMANDS, type LabCluster, type LabNode, NoReplyError } from './commands.ts';
 
@@ -181,10 +182,6 @@ function splitCommand(line: string): [name: string, rest: string] {
   return [name, rest];
 }
 
-function getOwn<T>(record: Readonly<Record<string, T>>, name: string): T | undefined {
-  return Object.hasOwn(record, name) ? record[name] : undefined;
-}
-
 /** How long to wait for the reply to a line: its own time limit, and a little more. */
 function timeoutOf(line: string): number {
   try {
@@ -315,7 +312,7 @@ export function requestLine(name: string, kvCommand: KvCommand, line: string): s
   const flags = new Map<string, string>();
   const rest = splitWords(line);
   for (let word = rest.shift(); word !== undefined; word = rest.shift()) {
-    const takesValue = Object.hasOwn(kvCommand.flags, word) ? kvCommand.flags[word] : undefined;
+    const takesValue = getOwn(kvCommand.flags, word);
     if (takesValue !== undefined) flags.set(word, takesValue ? (rest.shift() ?? '') : '');
     else if (word.startsWith('--'))
       throw new Error(`${name}: unknown option ${word}; usage: ${kvCommand.usage}`);

@@ -1,3 +1,4 @@
+import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server } from 'node:http';
 import { type AddressInfo, connect, type Socket } from 'node:net';
 import { formatAddress, parseAddress } from '../../src/wire/address.ts';
@@ -61,10 +62,8 @@ export class Switchboard {
   }
 
   /** Listens on the loopback, on this port or on one that the system chooses; rejects when it is in use. */
-  open(port = 0): Promise<void> {
-    return new Promise((resolve, reject) => {
-      this.#server.once('error', reject).listen(port, '127.0.0.1', () => resolve());
-    });
+  async open(port = 0): Promise<void> {
+    await once(this.#server.listen(port, '127.0.0.1'), 'listening');
   }
 
   /** Adds a node. Only known nodes are connected. */
@@ -145,7 +144,9 @@ export class Switchboard {
   }
 
   #setDelay(link: Link): void {
-    const delay = this.#delayOf(link.from, link.to);
+    const { from, to } = link;
+    const linkDelay = this.#linkDelays.get(linkName(from, to)) ?? 0;
+    const delay = linkDelay + (this.#delays.get(from) ?? 0) + (this.#delays.get(to) ?? 0);
     link.delay = delay;
     link.slowMotionDelay =
       this.#pace === 1
@@ -157,11 +158,6 @@ export class Switchboard {
   delayLink(from: string, to: string, milliseconds: number): void {
     this.#linkDelays.set(linkName(from, to), milliseconds);
     this.#setDelay(this.link(from, to));
-  }
-
-  #delayOf(from: string, to: string): number {
-    const linkDelay = this.#linkDelays.get(linkName(from, to)) ?? 0;
-    return linkDelay + (this.#delays.get(from) ?? 0) + (this.#delays.get(to) ?? 0);
   }
 
   /** Breaks the open connections between two nodes. They can dial again at once. */
@@ -191,10 +187,7 @@ export class Switchboard {
     socket.on('error', () => socket.destroy());
     const from = userOf(request);
     if (from === undefined || ![...this.#idsByAddress.values()].includes(from)) {
-      rejectConnect(
-        socket,
-        '407 Proxy Authentication Required\r\nProxy-Authenticate: Basic realm="raftline"',
-      );
+      rejectConnect(socket, UNKNOWN_CALLER);
       return;
     }
     const to = this.#idsByAddress.get(request.url ?? '');
@@ -254,6 +247,7 @@ export class Switchboard {
   }
 }
 
+const UNKNOWN_CALLER = '407 Proxy Authentication Required\r\nProxy-Authenticate: Basic realm="raftline"';
 const NO_SUCH_NODE = '404 No Such Node';
 
 function linkName(from: string, to: string): string {
@@ -283,7 +277,10 @@ export class Link {
   readonly to: string;
   readonly #flows = new Set<Flow>();
   #isCut = false;
-  #delay = 0;
+  /** Milliseconds that each byte takes. A new delay applies to later bytes. */
+  delay = 0;
+  /** Milliseconds that slow motion adds. The handshake of a connection is not delayed, since nodes do not wait longer for it. */
+  slowMotionDelay = 0;
 
   constructor(from: string, to: string) {
     this.from = from;
@@ -298,18 +295,6 @@ export class Link {
     this.#isCut = isCut;
     for (const flow of this.#flows) flow.flush();
   }
-
-  /** Milliseconds that each byte takes. A new delay applies to later bytes. */
-  get delay(): number {
-    return this.#delay;
-  }
-
-  set delay(delay: number) {
-    this.#delay = delay;
-  }
-
-  /** Milliseconds that slow motion adds. The handshake of a connection is not delayed, since nodes do not wait longer for it. */
-  slowMotionDelay = 0;
 
   /** Carries all bytes from `source` to `target`, until one of the sockets is closed. */
   pipe(source: Socket, target: Socket): void {

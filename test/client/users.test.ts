@@ -286,7 +286,6 @@ describe('the client with a user and password', function () {
           logins += 1;
         }
       });
-      // `npm run bench -- --table logins` measures how long a write takes.
       for (let count = 0; count < 200 || logins < 500; count += 1) await app.set('/a', `${count}`);
       isDone = true;
       await Promise.all(flood);

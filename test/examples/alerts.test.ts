@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
+import { poll } from '../../lab/cluster/poll.ts';
 import { Security } from '../../src/net/security.ts';
 import type { NodeOptions, RunningNode } from '../../src/node/options.ts';
 import { parseAddress } from '../../src/wire/address.ts';
@@ -208,7 +209,7 @@ long.describe('examples/alerts.yaml', function () {
     async function metricsWith(samples: readonly string[]): Promise<string[]> {
       const nodes = world.cluster.nodes.filter(({ state }) => state === 'running');
       let texts: string[] = [];
-      const isShown = await world.waitUntil(async () => {
+      const isShown = await poll(async () => {
         await world.request(nodes[0]?.id ?? '', { op: 'set', key: '/probe', value: '', timeout: 300 });
         texts = await Promise.all(nodes.map(({ httpAddress = '' }) => scrape(httpAddress)));
         const lines = texts.join('').split('\n');

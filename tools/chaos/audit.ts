@@ -100,16 +100,12 @@ export class Audit {
     }
     const term = Number(message.term);
     if (message.type === 'appended') {
-      this.#checkDurableBeforeSend(
-        'an append response leaves after the fsync of its entries',
-        this.#entriesUpTo(message),
-        line,
+      const entries = [...this.#entries].flatMap(([index, write]) =>
+        index <= Number(message.match) ? write : [],
       );
-      this.#checkDurableBeforeSend(
-        'an append response leaves after the fsync of its term',
-        this.#ballotsUpTo(term),
-        line,
-      );
+      const ballots = this.#ballots.filter(ballot => ballot.term <= term);
+      this.#checkDurableBeforeSend('an append response leaves after the fsync of its entries', entries, line);
+      this.#checkDurableBeforeSend('an append response leaves after the fsync of its term', ballots, line);
     } else if (message.type === 'vote' && message.granted === true && message.pre === false) {
       const votes = this.#ballots.filter(ballot => ballot.term === term && ballot.vote !== null);
       const detail = `${this.#node} granted its vote of term ${term}, and never wrote it`;
@@ -118,14 +114,6 @@ export class Audit {
     } else if (message.ok === true && message.mod !== undefined && typeof message.id === 'string') {
       this.#acknowledgedAt.set(message.id, timeMs);
     }
-  }
-
-  #entriesUpTo({ match }: Record<string, unknown>): FileWrite[] {
-    return [...this.#entries].filter(([index]) => index <= Number(match)).map(([, write]) => write);
-  }
-
-  #ballotsUpTo(term: number): FileWrite[] {
-    return this.#ballots.filter(ballot => ballot.term <= term);
   }
 
   #checkDurableBeforeSend(name: string, dependencies: readonly FileWrite[], line: string): void {
@@ -140,7 +128,7 @@ export class Audit {
 
 /**
  * Checks that every acknowledgement left after the write was durable on a majority. The clocks of the nodes may differ by
- * `blur` milliseconds. Returns the number of acknowledgements.
+ * `clockSkewMs`. Returns the number of acknowledgements.
  */
 export function checkAcknowledgements(
   nodes: readonly AuditTimes[],

@@ -1,4 +1,5 @@
-import { NodeConnection } from './node-connection.ts';
+import { setTimeout as pause } from 'node:timers/promises';
+import { isOk, NodeConnection } from './node-connection.ts';
 
 const PROBE_INTERVAL_MS = 50;
 const PROBE_TIMEOUT_MS = 1_000;
@@ -83,14 +84,10 @@ export class AvailabilityMonitor {
   /** Waits for service, and resolves with the milliseconds that it took; undefined if it took too long. */
   async waitForRecovery(timeoutMs: number): Promise<number | undefined> {
     const startedAt = performance.now();
-    let timer: NodeJS.Timeout | undefined;
-    const timedOut = new Promise<'late'>(resolve => {
-      timer = setTimeout(() => resolve('late'), timeoutMs);
-    });
+    const timedOut = pause(timeoutMs, 'late', { ref: false });
     // The first acknowledgement may belong to an earlier request. The second one proves that there is service now.
     const next = () => new Promise<void>(resolve => this.#waiters.push(resolve));
     const outcome = await Promise.race([next().then(next), timedOut]);
-    clearTimeout(timer);
     return outcome === 'late' ? undefined : performance.now() - startedAt;
   }
 
@@ -102,23 +99,15 @@ export class AvailabilityMonitor {
 
   #probe(): void {
     for (const address of this.#addresses()) {
-      let connection = this.#connections.get(address);
-      if (connection === undefined) {
-        connection = new NodeConnection(address);
-        this.#connections.set(address, connection);
-      }
+      const connection = this.#connections.get(address) ?? new NodeConnection(address);
+      this.#connections.set(address, connection);
       if (!connection.isBusy) this.#sendProbe(connection, address);
     }
   }
 
   async #sendProbe(connection: NodeConnection, address: string): Promise<void> {
-    const reply = await connection.request({
-      op: 'set',
-      key: `/probe/${address}`,
-      value: '',
-      timeout: PROBE_TIMEOUT_MS,
-    });
-    if (this.#isOpen && typeof reply !== 'string' && reply.ok) this.recordWrite();
+    const probe = { op: 'set', key: `/probe/${address}`, value: '', timeout: PROBE_TIMEOUT_MS };
+    if (isOk(await connection.request(probe)) && this.#isOpen) this.recordWrite();
   }
 
   #measureStall(): void {

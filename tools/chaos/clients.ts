@@ -1,9 +1,11 @@
+import { setTimeout as pause } from 'node:timers/promises';
 import type { Action, Condition } from '../../sim/register.ts';
 import type { Random } from '../shared/random.ts';
 import type { AvailabilityMonitor } from './availability.ts';
-import { FailoverConnection, pause, runInLoop, type WorkloadClient } from './failover-connection.ts';
+import { FailoverConnection, runInLoop, type WorkloadClient } from './failover-connection.ts';
 import { type History, isOutcomeKnown, resultOf } from './history.ts';
 import type { ContendedKeys } from './keys.ts';
+import { isOk } from './node-connection.ts';
 import type { Verdicts } from './verdicts.ts';
 
 /** What all clients of a run have in common. */
@@ -50,7 +52,7 @@ export function contender(options: ClientOptions): WorkloadClient {
     if ('mod' in result && result.mod !== undefined) mods.set(key, result.mod);
     done(action.op === 'get' || isOutcomeKnown(reply));
   };
-  return runInLoop(step, 1, () => connection.close());
+  return runInLoop(step, connection);
 }
 
 function randomAction(rng: Random, value: string, mod: number): Action {
@@ -76,7 +78,7 @@ export function inserter(options: ClientOptions): WorkloadClient {
     const value = `${name}.${count} ${'x'.repeat(padding)}`;
     const invoked = history.now();
     const reply = await connection.request({ op: 'set', key, value, timeout: rng.pick(REQUEST_TIMEOUTS_MS) });
-    const isDone = typeof reply !== 'string' && reply.ok;
+    const isDone = isOk(reply);
     const outcome = isDone ? 'done' : isOutcomeKnown(reply) ? 'failed' : 'unknown';
     const mod = isDone ? Number(reply.mod) : 0;
     history.insertions.push({ key, value, outcome, mod, invoked, returned: history.now() });
@@ -84,7 +86,7 @@ export function inserter(options: ClientOptions): WorkloadClient {
     history.observeRevision('change', invoked, reply, `${name} inserts ${key}`);
     if (isDone) availability.recordWrite();
   };
-  return runInLoop(step, INSERT_CONCURRENCY, () => connection.close());
+  return runInLoop(step, connection, INSERT_CONCURRENCY);
 }
 
 /** Transactions in one bulk write, keys in each transaction, and the pause between bulk writes. */
@@ -115,8 +117,7 @@ export function bulkRemover({ name, addresses, rng, history, verdicts }: ClientO
     history.countOutcome('mass-remove', removal);
     const remaining = await connection.request({ op: 'list', prefix, limit: 1 });
     // A transaction with an unknown outcome may be applied after the removal.
-    const isDone = areOutcomesKnown && typeof removal !== 'string' && removal.ok;
-    if (isDone && typeof remaining !== 'string' && remaining.ok)
+    if (areOutcomesKnown && isOk(removal) && isOk(remaining))
       verdicts.check(
         'a removal takes every key',
         remaining.keys.length === 0,
@@ -124,5 +125,5 @@ export function bulkRemover({ name, addresses, rng, history, verdicts }: ClientO
       );
     await pause(rng.below(MAX_BULK_PAUSE_MS));
   };
-  return runInLoop(step, 1, () => connection.close());
+  return runInLoop(step, connection);
 }

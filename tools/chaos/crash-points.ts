@@ -1,5 +1,6 @@
 import { appendFileSync, cpSync, existsSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
 import { NodeProcess, StartFailure } from '../../lab/cluster/node-process.ts';
 import { arePortsFree } from '../../lab/cluster/ports.ts';
 import { encodeRecord } from '../../src/disk/record.ts';
@@ -7,7 +8,7 @@ import { freePorts } from '../shared/free-ports.ts';
 import type { Random } from '../shared/random.ts';
 import { samplePoints, selectCrashPoints } from './crash-choice.ts';
 import { type DiskSetup, diskFlag } from './disk-faults.ts';
-import { type LineRequest, NodeConnection, type RequestOutcome } from './node-connection.ts';
+import { isOk, type LineRequest, NodeConnection, type RequestOutcome } from './node-connection.ts';
 import type { Verdicts } from './verdicts.ts';
 
 export interface CrashOptions {
@@ -188,8 +189,7 @@ async function crashOnce(
     verdicts.check('no crash loses what was acknowledged', isPresent, `${context}: ${write.key} is missing`);
   }
   const reply = await retryUntilReply(connection, { op: 'set', key: '/crash/again', value: 'again' });
-  const isServed = typeof reply !== 'string' && reply.ok;
-  verdicts.check('a node serves after a crash', isServed, `${context}: ${JSON.stringify(reply)}`);
+  verdicts.check('a node serves after a crash', isOk(reply), `${context}: ${JSON.stringify(reply)}`);
   connection.close();
   await restarted.stop();
   verdicts.check(
@@ -221,10 +221,7 @@ async function runWorkload(node: NodeProcess, steps: readonly Step[], acknowledg
     const replies = await Promise.all(
       step.map(write => retryUntilReply(connection, { op: 'set', ...write }, node)),
     );
-    for (const [index, write] of step.entries()) {
-      const reply = replies[index];
-      if (typeof reply === 'object' && reply.ok) acknowledged.push(write);
-    }
+    acknowledged.push(...step.filter((_, index) => isOk(replies[index] ?? 'unknown')));
   }
   connection.close();
   await node.stop();
@@ -241,7 +238,7 @@ async function retryUntilReply(
     const isRetry = typeof reply === 'string' ? reply === 'unsent' : !reply.ok && reply.error?.retry === true;
     if (!isRetry || performance.now() > deadline || (node !== undefined && node.pid === undefined))
       return reply;
-    await new Promise(resolve => setTimeout(resolve, 10));
+    await pause(10);
   }
 }
 
@@ -275,11 +272,7 @@ export async function createSingleNode(
 /** Creates a data directory whose last log segment and vote file are nearly full. */
 async function prepareNearlyFull({ stage }: CrashOptions, path: string): Promise<void> {
   const node = await createSingleNode(stage, path);
-  await runWorkload(
-    node,
-    Array.from({ length: VALUES_TO_FILL_SEGMENT }, () => [largeWrite('full')]),
-    [],
-  );
+  await runWorkload(node, Array(VALUES_TO_FILL_SEGMENT).fill([largeWrite('full')]), []);
   const vote = join(path, 'vote.ndjson');
   const lines = readFileSync(vote, 'utf8').trimEnd().split('\n');
   let { term } = JSON.parse(lines.at(-1)?.slice(9) ?? '') as { term: number };

@@ -20,7 +20,7 @@ export interface DiskFaults {
 export interface DiskSetup {
   /** The data directory. Other files are not affected. */
   readonly data: string;
-  /** The socket on which `DiskControl` listens, and the id of this node. */
+  /** The socket on which `Disks` listens, and the id of this node. */
   readonly control?: string;
   readonly node?: string;
   readonly orders?: DiskFaults;

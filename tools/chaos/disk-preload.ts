@@ -1,6 +1,7 @@
 import fs from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
 import net from 'node:net';
+import { createInterface } from 'node:readline';
 import type { DiskFaults, DiskSetup, TraceEvent } from './disk-faults.ts';
 import { UnsyncedTracker } from './unsynced.ts';
 
@@ -194,20 +195,15 @@ if (traceFile !== undefined) {
 }
 
 if (setup.control !== undefined) {
-  let partialLine = '';
   const socket = net.connect(setup.control, () => socket.write(`${setup.node}\n`));
   socket.unref();
   socket.on('error', () => {});
-  socket.setEncoding('utf8');
-  socket.on('data', (text: string) => {
-    const lines = (partialLine + text).split('\n');
-    partialLine = lines.pop() ?? '';
-    for (const line of lines) {
-      faults = JSON.parse(line) as DiskFaults;
-      hadShortWrite = false;
-      if (faults.powerCut !== undefined) crash(faults.powerCut, faults.isAllLost);
-      if (!faults.stalled) for (const end of stalledSyncs.splice(0)) end();
-      socket.write('done\n');
-    }
+  const commands = createInterface(socket).on('error', () => {});
+  commands.on('line', line => {
+    faults = JSON.parse(line) as DiskFaults;
+    hadShortWrite = false;
+    if (faults.powerCut !== undefined) crash(faults.powerCut, faults.isAllLost);
+    if (!faults.stalled) for (const end of stalledSyncs.splice(0)) end();
+    socket.write('done\n');
   });
 }

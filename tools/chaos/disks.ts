@@ -1,32 +1,37 @@
+import { once } from 'node:events';
 import { cpSync, renameSync, rmSync } from 'node:fs';
+import { createServer, type Socket } from 'node:net';
 import { join } from 'node:path';
-import { DiskControl } from './disk-control.ts';
+import split2 from 'split2';
 import { type DiskFaults, diskFlag } from './disk-faults.ts';
 import { CAN_MOUNT, SmallDisk } from './small-disk.ts';
 
-/** The disks of all nodes of a run, and their faults. */
+const CONFIRM_TIMEOUT_MS = 5_000;
+
+/** The disks of all nodes of a run. Faults are commands to `disk-preload.ts` in the process of each node. */
 export class Disks {
   readonly #directory: string;
-  readonly #control: DiskControl;
+  readonly #controlServer = createServer(socket => this.#accept(socket));
+  readonly #controlSockets = new Map<string, Socket>();
   readonly #smallDisks = new Map<string, SmallDisk>();
 
-  private constructor(directory: string, control: DiskControl) {
+  private constructor(directory: string) {
     this.#directory = directory;
-    this.#control = control;
   }
 
-  /** `small`: a node that gets a disk of its own with this size, if one can be mounted. */
-  static async open(
-    directory: string,
-    small?: { readonly id: string; readonly mebibytes: number },
-  ): Promise<Disks> {
-    const control = new DiskControl(join(directory, 'control'));
-    await control.open();
-    const disks = new Disks(directory, control);
-    if (CAN_MOUNT && small !== undefined) {
-      disks.#smallDisks.set(small.id, new SmallDisk(join(directory, small.id), small.mebibytes));
-    }
+  /** With `smallDiskMib`, the first node gets a disk of its own with this size, if one can be mounted. */
+  static async open(directory: string, smallDiskMib?: number): Promise<Disks> {
+    const disks = new Disks(directory);
+    await once(disks.#controlServer.listen(disks.pathOf('control')), 'listening');
+    if (CAN_MOUNT && smallDiskMib !== undefined)
+      disks.#smallDisks.set('n1', new SmallDisk(disks.pathOf('n1'), smallDiskMib));
     return disks;
+  }
+
+  /** The first line of a process is the id of its node. */
+  #accept(socket: Socket): void {
+    socket.on('error', () => {});
+    socket.pipe(split2()).once('data', (id: string) => this.#controlSockets.set(id, socket));
   }
 
   /** The data directory of a node. */
@@ -37,7 +42,7 @@ export class Disks {
   /** The Node.js flag that makes the disk of a node controllable. */
   flagOf(id: string, isTraced: boolean): string {
     const trace = isTraced ? { trace: this.traceOf(id) } : {};
-    return diskFlag({ data: this.pathOf(id), control: this.#control.path, node: id, ...trace });
+    return diskFlag({ data: this.pathOf(id), control: this.pathOf('control'), node: id, ...trace });
   }
 
   /** The file to which a node writes the events for an audit. */
@@ -45,8 +50,22 @@ export class Disks {
     return join(this.#directory, `${id}.trace`);
   }
 
-  setFaults(id: string, faults: DiskFaults): Promise<void> {
-    return this.#control.setFaults(id, faults);
+  /** Resolves when the process confirms the command, or if it is not running. */
+  async setFaults(id: string, faults: DiskFaults): Promise<void> {
+    const socket = this.#controlSockets.get(id);
+    if (socket === undefined || socket.destroyed) return;
+    await new Promise<void>(resolve => {
+      const done = () => {
+        clearTimeout(timer);
+        socket.off('data', done).off('close', done);
+        resolve();
+      };
+      const timer = setTimeout(done, CONFIRM_TIMEOUT_MS);
+      socket
+        .on('data', done)
+        .on('close', done)
+        .write(`${JSON.stringify(faults)}\n`);
+    });
   }
 
   /** Fills the disk of a node. Resolves with a function that frees the space again. */
@@ -62,7 +81,8 @@ export class Disks {
 
   /** Unmounts the small disk. It is in memory, so `keepData` copies its data first. */
   async close(keepData: boolean): Promise<void> {
-    await this.#control.close();
+    for (const socket of this.#controlSockets.values()) socket.destroy();
+    await once(this.#controlServer.close(), 'close');
     for (const [id, disk] of this.#smallDisks) {
       const path = this.pathOf(id);
       const copy = `${path}.copy`;

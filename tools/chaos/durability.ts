@@ -1,10 +1,11 @@
 import { mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { StartFailure } from '../../lab/cluster/node-process.ts';
+import { until } from '../../lab/cluster/poll.ts';
 import { Audit, type AuditTimes, checkAcknowledgements } from './audit.ts';
 import { createSingleNode } from './crash-points.ts';
 import type { TraceEvent } from './disk-faults.ts';
-import { NodeConnection, type RequestOutcome } from './node-connection.ts';
+import { isOk, NodeConnection, type RequestOutcome } from './node-connection.ts';
 import { readTrace } from './node-files.ts';
 import { canTrace, Strace } from './strace.ts';
 import type { Verdicts } from './verdicts.ts';
@@ -62,25 +63,16 @@ export async function withWorld(
  * writes only what a client requests.
  */
 async function waitUntilIdle(world: World, directory: string): Promise<void> {
-  const storedFeatureLevel = (id: string): number =>
-    JSON.parse(readFileSync(join(directory, id, 'node.json'), 'utf8').slice(9)).format;
-  const connections = world.ids.map(id => new NodeConnection(world.node(id).address));
-  const isIdle = await world.waitUntil(async () => {
-    const replies = await Promise.all(
-      connections.map(connection => connection.request({ op: 'status', id: 'at rest' })),
-    );
-    return replies.every(
-      (reply, index) =>
-        typeof reply !== 'string' &&
-        reply.origin !== undefined &&
-        reply.level === storedFeatureLevel(world.ids[index] ?? ''),
-    );
-  }, 30_000);
-  for (const connection of connections) connection.close();
-  if (!isIdle) throw new Error('the cluster did not become idle');
+  const isIdle = async (id: string) => {
+    const status = await world.request(id, { op: 'status' });
+    const { format } = JSON.parse(readFileSync(join(directory, id, 'node.json'), 'utf8').slice(9));
+    return status?.origin !== undefined && status.level === format;
+  };
+  for (const id of world.ids) await until(`${id} is idle`, () => isIdle(id));
 }
 
-const isOk = (reply: RequestOutcome) => typeof reply !== 'string' && reply.ok;
+const connectTo = (world: World, ids = world.ids) =>
+  ids.map(id => new NodeConnection(world.node(id).address));
 
 /** Sets a key. The write id is both the request id and the value, so the audit can find both. */
 export function writeWithId(connection: NodeConnection, writeId: string): Promise<RequestOutcome> {
@@ -93,7 +85,7 @@ async function checkSlowSyncs(options: DurabilityOptions, nodes: number): Promis
   const { verdicts } = options;
   await withWorld(options, `slow-${nodes}`, nodes, async (world, leader) => {
     await Promise.all(world.ids.map(id => world.disks.setFaults(id, { delay: SYNC_DELAY_MS })));
-    const connections = world.ids.map(id => new NodeConnection(world.node(id).address));
+    const connections = connectTo(world);
     let count = 0;
     for (let round = 0; round < 4; round += 1) {
       await Promise.all(
@@ -127,7 +119,7 @@ async function checkFailingSyncs(options: DurabilityOptions, nodes: number): Pro
   options.print(`${nodes} nodes: every fsync fails`);
   const { verdicts } = options;
   await withWorld(options, `failing-${nodes}`, nodes, async world => {
-    const connections = world.ids.map(id => new NodeConnection(world.node(id).address));
+    const connections = connectTo(world);
     for (const id of world.ids) world.allowExit(id);
     await Promise.all(world.ids.map(id => world.disks.setFaults(id, { failing: true })));
     const replies = await Promise.all(
@@ -142,12 +134,8 @@ async function checkFailingSyncs(options: DurabilityOptions, nodes: number): Pro
 }
 
 /** A node whose first fsync fails must not start to listen. */
-async function checkFailingSyncAtStart({
-  stage,
-  directory,
-  verdicts,
-  print,
-}: DurabilityOptions): Promise<void> {
+async function checkFailingSyncAtStart(options: DurabilityOptions): Promise<void> {
+  const { stage, directory, verdicts, print } = options;
   print('1 node: fsync fails from the start');
   const node = await createSingleNode(stage, join(directory, 'never'), { orders: { failing: true } });
   const outcome = await node.start().then(
@@ -169,7 +157,7 @@ async function checkTracedSyscalls(options: DurabilityOptions, nodes: number): P
     let count = 0;
     let acknowledged = 0;
     const load = async (ids: readonly string[], rounds: number) => {
-      const connections = ids.map(id => new NodeConnection(world.node(id).address));
+      const connections = connectTo(world, ids);
       for (let round = 0; round < rounds; round += 1) {
         const burst = connections.flatMap(connection =>
           [1, 2, 3].map(() => {

@@ -1,10 +1,8 @@
+import { setTimeout as pause } from 'node:timers/promises';
 import type { Random } from '../shared/random.ts';
 import { type LineRequest, NodeConnection, type RequestOutcome } from './node-connection.ts';
 
 const MAX_FAILOVER_PAUSE_MS = 30;
-
-export const pause = (milliseconds: number) =>
-  new Promise<void>(resolve => setTimeout(resolve, milliseconds));
 
 /** The connection of a client to the cluster. It uses one node until a request fails there, and then another node. */
 export class FailoverConnection {
@@ -44,17 +42,17 @@ export interface WorkloadClient {
   stop(): Promise<void>;
 }
 
-/** Repeats `step` until it is stopped, `depth` times in parallel. Then it calls `onStopped`. */
+/** Repeats `step` until it is stopped, `depth` times in parallel. A long step can check `isStopping`. */
 export function runInLoop(
-  step: () => Promise<void>,
+  step: (isStopping: () => boolean) => Promise<void>,
+  connection?: FailoverConnection,
   depth = 1,
-  onStopped: () => void = () => {},
 ): WorkloadClient {
   let isStopped = false;
   const run = async () => {
-    while (!isStopped) await step();
+    while (!isStopped) await step(() => isStopped);
   };
-  const runs = Promise.all(Array.from({ length: depth }, run)).then(onStopped);
+  const runs = Promise.all(Array.from({ length: depth }, run)).then(() => connection?.close());
   return {
     stop: () => {
       isStopped = true;

@@ -1,4 +1,4 @@
-import { pause } from './failover-connection.ts';
+import { setTimeout as pause } from 'node:timers/promises';
 import type { Heal } from './faults/fault.ts';
 import { FAULTS } from './faults.ts';
 import { checkStallsEnd } from './health.ts';

@@ -1,6 +1,7 @@
+import { setTimeout as pause } from 'node:timers/promises';
+import { poll } from '../../lab/cluster/poll.ts';
 import { runCommand } from './command.ts';
 import { maxCpuWait, readCpuWaits } from './cpu-wait.ts';
-import { pause } from './failover-connection.ts';
 import type { World } from './world.ts';
 
 /** Once writes have failed, or a member has made no progress, for this long, the nodes must say why. */
@@ -70,7 +71,7 @@ export async function checkFaultIsReported(
 /** Checks that all stalls end once every fault is repaired. This finds false alarms, and members that stay stuck. */
 export async function checkStallsEnd(world: World, faults: string): Promise<void> {
   let notices: string[] = [];
-  const haveEnded = await world.waitUntil(async () => {
+  const haveEnded = await poll(async () => {
     const statuses = await Promise.all(world.ids.map(id => world.request(id, { op: 'status' })));
     notices = statuses
       .filter(status => status?.stalled || status?.members?.some(({ stuck }: { stuck?: boolean }) => stuck))

@@ -1,10 +1,10 @@
 import { spawnSync } from 'node:child_process';
 import { connect, type Socket } from 'node:net';
+import { setTimeout as pause } from 'node:timers/promises';
 import split2 from 'split2';
 import { parseAddress } from '../../src/wire/address.ts';
 import { mutatedLine } from '../shared/mutated-lines.ts';
 import { Random } from '../shared/random.ts';
-import { pause } from './failover-connection.ts';
 import { GARBLED, parseReply } from './node-connection.ts';
 import type { Verdicts } from './verdicts.ts';
 import type { World } from './world.ts';
@@ -33,15 +33,10 @@ export async function sendHostileLines(world: World, lines: number, seed: number
   const initialMemory = new Map(world.ids.map(id => [id, residentMebibytes(world.node(id).pid)]));
   const growth = new Map<string, number>(world.ids.map(id => [id, 0]));
   let remaining = lines;
-  let isFinished = false;
-  const watchLoop = (async () => {
-    while (!isFinished) {
-      await pause(MEMORY_POLL_INTERVAL_MS);
-      for (const [id, before] of initialMemory) {
-        growth.set(id, Math.max(growth.get(id) ?? 0, residentMebibytes(world.node(id).pid) - before));
-      }
-    }
-  })();
+  const memoryTimer = setInterval(() => {
+    for (const [id, before] of initialMemory)
+      growth.set(id, Math.max(growth.get(id) ?? 0, residentMebibytes(world.node(id).pid) - before));
+  }, MEMORY_POLL_INTERVAL_MS).unref();
   const send = async (index: number) => {
     const rng = new Random(seed + index);
     const address = world.cluster.addresses[index % world.ids.length] ?? '';
@@ -56,8 +51,8 @@ export async function sendHostileLines(world: World, lines: number, seed: number
     connection?.close();
   };
   await Promise.all(Array.from({ length: CONNECTION_COUNT }, (_, index) => send(index)));
-  isFinished = true;
-  await watchLoop;
+  await pause(MEMORY_POLL_INTERVAL_MS);
+  clearInterval(memoryTimer);
   for (const [id, mebibytes] of growth) {
     const message = `${id} has grown by ${mebibytes} MiB`;
     world.check(`memory grows by no more than ${MAX_GROWTH_MIB} MiB`, mebibytes <= MAX_GROWTH_MIB, message);

@@ -103,11 +103,7 @@ async function main(): Promise<number> {
   const lines = flags.lines === undefined ? undefined : parseNumberFlag('lines', flags.lines, 0);
   const plan = {
     seed: Math.floor(parseNumberFlag('seed', flags.seed, Math.random() * 2 ** 32)),
-    nodes: parseNumberFlag(
-      'nodes',
-      flags.nodes,
-      lines === undefined && flags.successors === undefined ? 5 : 3,
-    ),
+    nodes: parseNumberFlag('nodes', flags.nodes, (lines ?? flags.successors) === undefined ? 5 : 3),
     stage: parseNumberFlag('stage', flags.stage, LAST_STAGE),
     ...(flags.transport !== undefined && { transport: flags.transport }),
     print,

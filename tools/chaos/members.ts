@@ -1,11 +1,12 @@
+import { setTimeout as pause } from 'node:timers/promises';
 import type { Reply } from '../shared/line-client.ts';
-import { pause } from './failover-connection.ts';
+import type { LineRequest } from './node-connection.ts';
 
 interface Cluster {
   readonly ids: readonly string[];
   node(id: string): { readonly address: string };
   findLeader(): Promise<string | undefined>;
-  request(id: string, request: Readonly<Record<string, unknown>>): Promise<Reply | undefined>;
+  request(id: string, request: LineRequest): Promise<Reply | undefined>;
 }
 
 const REQUEST_TIMEOUT_MS = 2_000;
@@ -66,10 +67,7 @@ export class MembershipDriver {
   }
 
   /** Sends a request to the leader, if there is one. */
-  async #requestAtLeader(request: {
-    readonly op: string;
-    readonly [field: string]: unknown;
-  }): Promise<Reply | undefined> {
+  async #requestAtLeader(request: LineRequest): Promise<Reply | undefined> {
     const leader = await this.#cluster.findLeader();
     if (leader === undefined) {
       await pause(RETRY_INTERVAL_MS);

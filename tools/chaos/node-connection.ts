@@ -6,6 +6,10 @@ import type { Reply } from '../shared/line-client.ts';
 /** The outcome of a request: a reply; `unknown` if it was sent and not answered; `unsent` if it certainly had no effect. */
 export type RequestOutcome = Reply | 'unknown' | 'unsent';
 
+export function isOk(outcome: RequestOutcome): outcome is Reply & { readonly ok: true } {
+  return typeof outcome !== 'string' && outcome.ok;
+}
+
 /** Milliseconds that the client waits after the timeout of the request. */
 const TIMEOUT_MARGIN_MS = 1_000;
 const DEFAULT_TIMEOUT_MS = 5_000;
@@ -21,18 +25,13 @@ export interface LineRequest {
   readonly [field: string]: unknown;
 }
 
-interface Pending {
-  readonly resolve: (reply: RequestOutcome) => void;
-  readonly timer: NodeJS.Timeout;
-}
-
 /**
  * The connection of one client to one node. It reconnects when the connection is lost, but never repeats a request. If a
  * request was pending when the connection broke, its outcome is unknown.
  */
 export class NodeConnection {
   readonly #address: string;
-  readonly #pending = new Map<unknown, Pending>();
+  readonly #pending = new Map<unknown, (outcome: RequestOutcome) => void>();
   /** Receives the lines that are not replies, such as events of a watch. */
   readonly #onPush: (line: Reply) => void;
   #socket: Socket | undefined;
@@ -56,29 +55,26 @@ export class NodeConnection {
 
   /** Sends a request, and resolves with its outcome. Never rejects. */
   async request(request: LineRequest): Promise<RequestOutcome> {
-    if (!(await this.#connectOnce())) return 'unsent';
+    if (!this.#isUp) this.#connecting ??= this.#connect();
+    const isConnected = await (this.#connecting ?? true);
     const socket = this.#socket;
-    if (socket === undefined) return 'unsent';
+    if (!isConnected || socket === undefined) return 'unsent';
     this.#lastId += 1;
     const { id = this.#lastId, timeout = DEFAULT_TIMEOUT_MS } = request;
     return new Promise(resolve => {
       // A node that does not answer in time gets no more time: all pending requests have an unknown outcome.
       const timer = setTimeout(() => socket.destroy(), timeout + TIMEOUT_MARGIN_MS);
-      this.#pending.set(id, { resolve, timer });
+      this.#pending.set(id, outcome => {
+        clearTimeout(timer);
+        this.#pending.delete(id);
+        resolve(outcome);
+      });
       socket.write(`${JSON.stringify({ ...request, id })}\n`);
     });
   }
 
   close(): void {
     this.#socket?.destroy();
-  }
-
-  #connectOnce(): Promise<boolean> {
-    if (this.#isUp) return Promise.resolve(true);
-    this.#connecting ??= this.#connect().finally(() => {
-      this.#connecting = undefined;
-    });
-    return this.#connecting;
   }
 
   #connect(): Promise<boolean> {
@@ -89,12 +85,15 @@ export class NodeConnection {
       socket.on('error', () => {});
       socket.on('connect', () => {
         clearTimeout(connectTimer);
+        this.#connecting = undefined;
         this.#isUp = true;
         resolve(true);
       });
       socket.on('close', () => {
         clearTimeout(connectTimer);
-        if (this.#socket === socket) this.#onDisconnect();
+        this.#connecting = undefined;
+        this.#isUp = false;
+        for (const settle of [...this.#pending.values()]) settle('unknown');
         resolve(false);
       });
       // If the node stops in the middle of a line, the rest without a newline is not a line.
@@ -107,30 +106,10 @@ export class NodeConnection {
     if (reply.error?.code === GARBLED) {
       // The line has no id, so it is unknown which request it answers. It fails all pending requests.
       if (this.#pending.size === 0) this.#onPush(reply);
-      for (const id of [...this.#pending.keys()]) this.#resolvePending(id, { ...reply, id });
+      for (const [id, settle] of [...this.#pending]) settle({ ...reply, id });
       this.#socket?.destroy();
-    } else this.#resolvePending(reply.id, reply);
-  }
-
-  #resolvePending(id: unknown, reply: Reply): void {
-    const pending = this.#pending.get(id);
-    if (pending === undefined) {
-      if (id === undefined) this.#onPush(reply);
-      return;
-    }
-    clearTimeout(pending.timer);
-    this.#pending.delete(id);
-    pending.resolve(reply);
-  }
-
-  #onDisconnect(): void {
-    this.#isUp = false;
-    const pendingRequests = [...this.#pending.values()];
-    this.#pending.clear();
-    for (const { resolve, timer } of pendingRequests) {
-      clearTimeout(timer);
-      resolve('unknown');
-    }
+    } else if (reply.id === undefined) this.#onPush(reply);
+    else this.#pending.get(reply.id)?.(reply);
   }
 }
 

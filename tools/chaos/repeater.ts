@@ -1,7 +1,8 @@
+import { setTimeout as pause } from 'node:timers/promises';
 import { type ClientOptions, INSERTED_PREFIX } from './clients.ts';
-import { FailoverConnection, pause, runInLoop, type WorkloadClient } from './failover-connection.ts';
+import { FailoverConnection, runInLoop, type WorkloadClient } from './failover-connection.ts';
 import { isOutcomeKnown } from './history.ts';
-import type { LineRequest, RequestOutcome } from './node-connection.ts';
+import { isOk, type LineRequest, type RequestOutcome } from './node-connection.ts';
 
 const RETRY_TIMEOUT_MS = 60_000;
 const MAX_THINK_TIME_MS = 30;
@@ -21,7 +22,7 @@ export function repeater(options: ClientOptions): WorkloadClient {
   const acknowledged: { line: LineRequest; mod: number }[] = [];
   let session: number | undefined;
   let seq = 0;
-  let isStopping = false;
+  let isStopping = () => false;
 
   /** Repeats a request until it is answered. When the run ends, it stops early if no attempt can have had an effect. */
   const retryUntilReply = async (line: LineRequest): Promise<RequestOutcome> => {
@@ -31,7 +32,7 @@ export function repeater(options: ClientOptions): WorkloadClient {
       history.countOutcome(line.op === 'session' ? 'session' : 'once', reply);
       if (typeof reply !== 'string' && (reply.ok || reply.error?.retry !== true)) return reply;
       mayHaveHappened ||= !isOutcomeKnown(reply);
-      if (performance.now() > deadline || (isStopping && !mayHaveHappened))
+      if (performance.now() > deadline || (isStopping() && !mayHaveHappened))
         return mayHaveHappened ? 'unknown' : 'unsent';
       await pause(rng.below(MAX_THINK_TIME_MS));
     }
@@ -39,7 +40,7 @@ export function repeater(options: ClientOptions): WorkloadClient {
 
   const openSession = async () => {
     const reply = await retryUntilReply({ op: 'session', timeout: REQUEST_TIMEOUT_MS });
-    if (typeof reply !== 'string' && reply.ok) session = Number(reply.session);
+    if (isOk(reply)) session = Number(reply.session);
   };
 
   const insert = async () => {
@@ -50,7 +51,7 @@ export function repeater(options: ClientOptions): WorkloadClient {
     const line = { op: 'set', key, value, ...condition, session, seq, timeout: REQUEST_TIMEOUT_MS };
     const invoked = history.now();
     const reply = await retryUntilReply(line);
-    const isDone = typeof reply !== 'string' && reply.ok;
+    const isDone = isOk(reply);
     // A conflict would mean that an earlier attempt was applied, and that the session did not recognise this one.
     const isExpected = isDone || typeof reply === 'string';
     verdicts.check(
@@ -76,17 +77,12 @@ export function repeater(options: ClientOptions): WorkloadClient {
     verdicts.check('a retried write gets its original reply', reply.ok && reply.mod === mod, message);
   };
 
-  const step = async () => {
+  const step = async (isLoopStopping: () => boolean) => {
+    isStopping = isLoopStopping;
     await pause(rng.below(MAX_THINK_TIME_MS));
     if (session === undefined) await openSession();
     else if (acknowledged.length > 0 && rng.chance(0.2)) await repeat();
     else await insert();
   };
-  const client = runInLoop(step, 1, () => connection.close());
-  return {
-    stop: () => {
-      isStopping = true;
-      return client.stop();
-    },
-  };
+  return runInLoop(step, connection);
 }

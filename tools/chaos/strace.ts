@@ -23,20 +23,8 @@ export class Strace {
 
   /** Resolves when strace is attached to the process. */
   static async attach(pid: number, path: string): Promise<Strace> {
-    const args = [
-      '-f',
-      '-yy',
-      '-ttt',
-      '-T',
-      '-s',
-      '1000000',
-      '-e',
-      SYSCALL_FILTER,
-      '-o',
-      path,
-      '-p',
-      String(pid),
-    ];
+    const format = ['-f', '-yy', '-ttt', '-T', '-s', '1000000'];
+    const args = [...format, '-e', SYSCALL_FILTER, '-o', path, '-p', String(pid)];
     const child = spawn('strace', args, { stdio: ['ignore', 'ignore', 'pipe'] });
     const firstOutput = await Promise.race([once(child.stderr, 'data'), once(child, 'close')]);
     if (!/attached/.test(String(firstOutput[0]))) throw new Error(`strace: ${firstOutput[0]}`);
@@ -92,17 +80,8 @@ export function readStrace(text: string): TraceEvent[] {
 
 /** Decodes a string literal of C. */
 function decodeCString(text: string): string {
-  const escapes: Readonly<Record<string, string>> = {
-    n: '\n',
-    t: '\t',
-    r: '\r',
-    v: '\v',
-    f: '\f',
-    '"': '"',
-    '\\': '\\',
-  };
-  return text.replace(
-    /\\([0-7]{1,3}|.)/gs,
-    (_, code: string) => escapes[code] ?? String.fromCharCode(Number.parseInt(code, 8)),
+  const escapes: Readonly<Record<string, string>> = { n: '\n', t: '\t', r: '\r', v: '\v', f: '\f' };
+  return text.replace(/\\([0-7]{1,3}|.)/gs, (_, code: string) =>
+    /\d/.test(code) ? String.fromCharCode(Number.parseInt(code, 8)) : (escapes[code] ?? code),
   );
 }

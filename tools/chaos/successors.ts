@@ -1,12 +1,13 @@
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
 import { type Cached, type Client, type ClientError, connect } from '../../client/client.ts';
 import { Cluster } from '../../lab/cluster/cluster.ts';
 import { NodeProcess } from '../../lab/cluster/node-process.ts';
 import { restore } from '../../src/disk/restore.ts';
 import type { Random } from '../shared/random.ts';
 import { runCommand } from './command.ts';
-import { pause, runInLoop } from './failover-connection.ts';
+import { runInLoop } from './failover-connection.ts';
 import type { Verdicts } from './verdicts.ts';
 
 /** How a new cluster can begin at the addresses of the previous one. */

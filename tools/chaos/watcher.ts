@@ -1,11 +1,11 @@
+import { setTimeout as pause } from 'node:timers/promises';
+import { poll } from '../../lab/cluster/poll.ts';
 import type { Reply } from '../shared/line-client.ts';
 import type { ClientOptions } from './clients.ts';
-import { pause, type WorkloadClient } from './failover-connection.ts';
+import type { WorkloadClient } from './failover-connection.ts';
 import { NodeConnection } from './node-connection.ts';
 
 const RETRY_INTERVAL_MS = 50;
-/** The prefix of every key, so that every revision has an event. */
-const ALL_KEYS_PREFIX = '';
 
 /** Longer values are truncated, since the checks need only their prefix. */
 const MAX_KEPT_VALUE_CHARS = 50_000;
@@ -42,15 +42,8 @@ export class Watcher implements WorkloadClient {
   }
 
   /** Waits until a revision is received. Returns false if that takes too long. */
-  async waitForRevision(rev: number): Promise<boolean> {
-    for (
-      const deadline = performance.now() + CATCH_UP_TIMEOUT_MS;
-      this.#lastRev < rev;
-      await pause(RETRY_INTERVAL_MS)
-    ) {
-      if (performance.now() > deadline) return false;
-    }
-    return true;
+  waitForRevision(rev: number): Promise<boolean> {
+    return poll(() => this.#lastRev >= rev, CATCH_UP_TIMEOUT_MS);
   }
 
   async stop(): Promise<void> {
@@ -66,12 +59,7 @@ export class Watcher implements WorkloadClient {
       const from = this.#startRev === undefined ? {} : { from: this.#lastRev + 1 };
       this.#isOpen = true;
       this.#earlyPushes = [];
-      const reply = await connection.request({
-        op: 'watch',
-        prefix: ALL_KEYS_PREFIX,
-        ...from,
-        timeout: 1_000,
-      });
+      const reply = await connection.request({ op: 'watch', prefix: '', ...from, timeout: 1_000 });
       history.countOutcome('watch', reply);
       if (typeof reply === 'string' || !reply.ok) this.#isOpen = false;
       else this.#onWatchStarted(reply);

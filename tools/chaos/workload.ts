@@ -1,4 +1,6 @@
 import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
+import { poll } from '../../lab/cluster/poll.ts';
 import type { Reply } from '../shared/line-client.ts';
 import { Random } from '../shared/random.ts';
 import { AvailabilityMonitor } from './availability.ts';
@@ -14,7 +16,7 @@ import {
 } from './checks.ts';
 import { bulkRemover, type ClientOptions, contender, inserter } from './clients.ts';
 import { maxCpuWait, readCpuWaits } from './cpu-wait.ts';
-import { pause, type WorkloadClient } from './failover-connection.ts';
+import type { WorkloadClient } from './failover-connection.ts';
 import { checkFaultIsReported } from './health.ts';
 import { History, resultOf, saveLines } from './history.ts';
 import { ContendedKeys } from './keys.ts';
@@ -195,7 +197,7 @@ export class Workload {
   }
 
   async #waitForLeaseExpiry(): Promise<void> {
-    const hasEnded = await this.#world.waitUntil(async () => {
+    const hasEnded = await poll(async () => {
       const reply = await this.#requestUntilOk({ op: 'leases' });
       return reply?.leases?.length === 0;
     }, RECOVERY_TIMEOUT_MS);
@@ -234,7 +236,7 @@ export class Workload {
   /** Sends a request to these nodes in turn until one succeeds. */
   async #requestUntilOk(request: LineRequest, ids = this.#world.ids): Promise<Reply | undefined> {
     let reply: Reply | undefined;
-    await this.#world.waitUntil(async () => {
+    await poll(async () => {
       for (const id of ids) {
         reply = await this.#world.request(id, request);
         if (reply?.ok === true) return true;
@@ -248,7 +250,7 @@ export class Workload {
   async #waitForEqualHashes(name: string): Promise<AgreedState | undefined> {
     const world = this.#world;
     let hashes: (Reply | undefined)[] = [];
-    const isEqual = await world.waitUntil(async () => {
+    const isEqual = await poll(async () => {
       hashes = await Promise.all(world.ids.map(id => world.request(id, { op: 'hash' })));
       const [first] = hashes;
       return (

@@ -3,16 +3,15 @@ import { join } from 'node:path';
 import { Cluster } from '../../lab/cluster/cluster.ts';
 import { describeExit } from '../../lab/cluster/commands.ts';
 import { type NodeProcess, requestOnce, StartFailure } from '../../lab/cluster/node-process.ts';
+import { poll } from '../../lab/cluster/poll.ts';
 import { DIST_DIR, makeVariant, NEXT_VERSION_PATCHES } from '../../sim/variants.ts';
 import type { Reply } from '../shared/line-client.ts';
 import { Disks } from './disks.ts';
-import { pause } from './failover-connection.ts';
 import { type DirectedLink, type FaultPlan, LEADER, type Target } from './faults/plan.ts';
 import { MembershipDriver } from './members.ts';
 import { GARBLED, type LineRequest, parseReply } from './node-connection.ts';
 import type { Verdicts } from './verdicts.ts';
 
-const POLL_INTERVAL_MS = 25;
 const EXIT_TIMEOUT_MS = 15_000;
 const SETTLE_TIMEOUT_MS = 30_000;
 
@@ -39,15 +38,16 @@ export interface WorldOptions {
 let nextProgramPath: string | undefined;
 
 /** Creates the program of the next version. It is removed when this process exits. */
-function nextProgram(): string {
-  if (nextProgramPath !== undefined) return nextProgramPath;
+function createNextProgram(): string {
   const root = join(DIST_DIR, 'next', `${process.pid}`);
   process.once('exit', () => rmSync(root, { recursive: true, force: true }));
-  nextProgramPath = join(
-    makeVariant(root, ['bin', 'src', 'stages', 'client', 'cli', 'lab'], NEXT_VERSION_PATCHES),
-    'bin/raftline.js',
-  );
-  return nextProgramPath;
+  const tree = makeVariant(root, ['bin', 'src', 'stages', 'client', 'cli', 'lab'], NEXT_VERSION_PATCHES);
+  return join(tree, 'bin/raftline.js');
+}
+
+/** How the last process of a node ended, and what it printed. */
+function describeEnd({ id, exit, stderr }: NodeProcess): string {
+  return `${id} ${exit === undefined ? 'still runs' : describeExit(exit)}: ${stderr.join('\n')}`;
 }
 
 /** A cluster, its disks and its network, with everything that faults do to them. */
@@ -80,31 +80,11 @@ export class World {
   }
 
   static async start(options: WorldOptions): Promise<World> {
-    const {
-      stage,
-      nodes,
-      spares = 0,
-      directory,
-      verdicts,
-      smallDisk,
-      heap,
-      flags = [],
-      program,
-      isTraced = false,
-    } = options;
-    const disks = await Disks.open(
-      directory,
-      smallDisk === undefined ? undefined : { id: 'n1', mebibytes: smallDisk },
-    );
+    const { stage, nodes, spares = 0, directory, verdicts, heap, flags = [], program } = options;
+    const disks = await Disks.open(directory, options.smallDisk);
     const allowedToExit = new Set<string>();
     const onEnd = (node: NodeProcess) => {
-      if (allowedToExit.has(node.id)) return;
-      const exitDescription = node.exit === undefined ? '' : describeExit(node.exit);
-      verdicts.check(
-        'no node exits by itself',
-        false,
-        `${node.id} ${exitDescription}: ${node.stderr.join('\n')}`,
-      );
+      if (!allowedToExit.has(node.id)) verdicts.check('no node exits by itself', false, describeEnd(node));
     };
     const cluster = await Cluster.start({
       stage,
@@ -117,7 +97,7 @@ export class World {
       onLine: ({ id }, line) =>
         appendFileSync(join(directory, `${id}.log`), `${new Date().toISOString()} ${line}\n`),
       nodeFlags: id => [
-        disks.flagOf(id, isTraced),
+        disks.flagOf(id, options.isTraced === true),
         ...(heap === undefined ? [] : [`--max-old-space-size=${heap}`]),
       ],
     });
@@ -173,20 +153,9 @@ export class World {
     return reply;
   }
 
-  async waitUntil(holds: () => boolean | Promise<boolean>, timeoutMs: number): Promise<boolean> {
-    for (
-      const deadline = performance.now() + timeoutMs;
-      performance.now() < deadline;
-      await pause(POLL_INTERVAL_MS)
-    ) {
-      if (await holds()) return true;
-    }
-    return holds();
-  }
-
   /** Waits until another node leads, or the timeout expires. */
   async waitForOtherLeader(id: string, timeoutMs: number): Promise<void> {
-    await this.waitUntil(async () => {
+    await poll(async () => {
       const leader = await this.findLeader();
       return leader !== undefined && leader !== id;
     }, timeoutMs);
@@ -210,7 +179,8 @@ export class World {
 
   /** Restarts a node with the next version, unless another fault has reserved it. */
   async upgrade(target: Target): Promise<void> {
-    this.#nextProgram ??= nextProgram();
+    nextProgramPath ??= createNextProgram();
+    this.#nextProgram = nextProgramPath;
     const [id] = this.reserve([target]);
     if (id === undefined) return;
     if (this.node(id).program === this.#nextProgram) {
@@ -225,15 +195,14 @@ export class World {
   async stopCleanly(id: string): Promise<void> {
     const node = this.node(id);
     await node.stop();
-    const message = `${id} ${node.exit === undefined ? 'still runs' : describeExit(node.exit)}: ${node.stderr.join('\n')}`;
-    this.check('a node exits with status 0 on SIGTERM', node.exit?.status === 0, message);
+    this.check('a node exits with status 0 on SIGTERM', node.exit?.status === 0, describeEnd(node));
   }
 
   /** Cuts the power of a node. A random part of what was not synced is lost, or all of it. */
   async cutPower(id: string, seed: number, isAllLost = false): Promise<void> {
     this.allowExit(id);
     await this.disks.setFaults(id, { powerCut: seed % 2 ** 32, isAllLost });
-    const hasExited = await this.waitUntil(() => this.node(id).pid === undefined, EXIT_TIMEOUT_MS);
+    const hasExited = await poll(() => this.node(id).pid === undefined, EXIT_TIMEOUT_MS);
     if (!hasExited) await this.node(id).kill();
   }
 
@@ -245,20 +214,10 @@ export class World {
   /** Checks that a node whose disk has failed stops with an error. */
   async checkStopsWithError(id: string): Promise<void> {
     const node = this.node(id);
-    const hasEnded = await this.waitUntil(() => node.pid === undefined, EXIT_TIMEOUT_MS);
-    const name = 'a node whose fsync fails stops, and says why';
-    if (!hasEnded) {
-      this.check(name, false, `${id} is still running`);
-      await node.kill();
-      return;
-    }
-    const stderr = node.stderr.join('\n');
-    const isExpected = node.exit?.status === 1 && stderr.includes('EIO');
-    this.check(
-      name,
-      isExpected,
-      `${id} ${node.exit === undefined ? '' : describeExit(node.exit)}: ${stderr}`,
-    );
+    const hasEnded = await poll(() => node.pid === undefined, EXIT_TIMEOUT_MS);
+    const isExpected = node.exit?.status === 1 && node.stderr.join('\n').includes('EIO');
+    this.check('a node whose fsync fails stops, and says why', isExpected, describeEnd(node));
+    if (!hasEnded) await node.kill();
   }
 
   /** Checks that a node fails to start, with an error that matches `pattern`. */
@@ -346,14 +305,6 @@ export class World {
       this.#cuts.set(name, remaining);
       if (remaining === 0) this.cluster.mend(from, to);
     }
-  }
-
-  reset(a: string, b: string): void {
-    this.cluster.reset(a, b);
-  }
-
-  delayLink(from: string, to: string, milliseconds: number): void {
-    this.cluster.delayLink(from, to, milliseconds);
   }
 
   async stop(hasPassed: boolean): Promise<void> {

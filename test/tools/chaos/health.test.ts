@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { Client, credentials } from '@grpc/grpc-js';
 import { expect } from 'chai';
 import { service as healthService } from 'grpc-health-check';
+import { poll } from '../../../lab/cluster/poll.ts';
 import { DIST_DIR, makeVariant, type Patch } from '../../../sim/variants.ts';
 import { STAGES } from '../../../stages/stages.ts';
 import { AvailabilityMonitor } from '../../../tools/chaos/availability.ts';
@@ -85,10 +86,7 @@ long.describe('health checks on real processes whose fsync stalls', function () 
     const verdicts = await stallFollowers(undefined, async world => {
       await checkStallsEnd(world, 'the stall');
       const isSolved = (line: string) => /solved: the disk of \S+ is stalled/.test(line);
-      const isLogged = await world.waitUntil(
-        () => world.ids.some(id => world.logOf(id).some(isSolved)),
-        60_000,
-      );
+      const isLogged = await poll(() => world.ids.some(id => world.logOf(id).some(isSolved)), 60_000);
       expect(isLogged).to.equal(true);
     });
     expect(verdicts.all.flatMap(({ failures }) => failures)).to.deep.equal([]);
@@ -104,7 +102,7 @@ long.describe('health checks on real processes whose fsync stalls', function () 
     });
     const etcd = `http://${world.node('n1').etcdAddress}`;
     const waitForStatus = (status: string) =>
-      world.waitUntil(async () => (await grpcHealth(client, 'raftline.v1.Kv')) === status, 60_000);
+      poll(async () => (await grpcHealth(client, 'raftline.v1.Kv')) === status, 60_000);
     try {
       expect(await waitForStatus('SERVING')).to.equal(true);
       await world.disks.setFaults('n1', { stalled: true });

@@ -3,11 +3,11 @@ import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { STAGES } from '../../../stages/stages.ts';
 import { auditTrace, withWorld, writeWithId } from '../../../tools/chaos/durability.ts';
-import { pause } from '../../../tools/chaos/failover-connection.ts';
 import { NodeConnection } from '../../../tools/chaos/node-connection.ts';
 import { formatReport } from '../../../tools/chaos/report.ts';
 import {

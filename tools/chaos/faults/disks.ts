@@ -1,5 +1,4 @@
-import type { Fault } from './fault.ts';
-import { pickAllNodes, pickOneNode } from './fault.ts';
+import { type Fault, onOneNode, pickAllNodes, pickOneNode } from './fault.ts';
 import { LEADER } from './plan.ts';
 
 const slowSync: Fault['begin'] = async (world, { on = [], amount = 0 }) => {
@@ -28,30 +27,26 @@ export const diskFaults = {
     leavesMajority: true,
     description: 'fsync fails at one node, which must stop',
     draw: pickOneNode,
-    async begin(world, { on = [] }) {
-      const [id] = world.reserve(on);
-      if (id === undefined) return undefined;
+    begin: onOneNode(async (world, id) => {
       world.allowExit(id);
       await world.disks.setFaults(id, { failing: true });
       return async () => {
         await world.checkStopsWithError(id);
         await world.restartNodes([id]);
       };
-    },
+    }),
   },
   'full-disk': {
     leavesMajority: true,
     description: 'the disk of one node is full',
     // If a small disk could be mounted, the first node has it.
     draw: (rng, ids) => ({ on: [rng.chance(0.5) ? LEADER : (ids[0] ?? '')] }),
-    async begin(world, { on = [] }) {
-      const [id] = world.reserve(on);
-      if (id === undefined) return undefined;
+    begin: onOneNode(async (world, id) => {
       const freeSpace = await world.disks.fill(id);
       return async () => {
         await freeSpace();
         world.release(id);
       };
-    },
+    }),
   },
 } satisfies Record<string, Fault>;

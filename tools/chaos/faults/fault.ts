@@ -23,13 +23,29 @@ export interface Fault {
   readonly nodes?: number;
 }
 
+/** A fault of the one node that its plan names. It is skipped if that node is down, or reserved by another fault. */
+export function onOneNode(
+  begin: (world: World, id: string, plan: FaultPlan) => ReturnType<Fault['begin']>,
+): Fault['begin'] {
+  return (world, plan) => {
+    const [id] = world.reserve(plan.on ?? []);
+    return id === undefined ? undefined : begin(world, id, plan);
+  };
+}
+
+/** Runs a fault in the background. Healing asks it to end, and waits until it has. */
+export function inBackground(run: (isHealed: () => boolean) => Promise<void>): Heal {
+  let isHealed = false;
+  const running = run(() => isHealed);
+  return () => {
+    isHealed = true;
+    return running;
+  };
+}
+
 /** The leader, half of the time, or any node. */
 export function pickOneNode(rng: Random, ids: readonly string[]): FaultPlan {
   return { on: [rng.chance(0.5) ? LEADER : rng.pick(ids)] };
-}
-
-export function pickLeader(): FaultPlan {
-  return { on: [LEADER] };
 }
 
 export function pickAllNodes(_rng: Random, ids: readonly string[]): FaultPlan {

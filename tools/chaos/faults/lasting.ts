@@ -1,5 +1,5 @@
 import type { World } from '../world.ts';
-import { type Fault, linksBetween, pickAllNodes, pickOneNode } from './fault.ts';
+import { type Fault, linksBetween, onOneNode, pickAllNodes, pickOneNode } from './fault.ts';
 import { networkFaults } from './network.ts';
 import { LEADER } from './plan.ts';
 
@@ -47,15 +47,13 @@ export const lastingFaults = {
     cause: /does not (answer|respond to its leader)|has no connection to|no leader/,
     nodes: 3,
     draw: pickOneNode,
-    begin(world, { on = [] }) {
-      const [id] = world.reserve(on);
-      if (id === undefined) return undefined;
+    begin: onOneNode((world, id) => {
       world.node(id).pause();
       return () => {
         world.node(id).resume();
         world.release(id);
       };
-    },
+    }),
   },
   'long-partition': {
     description: 'for over 10 s one node cannot receive or cannot send, or no node reaches any other',

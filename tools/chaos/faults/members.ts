@@ -1,6 +1,6 @@
 import { readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { type Fault, randomSubset } from './fault.ts';
+import { type Fault, inBackground, onOneNode, randomSubset } from './fault.ts';
 
 /** Stage 8: membership changes. After each episode, the founding nodes are the voters again. */
 export const memberFaults = {
@@ -14,20 +14,10 @@ export const memberFaults = {
       const preferred = randomSubset(rng, ids, 0.6);
       const others = ids.filter(id => !preferred.includes(id));
       const maxVoters = (ids.length - 1) | 1;
-      const voters = [...preferred, ...others].slice(
-        0,
-        Math.min(maxVoters, Math.max(3, preferred.length | 1)),
-      );
-      return { on: voters };
+      const voterCount = Math.min(maxVoters, Math.max(3, preferred.length | 1));
+      return { on: [...preferred, ...others].slice(0, voterCount) };
     },
-    begin(world, { on = [] }) {
-      let isHealed = false;
-      const change = world.changeMembers(on, () => isHealed);
-      return async () => {
-        isHealed = true;
-        await change;
-      };
-    },
+    begin: (world, { on = [] }) => inBackground(isHealed => world.changeMembers(on, isHealed)),
   },
   replace: {
     description: 'a node is removed, loses its disk, and is added as a new one',
@@ -35,9 +25,7 @@ export const memberFaults = {
     nodes: 3,
     // Not a founder: with an empty disk, a founder's flags would make it bootstrap a new cluster.
     draw: (_rng, ids) => ({ on: ids.slice(-1) }),
-    async begin(world, { on = [] }) {
-      const [id] = world.reserve(on);
-      if (id === undefined) return undefined;
+    begin: onOneNode(async (world, id) => {
       const isRemoved = await world.removeMember(id);
       if (!isRemoved) {
         world.release(id);
@@ -47,6 +35,6 @@ export const memberFaults = {
       const path = world.disks.pathOf(id);
       for (const name of readdirSync(path)) rmSync(join(path, name), { recursive: true });
       return () => world.restartNodes([id]);
-    },
+    }),
   },
 } satisfies Record<string, Fault>;

@@ -1,7 +1,7 @@
+import { setTimeout as pause } from 'node:timers/promises';
 import type { Random } from '../../shared/random.ts';
-import { pause } from '../failover-connection.ts';
 import type { World } from '../world.ts';
-import { type Fault, linksBetween, randomSubset } from './fault.ts';
+import { type Fault, inBackground, linksBetween, randomSubset } from './fault.ts';
 import type { DirectedLink, FaultPlan } from './plan.ts';
 
 function cutLinks(world: World, plan: FaultPlan) {
@@ -17,16 +17,10 @@ function maybeSwapWithLeader(rng: Random, id: string): FaultPlan {
 
 /** Repeats something until the fault ends. */
 function repeatedly(step: (world: World, links: readonly DirectedLink[]) => Promise<void>): Fault['begin'] {
-  return (world, { links = [] }) => {
-    let isHealed = false;
-    const loop = (async () => {
-      while (!isHealed) await step(world, links);
-    })();
-    return () => {
-      isHealed = true;
-      return loop;
-    };
-  };
+  return (world, { links = [] }) =>
+    inBackground(async isHealed => {
+      while (!isHealed()) await step(world, links);
+    });
 }
 
 /** The links between two random sides, in both directions. */
@@ -95,7 +89,7 @@ export const networkFaults = {
     draw: (rng, ids) => ({ links: randomSubset(rng, linksBetween(ids), 0.5) }),
     begin: repeatedly(async (world, links) => {
       for (const [from, to] of links) {
-        world.reset(from, to);
+        world.cluster.reset(from, to);
         await pause(60);
       }
     }),
@@ -106,9 +100,9 @@ export const networkFaults = {
     draw: (rng, ids) => ({ links: randomSubset(rng, linksBetween(ids), 0.6), amount: 5 + rng.below(120) }),
     begin(world, { links = [], amount = 0 }) {
       for (const [index, [from, to]] of links.entries())
-        world.delayLink(from, to, amount * (1 + (index % 3)));
+        world.cluster.delayLink(from, to, amount * (1 + (index % 3)));
       return () => {
-        for (const [from, to] of links) world.delayLink(from, to, 0);
+        for (const [from, to] of links) world.cluster.delayLink(from, to, 0);
       };
     },
   },

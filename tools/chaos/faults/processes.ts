@@ -1,9 +1,10 @@
+import { setTimeout as pause } from 'node:timers/promises';
+import { poll } from '../../../lab/cluster/poll.ts';
 import { Random } from '../../shared/random.ts';
 import { isExpectedCode } from '../checks.ts';
-import { pause } from '../failover-connection.ts';
 import type { World } from '../world.ts';
-import { type Fault, pickAllNodes, pickLeader, pickOneNode, randomSeed } from './fault.ts';
-import type { FaultPlan } from './plan.ts';
+import { type Fault, inBackground, onOneNode, pickAllNodes, pickOneNode, randomSeed } from './fault.ts';
+import { type FaultPlan, LEADER } from './plan.ts';
 
 /** Characters of a large value, how many such values are written while a node is down, and milliseconds between two. */
 const LARGE_VALUE_CHARS = 100_000;
@@ -68,88 +69,68 @@ export const processFaults = {
     leavesMajority: true,
     description: 'the leader is paused (SIGSTOP) until another node is elected',
     nodes: 2,
-    draw: pickLeader,
-    async begin(world, { on = [] }) {
-      const [id] = world.reserve(on);
-      if (id === undefined) return undefined;
+    draw: () => ({ on: [LEADER] }),
+    begin: onOneNode(async (world, id) => {
       world.node(id).pause();
       return async () => {
         await world.waitForOtherLeader(id, 3_000);
         world.release(id);
         world.node(id).resume();
       };
-    },
+    }),
   },
   'pause-shortly': {
     description: 'one node is paused again and again, each time too briefly for an election',
     draw: pickOneNode,
-    async begin(world, { on = [] }) {
-      const [id] = world.reserve(on);
-      if (id === undefined) return undefined;
-      const node = world.node(id);
-      let isHealed = false;
-      const pauseLoop = (async () => {
-        while (!isHealed) {
-          node.pause();
+    begin: onOneNode((world, id) =>
+      inBackground(async isHealed => {
+        while (!isHealed()) {
+          world.node(id).pause();
           await pause(200);
-          node.resume();
+          world.node(id).resume();
           await pause(100);
         }
-      })();
-      return async () => {
-        isHealed = true;
-        await pauseLoop;
         world.release(id);
-      };
-    },
+      }),
+    ),
   },
   'rolling-restart': {
     leavesMajority: true,
     description: 'every node is stopped (SIGTERM) and started again, one after the other',
     draw: pickAllNodes,
-    begin(world, { on = [] }) {
-      const restarts = (async () => {
+    begin: (world, { on = [] }) =>
+      inBackground(async () => {
         for (const target of on) {
           const [id] = world.reserve([target]);
           if (id === undefined) continue;
           await world.stopCleanly(id);
           await world.restartNodes([id]);
         }
-      })();
-      return () => restarts;
-    },
+      }),
   },
   upgrade: {
     leavesMajority: true,
     description: 'every node is upgraded to the next version of the program, one after the other',
     stage: 4,
     draw: pickAllNodes,
-    begin(world, { on = [] }) {
-      const upgrades = (async () => {
+    begin: (world, { on = [] }) =>
+      inBackground(async () => {
         for (const id of on) await world.upgrade(id);
-      })();
-      return () => upgrades;
-    },
+      }),
   },
   transfer: {
     leavesMajority: true,
     description: 'leadership is transferred again and again',
     nodes: 2,
     draw: pickAllNodes,
-    begin(world, { on = [] }) {
-      let isHealed = false;
-      const transfers = (async () => {
+    begin: (world, { on = [] }) =>
+      inBackground(async isHealed => {
         for (const to of [...on, ...on]) {
-          if (isHealed) break;
+          if (isHealed()) break;
           await world.request(on[0] ?? '', { op: 'transfer-leader', to, timeout: 1_000 });
           await pause(150);
         }
-      })();
-      return () => {
-        isHealed = true;
-        return transfers;
-      };
-    },
+      }),
   },
   'away-for-long': {
     leavesMajority: true,
@@ -157,36 +138,32 @@ export const processFaults = {
     stage: 7,
     nodes: 3,
     draw: pickOneNode,
-    async begin(world, { on = [] }) {
-      const [id] = world.reserve(on);
-      if (id === undefined) return undefined;
+    begin: onOneNode(async (world, id) => {
       await world.node(id).kill();
-      let isHealed = false;
       const missed = writeLargeValues(world, written => written >= MISSED_WRITES);
       return async () => {
         await missed;
-        const writeLoop = writeLargeValues(world, () => isHealed);
+        const stopWriting = inBackground(isHealed => writeLargeValues(world, isHealed));
         await world.restartNodes([id]);
         // Another fault may prevent this. The checks at the end show whether the node caught up at last.
-        await world.waitUntil(async () => {
+        await poll(async () => {
           const [ownStatus, ...others] = await Promise.all(
             [id, ...world.ids].map(nodeId => world.request(nodeId, { op: 'status' })),
           );
           const last = Math.max(...others.map(status => Number(status?.commit ?? 0)));
           return Number(ownStatus?.applied ?? 0) > last - MISSED_WRITES;
         }, CATCH_UP_TIMEOUT_MS);
-        isHealed = true;
-        await writeLoop;
+        await stopWriting();
       };
-    },
+    }),
   },
   compact: {
     leavesMajority: true,
     description: 'every node takes a snapshot, one after the other',
     stage: 7,
     draw: pickAllNodes,
-    begin(world, { on = [] }) {
-      const snapshots = (async () => {
+    begin: (world, { on = [] }) =>
+      inBackground(async () => {
         for (const id of on) {
           const reply = await world.request(
             id,
@@ -201,8 +178,6 @@ export const processFaults = {
             `${id}: ${JSON.stringify(reply)}`,
           );
         }
-      })();
-      return () => snapshots;
-    },
+      }),
   },
 } satisfies Record<string, Fault>;
