@@ -8,6 +8,9 @@ const WORKER_URL = new URL('./worker.js', import.meta.url);
 /** On an idle machine. */
 const TASK_TIMEOUT_MS = 120_000;
 
+/** A seed allocates many short-lived objects. With a larger young generation, fewer of them survive a collection. */
+const SEED_WORKER_OPTIONS: WorkerOptions = { resourceLimits: { maxYoungGenerationSizeMb: 192 } };
+
 /** A worker thread that runs one task after another. */
 export class TaskWorker {
   readonly #worker: Worker;
@@ -73,7 +76,7 @@ export async function runSeeds(
   const idle: TaskWorker[] = [];
   try {
     await forEachConcurrently(seeds, concurrency, async seed => {
-      const taskWorker = idle.pop() ?? new TaskWorker();
+      const taskWorker = idle.pop() ?? new TaskWorker(WORKER_URL, SEED_WORKER_OPTIONS);
       if (!workers.includes(taskWorker)) workers.push(taskWorker);
       const result = await taskWorker.run({
         kind: 'seed',

@@ -47,17 +47,26 @@ export interface LinkOptions {
 /** As in the real link. */
 const MAX_QUEUED_CHARS = 16_777_216;
 
-/** The message of each frame, by its header. */
-const messagesByHeader = new WeakMap<Frame['header'], NodeMessage>();
+interface FramedMessage {
+  readonly frame: Frame;
+  readonly message: NodeMessage;
+}
+
+/**
+ * The message that was encoded or decoded last. A node sends a frame as soon as it is encoded, and decodes one as soon as it
+ * arrives, so one slot is enough. A WeakMap of all frames is costly for the garbage collector.
+ */
+let latest: FramedMessage | undefined;
 
 /** The codec of real nodes, which also records the message for the simulated network. */
 export const simCodec: typeof raftCodec = {
   encode: message => {
     const frame = raftCodec.encode(message);
-    messagesByHeader.set(frame.header, message);
+    latest = { frame, message };
     return frame;
   },
-  decode: (header, lines) => messagesByHeader.get(header) ?? raftCodec.decode(header, lines),
+  decode: (header, lines) =>
+    latest?.frame.header === header ? latest.message : raftCodec.decode(header, lines),
 };
 
 /** Reads a frame with the limits of a real node, which closes the connection if a frame exceeds them. */
@@ -81,7 +90,7 @@ export class SimLink implements PeerLink {
   #isClosed = false;
   #isHandshaking = false;
   /** Messages that wait for the connection. */
-  #waitingFrames: Frame[] | undefined;
+  #waitingFrames: FramedMessage[] | undefined;
   /** The number of connections so far. */
   #epoch = 0;
   #queuedChars = 0;
@@ -141,7 +150,7 @@ export class SimLink implements PeerLink {
           this.#isUp = true;
           this.#waitingFrames = undefined;
           this.#options.events.onUp();
-          for (const frame of waitingFrames) this.send(frame);
+          for (const waiting of waitingFrames) this.#transmit(waiting);
         } else this.#onRejected(outcome, backoffUs);
       });
     });
@@ -201,11 +210,16 @@ export class SimLink implements PeerLink {
   }
 
   send(frame: Frame): boolean {
+    if (latest?.frame !== frame) throw new Error('a frame must be sent before the next one is encoded');
+    return this.#transmit(latest);
+  }
+
+  #transmit(framed: FramedMessage): boolean {
+    const { frame, message } = framed;
     const { path, from, to, onSend } = this.#options;
-    if (!this.#isUp) return (this.#waitingFrames?.push(frame) ?? 0) > 0;
+    if (!this.#isUp) return (this.#waitingFrames?.push(framed) ?? 0) > 0;
     if (this.#queuedChars > MAX_QUEUED_CHARS) return false;
-    const message = messagesByHeader.get(frame.header);
-    if (message !== undefined && to !== undefined) onSend(from.id, to.id, message);
+    if (to !== undefined) onSend(from.id, to.id, message);
     const text = frameText(frame);
     const epoch = this.#epoch;
     // Only messages of the core may arrive twice. A forwarded request would take effect twice.
@@ -229,7 +243,7 @@ export class SimLink implements PeerLink {
       const frame = readFrame(text);
       if (frame === undefined || session === undefined) return;
       const message = raftCodec.decode(frame.header, frame.lines);
-      messagesByHeader.set(frame.header, message);
+      latest = { frame, message };
       if (onArrival(from.id, to.id, message)) session.receive(frame);
     });
   }
