@@ -81,6 +81,47 @@ describe('the files of the package', function () {
     expect(paths).to.have.members(['package.json', ...wanted]);
   });
 
+  it('git ignores the credentials and backups that the manual creates', function () {
+    cpSync(join(root, '.gitignore'), join(directory, '.gitignore'));
+    if (run('git', ['init', '-q'], directory).status !== 0) this.skip();
+    const files = [
+      'certs/ca.key',
+      'secret',
+      'examples/deploy/secret',
+      'password',
+      '.env',
+      'before.ndjson.gz',
+    ];
+    expect(run('git', ['check-ignore', ...files], directory).stdout).to.equal(`${files.join('\n')}\n`);
+  });
+
+  long.it(
+    'a global install from git fails with the commands that work, instead of installing no program',
+    function () {
+      this.timeout(600_000);
+      // The install ends before it needs a source file or a dependency.
+      const { name, version, bin, scripts } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
+      writeFileSync(join(directory, 'package.json'), JSON.stringify({ name, version, bin, scripts }));
+      for (const path of ['tools/build', 'package-lock.json'])
+        cpSync(join(root, path), join(directory, path), { recursive: true });
+      const author = ['-c', 'user.name=test', '-c', 'user.email=test@localhost'];
+      for (const args of [
+        ['init', '-q'],
+        ['add', '-A'],
+        [...author, 'commit', '-q', '-m', 'all'],
+      ])
+        if (run('git', args, directory).status !== 0) this.skip();
+      const url = `git+file://${directory}`;
+      const flags = ['--global', '--install-links', '--prefix', join(directory, 'prefix'), '--offline'];
+      const { status, stderr, error } = run('npm', ['install', ...flags, url], directory);
+      if (error !== undefined) this.skip();
+      expect(status).to.not.equal(0);
+      expect(stderr)
+        .to.include(`npm pack "${url}`)
+        .and.include(`npm install --global ./raftline-${version}.tgz`);
+    },
+  );
+
   it('the container image is built without the files that git ignores', () => {
     const linesOf = (file: string) =>
       readFileSync(join(root, file), 'utf8')

@@ -9,6 +9,7 @@ import {
   mkdirSync,
   readdirSync,
   readFileSync,
+  realpathSync,
   rmSync,
   statSync,
   utimesSync,
@@ -492,6 +493,23 @@ const FLAGS = [
   'file',
 ];
 
+/**
+ * Fails if npm is about to install this source, which is not built, as a package. That happens with a directory, and with a
+ * global install from git: npm passes --global on to the install that should fetch the compiler.
+ */
+function rejectInstallWithoutProgram() {
+  const { npm_config_global, npm_config_location, npm_config_local_prefix = root } = process.env;
+  const isGlobal = npm_config_global === 'true' || npm_config_location === 'global';
+  const isDependency = realpathSync(npm_config_local_prefix) !== root;
+  if ((!isGlobal && !isDependency) || existsSync(at('dist', 'raftline.cjs'))) return;
+  // npm lists the git URLs that it is preparing in this variable.
+  const source = process.env._PACOTE_NO_PREPARE_?.split('\n').at(-1) ?? root;
+  const { version } = JSON.parse(readFileSync(at('package.json'), 'utf8'));
+  fail(`npm cannot build raftline during this install. Build the package first, and install that:
+  npm pack "${source}"
+  npm install ${isGlobal ? '--global ' : ''}./raftline-${version}.tgz`);
+}
+
 const [command = '', ...rest] = process.argv.slice(2);
 /** @type {Record<string, () => unknown>} */
 const commands = {
@@ -530,8 +548,10 @@ if (lost !== undefined) {
     2,
   );
 }
-// npm runs `prepare` after an install in the clone, and before it packs. An install without dev dependencies cannot build,
-// and is assumed to be built already.
-if (command === 'prepare' && !isInstalled()) process.exit(0);
+// npm runs `prepare` after an install in the clone, and before it packs. An install without dev dependencies cannot build.
+if (command === 'prepare' && !isInstalled()) {
+  rejectInstallWithoutProgram();
+  process.exit(0);
+}
 await ensureBuilt(command === 'build' && rest.includes('--force'));
 await commands[command]?.();
