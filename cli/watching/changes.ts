@@ -38,12 +38,14 @@ no changes.
     const time = typeof since === 'number' ? new Date(since) : undefined;
     const fields = { prefix, since: time?.toISOString(), from };
     let changeCount = 0;
+    let untimedCount = 0;
     let page: ChangesReply | undefined;
     do {
       const after: string | undefined = page?.next ?? undefined;
       page = (await client.request('changes', { ...fields, after }, signal && { signal })) as ChangesReply;
       if (after === undefined && !quiet) warnIfCompacted(page, time, from);
       changeCount += page.changes.length;
+      untimedCount += page.changes.filter(change => change.time === undefined).length;
       if (json) for (const change of page.changes) await print(JSON.stringify(change));
       else
         await printTable(
@@ -51,6 +53,10 @@ no changes.
           page.changes.map(rowOf),
         );
     } while (page.next !== null && !signal?.aborted);
+    if (time !== undefined && untimedCount > 0 && !quiet)
+      printError(
+        `changes: ${formatCount(untimedCount, 'change')} without a timestamp may be older than --since`,
+      );
     if (changeCount > 0) return 0;
     return reportNoResult(
       invocation,

@@ -1,5 +1,6 @@
+import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
-import { isInitialRevision } from '../../src/wire/limits.ts';
+import { isInitialRevision, NEW_CLUSTER_OFFSET } from '../../src/wire/limits.ts';
 import { formatIsoTime } from '../../src/wire/time.ts';
 import { ClientError, localError } from '../errors.ts';
 import type { CallOptions, ChangesOptions, HistoryOptions } from '../options.ts';
@@ -108,14 +109,22 @@ export async function getAt(
     const message = `the store is at revision ${current.rev}; a later revision cannot be read yet`;
     throw localError('FUTURE_REV', message, { op: 'get' }, { rev: current.rev });
   }
-  if (current.value !== null && current.mod <= rev) return entryOf(current);
+  if (current.value !== null && wasWrittenBy(current.mod, rev)) return entryOf(current);
   const { from, events } = await history(context, key, { ...options, from: rev + 1 });
   const [next] = events;
   // The entry before the next change also existed at this revision, unless the history between them is lost.
-  if (next?.prev && next.prev.mod <= rev) return { key, ...next.prev };
+  if (next?.prev && wasWrittenBy(next.prev.mod, rev)) return { key, ...next.prev };
   if (from <= rev + 1) return { key, value: null, create: 0, mod: 0, version: 0 };
   const message = `the value of ${key} at revision ${rev} has been compacted; history starts at revision ${from}`;
   throw localError('COMPACTED', message, { op: 'get' }, { compacted: from - 1 });
+}
+
+/**
+ * Whether an entry with this mod revision was written at or before `rev`. A restore adds `NEW_CLUSTER_OFFSET` to the
+ * revisions of the history but not to those of entries, so they are also compared without the offsets.
+ */
+function wasWrittenBy(mod: number, rev: number): boolean {
+  return mod <= rev && mod % NEW_CLUSTER_OFFSET <= rev % NEW_CLUSTER_OFFSET;
 }
 
 /**
@@ -150,6 +159,8 @@ export async function* listAt(
     if (oldest.rev > rev) throw compactedError(when, oldest);
     for (const item of items) {
       if (item.type === 'access' || revertedKeys.has(item.key)) continue;
+      // A change without a timestamp may have been made before that time.
+      if (typeof when !== 'number' && item.time === undefined) throw untimedError(when, item.rev);
       const { key, prev } = item;
       revertedKeys.add(key);
       if (prev) entries.set(key, { key, ...prev });
@@ -184,11 +195,16 @@ async function revisionAt(
   return before.rev;
 }
 
+function untimedError(when: Date, rev: number): Error {
+  const reason = `revision ${rev} has no timestamp, because it was written below feature level ${FEATURE_LEVEL.auditLog}`;
+  const message = `cannot determine the keys at ${formatIsoTime(when.getTime())}: ${reason}; give a revision instead of a time`;
+  return localError('COMPACTED', message, { op: 'list' }, { compacted: rev });
+}
+
 function compactedError(when: number | Date, { rev, time }: ChangesReply['oldest']): Error {
-  const pointInTime =
-    typeof when === 'number' ? `at revision ${when}` : `at ${formatIsoTime(when.getTime())}`;
-  const timeNote = time === undefined ? 'whose time is not known' : `of ${time}`;
-  const message = `the nodes no longer know what the keys were ${pointInTime}: the oldest state that is left is that of revision ${rev}, ${timeNote}`;
-  const hint = 'start the nodes with a longer --history-time to keep more from now on';
-  return localError('COMPACTED', `${message}; ${hint}`, { op: 'list' }, { compacted: rev, time });
+  const pointInTime = typeof when === 'number' ? `revision ${when}` : formatIsoTime(when.getTime());
+  const oldest = `the oldest available revision is ${rev}, ${time === undefined ? 'which has no timestamp' : `of ${time}`}`;
+  const hint = 'start the nodes with a longer --history-time to retain more';
+  const message = `the history at ${pointInTime} has been compacted: ${oldest}; ${hint}`;
+  return localError('COMPACTED', message, { op: 'list' }, { compacted: rev, time });
 }
