@@ -124,12 +124,12 @@ export class AtomicFile {
       // `copyFile` would also set the mode, and fail for a file that this user may write but does not own.
       if (!this.#tryRename()) writeFileSync(this.#path, readFileSync(this.tempPath), { flush: true });
     } finally {
-      this.discard(); // removes nothing if the draft has its name
+      this.discard(); // removes nothing after a rename
     }
     try {
       if (isDurable) syncDirectory(REAL_FILE_SYSTEM, dirname(this.#path));
     } catch (error) {
-      if (process.platform !== 'win32') throw error; // network drives of Windows may not know this
+      if (process.platform !== 'win32') throw error; // Windows network drives may not support it
     }
   }
 
@@ -195,7 +195,7 @@ function resolveSymlinks(path: string): string {
   try {
     link = readlinkSync(path);
   } catch {
-    return path; // it is no link, which network drives of Windows say with other errors; opening it tells the rest
+    return path; // not a link; the error code for that varies on Windows network drives
   }
   // The path is not normalised: after a symlinked directory, `..` means the parent of the target.
   return resolveSymlinks(isAbsolute(link) ? link : `${dirname(path)}/${link}`);
@@ -204,10 +204,10 @@ function resolveSymlinks(path: string): string {
 /** Stages the new content of a file, or returns undefined if it is unchanged. The file keeps its mode and owner. */
 export function stageIfChanged(
   path: string,
-  text: string,
+  content: string | Buffer,
   options?: AtomicFileOptions,
 ): AtomicFile | undefined {
-  const bytes = Buffer.from(text);
+  const bytes = Buffer.from(content);
   const existing = statSync(path, { throwIfNoEntry: false });
   if (existing !== undefined && existing.size === bytes.length && readFileSync(path).equals(bytes))
     return undefined;

@@ -3,6 +3,7 @@ import { Transform } from 'node:stream';
 import ndjson from 'ndjson';
 import { ClientError, type Entry } from '../../client/client.ts';
 import { loadBackup } from '../../src/disk/backup-file.ts';
+import { decodeBinaryValue, isDataUrl } from '../../src/wire/binary-value.ts';
 import type { LeaseId } from '../../src/wire/fields.ts';
 import { directoryPrefix, joinKey, keyPrefix } from '../keys/prefix.ts';
 import { clientCommand, printConfirmation } from '../program/command-context.ts';
@@ -24,18 +25,19 @@ const exportFromCluster = clientCommand({
   name: 'export',
   about: 'prints keys with their values as JSON lines, or writes each to a file',
   usage:
-    'export [PREFIX] [--rev REV | --at TIME | --from BACKUP] [[--as PREFIX] [--leased] | --to DIRECTORY [--prune]]',
+    'export [PREFIX] [--rev REV | --at TIME | --from BACKUP] [[--as PREFIX] [--leased] | --to DIRECTORY [--bytes] [--prune]]',
   details: `Prints JSON lines for jq or raftline import. Keys are read in pages, so later pages may reflect concurrent writes; for a
 consistent snapshot, use raftline backup. Keys with a lease are omitted, because their copies would never expire, and their number
 is printed on standard error. --as replaces PREFIX with another prefix in the output.
 
 With --to, each key becomes a file in DIRECTORY: with the PREFIX /app/, the key /app/db becomes the file db, which contains exactly
 its value. Files that already have that content, in any encoding, are left alone. If a key cannot become a file, for example because
-a directory has the same name, nothing is written, and the error names the key.
+a directory has the same name, nothing is written, and the error names the key. A binary value is written as its data URL, with
+a warning. With --bytes, every file gets the exact bytes of its value, and import --bytes reads them back.
 
 --rev and --at export the keys as of that revision or time, within the retained history (see raftline serve --help). TIME is local
 time, such as "2026-12-22 18:00", 18:00, yesterday or "yesterday 18:00"; 2h means two hours ago. All keys under PREFIX must fit in
-memory.
+memory. If the history cannot establish the keys at that point, nothing is exported and the exit status is 1.
 
 --from reads the keys from a backup file, without contacting a node.
 
@@ -52,6 +54,7 @@ memory.
     at: { type: 'time', about: 'export the keys as of this time' },
     from: { type: 'string', value: 'BACKUP', about: 'read from this backup file (- for standard input)' },
     to: { type: 'string', value: 'DIRECTORY', about: 'write each key to a file in this directory' },
+    bytes: { type: 'boolean', about: 'with --to: write binary values as raw bytes' },
     prune: { type: 'boolean', about: 'with --to: remove files that have no key' },
     leased: {
       type: 'boolean',
@@ -108,8 +111,9 @@ type ExportedEntry = Omit<Entry, 'lease'> & { readonly lease?: LeaseId };
 type EntryReader = (prefix: string) => AsyncIterable<ExportedEntry>;
 
 async function exportAll(invocation: Invocation, read: EntryReader): Promise<number> {
-  const { to, prune, leased, as } = invocation.flags;
-  if (prune && to === undefined) throw new UsageError('export: --prune requires --to');
+  const { to, leased, as } = invocation.flags;
+  for (const name of ['bytes', 'prune'])
+    if (invocation.flags[name] && to === undefined) throw new UsageError(`export: --${name} requires --to`);
   if (as !== undefined && to !== undefined)
     throw new UsageError('export: --as and --to are mutually exclusive');
   if (leased && to !== undefined) throw new UsageError('export: --leased and --to are mutually exclusive');
@@ -171,21 +175,28 @@ async function writeFiles(
 ): Promise<number> {
   const [prefixArg] = invocation.args;
   const prefix = directoryPrefix(prefixArg ?? '/');
-  const values = new Map<string, string>();
+  const { bytes, prune, quiet } = invocation.flags;
+  const values = new Map<string, string | Buffer>();
   let leasedCount = 0;
   // Without a prefix all keys are exported, including those that do not begin with a slash.
   for await (const entry of read(prefixArg === undefined ? '' : prefix)) {
+    const value = entry.value ?? '';
     if (entry.lease !== undefined) leasedCount += 1;
-    else values.set(pathOf(entry, prefix), entry.value ?? '');
+    else values.set(pathOf(entry, prefix), bytes ? Buffer.from(decodeBinaryValue(value)) : value);
     progress.update(() => `${formatCount(values.size, 'key')} read`);
   }
   progress.end();
-  const counts = writeKeyDirectory(directory, values, prefix, invocation.flags.prune === true);
+  const counts = writeKeyDirectory(directory, values, prefix, prune === true);
   const parts = [`${formatCount(counts.written, 'file')} written`];
   if (counts.unchanged > 0) parts.push(`${formatCount(counts.unchanged, 'file')} unchanged`);
   if (counts.removed > 0) parts.push(`${formatCount(counts.removed, 'file')} removed`);
   await printConfirmation(invocation, parts.join(', '));
-  if (counts.left > 0 && !invocation.flags.quiet)
+  const dataUrls = [...values.values()].filter(value => typeof value === 'string' && isDataUrl(value));
+  if (dataUrls.length > 0 && !quiet)
+    printError(
+      `export: ${formatCount(dataUrls.length, 'binary value')} written as a data URL (--bytes writes the raw bytes)`,
+    );
+  if (counts.left > 0 && !quiet)
     printError(
       `export: ${formatCount(counts.left, 'file')} in ${quoteIfNeeded(directory)} with no key (--prune removes them)`,
     );

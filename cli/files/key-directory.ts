@@ -95,12 +95,12 @@ interface WriteCounts {
 
 /**
  * Writes values to files by relative path; the key of each is `prefix` plus its path. Each changed file is replaced
- * atomically. With `prune`, all other files are removed. If a key cannot be a file, writes nothing and throws a
- * UsageError.
+ * atomically; a file that has a string's text in another encoding counts as unchanged. With `prune`, all other
+ * files are removed. If a key cannot be a file, writes nothing and throws a UsageError.
  */
 export function writeKeyDirectory(
   directory: string,
-  values: ReadonlyMap<string, string>,
+  values: ReadonlyMap<string, string | Buffer>,
   prefix: string,
   prune: boolean,
 ): WriteCounts {
@@ -131,8 +131,8 @@ export function writeKeyDirectory(
       throw new UsageError(
         `export: ${quoteIfNeeded(collidingPath)} and ${quoteIfNeeded(path)} are the same name on this disk: rename a key`,
       );
-    const atomicFile =
-      existing !== undefined && hasText(file, value) ? undefined : stageIfChanged(file, value);
+    const isUnchanged = existing !== undefined && typeof value === 'string' && hasText(file, value);
+    const atomicFile = isUnchanged ? undefined : stageIfChanged(file, value);
     atomicFile?.commit({ isDurable: false });
     if (atomicFile !== undefined) written += 1;
     pathsByInode.set(lstatSync(file, { bigint: true }).ino, path);
@@ -152,7 +152,7 @@ function hasText(file: string, text: string): boolean {
 }
 
 /** Why some keys cannot be files, or would have another name or value when they are imported again. */
-function findUnmappableKeys(values: ReadonlyMap<string, string>, prefix: string): string[] {
+function findUnmappableKeys(values: ReadonlyMap<string, unknown>, prefix: string): string[] {
   const problems: string[] = [];
   for (const path of values.keys()) {
     const names = path.split('/');

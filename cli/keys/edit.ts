@@ -5,6 +5,7 @@ import { readFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { ClientError } from '../../client/client.ts';
+import { decodeBinaryValue, encodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { decodeTextFile } from '../../src/wire/text-file.ts';
 import { clientCommand, printConfirmation } from '../program/command-context.ts';
 import { UsageError } from '../program/command-spec.ts';
@@ -13,50 +14,66 @@ import { printError, quoteIfNeeded } from '../program/output.ts';
 export const edit = clientCommand({
   name: 'edit',
   about: 'opens a key in an editor',
-  usage: 'edit KEY',
+  usage: 'edit KEY [--bytes]',
   details: `Opens the value in VISUAL or EDITOR (default: vi, or notepad on Windows), and writes it back when the editor exits. Nothing
 is written if the value is unchanged or the editor failed. If another client has modified the key in the meantime, nothing is
 written, the exit status is 1, and the error names a file that contains your edits.
 
 A missing key is created. The final newline that most editors add is removed if the old value did not end with one, or if the
-value of a new key is a single line.
+value of a new key is a single line. A key keeps its lease. With --bytes, the editor gets the raw bytes of a binary value instead of
+its data URL, and the file is stored exactly as it was saved.
 
   raftline edit /nginx/site.conf`,
-  flags: {},
+  flags: { bytes: { type: 'boolean', about: 'edit a binary value as raw bytes' } },
   arity: [1, 1],
   async perform(invocation, { client }) {
     const [key = ''] = invocation.args;
-    const { value, mod } = await client.get(key);
+    const { value, mod, lease } = await client.get(key);
     const directory = mkdtempSync(join(tmpdir(), 'raftline-'));
     // The file has the extension of the key, so that an editor knows the format.
     const file = join(directory, key.replace(/[^\w.-]+/g, '_').slice(-100));
     const original = value ?? '';
-    const lacksFinalNewline = original !== '' && !original.endsWith('\n');
-    const initialBytes = Buffer.from(lacksFinalNewline ? `${original}\n` : original);
+    const isBinary = invocation.flags.bytes === true;
+    const initialBytes = Buffer.from(
+      isBinary ? decodeBinaryValue(original) : lacksFinalNewline(original) ? `${original}\n` : original,
+    );
     writeFileSync(file, initialBytes, { mode: 0o600 });
     let keepsTempFile = false;
     try {
       await runEditor(file);
       const bytes = await readFile(file);
       keepsTempFile = true;
-      // Drop a byte-order mark that the editor added, but keep one that was part of the value.
-      const bom = original.startsWith('\ufeff') && bytes.toString().startsWith('\ufeff') ? '\ufeff' : '';
-      const text = bom + restoreLineEndings(decodeTextFile(bytes, file), original);
-      const isSingleLine = original === '' && text.indexOf('\n') === text.length - 1;
-      const edited = lacksFinalNewline || isSingleLine ? text.replace(/\n$/, '') : text;
+      const edited = isBinary ? encodeBinaryValue(bytes) : editedText(bytes, file, original);
       const isUnchanged = edited === original || bytes.equals(initialBytes);
-      if (!isUnchanged) await client.set(key, edited, { if: mod === 0 ? { absent: true } : { mod } });
+      const condition = mod === 0 ? { absent: true as const } : { mod };
+      if (!isUnchanged)
+        await client.set(key, edited, { if: condition, ...(lease !== undefined && { lease }) });
       keepsTempFile = false;
       await printConfirmation(invocation, `${quoteIfNeeded(key)} is ${isUnchanged ? 'unchanged' : 'set'}`);
       return 0;
     } catch (error) {
       if (error instanceof ClientError) printError(`edit: your edits are saved in ${file}`);
+      if (error instanceof ClientError && error.code === 'LEASE_NOT_FOUND')
+        printError('edit: the lease of the key has expired, or belongs to another user');
       throw error;
     } finally {
       if (!keepsTempFile) rmSync(directory, { recursive: true, force: true });
     }
   },
 });
+
+function lacksFinalNewline(value: string): boolean {
+  return value !== '' && !value.endsWith('\n');
+}
+
+/** The text of a saved file, without what editors add by themselves. */
+function editedText(bytes: Buffer, file: string, original: string): string {
+  // Drop a byte-order mark that the editor added, but keep one that was part of the value.
+  const bom = original.startsWith('\ufeff') && bytes.toString().startsWith('\ufeff') ? '\ufeff' : '';
+  const text = bom + restoreLineEndings(decodeTextFile(bytes, file), original);
+  const isSingleLine = original === '' && text.indexOf('\n') === text.length - 1;
+  return lacksFinalNewline(original) || isSingleLine ? text.replace(/\n$/, '') : text;
+}
 
 /** Throws if the editor failed, so that nothing is written. */
 async function runEditor(file: string): Promise<void> {
