@@ -15,6 +15,7 @@ import {
 import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { formatCount, print, printError, printTable, quoteIfNeeded } from '../program/output.ts';
 import { killProcessTree, strippedQuotesHint } from '../program/windows.ts';
+import { warnWhenStale } from '../watching/stale-warning.ts';
 import { rejectAtPrompt, TTL_FLAG } from './lock.ts';
 
 const DEFAULT_CHECK_INTERVAL_MS = 10_000;
@@ -323,8 +324,10 @@ async function printInstanceChanges(
     for (const line of [...down, ...up]) printQueue = printQueue.then(() => print(line));
   });
   await Promise.race([serviceList.ready, whenAborted(stopSignal)]);
-  await whenAborted(stopSignal);
+  warnWhenStale(serviceList, `services ${quoteIfNeeded(serviceList.service)}`);
+  await Promise.race([serviceList.ended, whenAborted(stopSignal)]);
   await printQueue;
+  if (serviceList.failure !== undefined) throw serviceList.failure;
   return 0;
 }
 

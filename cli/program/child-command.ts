@@ -1,12 +1,13 @@
-import { type ChildProcess, spawn } from 'node:child_process';
+import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
-import { readdirSync, readFileSync } from 'node:fs';
+import { accessSync, constants as fsConstants, readdirSync, readFileSync, statSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import { constants } from 'node:os';
+import { delimiter, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isatty } from 'node:tty';
-import { printError, quoteIfNeeded } from './output.ts';
+import { formatCount, printError, quoteIfNeeded } from './output.ts';
 import { killProcessTree, toSpawnSpec } from './windows.ts';
 
 const IS_WINDOWS = process.platform === 'win32';
@@ -34,6 +35,10 @@ const TERMINAL_SIGNALS: ReadonlySet<NodeJS.Signals> = new Set<NodeJS.Signals>(['
 const FORWARDED_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGBREAK'] as const;
 /** Marks the child and its descendants. Nested commands append their own marker. */
 const MARKER_VARIABLE = 'RAFTLINE_COMMAND';
+/** Where `spawn` searches if PATH is not set. */
+const DEFAULT_PATH = '/usr/bin:/bin';
+/** Room for what is added to the arguments and variables of a command: its full path, its interpreter and the marker. */
+const SPAWN_OVERHEAD_BYTES = 4_096;
 
 export interface ChildCommandOptions {
   /** The prefix of error messages. */
@@ -90,11 +95,8 @@ export class ChildCommand {
     } = options;
     this.#commandName = commandName;
     const reportSpawnError = (error: NodeJS.ErrnoException) => {
-      const { code = '', message } = error;
-      printError(
-        `${commandName}: cannot run ${quoteIfNeeded(command)}: ${SPAWN_ERROR_HINTS[code] ?? message}`,
-      );
-      return code === 'ENOENT' ? EXIT_NOT_FOUND : EXIT_NOT_EXECUTABLE;
+      printError(`${commandName}: ${describeSpawnError(command, error, env)}`);
+      return error.code === 'ENOENT' ? EXIT_NOT_FOUND : EXIT_NOT_EXECUTABLE;
     };
     // Set up both before spawning, so that the child is supervised from the start and may signal us at once. Windows
     // kills the child along with this process, but not its descendants (see uv_spawn).
@@ -195,6 +197,54 @@ export class ChildCommand {
     return processesInGroup(processGroupOf('self'))
       .filter(member => readProcFile(`/proc/${member}/environ`).includes(this.#marker))
       .map(Number);
+  }
+}
+
+function describeSpawnError(
+  command: string,
+  { code = '', message = code }: Partial<NodeJS.ErrnoException>,
+  env: ChildCommandOptions['env'] = {},
+): string {
+  const reason = `cannot run ${quoteIfNeeded(command)}: ${SPAWN_ERROR_HINTS[code] ?? message}`;
+  if (code !== 'E2BIG') return reason;
+  const sizes = Object.entries(env).map(([name, value]) => ({ name, bytes: Buffer.byteLength(value) }));
+  const [largest] = sizes.sort((a, b) => b.bytes - a.bytes);
+  return largest === undefined
+    ? reason
+    : `${reason} (the largest variable is ${largest.name}, with ${formatCount(largest.bytes, 'byte')})`;
+}
+
+/**
+ * Why a `ChildCommand` could not be started with these variables; undefined if no reason is known. The command is not
+ * run. Windows does not limit the size of the environment, and is not checked.
+ */
+export function findSpawnProblem(
+  argv: readonly string[],
+  variables: Readonly<Record<string, string>>,
+): string | undefined {
+  if (IS_WINDOWS) return undefined;
+  const [command = ''] = argv;
+  const env = { ...process.env, ...variables };
+  const directories = command.includes('/') ? [''] : (env.PATH ?? DEFAULT_PATH).split(delimiter);
+  const codes = directories.map(directory => executionErrorCode(resolve(directory, command)));
+  if (!codes.includes(undefined))
+    return describeSpawnError(command, { code: codes.includes('EACCES') ? 'EACCES' : 'ENOENT' });
+  // The size limits depend on the system, its page size and `ulimit -s`, so start a harmless program to test them.
+  const args = ['--version', '--', ' '.repeat(SPAWN_OVERHEAD_BYTES), ...argv];
+  const error: NodeJS.ErrnoException | undefined = spawnSync(process.execPath, args, {
+    env,
+    stdio: 'ignore',
+  }).error;
+  return error?.code === 'E2BIG' ? describeSpawnError(command, error, variables) : undefined;
+}
+
+/** Undefined if the path is an executable file. */
+function executionErrorCode(path: string): string | undefined {
+  try {
+    accessSync(path, fsConstants.X_OK);
+    return statSync(path).isFile() ? undefined : 'EACCES';
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code;
   }
 }
 

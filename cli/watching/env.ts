@@ -1,11 +1,13 @@
 import type { Cached, Client, Entry } from '../../client/client.ts';
 import { sleep } from '../../client/recipes/context.ts';
 import { keyPrefix } from '../keys/prefix.ts';
-import { ChildCommand, exitCodeForSignal } from '../program/child-command.ts';
+import { ChildCommand, exitCodeForSignal, findSpawnProblem } from '../program/child-command.ts';
 import { clientCommand, reportNoResult } from '../program/command-context.ts';
 import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { print, printError, quoteIfNeeded } from '../program/output.ts';
-import { ChangeTracker } from './watch.ts';
+import { ChangeTracker, SETTLE_FLAG, settleMsOf } from './change-tracker.ts';
+import { hasInterpolation, quoteForDotenv, quoteForShell } from './env-quoting.ts';
+import { warnWhenStale } from './stale-warning.ts';
 
 /** Variables that a key must not override by accident, because most programs depend on them. */
 const RESERVED_VARIABLES: ReadonlySet<string> = new Set([
@@ -15,6 +17,7 @@ const RESERVED_VARIABLES: ReadonlySet<string> = new Set([
 /** The grace period of the child before a restart. */
 const STOP_TIMEOUT_MS = 10_000;
 const EXIT_STATUS_TIMEOUT_MS = 1_000;
+const MAX_LISTED_NAMES = 10;
 
 type Variables = Readonly<Record<string, string>>;
 
@@ -22,26 +25,34 @@ export const env = clientCommand({
   name: 'env',
   staysConnected: true,
   about: 'runs a command with keys as its environment',
-  usage: 'env PREFIX [[--watch [--splay TIME]] -- COMMAND…]',
+  usage:
+    'env PREFIX [--format FORMAT | --json] | env PREFIX [--watch [--settle TIME] [--splay TIME]] -- COMMAND…',
   details: `Each key under PREFIX becomes an environment variable. Its name is the rest of the key in upper case, with _ for everything
 but letters and digits: with the prefix /app or /app/, /app/db/host becomes DB_HOST, and with /app/web_, /app/web_port becomes
 PORT. COMMAND runs with these variables added to its environment. raftline forwards signals to it and exits with its status.
-Without a COMMAND, the variables are printed, quoted for a shell.
+A binary value is passed as its data URL.
+
+Without a COMMAND, the variables are printed, quoted for a shell. Dotenv parsers read most values the same way, and a warning names
+the others. --format shell omits the warning. --format dotenv quotes for dotenv parsers instead, and exits with 2 if they share no
+spelling of a value. Never pass that output to a shell.
 
 If no key matches, COMMAND is not run and the exit status is 1. It is 2 if a key such as /app/path would accidentally override
 PATH, HOME or SHELL; a key that is spelled PATH, in upper case, does override it. --json prints such keys too.
 
-With --watch, COMMAND is restarted when one of its variables changes: it gets SIGTERM, then SIGKILL after
-${STOP_TIMEOUT_MS / 1000} seconds. While the cluster is unreachable or the keys are invalid, it keeps running with its current variables. --splay delays
-each restart by a random part of TIME, so that several machines do not restart at once.
+With --watch, COMMAND is restarted when its variables have changed and settled: it gets SIGTERM, then SIGKILL after ${STOP_TIMEOUT_MS / 1000} seconds.
+It keeps running with its current variables while the cluster is unreachable, the keys are invalid or all removed, or the system
+could not start it again, as with a value that is too large for a variable. --splay delays each restart by a random part of TIME,
+so that several machines do not restart at once.
 
   raftline env /app/ -- ./server
   raftline env /app/ --watch -- ./server
-  eval "$(raftline env /app/)"       sets the variables in this shell
-  raftline env /app/ > .env          writes them for programs that read such a file`,
+  eval "$(raftline env /app/ --format shell)"     sets the variables in this shell
+  raftline env /app/ --format dotenv > .env`,
   flags: {
     watch: { type: 'boolean', about: 'restart COMMAND when its variables change' },
+    ...SETTLE_FLAG,
     splay: { type: 'duration', about: 'the maximum random delay before a restart', min: 0 },
+    format: { type: 'string', value: 'FORMAT', about: 'quote the printed variables for: shell or dotenv' },
     json: { type: 'boolean', about: 'print the variables as one JSON object' },
   },
   arity: [1, 1],
@@ -49,11 +60,8 @@ each restart by a random part of TIME, so that several machines do not restart a
   async perform(invocation, { client }) {
     const prefix = keyPrefix(invocation.args[0] ?? '');
     const hasCommand = invocation.childArgv.length > 0;
-    if (invocation.flags.watch) {
-      if (hasCommand) return runWithRestarts(prefix, invocation, client);
-      throw new UsageError('env: --watch needs a command to restart: put it after --');
-    }
-    if (invocation.flags.splay !== undefined) throw new UsageError('env: --splay requires --watch');
+    validateFlags(invocation);
+    if (invocation.flags.watch) return runWithRestarts(prefix, invocation, client);
     const entries: Entry[] = [];
     for await (const entry of client.list(prefix, { values: true })) entries.push(entry);
     const isJson = invocation.flags.json === true && !hasCommand;
@@ -67,8 +75,20 @@ each restart by a random part of TIME, so that several machines do not restart a
   },
 });
 
+function validateFlags({ flags, childArgv }: Invocation): void {
+  if (flags.watch && childArgv.length === 0)
+    throw new UsageError('env: --watch needs a command to restart: put it after --');
+  for (const name of ['settle', 'splay'])
+    if (flags[name] !== undefined && !flags.watch) throw new UsageError(`env: --${name} requires --watch`);
+  if (flags.format === undefined) return;
+  if (flags.format !== 'shell' && flags.format !== 'dotenv')
+    throw new UsageError(`env: --format must be shell or dotenv, not ${quoteIfNeeded(String(flags.format))}`);
+  if (flags.json || childArgv.length > 0)
+    throw new UsageError('env: --format cannot be combined with --json or a command');
+}
+
 function noKeysMessage(prefix: string, { address }: Client): string {
-  return `env ${quoteIfNeeded(prefix)} at ${address}: no key begins with it`;
+  return `env ${quoteIfNeeded(prefix)} at ${address}: no key has this prefix`;
 }
 
 /** Runs a command until it exits by itself, and restarts it when its variables have changed. */
@@ -76,45 +96,52 @@ async function runWithRestarts(prefix: string, invocation: Invocation, client: C
   const cache = client.cached(prefix);
   await cache.ready;
   if (cache.size === 0) return reportNoResult(invocation, noKeysMessage(prefix, client));
-  const changeTracker = new ChangeTracker();
+  const changeTracker = new ChangeTracker(settleMsOf(invocation));
   changeTracker.track(cache);
+  warnWhenStale(cache, `env ${quoteIfNeeded(prefix)}`);
   let variables = variablesOf(cache.entries(), prefix);
   for (;;) {
     const child = new ChildCommand(invocation.childArgv, { commandName: 'env', env: variables });
     const exitController = new AbortController();
     void child.status.then(() => exitController.abort());
-    let changed: string[] = [];
-    while (changed.length === 0 && !exitController.signal.aborted) {
-      await changeTracker.waitForChange(exitController.signal);
-      await sleep(Math.random() * Number(invocation.flags.splay ?? 0), exitController.signal);
-      if (!exitController.signal.aborted)
-        changed = changedNames(variables, latestVariables(cache, variables));
+    let next = variables;
+    while (changedNames(variables, next).length === 0) {
+      const splayMs = Math.random() * Number(invocation.flags.splay ?? 0);
+      await changeTracker.waitForChange(exitController.signal, splayMs);
+      if (exitController.signal.aborted) return child.waitForExit();
+      next = latestVariables(cache, invocation.childArgv) ?? variables;
     }
-    if (exitController.signal.aborted) return child.waitForExit();
     if (!invocation.flags.quiet) {
-      const message = `${quoteIfNeeded(invocation.childArgv[0] ?? '')} is restarted, since ${changed.join(', ')} changed`;
-      printError(`env ${quoteIfNeeded(prefix)}: ${message}`);
+      const command = quoteIfNeeded(invocation.childArgv[0] ?? '');
+      const names = listNames(changedNames(variables, next));
+      printError(`env ${quoteIfNeeded(prefix)}: restarting ${command} because ${names} changed`);
     }
     if (await stopChildAndCheckShutdown(child)) return child.status;
-    variables = latestVariables(cache, variables);
+    // Changes during the shutdown are included if they have settled. Otherwise they cause another restart.
+    variables = (changeTracker.hasSettledChanges && latestVariables(cache, invocation.childArgv)) || next;
   }
 }
 
-/** The current variables. If the keys are invalid, prints the reason and returns the previous ones. */
-function latestVariables(cache: Cached, before: Variables): Variables {
-  const message = 'the command keeps its current variables';
-  if (cache.failure !== undefined)
-    printError(`env ${quoteIfNeeded(cache.prefix)}: ${cache.failure.message}; ${message}`);
-  else if (cache.size === 0)
-    printError(`env ${quoteIfNeeded(cache.prefix)}: all keys were removed; ${message}`);
-  else
-    try {
-      return variablesOf(cache.entries(), cache.prefix);
-    } catch (error) {
-      if (!(error instanceof UsageError)) throw error;
-      printError(`${error.message}; ${message}`);
-    }
-  return before;
+/** The current variables. If the command cannot be started with them, prints the reason and returns undefined. */
+function latestVariables(cache: Cached, argv: readonly string[]): Variables | undefined {
+  try {
+    const problem = cache.failure?.message ?? (cache.size === 0 ? 'all keys were removed' : undefined);
+    if (problem !== undefined) throw new UsageError(`env ${quoteIfNeeded(cache.prefix)}: ${problem}`);
+    const variables = variablesOf(cache.entries(), cache.prefix);
+    const spawnProblem = findSpawnProblem(argv, variables);
+    if (spawnProblem !== undefined)
+      throw new UsageError(`env ${quoteIfNeeded(cache.prefix)}: ${spawnProblem}`);
+    return variables;
+  } catch (error) {
+    if (!(error instanceof UsageError)) throw error;
+    printError(`${error.message}; the command keeps its current variables`);
+    return undefined;
+  }
+}
+
+function listNames(names: readonly string[]): string {
+  const omitted = names.length - MAX_LISTED_NAMES;
+  return names.slice(0, MAX_LISTED_NAMES).join(', ') + (omitted > 0 ? ` and ${omitted} more` : '');
 }
 
 function changedNames(before: Variables, current: Variables): string[] {
@@ -177,14 +204,30 @@ function variableNameOf(rest: string, { key, value }: Entry, reserved: ReadonlyS
 }
 
 async function printVariables(variables: Variables, { flags }: Invocation): Promise<number> {
-  if (flags.json) await print(JSON.stringify(variables));
-  else for (const [name, value] of Object.entries(variables)) await print(`${name}=${shellQuote(value)}`);
+  if (flags.json) {
+    await print(JSON.stringify(variables));
+    return 0;
+  }
+  const namesWhere = (matches: (value: string) => boolean) =>
+    listNames(Object.entries(variables).flatMap(([name, value]) => (matches(value) ? [name] : [])));
+  const unquotable =
+    flags.format === 'dotenv' ? namesWhere(value => quoteForDotenv(value) === undefined) : '';
+  if (unquotable !== '')
+    throw new UsageError(
+      `env: dotenv parsers share no way to quote the value of ${unquotable}; use --json, or pass the variables directly with env PREFIX -- COMMAND`,
+    );
+  const quote = flags.format === 'dotenv' ? quoteForDotenv : quoteForShell;
+  for (const [name, value] of Object.entries(variables)) await print(`${name}=${quote(value)}`);
+  if (flags.quiet || flags.format === 'shell') return 0;
+  const misread = namesWhere(value => quote(value) !== quoteForDotenv(value));
+  if (misread !== '')
+    printError(
+      `env: dotenv parsers may misread ${misread}, because the output is quoted for a shell; choose --format dotenv or --format shell`,
+    );
+  const interpolated = namesWhere(hasInterpolation);
+  if (interpolated !== '')
+    printError(
+      `env: some dotenv parsers, such as python-dotenv, expand the \${…} in ${interpolated} unless interpolation is off`,
+    );
   return 0;
-}
-
-/** Quotes for a shell. Avoids `'\''` where possible, because `.env` parsers do not understand it. */
-function shellQuote(text: string): string {
-  if (/^[\w@%+=:,./-]*$/.test(text)) return text;
-  if (text.includes("'") && !/["$`\\!]/.test(text)) return `"${text}"`;
-  return `'${text.replaceAll("'", "'\\''")}'`;
 }

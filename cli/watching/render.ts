@@ -4,6 +4,7 @@ import { dirname } from 'node:path';
 // any code here. It is well maintained, and its only dependency is used by its own command line.
 import { defaultOptions, type ForTag, Liquid, type Template, tags, toValue } from 'liquidjs';
 import type { Cached, Client, Services } from '../../client/client.ts';
+import { decodeBinaryValue, isDataUrl } from '../../src/wire/binary-value.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { describeJsonFault } from '../../src/wire/json-fault.ts';
 import { decodeTextFile } from '../../src/wire/text-file.ts';
@@ -17,7 +18,8 @@ import {
 } from '../program/command-context.ts';
 import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { printError, quoteIfNeeded, write } from '../program/output.ts';
-import { ChangeTracker } from './watch.ts';
+import { ChangeTracker, SETTLE_FLAG, settleMsOf } from './change-tracker.ts';
+import { warnWhenStale } from './stale-warning.ts';
 
 /** Lets a revision arrive on all affected watches before rendering. */
 const DEBOUNCE_MS = 50;
@@ -26,11 +28,12 @@ export const render = clientCommand({
   name: 'render',
   staysConnected: true,
   about: 'writes a file from a template and keys',
-  usage: 'render TEMPLATE [--out FILE [--watch] [--check COMMAND] [--then COMMAND]]',
+  usage:
+    'render TEMPLATE [--bytes] [--out FILE [--watch [--settle TIME]] [--check COMMAND] [--then COMMAND]]',
   details: `Prints the rendered template. With --out, replaces FILE if the content differs. The replacement is atomic unless FILE can only
 be overwritten in place, such as a single file mounted into a container. --check first runs a shell command with the path of the
 new file in RAFTLINE_FILE; if it fails, FILE is left unchanged. --then runs a shell command after FILE has changed. With --watch,
-raftline runs until Ctrl-C and renders again whenever a key that the template reads changes.
+raftline runs until Ctrl-C and renders again whenever keys that the template reads have changed and settled.
 
 Templates use the Liquid language (liquidjs.com) with the filters below. Included files must be in the template's directory.
 
@@ -44,6 +47,9 @@ Templates use the Liquid language (liquidjs.com) with the filters below. Include
   {{ env.HOSTNAME }}                 an environment variable
   {{ env.PORT | default: "80" }}     an environment variable, or 80
 
+A binary value is rendered as its data URL, or with --bytes as its bytes. For a file with nothing else, write the template
+{{ "/app/keystore" | key -}}, whose dash drops the newline after it.
+
 If a key is missing, nothing is written, and the exit status is 1. With --watch, FILE stays unchanged, and a message is printed.
 
   raftline render site.liquid
@@ -52,6 +58,8 @@ If a key is missing, nothing is written, and the exit status is 1. With --watch,
   flags: {
     out: { type: 'string', value: 'FILE', about: 'the file to write' },
     watch: { type: 'boolean', about: 'keep running, and write the file again when a key changes' },
+    ...SETTLE_FLAG,
+    bytes: { type: 'boolean', about: 'write binary values as raw bytes' },
     check: { type: 'string', value: 'COMMAND', about: 'write the file only if this command accepts it' },
     // biome-ignore lint/suspicious/noThenProperty: the name of a flag, not a function
     then: { type: 'string', value: 'COMMAND', about: 'run this command after the file has changed' },
@@ -62,8 +70,14 @@ If a key is missing, nothing is written, and the exit status is 1. With --watch,
     const { out, watch, check, then } = invocation.flags;
     if (out === undefined && (watch || check !== undefined || then !== undefined))
       throw new UsageError('render: --watch, --check and --then require --out');
+    if (!watch && invocation.flags.settle !== undefined)
+      throw new UsageError('render: --settle requires --watch');
     const [path = ''] = invocation.args;
-    const renderer = new TemplateRenderer(path, context.client);
+    const renderer = new TemplateRenderer(path, context.client, {
+      isWatching: watch === true,
+      settleMs: Math.max(settleMsOf(invocation), DEBOUNCE_MS),
+      decodesBinary: invocation.flags.bytes === true,
+    });
     return runUntilStopped(context, stopSignal =>
       watch ? renderOnChanges(renderer, invocation, stopSignal) : renderOnce(renderer, invocation),
     );
@@ -88,8 +102,8 @@ async function renderOnChanges(
 ): Promise<number> {
   while (!stopSignal.aborted) {
     try {
-      const text = await Promise.race([renderer.render(), whenAborted(stopSignal)]);
-      if (text !== undefined) await writeOutput(text, invocation);
+      const content = await Promise.race([renderer.render(), whenAborted(stopSignal)]);
+      if (content !== undefined) await writeOutput(content, invocation);
     } catch (error) {
       reportRenderError(error, invocation);
     }
@@ -99,17 +113,17 @@ async function renderOnChanges(
 }
 
 /** Writes the result to the file or to standard output, and resolves with the exit status. */
-async function writeOutput(text: string, invocation: Invocation): Promise<number> {
+async function writeOutput(content: string | Buffer, invocation: Invocation): Promise<number> {
   const { out, check, then, watch } = invocation.flags;
   // A device such as /dev/stdout is written to directly. Replacing it would turn it into a regular file.
   const isFile = out !== undefined && (statSync(String(out), { throwIfNoEntry: false })?.isFile() ?? true);
   if (!isFile) {
-    if (out === undefined) await write(text);
-    else writeFileSync(String(out), text);
+    if (out === undefined) await write(content);
+    else writeFileSync(String(out), content);
     return 0;
   }
   const name = quoteIfNeeded(String(out));
-  const atomicFile = stageIfChanged(String(out), text, { mayOverwrite: true });
+  const atomicFile = stageIfChanged(String(out), content, { mayOverwrite: true });
   if (atomicFile === undefined) {
     if (!watch) await printConfirmation(invocation, `${name} is unchanged`);
     return 0;
@@ -172,19 +186,29 @@ function assertRenderable(value: unknown): string {
 /** A template uses a key that does not exist, and has no default for it. */
 class MissingKeyError extends Error {}
 
+interface RendererOptions {
+  readonly isWatching: boolean;
+  readonly settleMs: number;
+  /** Whether binary values are written as bytes instead of data URLs. */
+  readonly decodesBinary: boolean;
+}
+
 /** A template, and the keys that it reads. Watches keep them up to date. */
 class TemplateRenderer {
   readonly #path: string;
   readonly #client: Client;
   readonly #engine: Liquid;
-  readonly #changeTracker = new ChangeTracker();
+  readonly #changeTracker: ChangeTracker;
+  readonly #options: RendererOptions;
   /** Caches by the name in the template: a key, a prefix, or a service. */
   readonly #caches = new Map<string, Cached>();
   readonly #services = new Map<string, Services>();
   /** Keys that the template has used in this run and that are still loading. */
   #loading: Promise<void>[] = [];
 
-  constructor(path: string, client: Client) {
+  constructor(path: string, client: Client, options: RendererOptions) {
+    this.#changeTracker = new ChangeTracker(options.settleMs);
+    this.#options = options;
     this.#path = path;
     this.#client = client;
     this.#engine = new Liquid({
@@ -212,7 +236,7 @@ class TemplateRenderer {
    * The rendered text. The template is run again until all keys are loaded: one key can decide which key is read
    * next.
    */
-  async render(): Promise<string> {
+  async render(): Promise<string | Buffer> {
     const template = this.#parse();
     for (;;) {
       this.#loading = [];
@@ -226,7 +250,7 @@ class TemplateRenderer {
       }
       if (this.#loading.length === 0) {
         if (renderError !== undefined) throw renderError;
-        return text;
+        return this.#options.decodesBinary ? replaceWithBytes(text, this.#binaryValues()) : text;
       }
       await Promise.all(this.#loading);
       // The caches may have different revisions, because they were loaded one after the other. The watches then
@@ -238,8 +262,12 @@ class TemplateRenderer {
   /** Resolves when a key that the template reads has changed, or the signal is aborted. */
   async waitForChange(signal: AbortSignal): Promise<void> {
     await this.#changeTracker.waitForChange(signal);
-    if (!signal.aborted) await debounce();
     for (const { failure } of this.#allCaches()) if (failure !== undefined) throw failure;
+  }
+
+  #binaryValues(): string[] {
+    const entries = [...this.#caches.values()].flatMap(cache => cache.entries());
+    return entries.map(({ value }) => value ?? '').filter(isDataUrl);
   }
 
   #allCaches(): (Cached | Services)[] {
@@ -262,6 +290,7 @@ class TemplateRenderer {
     const cache = open();
     caches.set(name, cache);
     this.#changeTracker.track(cache);
+    if (this.#options.isWatching) warnWhenStale(cache, `render ${quoteIfNeeded(name)}`);
     this.#loading.push(cache.ready);
     return undefined;
   }
@@ -283,6 +312,20 @@ class TemplateRenderer {
   #serviceFilter(name: string): readonly object[] {
     return this.#cacheIfLoaded(this.#services, name, () => this.#client.services(name))?.list() ?? [];
   }
+}
+
+/** Replaces each of these data URLs in a text with its bytes. The longest go first, since one may start with another. */
+function replaceWithBytes(text: string, dataUrls: readonly string[]): Buffer {
+  let parts: (string | Buffer)[] = [text];
+  for (const dataUrl of [...new Set(dataUrls)].sort((a, b) => b.length - a.length))
+    parts = parts.flatMap(part =>
+      typeof part === 'string'
+        ? part
+            .split(dataUrl)
+            .flatMap((rest, index) => (index === 0 ? [rest] : [decodeBinaryValue(dataUrl), rest]))
+        : [part],
+    );
+  return Buffer.concat(parts.map(part => Buffer.from(part)));
 }
 
 function readTemplate(path: string): string {

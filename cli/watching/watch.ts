@@ -1,4 +1,3 @@
-import type { Cached, Services } from '../../client/client.ts';
 import type { ClusterEvent, HistoryEvent, WatchUpdate } from '../../client/results.ts';
 import { rejectAtPrompt } from '../coordination/lock.ts';
 import { ChildCommand, EXIT_NOT_FOUND } from '../program/child-command.ts';
@@ -12,19 +11,21 @@ import {
 import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { colourise, formatCount, print, printError, printTable, quoteIfNeeded } from '../program/output.ts';
 import { formatLocalTime } from '../program/times.ts';
+import { ChangeTracker, SETTLE_FLAG, settleMsOf } from './change-tracker.ts';
+import { warnWhenStale } from './stale-warning.ts';
 
 export const watch = clientCommand({
   name: 'watch',
   staysConnected: true,
   about: 'streams changes to keys, or runs a command on each change',
-  usage: 'watch PREFIX [--from REV] [--who] | watch PREFIX -- COMMAND… | watch --cluster',
+  usage: 'watch PREFIX [--from REV] [--who] | watch PREFIX [--settle TIME] -- COMMAND… | watch --cluster',
   details: `Prints one tab-separated line per event: revision, "set", key and value, or revision, "remove" and key. Keys and values are
 quoted as by raftline list. Runs until Ctrl-C, and survives node failures. If events have been compacted, it prints a line with
 the revision and "reset", followed by all current keys as "set" events. --who appends the time and user of each change.
 
-With a COMMAND, runs it at the start and after each change. COMMAND gets the current keys on standard input, one JSON object with
-"key", "value" and "mod" per line, and their revision in RAFTLINE_REV. Runs never overlap: changes during a run trigger one more
-run. A failure is reported, and COMMAND runs again after the next change.
+With a COMMAND, runs it at the start and whenever changes have settled. COMMAND gets the current keys on standard input, one JSON
+object with "key", "value" and "mod" per line, and their revision in RAFTLINE_REV. Runs never overlap: changes during a run trigger
+one more run. A failure is reported, and COMMAND runs again after the next change.
 
   raftline watch /app/
   raftline watch /app/ --from 42     replays changes from revision 42
@@ -33,6 +34,7 @@ run. A failure is reported, and COMMAND runs again after the next change.
   flags: {
     from: { type: 'integer', value: 'REV', about: 'start at this revision', min: 1 },
     who: { type: 'boolean', about: 'also print when each change was made, and by whom' },
+    ...SETTLE_FLAG,
     cluster: { type: 'boolean', about: 'watch the leader and the members instead of keys' },
     json: { type: 'boolean', about: 'print a JSON object for each event' },
   },
@@ -50,10 +52,12 @@ run. A failure is reported, and COMMAND runs again after the next change.
     }
     if (hasCommand && (from !== undefined || who))
       throw new UsageError('watch: --from and --who cannot be combined with a command');
+    if (!hasCommand && invocation.flags.settle !== undefined)
+      throw new UsageError('watch: --settle requires a command after --');
     if (hasCommand) rejectAtPrompt('watch', context);
     return runUntilStopped(context, async signal => {
       try {
-        if (hasCommand) return await runOnChanges(prefix ?? '', invocation.childArgv, context, signal);
+        if (hasCommand) return await runOnChanges(prefix ?? '', invocation, context, signal);
         if (cluster) await watchCluster(invocation, context, signal);
         else await watchKeys(prefix ?? '', invocation, context, signal);
       } catch (error) {
@@ -64,49 +68,19 @@ run. A failure is reported, and COMMAND runs again after the next change.
   },
 });
 
-/** Records whether caches have changed, so that no change is missed while a command runs. */
-export class ChangeTracker {
-  #isDirty = false;
-  #wake = () => {};
-
-  track(cache: Cached | Services): void {
-    const markDirty = () => {
-      this.#isDirty = true;
-      this.#wake();
-    };
-    cache.onChange(markDirty);
-    void cache.ended.then(markDirty);
-  }
-
-  /** Call this just before reading the caches. */
-  markSeen(): void {
-    this.#isDirty = false;
-  }
-
-  /** Resolves when something has changed since the last call, or since `markSeen`, or when the signal is aborted. */
-  async waitForChange(signal: AbortSignal): Promise<void> {
-    if (!this.#isDirty && !signal.aborted) {
-      await new Promise<void>(resolve => {
-        this.#wake = resolve;
-        signal.addEventListener('abort', this.#wake);
-      });
-      signal.removeEventListener('abort', this.#wake);
-    }
-    this.markSeen();
-  }
-}
-
 /** Runs a command now, and again after each change of the keys, until the signal is aborted. */
 async function runOnChanges(
   prefix: string,
-  argv: readonly string[],
+  invocation: Invocation,
   { client }: CommandContext,
   signal: AbortSignal,
 ): Promise<number> {
+  const argv = invocation.childArgv;
   const cache = client.cached(prefix);
   await Promise.race([cache.ready, whenAborted(signal)]);
-  const changeTracker = new ChangeTracker();
+  const changeTracker = new ChangeTracker(settleMsOf(invocation));
   changeTracker.track(cache);
+  warnWhenStale(cache, `watch ${quoteIfNeeded(prefix)}`);
   while (!signal.aborted) {
     const { rev } = cache;
     const lines = cache

@@ -1,5 +1,4 @@
 import { spawnSync } from 'node:child_process';
-import { getEventListeners } from 'node:events';
 import {
   chmodSync,
   existsSync,
@@ -17,8 +16,7 @@ import { dirname, join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import { expect } from 'chai';
 import { stageIfChanged } from '../../../cli/files/atomic-file.ts';
-import { ChangeTracker } from '../../../cli/watching/watch.ts';
-import { type Cached, type Client, connect } from '../../../client/client.ts';
+import { type Client, connect } from '../../../client/client.ts';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { connectedLeader, eventually, startCluster, timeoutFactor } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
@@ -614,7 +612,7 @@ describe('managing configuration from the command line', function () {
         await client.set('/again/port', '82');
         await running.waitForOutput(/port 82\n/);
         expect(running.output).to.equal('port 80\nport 82\n');
-        expect(running.errors).to.include('sh is restarted, since PORT changed');
+        expect(running.errors).to.include('restarting sh because PORT changed');
         running.child.kill('SIGTERM');
         expect(await running.exit).to.deep.equal({ status: 143, signal: null });
       } finally {
@@ -887,20 +885,6 @@ describe('managing configuration from the command line', function () {
           .at(-1),
       ).to.equal('34');
     });
-  });
-
-  it('waiting for many changes leaves no abort listeners', async () => {
-    let notify = () => {};
-    const cache = { onChange: (listener: () => void) => (notify = listener), ended: new Promise(() => {}) };
-    const changes = new ChangeTracker();
-    changes.track(cache as unknown as Cached);
-    const { signal } = new AbortController();
-    for (let nth = 0; nth < 20; nth += 1) {
-      const next = changes.waitForChange(signal);
-      notify();
-      await next;
-    }
-    expect(getEventListeners(signal, 'abort')).to.have.length(0);
   });
 
   long.it(

@@ -1,0 +1,114 @@
+import { type CacheChange, Cached } from '../../client/recipes/cached.ts';
+import { sleep } from '../../client/recipes/context.ts';
+import type { Services } from '../../client/recipes/services.ts';
+import { LIMITS } from '../../src/wire/limits.ts';
+import type { Invocation } from '../program/command-spec.ts';
+
+/*
+ * Decides when a command that watches keys acts on their changes. A large `move` or `import` takes several revisions,
+ * and nothing marks the last one, so the command waits for a quiet period. A revision that looks like one batch of such
+ * a change makes that period longer, to outlast a slow link or a leader election between two batches.
+ */
+
+const DEFAULT_SETTLE_MS = 250;
+/** How much longer the quiet period is after a batch. */
+const BATCH_SETTLE_FACTOR = 20;
+/** Keys that never stop changing are acted on after this many quiet periods. */
+const MAX_SETTLE_PERIODS = 10;
+/** A full batch of `move`, which takes two operations for each key. */
+const MIN_BATCH_KEYS = LIMITS.operations / 2;
+/** A batch of large values is full with fewer keys. */
+const MIN_BATCH_CHARACTERS = LIMITS.line / 4;
+
+export const SETTLE_FLAG = {
+  settle: {
+    type: 'duration',
+    about: `wait until the keys have not changed for this time, or ${BATCH_SETTLE_FACTOR} times as long after a bulk write (default: ${DEFAULT_SETTLE_MS}ms)`,
+    min: 0,
+  },
+} as const;
+
+export function settleMsOf({ flags }: Invocation): number {
+  return Number(flags.settle ?? DEFAULT_SETTLE_MS);
+}
+
+/** The changes that have not been acted on. Times are those of `performance.now()`. */
+interface PendingChanges {
+  readonly firstAt: number;
+  /** The longest quiet period that one of them requires. */
+  readonly periodMs: number;
+  /** When the keys count as quiet, unless they change again. */
+  readonly quietAt: number;
+}
+
+/** Records whether caches have changed, so that no change is missed while a command runs. */
+export class ChangeTracker {
+  readonly #settleMs: number;
+  readonly #now: () => number;
+  #pending: PendingChanges | undefined;
+  #wake = () => {};
+
+  constructor(settleMs: number, now: () => number = () => performance.now()) {
+    this.#settleMs = settleMs;
+    this.#now = now;
+  }
+
+  track(cache: Cached | Services): void {
+    if (cache instanceof Cached) cache.onChange(changes => this.record(changes));
+    else cache.onChange(() => this.record());
+    void cache.ended.then(() => this.record());
+  }
+
+  /** Records the changes of one revision. */
+  record(changes: readonly CacheChange[] = []): void {
+    const now = this.#now();
+    const periodMs = this.#settleMs * (isBatch(changes) ? BATCH_SETTLE_FACTOR : 1);
+    this.#pending = {
+      firstAt: this.#pending?.firstAt ?? now,
+      periodMs: Math.max(this.#pending?.periodMs ?? 0, periodMs),
+      quietAt: Math.max(this.#pending?.quietAt ?? 0, now + periodMs),
+    };
+    this.#wake();
+  }
+
+  /** The time until the recorded changes may be acted on; 0 if they have settled, or if there are none. */
+  get remainingMs(): number {
+    if (this.#pending === undefined) return 0;
+    const { firstAt, periodMs, quietAt } = this.#pending;
+    return Math.max(0, Math.min(quietAt, firstAt + MAX_SETTLE_PERIODS * periodMs) - this.#now());
+  }
+
+  get hasSettledChanges(): boolean {
+    return this.#pending !== undefined && this.remainingMs === 0;
+  }
+
+  /** Call this just before reading the caches. */
+  markSeen(): void {
+    this.#pending = undefined;
+  }
+
+  /**
+   * Resolves when something has changed since the last call or `markSeen`, `delayMs` has passed and the keys have
+   * settled, or when the signal is aborted.
+   */
+  async waitForChange(signal: AbortSignal, delayMs = 0): Promise<void> {
+    if (this.#pending === undefined && !signal.aborted) {
+      await new Promise<void>(resolve => {
+        this.#wake = resolve;
+        signal.addEventListener('abort', this.#wake);
+      });
+      signal.removeEventListener('abort', this.#wake);
+    }
+    await sleep(delayMs, signal);
+    while (this.remainingMs > 0 && !signal.aborted) await sleep(this.remainingMs, signal);
+    this.markSeen();
+  }
+}
+
+function isBatch(changes: readonly CacheChange[]): boolean {
+  const characters = changes.reduce(
+    (sum, { entry, before }) => sum + ((entry ?? before)?.value?.length ?? 0),
+    0,
+  );
+  return changes.length >= MIN_BATCH_KEYS || characters >= MIN_BATCH_CHARACTERS;
+}

@@ -1,0 +1,23 @@
+import type { Cached, Services } from '../../client/client.ts';
+import { printError } from '../program/output.ts';
+
+const POLL_INTERVAL_MS = 1_000;
+/** Long enough for a failover, which needs no warning. */
+const MAX_STALE_POLLS = 3;
+
+/**
+ * Prints a warning each time a cache stops receiving changes for a while. The client retries such a watch forever, so
+ * the command would otherwise look healthy. `subject` is the prefix of the message.
+ */
+export function warnWhenStale(cache: Cached | Services, subject: string): void {
+  let stalePolls = 0;
+  const timer = setInterval(() => {
+    if (cache.isCurrent && stalePolls >= MAX_STALE_POLLS) printError(`${subject}: receiving changes again`);
+    stalePolls = cache.isCurrent ? 0 : stalePolls + 1;
+    if (stalePolls === MAX_STALE_POLLS)
+      printError(
+        `${subject}: not receiving changes, because the cluster is unreachable or the user's watch quota is exhausted; retrying`,
+      );
+  }, POLL_INTERVAL_MS).unref();
+  void cache.ended.then(() => clearInterval(timer));
+}

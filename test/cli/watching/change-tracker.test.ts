@@ -1,0 +1,64 @@
+import { getEventListeners } from 'node:events';
+import { expect } from 'chai';
+import { ChangeTracker } from '../../../cli/watching/change-tracker.ts';
+import type { CacheChange } from '../../../client/recipes/cached.ts';
+
+function removalsOf(keys: number, value = 'v'): CacheChange[] {
+  return Array.from({ length: keys }, (_, index) => {
+    const key = `/app/${index}`;
+    return { key, entry: undefined, before: { key, value, create: 1, mod: 1, version: 1 }, rev: 2 };
+  });
+}
+
+describe('ChangeTracker', () => {
+  let now: number;
+  let tracker: ChangeTracker;
+
+  beforeEach(() => {
+    now = 0;
+    tracker = new ChangeTracker(100, () => now);
+  });
+
+  it('each change restarts the quiet period', () => {
+    tracker.record(removalsOf(1));
+    now = 90;
+    tracker.record(removalsOf(1));
+    now = 189;
+    expect(tracker.hasSettledChanges).to.equal(false);
+    now = 190;
+    expect(tracker.hasSettledChanges).to.equal(true);
+    tracker.markSeen();
+    expect(tracker.hasSettledChanges).to.equal(false);
+  });
+
+  for (const [name, batch] of [
+    ['many keys', removalsOf(64)],
+    ['large values', removalsOf(2, 'x'.repeat(400_000))],
+  ] as const)
+    it(`a batch of ${name} starts a longer quiet period, which a small change does not cut short`, () => {
+      tracker.record(batch);
+      now = 500;
+      tracker.record(removalsOf(1));
+      expect(tracker.remainingMs).to.equal(1_500);
+    });
+
+  it('keys that never stop changing settle after ten quiet periods', () => {
+    for (; now < 1_000; now += 50) {
+      tracker.record(removalsOf(1));
+      expect(tracker.hasSettledChanges).to.equal(false);
+    }
+    tracker.record(removalsOf(1));
+    expect(tracker.hasSettledChanges).to.equal(true);
+  });
+
+  it('waiting for many changes leaves no abort listeners', async () => {
+    const immediate = new ChangeTracker(0);
+    const { signal } = new AbortController();
+    for (let round = 0; round < 20; round += 1) {
+      const changed = immediate.waitForChange(signal);
+      immediate.record();
+      await changed;
+    }
+    expect(getEventListeners(signal, 'abort')).to.have.length(0);
+  });
+});
