@@ -1,0 +1,601 @@
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { expect } from 'chai';
+import { STANDALONE_COMMANDS } from '../../bin/commands.ts';
+import { CLIENT_COMMANDS } from '../../cli/program/client-commands.ts';
+import type { Client } from '../../client/client.ts';
+import type { RunningNode } from '../../src/node/options.ts';
+import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
+import { parseAddress } from '../../src/wire/address.ts';
+import { encodeBinaryValue } from '../../src/wire/binary-value.ts';
+import { NEW_CLUSTER_OFFSET } from '../../src/wire/limits.ts';
+import { freeAddress } from '../../tools/shared/free-ports.ts';
+import { eventually } from '../shared/cluster.ts';
+import { long } from '../shared/long.ts';
+import { startNode, type TestOptions } from '../shared/nodes.ts';
+import { cheapHash } from '../shared/passwords.ts';
+import { connectWithLongTimeout } from '../shared/patient-client.ts';
+import { Program, type RunResult, raftline, runInProcess } from '../shared/program.ts';
+
+/*
+ * Runs every client command against every feature of the store. COMMANDS has the usual result of each command line,
+ * and a feature lists the lines whose result differs. Each feature has one node, and each line has its own keys.
+ */
+
+const RELEASED = fileURLToPath(new URL('../../../test/released/', import.meta.url));
+const PASSWORD = 'battery staple';
+const BYTES = Buffer.from([0, 0xff, 0xfe, 0x0d, 0x0a, 0x80]);
+const BINARY_VALUE = encodeBinaryValue(BYTES);
+
+/** The exit status, and text that standard output or standard error contains. */
+type Outcome = readonly [status: number, text?: string];
+const DENIED: Outcome = [4, 'DENIED'];
+const OVER_QUOTA: Outcome = [4, 'LIMIT_REACHED'];
+
+/**
+ * `{p}` is a prefix with the keys `a` and `b`. `{value}` is the value of `a`, and `{rev}` the revision of `b`. `{dir}` is
+ * a directory with the files of `FILES`, and `{name}` a name that no other line uses.
+ */
+const COMMANDS = {
+  'get {p}a': [0, '{value}\n'],
+  'get {p}a --rev {rev}': [0, '{value}\n'],
+  'get {p}a --stale': [0, '{value}\n'],
+  'get {p}none': [1, 'no such key'],
+  'set {p}c 3': [0, 'is set'],
+  'set {p}b 3': [0, 'is set'],
+  'set {p}b 2 --if-changed': [0, 'has this value already'],
+  'set {p}b 3 --if-absent': [1, 'CONFLICT'],
+  'set {p}b 3 --ttl 600': [0, 'for 600 s'],
+  'add {p}b': [0, '3\n'],
+  'add {p}c --ttl 600': [0, '1\n'],
+  'remove {p}a': [0, 'is removed'],
+  'remove {p} --prefix': [0, '2 keys removed'],
+  'move {p}a {p}c': [0, '1 key renamed'],
+  'list {p} --values': [0, '{p}a\t{value}\n{p}b\t2\n'],
+  'list {p}none': [0],
+  'txn {"then":[{"op":"get","key":"{p}a"},{"op":"remove","key":"{p}b"}]}': [0, '"value":"{value}"'],
+  'edit {p}b': [0, 'is set'],
+  'history {p}a': [0, 'set\t{value}\n'],
+  'changes {p} --since 1h': [0, 'set\t{p}a\t{value}'],
+  'watch {p} -- sh {dir}/stop.sh': [127],
+  'env {p} --format dotenv': [0, 'B=2\n'],
+  'env {p} -- sh {dir}/exit-b.sh': [2],
+  'env {p} --watch -- sh {dir}/exit-b.sh': [2],
+  'render {dir}/both.liquid': [0, '{value} 2'],
+  'export {p}': [0, '{"key":"{p}a","value":"{value}"}\n'],
+  'export {p} --rev {rev}': [0, '{"key":"{p}a","value":"{value}"}\n'],
+  'export {p} --at now': [0],
+  'export {p} --to {dir}/out --bytes': [0, '2 files written'],
+  'lease grant 600': [0, '600 s'],
+  'lease list': [0],
+  'lease renew 999999': [1, 'LEASE_NOT_FOUND'],
+  'lease revoke 999999': [1, 'LEASE_NOT_FOUND'],
+  'lock {name} --ttl 600 -- true': [0],
+  'lock {name} --ttl 600 --wait 60 -- true': [0],
+  'lock {name} --ttl 600 --once today -- true': [0],
+  'elect {name}': [1, 'no leader'],
+  'elect {name} me --ttl 600 -- true': [0],
+  'register {name} one 127.0.0.1:80 --ttl 600 -- true': [0, 'is registered'],
+  services: [1, 'none is registered'],
+  'services {name}': [1, 'no instances'],
+  'backup {dir}/backup.ndjson': [0, 'hash'],
+  'user set {name} --no-password': [0, 'is set'],
+  'role set {name} --read {p}': [0],
+  'role set {name} --max-keys 5': [0],
+  'access off': [0],
+  users: [0],
+  'users --usage': [0],
+  roles: [0],
+  whoami: [0],
+  status: [0, 'n1'],
+  clients: [0],
+  members: [0, 'n1'],
+  'init --nodes n1={address}': [1, 'ALREADY_INITIALISED'],
+  'add-learner --node n1={address}': [0],
+  'change-membership --members n1': [0, 'n1'],
+  'remove-node n1': [2],
+  'transfer-leader n1': [0],
+  'hold-level on': [2, 'nothing to hold'],
+  snapshot: [0],
+  ping: [0],
+  hello: [0],
+} as const satisfies Record<string, Outcome>;
+type Line = keyof typeof COMMANDS;
+
+/** Commands that have their own tests of these features, or that send no client requests. */
+const OTHER_COMMANDS = 'import mirror serve lab restore discover recover reset-user certs log'.split(' ');
+
+const FILES = {
+  'both.liquid': '{{ "{p}a" | key }} {{ "{p}b" | key }}',
+  // `watch` ends when its command exits with 127.
+  'stop.sh': 'grep -q "{p}b" && exit 127',
+  'exit-b.sh': 'exit "$B"',
+  'editor.sh': 'echo 3 > "$1"',
+};
+
+/** A node with a client that has all permissions, and the environment of the commands under test. */
+class Fixture {
+  readonly directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+  env: Record<string, string> = {};
+  address = '';
+  admin!: Client;
+  readonly #clients: Client[] = [];
+  #node: RunningNode | undefined;
+  #starts = 0;
+
+  /** Starts a new cluster, with the keys of a backup if one is given. */
+  async start(backup?: string, options: TestOptions = {}): Promise<void> {
+    await this.#stop();
+    this.address = await freeAddress();
+    this.env = { RAFTLINE_ADDRESS: this.address };
+    this.#starts += 1;
+    const data = join(this.directory, `data-${this.#starts}`);
+    const listen = parseAddress(this.address);
+    if (backup !== undefined) {
+      const restored = await runInProcess([
+        'restore',
+        backup,
+        '--data',
+        data,
+        '--nodes',
+        `n1=${this.address}`,
+      ]);
+      expect(restored.status, restored.err).to.equal(0);
+    }
+    this.#node = await startNode(8, { listen, data, ...options });
+    this.admin = this.connect();
+    if (backup === undefined) await this.admin.request('init', { nodes: { n1: this.address } });
+    await this.admin.get('/');
+    if (!options.holdsLevel) await this.waitForLatestLevel();
+  }
+
+  waitForLatestLevel(): Promise<void> {
+    return eventually(
+      'the level is raised',
+      async () => (await this.admin.status()).level === MAX_FEATURE_LEVEL,
+    );
+  }
+
+  connect(user?: string): Client {
+    const client = connectWithLongTimeout(
+      this.address,
+      user === undefined ? {} : { user, password: PASSWORD },
+    );
+    this.#clients.push(client);
+    return client;
+  }
+
+  /** Turns access control on, and runs the commands as the user `app`, which has a role of the same name. */
+  async logIn(role: Readonly<Record<string, unknown>>): Promise<void> {
+    await this.admin.request('set-role', { role: 'app', ...role });
+    await this.admin.request('set-user', { user: 'app', hash: cheapHash(PASSWORD), roles: ['app'] });
+    await this.admin.request('set-user', { user: 'root', hash: cheapHash(PASSWORD), all: true });
+    this.admin = this.connect('root');
+    await this.admin.request('access', { on: true });
+    Object.assign(this.env, { RAFTLINE_USER: 'app', RAFTLINE_PASSWORD: PASSWORD });
+  }
+
+  async restore(options?: TestOptions): Promise<void> {
+    const backup = join(this.directory, 'all.ndjson');
+    expect(await this.run('backup', backup)).to.include({ status: 0 });
+    await this.start(backup, options);
+  }
+
+  run(name: string, ...args: string[]): Promise<RunResult> {
+    return runInProcess([name, '--timeout', '60s', ...args], this.env);
+  }
+
+  write(name: string, content: string | Buffer): string {
+    const path = join(this.directory, name);
+    writeFileSync(path, content);
+    return path;
+  }
+
+  async #stop(): Promise<void> {
+    await Promise.all(this.#clients.splice(0).map(client => client.close()));
+    await this.#node?.close();
+  }
+
+  async close(): Promise<void> {
+    await this.#stop();
+    rmSync(this.directory, { recursive: true, force: true });
+  }
+}
+
+interface Feature {
+  /** Whether its table runs without `--all`. */
+  readonly isQuick?: boolean;
+  /** The value of the key `a`. */
+  readonly value?: string;
+  setUp?(fixture: Fixture): Promise<void>;
+  /** Writes the keys of a line, and resolves with the last revision. */
+  seed?(fixture: Fixture, prefix: string): Promise<number>;
+  readonly outcomes?: Partial<Record<Line, Outcome>>;
+  /** Declares the tests that are specific to the feature. They run before its table. */
+  tests?(fixture: () => Fixture): void;
+}
+
+async function seed(client: Client, prefix: string, value: string, options = {}): Promise<number> {
+  await client.set(`${prefix}a`, value, options);
+  return (await client.set(`${prefix}b`, '2', options)).rev;
+}
+
+/** The same outcome for all lines that match. */
+function outcomesOf(pattern: RegExp, outcome: Outcome): Partial<Record<Line, Outcome>> {
+  return Object.fromEntries(
+    Object.keys(COMMANDS).flatMap(line => (pattern.test(line) ? [[line, outcome]] : [])),
+  );
+}
+
+const ADMIN_OUTCOMES = outcomesOf(
+  /^(backup|users?|roles?|access|clients|init|add-learner|change-membership|remove-node|transfer-leader|hold-level|snapshot)( |$)/,
+  DENIED,
+);
+
+const auth: Feature = {
+  isQuick: true,
+  async setUp(fixture) {
+    await fixture.start();
+    await fixture.logIn({ write: ['/app/'] });
+  },
+  outcomes: {
+    ...ADMIN_OUTCOMES,
+    ...outcomesOf(/^(lock|elect|register|services|lease list)/, DENIED),
+    whoami: [0, 'app'],
+  },
+  tests(fixture) {
+    it('a command on the keys of others is denied, and changes nothing', async () => {
+      const rev = await seed(fixture().admin, '/other/', 'secret');
+      await seed(fixture().admin, '/app/own/', 'one');
+      const template = fixture().write('other.liquid', '{{ "/other/a" | key: "default" }}');
+      for (const line of [
+        ...['get', 'edit', 'add', 'remove', 'history'].map(name => `${name} /other/a`),
+        ...['list', 'watch', 'changes', 'env', 'export'].map(name => `${name} /other/`),
+        'get /other/a --default x',
+        'set /other/a x --ttl 600',
+        'env /other/ --watch -- true',
+        'export /other/ --at now',
+        'move /app/own/ /other/own/',
+        'move /other/ /app/theirs/',
+        `render ${template}`,
+        'services web --watch',
+      ]) {
+        const [name = '', ...args] = line.split(' ');
+        expect(await fixture().run(name, ...args), line).to.include({ status: 4, out: '' });
+      }
+      expect((await fixture().admin.get('/')).rev).to.equal(rev + 2);
+      expect((await fixture().admin.request('leases', {})).leases, 'no lease is left behind').to.deep.equal(
+        [],
+      );
+    });
+
+    it('env and export --as accept the permitted prefix without its slash', async () => {
+      expect(await fixture().run('env', '/app')).to.include({ status: 0 });
+      expect(await fixture().run('export', '/app', '--as', '/copy')).to.include({ status: 0 });
+    });
+
+    long.it(
+      'when a permission is revoked, watching commands exit with 4, and env keeps its command',
+      async () => {
+        const { admin, env, directory } = fixture();
+        await admin.request('set-role', {
+          role: 'app',
+          write: ['/app/'],
+          read: ['/shared/', '/services/web/'],
+        });
+        await admin.set('/shared/a', 'ready');
+        const registration = await admin.register(
+          'web',
+          { id: 'ready', address: '127.0.0.1:80' },
+          { ttl: 600 },
+        );
+        const template = fixture().write('shared.liquid', '{{ "/shared/a" | key }}');
+        const start = (...args: string[]) => new Program(['--timeout', '60s', ...args], 'ignore', env);
+        const server = start('env', '/shared/', '--watch', '--', 'sh', '-c', 'echo $A; exec sleep 600');
+        const watchers = [
+          start('watch', '/shared/', '--from', '1'),
+          start('watch', '/shared/', '--', 'cat'),
+          start('services', 'web', '--watch'),
+          start('render', template, '--out', join(directory, 'shared'), '--watch', '--then', 'echo ready'),
+        ];
+        try {
+          for (const program of [server, ...watchers]) await program.waitForOutput(/ready/);
+          await admin.request('set-role', { role: 'app', write: ['/app/'] });
+          for (const program of watchers) expect((await program.exit).status, program.errors).to.equal(4);
+          await eventually('env reports it', () => server.errors.includes('keeps its current variables'));
+          expect(server.child.exitCode).to.equal(null);
+        } finally {
+          await Promise.all([server, ...watchers].map(program => program.end()));
+          await registration.withdraw();
+        }
+      },
+    );
+  },
+};
+
+/** The user has used up the quotas of keys, bytes, leases and sessions, and may open one watch. */
+function quotas(): Feature {
+  let app: Client;
+  return {
+    async setUp(fixture) {
+      await fixture.start();
+      await fixture.logIn({ write: [''], limits: { leases: 1, sessions: 1, watches: 1 } });
+      app = fixture.connect('app');
+      await app.grant(3_600);
+    },
+    async seed({ admin }, prefix) {
+      await admin.request('set-role', { role: 'app', limits: { keys: 0, bytes: 0 } });
+      const rev = await seed(app, prefix, 'one');
+      await admin.request('set-role', { role: 'app', limits: { keys: 1, bytes: 1 } });
+      return rev;
+    },
+    outcomes: {
+      ...ADMIN_OUTCOMES,
+      ...outcomesOf(/--ttl|^lease grant|^set \{p\}c/, OVER_QUOTA),
+    },
+    tests(fixture) {
+      long.it(
+        'render --watch reports a key that it cannot watch, and catches up when the quota is raised',
+        async () => {
+          const { admin, env, directory } = fixture();
+          await seed(admin, '/watched/', '1');
+          const template = fixture().write(
+            'two.liquid',
+            '{{ "/watched/a" | key }}{{ "/watched/b" | key }}\n',
+          );
+          const out = join(directory, 'two');
+          const args = [
+            'render',
+            template,
+            '--out',
+            out,
+            '--watch',
+            '--then',
+            `cat ${out}`,
+            '--timeout',
+            '60s',
+          ];
+          const program = new Program(args, 'ignore', env);
+          try {
+            await program.waitForOutput(/^12$/m);
+            await eventually('it warns', () => program.errors.includes('watch quota is exhausted'));
+            await admin.request('set-role', { role: 'app', limits: { watches: 2 } });
+            await admin.set('/watched/a', '3');
+            await admin.set('/watched/b', '4');
+            await program.waitForOutput(/^34$/m);
+          } finally {
+            await program.end();
+            await admin.request('set-role', { role: 'app', limits: { watches: 1 } });
+          }
+        },
+      );
+    },
+  };
+}
+
+const leasedKeys: Feature = {
+  seed: async ({ admin }, prefix) => seed(admin, prefix, 'one', { lease: (await admin.grant(3_600)).lease }),
+  outcomes: {
+    ...outcomesOf(/^export/, [0, '2 keys left out because of a lease']),
+    'export {p} --at now': [0],
+    'set {p}b 2 --if-changed': [0, 'is set'],
+  },
+  tests(fixture) {
+    it('edit, add and move keep the lease of a key', async () => {
+      const { admin, env } = fixture();
+      const { lease } = await admin.grant(3_600);
+      await admin.set('/leased/a', '1', { lease });
+      env.VISUAL = `sh ${fixture().write('editor.sh', FILES['editor.sh'])}`;
+      await fixture().run('edit', '/leased/a');
+      await fixture().run('add', '/leased/a');
+      await fixture().run('move', '/leased/a', '/leased/b');
+      expect(await admin.get('/leased/b')).to.include({ value: '4', lease });
+    });
+  },
+};
+
+const binaryValues: Feature = {
+  value: BINARY_VALUE,
+  tests(fixture) {
+    it('export --to writes the bytes with --bytes, and otherwise warns of data URLs', async () => {
+      const out = join(fixture().directory, 'exported');
+      await seed(fixture().admin, '/files/', BINARY_VALUE);
+      const asText = await fixture().run('export', '/files/', '--to', out);
+      expect(asText.err).to.include('1 binary value written as a data URL (--bytes');
+      expect(readFileSync(join(out, 'a'), 'utf8')).to.equal(BINARY_VALUE);
+      const asBytes = await fixture().run('export', '/files/', '--to', out, '--bytes');
+      expect(asBytes).to.deep.equal({ status: 0, out: '1 file written, 1 file unchanged\n', err: '' });
+      expect(readFileSync(join(out, 'a'))).to.deep.equal(BYTES);
+    });
+
+    it('render --bytes writes the bytes of each binary value, even if one starts with another', async () => {
+      const out = join(fixture().directory, 'rendered');
+      await fixture().admin.set('/parts/long', BINARY_VALUE);
+      await fixture().admin.set('/parts/short', encodeBinaryValue(BYTES.subarray(0, 3)));
+      const template = fixture().write(
+        'parts.liquid',
+        '{{ "/parts/short" | key }}ü{{ "/parts/long" | key -}}\n',
+      );
+      expect(await fixture().run('render', template, '--bytes', '--out', out)).to.include({ status: 0 });
+      expect(readFileSync(out)).to.deep.equal(Buffer.concat([BYTES.subarray(0, 3), Buffer.from('ü'), BYTES]));
+    });
+
+    it('edit --bytes gives the editor the bytes, and stores what it saved', async () => {
+      await fixture().admin.set('/edited', BINARY_VALUE);
+      fixture().env.VISUAL = `sh ${fixture().write('append.sh', 'echo >> "$1"')}`;
+      expect(await fixture().run('edit', '/edited', '--bytes')).to.include({ status: 0 });
+      const appended = encodeBinaryValue(Buffer.concat([BYTES, Buffer.from('\n')]));
+      expect((await fixture().admin.get('/edited')).value).to.equal(appended);
+    });
+
+    long.it('env names a value that is too large for a variable', async () => {
+      const blob = encodeBinaryValue(Buffer.alloc(700_000, 0xff));
+      for (let index = 0; index < 8; index += 1) await fixture().admin.set(`/large/blob${index}`, blob);
+      const { status, err } = await raftline(['env', '/large/', '--', 'true'], { env: fixture().env });
+      expect(status).to.equal(126);
+      expect(err).to.include('the largest variable is BLOB0');
+    });
+  },
+};
+
+const namespaces: Feature = {
+  seed: ({ admin }, prefix) => seed(admin.namespace(prefix), '/', 'one'),
+  tests(fixture) {
+    it('the locks, elections and services of a namespace are separate from those of the commands', async () => {
+      const shop = fixture().admin.namespace('/shop/');
+      await shop.lock('job', { ttl: 600 });
+      await shop.elect('job', 'shop', { ttl: 600 });
+      await shop.register('job', { id: 'one', address: '127.0.0.1:80' }, { ttl: 600 });
+      expect(await fixture().run('lock', 'job', '--ttl', '600', '--', 'true')).to.include({ status: 0 });
+      expect(await fixture().run('elect', 'job')).to.include({ status: 1 });
+      expect(await fixture().run('services', 'job')).to.include({ status: 1 });
+      expect(await fixture().run('export', '/shop/'), 'their keys have leases').to.include({
+        status: 0,
+        out: '',
+      });
+    });
+  },
+};
+
+/** The keys of all lines are written before the backup. */
+function restoredCluster(): Feature {
+  const revisions = new Map<string, number>();
+  const overwrites: number[] = [];
+  return {
+    async setUp(fixture) {
+      await fixture.start();
+      for (const value of ['first', 'second', 'third'])
+        overwrites.push((await fixture.admin.set('/past/a', value)).rev);
+      for (const index of Object.keys(COMMANDS).keys())
+        revisions.set(prefixOf(index), await seed(fixture.admin, prefixOf(index), 'one'));
+      await fixture.restore();
+    },
+    seed: async (_, prefix) => NEW_CLUSTER_OFFSET + (revisions.get(prefix) ?? 0),
+    tests(fixture) {
+      it('get --rev and export --rev read the revisions that history lists from before the restore', async () => {
+        const listed = (await fixture().run('history', '/past/a')).out.trimEnd().split('\n');
+        expect(listed).to.have.length(3);
+        for (const [rev = '', , value] of listed.map(line => line.split('\t'))) {
+          expect((await fixture().run('get', '/past/a', '--rev', rev)).out).to.equal(`${value}\n`);
+          expect((await fixture().run('export', '/past/', '--rev', rev)).out).to.include(
+            `"value":"${value}"`,
+          );
+        }
+      });
+
+      it('a revision of the old cluster gives the value that it had, or an error', async () => {
+        const [first, , last] = overwrites.map(String);
+        expect(await fixture().run('get', '/past/a', '--rev', first ?? '')).to.include({
+          status: 1,
+          out: '',
+        });
+        expect(await fixture().run('get', '/past/a', '--rev', last ?? '')).to.include({ out: 'third\n' });
+        expect(await fixture().run('export', '/past/', '--rev', first ?? '')).to.include({
+          status: 1,
+          out: '',
+        });
+      });
+    },
+  };
+}
+
+function heldUpgrade(release: string, outcomes: NonNullable<Feature['outcomes']>): Feature {
+  return {
+    async setUp(fixture) {
+      await fixture.start(join(RELEASED, release, 'backup.ndjson'), { holdsLevel: true });
+      expect((await fixture.admin.status()).level).to.be.below(MAX_FEATURE_LEVEL);
+    },
+    outcomes: { 'hold-level on': [0, 'is held'], ...outcomes },
+  };
+}
+
+const FEATURES: Readonly<Record<string, Feature>> = {
+  'a user with one prefix': auth,
+  'exhausted quotas': quotas(),
+  'leased keys': leasedKeys,
+  'binary values': binaryValues,
+  namespaces,
+  'a restored cluster': restoredCluster(),
+  'a held upgrade from 0.2.0': heldUpgrade('0.2.0', {
+    ...outcomesOf(/^add |--max-keys/, [1, 'hold-level off']),
+    'export {p} --at now': [1, 'has no timestamp'],
+  }),
+  'a held upgrade from 0.3.0': heldUpgrade('0.3.0', {}),
+};
+
+function prefixOf(lineIndex: number): string {
+  return `/app/${lineIndex}/`;
+}
+
+async function checkLine(fixture: Fixture, feature: Feature, line: Line, index: number): Promise<void> {
+  const { value = 'one' } = feature;
+  const p = prefixOf(index);
+  const rev = await (feature.seed?.(fixture, p) ?? seed(fixture.admin, p, value));
+  const name = `line${index}`;
+  const dir = join(fixture.directory, name);
+  const fields: Record<string, unknown> = { p, value, rev, name, dir, address: fixture.address };
+  const fill = (text: string) => text.replace(/\{(\w+)\}/g, (_, field) => String(fields[field]));
+  mkdirSync(dir);
+  for (const [file, content] of Object.entries(FILES)) writeFileSync(join(dir, file), fill(content));
+  fixture.env.VISUAL = `sh ${join(dir, 'editor.sh')}`;
+  const [command = '', ...args] = line.split(' ').map(fill);
+  const { status, out, err } = await fixture.run(command, ...args);
+  const [expectedStatus, text = '']: Outcome = feature.outcomes?.[line] ?? COMMANDS[line];
+  expect(status, out + err).to.equal(expectedStatus);
+  expect(out + err).to.include(fill(text));
+}
+
+describe('commands and features together', function () {
+  this.timeout(120_000).slow(5_000);
+
+  it('the table has every command', () => {
+    const names = new Set(Object.keys(COMMANDS).map(line => line.split(' ')[0]));
+    expect([...names, ...OTHER_COMMANDS]).to.have.members(
+      Object.keys({ ...CLIENT_COMMANDS, ...STANDALONE_COMMANDS }),
+    );
+  });
+
+  for (const [title, feature] of Object.entries(FEATURES))
+    describe(title, () => {
+      let fixture: Fixture;
+      before(() => {
+        fixture = new Fixture();
+        return feature.setUp?.(fixture) ?? fixture.start();
+      });
+      after(() => fixture.close());
+
+      feature.tests?.(() => fixture);
+      for (const [index, line] of (Object.keys(COMMANDS) as Line[]).entries())
+        long.unless(feature.isQuick === true)(line, () => checkLine(fixture, feature, line, index));
+    });
+
+  it('after an upgrade from a level without timestamps, export --at gives the right keys or an error', async () => {
+    const fixture = new Fixture();
+    try {
+      // The backup of an empty store has the lowest feature level.
+      await fixture.start();
+      await fixture.restore({ holdsLevel: true });
+      await seed(fixture.admin, '/kept/', 'before the upgrade');
+      await fixture.admin.request('hold-level', { on: false });
+      await fixture.waitForLatestLevel();
+      await fixture.admin.set('/kept/a', 'after the upgrade');
+      const unknown = await fixture.run('export', '/kept/', '--at', '1h');
+      expect(unknown).to.include({ status: 1, out: '' });
+      expect(unknown.err).to.include('has no timestamp');
+      const { out } = await fixture.run('export', '/kept/');
+      expect(out).to.include('after the upgrade');
+      // Timestamps are approximate, so the last write may seem to lie in the future for a moment.
+      await eventually(
+        'a later time gives the keys',
+        async () => (await fixture.run('export', '/kept/', '--at', 'now')).out === out,
+      );
+      expect((await fixture.run('changes', '/kept/', '--since', '1h')).err).to.include(
+        'may be older than --since',
+      );
+    } finally {
+      await fixture.close();
+    }
+  });
+});
