@@ -7,8 +7,8 @@
 const PLAIN_VALUE = /^[\w@%+=:,./-]*$/;
 /** Within single quotes, python-dotenv unescapes `\\`, and a last backslash escapes the closing quote. */
 const UNSAFE_IN_SINGLE_QUOTES = /['\r]|\\\\|\\$/;
-/** Without quotes, parsers trim a value and end it at `#`. Some continue the line after a backslash. */
-const UNSAFE_WITHOUT_QUOTES = /^[\s'"`]|[#\n\r\u2028\u2029]|[\s\\\x1c-\x1f\x85]$/;
+/** Without quotes, parsers trim a value and end it at `#`. A last backslash after a separator may continue the line. */
+const UNSAFE_WITHOUT_QUOTES = /^[\s'"`]|[#\n\r\u2028\u2029]|[\s\x1c-\x1f\x85]$|(?:^|[\s,;=&|])\\$/;
 
 /** A POSIX shell reads every result unchanged. Where possible, dotenv parsers do too. */
 export function quoteForShell(value: string): string {

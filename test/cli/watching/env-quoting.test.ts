@@ -14,6 +14,7 @@ const EXAMPLES = [
   '{"name":"O\'Neil"}',
   '\\\\server\\share',
   'C:\\new',
+  'C:\\data\\',
   'a\nb # c',
   '',
 ];
@@ -50,7 +51,8 @@ describe('the quoting of variables', function () {
     expect(Object.values(variables)).to.include.members(EXAMPLES);
     expect({ ...parseEnv(text) }, 'Node.js').to.deep.equal(variables);
     expect(parse(text), 'dotenv').to.deep.equal(variables);
-    expect(Object.fromEntries(await parseSettings(text, 'env')), 'import').to.deep.equal(variables);
+    const imported = await parseSettings(text, 'env', { warn() {} });
+    expect(Object.fromEntries(imported), 'import').to.deep.equal(variables);
   });
 
   long.it('python-dotenv reads every dotenv spelling unchanged', function () {
