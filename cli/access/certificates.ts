@@ -38,6 +38,8 @@ const DAY_MS = 86_400_000;
 const CA_VALIDITY_DAYS = 3_650;
 /** Certificates are backdated by this much, to tolerate clock skew. */
 const CLOCK_SKEW_MS = 3_600_000;
+/** Marks a file that is written but not yet renamed into place. */
+const STAGED_SUFFIX = '.new';
 
 export interface CertificateOptions {
   readonly nodes?: readonly NodeAddress[];
@@ -56,7 +58,8 @@ export async function makeCertificates(
 ): Promise<string[]> {
   makeDirectory(directory);
   const isNew = !existsSync(join(directory, 'ca.crt'));
-  if (isNew && existsSync(join(directory, 'ca.key'))) {
+  const wasInterrupted = existsSync(join(directory, `ca.crt${STAGED_SUFFIX}`));
+  if (isNew && !wasInterrupted && existsSync(join(directory, 'ca.key'))) {
     const hint = 'restore it from a copy on any node, or choose a new folder';
     throw new UsageError(`certs: ${quoteIfNeeded(directory)} has ca.key, but no ca.crt: ${hint}`);
   }
@@ -64,7 +67,7 @@ export async function makeCertificates(
     throw new UsageError(
       `certs: ${quoteIfNeeded(directory)} has no authority yet: name the nodes with --nodes`,
     );
-  const authority = isNew ? await makeAuthority(directory) : await readAuthority(directory);
+  const authority = isNew ? await makeAuthority() : await readAuthority(directory);
   const isRenewal = nodes.length === 0 && users.length === 0;
   const subjects = isRenewal
     ? readSubjects(directory).filter(({ isAuthority }) => !isAuthority)
@@ -92,6 +95,8 @@ export async function makeCertificates(
     });
     await writeKeyPair(directory, subject.name, certificate, privateKey);
   }
+  // A new CA is written last, so that a run after an interruption starts over.
+  if (isNew) await writeKeyPair(directory, 'ca', authority.certificate, authority.key);
   return subjects.map(({ name }) => name);
 }
 
@@ -165,7 +170,7 @@ interface Authority {
   readonly key: webcrypto.CryptoKey;
 }
 
-async function makeAuthority(directory: string): Promise<Authority> {
+async function makeAuthority(): Promise<Authority> {
   const keys = await makeKeys();
   const certificate = await X509CertificateGenerator.createSelfSigned({
     // Each authority gets a different name, so that the certificates of two authorities cannot be confused.
@@ -179,7 +184,6 @@ async function makeAuthority(directory: string): Promise<Authority> {
       await SubjectKeyIdentifierExtension.create(keys.publicKey),
     ],
   });
-  await writeKeyPair(directory, 'ca', certificate, keys.privateKey);
   return { certificate, key: keys.privateKey };
 }
 
@@ -237,17 +241,14 @@ async function writeKeyPair(
 ): Promise<void> {
   const pkcs8 = Buffer.from(await webcrypto.subtle.exportKey('pkcs8', key)).toString('base64');
   const lines = pkcs8.match(/.{1,64}/g)?.join('\n');
-  writeFileAtomically(
-    join(directory, `${name}.key`),
-    `-----BEGIN PRIVATE KEY-----\n${lines}\n-----END PRIVATE KEY-----\n`,
-  );
-  writeFileAtomically(join(directory, `${name}.crt`), `${certificate.toString('pem')}\n`);
-}
-
-/** Replaces a file atomically, since a running node may read it at the same moment. */
-function writeFileAtomically(path: string, text: string): void {
-  const temporary = `${path}.new`;
-  writeFileSync(temporary, text, { mode: 0o600 });
-  chmodSync(temporary, 0o600);
-  replaceFile(temporary, path);
+  const files = [
+    [join(directory, `${name}.key`), `-----BEGIN PRIVATE KEY-----\n${lines}\n-----END PRIVATE KEY-----\n`],
+    [join(directory, `${name}.crt`), `${certificate.toString('pem')}\n`],
+  ] as const;
+  for (const [path, content] of files) {
+    writeFileSync(path + STAGED_SUFFIX, content, { mode: 0o600 });
+    chmodSync(path + STAGED_SUFFIX, 0o600);
+  }
+  // Each file is replaced atomically, since a running node may read it at the same moment.
+  for (const [path] of files) replaceFile(path + STAGED_SUFFIX, path);
 }

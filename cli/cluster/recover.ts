@@ -1,5 +1,6 @@
 import { createHash, randomBytes } from 'node:crypto';
 import { statSync } from 'node:fs';
+import { basename } from 'node:path';
 import {
   DataDirectory,
   type DirectoryIdentity,
@@ -154,7 +155,9 @@ async function recoverDirectory(
     return 2;
   }
   const isOnlyVoter = [...voters, ...old].every(voter => voter === node);
-  if (isOnlyVoter && problems.length === 0 && identity.fencedBy === undefined) {
+  const isIntact =
+    problems.length === 0 && identity.fencedBy === undefined && identity.recovering === undefined;
+  if (isOnlyVoter && isIntact) {
     await print(`${node} is the only voter of cluster ${cluster} already: start it as usual.`);
     return 0;
   }
@@ -175,14 +178,21 @@ async function recoverDirectory(
     await print('\nNothing was changed. Run it again with --yes to do it.');
     return 0;
   }
-  // First the new cluster id, without the nodes of the old cluster. If this is interrupted after that step, the node
-  // can reach no other node, and the command can be repeated.
-  const newClusterId = successorClusterId(identity);
-  const { peers, removed, outvoted, lost, soleFounder, fencedBy, absent, ...carriedOver } = identity;
+  const newClusterId = identity.recovering === undefined ? successorClusterId(identity) : cluster;
+  const { peers, removed, outvoted, lost, soleFounder, fencedBy, absent, recovering, ...carriedOver } =
+    identity;
   const { list = cluster, left: previousCluster = list, ...retainedFields } = carriedOver;
-  directory.writeIdentity({ ...retainedFields, left: previousCluster, cluster: newClusterId });
+  const newIdentity = { ...retainedFields, left: previousCluster, cluster: newClusterId };
+  const corruptSegment = recovering?.corruptSegment ?? (loss && basename(loss.place.path));
+  // The following steps hide the faults that were found. If they are interrupted, the mark keeps the node from starting
+  // and makes the next run repeat them.
+  directory.writeIdentity({
+    ...newIdentity,
+    recovering: corruptSegment === undefined ? {} : { corruptSegment },
+  });
   rewriteAsSoleMember(directory, salvaged, address, node);
-  const keptFiles = removeObsoleteSegments(REAL_FILE_SYSTEM, directory, loss);
+  const keptFiles = removeObsoleteSegments(REAL_FILE_SYSTEM, directory, corruptSegment);
+  directory.writeIdentity(newIdentity);
   if (keptFiles.length > 0) await print(`\nThe damaged files are kept: ${keptFiles.join(', ')}`);
   await print(`\n${node} is the only member of cluster ${newClusterId} now: start it as before.`);
   return 0;

@@ -31,6 +31,8 @@ export interface DirectoryIdentity {
   readonly list?: string;
   /** The cluster that this node left when `recover` made it a cluster of its own. */
   readonly left?: string;
+  /** Set until `recover` has finished, with the file name of the first corrupt log segment, if there is one. */
+  readonly recovering?: { readonly corruptSegment?: string };
   /** The data-directory id. It is unique, so other nodes notice when a node has lost its directory. */
   readonly instance?: string;
   /** The data-directory ids of other nodes, from their first handshakes. */
@@ -123,12 +125,13 @@ export class DataDirectory {
     if (reader.next() || reader.trailingBytes.length > 0)
       throwCorruption(this.node, end, 'there is more than one record');
     const levelHold = parseLevelHold(hold);
-    const { soleFounder, fencedBy, absent } = content as Record<string, unknown>;
+    const { soleFounder, fencedBy, absent, recovering } = content as Record<string, unknown>;
     return {
       node,
       cluster,
       ...(list !== undefined && { list }),
       ...(typeof left === 'string' && { left }),
+      ...(isStringRecord(recovering) && { recovering }),
       ...(typeof instance === 'string' && { instance }),
       ...(isStringRecord(peers) && { peers }),
       ...(removed === true && { removed }),

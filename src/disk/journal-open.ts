@@ -1,5 +1,4 @@
 import { accessSync, constants, existsSync } from 'node:fs';
-import { join } from 'node:path';
 import { type Clock, systemClock } from '../ports/clock.ts';
 import { emitEvent } from '../ports/events.ts';
 import type { RecoveredState } from '../ports/storage.ts';
@@ -165,6 +164,9 @@ class JournalOpener {
       directory.create(segmentPath(directory.log, 1));
       // The node belongs to a cluster only when it has started or joined one.
       directory.writeIdentity({ node, cluster: null, instance });
+    } else if (storedIdentity.recovering !== undefined) {
+      const message = `a recovery was interrupted in ${directory.path}: run raftline recover again`;
+      throw new DataDirectoryError('unusable', message, directory.path);
     } else {
       directory.checkIdentity(storedIdentity, node, cluster);
     }
@@ -208,13 +210,14 @@ class JournalOpener {
    */
   #assertNoOrphanedData(): void {
     const { path: directory, node, vote, log } = this.#directory;
+    if (this.#files.list(directory).includes(RESTORE_STAGING_DIR)) {
+      const message = `a restore was interrupted in ${directory}: run raftline restore again, or empty the directory to start without the backup`;
+      throw new DataDirectoryError('unusable', message, directory);
+    }
     const segments = listSegments(this.#files, log);
     for (const path of [vote, ...segments.map(segment => segment.path)]) {
       if (!this.#isEmpty(path)) throwCorruption(node, 0, `it is missing, but ${path} is there`);
     }
-    if (!this.#files.list(directory).includes(RESTORE_STAGING_DIR)) return;
-    const message = `${directory} has no data, since a restore was interrupted there: run raftline restore again, or remove ${join(directory, RESTORE_STAGING_DIR)} to start without the backup`;
-    throw new DataDirectoryError('unusable', message, directory);
   }
 
   /** Whether a file is empty or does not exist. */

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { existsSync, readdirSync, rmSync, statSync } from 'node:fs';
-import { dirname, join, resolve } from 'node:path';
+import { basename, dirname, join, resolve } from 'node:path';
 import type { SnapshotHeader } from '../ports/storage.ts';
 import { initialConfiguration } from '../raft/configuration.ts';
 import { serializeStore } from '../state/image.ts';
@@ -43,7 +43,7 @@ interface RestoreResult {
 export async function restore({ backup, data, id, nodes }: RestoreOptions): Promise<RestoreResult> {
   const target = new DataDirectory(REAL_FILE_SYSTEM, resolve(data));
   const staging = new DataDirectory(REAL_FILE_SYSTEM, join(target.path, RESTORE_STAGING_DIR));
-  assertNoData(data);
+  assertNoData(data, target, staging);
   const loaded = await loadBackup(backup, 'Nothing was written; use another backup.');
   const { state } = loaded;
   state.rebaseForNewCluster();
@@ -57,9 +57,9 @@ export async function restore({ backup, data, id, nodes }: RestoreOptions): Prom
   REAL_FILE_SYSTEM.makeDirectory(target.path);
   const lock = await lockDirectory(target.path, () => {});
   try {
-    assertNoData(data); // a node may have started there while the backup was read
+    assertNoData(data, target, staging); // a node may have started there while the backup was read
     target.changeOwner(owner); // the new file of the lock
-    rmSync(staging.path, { recursive: true, force: true, maxRetries: 5 });
+    removeInterruptedRestore(target, staging);
     const { index, term } = loaded.head;
     const position = { index, term };
     seedDirectory(
@@ -81,12 +81,38 @@ export async function restore({ backup, data, id, nodes }: RestoreOptions): Prom
   return { cluster, rev: state.rev, keys: state.size, hash: state.hash };
 }
 
-function assertNoData(path: string): void {
-  if (!existsSync(path) || readdirSync(path).every(name => IGNORED_NAMES.includes(name))) return;
+function assertNoData(path: string, target: DataDirectory, staging: DataDirectory): void {
+  if (!existsSync(path)) return;
+  const leftovers = hasUnusedRestore(target, staging)
+    ? RESTORED_PATHS.map(part => basename(target[part]))
+    : [];
+  if (readdirSync(path).every(name => IGNORED_NAMES.includes(name) || leftovers.includes(name))) return;
   throw new DataDirectoryError('unusable', `${path} is not empty: keep it, and name a new directory`, path);
 }
 
-/** Moved from the staging directory in this order. A vote file without `node.json` marks an interrupted restore. */
+/**
+ * Whether the files in `target` come from an interrupted restore, and no node has run on them. A node does not start
+ * without `node.json`, and adds its `instance` to that file at its first start.
+ */
+function hasUnusedRestore(target: DataDirectory, staging: DataDirectory): boolean {
+  if (!existsSync(target.node)) return existsSync(staging.node);
+  return existsSync(staging.path) && target.readIdentity()?.instance === undefined;
+}
+
+/** The staged `node.json` is removed last, so that this can be interrupted too. */
+function removeInterruptedRestore(target: DataDirectory, staging: DataDirectory): void {
+  if (existsSync(target.node)) {
+    REAL_FILE_SYSTEM.rename(target.node, staging.node);
+    target.syncDirectory(staging.path);
+    target.syncDirectory(target.path);
+  }
+  const options = { recursive: true, force: true, maxRetries: 5 };
+  for (const part of RESTORED_PATHS) rmSync(target[part], options);
+  target.syncDirectory(target.path);
+  rmSync(staging.path, options);
+}
+
+/** Moved from the staging directory in this order. `node.json` comes last, because it lets a node start. */
 const RESTORED_PATHS = ['vote', 'log', 'snapshots', 'node'] as const;
 
 /** What a directory may contain and still count as empty: traces of an interrupted restore, and ext4's `lost+found`. */

@@ -1,3 +1,4 @@
+import { basename } from 'node:path';
 import { type Configuration, isConfiguration, NO_CONFIGURATION } from '../raft/configuration.ts';
 import type { DataDirectory } from './data-directory.ts';
 import { DataDirectoryError } from './disk-errors.ts';
@@ -105,17 +106,17 @@ function salvageVote(
 }
 
 /**
- * Removes the segments that a new snapshot has superseded. Corrupt segments and those after them are renamed instead,
- * so that they can still be examined. Returns their new names.
+ * Removes the segments that a new snapshot has superseded. The segment named `corruptSegment` and those after it are
+ * renamed instead, so that they can still be examined. Returns their new names.
  */
 export function removeObsoleteSegments(
   files: FileSystem,
   directory: DataDirectory,
-  loss: LogLoss | undefined,
+  corruptSegment: string | undefined,
 ): string[] {
   const quarantined: string[] = [];
   for (const { path } of listSegments(files, directory.log).slice(0, -1)) {
-    if (loss === undefined || path < loss.place.path) files.remove(path);
+    if (corruptSegment === undefined || basename(path) < corruptSegment) files.remove(path);
     else {
       quarantined.push(`${path}.damaged`);
       files.rename(path, `${path}.damaged`);
