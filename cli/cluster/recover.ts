@@ -246,7 +246,7 @@ async function printRecoveryPlan(
  */
 function rewriteAsSoleMember(
   directory: DataDirectory,
-  { snapshot, replay, term, end }: SalvageResult,
+  { snapshot, replay, term, end, configuration: oldConfiguration }: SalvageResult,
   address: string,
   id: string,
 ): void {
@@ -257,7 +257,7 @@ function rewriteAsSoleMember(
   store.history.setBounds(DEFAULT_HISTORY);
   for (const { index, command } of replay.entries)
     if (index > (snapshot?.head.index ?? 0) && isCommand(command)) apply(store, command);
-  store.rebaseForNewCluster();
+  store.rebaseForNewCluster(oldConfiguration.origin);
   const base = { index: end + 1, term };
   seedDirectory(directory, { ...base, configuration, base }, store);
 }

@@ -167,6 +167,7 @@ export class RaftNodes implements Nodes {
       cluster: CLUSTER_ID,
       instance: id,
       origin: committedConfiguration.origin,
+      ancestors: undefined,
       level: replica.store.level,
       hold: undefined,
       stage: this.#stage.number,

@@ -46,7 +46,7 @@ export async function restore({ backup, data, id, nodes }: RestoreOptions): Prom
   assertNoData(data, target, staging);
   const loaded = await loadBackup(backup, 'Nothing was written; use another backup.');
   const { state } = loaded;
-  state.rebaseForNewCluster();
+  state.rebaseForNewCluster(loaded.head.configuration.origin);
   const nodeListId = deriveClusterId(nodes);
   // An earlier version of raftline continues with another revision. With the revision in the id, a member that such a
   // version restores does not match the others, and is rejected.

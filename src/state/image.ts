@@ -13,7 +13,8 @@ import { equalOr, StringPool } from './string-pool.ts';
  * request that created it. The caller may pause between records, so it must pass a copy of the store, which is O(1).
  *
  * 1. The header, `{rev, keys, hash, time, leases, sessions}`, where the last two are the last assigned ids. Optional:
- *    `level` if above 1, `backedUp` (`Store.lastBackupAt`), and from level 6 on `quickAfter` (`Store.fastHashAfterRev`).
+ *    `level` if above 1, `backedUp` (`Store.lastBackupAt`), `ancestors`, and from level 6 on `quickAfter`
+ *    (`Store.fastHashAfterRev`).
  * 2. Each lease, `{lease: [id, ttl, deadline, user?]}`, and each session, `{session: [id, ttl, used, floor, user?]}`.
  *    If there are users or roles: `{access: [lastId, isOn]}`, each `{role: {name, …}}` and each `{user: {name, …}}`.
  * 3. Each retained result, `{result: [session, seq, high, low, outcome]}`, where `high` and `low` are the write's
@@ -36,6 +37,7 @@ export function* serializeStore(
   yield {
     ...totals,
     ...(lastBackupAt !== undefined && { backedUp: lastBackupAt }),
+    ...(store.ancestors.length > 0 && { ancestors: store.ancestors }),
     ...(level > 1 && { level }),
     ...(store.usesFastHash && { quickAfter: store.fastHashAfterRev }),
   };
@@ -93,6 +95,7 @@ interface ImageHeader {
   readonly sessions: number;
   readonly level: number;
   readonly backedUp?: number;
+  readonly ancestors: readonly string[];
   readonly quickAfter?: number;
 }
 
@@ -138,6 +141,7 @@ export class ImageReader {
     if (this.#header === undefined) {
       this.#header = parseHeader(record);
       this.#store.lastBackupAt = this.#header.backedUp;
+      this.#store.ancestors = this.#header.ancestors;
       if (this.#header.quickAfter !== undefined) this.#store.restoreFastHashAfterRev(this.#header.quickAfter);
     } else if (Array.isArray(record)) this.#readKey(record);
     else this.#readTaggedRecord(record);
@@ -327,6 +331,7 @@ function parseHeader(record: unknown): ImageHeader {
     sessions,
     level = 1,
     backedUp: lastBackupAt,
+    ancestors,
     quickAfter,
   } = (record ?? {}) as Record<string, unknown>;
   const counts = { rev, keys, time, leases, sessions, level };
@@ -334,8 +339,9 @@ function parseHeader(record: unknown): ImageHeader {
     throw new Error('malformed header record');
   }
   return {
-    ...(counts as Omit<ImageHeader, 'hash'>),
+    ...(counts as Omit<ImageHeader, 'hash' | 'ancestors'>),
     hash,
+    ancestors: Array.isArray(ancestors) ? ancestors.map(String) : [],
     ...(isNonNegativeInteger(lastBackupAt) && { backedUp: lastBackupAt }),
     ...(isNonNegativeInteger(quickAfter) && { quickAfter }),
   };

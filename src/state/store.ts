@@ -67,6 +67,11 @@ export class Store {
   #epoch: number | undefined;
   /** When the last backup completed, in Unix milliseconds. */
   lastBackupAt: number | undefined;
+  /**
+   * The origins of the clusters that this state was restored or recovered from, oldest first. No command reads or
+   * changes it, and it is not hashed, because older versions drop it.
+   */
+  ancestors: readonly string[];
   /** The time and the user of the current write. */
   #attribution = UNATTRIBUTED;
   /** The inputs from which `#attribution` was computed. Consecutive writes usually share them. */
@@ -107,6 +112,7 @@ export class Store {
     this.#time = source === undefined ? 0 : source.#time;
     this.#epoch = source === undefined ? undefined : source.#epoch;
     this.lastBackupAt = source === undefined ? undefined : source.lastBackupAt;
+    this.ancestors = source === undefined ? [] : source.ancestors;
     this.#attribution = source === undefined ? UNATTRIBUTED : source.#attribution;
     this.#featureLevel = source === undefined ? 1 : source.#featureLevel;
     this.#fastHashAfterRev = source === undefined ? Number.POSITIVE_INFINITY : source.#fastHashAfterRev;
@@ -471,7 +477,8 @@ export class Store {
    * Leases are kept and renewed, because their holders may rely on them for a full TTL. Sessions are closed, because
    * the results of their latest writes may be lost.
    */
-  rebaseForNewCluster(): void {
+  rebaseForNewCluster(oldOrigin?: string): void {
+    if (oldOrigin !== undefined) this.ancestors = [...this.ancestors, oldOrigin];
     this.#keys.rev += NEW_CLUSTER_OFFSET;
     this.history.rebase(NEW_CLUSTER_OFFSET);
     this.accessLog = this.accessLog.rebase(NEW_CLUSTER_OFFSET);
@@ -499,6 +506,7 @@ export class Store {
     this.#time = other.#time;
     this.epoch = other.#epoch;
     this.lastBackupAt = other.lastBackupAt;
+    this.ancestors = other.ancestors;
     this.#featureLevel = other.#featureLevel;
     this.#fastHashAfterRev = other.#fastHashAfterRev;
     this.#hasFastHashedKeys = other.#hasFastHashedKeys;

@@ -210,6 +210,7 @@ const OMITTED_WHEN_UNSET: ReadonlySet<string> = new Set([
   'LeaseReply.ttls',
   'LeasesReply.keys',
   'StatusReply.stalled',
+  'StatusReply.ancestors',
 ]);
 /** Messages with several variants. A line has no field for the variant: each variant has a field that the others lack. */
 const UNTAGGED_VARIANTS: ReadonlyMap<string, readonly (readonly [field: string, variant: string])[]> =

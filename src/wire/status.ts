@@ -43,6 +43,8 @@ export interface Status {
   readonly instance?: string;
   /** From stage 4: distinguishes the cluster from others that were bootstrapped from the same node list. */
   readonly origin?: string;
+  /** The origins of the clusters that this one was restored or recovered from, oldest first. Missing if there are none. */
+  readonly ancestors?: readonly string[];
   /** From stage 4: the cluster's feature level. It rises once every member has been upgraded. */
   readonly level?: number;
   /**

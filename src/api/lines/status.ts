@@ -20,6 +20,7 @@ export const STATUS_WITHOUT_LOG: Omit<
 > = {
   instance: undefined,
   origin: undefined,
+  ancestors: undefined,
   level: undefined,
   hold: undefined,
   removed: undefined,

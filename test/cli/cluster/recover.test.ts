@@ -102,6 +102,7 @@ describe('raftline recover --survivor', function () {
       // The others still are a majority of the old cluster; it goes on without n2, and neither hears of the other.
       await leaderOf(['n1', 'n3'], request);
       expect((await request('n1', { op: 'get', key: '/kept/on' })).value).to.equal(null);
+      expect(after.ancestors).to.deep.equal([(await request('n1', { op: 'status' })).origin]);
 
       // In the new cluster an old id is as good as a new one, on an empty data directory.
       await cluster.node('n1').kill();
@@ -113,6 +114,7 @@ describe('raftline recover --survivor', function () {
         return members.some(({ id, role }: { id: string; role: string }) => id === 'n1' && role === 'voter');
       });
       expect((await request('n1', { op: 'get', key: '/kept/on' })).value).to.equal('yes');
+      expect((await request('n1', { op: 'status' })).ancestors).to.deep.equal(after.ancestors);
     },
   );
 });

@@ -8,6 +8,7 @@ const members = ['n1', 'n2', 'n3'].map(id => ({ id, address: `${id}:7001`, role:
 const HEALTHY: NodeStatus = {
   ...EMPTY_LOG,
   ...{ rev: 0, node: 'n1', address: 'n1:7001', cluster: 'c', instance: 'i', origin: 'o', level: 1 },
+  ancestors: undefined,
   hold: undefined,
   stalled: undefined,
   ...{ stage: 8, role: 'follower', removed: undefined, lost: undefined, notice: undefined, leader: null },
