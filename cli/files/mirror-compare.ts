@@ -1,5 +1,6 @@
-import { setTimeout as pause } from 'node:timers/promises';
+import { setTimeout as delay } from 'node:timers/promises';
 import type { Client, Entry } from '../../client/client.ts';
+import { positionKeyOf } from './mirror-position.ts';
 import type { PrefixMapping } from './prefix-mapping.ts';
 
 /** Differing keys are reread, because a running mirror may be about to copy them. */
@@ -8,56 +9,113 @@ const MAX_COMPARE_ROUNDS = 10;
 const MAX_RECHECKED_KEYS = 1_000;
 const RECHECK_DELAY_MS = 200;
 
+/** What a mirror needs to know of a source key. */
+export interface SourceEntry {
+  readonly key: string;
+  readonly value: string | null;
+  readonly lease?: Entry['lease'] | undefined;
+}
+
 interface Difference {
+  /** The key in the target cluster. */
   readonly key: string;
   readonly state: 'missing' | 'different' | 'extra';
 }
 
-/** Compares a copy with the original. Both may change meanwhile: a key counts as equal if it is so at one moment. */
+interface Comparison {
+  /** The value that each key of the copy must have. */
+  readonly expected: ReadonlyMap<string, string>;
+  /** The number of source keys that are not copied because they have a lease. */
+  readonly leased: number;
+  readonly different: readonly Difference[];
+}
+
+/**
+ * Compares the target prefix with the entries of the source. A target key without a counterpart is not `extra` if it has
+ * a lease, or if it is the target's own key with the name of a source key that is not copied.
+ */
+export async function compareWithEntries(
+  entries: Iterable<SourceEntry>,
+  target: Client,
+  mapping: PrefixMapping,
+): Promise<Comparison> {
+  const expected = new Map<string, string>();
+  const leasedKeys = new Set<string>();
+  for (const { key, value, lease } of entries) {
+    const targetKey = mapping.targetKeyOf(key);
+    if (targetKey === undefined || value === null) continue;
+    if (lease === undefined) expected.set(targetKey, value);
+    else leasedKeys.add(targetKey);
+  }
+  const missing = new Set(expected.keys());
+  const different: Difference[] = [];
+  const leasedAtSource: Entry[] = [];
+  for await (const entry of target.list(mapping.to, { values: true })) {
+    const { key, value, lease } = entry;
+    if (missing.delete(key)) {
+      if (value !== expected.get(key) || lease !== undefined) different.push({ key, state: 'different' });
+    } else if (lease === undefined && mapping.targetKeyOf(mapping.sourceKeyOf(key)) !== undefined) {
+      if (leasedKeys.has(key)) leasedAtSource.push(entry);
+      else different.push({ key, state: 'extra' });
+    }
+  }
+  for (const { key } of await filterWrittenByMirror(leasedAtSource, target, mapping))
+    different.push({ key, state: 'extra' });
+  for (const key of missing) different.push({ key, state: 'missing' });
+  return { expected, leased: leasedKeys.size, different };
+}
+
+/**
+ * The target entries whose revision also wrote the position. An entry that is older than the target's history has no
+ * known writer, and is left out.
+ */
+async function filterWrittenByMirror(
+  entries: readonly Entry[],
+  target: Client,
+  mapping: PrefixMapping,
+): Promise<readonly Entry[]> {
+  if (entries.length === 0) return [];
+  const from = entries.reduce((oldest, { mod }) => Math.min(oldest, mod), Number.POSITIVE_INFINITY);
+  const { events } = await target.history(positionKeyOf(mapping), { from });
+  const mirrorRevisions = new Set(events.map(({ rev }) => rev));
+  return entries.filter(({ mod }) => mirrorRevisions.has(mod));
+}
+
+/** Compares a copy with its source. Both may change meanwhile: a key counts as equal if it is equal at one moment. */
 export async function compareWithSource(
   source: Client,
   target: Client,
-  prefix: PrefixMapping,
+  mapping: PrefixMapping,
 ): Promise<{ readonly keys: number; readonly leased: number; readonly different: readonly Difference[] }> {
   const entries: Entry[] = [];
-  for await (const entry of source.list(prefix.from, { values: true })) entries.push(entry);
-  const { wanted, leased } = prefix.wanted(entries);
-  const keys = wanted.size;
-  const different: Difference[] = [];
-  for await (const { key, value, lease } of prefix.listTargetEntries(target)) {
-    const expected = wanted.get(key);
-    if (expected === undefined && lease === undefined) different.push({ key, state: 'extra' });
-    else if (expected !== undefined && (expected !== value || lease !== undefined))
-      different.push({ key, state: 'different' });
-    wanted.delete(key);
-  }
-  for (const key of wanted.keys()) different.push({ key, state: 'missing' });
-  let remaining: readonly Difference[] = different;
+  for await (const entry of source.list(mapping.from, { values: true })) entries.push(entry);
+  const { expected, leased, different } = await compareWithEntries(entries, target, mapping);
+  let remaining = different;
   for (
     let round = 1;
     round < MAX_COMPARE_ROUNDS && remaining.length > 0 && remaining.length <= MAX_RECHECKED_KEYS;
     round += 1
   ) {
-    await pause(RECHECK_DELAY_MS);
-    remaining = await recheckDifferences(remaining, source, target, prefix);
+    await delay(RECHECK_DELAY_MS);
+    remaining = await recheckDifferences(remaining, source, target, mapping);
   }
-  return { keys, leased, different: remaining };
+  return { keys: expected.size, leased, different: remaining };
 }
 
 async function recheckDifferences(
   candidates: readonly Difference[],
   source: Client,
   target: Client,
-  prefix: PrefixMapping,
+  mapping: PrefixMapping,
 ): Promise<readonly Difference[]> {
-  const originals = await source.getMany(
-    candidates.map(({ key }) => prefix.from + key.slice(prefix.to.length)),
-  );
+  const originals = await source.getMany(candidates.map(({ key }) => mapping.sourceKeyOf(key)));
   const copies = await target.getMany(candidates.map(({ key }) => key));
+  const unleasedValue = (entry: Entry | undefined) =>
+    entry?.lease === undefined ? (entry?.value ?? null) : null;
   return candidates.flatMap(({ key }, index) => {
-    const expected = prefix.valueOf(originals[index] ?? {});
-    const { value = null, lease } = copies[index] ?? {};
-    if (expected === (value ?? undefined) && (value === null || lease === undefined)) return [];
-    return { key, state: value === null ? 'missing' : expected === undefined ? 'extra' : 'different' };
+    const [original, copy] = [originals[index], copies[index]];
+    if (unleasedValue(original) === unleasedValue(copy)) return [];
+    if (copy?.value === null) return { key, state: 'missing' };
+    return { key, state: unleasedValue(original) === null ? 'extra' : 'different' };
   });
 }

@@ -14,7 +14,8 @@ import {
 import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { exitStatus, formatCount, print, printError, quoteIfNeeded } from '../program/output.ts';
 import { compareWithSource } from './mirror-compare.ts';
-import { countChangesSince, Mirror, MirrorConfigError, readPosition } from './mirroring.ts';
+import { canResume, MirrorConfigError, readPosition } from './mirror-position.ts';
+import { countChangesSince, Mirror } from './mirroring.ts';
 import { PrefixMapping } from './prefix-mapping.ts';
 
 const REPORT_INTERVAL_MS = 60_000;
@@ -26,10 +27,11 @@ export const mirror = clientCommand({
   usage: 'mirror PREFIX --to ADDRESS [--as PREFIX] [--status | --compare]',
   details: `Copies all keys under PREFIX, then replicates each change, including removals, until Ctrl-C. It waits out an outage of either
 cluster and resumes from its saved position, so it can be restarted at any time. If the source has compacted the missed history or
-was restored from a backup, the mirror compares all keys and writes the differences.
+was restored from one of its own backups, the mirror compares all keys and writes the differences. It rejects an unrelated source
+cluster unless --overwrite is given.
 
 Keys with a lease, such as locks and services, are not copied, because nothing would remove their copies while the mirror is down.
-A key that gets a lease is removed from the copy.
+A key that gets a lease is removed from the copy. A leased key never removes a key that the target has written itself.
 
 Treat the copy as read-only: the mirror does not detect other writes to it. The position is stored under /mirrors/ in the target
 cluster. If several mirrors run for the same copy, one is active and the others stand by. Keys that already exist under the target
@@ -46,7 +48,10 @@ prefix are replaced only with --overwrite.
     as: { type: 'string', value: 'PREFIX', about: 'the target prefix (default: PREFIX)' },
     status: { type: 'boolean', about: 'print the replication lag and exit' },
     compare: { type: 'boolean', about: 'list the keys that differ and exit' },
-    overwrite: { type: 'boolean', about: 'replace keys that already exist under the target prefix' },
+    overwrite: {
+      type: 'boolean',
+      about: 'replace existing keys under the target prefix, or a copy of another source',
+    },
     'to-user': {
       type: 'string',
       value: 'NAME',
@@ -75,7 +80,9 @@ prefix are replaced only with --overwrite.
     const { as, status, compare } = invocation.flags;
     if (status && compare) throw new UsageError('mirror: --status and --compare are mutually exclusive');
     if (prefixArg === '' && as !== undefined)
-      throw new UsageError('mirror: with --as, write / for all keys that begin with a slash');
+      throw new UsageError(
+        'mirror: --as needs a non-empty PREFIX: use / for all keys that start with a slash',
+      );
     const mapping = new PrefixMapping(keyPrefix(prefixArg), keyPrefix(String(as ?? prefixArg)));
     const target = await connectToTarget(invocation);
     try {
@@ -90,7 +97,7 @@ prefix are replaced only with --overwrite.
       const isTargetError = error instanceof ClientError && error.address === target.address;
       if (!isTargetError || error.address === context.client.address) throw error;
       // The usual hint names --address and --user, which apply to the source.
-      const advice = error.code === 'UNAUTHENTICATED' ? '; the user there is --to-user' : '';
+      const advice = error.code === 'UNAUTHENTICATED' ? '; log in to the target with --to-user' : '';
       printError(`mirror ${quoteIfNeeded(prefixArg)}: --to ${target.address}: ${error.message}${advice}`);
       return exitStatus(error.code);
     } finally {
@@ -119,18 +126,18 @@ async function runMirror(
   const runner = new Mirror({
     source,
     target,
-    prefix: mapping,
+    mapping,
     overwrites: invocation.flags.overwrite === true,
     events: {
       onWaiting: leaderName =>
-        printError(`${name}: ${leaderName} makes this copy; this mirror waits for its turn`),
+        printError(`${name}: standing by, because the mirror on ${leaderName} is active`),
       onResumed: rev => void printEvent('continues', { rev }, `continues after revision ${rev}`),
       onResynced: changes => {
         const { written, removed } = changes;
         const message = `${describeComparison(changes)}, ${written} written, ${removed} removed`;
         void printEvent('compared', { ...changes, rev: runner.progress.rev }, message);
       },
-      onRetry: error => printError(`${name}: ${error.message}; the mirror tries again`),
+      onRetry: error => printError(`${name}: ${error.message}; retrying`),
     },
   });
   let lastReported = '';
@@ -171,7 +178,7 @@ async function printStatus(
   target: Client,
   mapping: PrefixMapping,
 ): Promise<number> {
-  const [{ position }, leader, { cluster, origin }] = await Promise.all([
+  const [{ position }, leader, sourceStatus] = await Promise.all([
     readPosition(target, mapping),
     target.namespace(mapping.statePrefix).leader('mirror'),
     source.status(),
@@ -181,8 +188,9 @@ async function printStatus(
       invocation,
       `mirror: no mirror has copied to ${quoteIfNeeded(mapping.to)} at ${target.address}`,
     );
-  const isSameSource = position.cluster === cluster && position.origin === origin && !position.comparing;
-  const lag = isSameSource ? await countChangesSince(source, mapping, position) : undefined;
+  const lag = canResume(position, sourceStatus, mapping)
+    ? await countChangesSince(source, mapping, position)
+    : undefined;
   const { rev, at: updatedAt } = position;
   if (invocation.flags.json)
     await print(JSON.stringify({ rev, at: updatedAt, behind: lag ?? null, mirror: leader?.value ?? null }));
@@ -257,7 +265,7 @@ async function passwordFor(user: string): Promise<string> {
   const { RAFTLINE_TO_PASSWORD: password, RAFTLINE_TO_PASSWORD_FILE: passwordFile } = process.env;
   if (password) return password;
   if (passwordFile) return readPasswordFile(passwordFile);
-  if (process.stdin.isTTY) return promptSecret(`Password for ${quoteIfNeeded(user)} in the other cluster: `);
+  if (process.stdin.isTTY) return promptSecret(`Password for ${quoteIfNeeded(user)} in the target cluster: `);
   throw new UsageError(
     `mirror: the password of ${quoteIfNeeded(user)} is missing: set RAFTLINE_TO_PASSWORD or RAFTLINE_TO_PASSWORD_FILE`,
   );

@@ -1,72 +1,46 @@
+/* A mirror follows a watch of the source prefix, and writes each revision to the target together with its position
+ * (`mirror-writer.ts`). If it has no usable position, it resyncs: it reads the source at one revision, compares the copy
+ * with that (`mirror-compare.ts`), and writes the differences. A resync can remove keys, so the mirror first verifies
+ * the lineage of the source (`mirror-position.ts`) and that no other mirror owns them (`mirror-overlap.ts`). */
+
 import { hostname } from 'node:os';
-import { setImmediate as soon } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { backoffMs } from '../../client/backoff.ts';
 import {
   type Client,
   ClientError,
-  type Entry,
   type EventsUpdate,
-  type ResetUpdate,
-  type TxnOp,
+  type StatusReply,
   type WatchUpdate,
 } from '../../client/client.ts';
-import { FIRST_STAGE_WITH_ORIGIN } from '../../client/cluster-identity.ts';
+import { clusterIdOf } from '../../client/cluster-identity.ts';
 import { sleep } from '../../client/recipes/context.ts';
-import { batchesOf } from '../keys/batches.ts';
+import { LIMITS, NEW_CLUSTER_OFFSET } from '../../src/wire/limits.ts';
+import { utf8Bytes } from '../../src/wire/text.ts';
 import { quoteIfNeeded } from '../program/output.ts';
-import { MIRRORS_PREFIX, type PrefixMapping } from './prefix-mapping.ts';
+import { compareWithEntries, type SourceEntry } from './mirror-compare.ts';
+import { checkOverlap } from './mirror-overlap.ts';
+import {
+  canResume,
+  hasSamePrefixes,
+  isSameCluster,
+  MirrorConfigError,
+  type MirrorPosition,
+  readPosition,
+  sharesLineage,
+} from './mirror-position.ts';
+import { type MirrorProgress, MirrorWriter, TransientMirrorError } from './mirror-writer.ts';
+import { MIRRORS_PREFIX, type MirrorWrite, type PrefixMapping, prefixesOverlap } from './prefix-mapping.ts';
 
-/**
- * The checkpoint of a copy. It is a key in the target cluster, written in the same transaction as the copied changes.
- */
-export interface MirrorPosition {
-  /** The prefix that is copied, and its cluster. */
-  readonly from: string;
-  readonly cluster: string | null;
-  readonly origin: string | undefined;
-  /** The copy has all changes up to this revision. */
-  readonly rev: number;
-  /** How many changes of the next revision it has, too. A revision can be too large for one transaction. */
-  readonly part?: number;
-  /** A full resync is in progress, and must restart if it is interrupted. */
-  readonly comparing?: true;
-  /** When it was written, by the clock of the mirror. */
-  readonly at: string;
-}
-
-export interface MirrorProgress {
-  rev: number;
-  written: number;
-  removed: number;
-}
-
-/** The copy cannot be made as the command line says. */
-export class MirrorConfigError extends Error {}
-
-/** A transient failure: the mirror restarts from its saved position. */
-class TransientMirrorError extends Error {}
-
-/** A restored or recovered cluster continues in the next block of this many revisions. */
-const RESTORE_REVISION_GAP = 1_000_000_000_000;
-/** Seconds after which another mirror may take over from one that was killed. */
+/** Seconds after which a standby may take over from a mirror that was killed. */
 const LEADER_TTL_SECONDS = 5;
-/**
- * The position is also saved after this many unrelated revisions, so that it is still within the source's history when
- * the mirror restarts.
- */
-const CHECKPOINT_INTERVAL_REVISIONS = 1_000;
 const MAX_BATCHED_UPDATES = 1_000;
+/** The errors with which the target rejects the content of a write, such as a key over the limit or a quota. */
+const REJECTED_CONTENT_CODES: readonly string[] = ['BAD_REQUEST', 'TOO_LARGE', 'LIMIT_REACHED'];
 
-/** A change that waits to be written, and the position of the copy when it is. */
-interface PendingWrite {
-  readonly change: TxnOp | undefined;
-  readonly position: Pick<MirrorPosition, 'rev' | 'part'>;
-}
-
-/** The result of comparing the whole prefix. */
-export interface Comparison {
+export interface ResyncResult {
   readonly keys: number;
-  /** Keys of the original that are left out because of a lease. */
+  /** The number of source keys that are not copied because they have a lease. */
   readonly leased: number;
   readonly written: number;
   readonly removed: number;
@@ -75,10 +49,10 @@ export interface Comparison {
 export interface MirrorEvents {
   /** Another mirror is active, so this one stands by. */
   onWaiting(leaderName: string): void;
-  /** The copy has all changes up to this revision, and the mirror goes on from there. */
+  /** The copy has all changes up to this revision, and the mirror resumes from there. */
   onResumed(rev: number): void;
   /** The whole prefix was compared, and the differences are written. */
-  onResynced(changes: Comparison): void;
+  onResynced(result: ResyncResult): void;
   /** A cluster is unavailable, and the mirror retries. */
   onRetry(error: Error): void;
 }
@@ -86,47 +60,38 @@ export interface MirrorEvents {
 export interface MirrorOptions {
   readonly source: Client;
   readonly target: Client;
-  readonly prefix: PrefixMapping;
-  /** Whether keys may be replaced that the mirror has not written. */
+  readonly mapping: PrefixMapping;
+  /** Whether keys that this mirror has not written may be replaced. */
   readonly overwrites: boolean;
   readonly events: MirrorEvents;
 }
 
-/**
- * Copies a prefix into another cluster, and follows its changes. The position is written in the same transaction as the
- * changes, and only if nobody else has written it. So each change is applied once, whatever is killed or repeated.
- */
+/** The source's entries during a resync. They are consistent once the watch has reached `minRev`. */
+interface SourceSnapshot {
+  readonly entries: Map<string, SourceEntry>;
+  readonly minRev: number;
+}
+
+/** Copies a prefix into another cluster, and follows its changes. */
 export class Mirror {
   readonly progress: MirrorProgress = { rev: 0, written: 0, removed: 0 };
   readonly #options: MirrorOptions;
-  readonly #positionKey: string;
-  /** The revision that wrote the position; 0 if there is none. */
-  #positionMod = 0;
-  /** The prefix and the cluster that the position names. */
-  #sourceIdentity: Pick<MirrorPosition, 'from' | 'cluster' | 'origin'> = {
-    from: '',
-    cluster: null,
-    origin: undefined,
-  };
-  /** Up to this revision, the copy may have keys that are newer than its position. */
-  #aheadUntil = 0;
-
   #isActive = false;
+  #mustResync = false;
 
   constructor(options: MirrorOptions) {
     this.#options = options;
-    this.#positionKey = positionKey(options.prefix);
   }
 
-  /** Whether this mirror makes the copy. False while it waits for its turn. */
+  /** False while this mirror stands by. */
   get isActive(): boolean {
     return this.#isActive;
   }
 
-  /** Copies until the signal is aborted. Of several mirrors for one copy, one works, and the others wait. */
+  /** Copies until the signal is aborted. Of several mirrors for one copy, one is active and the others stand by. */
   async run(stopSignal: AbortSignal): Promise<void> {
-    const { target, prefix, events } = this.#options;
-    const stateClient = target.namespace(prefix.statePrefix);
+    const { target, mapping, events } = this.#options;
+    const stateClient = target.namespace(mapping.statePrefix);
     const processName = `${hostname()} ${process.pid}`;
     await this.#retryUntilAborted(stopSignal, async () => {
       const leader = await stateClient.leader('mirror');
@@ -151,183 +116,153 @@ export class Mirror {
         if (signal.aborted) return;
         if (!isRetryable(error)) throw error;
         if (this.progress.rev > rev) failures = 1;
-        if (failures === 1) this.#options.events.onRetry(error);
+        if (failures === 1) this.#options.events.onRetry(error as Error);
         await sleep(backoffMs(failures), signal);
       }
     }
   }
 
   async #replicate(signal: AbortSignal): Promise<void> {
-    const { source, target, prefix } = this.#options;
-    const stored = await readPosition(target, prefix);
-    this.#positionMod = stored.mod;
-    const canResume = await this.#isSameSource(stored.position);
-    const { rev = 0, part = 0 } = stored.position ?? {};
-    const start = canResume ? { from: rev + 1 } : { initial: true };
-    this.progress.rev = rev;
-    this.#aheadUntil = 0;
-    if (canResume) this.#options.events.onResumed(rev);
+    const { source, target, mapping, events } = this.#options;
+    const { position, mod: positionMod } = await readPosition(target, mapping);
+    const targetStatus = await target.status();
+    const sourceStatus = await source.status();
+    this.#checkSource(sourceStatus, targetStatus, position);
+    const { cluster, origin, ancestors } = sourceStatus;
+    const writer = new MirrorWriter({
+      target,
+      mapping,
+      source: { cluster, origin, root: ancestors?.[0] },
+      positionMod,
+      progress: this.progress,
+    });
+    const start =
+      position && !this.#mustResync && canResume(position, sourceStatus, mapping) ? position : undefined;
+    this.progress.rev = position?.rev ?? 0;
+    if (start !== undefined) events.onResumed(start.rev);
     const stopController = new AbortController();
-    const options = { ...start, progress: true, signal: AbortSignal.any([signal, stopController.signal]) };
-    let skipCount = part;
+    const watch = source.watch(mapping.from, {
+      ...(start === undefined ? { initial: true } : { from: start.rev + 1 }),
+      prev: true,
+      progress: true,
+      signal: AbortSignal.any([signal, stopController.signal]),
+    });
     try {
-      for await (const updates of batchUpdates(source.watch(prefix.from, options))) {
-        let pending: PendingWrite[] = [];
+      let snapshot: SourceSnapshot | undefined;
+      for await (const updates of batchUpdates(watch)) {
+        let revisions: EventsUpdate[] = [];
         for (const update of updates) {
           if (update.type === 'reset') {
-            await this.#writeAll(pending);
-            pending = [];
-            await this.#resync(update);
-          } else pending.push(...this.#toPendingWrites(update, skipCount));
-          skipCount = 0;
+            revisions = [];
+            snapshot = await this.#startSnapshot(update.entries, sourceStatus);
+          } else if (snapshot === undefined) revisions.push(update);
+          else applyEvents(snapshot, update);
+          if (snapshot !== undefined && update.rev >= snapshot.minRev) {
+            await this.#resync(writer, snapshot, update.rev, sourceStatus);
+            snapshot = undefined;
+          }
         }
-        await this.#writeAll(pending);
+        await writer.writeRevisions(revisions, start).catch(error => this.#resyncIfRejected(error));
       }
     } finally {
       stopController.abort();
     }
   }
 
-  /** Whether the position is one of this source, so that the copy can continue from there. */
-  async #isSameSource(position: MirrorPosition | undefined): Promise<boolean> {
-    const { source, target, prefix, overwrites } = this.#options;
-    const [sourceStatus, targetStatus] = await Promise.all([source.status(), target.status()]);
-    const { cluster, origin } = sourceStatus;
-    if (cluster === null || (origin === undefined && sourceStatus.stage >= FIRST_STAGE_WITH_ORIGIN))
-      throw new TransientMirrorError(`${source.address} has not heard from its cluster yet`);
-    if (cluster === targetStatus.cluster && origin === targetStatus.origin) assertNoOverlap(prefix);
-    this.#sourceIdentity = { from: prefix.from, cluster, origin };
-    if (position === undefined) return false;
-    if (position.from !== prefix.from && !overwrites) {
-      const message = `${quoteIfNeeded(prefix.to)} there is the copy of ${quoteIfNeeded(position.from)}`;
+  /** Throws unless the copy may be made equal to this source. */
+  #checkSource(status: StatusReply, targetStatus: StatusReply, position: MirrorPosition | undefined): void {
+    const { source, mapping, overwrites } = this.#options;
+    const [from, to] = [quoteIfNeeded(mapping.from), quoteIfNeeded(mapping.to)];
+    if (clusterIdOf(status) === undefined)
+      throw new TransientMirrorError(`${source.address} does not know its cluster yet`);
+    if (isSameCluster(targetStatus, status) && prefixesOverlap(mapping.from, mapping.to))
       throw new MirrorConfigError(
-        `${message}: give this one another name with --as, or replace it with --overwrite`,
+        `the source and the target are the same cluster, and ${to} overlaps ${from}: correct --to or --as`,
+      );
+    if (position === undefined || overwrites) return;
+    if (!hasSamePrefixes(position, mapping)) {
+      const message = `the checkpoint for ${to} belongs to a mirror of ${quoteIfNeeded(position.from)} to ${quoteIfNeeded(position.to ?? mapping.to)}`;
+      throw new MirrorConfigError(
+        `${message}: choose another prefix with --as, or replace it with --overwrite`,
       );
     }
-    const isSame = position.cluster === cluster && position.origin === origin;
-    if (!isSame && !isRestored(sourceStatus.rev, position) && !overwrites) {
-      const message = `${source.address} belongs to another cluster than the one that ${quoteIfNeeded(prefix.to)} was copied from`;
-      const reason = 'it was not restored from a backup, but began anew';
-      throw new MirrorConfigError(
-        `${message}, and ${reason}: if the copy should become like it, add --overwrite`,
-      );
-    }
-    return isSame && position.from === prefix.from && position.comparing !== true;
-  }
-
-  /** The changes of a revision, each with the position after it. `skipped`: how many of them the copy has already. */
-  #toPendingWrites({ rev, events }: EventsUpdate, skipCount: number): PendingWrite[] {
-    const { prefix } = this.#options;
-    const pending: PendingWrite[] = [];
-    for (const [index, event] of events.entries()) {
-      const name = prefix.targetKeyOf(event.key);
-      if (index < skipCount || name === undefined) continue;
-      const value = prefix.valueOf(event);
-      const change: TxnOp =
-        value === undefined ? { op: 'remove', key: name } : { op: 'set', key: name, value };
-      pending.push({ change, position: { rev: rev - 1, part: index + 1 } });
-    }
-    // The last change completes the revision.
-    return [...pending.slice(0, -1), { change: pending.at(-1)?.change, position: { rev } }];
-  }
-
-  async #writeAll(writes: readonly PendingWrite[]): Promise<void> {
-    const changesOf = ({ change }: PendingWrite) => (change === undefined ? [] : [change]);
-    for await (const batch of batchesOf(writes, changesOf, 1)) {
-      const changes = batch.flatMap(changesOf);
-      const { position } = batch.at(-1) as PendingWrite;
-      const { rev } = this.progress;
-      const isComplete = rev < this.#aheadUntil && position.rev >= this.#aheadUntil;
-      if (changes.length > 0 || isComplete || position.rev >= rev + CHECKPOINT_INTERVAL_REVISIONS)
-        await this.#commitBatch(changes, position);
-    }
-  }
-
-  /** Resyncs the copy with as few writes as possible. */
-  async #resync(reset: ResetUpdate): Promise<void> {
-    const { target, prefix, overwrites } = this.#options;
-    const isFirst = this.#positionMod === 0;
-    if (!isFirst) await this.#isSameSource((await readPosition(target, prefix)).position);
-    const visibleMirrors = await readMirrorKeys(target, prefix);
-    this.#assertNoNestedMirror(visibleMirrors, reset.rev);
-    const { wanted, leased } = prefix.wanted(reset.entries);
-    const keys = wanted.size;
-    const changes: TxnOp[] = [];
-    for await (const { key, value, lease } of prefix.listTargetEntries(target)) {
-      const expected = wanted.get(key);
-      if (expected === undefined && lease === undefined) changes.push({ op: 'remove', key });
-      else if (expected !== undefined && (expected !== value || lease !== undefined))
-        changes.push({ op: 'set', key, value: expected });
-      wanted.delete(key);
-    }
-    const [foreignKeyWrite] = changes;
-    if (isFirst && foreignKeyWrite !== undefined && 'key' in foreignKeyWrite && !overwrites) {
-      const message = `${quoteIfNeeded(prefix.to)} there has other keys already, such as ${quoteIfNeeded(foreignKeyWrite.key)}`;
-      const hint = 'copy to another name with --as, or replace them with --overwrite';
-      const caveat = `which may belong to a larger copy: let this user read ${MIRRORS_PREFIX} to find out`;
-      throw new MirrorConfigError(
-        visibleMirrors.isPartial ? `${message}, ${caveat}; or ${hint}` : `${message}: ${hint}`,
-      );
-    }
-    for (const [key, value] of wanted) changes.push({ op: 'set', key, value });
-    const removed = changes.filter(({ op }) => op === 'remove').length;
-    const { rev } = reset;
-    this.#aheadUntil = Number.POSITIVE_INFINITY;
-    for await (const batch of batchesOf(changes, change => [change], 1))
-      await this.#commitBatch(batch, { rev });
-    // The pages of a long list were read one after the other, so the later ones may be newer than the revision.
-    this.#aheadUntil = reset.entries.reduce((latest, { mod }) => Math.max(latest, mod), rev);
-    await this.#commitBatch([], { rev });
-    this.#options.events.onResynced({ keys, leased, written: changes.length - removed, removed });
+    if (sharesLineage(position, status)) return;
+    const hasUnknownAncestors = status.ancestors === undefined && status.rev >= NEW_CLUSTER_OFFSET;
+    const reason = hasUnknownAncestors
+      ? 'it was restored or recovered, but versions before 0.4.0 do not record from which cluster'
+      : 'it was not restored from a backup of that cluster';
+    const message = `${source.address} is not the cluster that ${to} was copied from, and ${reason}`;
+    throw new MirrorConfigError(`${message}: check --address, or replace the copy with --overwrite`);
   }
 
   /**
-   * Rejects nested copies, because each mirror's resync would remove the other's keys. `rev` is the source's revision.
+   * The pages of a long list are read at different revisions, so the entries of a reset need the events up to the
+   * source's current revision.
    */
-  #assertNoNestedMirror({ entries }: VisibleMirrors, rev: number): void {
-    const { prefix } = this.#options;
-    const { cluster, origin } = this.#sourceIdentity;
-    for (const { key, value } of entries) {
-      const statePrefix = key.slice(0, -POSITION_SUFFIX.length);
-      const isOther = key.endsWith(POSITION_SUFFIX) && key !== this.#positionKey;
-      if (value === null || !isOther || !prefix.overlaps(statePrefix)) continue;
-      const position = parsePosition(key, value);
-      const isSame =
-        (position.cluster === cluster && position.origin === origin) || isRestored(rev, position);
-      if (isSame && prefix.agreesWith(statePrefix, position.from)) continue;
-      const otherCopy = quoteIfNeeded(key.slice(MIRRORS_PREFIX.length - 1, -POSITION_SUFFIX.length));
-      const message = `${quoteIfNeeded(prefix.to)} and ${otherCopy} there would be copies of different keys, one within the other`;
-      const hint = `name another place with --as, or remove ${quoteIfNeeded(key)} there if nobody needs the copy ${otherCopy}`;
-      throw new MirrorConfigError(`${message}, and their mirrors would remove each other's keys: ${hint}`);
-    }
+  async #startSnapshot(entries: readonly SourceEntry[], verified: StatusReply): Promise<SourceSnapshot> {
+    const { source, mapping } = this.#options;
+    const minRev = await currentRevision(source, mapping);
+    if (!isSameCluster(verified, await source.status()))
+      throw new TransientMirrorError('the source cluster was replaced');
+    return { entries: new Map(entries.map(entry => [entry.key, entry])), minRev };
   }
 
-  /** Writes changes together with the position that the copy then has. */
-  async #commitBatch(
-    changes: readonly TxnOp[],
-    { rev, part }: Pick<MirrorPosition, 'rev' | 'part'>,
+  async #resync(
+    writer: MirrorWriter,
+    { entries }: SourceSnapshot,
+    rev: number,
+    status: StatusReply,
   ): Promise<void> {
-    const position: MirrorPosition = {
-      ...this.#sourceIdentity,
-      rev,
-      ...(part !== undefined && { part }),
-      ...(rev < this.#aheadUntil && { comparing: true }),
-      at: new Date().toISOString(),
-    };
-    const reply = await this.#options.target.txn({
-      if: { key: this.#positionKey, mod: this.#positionMod },
-      // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-      then: [...changes, { op: 'set', key: this.#positionKey, value: JSON.stringify(position) }],
-    });
-    if (!reply.succeeded) throw new TransientMirrorError('another mirror has written to the copy');
-    this.#positionMod = reply.rev;
-    this.progress.rev = rev;
-    for (const [index, { op }] of changes.entries()) {
-      // Most keys with a lease never had a copy that could be removed.
-      if (op === 'remove') this.progress.removed += Number(reply.results[index]?.removed);
-      else this.progress.written += 1;
+    const { target, mapping, overwrites, events } = this.#options;
+    const seesAllMirrors = await checkOverlap(target, mapping, status);
+    const { expected, leased, different } = await compareWithEntries(entries.values(), target, mapping);
+    const foreign = different.find(({ state }) => state !== 'missing');
+    if (foreign !== undefined && !writer.hasPosition && !overwrites) {
+      const message = `the target prefix ${quoteIfNeeded(mapping.to)} already has other keys, such as ${quoteIfNeeded(foreign.key)}`;
+      const hint = 'choose another prefix with --as, or replace them with --overwrite';
+      const caveat = `which may belong to another mirror: let this user read ${MIRRORS_PREFIX} to find out`;
+      throw new MirrorConfigError(
+        seesAllMirrors ? `${message}: ${hint}` : `${message}, ${caveat}; or ${hint}`,
+      );
     }
+    const removals: MirrorWrite[] = [];
+    const sets: MirrorWrite[] = [];
+    for (const { key } of different) {
+      assertValidKey(key, mapping);
+      const value = expected.get(key);
+      if (value === undefined) removals.push({ op: 'remove', key });
+      else sets.push({ op: 'set', key, value });
+    }
+    // Removals come first, because the other writes may need the quota that they free.
+    await writer.writeDifferences([...removals, ...sets], rev);
+    this.#mustResync = false;
+    events.onResynced({ keys: expected.size, leased, written: sets.length, removed: removals.length });
   }
+
+  /**
+   * A revision that the target rejects would block the mirror even after the source has removed the offending key. A
+   * resync skips that revision, and fails only if the current keys are rejected too.
+   */
+  #resyncIfRejected(error: unknown): never {
+    if (!(error instanceof ClientError) || isRetryable(error) || !REJECTED_CONTENT_CODES.includes(error.code))
+      throw error;
+    this.#mustResync = true;
+    throw new TransientMirrorError(`the target rejected a revision: ${error.message}`);
+  }
+}
+
+function applyEvents({ entries }: SourceSnapshot, { events }: EventsUpdate): void {
+  for (const event of events) {
+    if (event.type === 'set') entries.set(event.key, event);
+    else entries.delete(event.key);
+  }
+}
+
+function assertValidKey(targetKey: string, mapping: PrefixMapping): void {
+  if (targetKey !== '' && utf8Bytes(targetKey) <= LIMITS.key) return;
+  const reason = targetKey === '' ? 'be empty' : `exceed ${LIMITS.key} bytes`;
+  const message = `${quoteIfNeeded(mapping.sourceKeyOf(targetKey))} cannot be copied, because its name in the target would ${reason}`;
+  throw new MirrorConfigError(`${message}: remove that key, or choose another prefix with --as`);
 }
 
 /** Groups the updates that have arrived, so that they can be written together. */
@@ -340,117 +275,41 @@ async function* batchUpdates(
       if (result.done) return;
       group.push(result.value);
       next = updates.next();
-      // An error is thrown when the group is written.
+      // An error is thrown after the group is written.
       const nextOrError = next.catch(() => undefined);
       result =
         group.length < MAX_BATCHED_UPDATES
-          ? ((await Promise.race([nextOrError, soon()])) ?? undefined)
+          ? ((await Promise.race([nextOrError, nextIteration()])) ?? undefined)
           : undefined;
     }
     yield group;
   }
 }
 
+/** A linearizable read, for which the user needs no permission beyond the source prefix. */
+async function currentRevision(source: Client, mapping: PrefixMapping): Promise<number> {
+  return (await source.request('list', { prefix: mapping.from, limit: 1 })).rev;
+}
+
 /** The replication lag in changes. Undefined if some have been compacted, so that the mirror must resync. */
 export async function countChangesSince(
   source: Client,
-  prefix: PrefixMapping,
+  mapping: PrefixMapping,
   { rev }: Pick<MirrorPosition, 'rev'>,
 ): Promise<number | undefined> {
-  const current = await source.request('list', { prefix: prefix.from, limit: 1 });
-  if (current.rev <= rev) return 0;
+  const currentRev = await currentRevision(source, mapping);
+  if (currentRev <= rev) return 0;
   let changes = 0;
-  for await (const update of source.watch(prefix.from, { from: rev + 1, progress: true })) {
+  for await (const update of source.watch(mapping.from, { from: rev + 1, prev: true, progress: true })) {
     if (update.type === 'reset') return undefined;
-    changes += update.events.filter(({ key }) => prefix.targetKeyOf(key) !== undefined).length;
-    if (update.rev >= current.rev) break;
+    changes += update.events.filter(event => mapping.writeFor(event) !== undefined).length;
+    if (update.rev >= currentRev) break;
   }
   return changes;
 }
 
-/** The end of the key of a position. */
-const POSITION_SUFFIX = 'position';
-
-function positionKey(prefix: PrefixMapping): string {
-  return prefix.statePrefix + POSITION_SUFFIX;
-}
-
-/** What a user can see of the mirrors in a cluster. */
-interface VisibleMirrors {
-  readonly entries: readonly Pick<Entry, 'key' | 'value'>[];
-  /** Whether there may be a larger copy around this one that the user cannot see. */
-  readonly isPartial: boolean;
-}
-
-/** The keys of all mirrors. If the user may not read them all, only of those within this copy and around it. */
-async function readMirrorKeys(target: Client, prefix: PrefixMapping): Promise<VisibleMirrors> {
-  const entries = await unlessDenied(listEntries(target, MIRRORS_PREFIX));
-  if (entries !== undefined) return { entries, isPartial: false };
-  const enclosing = await Promise.all(
-    prefix.enclosingStatePrefixes.map(async statePrefix => {
-      const key = statePrefix + POSITION_SUFFIX;
-      const entry = await unlessDenied(target.get(key));
-      return entry && { key, value: entry.value };
-    }),
-  );
-  const visibleMirrors = enclosing.filter(entry => entry !== undefined);
-  const within = await listEntries(target, prefix.statePrefix);
-  return { entries: [...visibleMirrors, ...within], isPartial: visibleMirrors.length < enclosing.length };
-}
-
-async function listEntries(target: Client, prefix: string): Promise<readonly Entry[]> {
-  const entries: Entry[] = [];
-  for await (const entry of target.list(prefix, { values: true })) entries.push(entry);
-  return entries;
-}
-
-/** The result of a read, or undefined if permission is denied. */
-async function unlessDenied<T>(read: Promise<T>): Promise<T | undefined> {
-  try {
-    return await read;
-  } catch (error) {
-    if (error instanceof ClientError && error.code === 'DENIED') return undefined;
-    throw error;
-  }
-}
-
-/** Whether the source was restored from a backup since a position, as its revision shows. */
-function isRestored(rev: number, position: MirrorPosition): boolean {
-  return (
-    rev >= RESTORE_REVISION_GAP &&
-    Math.floor(rev / RESTORE_REVISION_GAP) >= Math.floor(position.rev / RESTORE_REVISION_GAP)
-  );
-}
-
-/** The saved position of a copy, if any. */
-export async function readPosition(
-  target: Client,
-  prefix: PrefixMapping,
-): Promise<{ readonly mod: number; readonly position: MirrorPosition | undefined }> {
-  const key = positionKey(prefix);
-  const { mod, value } = await target.get(key);
-  return { mod, position: value === null ? undefined : parsePosition(key, value) };
-}
-
-function parsePosition(key: string, value: string): MirrorPosition {
-  try {
-    return JSON.parse(value) as MirrorPosition;
-  } catch {
-    throw new MirrorConfigError(
-      `${quoteIfNeeded(key)} there is not what a mirror writes: remove it to begin again`,
-    );
-  }
-}
-
-function assertNoOverlap({ from, to }: PrefixMapping): void {
-  if (from.startsWith(to) || to.startsWith(from))
-    throw new MirrorConfigError(
-      `both addresses lead to the same cluster, where ${quoteIfNeeded(to)} and ${quoteIfNeeded(from)} overlap: correct --to or --as`,
-    );
-}
-
 /** Whether the mirror can retry. It rereads its position, so the outcome of a write need not be known. */
-function isRetryable(error: unknown): error is Error {
+function isRetryable(error: unknown): boolean {
   if (error instanceof TransientMirrorError) return true;
   return (
     error instanceof ClientError &&

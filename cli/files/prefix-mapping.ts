@@ -1,13 +1,16 @@
-import type { Client, Entry, WatchEvent } from '../../client/client.ts';
+import type { TxnOp, WatchEvent } from '../../client/client.ts';
 
 /** Where mirrors keep their positions and elections. These keys are never copied. */
 export const MIRRORS_PREFIX = '/mirrors/';
 
-function toStatePrefix(prefix: string): string {
-  return `${MIRRORS_PREFIX}${prefix.replace(/^\/+/, '')}`.replace(/\/*$/, '/');
+export type MirrorWrite = Extract<TxnOp, { readonly op: 'set' | 'remove' }> & { readonly key: string };
+
+/** The prefix of a mirror's own state in the target cluster. It ignores slashes at both ends of the target prefix. */
+export function statePrefixOf(targetPrefix: string): string {
+  return `${MIRRORS_PREFIX}${targetPrefix.replace(/^\/+/, '')}`.replace(/\/*$/, '/');
 }
 
-/** The keys that a mirror copies, and their names in the other cluster. */
+/** The keys that a mirror copies, and their names in the target cluster. */
 export class PrefixMapping {
   readonly from: string;
   readonly to: string;
@@ -17,62 +20,36 @@ export class PrefixMapping {
     this.to = to;
   }
 
-  /** The prefix of the mirror's own state in the target cluster. */
   get statePrefix(): string {
-    return toStatePrefix(this.to);
+    return statePrefixOf(this.to);
   }
 
-  /** Whether another copy contains this one or is contained in it. */
-  overlaps(otherStatePrefix: string): boolean {
-    return otherStatePrefix.startsWith(this.statePrefix) || this.statePrefix.startsWith(otherStatePrefix);
+  /** Undefined for a key that is excluded from mirroring. */
+  targetKeyOf(sourceKey: string): string | undefined {
+    const targetKey = this.to + sourceKey.slice(this.from.length);
+    return sourceKey.startsWith(MIRRORS_PREFIX) || targetKey.startsWith(MIRRORS_PREFIX)
+      ? undefined
+      : targetKey;
   }
 
-  /** The `statePrefix` of each larger copy that could contain this one. */
-  get enclosingStatePrefixes(): readonly string[] {
-    const { statePrefix } = this;
-    const ancestors = [...statePrefix.matchAll(/\//g)].map(({ index }) => statePrefix.slice(0, index + 1));
-    return ancestors.filter(ancestor => ancestor.startsWith(MIRRORS_PREFIX) && ancestor !== statePrefix);
-  }
-
-  /** Whether an overlapping copy, of the prefix `from`, gives the same names to the same keys. */
-  agreesWith(otherStatePrefix: string, from: string): boolean {
-    const [ownSource, otherSource] = [toStatePrefix(this.from), toStatePrefix(from)];
-    return otherStatePrefix.startsWith(this.statePrefix)
-      ? otherSource === ownSource + otherStatePrefix.slice(this.statePrefix.length)
-      : ownSource === otherSource + this.statePrefix.slice(otherStatePrefix.length);
-  }
-
-  /** The name of a key in the other cluster. Undefined if it is not copied. */
-  targetKeyOf(key: string): string | undefined {
-    const targetKey = this.to + key.slice(this.from.length);
-    return key.startsWith(MIRRORS_PREFIX) || targetKey.startsWith(MIRRORS_PREFIX) ? undefined : targetKey;
+  sourceKeyOf(targetKey: string): string {
+    return this.from + targetKey.slice(this.to.length);
   }
 
   /**
-   * The value that the copy of a key must have, after an event or as it is now. Undefined if there must be none: a key
-   * with a lease is left out, since nothing would remove its copy while the mirror is away.
+   * The write that replicates an event of a watch with `prev`, if any. Leased keys are not copied, since nothing would
+   * remove their copies while the mirror is down. Only a key that had a copy causes a removal: otherwise a key of that
+   * name belongs to the target.
    */
-  valueOf(entry: Partial<Entry> | WatchEvent): string | undefined {
-    const { value, lease } = entry as Partial<Entry>;
-    return lease === undefined ? (value ?? undefined) : undefined;
+  writeFor(event: WatchEvent): MirrorWrite | undefined {
+    const key = this.targetKeyOf(event.key);
+    if (key === undefined) return undefined;
+    if (event.type === 'set' && event.lease === undefined) return { op: 'set', key, value: event.value };
+    return event.prev && !('lease' in event.prev) ? { op: 'remove', key } : undefined;
   }
+}
 
-  /** All keys that the copy must have, with their values, and the number of keys that are left out because of a lease. */
-  wanted(entries: readonly Entry[]): { readonly wanted: Map<string, string>; readonly leased: number } {
-    const wanted = new Map<string, string>();
-    let leased = 0;
-    for (const entry of entries) {
-      const [targetKey, value] = [this.targetKeyOf(entry.key), this.valueOf(entry)];
-      if (targetKey === undefined) continue;
-      if (value === undefined) leased += 1;
-      else wanted.set(targetKey, value);
-    }
-    return { wanted, leased };
-  }
-
-  /** The keys that the copy has. Those with a lease belong to programs that use the other cluster. */
-  async *listTargetEntries(target: Client): AsyncGenerator<Entry> {
-    for await (const entry of target.list(this.to, { values: true }))
-      if (!entry.key.startsWith(MIRRORS_PREFIX)) yield entry;
-  }
+/** Whether a key can start with both prefixes. */
+export function prefixesOverlap(one: string, other: string): boolean {
+  return one.startsWith(other) || other.startsWith(one);
 }

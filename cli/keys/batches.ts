@@ -6,25 +6,24 @@ import { LIMITS } from '../../src/wire/limits.ts';
 const MAX_BATCH_BYTES = LIMITS.line - 65_536;
 
 /**
- * Groups items so that the writes of each group fit in one transaction. `reservedOps` is the number of operations that
- * the caller adds to each.
+ * Groups items so that the writes of each group fit in one transaction. The writes of one item are never split.
  */
 export async function* batchesOf<Item>(
   items: AsyncIterable<Item> | Iterable<Item>,
   writesFor: (item: Item) => readonly TxnOp[],
-  reservedOps = 0,
+  maxOperations: number = LIMITS.operations,
 ): AsyncGenerator<Item[]> {
   let batch: Item[] = [];
-  let operations = reservedOps;
+  let operations = 0;
   let size = 0;
   for await (const item of items) {
     const writes = writesFor(item);
     const bytes = writes.reduce((sum, write) => sum + jsonBytesOf(write) + 1, 0);
-    const isFull = operations + writes.length > LIMITS.operations || size + bytes > MAX_BATCH_BYTES;
+    const isFull = operations + writes.length > maxOperations || size + bytes > MAX_BATCH_BYTES;
     if (isFull && batch.length > 0) {
       yield batch;
       batch = [];
-      operations = reservedOps;
+      operations = 0;
       size = 0;
     }
     batch.push(item);

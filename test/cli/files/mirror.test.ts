@@ -2,8 +2,6 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { Mirror, MirrorConfigError, type MirrorEvents } from '../../../cli/files/mirroring.ts';
-import { PrefixMapping } from '../../../cli/files/prefix-mapping.ts';
 import { type Client, connect } from '../../../client/client.ts';
 import { freePorts } from '../../../tools/shared/free-ports.ts';
 import { eventually } from '../../shared/cluster.ts';
@@ -11,9 +9,10 @@ import { long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { Program, runInProcess } from '../../shared/program.ts';
+import { contentOf, useMirrors } from './mirror-helpers.ts';
 
 /** A node in a process of its own, which can be killed and started again. */
-class Store {
+class ChildNode {
   readonly address: string;
   readonly client: Client;
   readonly #flags: readonly string[];
@@ -25,15 +24,15 @@ class Store {
     this.client = connectWithLongTimeout(address, { user: '' });
   }
 
-  static async start(...flags: string[]): Promise<Store> {
+  static async start(...flags: string[]): Promise<ChildNode> {
     const [port] = await freePorts(1);
-    const store = new Store(`127.0.0.1:${port}`, flags);
-    await store.again();
+    const store = new ChildNode(`127.0.0.1:${port}`, flags);
+    await store.restart();
     return store;
   }
 
   /** Starts it, and resolves when it serves. */
-  async again(): Promise<void> {
+  async restart(): Promise<void> {
     const nodes = this.#flags.includes('--data') ? ['--nodes', `n1=${this.address}`] : [];
     this.#program = new Program(['serve', '--listen', this.address, ...nodes, ...this.#flags], 'ignore');
     await this.client.get('/');
@@ -49,75 +48,27 @@ class Store {
     this.#program?.child.kill();
     await this.#program?.exit;
   }
-
-  /** All keys with their values, without those of mirrors. */
-  async content(): Promise<Record<string, string | null>> {
-    const found: Record<string, string | null> = {};
-    for await (const { key, value } of this.client.list('', { values: true }))
-      if (!key.startsWith('/mirrors/')) found[key] = value;
-    return found;
-  }
-}
-
-/** A mirror that runs in this process. */
-class RunningMirror {
-  readonly mirror: Mirror;
-  readonly told: string[] = [];
-  readonly ended: Promise<void>;
-  readonly #stop = new AbortController();
-  readonly #clients: readonly Client[];
-
-  constructor(
-    source: Store,
-    target: Store,
-    { from = '/app/', to, overwrites = false }: { from?: string; to?: string; overwrites?: boolean } = {},
-  ) {
-    this.#clients = [source, target].map(({ address }) => connect(address, { user: '', failFast: true }));
-    const [first, other] = this.#clients as [Client, Client];
-    const events: MirrorEvents = {
-      onWaiting: () => this.told.push('waits'),
-      onResumed: () => this.told.push('continues'),
-      onResynced: ({ written, removed }) => this.told.push(`${written} written, ${removed} removed`),
-      onRetry: () => this.told.push('interrupted'),
-    };
-    const prefix = new PrefixMapping(from, to ?? from);
-    this.mirror = new Mirror({ source: first, target: other, prefix, overwrites, events });
-    this.ended = this.mirror.run(this.#stop.signal);
-    this.ended.catch(() => {});
-  }
-
-  async stop(): Promise<void> {
-    this.#stop.abort();
-    await this.ended.catch(() => {});
-    await Promise.all(this.#clients.map(client => client.close()));
-  }
 }
 
 describe('raftline mirror', function () {
   this.timeout(120_000);
-  let source: Store;
-  let target: Store;
-  const running: RunningMirror[] = [];
+  let source: ChildNode;
+  let target: ChildNode;
+  const mirror = useMirrors();
 
   before(async () => {
-    source = await Store.start('--temporary', '--history-revisions', '20');
-    target = await Store.start('--temporary');
+    source = await ChildNode.start('--temporary', '--history-revisions', '20');
+    target = await ChildNode.start('--temporary');
   });
   after(() => Promise.all([source.close(), target.close()]));
   beforeEach(() => Promise.all([source, target].map(({ client }) => client.remove({ prefix: '' }))));
-  afterEach(() => Promise.all(running.splice(0).map(mirror => mirror.stop())));
 
-  function mirror(...args: ConstructorParameters<typeof RunningMirror>): RunningMirror {
-    const started = new RunningMirror(...args);
-    running.push(started);
-    return started;
-  }
   async function copied(expected: Record<string, string>): Promise<void> {
     let found = '';
     await eventually(
       () => `the copy is ${JSON.stringify(expected)} and not ${found}`,
       async () => {
-        found = JSON.stringify(await target.content());
+        found = JSON.stringify(await contentOf(target.client));
         return found === JSON.stringify(expected);
       },
     );
@@ -139,7 +90,8 @@ describe('raftline mirror', function () {
         (await target.client.get('/mirrors/copy/position')).value ?? '{}',
       );
       return (
-        JSON.stringify(position) === JSON.stringify({ from: '/app/', cluster, origin, rev: last }) &&
+        JSON.stringify(position) ===
+          JSON.stringify({ from: '/app/', to: '/copy/', cluster, origin, rev: last }) &&
         !Number.isNaN(Date.parse(at))
       );
     });
@@ -174,7 +126,7 @@ describe('raftline mirror', function () {
     await client.remove('/app/a');
     const second = mirror(source, target);
     await copied({ '/app/0': '10', '/app/1': '9' });
-    expect(second.told).to.deep.equal(['continues']);
+    expect(second.events).to.deep.equal(['resumed']);
     const observed: string[] = [];
     for await (const update of target.client.watch('/app/', { from: rev + 1 })) {
       if (update.type === 'reset') throw new Error('the changes are no longer known');
@@ -201,7 +153,7 @@ describe('raftline mirror', function () {
       const { mod } = await target.client.get('/app/same');
       const second = mirror(source, target);
       await copied({ '/app/changed': '2', '/app/same': '1' });
-      await eventually('it has compared', () => second.told.includes('1 written, 1 removed'));
+      await eventually('it has compared', () => second.events.includes('1 written, 1 removed'));
       expect((await target.client.get('/app/same')).mod).to.equal(mod);
     },
   );
@@ -211,7 +163,7 @@ describe('raftline mirror', function () {
     await source.client.set('/app/a', '1');
     await copied({ '/app/a': '1' });
     const second = mirror(source, target);
-    await eventually('the second waits', () => second.told.includes('waits'));
+    await eventually('the second waits', () => second.events.includes('waiting'));
     await first.stop();
     await source.client.set('/app/a', '2');
     await copied({ '/app/a': '2' });
@@ -223,51 +175,43 @@ describe('raftline mirror', function () {
     async () => {
       await source.client.set('/app/a', '1');
       await target.client.set('/app/mine', 'x');
-      const expectRejected = async (running: RunningMirror) => {
-        const error = await running.ended.catch((error: unknown) => error);
-        expect(error).to.be.instanceOf(MirrorConfigError);
-      };
-      await expectRejected(mirror(source, target));
-      expect(await target.content()).to.deep.equal({ '/app/mine': 'x' });
+      await mirror(source, target).expectRejection('already has other keys');
+      expect(await contentOf(target.client)).to.deep.equal({ '/app/mine': 'x' });
       const first = mirror(source, target, { overwrites: true });
       await copied({ '/app/a': '1' });
       await first.stop();
-      await expectRejected(mirror(source, target, { from: '/other/', to: '/app/' }));
+      await mirror(source, target, { from: '/other/', to: '/app/' }).expectRejection(
+        'belongs to a mirror of /app/',
+      );
       // The same addresses, but a cluster that knows nothing of the earlier one: an empty original must not empty the copy.
-      const fresh = await Store.start('--temporary');
+      const fresh = await ChildNode.start('--temporary');
       try {
-        await expectRejected(mirror(fresh, target));
+        await mirror(fresh, target).expectRejection('is not the cluster that');
       } finally {
         await fresh.close();
       }
-      await expectRejected(mirror(source, source, { to: '/app/copy/' }));
-      expect(await target.content()).to.deep.equal({ '/app/a': '1' });
+      await mirror(source, source, { to: '/app/copy/' }).expectRejection('are the same cluster');
+      expect(await contentOf(target.client)).to.deep.equal({ '/app/a': '1' });
     },
   );
 
   it('a mirror target cannot lie inside the target of another source, since each mirror would remove the other’s keys', async () => {
     const { client } = source;
     for (const key of ['/app/a', '/web/b']) await client.set(key, '1');
-    const expectRejected = async ({ ended }: RunningMirror, message: string) => {
-      const error = await ended.catch((error: unknown) => error);
-      expect(error).to.be.instanceOf(MirrorConfigError).with.property('message').that.includes(message);
-    };
     const outer = mirror(source, target);
     await copied({ '/app/a': '1' });
-    await expectRejected(
-      mirror(source, target, { from: '/web/', to: '/app/web/' }),
-      'remove /mirrors/app/position there',
+    await mirror(source, target, { from: '/web/', to: '/app/web/' }).expectRejection(
+      'remove /mirrors/app/position from',
     );
     await outer.stop();
     await target.client.remove({ prefix: '' });
     const inner = mirror(source, target, { from: '/web/', to: '/app/web/' });
     await copied({ '/app/web/b': '1' });
-    await expectRejected(
-      mirror(source, target, { overwrites: true }),
-      'remove /mirrors/app/web/position there',
+    await mirror(source, target, { overwrites: true }).expectRejection(
+      'remove /mirrors/app/web/position from',
     );
     await inner.stop();
-    expect(await target.content()).to.deep.equal({ '/app/web/b': '1' });
+    expect(await contentOf(target.client)).to.deep.equal({ '/app/web/b': '1' });
   });
 
   it('two mirrors may copy the same keys to the same names, one of them more than the other', async () => {
@@ -275,7 +219,7 @@ describe('raftline mirror', function () {
     mirror(source, target);
     await copied({ '/app/a': '1', '/app/web/b': '1' });
     const inner = mirror(source, target, { from: '/app/web/' });
-    await eventually('the second works, too', () => inner.told.includes('0 written, 0 removed'));
+    await eventually('the second works, too', () => inner.events.includes('0 written, 0 removed'));
   });
 
   it('--compare names what differs, and --status reports the lag of the copy', async () => {
@@ -300,7 +244,7 @@ describe('raftline mirror', function () {
   });
 
   long.it('each cluster has its own user, who needs permissions only for the keys', async () => {
-    const ownStores = await Promise.all([Store.start('--temporary'), Store.start('--temporary')]);
+    const ownStores = await Promise.all([ChildNode.start('--temporary'), ChildNode.start('--temporary')]);
     const [first, other] = ownStores;
     const permissions = [{ read: ['/app/'] }, { write: ['/copy/', '/mirrors/copy/'] }];
     let program: Program | undefined;
@@ -334,13 +278,13 @@ describe('raftline mirror', function () {
   long.it(
     'a mirror with limited permissions refuses to copy into a larger copy, or warns that there may be one',
     async () => {
-      const ownStore = await Store.start('--temporary');
+      const ownStore = await ChildNode.start('--temporary');
       let program: Program | undefined;
       try {
         await source.client.set('/app/a', '1');
         await source.client.set('/web/b', '2');
         const outer = mirror(source, ownStore, { to: '/copy/' });
-        await eventually('it copies', () => outer.told.length > 0);
+        await eventually('it copies', () => outer.events.length > 0);
         await outer.stop();
         const hash = cheapHash('secret');
         const role = { role: 'copier', write: ['/copy/', '/mirrors/copy/'] };
@@ -364,12 +308,12 @@ describe('raftline mirror', function () {
           await eventually('it is refused', () => hasEnded || program?.output !== '');
           return `${program.output}${program.errors}`;
         };
-        expect(await rejection()).to.include('copies of different keys, one within the other');
+        expect(await rejection()).to.include('overlaps /copy/, the target of another mirror');
         await root.set('/copy/web/c', '3');
         await root.request('set-role', { ...role, write: ['/copy/web/', '/mirrors/copy/web/'] });
         expect(await rejection())
-          .to.include('has other keys already, such as /copy/web/c')
-          .and.include('which may belong to a larger copy: let this user read /mirrors/ to find out');
+          .to.include('already has other keys, such as /copy/web/c')
+          .and.include('which may belong to another mirror: let this user read /mirrors/ to find out');
         await root.close();
       } finally {
         await program?.end();
@@ -380,8 +324,10 @@ describe('raftline mirror', function () {
 
   long.it('a mirror and nodes that are killed while others write lose and repeat nothing', async () => {
     const directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    const stores = await Promise.all(['a', 'b'].map(name => Store.start('--data', join(directory, name))));
-    const [first, other] = stores as [Store, Store];
+    const stores = await Promise.all(
+      ['a', 'b'].map(name => ChildNode.start('--data', join(directory, name))),
+    );
+    const [first, other] = stores as [ChildNode, ChildNode];
     const args = ['mirror', '/app/', '--address', first.address, '--to', other.address];
     let program = new Program(args, 'ignore');
     let isDone = false;
@@ -422,7 +368,7 @@ describe('raftline mirror', function () {
         await hasAdvanced();
         for (const store of stores) {
           await store.kill();
-          await store.again();
+          await store.restart();
           await hasAdvanced();
         }
       }
@@ -447,7 +393,7 @@ describe('raftline mirror', function () {
     const directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     const data = join(directory, 'data');
     const backup = join(directory, 'all.ndjson.gz');
-    const first = await Store.start('--data', data);
+    const first = await ChildNode.start('--data', data);
     try {
       await first.client.set('/app/a', 'old');
       expect((await runInProcess(['backup', backup, '--address', first.address])).status).to.equal(0);
@@ -466,9 +412,9 @@ describe('raftline mirror', function () {
         `n1=${first.address}`,
       ]);
       expect(restored.status, restored.err).to.equal(0);
-      await first.again();
+      await first.restart();
       await copied({ '/app/a': 'old' });
-      await eventually('it has compared', () => started.told.at(-1) === '1 written, 1 removed');
+      await eventually('it has compared', () => started.events.at(-1) === '1 written, 1 removed');
       await eventually('a client that knew the earlier cluster writes again', async () => {
         const written = await first.client.set('/app/c', '1').catch(({ code }) => code);
         return written !== 'CLUSTER_MISMATCH';

@@ -1,0 +1,101 @@
+/* Two mirrors whose target prefixes overlap would remove each other's keys at every resync. They find each other by
+ * their positions in the target cluster. */
+
+import { type Client, ClientError, type Entry } from '../../client/client.ts';
+import { endsWithName } from '../keys/prefix.ts';
+import { quoteIfNeeded } from '../program/output.ts';
+import {
+  MirrorConfigError,
+  type MirrorPosition,
+  POSITION_SUFFIX,
+  parsePosition,
+  positionKeyOf,
+  type SourceIdentity,
+  sharesLineage,
+} from './mirror-position.ts';
+import { MIRRORS_PREFIX, PrefixMapping, prefixesOverlap, statePrefixOf } from './prefix-mapping.ts';
+
+/**
+ * Throws if another mirror writes into the target prefix or around it, unless both give the same names to the same
+ * keys. Resolves with false if the user may not read the positions of all mirrors that could.
+ */
+export async function checkOverlap(
+  target: Client,
+  mapping: PrefixMapping,
+  source: SourceIdentity,
+): Promise<boolean> {
+  const { entries, isComplete } = await readMirrorState(target, mapping);
+  for (const { key, value } of entries) {
+    if (value === null || !key.endsWith(`/${POSITION_SUFFIX}`) || key === positionKeyOf(mapping)) continue;
+    const name = key.slice(MIRRORS_PREFIX.length, -POSITION_SUFFIX.length - 1);
+    if (!prefixesOverlap(name, mapping.to.replace(/^\/+/, ''))) continue;
+    const position = parsePosition(key, value);
+    const other = new PrefixMapping(
+      position.from,
+      position.to ?? legacyTargetPrefix(name, position, mapping),
+    );
+    if (!prefixesOverlap(mapping.to, other.to)) continue;
+    if (sharesLineage(position, source) && mapSameKeys(mapping, other)) continue;
+    const message = `the target prefix ${quoteIfNeeded(mapping.to)} overlaps ${quoteIfNeeded(other.to)}, the target of another mirror`;
+    const hint = `choose another prefix with --as, or remove ${quoteIfNeeded(key)} from the target cluster if that mirror is retired`;
+    throw new MirrorConfigError(`${message}, and they would remove each other's keys: ${hint}`);
+  }
+  return isComplete;
+}
+
+/** Whether two overlapping mappings copy the same source key to each name that they share. */
+function mapSameKeys(one: PrefixMapping, other: PrefixMapping): boolean {
+  const [outer, inner] = other.to.startsWith(one.to) ? [one, other] : [other, one];
+  return outer.sourceKeyOf(inner.to) === inner.from;
+}
+
+/**
+ * The target prefix of a position of version 0.3.0, whose key has only its `name`: the prefix without slashes at either
+ * end. Where that is ambiguous, the result is the prefix that overlaps more.
+ */
+function legacyTargetPrefix(name: string, { from }: MirrorPosition, own: PrefixMapping): string {
+  if (statePrefixOf(from) === statePrefixOf(name) && prefixesOverlap(from, own.to)) return from;
+  const leadingSlashes = /^\/*/.exec(own.to)?.[0] ?? '';
+  return leadingSlashes + (endsWithName(name) ? `${name}/` : name);
+}
+
+/** The keys of all mirrors. If the user may not read them all, those of the mirrors that could overlap this one. */
+async function readMirrorState(
+  target: Client,
+  mapping: PrefixMapping,
+): Promise<{ readonly entries: readonly Entry[]; readonly isComplete: boolean }> {
+  const all = await unlessDenied(listEntries(target, MIRRORS_PREFIX));
+  if (all !== undefined) return { entries: all, isComplete: true };
+  const { to, statePrefix } = mapping;
+  const shorterPrefixes = Array.from({ length: to.length }, (_, length) => to.slice(0, length));
+  const outerStatePrefixes = new Set(
+    shorterPrefixes.filter(prefix => !endsWithName(prefix)).map(statePrefixOf),
+  );
+  const outer = await Promise.all(
+    [...outerStatePrefixes].map(prefix => unlessDenied(target.get(prefix + POSITION_SUFFIX))),
+  );
+  const inner = await unlessDenied(listEntries(target, MIRRORS_PREFIX + to.replace(/^\/+/, '')));
+  return {
+    entries: [
+      ...outer.filter(entry => entry !== undefined),
+      ...(inner ?? (await listEntries(target, statePrefix))),
+    ],
+    isComplete: inner !== undefined && !outer.includes(undefined),
+  };
+}
+
+async function listEntries(target: Client, prefix: string): Promise<readonly Entry[]> {
+  const entries: Entry[] = [];
+  for await (const entry of target.list(prefix, { values: true })) entries.push(entry);
+  return entries;
+}
+
+/** The result of a read, or undefined if permission is denied. */
+async function unlessDenied<T>(read: Promise<T>): Promise<T | undefined> {
+  try {
+    return await read;
+  } catch (error) {
+    if (error instanceof ClientError && error.code === 'DENIED') return undefined;
+    throw error;
+  }
+}

@@ -1,0 +1,88 @@
+import type { Client, StatusReply } from '../../client/client.ts';
+import { quoteIfNeeded } from '../program/output.ts';
+import type { PrefixMapping } from './prefix-mapping.ts';
+
+/** The mirror cannot continue until the operator changes its options or one of the clusters. */
+export class MirrorConfigError extends Error {}
+
+/**
+ * The checkpoint of a copy. It is a key in the target cluster, written in the same transaction as the copied changes.
+ * Other versions read it too, so fields can only be added.
+ */
+export interface MirrorPosition {
+  /** The source prefix. */
+  readonly from: string;
+  /** The target prefix. Version 0.3.0 did not record it. */
+  readonly to?: string;
+  /** The `cluster` and `origin` of the source. */
+  readonly cluster: string | null;
+  readonly origin: string | undefined;
+  /** The oldest of the source's `ancestors`, if it has any. */
+  readonly root?: string | undefined;
+  /** The copy has all changes up to this revision. */
+  readonly rev: number;
+  /** The number of events of the next revision that it also has, if that is too large for one transaction. */
+  readonly part?: number;
+  /** A resync is in progress, and must restart if it is interrupted. */
+  readonly comparing?: true;
+  /** When it was written, by the clock of the mirror. */
+  readonly at: string;
+}
+
+export type SourceIdentity = Pick<StatusReply, 'cluster' | 'origin' | 'ancestors'>;
+
+export const POSITION_SUFFIX = 'position';
+
+export function positionKeyOf(mapping: PrefixMapping): string {
+  return mapping.statePrefix + POSITION_SUFFIX;
+}
+
+/** `mod` is the revision that wrote the position, or 0 if there is none. */
+export async function readPosition(
+  target: Client,
+  mapping: PrefixMapping,
+): Promise<{ readonly mod: number; readonly position: MirrorPosition | undefined }> {
+  const key = positionKeyOf(mapping);
+  const { mod, value } = await target.get(key);
+  return { mod, position: value === null ? undefined : parsePosition(key, value) };
+}
+
+export function parsePosition(key: string, value: string): MirrorPosition {
+  let position: Partial<MirrorPosition> | null;
+  try {
+    position = JSON.parse(value) as Partial<MirrorPosition> | null;
+  } catch {
+    position = null;
+  }
+  if (typeof position?.from === 'string' && Number.isSafeInteger(position.rev))
+    return position as MirrorPosition;
+  throw new MirrorConfigError(
+    `${quoteIfNeeded(key)} in the target cluster is not a mirror checkpoint: remove it to start over`,
+  );
+}
+
+export function isSameCluster(
+  one: Pick<MirrorPosition, 'cluster'> & { readonly origin?: string | undefined },
+  other: SourceIdentity,
+): boolean {
+  return one.cluster === other.cluster && one.origin === other.origin;
+}
+
+/**
+ * Whether the source is the cluster of a position, descends from it, or has a common ancestor with it. The last is the
+ * case when the same backup is restored twice.
+ */
+export function sharesLineage(position: MirrorPosition, source: SourceIdentity): boolean {
+  const lineage = [source.origin, ...(source.ancestors ?? [])];
+  const isInLineage = (origin: string | undefined) => origin !== undefined && lineage.includes(origin);
+  return isSameCluster(position, source) || isInLineage(position.origin) || isInLineage(position.root);
+}
+
+export function hasSamePrefixes({ from, to }: MirrorPosition, mapping: PrefixMapping): boolean {
+  return from === mapping.from && (to ?? mapping.to) === mapping.to;
+}
+
+/** Whether the changes after a position bring the copy up to date, without a resync. */
+export function canResume(position: MirrorPosition, source: SourceIdentity, mapping: PrefixMapping): boolean {
+  return isSameCluster(position, source) && hasSamePrefixes(position, mapping) && position.comparing !== true;
+}

@@ -1,0 +1,146 @@
+import type { Client, EventsUpdate, TxnOp } from '../../client/client.ts';
+import { KEY_OPS } from '../../src/wire/key-ops.ts';
+import { LIMITS } from '../../src/wire/limits.ts';
+import { batchesOf } from '../keys/batches.ts';
+import { type MirrorPosition, positionKeyOf } from './mirror-position.ts';
+import type { MirrorWrite, PrefixMapping } from './prefix-mapping.ts';
+
+/** One operation of each transaction writes the position. */
+const MAX_TOP_LEVEL_OPS = LIMITS.operations - 1;
+/**
+ * The position is also saved after this many unrelated revisions, so that it is still within the source's history when
+ * the mirror restarts.
+ */
+const CHECKPOINT_INTERVAL_REVISIONS = 1_000;
+
+/** A transient failure: the mirror restarts from its saved position. */
+export class TransientMirrorError extends Error {}
+
+export interface MirrorProgress {
+  rev: number;
+  written: number;
+  removed: number;
+}
+
+type Offset = Pick<MirrorPosition, 'rev' | 'part' | 'comparing'>;
+
+/** Writes that must be committed together, and how far the copy is after them. */
+interface AtomicWrites {
+  readonly writes: readonly MirrorWrite[];
+  readonly offset: Offset;
+}
+
+interface WriterOptions {
+  readonly target: Client;
+  readonly mapping: PrefixMapping;
+  readonly source: Pick<MirrorPosition, 'cluster' | 'origin' | 'root'>;
+  /** The revision that wrote the position; 0 if there is none. */
+  readonly positionMod: number;
+  /** Updated after each transaction. */
+  readonly progress: MirrorProgress;
+}
+
+/**
+ * Writes to the copy. Each transaction also writes the position, and only if nobody else has written it since. So each
+ * change is applied once, whatever is killed or retried.
+ */
+export class MirrorWriter {
+  readonly #options: WriterOptions;
+  #maxWrites = MAX_TOP_LEVEL_OPS;
+  #positionMod: number;
+
+  constructor(options: WriterOptions) {
+    this.#options = options;
+    this.#positionMod = options.positionMod;
+  }
+
+  get hasPosition(): boolean {
+    return this.#positionMod !== 0;
+  }
+
+  /**
+   * Replicates revisions, several in one transaction if they fit. Only a revision that is too large for a transaction of
+   * its own is split. `start` is the position from which the mirror resumed, possibly within such a revision.
+   */
+  async writeRevisions(updates: readonly EventsUpdate[], start: Offset | undefined): Promise<void> {
+    await this.#allowWrites(updates.reduce((max, { events }) => Math.max(max, events.length), 0));
+    for await (const batch of batchesOf(
+      this.#split(updates, start),
+      ({ writes }) => writes,
+      this.#maxWrites,
+    )) {
+      const writes = batch.flatMap(({ writes }) => writes);
+      const { offset } = batch.at(-1) as AtomicWrites;
+      if (writes.length > 0 || offset.rev >= this.#options.progress.rev + CHECKPOINT_INTERVAL_REVISIONS)
+        await this.#commit(writes, offset);
+    }
+  }
+
+  async *#split(updates: readonly EventsUpdate[], start: Offset | undefined): AsyncGenerator<AtomicWrites> {
+    for (const { rev, events } of updates) {
+      const appliedEvents = start?.rev === rev - 1 ? (start.part ?? 0) : 0;
+      const steps = events.flatMap((event, index) => {
+        const write = index < appliedEvents ? undefined : this.#options.mapping.writeFor(event);
+        return write === undefined ? [] : [{ write, part: index + 1 }];
+      });
+      if (steps.length === 0) yield { writes: [], offset: { rev } };
+      for await (const chunk of batchesOf(steps, ({ write }) => [write], this.#maxWrites)) {
+        const last = chunk.at(-1) as (typeof steps)[number];
+        const offset = last === steps.at(-1) ? { rev } : { rev: rev - 1, part: last.part };
+        yield { writes: chunk.map(({ write }) => write), offset };
+      }
+    }
+  }
+
+  /** Writes the differences between the copy and the source at revision `rev`. */
+  async writeDifferences(writes: readonly MirrorWrite[], rev: number): Promise<void> {
+    await this.#allowWrites(writes.length);
+    if (writes.length === 0) await this.#commit([], { rev });
+    for await (const batch of batchesOf(writes, write => [write], this.#maxWrites))
+      await this.#commit(batch, batch.at(-1) === writes.at(-1) ? { rev } : { rev, comparing: true });
+  }
+
+  /**
+   * Switches to nested transactions if `count` writes need them and the target supports them. Without nesting, not even
+   * a full transaction of the source fits alongside the position.
+   */
+  async #allowWrites(count: number): Promise<void> {
+    if (count <= this.#maxWrites) return;
+    const { level = 1 } = await this.#options.target.status();
+    if (level >= KEY_OPS.txn.level) this.#maxWrites = MAX_TOP_LEVEL_OPS * LIMITS.operations;
+  }
+
+  async #commit(writes: readonly MirrorWrite[], offset: Offset): Promise<void> {
+    const { target, mapping, source, progress } = this.#options;
+    const key = positionKeyOf(mapping);
+    const { from, to } = mapping;
+    const position: MirrorPosition = { from, to, ...source, ...offset, at: new Date().toISOString() };
+    const isNested = writes.length > MAX_TOP_LEVEL_OPS;
+    const reply = await target.txn({
+      if: { key, mod: this.#positionMod },
+      // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+      then: [...(isNested ? nest(writes) : writes), { op: 'set', key, value: JSON.stringify(position) }],
+    });
+    if (!reply.succeeded) throw new TransientMirrorError('another mirror has written to the copy');
+    this.#positionMod = reply.rev;
+    progress.rev = offset.rev;
+    progress.written += writes.filter(({ op }) => op === 'set').length;
+    progress.removed += countRemoved(reply.results);
+  }
+}
+
+function nest(writes: readonly TxnOp[]): TxnOp[] {
+  return Array.from({ length: Math.ceil(writes.length / LIMITS.operations) }, (_, index) => ({
+    op: 'txn',
+    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+    then: writes.slice(index * LIMITS.operations, (index + 1) * LIMITS.operations),
+  }));
+}
+
+function countRemoved(results: readonly Readonly<Record<string, unknown>>[]): number {
+  return results.reduce(
+    (count, { removed = 0, results: nested }) =>
+      count + (Array.isArray(nested) ? countRemoved(nested) : Number(removed)),
+    0,
+  );
+}

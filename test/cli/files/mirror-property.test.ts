@@ -1,0 +1,174 @@
+import { expect } from 'chai';
+import type { MirrorPosition } from '../../../cli/files/mirror-position.ts';
+import type { Client, TxnOp } from '../../../client/client.ts';
+import { LIMITS } from '../../../src/wire/limits.ts';
+import { Random } from '../../../tools/shared/random.ts';
+import { long } from '../../shared/long.ts';
+import { RunningMirror, SingleNode, setsOf, writeAtomically } from './mirror-helpers.ts';
+
+const STEPS = 150;
+const MAPPING = { from: '/app/', to: '/copy-' };
+const STATE_PREFIX = '/mirrors/copy-/';
+/** Keys of the target that the mirror must not touch, each as close to the copy as possible. */
+const OUTSIDE_KEYS = ['/app/0', '/copy', '/copy.', '/copy/0', '/mirrors/copy'];
+
+type Content = ReadonlyMap<string, string>;
+
+/** Writes at random, and records what the copy must contain at each revision. */
+class Workload {
+  readonly expected = new Map<number, Content>();
+  readonly #client: Client;
+  readonly #random: Random;
+  readonly #copy = new Map<string, string>();
+  #lease: number | undefined;
+
+  constructor(client: Client, random: Random) {
+    this.#client = client;
+    this.#random = random;
+  }
+
+  async step(value: string): Promise<void> {
+    const random = this.#random;
+    const key = () => `/app/${random.below(12)}`;
+    const kind = random.pick([
+      'small',
+      'small',
+      'small',
+      'small',
+      'bulk',
+      'prefix',
+      'leased',
+      'revoke',
+      'outside',
+    ]);
+    if (kind === 'small') {
+      const op = (): TxnOp =>
+        random.chance(0.7) ? { op: 'set', key: key(), value } : { op: 'remove', key: key() };
+      await this.write(Array.from({ length: 1 + random.below(4) }, op));
+    } else if (kind === 'bulk')
+      await this.write(setsOf(`/app/bulk/${random.below(3)}/`, random.pick([60, 127, 128]), value));
+    else if (kind === 'prefix')
+      await this.write([{ op: 'remove', prefix: random.pick(['/app/bulk/', '/app/1']) }]);
+    else if (kind === 'outside')
+      await this.write([{ op: 'set', key: random.pick(['/app', '/copy-0']), value }]);
+    else if (kind === 'leased') {
+      this.#lease ??= (await this.#client.grant(3_600)).lease;
+      await this.write([{ op: 'set', key: key(), value, lease: this.#lease }]);
+    } else if (this.#lease !== undefined) {
+      this.expected.set((await this.#client.revoke(this.#lease)).rev, new Map(this.#copy));
+      this.#lease = undefined;
+    }
+  }
+
+  async write(ops: readonly TxnOp[]): Promise<number> {
+    const copyOf = (key: string) => key.replace(MAPPING.from, MAPPING.to);
+    for (const op of ops) {
+      if ('prefix' in op && op.prefix !== undefined) {
+        for (const key of this.#copy.keys()) if (key.startsWith(copyOf(op.prefix))) this.#copy.delete(key);
+      } else if ('key' in op && op.key?.startsWith(MAPPING.from)) {
+        if (op.op === 'set' && op.lease === undefined) this.#copy.set(copyOf(op.key), op.value);
+        else this.#copy.delete(copyOf(op.key));
+      }
+    }
+    const rev = await writeAtomically(this.#client, ops);
+    this.expected.set(rev, new Map(this.#copy));
+    return rev;
+  }
+}
+
+function countDifferences(one: Content, other: Content): number {
+  return [...new Set([...one.keys(), ...other.keys()])].filter(key => one.get(key) !== other.get(key)).length;
+}
+
+/**
+ * Replays the history of the target. After each of its revisions, the copy equals the source at the revision in the
+ * position. The only exception is a revision or a resync with more than `maxWrites` changes.
+ */
+async function checkHistory(
+  target: Client,
+  from: number,
+  expected: ReadonlyMap<number, Content>,
+  maxWrites: number,
+): Promise<void> {
+  const { rev: lastRev } = await target.get('/');
+  const copy = new Map<string, string>();
+  let copiedRev = 0;
+  let isResyncing = false;
+  for await (const update of target.watch('', { from })) {
+    if (update.type === 'reset') throw new Error('the target has compacted its history');
+    const before = new Map(copy);
+    let position: MirrorPosition | undefined;
+    for (const event of update.events) {
+      if (event.key === `${STATE_PREFIX}position` && event.type === 'set') position = JSON.parse(event.value);
+      if (event.key.startsWith(STATE_PREFIX)) continue;
+      expect(event.key, 'a key outside the copy').to.match(/^\/copy-/);
+      if (event.type === 'set') copy.set(event.key, event.value);
+      else copy.delete(event.key);
+    }
+    if (position === undefined)
+      expect(countDifferences(before, copy), 'changes without a position').to.equal(0);
+    else {
+      const at = (rev: number) => expected.get(rev) as Content;
+      const description = JSON.stringify(position);
+      expect(position.rev, description).to.be.at.least(copiedRev);
+      if (position.part !== undefined)
+        expect(countDifferences(at(position.rev), at(position.rev + 1)), description).to.be.above(maxWrites);
+      else if (position.comparing !== true)
+        expect(countDifferences(copy, at(position.rev)), description).to.equal(0);
+      else if (!isResyncing)
+        expect(countDifferences(before, at(position.rev)), description).to.be.above(maxWrites);
+      copiedRev = position.rev;
+      isResyncing = position.comparing === true;
+    }
+    if (update.rev >= lastRev) break;
+  }
+  expect(copiedRev).to.equal([...expected.keys()].at(-1));
+}
+
+async function runTrial(seed: number, target: SingleNode, maxWrites: number): Promise<void> {
+  const random = new Random(seed);
+  const source = await SingleNode.start({ history: { revisions: 8, characters: 67_108_864 } });
+  let mirror: RunningMirror | undefined;
+  try {
+    const from =
+      (await writeAtomically(
+        target.client,
+        OUTSIDE_KEYS.map(key => ({ op: 'set', key, value: 'own' })),
+      )) + 1;
+    const workload = new Workload(source.client, random);
+    await workload.write([{ op: 'set', key: '/app/0', value: 'first' }]);
+    for (let step = 0; step < STEPS; step += 1) {
+      await workload.step(String(step));
+      if (step % 25 === 24) await (step % 50 === 24 ? source : target).restart();
+      if (!random.chance(0.15)) continue;
+      if (mirror === undefined) mirror = new RunningMirror(source, target, MAPPING);
+      else {
+        // A mirror is stopped either when it has caught up, or wherever it is.
+        if (random.chance(0.5))
+          await mirror.reach(await workload.write([{ op: 'set', key: '/app/mark', value: String(step) }]));
+        await mirror.stop();
+        mirror = undefined;
+      }
+    }
+    mirror ??= new RunningMirror(source, target, MAPPING);
+    await mirror.reach(await workload.write([{ op: 'set', key: '/app/mark', value: 'last' }]));
+    await mirror.stop();
+    await checkHistory(target.client, from, workload.expected, maxWrites);
+  } finally {
+    await mirror?.stop();
+    await Promise.all([source.close(), target.close()]);
+  }
+}
+
+long.describe('a mirror whose process and clusters restart at random', function () {
+  this.timeout(300_000);
+  const seed = Number(process.env.SEED ?? 1);
+
+  it(`keeps the copy equal to a revision of the source, and touches nothing else (SEED=${seed})`, async () => {
+    await runTrial(seed, await SingleNode.start(), Number.POSITIVE_INFINITY);
+  });
+
+  it(`splits only what exceeds one transaction while the target holds an old feature level (SEED=${seed})`, async () => {
+    await runTrial(seed + 1, await SingleNode.startHeld(), LIMITS.operations - 1);
+  });
+});
