@@ -350,12 +350,12 @@ function addLines(
     reader.add(lines);
     return undefined;
   } catch (error) {
-    const what = (error as Error).message;
+    const reason = (error as Error).message;
     if (error instanceof FutureFormatError) {
-      const message = `${path}: ${what}: use the version of raftline that wrote it, or a later one. Nothing was changed.`;
+      const message = `${path}: ${reason}: use the version of raftline that wrote it, or a later one. Nothing was changed.`;
       throw new DataDirectoryError('future', message, path, offset);
     }
     if (!(error instanceof CorruptLineError)) throw error;
-    return { path, offset: offset + error.offset, what };
+    return { path, offset: offset + error.offset, what: reason };
   }
 }

@@ -164,8 +164,8 @@ export class Tls {
     const [nodeCertificate, ...issuers] = this.#chain;
     const authorities = new Map([...issuers, ...this.#authorities].map(x509 => [x509.fingerprint256, x509]));
     if (nodeCertificate !== undefined) authorities.delete(nodeCertificate.fingerprint256);
-    const expiryOf = (of: 'node' | 'authority', x509: X509Certificate) => ({
-      of,
+    const expiryOf = (kind: 'node' | 'authority', x509: X509Certificate) => ({
+      of: kind,
       subject: x509.subject.replaceAll('\n', ', '),
       at: certificateExpiry(x509),
     });
@@ -252,8 +252,8 @@ export function certifiedNamesOf(socket: Socket): CertifiedNames | undefined {
   const { authorized } = socket as Partial<TLSSocket>;
   if (authorized !== true) return undefined;
   const certificate = (socket as TLSSocket).getPeerCertificate();
-  const certified = { nodes: certificateNodeIds(certificate), user: certificateUser(certificate) };
-  return certified.nodes.length === 0 && certified.user === undefined ? undefined : certified;
+  const identity = { nodes: certificateNodeIds(certificate), user: certificateUser(certificate) };
+  return identity.nodes.length === 0 && identity.user === undefined ? undefined : identity;
 }
 
 /** TLS does not report whether the leaf or the CA certificate has expired. */

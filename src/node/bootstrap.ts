@@ -312,9 +312,9 @@ export class Bootstrap {
     const members = peersInState('member').map(peer => peer.id);
     const isMember = members.some(peer => this.#isListedBy(peer));
     if (unreachable.length > 0) {
-      const [them, their] = unreachable.length === 1 ? ['it', 'its'] : ['them', 'their'];
+      const [pronoun, their] = unreachable.length === 1 ? ['it', 'its'] : ['them', 'their'];
       const message = `${id} has no data, and waits for ${unreachable.join(', ')}, since a new cluster could outvote ${their} data`;
-      yield `${message}: start ${them}, or bootstrap without ${them} (see raftline init --help)`;
+      yield `${message}: start ${pronoun}, or bootstrap without ${pronoun} (see raftline init --help)`;
     }
     for (const observation of this.#observations.values()) {
       if (observation.is === 'rejected') yield observation.why;

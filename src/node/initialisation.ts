@@ -31,17 +31,18 @@ type Instances = Readonly<Record<string, string>>;
 export function foundingOf(
   id: string,
   { nodes, force, instances }: Omit<NewCluster, 'id'>,
-  known: ReadonlyMap<string, string>,
+  knownInstances: ReadonlyMap<string, string>,
 ): Founding {
-  const unmet = nodes.map(node => node.id).filter(other => other !== id && !known.has(other));
+  const unmet = nodes.map(node => node.id).filter(other => other !== id && !knownInstances.has(other));
   const peers = Object.fromEntries(Object.entries(instances).filter(([other]) => unmet.includes(other)));
   return { peers, absent: force ? unmet.filter(other => getOwn(instances, other) === undefined) : [] };
 }
 
 /** Rejects an `init` in which a node has another data directory than the one that this node knows. */
-export function checkInstances(instances: Instances, known: ReadonlyMap<string, string>): void {
+export function checkInstances(instances: Instances, knownInstances: ReadonlyMap<string, string>): void {
   for (const [id, instance] of Object.entries(instances))
-    if ((known.get(id) ?? instance) !== instance) rejectRequest('CLUSTER_MISMATCH', lostDataMessage(id));
+    if ((knownInstances.get(id) ?? instance) !== instance)
+      rejectRequest('CLUSTER_MISMATCH', lostDataMessage(id));
 }
 
 /** Rejects a node list that omits this node, or gives it the wrong port. */
@@ -63,7 +64,7 @@ export function checkOwnEntry(nodes: readonly NodeAddress[], { id, address }: No
  */
 export async function initialisePeers(
   peers: readonly NodeAddress[],
-  { id: cluster, nodes, force, instances: known }: NewCluster,
+  { id: cluster, nodes, force, instances: knownInstances }: NewCluster,
   options: QueryOptions,
 ): Promise<Instances> {
   const query = (node: NodeAddress, request: object) => queryNode(node, request, PEER_TIMEOUT_MS, options);
@@ -116,7 +117,7 @@ export async function initialisePeers(
   const reported = reachable.flatMap(({ node, status }) =>
     status.ok && typeof status.instance === 'string' ? [[node.id, status.instance] as const] : [],
   );
-  const instances = { ...Object.fromEntries(reported), ...known };
+  const instances = { ...Object.fromEntries(reported), ...knownInstances };
   const send = async (node: NodeAddress): Promise<Outcome> => {
     const reply = await query(node, { ...initRequest, instances });
     // Version 0.3.0 and earlier do not know the field, and learn the ids from the first handshakes.

@@ -491,12 +491,15 @@ export class RaftNode implements ServedNode, PeerAcceptor {
         `${id} is already initialising a cluster; wait for that request to finish`,
       );
     const { journal, stage, security, peerProxy: proxy } = this.#options;
-    const own = { [id]: journal.instance };
-    const known = this.#metadata.directoryIds;
+    const ownInstance = { [id]: journal.instance };
+    const directoryIds = this.#metadata.directoryIds;
     if (instances !== undefined && supportsMembershipChanges(stage))
-      checkInstances(instances, new Map([...known, [id, journal.instance]]));
-    const bootstrap = (all: typeof instances): void => {
-      const founding = all === undefined ? {} : foundingOf(id, { nodes, force, instances: all }, known);
+      checkInstances(instances, new Map([...directoryIds, [id, journal.instance]]));
+    const bootstrap = (allInstances: typeof instances): void => {
+      const founding =
+        allInstances === undefined
+          ? {}
+          : foundingOf(id, { nodes, force, instances: allInstances }, directoryIds);
       // This node may be a member already: another founder has called it, or all nodes of `--nodes` have answered.
       if (this.#joined === undefined) this.startCluster(nodes, founding);
       else if (this.#joined.cluster === cluster) this.#metadata.joinCluster(cluster, undefined, founding);
@@ -507,7 +510,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
       this.#isInitialising = true;
       try {
         const peerNodes = nodes.filter(node => node.id !== id);
-        const newCluster = { id: cluster, nodes, force, instances: own };
+        const newCluster = { id: cluster, nodes, force, instances: ownInstance };
         bootstrap(
           forward === false ? instances : await initialisePeers(peerNodes, newCluster, { security, proxy }),
         );

@@ -127,16 +127,16 @@ function faultAtEnd(
 
 /** The index after a string, or its fault. */
 function endOfString(text: string, start: number): number | JsonFault {
-  const special = /["\\\u0000-\u001f]/g;
-  special.lastIndex = start + 1;
-  for (let found = special.exec(text); found !== null; found = special.exec(text)) {
+  const needsEscape = /["\\\u0000-\u001f]/g;
+  needsEscape.lastIndex = start + 1;
+  for (let found = needsEscape.exec(text); found !== null; found = needsEscape.exec(text)) {
     const position = found.index;
     if (found[0] === '"') return position + 1;
     if (found[0] !== '\\')
       return { at: position, why: 'a line break or a tab in a string must be written as \\n or \\t' };
     const length = matchLengthAt(ESCAPE, text, position);
     if (length === 0) return { at: position, why: 'a backslash in a string must be escaped: \\\\' };
-    special.lastIndex = position + length;
+    needsEscape.lastIndex = position + length;
   }
   return { at: start, why: 'the string that starts here has no closing quote' };
 }

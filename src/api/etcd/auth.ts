@@ -225,7 +225,7 @@ export function createAuthService(node: EtcdNode) {
     const user = await requireUser(name, call);
     if (service.isAccessControlOn && name === ROOT_NAME && role === ROOT_NAME) throw authError('lockOut');
     if (!rolesOf(user).includes(role)) throw authError('roleNotGranted');
-    const roles = user.roles.filter(each => each !== role);
+    const roles = user.roles.filter(name => name !== role);
     return writeAccess(
       { op: 'set-user', user: name, roles, all: user.all && role !== ROOT_NAME, ...guard },
       call,
@@ -293,7 +293,7 @@ function rolesOf({ roles, all }: User): readonly string[] {
 
 /** Removes a prefix from a role. `limits` is omitted, which leaves the role's limits unchanged. */
 function withoutPrefix(prefix: string, { limits, ...role }: Role): Omit<Role, 'limits'> {
-  const isOther = (each: string) => each !== prefix;
+  const isOther = (name: string) => name !== prefix;
   return { ...role, read: role.read.filter(isOther), write: role.write.filter(isOther) };
 }
 

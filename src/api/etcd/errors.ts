@@ -24,14 +24,14 @@ export function invalidArgument(message: string): EtcdError {
 
 /** etcd accepts any bytes where raftline requires UTF-8. */
 export class NotUtf8Error extends EtcdError {
-  constructor(what: string) {
-    super('INVALID_ARGUMENT', `the ${what} is not valid UTF-8, which raftline requires`);
+  constructor(subject: string) {
+    super('INVALID_ARGUMENT', `the ${subject} is not valid UTF-8, which raftline requires`);
   }
 }
 
 /** `hint` names the alternative. */
-export function unimplemented(what: string, hint: string): EtcdError {
-  return new EtcdError('UNIMPLEMENTED', `raftline does not support ${what}: ${hint}`);
+export function unimplemented(feature: string, hint: string): EtcdError {
+  return new EtcdError('UNIMPLEMENTED', `raftline does not support ${feature}: ${hint}`);
 }
 
 /** Clients retry on this error. */

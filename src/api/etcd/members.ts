@@ -21,8 +21,8 @@ import {
 /** The etcd version whose API is implemented. Clients detect features by its major and minor number. */
 export const ETCD_VERSION = '3.6.0';
 
-const unimplementedMethod = (what: string, hint: string) => async () => {
-  throw unimplemented(what, hint);
+const unimplementedMethod = (method: string, hint: string) => async () => {
+  throw unimplemented(method, hint);
 };
 
 /** etcd's Cluster service. */
