@@ -248,7 +248,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   #sendStatusProbe(link: Link): void {
     // The requests that wait for the reply leave a silent node as early as they would on their own.
     const waiting = this.#awaitsCheck ? this.#outbox.calls : [];
-    const timeout = waiting.reduce((least, call) => Math.min(least, call.timeout), SILENCE_TIMEOUT_MS);
+    const timeout = waiting.reduce((min, call) => Math.min(min, call.timeout), SILENCE_TIMEOUT_MS);
     this.#statusProbe = new Call(
       { op: 'status', fields: {}, timeout, isOwn: true },
       () => {},
@@ -276,14 +276,17 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
 
   /** Before the client adopts a cluster, it checks that its other addresses do not lead to a second one. */
   #checkCluster(link: Link, status: Reply): void {
-    const own = sightingOf(link.name, status);
-    const known = this.#cluster.current;
-    if (own === undefined || (known !== undefined && isSameCluster(known, own))) {
+    const ownSighting = sightingOf(link.name, status);
+    const knownCluster = this.#cluster.current;
+    if (
+      ownSighting === undefined ||
+      (knownCluster !== undefined && isSameCluster(knownCluster, ownSighting))
+    ) {
       this.#handleStatusReply(link, status);
       return;
     }
     const others =
-      known === undefined
+      knownCluster === undefined
         ? unvouchedAddresses(this.#addresses, link.name, status)
         : this.#addresses.except([link.name]);
     if (others.length === 0) {
@@ -293,22 +296,22 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     // A silent address must not use up a short timeout. But the time that a call has left does not count: after an
     // outage one is always about to expire, and the survey would end before any address could reply.
     const timeoutMs = [...this.#outbox.calls, ...link.inFlight.values()].reduce(
-      (least, { timeout }) => Math.min(least, timeout / 2),
+      (min, { timeout }) => Math.min(min, timeout / 2),
       SURVEY_TIMEOUT_MS,
     );
     this.#survey = new ClusterSurvey(others, this.#dial, Math.ceil(timeoutMs), sightings =>
-      this.#surveyed(link, status, own, sightings),
+      this.#surveyed(link, status, ownSighting, sightings),
     );
   }
 
-  #surveyed(link: Link, status: Reply, own: Sighting, sightings: readonly Sighting[]): void {
+  #surveyed(link: Link, status: Reply, ownSighting: Sighting, sightings: readonly Sighting[]): void {
     this.#survey = undefined;
-    const verdict = verdictOn(own, sightings, this.#cluster.current);
+    const verdict = verdictOn(ownSighting, sightings, this.#cluster.current);
     if (verdict.kind === 'proceed') {
       this.#handleStatusReply(link, status);
       return;
     }
-    const message = `${describeClusters(own, verdict.other)}; list the nodes of one cluster only, and run raftline status with each address to compare them`;
+    const message = `${describeClusters(ownSighting, verdict.other)}; list the nodes of one cluster only, and run raftline status with each address to compare them`;
     if (verdict.kind !== 'reject' && !this.#hasWarnedOfTwoClusters) {
       this.#hasWarnedOfTwoClusters = true;
       warn(message);
@@ -326,7 +329,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
       return;
     }
     this.#nextDialAt = performance.now() + TWO_CLUSTERS_PAUSE_MS;
-    const details = { addresses: [own.address, verdict.other.address] };
+    const details = { addresses: [ownSighting.address, verdict.other.address] };
     const waiting = [
       ...(this.#session?.waitingCalls ?? []),
       ...this.#outbox.takeQueue(),
