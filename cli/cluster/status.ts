@@ -450,8 +450,8 @@ function noticeFindings(seedStatus: StatusReply, probes: readonly MemberProbe[])
 function countVoters(probes: readonly MemberProbe[], responding: readonly RespondingMember[]) {
   const isVoter = ({ member }: MemberProbe) => member.role === 'voter';
   const voters = probes.filter(isVoter).length;
-  const answering = [...responding, ...probes.filter(({ isUp }) => isUp === true)].filter(isVoter).length;
-  return { voters, answering, needed: majorityOf(voters) };
+  const reachable = [...responding, ...probes.filter(({ isUp }) => isUp === true)].filter(isVoter).length;
+  return { voters, answering: reachable, needed: majorityOf(voters) };
 }
 
 function majorityOf(voters: number): number {
@@ -519,8 +519,8 @@ function partitionFindings(
   leader: StatusReply | undefined,
 ): string[] {
   if (leader === undefined) return [];
-  const answering = new Set(responding.map(({ member }) => member.id));
-  const lost = leader.members.filter(({ id, active }) => active === false && answering.has(id));
+  const respondingIds = new Set(responding.map(({ member }) => member.id));
+  const lost = leader.members.filter(({ id, active }) => active === false && respondingIds.has(id));
   if (lost.length === 0) return [];
   const ids = lost.map(({ id }) => id).join(', ');
   const message = `${leader.node} leads, but does not hear ${ids}, which ${lost.length === 1 ? 'answers' : 'answer'} from here`;
