@@ -51,13 +51,13 @@ interface Flags {
   readonly only: readonly string[] | undefined;
 }
 
-function selectTables(all: readonly Table[], { tables, only }: Flags): Table[] {
-  const names = [...all, ...FIGURES].map(({ name }) => name);
+function selectTables(allTables: readonly Table[], { tables, only }: Flags): Table[] {
+  const names = [...allTables, ...FIGURES].map(({ name }) => name);
   for (const name of tables ?? []) {
     if (!names.includes(name))
       throw new Error(`unknown table "${name}"; expected one of ${names.join(', ')}`);
   }
-  return all
+  return allTables
     .filter(({ name }) => tables === undefined || tables.includes(name))
     .map(table => ({ ...table, rows: selectRows(table, only) }))
     .filter(({ rows }) => rows.length > 0);
@@ -66,7 +66,7 @@ function selectTables(all: readonly Table[], { tables, only }: Flags): Table[] {
 function selectRows({ rows }: Table, only: readonly string[] | undefined): Table['rows'] {
   if (only === undefined) return rows;
   const matching = rows.filter(({ name }) => only.some(word => name.includes(word)));
-  const needed = new Set(matching.flatMap(row => [row.name, row.against, row.rateOf]));
+  const needed = new Set(matching.flatMap(row => [row.name, row.baseline, row.rateOf]));
   return rows.filter(({ name }) => needed.has(name));
 }
 
@@ -137,7 +137,7 @@ async function main(): Promise<void> {
   const minutes = estimateSeconds(tables, figures, plan) / 60;
   console.log(`about ${minutes < 1 ? '1 minute' : `${Math.ceil(minutes)} minutes`}`);
 
-  const all: MeasuredTable[] = [];
+  const measuredTables: MeasuredTable[] = [];
   for (const table of tables) {
     console.log(`\n\n${table.title}\n${table.about}`);
     const measurements: Measurement[] = [];
@@ -145,7 +145,7 @@ async function main(): Promise<void> {
       printLoad(load, measured);
       measurements.push(...measured);
     });
-    all.push({ table, measurements });
+    measuredTables.push({ table, measurements });
   }
   const measured: MeasuredFigure[] = [];
   for (const figure of figures) {
@@ -154,15 +154,19 @@ async function main(): Promise<void> {
     for (const line of lines) printFigure(line);
     measured.push({ figure, lines });
   }
-  printRemarks(all);
+  printRemarks(measuredTables);
   if (values.json !== undefined) {
-    const results = all.map(({ table: { name, title }, measurements }) => ({ name, title, measurements }));
+    const results = measuredTables.map(({ table: { name, title }, measurements }) => ({
+      name,
+      title,
+      measurements,
+    }));
     const figureResults = measured.map(({ figure: { name, title }, lines }) => ({ name, title, lines }));
     const report = { machine, plan, tables: results, figures: figureResults };
     writeFileSync(values.json, `${JSON.stringify(report, null, 2)}\n`);
   }
   if (values.markdown !== undefined) {
-    writeFileSync(values.markdown, toMarkdown(all, measured, `${machine.join('; ')}.`));
+    writeFileSync(values.markdown, toMarkdown(measuredTables, measured, `${machine.join('; ')}.`));
   }
 }
 

@@ -14,8 +14,8 @@ export interface Plan {
 /** The median, the lowest and the highest value of all rounds. */
 export interface Spread {
   readonly median: number;
-  readonly least: number;
-  readonly most: number;
+  readonly min: number;
+  readonly max: number;
 }
 
 /** The results of one row under one load. */
@@ -122,7 +122,7 @@ function summarize(
   results: ReadonlyMap<string, readonly Round[]>,
 ): Measurement {
   const rounds = results.get(row.name) ?? [];
-  const others = row.against === undefined ? undefined : results.get(row.against);
+  const others = row.baseline === undefined ? undefined : results.get(row.baseline);
   const median = (pick: (round: Round) => number) => spread(rounds.map(pick)).median;
   const ratios = others?.map((other, n) => (rounds[n]?.opsPerSecond ?? 0) / other.opsPerSecond);
   const goal = row.goals?.[loadIndex];
@@ -145,5 +145,5 @@ export function spread(values: readonly number[]): Spread {
   const middle = sorted.length >> 1;
   const [low = Number.NaN, high = low] =
     sorted.length % 2 ? [sorted[middle]] : sorted.slice(middle - 1, middle + 1);
-  return { median: (low + high) / 2, least: sorted[0] ?? Number.NaN, most: sorted.at(-1) ?? Number.NaN };
+  return { median: (low + high) / 2, min: sorted[0] ?? Number.NaN, max: sorted.at(-1) ?? Number.NaN };
 }

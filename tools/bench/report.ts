@@ -36,7 +36,7 @@ function ratio(number: number): string {
   return number.toFixed(number < 1 ? 2 : 1);
 }
 
-const formatRange = ({ least, most }: Spread) => `${ratio(least)}…${ratio(most)}`;
+const formatRange = ({ min, max }: Spread) => `${ratio(min)}…${ratio(max)}`;
 
 function describeLoad({ callers, depth, share }: Load): string {
   if (share !== undefined) return `${callers} callers, at a fixed rate`;
@@ -92,7 +92,7 @@ function figure({ unit, digits }: FigureLine, value: number): string {
 
 function figureRange(measured: FigureLine): string {
   const { value, goal } = measured;
-  const rangeText = `(${figure(measured, value.least)} … ${figure(measured, value.most)})`;
+  const rangeText = `(${figure(measured, value.min)} … ${figure(measured, value.max)})`;
   return goal === undefined ? rangeText : `${rangeText}, goal ${goal}`;
 }
 

@@ -32,7 +32,7 @@ export interface Row {
   /** Characters of a value. */
   readonly size: number;
   /** The row whose rate it is compared with, round by round. */
-  readonly against?: string;
+  readonly baseline?: string;
   /** In an open loop, the row whose rate is used. The default is this row itself. */
   readonly rateOf?: string;
   /** For each load, the lowest ratio of the rates that meets the goal. */
@@ -72,7 +72,7 @@ function rowsOf(subject: Subject, clientKind: ClientKind, size = DEFAULT_VALUE_C
 
 /** The same rows, each compared with the row of another subject that has the same operation. */
 function comparedWith(other: string, rows: readonly Row[]): Row[] {
-  return rows.map(row => ({ ...row, against: `${OP_LABELS[row.op]}, ${other}` }));
+  return rows.map(row => ({ ...row, baseline: `${OP_LABELS[row.op]}, ${other}` }));
 }
 
 function labelled(label: string, rows: readonly Row[]): Row[] {

@@ -8,7 +8,7 @@ import type { World } from './world.ts';
 
 /** How often a kind of fault happened, and how often it was impossible when its time came. */
 export interface FaultCount {
-  begun: number;
+  started: number;
   skipped: number;
 }
 
@@ -57,7 +57,7 @@ async function runFault(
   counts: Record<string, FaultCount>,
 ): Promise<void> {
   const { kind, after, hold } = fault;
-  const count = counts[kind] ?? { begun: 0, skipped: 0 };
+  const count = counts[kind] ?? { started: 0, skipped: 0 };
   counts[kind] = count;
   await pause(after);
   // An earlier fault may have caused an election.
@@ -67,7 +67,7 @@ async function runFault(
     count.skipped += 1;
     return;
   }
-  count.begun += 1;
+  count.started += 1;
   const { cause } = FAULTS[kind];
   await (cause === undefined ? pause(hold) : workload.checkReports(cause));
   await heal();

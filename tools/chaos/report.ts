@@ -26,8 +26,8 @@ export function formatReport(result: RunResult, flags = ''): string {
 function faultRows(faults: Readonly<Record<string, FaultCount>>): string[][] {
   const names = Object.keys(faults).sort() as FaultKind[];
   return names.map(name => {
-    const { begun, skipped } = faults[name] as FaultCount;
-    return [name, String(begun), skipped === 0 ? '' : String(skipped), FAULTS[name].description];
+    const { started, skipped } = faults[name] as FaultCount;
+    return [name, String(started), skipped === 0 ? '' : String(skipped), FAULTS[name].description];
   });
 }
 

@@ -46,7 +46,7 @@ export const patroni: CompatCase = {
           if (user !== undefined) chownSync(file, user.uid, user.gid);
           const log = join(directory, `${name}.log`);
           const daemon = new Daemon(join(binDir, 'patroni'), [file], { ...user, cwd: nodeDir, log });
-          return { name, folder: nodeDir, api, database, file, daemon };
+          return { name, dir: nodeDir, api, database, file, daemon };
         });
         type Node = (typeof nodes)[number];
 
@@ -106,7 +106,7 @@ export const patroni: CompatCase = {
           await waitForRows(one, 200);
 
           const postmaster = Number(
-            readFileSync(join(two.folder, 'data', 'postmaster.pid'), 'utf8').split('\n')[0],
+            readFileSync(join(two.dir, 'data', 'postmaster.pid'), 'utf8').split('\n')[0],
           );
           await two.daemon.kill();
           process.kill(postmaster, 'SIGKILL');
