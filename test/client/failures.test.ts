@@ -23,59 +23,59 @@ describe('the client during failures', () => {
   const open: { close(): Promise<void> }[] = [];
 
   /** Whatever is given is closed after the test. */
-  function closing<T extends { close(): Promise<void> }>(what: T): T {
-    open.push(what);
-    return what;
+  function closeLater<T extends { close(): Promise<void> }>(resource: T): T {
+    open.push(resource);
+    return resource;
   }
 
   afterEach(async () => {
-    for (const one of open.splice(0).reverse()) await one.close();
+    for (const resource of open.splice(0).reverse()) await resource.close();
   });
 
   const server = async (...args: Parameters<typeof startScriptedServer>): Promise<ScriptedServer> =>
-    closing(await startScriptedServer(...args));
+    closeLater(await startScriptedServer(...args));
   /** A client that tries its addresses in order, unless the options say otherwise. */
-  const client = (addresses: string | readonly string[], options: ClientOptions = {}): Client =>
-    closing(connect(addresses, { shuffle: false, ...options }));
+  const newClient = (addresses: string | readonly string[], options: ClientOptions = {}): Client =>
+    closeLater(connect(addresses, { shuffle: false, ...options }));
 
   it('a client reconnects when its node restarts on the same port', async () => {
     const first = await startNode(0);
-    const user = client(first.address);
-    await user.set('/k', 'before');
+    const client = newClient(first.address);
+    await client.set('/k', 'before');
     await first.close();
-    const asked = user.get('/k');
-    const second = closing(await startNode(0, { listen: parseAddress(first.address) }));
-    expect((await asked).value, 'what stage 0 holds is gone with it').to.equal(null);
-    await user.set('/k', 'after');
-    expect((await user.get('/k')).value).to.equal('after');
+    const pendingGet = client.get('/k');
+    const second = closeLater(await startNode(0, { listen: parseAddress(first.address) }));
+    expect((await pendingGet).value, 'what stage 0 holds is gone with it').to.equal(null);
+    await client.set('/k', 'after');
+    expect((await client.get('/k')).value).to.equal('after');
     expect(second.address).to.equal(first.address);
   });
 
   it('the error for unreachable nodes gives the reason for every address', async () => {
-    const [one, two] = [await freeAddress(), await freeAddress()];
-    const error = await failureOf<ClientError>(client([one, two], { failFast: true }).set('/k', 'v'));
+    const [first, second] = [await freeAddress(), await freeAddress()];
+    const error = await failureOf<ClientError>(newClient([first, second], { failFast: true }).set('/k', 'v'));
     expect(error).to.include({ code: 'NODE_UNREACHABLE', definite: true, retry: true });
     expect(error.message).to.equal(
-      `no node is reachable: ${one} refused the connection (ECONNREFUSED), ${two} refused the connection (ECONNREFUSED)`,
+      `no node is reachable: ${first} refused the connection (ECONNREFUSED), ${second} refused the connection (ECONNREFUSED)`,
     );
   });
 
   it('a request is retried until its deadline, unless failFast is set', async () => {
     const address = await freeAddress();
     const startedAt = performance.now();
-    const error = await failureOf<ClientError>(client(address).get('/k', { timeout: 300 }));
+    const error = await failureOf<ClientError>(newClient(address).get('/k', { timeout: 300 }));
     expect(error).to.include({ code: 'NODE_UNREACHABLE', definite: true });
     expect(error.message).to.include('ECONNREFUSED');
     expect(performance.now() - startedAt).to.be.at.least(295);
   });
 
   it('with failFast, a client still waits for a node that waits for a leader', async () => {
-    const waits = await server((request, socket) => {
+    const leaderlessServer = await server((request, socket) => {
       const replyNoLeader = () => reply(socket, request.id, rejection('NO_LEADER', true, true));
       setTimeout(replyNoLeader, Number(request.timeout) - 250);
     });
-    const user = client([await freeAddress(), waits.address], { failFast: true });
-    expect(await failureOf<ClientError>(user.get('/k', { timeout: 3_000 }))).to.include({
+    const client = newClient([await freeAddress(), leaderlessServer.address], { failFast: true });
+    expect(await failureOf<ClientError>(client.get('/k', { timeout: 3_000 }))).to.include({
       code: 'NO_LEADER',
     });
   });
@@ -83,72 +83,79 @@ describe('the client during failures', () => {
   it('with failFast, an error that needs an operator ends a request once no other node can help', async () => {
     const reject = (request: ReceivedRequest, socket: Socket) =>
       reply(socket, request.id, rejection('NOT_INITIALISED', true, true));
-    const waits = await server(reject, { hasSessions: true });
-    const user = client(waits.address, { failFast: true });
+    const leaderlessServer = await server(reject, { hasSessions: true });
+    const client = newClient(leaderlessServer.address, { failFast: true });
     const errors = await Promise.all([
-      failureOf<ClientError>(user.get('/k')),
-      failureOf<ClientError>(user.set('/k', 'v')),
+      failureOf<ClientError>(client.get('/k')),
+      failureOf<ClientError>(client.set('/k', 'v')),
     ]);
     for (const error of errors) expect(error).to.include({ code: 'NOT_INITIALISED', definite: true });
-    expect(waits.received.map(({ op }) => op)).to.have.members(['get', 'session']);
-    const works = closing(await startNode(0));
-    expect((await client([waits.address, works.address], { failFast: true }).get('/k')).mod).to.equal(0);
+    expect(leaderlessServer.received.map(({ op }) => op)).to.have.members(['get', 'session']);
+    const healthy = closeLater(await startNode(0));
+    expect(
+      (await newClient([leaderlessServer.address, healthy.address], { failFast: true }).get('/k')).mod,
+    ).to.equal(0);
   });
 
   it('with failFast, each request tries the addresses again', async () => {
     const address = await freeAddress();
-    const user = client(address, { failFast: true });
+    const client = newClient(address, { failFast: true });
     for (let n = 0; n < 3; n += 1) {
-      expect(await failureOf<ClientError>(user.get('/k'))).to.include({ code: 'NODE_UNREACHABLE' });
+      expect(await failureOf<ClientError>(client.get('/k'))).to.include({ code: 'NODE_UNREACHABLE' });
     }
-    closing(await startNode(0, { listen: parseAddress(address) }));
-    expect((await user.ping()).pong).to.equal(true);
+    closeLater(await startNode(0, { listen: parseAddress(address) }));
+    expect((await client.ping()).pong).to.equal(true);
   });
 
   it('a request ends at its deadline when the node never responds', async () => {
-    const silent = await server(() => {});
+    const silentServer = await server(() => {});
     const timeout = Math.ceil(100 * timeoutFactor());
-    const user = client(silent.address, { timeout });
+    const client = newClient(silentServer.address, { timeout });
     const startedAt = performance.now();
     const [read, change] = await Promise.all([
-      failureOf<ClientError>(user.get('/k')),
-      failureOf<ClientError>(user.set('/k', 'v')),
+      failureOf<ClientError>(client.get('/k')),
+      failureOf<ClientError>(client.set('/k', 'v')),
     ]);
     expect(read, 'a read that times out changed nothing').to.include({ code: 'TIMEOUT', definite: true });
     expect(change).to.include({ code: 'TIMEOUT', definite: false, retry: true });
     expect(change.message).to.include(`within ${timeout} ms`).and.include('check before you retry');
     expect(performance.now() - startedAt).to.be.at.least(timeout - 5);
-    expect(silent.received[0]?.timeout, 'the node is told the time that is left').to.be.within(1, timeout);
+    expect(silentServer.received[0]?.timeout, 'the node is told the time that is left').to.be.within(
+      1,
+      timeout,
+    );
   });
 
   it('a request with a password times out after a minute, unless the application sets a timeout', async () => {
     const node = await server((request, socket) => reply(socket, request.id));
-    const user = client(node.address);
+    const client = newClient(node.address);
     const fields = { user: 'ann', password: 'secret' };
-    await user.request('set-user', fields);
-    await user.request('set-user', fields, { timeout: 2_000 });
-    await user.get('/k');
-    const [long = 0, chosen, usual] = node.received.map(({ timeout }) => timeout);
-    expect(long).to.be.within(50_000, 60_000);
-    expect(chosen).to.be.at.most(2_000);
-    expect(usual).to.be.at.most(5_000);
+    await client.request('set-user', fields);
+    await client.request('set-user', fields, { timeout: 2_000 });
+    await client.get('/k');
+    const [longTimeout = 0, customTimeout, defaultTimeout] = node.received.map(({ timeout }) => timeout);
+    expect(longTimeout).to.be.within(50_000, 60_000);
+    expect(customTimeout).to.be.at.most(2_000);
+    expect(defaultTimeout).to.be.at.most(5_000);
   });
 
   long.it('an unresponsive node is detected as quickly with a password as without one', async () => {
-    const silent = await server(() => {}, { greets: false });
-    const user = client(silent.address, { session: false });
-    const error = await failureOf<ClientError>(user.request('set-user', { user: 'ann', password: 'secret' }));
+    const silentServer = await server(() => {}, { greets: false });
+    const client = newClient(silentServer.address, { session: false });
+    const error = await failureOf<ClientError>(
+      client.request('set-user', { user: 'ann', password: 'secret' }),
+    );
     expect(error).to.include({ code: 'TIMEOUT', definite: true });
     expect(error.message).to.include('nothing was sent within 5000 ms');
   });
 
   it('a timeout error names the timeout of the caller and the previous rejection', async () => {
-    const node = await server((request, socket, nth) => {
-      const late = rejection('TIMEOUT', false, true, { timeout: request.timeout });
-      reply(socket, request.id, nth < 3 ? rejection('NO_LEADER', true, true) : late);
+    const node = await server((request, socket, requestNumber) => {
+      const timeoutReply = rejection('TIMEOUT', false, true, { timeout: request.timeout });
+      reply(socket, request.id, requestNumber < 3 ? rejection('NO_LEADER', true, true) : timeoutReply);
     });
-    const user = client(node.address);
-    const error = await failureOf<ClientError>(user.set('/k', 'v', { timeout: 3_000 }));
+    const client = newClient(node.address);
+    const error = await failureOf<ClientError>(client.set('/k', 'v', { timeout: 3_000 }));
     expect(error).to.include({ code: 'TIMEOUT', definite: false });
     expect(error.message).to.equal(
       'set timed out after 3000 ms; it may or may not have been applied: check before you retry; ' +
@@ -157,71 +164,73 @@ describe('the client during failures', () => {
   });
 
   it('after a timeout, a client moves from a node that never responded to one that does', async () => {
-    const silent = await server(() => {}, { greets: false });
-    const node = closing(await startNode(0));
-    const user = client([silent.address, node.address]);
+    const silentServer = await server(() => {}, { greets: false });
+    const node = closeLater(await startNode(0));
+    const client = newClient([silentServer.address, node.address]);
     // The client would move by itself after 250 ms.
-    expect(await failureOf<ClientError>(user.get('/k', { timeout: 240 }))).to.include({ code: 'TIMEOUT' });
-    expect((await user.get('/k')).value).to.equal(null);
-    expect(user.address).to.equal(node.address);
+    expect(await failureOf<ClientError>(client.get('/k', { timeout: 240 }))).to.include({ code: 'TIMEOUT' });
+    expect((await client.get('/k')).value).to.equal(null);
+    expect(client.address).to.equal(node.address);
   });
 
   it('a write without a session is sent only to a node that has responded before', async () => {
-    const silent = await server(() => {}, { greets: false });
-    const node = closing(await startNode(0));
-    const user = client([silent.address, node.address], { session: false });
-    expect(await user.set('/k', 'v')).to.include({ rev: 1 });
-    expect(silent.received.map(({ op }) => op)).to.deep.equal(['status']);
+    const silentServer = await server(() => {}, { greets: false });
+    const node = closeLater(await startNode(0));
+    const client = newClient([silentServer.address, node.address], { session: false });
+    expect(await client.set('/k', 'v')).to.include({ rev: 1 });
+    expect(silentServer.received.map(({ op }) => op)).to.deep.equal(['status']);
   });
 
   it('a write that was not sent because the node is unresponsive fails with an error that says so', async () => {
-    const silent = await server(() => {}, { greets: false });
-    const user = client(silent.address, { timeout: 500, session: false });
-    const error = await failureOf<ClientError>(user.set('/k', 'v'));
+    const silentServer = await server(() => {}, { greets: false });
+    const client = newClient(silentServer.address, { timeout: 500, session: false });
+    const error = await failureOf<ClientError>(client.set('/k', 'v'));
     expect(error).to.include({ code: 'TIMEOUT', definite: true });
     expect(error.message).to.equal(
-      `${silent.address} does not respond: nothing was sent within 500 ms; try again`,
+      `${silentServer.address} does not respond: nothing was sent within 500 ms; try again`,
     );
   });
 
   it('a late reply is never taken for the reply to another request', async () => {
-    const slow = await server((request, socket, nth) => {
-      if (nth === 1) return;
+    const slowServer = await server((request, socket, requestNumber) => {
+      if (requestNumber === 1) return;
       reply(socket, request.id - 1, { ok: true, rev: 1, value: 'of the first' });
       reply(socket, request.id, { ok: true, rev: 1, value: 'of the second' });
     });
-    const user = client(slow.address);
+    const client = newClient(slowServer.address);
     const abort = new AbortController();
-    const first = user.get('/1', { signal: abort.signal });
-    await slow.waitForRequests(1);
+    const first = client.get('/1', { signal: abort.signal });
+    await slowServer.waitForRequests(1);
     abort.abort();
     await failureOf(first);
-    expect((await user.get('/2')).value).to.equal('of the second');
+    expect((await client.get('/2')).value).to.equal('of the second');
   });
 
   it('a slow node can still answer a request that was also sent to another node', async () => {
-    const slowly = (request: ReceivedRequest, socket: Socket) =>
+    const replySlowly = (request: ReceivedRequest, socket: Socket) =>
       void setTimeout(() => reply(socket, request.id), 2_700);
-    const [one, two] = [await server(slowly), await server(slowly)];
-    const user = client([one.address, two.address]);
-    expect(await user.get('/k', { timeout: 4_000 })).to.include({ ok: true });
+    const [first, second] = [await server(replySlowly), await server(replySlowly)];
+    const client = newClient([first.address, second.address]);
+    expect(await client.get('/k', { timeout: 4_000 })).to.include({ ok: true });
     expect(
-      two.received.filter(({ op }) => op === 'get'),
+      second.received.filter(({ op }) => op === 'get'),
       'another was asked',
     ).to.have.length(1);
   });
 
   it('an aborted request says whether it may have been executed', async () => {
-    const silent = await server(() => {});
-    const user = client(silent.address);
-    const raised = await failureOf<ClientError>(user.set('/k', 'v', { signal: AbortSignal.abort('enough') }));
-    expect(raised).to.include({ name: 'AbortError', definite: true, cause: 'enough' });
-    expect(silent.received).to.deep.equal([]);
+    const silentServer = await server(() => {});
+    const client = newClient(silentServer.address);
+    const abortError = await failureOf<ClientError>(
+      client.set('/k', 'v', { signal: AbortSignal.abort('enough') }),
+    );
+    expect(abortError).to.include({ name: 'AbortError', definite: true, cause: 'enough' });
+    expect(silentServer.received).to.deep.equal([]);
 
     const abort = new AbortController();
-    const sent = user.set('/k', 'v', { signal: abort.signal });
-    await silent.waitForRequests(1);
-    const unsent = user.set('/k', 'v', { signal: abort.signal });
+    const sent = client.set('/k', 'v', { signal: abort.signal });
+    await silentServer.waitForRequests(1);
+    const unsent = client.set('/k', 'v', { signal: abort.signal });
     abort.abort();
     expect(await failureOf<ClientError>(sent)).to.include({ name: 'AbortError', definite: false });
     expect(await failureOf<ClientError>(unsent)).to.include({ name: 'AbortError', definite: true });
@@ -231,21 +240,21 @@ describe('the client during failures', () => {
     const node = await server((request, socket) => {
       if (request.op === 'get') reply(socket, request.id);
     });
-    const user = client(node.address);
+    const client = newClient(node.address);
     const warnings: Error[] = [];
     const warned = (warning: Error) => warnings.push(warning);
     process.on('warning', warned);
     const abort = new AbortController();
     const { signal } = abort;
     const changes = Array.from({ length: 100 }, () =>
-      failureOf<ClientError>(user.set('/k', 'v', { signal })),
+      failureOf<ClientError>(client.set('/k', 'v', { signal })),
     );
-    await Promise.all(Array.from({ length: 100 }, () => user.get('/k', { signal })));
+    await Promise.all(Array.from({ length: 100 }, () => client.get('/k', { signal })));
     expect(getEventListeners(signal, 'abort')).to.have.length(1);
     abort.abort();
     for (const error of await Promise.all(changes)) expect(error.name).to.equal('AbortError');
     const after = new AbortController();
-    await user.get('/k', { signal: after.signal });
+    await client.get('/k', { signal: after.signal });
     expect(getEventListeners(after.signal, 'abort')).to.have.length(0);
     process.off('warning', warned);
     expect(warnings).to.deep.equal([]);
@@ -253,38 +262,40 @@ describe('the client during failures', () => {
 
   describe('retries of the client', () => {
     it('a write that was never sent is retried after the connection is lost', async () => {
-      const cut = await server((_, socket) => socket.destroy());
-      const live = await server((request, socket) => reply(socket, request.id, { ok: true, rev: 1, mod: 1 }));
-      const user = client([cut.address, live.address]);
+      const droppingServer = await server((_, socket) => socket.destroy());
+      const healthyServer = await server((request, socket) =>
+        reply(socket, request.id, { ok: true, rev: 1, mod: 1 }),
+      );
+      const client = newClient([droppingServer.address, healthyServer.address]);
       const value = 'x'.repeat(100_000);
       const names = Array.from({ length: 100 }, (_, n) => `/k/${n}`);
       const lost: string[] = [];
       await Promise.all(
         names.map(name =>
-          user.set(name, value).catch((error: ClientError) => {
+          client.set(name, value).catch((error: ClientError) => {
             expect(error).to.include({ code: 'LEADER_LOST', definite: false });
             lost.push(name);
           }),
         ),
       );
-      const done = live.received.filter(({ op }) => op === 'set').map(({ key }) => key);
+      const done = healthyServer.received.filter(({ op }) => op === 'set').map(({ key }) => key);
       expect(lost).to.not.deep.equal([]);
       expect(done).to.not.deep.equal([]);
       expect([...lost, ...done].sort(), 'each once, here or there').to.deep.equal(names.sort());
     });
 
     it('a read is retried when its connection is lost', async () => {
-      const node = await server((request, socket, nth) => {
-        if (nth === 1) socket.destroy();
+      const node = await server((request, socket, requestNumber) => {
+        if (requestNumber === 1) socket.destroy();
         else reply(socket, request.id);
       });
-      expect((await client(node.address).get('/k')).value).to.equal('v');
+      expect((await newClient(node.address).get('/k')).value).to.equal('v');
       expect(node.received).to.have.length(2);
     });
 
     it('a write that was sent is not retried when its connection is lost', async () => {
       const node = await server((_, socket) => socket.destroy());
-      const error = await failureOf<ClientError>(client(node.address).set('/k', 'v'));
+      const error = await failureOf<ClientError>(newClient(node.address).set('/k', 'v'));
       expect(error).to.include({ code: 'LEADER_LOST', definite: false, retry: true });
       expect(error.message).to.include(node.address).and.include('may or may not have been applied');
       expect(node.received, 'sent once').to.have.length(1);
@@ -299,10 +310,10 @@ describe('the client during failures', () => {
       ['INTERNAL', false, false, 1],
     ] as const) {
       it(`a write rejected with ${code} is sent ${times === 1 ? 'once' : 'again'}`, async () => {
-        const node = await server((request, socket, nth) => {
-          reply(socket, request.id, nth < 3 ? rejection(code, definite, retry) : undefined);
+        const node = await server((request, socket, requestNumber) => {
+          reply(socket, request.id, requestNumber < 3 ? rejection(code, definite, retry) : undefined);
         });
-        const outcome = client(node.address).set('/k', 'v');
+        const outcome = newClient(node.address).set('/k', 'v');
         if (times === 1) {
           expect(await failureOf<ClientError>(outcome)).to.include({ code, definite, retry });
         } else {
@@ -317,22 +328,22 @@ describe('the client during failures', () => {
     }
 
     it('a read is retried after a rejection with an unknown outcome, since it changes nothing', async () => {
-      const node = await server((request, socket, nth) => {
-        reply(socket, request.id, nth === 1 ? rejection('LEADER_LOST', false, true) : undefined);
+      const node = await server((request, socket, requestNumber) => {
+        reply(socket, request.id, requestNumber === 1 ? rejection('LEADER_LOST', false, true) : undefined);
       });
-      expect((await client(node.address).get('/k')).value).to.equal('v');
+      expect((await newClient(node.address).get('/k')).value).to.equal('v');
     });
 
     it('a change of the cluster is not retried when its connection is lost', async () => {
       const node = await server((_, socket) => socket.destroy());
-      const error = await failureOf<ClientError>(client(node.address).request('transfer-leader'));
+      const error = await failureOf<ClientError>(newClient(node.address).request('transfer-leader'));
       expect(error).to.include({ code: 'LEADER_LOST', definite: false });
       expect(node.received).to.have.length(1);
     });
 
     it('an unknown operation is treated as a write, and not retried when its connection is lost', async () => {
       const node = await server((_, socket) => socket.destroy());
-      const error = await failureOf<ClientError>(client(node.address).request('future-op'));
+      const error = await failureOf<ClientError>(newClient(node.address).request('future-op'));
       expect(error).to.include({ code: 'LEADER_LOST', definite: false });
       expect(node.received).to.have.length(1);
     });
@@ -342,7 +353,7 @@ describe('the client during failures', () => {
         reply(socket, request.id, rejection('BUSY', true, true)),
       );
       const timeout = Math.ceil(300 * timeoutFactor());
-      const error = await failureOf<ClientError>(client(node.address).set('/k', 'v', { timeout }));
+      const error = await failureOf<ClientError>(newClient(node.address).set('/k', 'v', { timeout }));
       expect(error).to.include({ code: 'BUSY', definite: true });
       expect(node.received.length).to.be.within(2, 100);
     });
@@ -351,16 +362,16 @@ describe('the client during failures', () => {
   it('a client follows NOT_LEADER to the leader, even to one that is not in its list', async () => {
     const leader = await server((request, socket) => reply(socket, request.id));
     const follower = await server((request, socket) => {
-      const at = { leader: { id: 'n2', address: leader.address } };
-      reply(socket, request.id, rejection('NOT_LEADER', true, true, at));
+      const redirect = { leader: { id: 'n2', address: leader.address } };
+      reply(socket, request.id, rejection('NOT_LEADER', true, true, redirect));
     });
-    const user = client(follower.address, { session: false });
-    const found = await Promise.all([user.set('/k', 'v'), user.set('/k', 'v'), user.get('/k')]);
+    const client = newClient(follower.address, { session: false });
+    const found = await Promise.all([client.set('/k', 'v'), client.set('/k', 'v'), client.get('/k')]);
     expect(found.every(({ ok }) => ok)).to.equal(true);
-    expect(user.address).to.equal(leader.address);
+    expect(client.address).to.equal(leader.address);
     expect(follower.received).to.have.length(3);
     expect(leader.received).to.have.length(3);
-    await user.set('/k', 'v');
+    await client.set('/k', 'v');
     expect(leader.received).to.have.length(4);
   });
 
@@ -368,83 +379,86 @@ describe('the client during failures', () => {
     const lost = await server((request, socket) =>
       reply(socket, request.id, rejection('NO_LEADER', true, true)),
     );
-    const node = closing(await startNode(0));
-    const user = client([lost.address, node.address]);
-    await user.set('/k', 'v');
-    expect(user.address).to.equal(node.address);
+    const node = closeLater(await startNode(0));
+    const client = newClient([lost.address, node.address]);
+    await client.set('/k', 'v');
+    expect(client.address).to.equal(node.address);
   });
 
   it('a client tries another node when one has reached its connection limit', async () => {
-    const node = closing(await startNode(0, { maxConnections: 1 }));
-    await closing(await LineClient.connect(node.address)).request('ping');
-    const other = closing(await startNode(0));
-    const user = client([node.address, other.address]);
-    await user.set('/k', 'v');
-    expect(user.address).to.equal(other.address);
+    const node = closeLater(await startNode(0, { maxConnections: 1 }));
+    await closeLater(await LineClient.connect(node.address)).request('ping');
+    const other = closeLater(await startNode(0));
+    const client = newClient([node.address, other.address]);
+    await client.set('/k', 'v');
+    expect(client.address).to.equal(other.address);
   });
 
   it('a client that has moved to another node still gets pending replies from the previous one', async () => {
     const other = await server((request, socket) => reply(socket, request.id));
-    const held: (() => void)[] = [];
-    const shutting = await server((request, socket, nth) => {
-      if (nth === 1) held.push(() => reply(socket, request.id, { ok: true, rev: 9, mod: 9 }));
+    const heldReplies: (() => void)[] = [];
+    const closingServer = await server((request, socket, requestNumber) => {
+      if (requestNumber === 1)
+        heldReplies.push(() => reply(socket, request.id, { ok: true, rev: 9, mod: 9 }));
       else reply(socket, request.id, rejection('SHUTTING_DOWN', true, true));
     });
-    const user = client([shutting.address, other.address]);
-    const slow = user.set('/slow', '1');
-    await user.set('/moved', '2');
-    expect(user.address).to.equal(other.address);
-    for (const answer of held) answer();
-    expect((await slow).mod).to.equal(9);
+    const client = newClient([closingServer.address, other.address]);
+    const slowWrite = client.set('/slow', '1');
+    await client.set('/moved', '2');
+    expect(client.address).to.equal(other.address);
+    for (const sendReply of heldReplies) sendReply();
+    expect((await slowWrite).mod).to.equal(9);
   });
 
-  for (const [what, line, message] of [
+  for (const [description, line, message] of [
     ['HTTP', 'HTTP/1.1 400 Bad Request', 'does not speak this protocol'],
     ['a number', '42', 'does not speak this protocol'],
     ['a reply without ok', '{"id":1}', 'without "ok"'],
     ['an error without an id', '{"id":null,"ok":false,"error":{"code":"BAD_JSON","message":"eh"}}', 'eh'],
   ] as const) {
-    it(`a client disconnects from a server that replies with ${what}`, async () => {
-      const strange = await server((_, socket) => socket.write(`${line}\n{"id":1,"ok":true}\n`));
-      const user = client(strange.address, { failFast: true });
-      const read = await failureOf<ClientError>(user.get('/k'));
+    it(`a client disconnects from a server that replies with ${description}`, async () => {
+      const foreignServer = await server((_, socket) => socket.write(`${line}\n{"id":1,"ok":true}\n`));
+      const client = newClient(foreignServer.address, { failFast: true });
+      const read = await failureOf<ClientError>(client.get('/k'));
       expect(read).to.include({ code: 'NODE_UNREACHABLE', definite: true });
-      expect(read.message).to.include(strange.address).and.include(message);
-      const change = await failureOf<ClientError>(user.set('/k', 'v'));
+      expect(read.message).to.include(foreignServer.address).and.include(message);
+      const change = await failureOf<ClientError>(client.set('/k', 'v'));
       expect(change.definite).to.equal(false);
     });
   }
 
   it('pushes and replies without a matching request are ignored', async () => {
-    const chatty = await server((request, socket) => {
+    const pushingServer = await server((request, socket) => {
       socket.write('{"watch":1,"rev":3,"progress":true}\n\n{"id":99999,"ok":true,"rev":0}\n');
       reply(socket, request.id);
     });
-    expect((await client(chatty.address).get('/k')).value).to.equal('v');
+    expect((await newClient(pushingServer.address).get('/k')).value).to.equal('v');
   });
 
   it('a reply that never ends is cut off at a size limit', async () => {
-    const endless = await server((_, socket) => socket.write('x'.repeat(5_000_000)));
-    const error = await failureOf<ClientError>(client(endless.address, { failFast: true }).get('/k'));
+    const endlessLineServer = await server((_, socket) => socket.write('x'.repeat(5_000_000)));
+    const error = await failureOf<ClientError>(
+      newClient(endlessLineServer.address, { failFast: true }).get('/k'),
+    );
     expect(error.message).to.include('sent a line of more than');
   });
 
   long.it('a client buffers little for a node that does not read, and its requests time out', async () => {
-    const deaf = await server((request, socket) => {
+    const pingOnlyServer = await server((request, socket) => {
       if (request.op === 'ping') reply(socket, request.id);
       else socket.pause();
     });
-    const user = client(deaf.address, { session: false });
-    await user.ping();
+    const client = newClient(pingOnlyServer.address, { session: false });
+    await client.ping();
     const value = 'x'.repeat(100_000);
     const setAll = (count: number, timeout: number) =>
-      Array.from({ length: count }, () => failureOf<ClientError>(user.set('/k', value, { timeout })));
+      Array.from({ length: count }, () => failureOf<ClientError>(client.set('/k', value, { timeout })));
     const first = setAll(200, 60_000);
     for (const error of await Promise.all(setAll(20, 500))) {
       expect(error).to.include({ code: 'TIMEOUT', definite: true });
       expect(error.message).to.include('is not reading requests');
     }
-    await user.close();
+    await client.close();
     const sent = (await Promise.all(first)).filter(({ definite }) => !definite).length;
     // Writes that fit the two kernel buffers and the client's bounded buffer may have been applied. The rest were never
     // sent.
@@ -452,13 +466,13 @@ describe('the client during failures', () => {
   });
 
   it('a client continues to send when a node reads again', async () => {
-    const slow = await server(null);
-    const user = client(slow.address, { session: false });
+    const slowServer = await server(null);
+    const client = newClient(slowServer.address, { session: false });
     const value = 'x'.repeat(100_000);
-    const all = Promise.all(Array.from({ length: 100 }, () => user.set('/k', value)));
-    while (slow.sockets.size === 0) await new Promise(resolve => setImmediate(resolve));
+    const results = Promise.all(Array.from({ length: 100 }, () => client.set('/k', value)));
+    while (slowServer.sockets.size === 0) await new Promise(resolve => setImmediate(resolve));
     let lines = 0;
-    for (const socket of slow.sockets) {
+    for (const socket of slowServer.sockets) {
       socket.on('data', (chunk: Buffer) => {
         for (const byte of chunk) {
           if (byte !== 0x0a) continue;
@@ -469,28 +483,28 @@ describe('the client during failures', () => {
       });
       socket.resume();
     }
-    expect(await all).to.have.length(100);
+    expect(await results).to.have.length(100);
   });
 
   describe('closing a client', () => {
     it('a closed client rejects its pending requests with the outcome that is known', async () => {
-      const silent = await server(() => {});
-      const user = client(silent.address);
-      const [change, read] = [user.set('/k', 'v'), user.get('/k')].map(promise =>
+      const silentServer = await server(() => {});
+      const client = newClient(silentServer.address);
+      const [change, read] = [client.set('/k', 'v'), client.get('/k')].map(promise =>
         failureOf<ClientError>(promise),
       );
-      await silent.waitForRequests(2);
-      const unsent = failureOf<ClientError>(user.set('/k', 'v'));
-      await user.close();
+      await silentServer.waitForRequests(2);
+      const unsent = failureOf<ClientError>(client.set('/k', 'v'));
+      await client.close();
       expect(await change).to.include({ code: 'LEADER_LOST', definite: false });
       expect(await read).to.include({ code: 'SHUTTING_DOWN', definite: true, retry: false });
       expect(await unsent).to.include({ code: 'SHUTTING_DOWN', definite: true });
-      expect(await failureOf<ClientError>(user.get('/k'))).to.include({ code: 'SHUTTING_DOWN' });
-      await user.close();
+      expect(await failureOf<ClientError>(client.get('/k'))).to.include({ code: 'SHUTTING_DOWN' });
+      await client.close();
     });
 
     long.it('a closed client keeps no process alive', async () => {
-      const node = closing(await startNode(0));
+      const node = closeLater(await startNode(0));
       const library = new URL('../../client/client.js', import.meta.url).href;
       const program = `
         import { connect } from ${JSON.stringify(library)};

@@ -8,15 +8,15 @@ import { closeAfterEach } from './recipes/closing.ts';
 const withoutNode = (stack: string) => stack.split('\n').filter(line => !line.includes('(node:'));
 
 describe('the stack of a client error', () => {
-  const closing = closeAfterEach();
+  const closeLater = closeAfterEach();
 
   async function rejectedClient(): Promise<Client> {
-    const node = closing(
+    const node = closeLater(
       await startScriptedServer((request, socket) =>
         reply(socket, request.id, rejection('DENIED', true, false)),
       ),
     );
-    return closing(connect(node.address));
+    return closeLater(connect(node.address));
   }
 
   it('the stack begins with the line of the caller, followed by the functions that await it', async () => {
@@ -55,7 +55,7 @@ describe('the stack of a client error', () => {
   });
 
   it('the stack names the caller if no node was reached', async () => {
-    const client = closing(connect(await freeAddress(), { failFast: true }));
+    const client = closeLater(connect(await freeAddress(), { failFast: true }));
     async function readSettings() {
       await client.get('/a');
     }

@@ -11,20 +11,20 @@ import { raftline, runInProcess } from '../shared/program.ts';
 
 describe('a client over TLS', () => {
   let certificates: TestCertificates;
-  let strangers: TestCertificates;
+  let untrustedCertificates: TestCertificates;
   let node: RunningNode;
   const variables = ['RAFTLINE_TLS_CA', 'RAFTLINE_TLS_CERT', 'RAFTLINE_TLS_KEY'];
 
   before(async () => {
     certificates = await TestCertificates.make();
-    strangers = await TestCertificates.make();
+    untrustedCertificates = await TestCertificates.make();
     const security = certificates.security('n1', { clientAuth: true });
     node = await startNode(3, { security, nodes: [{ id: 'n1', address: '127.0.0.1:1' }], transport: 'grpc' });
   });
   after(async () => {
     await node.close();
     certificates.remove();
-    strangers.remove();
+    untrustedCertificates.remove();
   });
   afterEach(() => {
     for (const name of variables) delete process.env[name];
@@ -84,7 +84,7 @@ describe('a client over TLS', () => {
 
   it('a client rejects a node whose certificate comes from an unknown authority', async () => {
     const unknown = await rejectionOf(`raftlines://${node.address}`, {
-      ca: readFileSync(strangers.path('ca.crt')),
+      ca: readFileSync(untrustedCertificates.path('ca.crt')),
     });
     expect(unknown.message).to.include('from an untrusted CA');
   });
@@ -100,7 +100,7 @@ describe('a client over TLS', () => {
     const utf16 = (text: Buffer) => Buffer.from(`\ufeff${text}`, 'utf16le');
     const tls = { ca: utf16(ca), cert: utf16(cert), key: utf16(key) };
     expect((await rejectionOf(`raftlines://${node.address}`, tls)).code).to.equal('none');
-    for (const [part, content, why] of [
+    for (const [part, content, reason] of [
       ['ca', 'ca.crt', 'it has no line such as -----BEGIN CERTIFICATE-----'],
       ['cert', new X509Certificate(cert).raw, 'it is in DER format'],
       [
@@ -110,7 +110,7 @@ describe('a client over TLS', () => {
       ],
     ] as const)
       expect(() => connect(`raftlines://${node.address}`, { tls: { ...pem(), [part]: content } }))
-        .to.throw(`tls.${part} cannot be used: ${why}`)
+        .to.throw(`tls.${part} cannot be used: ${reason}`)
         .with.property('code', 'BAD_REQUEST');
   });
 
@@ -125,17 +125,17 @@ describe('a client over TLS', () => {
 
   it('an invalid TLS file is named on the command line, with exit status 2', async () => {
     const { ca, cert, key } = certificates.files('app');
-    const short = certificates.path('short.key');
-    const flags = (own: string, ownKey: string) => ['--tls-ca', ca, '--tls-cert', own, '--tls-key', ownKey];
-    writeFileSync(short, readFileSync(key).subarray(0, 100));
+    const truncatedKey = certificates.path('short.key');
+    const flags = (name: string, ownKey: string) => ['--tls-ca', ca, '--tls-cert', name, '--tls-key', ownKey];
+    writeFileSync(truncatedKey, readFileSync(key).subarray(0, 100));
     for (const [args, message] of [
       [
         flags(key, cert),
         `RAFTLINE_TLS_CERT: ${key} cannot be used: it has a private key, and no certificate`,
       ],
       [
-        flags(cert, short),
-        `RAFTLINE_TLS_KEY: ${short} cannot be used: its private key at line 1 is truncated`,
+        flags(cert, truncatedKey),
+        `RAFTLINE_TLS_KEY: ${truncatedKey} cannot be used: its private key at line 1 is truncated`,
       ],
       [
         flags(certificates.directory, key),

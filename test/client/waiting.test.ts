@@ -12,16 +12,16 @@ const shortTimeout = () => Math.ceil(200 * timeoutFactor());
 
 describe('a client that starts before its cluster', function () {
   this.timeout(90_000).slow(20_000);
-  const real = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
+  const fixture = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
 
   const warnings = collectProcessWarnings(/^RaftlineWarning: /);
 
   long.it(
     'without a timeout, caches, watches, services, registrations, candidates and once() wait for the cluster, with a warning',
     async () => {
-      await real.client().set('/early/level', 'debug');
-      await Promise.all(real.cluster.nodes.map(node => node.kill()));
-      const client = real.client();
+      await fixture.client().set('/early/level', 'debug');
+      await Promise.all(fixture.cluster.nodes.map(node => node.kill()));
+      const client = fixture.client();
       const cache = client.cached('/early/');
       const loaded = cache.ready;
       const services = client.services('early');
@@ -31,7 +31,7 @@ describe('a client that starts before its cluster', function () {
       const work = client.once('early', 'run', () => {});
       const rejected = await failureOf<ClientError>(client.get('/early/level'));
       expect(rejected, 'a single request still has its time').to.include({ code: 'NODE_UNREACHABLE' });
-      for (const what of [
+      for (const subject of [
         'the watch of "/early/"',
         'the watch of "/early/w"',
         'the watch of "/services/early/"',
@@ -39,12 +39,14 @@ describe('a client that starts before its cluster', function () {
         'a candidate in the election "early"',
         'the work "once/early/run"',
       ]) {
-        const message = `RaftlineWarning: ${what} waits for the store: no node is reachable: `;
-        await eventually(`${what} says that it waits`, () => warnings.some(one => one.startsWith(message)));
+        const message = `RaftlineWarning: ${subject} waits for the store: no node is reachable: `;
+        await eventually(`${subject} says that it waits`, () =>
+          warnings.some(warning => warning.startsWith(message)),
+        );
       }
       expect(cache.isCurrent).to.equal(false);
 
-      await Promise.all(real.cluster.nodes.map(node => node.start()));
+      await Promise.all(fixture.cluster.nodes.map(node => node.start()));
       await loaded;
       expect(cache.get('/early/level')).to.equal('debug');
       expect(cache.isCurrent).to.equal(true);
@@ -52,26 +54,26 @@ describe('a client that starts before its cluster', function () {
       expect((await leadership).isHeld).to.equal(true);
       expect(await work).to.equal(true);
       await eventually('the instance is found', () => services.list().length === 1);
-      const writer = real.client();
-      let isHeard = false;
+      const writer = fixture.client();
+      let hasUpdate = false;
       void update.then(() => {
-        isHeard = true;
+        hasUpdate = true;
       });
       await eventually('the watch has begun', async () => {
         await writer.set('/early/w', '1');
-        return isHeard;
+        return hasUpdate;
       });
     },
   );
 
   it('a call that waits for the cluster ends when it is aborted or the client is closed', async () => {
-    await Promise.all(real.cluster.nodes.map(node => node.kill()));
-    const client = real.client();
+    await Promise.all(fixture.cluster.nodes.map(node => node.kill()));
+    const client = fixture.client();
     const stop = new AbortController();
     const interrupted = client.watch('/a', { signal: stop.signal }).next();
     const candidate = client.elect('a', 'me', { signal: stop.signal });
     const work = client.once('a', 'run', () => {}, { signal: stop.signal });
-    const ended = client.watch('/a').next();
+    const nextUpdate = client.watch('/a').next();
     const cache = client.cached('/a');
     const registration = client.register('a', { id: 'a', address: 'a' });
     stop.abort();
@@ -79,16 +81,16 @@ describe('a client that starts before its cluster', function () {
       expect(await failureOf<ClientError>(call)).to.include({ name: 'AbortError' });
     const failures = Promise.all([failureOf<ClientError>(cache.ready), failureOf<ClientError>(registration)]);
     await client.close();
-    expect(await ended).to.deep.equal({ value: undefined, done: true });
+    expect(await nextUpdate).to.deep.equal({ value: undefined, done: true });
     for (const failure of await failures) expect(failure).to.include({ code: 'SHUTTING_DOWN' });
   });
 
   long.it(
     'an explicit timeout ends the wait of a caller, but settings, lead, once and a cache that nobody awaits keep trying',
     async () => {
-      await real.client().set('/late/size', '7');
-      await Promise.all(real.cluster.nodes.map(node => node.kill()));
-      const client = real.client(undefined, { timeout: shortTimeout() }).namespace('/late/');
+      await fixture.client().set('/late/size', '7');
+      await Promise.all(fixture.cluster.nodes.map(node => node.kill()));
+      const client = fixture.client(undefined, { timeout: shortTimeout() }).namespace('/late/');
       const cache = client.cached('');
       const settings = client.settings('/', { size: 1 });
       const work = [client.lead('a', 'me', async () => true), client.once('a', 'run', () => {})];
@@ -103,7 +105,7 @@ describe('a client that starts before its cluster', function () {
       for (const failure of await Promise.all(calls.map(call => failureOf<ClientError>(call))))
         expect(failure).to.include({ code: 'NODE_UNREACHABLE' });
 
-      await Promise.all(real.cluster.nodes.map(node => node.start()));
+      await Promise.all(fixture.cluster.nodes.map(node => node.start()));
       expect(await Promise.all(work)).to.deep.equal([true, true]);
       await eventually('both are loaded', () => cache.get('size') === '7' && settings.size === 7);
     },
@@ -112,25 +114,25 @@ describe('a client that starts before its cluster', function () {
   long.it(
     'a standby with an explicit timeout campaigns again after an outage that outlasts its lease',
     async () => {
-      const holder = await real.client().elect('standby', 'first', { ttl: 600 });
-      const client = real.client(undefined, { timeout: shortTimeout() });
+      const holder = await fixture.client().elect('standby', 'first', { ttl: 600 });
+      const client = fixture.client(undefined, { timeout: shortTimeout() });
       let isWaiting = false;
       const options = { ttl: 1, onWait: () => (isWaiting = true) };
       const standby = client.elect('standby', 'second', options);
       await eventually('the standby waits', () => isWaiting);
       const warned = once(process, 'warning');
-      await Promise.all(real.cluster.nodes.map(node => node.kill()));
+      await Promise.all(fixture.cluster.nodes.map(node => node.kill()));
       const [warning] = await Promise.race([warned, standby.then(() => [])]);
       expect(warning.message).to.include('a candidate in the election "standby" waits');
-      await Promise.all(real.cluster.nodes.map(node => node.start()));
+      await Promise.all(fixture.cluster.nodes.map(node => node.start()));
       await holder.resign();
       expect((await standby).isHeld).to.equal(true);
     },
   );
 
   it('with failFast, no call waits for the cluster', async () => {
-    await Promise.all(real.cluster.nodes.map(node => node.kill()));
-    const client = real.client(undefined, { failFast: true });
+    await Promise.all(fixture.cluster.nodes.map(node => node.kill()));
+    const client = fixture.client(undefined, { failFast: true });
     const calls = [
       client.cached('/a').ready,
       client.watch('/a').next(),
@@ -142,14 +144,14 @@ describe('a client that starts before its cluster', function () {
   });
 
   long.it('a cache without a reachable node keeps its entries, and is marked as stale', async () => {
-    const client = real.client();
+    const client = fixture.client();
     await client.set('/kept/a', '1');
     const cache = client.cached('/kept/');
     await cache.ready;
-    await Promise.all(real.cluster.nodes.map(node => node.kill()));
+    await Promise.all(fixture.cluster.nodes.map(node => node.kill()));
     await eventually('it is not current', () => !cache.isCurrent);
     expect(cache.get('/kept/a')).to.equal('1');
-    await Promise.all(real.cluster.nodes.map(node => node.start()));
+    await Promise.all(fixture.cluster.nodes.map(node => node.start()));
     await eventually('it is current again', () => cache.isCurrent);
   });
 });
