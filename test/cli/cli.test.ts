@@ -129,11 +129,11 @@ describe('the command line', () => {
       remove();
       expect(defaultAddresses()).to.equal(DEFAULT_ADDRESS);
       // Addresses left by a killed lab, and those of other machines, are ignored.
-      const note = (pid: number, addresses: string[]) =>
+      const writeLabFile = (pid: number, addresses: string[]) =>
         writeFileSync(join(home, 'raftline', 'lab.json'), JSON.stringify({ pid, addresses }));
-      note(2 ** 22 + 1, [DEFAULT_ADDRESS, node.address]);
+      writeLabFile(2 ** 22 + 1, [DEFAULT_ADDRESS, node.address]);
       expect(defaultAddresses()).to.equal(DEFAULT_ADDRESS);
-      note(process.pid, [DEFAULT_ADDRESS, '10.0.0.1:7001']);
+      writeLabFile(process.pid, [DEFAULT_ADDRESS, '10.0.0.1:7001']);
       expect(defaultAddresses()).to.equal(DEFAULT_ADDRESS);
     } finally {
       if (before === undefined) delete process.env.XDG_STATE_HOME;
@@ -149,22 +149,28 @@ describe('the command line', () => {
         skip(this, 'there is no program that makes a terminal (script, of util-linux)');
       }
       for (let n = 0; n < 12; n += 1) await run(['set', `/person/${n}`, 'v']);
-      const atTerminal = async (line: string, answer = '', more = {}) => {
+      const atTerminal = async (line: string, input = '', extraEnv = {}) => {
         // Node shows no colours where CI is set.
-        const { NO_COLOR: _, CI: __, ...own } = process.env;
-        const env = { ...own, RAFTLINE_ADDRESS: node.address, SHELL: '/bin/sh', TERM: 'xterm', ...more };
+        const { NO_COLOR: _, CI: __, ...baseEnv } = process.env;
+        const env = {
+          ...baseEnv,
+          RAFTLINE_ADDRESS: node.address,
+          SHELL: '/bin/sh',
+          TERM: 'xterm',
+          ...extraEnv,
+        };
         const child = spawn('script', ['-qec', `"${process.execPath}" "${PROGRAM}" ${line}`, '/dev/null'], {
           env,
         });
-        let shown = '';
+        let screen = '';
         child.stdout.on('data', text => {
-          shown += text;
+          screen += text;
           // The terminal shows the answer, too, so there is more to come.
-          if (answer !== '' && shown.includes('[y/N]') && !child.stdin.writableEnded)
-            child.stdin.end(`${answer}\n`);
+          if (input !== '' && screen.includes('[y/N]') && !child.stdin.writableEnded)
+            child.stdin.end(`${input}\n`);
         });
         const [status] = await once(child, 'close');
-        return { status, shown: shown.replaceAll('\r', '') };
+        return { status, shown: screen.replaceAll('\r', '') };
       };
       const list = 'list /person/1 --values';
       expect((await atTerminal(list)).shown).to.equal(
@@ -172,9 +178,9 @@ describe('the command line', () => {
       );
       expect((await atTerminal(list, '', { NO_COLOR: '1' })).shown).to.match(/^KEY {9}VALUE\n/);
       expect((await run(['list', '/person/11', '--values'])).out).to.equal('/person/11\tv\n');
-      const no = await atTerminal('remove /person/ --prefix', 'n');
-      expect(no.status).to.equal(1);
-      expect(no.shown).to.include('12 keys begin with /person/. Remove them all? [y/N]');
+      const declined = await atTerminal('remove /person/ --prefix', 'n');
+      expect(declined.status).to.equal(1);
+      expect(declined.shown).to.include('12 keys begin with /person/. Remove them all? [y/N]');
       expect((await atTerminal('remove /person/ --prefix', 'y')).shown).to.include('12 keys removed');
     },
   );
@@ -203,8 +209,8 @@ describe('the command line', () => {
       err: '',
     });
     expect(await run(['get', '/empty', '--default', '80'])).to.include({ status: 0, out: '\n' });
-    const alone = ['get', '/absent', '--default', '80', '--address', await freeAddress()];
-    expect(await run(alone)).to.include({ status: 3, out: '' });
+    const args = ['get', '/absent', '--default', '80', '--address', await freeAddress()];
+    expect(await run(args)).to.include({ status: 3, out: '' });
   });
 
   it('the error for a missing key names the one with another slash, or the keys below it', async () => {
@@ -262,9 +268,9 @@ describe('the command line', () => {
       expect((await run(['get', '/in'])).out).to.equal(`${input}\n`);
       expect((await run(['get', '/in', '--raw'])).out).to.equal(input);
     }
-    const nothing = await run(['set', '/in', '-'], { input: '' });
-    expect(nothing).to.include({ status: 2, out: '' });
-    expect(nothing.err).to.include('standard input is empty, and nothing was written');
+    const emptyInput = await run(['set', '/in', '-'], { input: '' });
+    expect(emptyInput).to.include({ status: 2, out: '' });
+    expect(emptyInput.err).to.include('standard input is empty, and nothing was written');
     expect(await run(['set', '/in/new', '-'], { input: '' }), 'no value is lost').to.include({ status: 0 });
     const empty = new Program(['set', '/in', '-'], 'ignore', { RAFTLINE_ADDRESS: node.address });
     expect((await empty.exit).status, 'an empty file is meant').to.equal(0);
@@ -272,12 +278,12 @@ describe('the command line', () => {
     expect((await run(['set', '/in'])).err)
       .to.include('missing argument VALUE')
       .and.include('set KEY -');
-    const large = await run(['set', '/in', '-'], { input: Buffer.alloc(1_000_001, 'x') });
-    expect(large).to.include({ status: 2, out: '' });
-    expect(large.err).to.include('1000000 bytes');
-    const bad = await run(['set', '/in', '-'], { input: Buffer.from([0x61, 0xff]) });
-    expect(bad.status).to.equal(2);
-    expect(bad.err).to.include('not UTF-8').and.include('add --bytes');
+    const tooLarge = await run(['set', '/in', '-'], { input: Buffer.alloc(1_000_001, 'x') });
+    expect(tooLarge).to.include({ status: 2, out: '' });
+    expect(tooLarge.err).to.include('1000000 bytes');
+    const invalidUtf8 = await run(['set', '/in', '-'], { input: Buffer.from([0x61, 0xff]) });
+    expect(invalidUtf8.status).to.equal(2);
+    expect(invalidUtf8.err).to.include('not UTF-8').and.include('add --bytes');
   });
 
   it('a file of any bytes comes back with get --bytes', async () => {
@@ -288,11 +294,11 @@ describe('the command line', () => {
       expect(stdout.equals(file)).to.equal(true);
     }
     expect((await run(['get', '/file'])).out, 'text stays text').to.equal('text\n\n');
-    const given = await run(['set', '/file', 'x', '--bytes']);
-    expect(given).to.include({ status: 2, out: '' });
-    expect(given.err).to.include('--bytes requires standard input');
-    const large = await run(['set', '/file', '-', '--bytes'], { input: Buffer.alloc(749_971, 0xff) });
-    expect(large.err).to.include('749971 bytes').and.include('the limit for a binary value is 749970');
+    const result = await run(['set', '/file', 'x', '--bytes']);
+    expect(result).to.include({ status: 2, out: '' });
+    expect(result.err).to.include('--bytes requires standard input');
+    const tooLarge = await run(['set', '/file', '-', '--bytes'], { input: Buffer.alloc(749_971, 0xff) });
+    expect(tooLarge.err).to.include('749971 bytes').and.include('the limit for a binary value is 749970');
   });
 
   it('list --values prints each key and its value on one line, quoted if necessary', async () => {
@@ -431,19 +437,19 @@ describe('the command line', () => {
   });
 
   it('with no reachable node, a command exits with 3 and gives the reason for every address', async () => {
-    const [one, two] = [await freeAddress(), await freeAddress()];
-    const { status, err } = await run(['get', '/k', '--address', `${one},${two}`]);
+    const [first, second] = [await freeAddress(), await freeAddress()];
+    const { status, err } = await run(['get', '/k', '--address', `${first},${second}`]);
     expect(status).to.equal(3);
     expect(err).to.equal(
-      `raftline: get /k: no node is reachable: ${one} refused the connection (ECONNREFUSED), ${two} refused the ` +
+      `raftline: get /k: no node is reachable: ${first} refused the connection (ECONNREFUSED), ${second} refused the ` +
         'connection (ECONNREFUSED); start a node there (raftline serve), or choose another with --address\n',
     );
   });
 
   it('the exit status follows from the error code', async () => {
-    let answer: object = {};
+    let response: object = {};
     const server: ScriptedServer = await startScriptedServer((request, socket) =>
-      reply(socket, request.id, answer),
+      reply(socket, request.id, response),
     );
     for (const [code, retry, expected] of [
       ['NO_LEADER', true, 3],
@@ -454,7 +460,7 @@ describe('the command line', () => {
       ['CONFLICT', false, 1],
       ['A_CODE_OF_TOMORROW', false, 3],
     ] as const) {
-      answer = rejection(code, true, retry);
+      response = rejection(code, true, retry);
       const timeout = String(Math.ceil(150 * timeoutFactor()));
       const { status, err } = await run(['get', '/k', '--address', server.address, '--timeout', timeout]);
       expect(status, code).to.equal(expected);
@@ -464,26 +470,34 @@ describe('the command line', () => {
   });
 
   it('--timeout limits how long a command waits', async () => {
-    const silent = await startScriptedServer(() => {});
+    const silentServer = await startScriptedServer(() => {});
     const timeout = String(Math.ceil(100 * timeoutFactor()));
-    const { status, err } = await run(['set', '/k', 'v', '--address', silent.address, '--timeout', timeout]);
+    const { status, err } = await run([
+      'set',
+      '/k',
+      'v',
+      '--address',
+      silentServer.address,
+      '--timeout',
+      timeout,
+    ]);
     expect(status).to.equal(3);
     expect(err)
       .to.include(`did not respond within ${timeout} ms`)
       .and.include('may or may not have been applied');
-    await silent.close();
+    await silentServer.close();
   });
 
   it('--address takes several addresses, also of IPv6, and may come before the command', async function () {
-    const dead = await freeAddress();
-    const found = await run(['--address', `${dead},tcp://${node.address}`, 'ping']);
+    const deadAddress = await freeAddress();
+    const found = await run(['--address', `${deadAddress},tcp://${node.address}`, 'ping']);
     expect(found.out).to.match(new RegExp(`^pong from ${node.address} after \\d+\\.\\d ms\n$`));
-    const six = await startNode(0, { listen: parseAddress('[::1]:0') }).catch(() => undefined);
-    if (six === undefined) {
+    const ipv6Node = await startNode(0, { listen: parseAddress('[::1]:0') }).catch(() => undefined);
+    if (ipv6Node === undefined) {
       skip(this, 'this machine has no IPv6 loopback');
     }
-    expect((await run(['set', '/six', '6', '--address', six.address])).status).to.equal(0);
-    await six.close();
+    expect((await run(['set', '/six', '6', '--address', ipv6Node.address])).status).to.equal(0);
+    await ipv6Node.close();
   });
 
   it('hello shows the id, address, version and role of a node', async () => {

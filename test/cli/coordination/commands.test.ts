@@ -20,32 +20,32 @@ import { skip } from '../../shared/skip.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
 /** A long-running program, with its output so far. */
-interface Running {
+interface RunningCommand {
   readonly child: ChildProcessWithoutNullStreams;
   readonly out: string[];
   readonly err: string[];
-  readonly ended: Promise<{ status: number | null; signal: NodeJS.Signals | null }>;
+  readonly exited: Promise<{ status: number | null; signal: NodeJS.Signals | null }>;
 }
 
 describe('the command line of transactions, watches, leases, locks, elections and services', function () {
   this.timeout(90_000).slow(15_000);
-  const real = TestCluster.forSuite();
+  const fixture = TestCluster.forSuite();
   const programs: ChildProcessWithoutNullStreams[] = [];
 
   afterEach(() => {
     for (const child of programs.splice(0)) child.kill('SIGKILL');
   });
 
-  const env = () => ({ RAFTLINE_ADDRESS: real.cluster.addresses.join(',') });
+  const env = () => ({ RAFTLINE_ADDRESS: fixture.cluster.addresses.join(',') });
   /** In its own process if it needs standard input, or runs a command that prints. */
   const run = (args: readonly string[], options: RunOptions = {}): Promise<RunResult> =>
     options.input === undefined && !args.includes('--')
       ? runInProcess(args, env())
       : raftline(args, { ...options, env: env() });
 
-  function begin(...args: string[]): Running {
-    const own = { env: { ...process.env, ...env() }, timeout: 90_000 };
-    const child = spawn(process.execPath, [PROGRAM, ...args], own);
+  function startCommand(...args: string[]): RunningCommand {
+    const spawnOptions = { env: { ...process.env, ...env() }, timeout: 90_000 };
+    const child = spawn(process.execPath, [PROGRAM, ...args], spawnOptions);
     programs.push(child);
     const lines = (text: string) => text.split('\n').slice(0, -1);
     let out = '';
@@ -56,10 +56,10 @@ describe('the command line of transactions, watches, leases, locks, elections an
     child.stderr.on('data', chunk => {
       err += chunk;
     });
-    const ended = once(child, 'close').then(([status, signal]) => ({ status, signal }));
+    const exited = once(child, 'close').then(([status, signal]) => ({ status, signal }));
     return {
       child,
-      ended,
+      exited: exited,
       get out() {
         return lines(out);
       },
@@ -76,9 +76,9 @@ describe('the command line of transactions, watches, leases, locks, elections an
       expect(JSON.parse((await run(['add', '/add/a', '10', '--json'])).out)).to.include({ value: '8' });
       await run(['add', '/add/b', '--ttl', '600']);
       expect(JSON.parse((await run(['get', '/add/b', '--json'])).out)).to.have.property('lease');
-      const wrong = await run(['add', '/add/a', '1.5']);
-      expect(wrong).to.include({ status: 2, out: '' });
-      expect(wrong.err).to.include('BY must be an integer');
+      const rejected = await run(['add', '/add/a', '1.5']);
+      expect(rejected).to.include({ status: 2, out: '' });
+      expect(rejected.err).to.include('BY must be an integer');
       await run(['set', '/add/a', 'text']);
       const text = await run(['add', '/add/a']);
       expect(text).to.include({ status: 2, out: '' });
@@ -104,10 +104,10 @@ describe('the command line of transactions, watches, leases, locks, elections an
       expect(set).to.have.property('mod');
       expect(get).to.include({ key: '/txn/a', value: '2' });
       expect((await run(['txn', '-'], { input: '{"then":[]}' })).status).to.equal(0);
-      const not = await run(['txn', input]);
-      expect(not.status).to.equal(1);
-      expect(JSON.parse(not.out)).to.include({ value: '2' });
-      expect(not.err).to.include('the conditions do not hold; "else" was done');
+      const failed = await run(['txn', input]);
+      expect(failed.status).to.equal(1);
+      expect(JSON.parse(failed.out)).to.include({ value: '2' });
+      expect(failed.err).to.include('the conditions do not hold; "else" was done');
       const line = JSON.parse((await run(['txn', input, '--json'])).out);
       expect(line).to.include({ ok: true, succeeded: false });
     });
@@ -139,14 +139,14 @@ describe('the command line of transactions, watches, leases, locks, elections an
   describe('watch', () => {
     long.it('watch prints a line for each event from a revision on, until Ctrl-C', async () => {
       const { mod } = JSON.parse((await run(['set', '/w/a', 'x\ny', '--json'])).out);
-      const watch = begin('watch', '/w/', '--from', String(mod));
+      const watch = startCommand('watch', '/w/', '--from', String(mod));
       await eventually('the past is there', () => watch.out.length === 1);
       await run(['set', '/w/b', '2']);
       await run(['set', '/elsewhere', '']);
       await run(['remove', '/w/', '--prefix']);
       await eventually('all is there', () => watch.out.length === 4);
       watch.child.kill('SIGINT');
-      expect(await watch.ended).to.deep.equal({ status: 0, signal: null });
+      expect(await watch.exited).to.deep.equal({ status: 0, signal: null });
       expect(watch.out.map(line => line.split('\t').slice(1))).to.deep.equal([
         ['set', '/w/a', '"x\\ny"'],
         ['set', '/w/b', '2'],
@@ -158,28 +158,28 @@ describe('the command line of transactions, watches, leases, locks, elections an
     });
 
     long.it('watch --json prints events as JSON, and continues when the leader is killed', async () => {
-      const [leader = '', ...others] = await real.idsFromLeader();
-      const addresses = [leader, ...others].map(id => real.cluster.node(id).address).join(',');
+      const [leader = '', ...others] = await fixture.idsFromLeader();
+      const addresses = [leader, ...others].map(id => fixture.cluster.node(id).address).join(',');
       const { mod } = JSON.parse((await run(['set', '/wj/a', '1', '--json'])).out);
-      const watch = begin('watch', '/wj/', '--json', '--from', String(mod), '--address', addresses);
+      const watch = startCommand('watch', '/wj/', '--json', '--from', String(mod), '--address', addresses);
       await eventually('it has begun', () => watch.out.length === 1);
       expect(JSON.parse(watch.out[0] ?? '')).to.include({ rev: mod, type: 'set', key: '/wj/a', value: '1' });
-      await real.cluster.node(leader).kill();
+      await fixture.cluster.node(leader).kill();
       await eventually('it takes changes', async () => (await run(['set', '/wj/b', '2'])).status === 0);
       await eventually('it is there', () => watch.out.length >= 2);
       expect(JSON.parse(watch.out[1] ?? '')).to.include({ key: '/wj/b' });
     });
 
     long.it('watch --cluster prints each new leader', async () => {
-      const [leader = ''] = await real.idsFromLeader();
-      const watch = begin('watch', '--cluster');
+      const [leader = ''] = await fixture.idsFromLeader();
+      const watch = startCommand('watch', '--cluster');
       const leaders = () =>
         watch.out.filter(line => line.startsWith('leader\t')).map(line => line.split('\t')[1]);
       await eventually('the leader is there', () => leaders().at(-1) === leader);
       expect(watch.out.findLast(line => line.startsWith('leader\t'))).to.match(
         /^leader\tn\d\t127\.0\.0\.1:\d+\tterm \d+$/,
       );
-      const to = real.cluster.ids.find(id => id !== leader) ?? '';
+      const to = fixture.cluster.ids.find(id => id !== leader) ?? '';
       await eventually('it leads', async () => (await run(['transfer-leader', to])).status === 0);
       await eventually('the next is there', () => leaders().at(-1) === to);
     });
@@ -212,9 +212,9 @@ describe('the command line of transactions, watches, leases, locks, elections an
       );
       expect((await run(['lease', 'revoke', id])).out).to.equal(`lease ${id} is revoked\n`);
       expect((await run(['get', '/lease/a'])).status).to.equal(1);
-      const again = await run(['lease', 'renew', id]);
-      expect(again.status).to.equal(1);
-      expect(again.err).to.include('(LEASE_NOT_FOUND)');
+      const renewal = await run(['lease', 'renew', id]);
+      expect(renewal.status).to.equal(1);
+      expect(renewal.err).to.include('(LEASE_NOT_FOUND)');
     });
 
     it('invalid lease arguments are rejected with the reason', async () => {
@@ -250,19 +250,19 @@ describe('the command line of transactions, watches, leases, locks, elections an
       'lock waits for the previous holder, forwards signals, and releases when its command has exited',
       async () => {
         const script = 'trap "echo over; exit 5" TERM; echo in; while :; do sleep 0.05; done';
-        const first = begin('lock', 'signal', '--', 'sh', '-c', script);
+        const first = startCommand('lock', 'signal', '--', 'sh', '-c', script);
         await eventually('it runs', () => first.out.includes('in'));
         const wait = String(Math.ceil(timeoutFactor()));
         const rejected = await run(['lock', 'signal', '--wait', wait, '--', 'echo', 'never']);
         expect(rejected).to.include({ status: 75, out: '' });
         expect(rejected.err).to.include(`held by ${hostname()} ${first.child.pid}`);
-        const second = begin('lock', 'signal', '--', 'echo', 'mine');
-        const user = real.client();
-        await eventually('it waits', async () => (await collect(user.list('/locks/signal/'))).length === 2);
+        const second = startCommand('lock', 'signal', '--', 'echo', 'mine');
+        const client = fixture.client();
+        await eventually('it waits', async () => (await collect(client.list('/locks/signal/'))).length === 2);
         first.child.kill('SIGTERM');
-        expect(await first.ended).to.deep.equal({ status: 5, signal: null });
+        expect(await first.exited).to.deep.equal({ status: 5, signal: null });
         expect(first.out).to.deep.equal(['in', 'over']);
-        expect(await second.ended).to.deep.equal({ status: 0, signal: null });
+        expect(await second.exited).to.deep.equal({ status: 0, signal: null });
         expect(second.out).to.deep.equal(['mine']);
       },
     );
@@ -275,13 +275,13 @@ describe('the command line of transactions, watches, leases, locks, elections an
       long.it(`the child processes of a lock command end at ${end}`, async function () {
         this.retries(2); // raftline may be killed in the moment between the start of its command and that of its guard
         const name = `children-${stop}`;
-        const lock = begin('lock', name, '--ttl', '60', '--', 'sh', '-c', script);
+        const lock = startCommand('lock', name, '--ttl', '60', '--', 'sh', '-c', script);
         await eventually('it runs', () => lock.out.length === 1);
         if (stop !== undefined) lock.child.kill(stop);
         await eventually('its child has ended', () => !isAlive(Number(lock.out[0])));
         const isHeld = (await run(['list', `/locks/${name}/`])).out !== '';
         if (stop === 'SIGKILL') expect(isHeld).to.equal(true);
-        await lock.ended;
+        await lock.exited;
       });
     }
 
@@ -307,56 +307,63 @@ describe('the command line of transactions, watches, leases, locks, elections an
     });
 
     long.it('Ctrl-C ends a lock together with its command, and a waiting lock leaves the queue', async () => {
-      const user = real.client();
-      const queue = () => collect(user.list('/locks/leave/'));
-      const held = begin('lock', 'leave', '--', 'sleep', '60');
+      const client = fixture.client();
+      const queue = () => collect(client.list('/locks/leave/'));
+      const holder = startCommand('lock', 'leave', '--', 'sleep', '60');
       await eventually('it is held', async () => (await queue()).length === 1);
       const [key] = await queue();
       const waiting = ['SIGINT', 'SIGTERM'] as const;
-      const programs = waiting.map(() => begin('lock', 'leave', '--', 'echo', 'never'));
+      const programs = waiting.map(() => startCommand('lock', 'leave', '--', 'echo', 'never'));
       await eventually('they wait', async () => (await queue()).length === 3);
-      for (const [at, signal] of waiting.entries()) programs[at]?.child.kill(signal);
-      const ends = await Promise.all(programs.map(({ ended }) => ended));
-      expect(ends.map(({ status }) => status)).to.deep.equal([130, 143]);
+      for (const [index, signal] of waiting.entries()) programs[index]?.child.kill(signal);
+      const exits = await Promise.all(programs.map(({ exited }) => exited));
+      expect(exits.map(({ status }) => status)).to.deep.equal([130, 143]);
       expect(await queue()).to.deep.equal([key]);
-      held.child.kill('SIGINT');
-      expect(await held.ended).to.deep.equal({ status: 130, signal: null });
+      holder.child.kill('SIGINT');
+      expect(await holder.exited).to.deep.equal({ status: 130, signal: null });
       expect(await queue()).to.deep.equal([]);
     });
 
     it('lock --wait 0 fails at once if another client holds the lock', async () => {
       const args = ['lock', 'once', '--wait', '0', '--json', '--', 'echo', 'mine'];
       expect(await run(args)).to.deep.equal({ status: 0, out: 'mine\n', err: '' });
-      const held = await real.client().lock('once');
+      const lock = await fixture.client().lock('once');
       const rejected = await run(args);
       expect(rejected).to.include({ status: 75, out: '' });
       expect(rejected.err).to.include('it is held by');
-      const chosen = await run([...args.slice(0, 4), '--conflict-exit-code', '9', '--', 'echo', 'mine']);
-      expect(chosen).to.include({ status: 9, out: '' });
-      await held.release();
+      const customExitCode = await run([
+        ...args.slice(0, 4),
+        '--conflict-exit-code',
+        '9',
+        '--',
+        'echo',
+        'mine',
+      ]);
+      expect(customExitCode).to.include({ status: 9, out: '' });
+      await lock.release();
     });
 
     long.it(
       'lock --once runs its command until it has succeeded on one machine, and then never again',
       async () => {
         const args = (script: string) => ['lock', 'nightly', '--once', 'day 1', '--', 'sh', '-c', script];
-        const first = begin(...args('echo in; read -r _; exit 5'));
+        const first = startCommand(...args('echo in; read -r _; exit 5'));
         await eventually('it runs', () => first.out.includes('in'));
-        const second = begin(...args('echo mine'));
-        const waiting = begin(...args('echo never'));
-        const user = real.client();
-        const queue = () => collect(user.list('/locks/once/nightly/'));
+        const second = startCommand(...args('echo mine'));
+        const waiting = startCommand(...args('echo never'));
+        const client = fixture.client();
+        const queue = () => collect(client.list('/locks/once/nightly/'));
         await eventually('the others wait', async () => (await queue()).length === 3);
         waiting.child.kill('SIGTERM');
-        expect(await waiting.ended).to.deep.equal({ status: 143, signal: null });
+        expect(await waiting.exited).to.deep.equal({ status: 143, signal: null });
         first.child.stdin.end('\n');
-        expect(await first.ended).to.deep.equal({ status: 5, signal: null });
-        expect(await second.ended).to.deep.equal({ status: 0, signal: null });
+        expect(await first.exited).to.deep.equal({ status: 5, signal: null });
+        expect(await second.exited).to.deep.equal({ status: 0, signal: null });
         expect([second.out, waiting.out]).to.deep.equal([['mine'], []]);
         expect(await run(args('echo never'))).to.deep.equal({ status: 0, out: '', err: '' });
         expect(await queue()).to.deep.equal([]);
-        const isMine = await user.once('nightly', 'day 1', () => {});
-        expect(isMine, 'programs know the same runs').to.equal(false);
+        const didRun = await client.once('nightly', 'day 1', () => {});
+        expect(didRun, 'programs know the same runs').to.equal(false);
       },
     );
 
@@ -365,92 +372,92 @@ describe('the command line of transactions, watches, leases, locks, elections an
       async () => {
         const command = ['--', 'sh', '-c', 'echo in; read -r _'];
         const timeout = ['--timeout', String(Math.ceil(500 * timeoutFactor()))];
-        const lock = begin('lock', 'untold', '--once', '1', '--ttl', '60', ...timeout, ...command);
+        const lock = startCommand('lock', 'untold', '--once', '1', '--ttl', '60', ...timeout, ...command);
         await eventually('it runs', () => lock.out.includes('in'));
-        for (const node of real.cluster.nodes) node.pause();
+        for (const node of fixture.cluster.nodes) node.pause();
         lock.child.stdin.end('\n');
         await eventually('it waits for a node', () => lock.err.join().includes('waiting for a node'));
         lock.child.kill('SIGINT');
-        expect(await lock.ended).to.deep.equal({ status: 130, signal: null });
+        expect(await lock.exited).to.deep.equal({ status: 130, signal: null });
       },
     );
 
     long.it('an unreachable cluster is not reported as a lock that is held', async () => {
-      const [, ...others] = await real.idsFromLeader();
-      for (const id of others) real.cluster.node(id).pause();
-      const waits = await run(['lock', 'silent', '--wait', '1', '--', 'echo', 'never']);
-      expect(waits).to.include({ status: 3, out: '' });
-      expect(waits.err).to.match(/^raftline: lock silent at \S+: no response within 1 s/);
-      const asks = await run(['lock', 'silent', '--wait', '0', '--timeout', '500', '--', 'echo', 'never']);
-      expect(asks).to.include({ status: 3, out: '' });
-      expect(asks.err).not.to.include('it is held by');
+      const [, ...others] = await fixture.idsFromLeader();
+      for (const id of others) fixture.cluster.node(id).pause();
+      const timedOutLock = await run(['lock', 'silent', '--wait', '1', '--', 'echo', 'never']);
+      expect(timedOutLock).to.include({ status: 3, out: '' });
+      expect(timedOutLock.err).to.match(/^raftline: lock silent at \S+: no response within 1 s/);
+      const tryLock = await run(['lock', 'silent', '--wait', '0', '--timeout', '500', '--', 'echo', 'never']);
+      expect(tryLock).to.include({ status: 3, out: '' });
+      expect(tryLock.err).not.to.include('it is held by');
     });
 
     long.it('a lost lock terminates its command', async () => {
       const script = 'trap "" TERM; echo in; while :; do sleep 0.05; done';
-      const lock = begin('lock', 'lost', '--ttl', '2', '--', 'sh', '-c', script);
+      const lock = startCommand('lock', 'lost', '--ttl', '2', '--', 'sh', '-c', script);
       await eventually('it runs', () => lock.out.includes('in'));
-      for (const node of real.cluster.nodes) node.pause();
-      expect(await lock.ended).to.deep.equal({ status: 3, signal: null });
+      for (const node of fixture.cluster.nodes) node.pause();
+      expect(await lock.exited).to.deep.equal({ status: 3, signal: null });
       expect(lock.err.join('\n')).to.include('lock lost is lost').and.include('terminating sh');
     });
   });
 
   describe('export and import', () => {
     it('export leaves out keys with a lease, and reports how many', async () => {
-      const user = real.client();
-      await user.set('/copy/config', '1');
-      await user.set('/copy/alive', '2', { lease: (await user.grant(60)).lease });
+      const client = fixture.client();
+      await client.set('/copy/config', '1');
+      await client.set('/copy/alive', '2', { lease: (await client.grant(60)).lease });
       const { out, err } = await run(['export', '/copy/']);
       expect(out).to.equal('{"key":"/copy/config","value":"1"}\n');
       expect(err).to.match(/^raftline: export: 1 key left out .*\n$/);
-      const whole = await run(['export', '/copy/', '--leased']);
-      expect(whole.out).to.match(/^\{"key":"\/copy\/alive","value":"2","lease":\d+\}\n.*config.*\n$/);
-      await user.remove({ prefix: '/copy/' });
-      const back = await run(['import'], { input: whole.out });
-      expect(back).to.include({ status: 0, out: '1 key imported\n' });
-      expect(back.err).to.match(/^raftline: import: 1 key skipped .*\n$/);
-      expect(await collect(user.list('/copy/'))).to.deep.equal(['/copy/config']);
+      const exported = await run(['export', '/copy/', '--leased']);
+      expect(exported.out).to.match(/^\{"key":"\/copy\/alive","value":"2","lease":\d+\}\n.*config.*\n$/);
+      await client.remove({ prefix: '/copy/' });
+      const imported = await run(['import'], { input: exported.out });
+      expect(imported).to.include({ status: 0, out: '1 key imported\n' });
+      expect(imported.err).to.match(/^raftline: import: 1 key skipped .*\n$/);
+      expect(await collect(client.list('/copy/'))).to.deep.equal(['/copy/config']);
     });
   });
 
   describe('elect', () => {
     long.it('elect leads until Ctrl-C, and then the next candidate leads', async () => {
-      const first = begin('elect', 'cli', 'one');
+      const first = startCommand('elect', 'cli', 'one');
       await eventually('it leads', () => first.out.length === 1);
       expect(first.out[0]).to.match(/^one leads cli, fence \d+$/);
-      const second = begin('elect', 'cli', 'two', '--json');
-      const user = real.client();
-      await eventually('it waits', async () => (await collect(user.list('/elections/cli/'))).length === 2);
-      expect((await user.leader('cli'))?.value).to.equal('one');
+      const second = startCommand('elect', 'cli', 'two', '--json');
+      const client = fixture.client();
+      await eventually('it waits', async () => (await collect(client.list('/elections/cli/'))).length === 2);
+      expect((await client.leader('cli'))?.value).to.equal('one');
       first.child.kill('SIGINT');
-      expect(await first.ended).to.deep.equal({ status: 0, signal: null });
+      expect(await first.exited).to.deep.equal({ status: 0, signal: null });
       await eventually('the next leads', () => second.out.length === 1);
       expect(JSON.parse(second.out[0] ?? '')).to.include({ name: 'cli', value: 'two' });
       second.child.kill('SIGTERM');
-      expect(await second.ended).to.deep.equal({ status: 0, signal: null });
+      expect(await second.exited).to.deep.equal({ status: 0, signal: null });
     });
 
     long.it('elect without a value prints the leader, and with a command leads until that ends', async () => {
       expect(await run(['elect', 'command'])).to.include({ status: 1, out: '' });
       const script = 'echo "$RAFTLINE_FENCE $RAFTLINE_LOCK_KEY"; read -r line; exit 6';
-      const leads = begin('elect', 'command', 'me', '--', 'sh', '-c', script);
-      await eventually('it runs', () => leads.out.length === 1);
+      const leader = startCommand('elect', 'command', 'me', '--', 'sh', '-c', script);
+      await eventually('it runs', () => leader.out.length === 1);
       expect(await run(['elect', 'command'])).to.deep.equal({ status: 0, out: 'me\n', err: '' });
       const { fence, key } = JSON.parse((await run(['elect', 'command', '--json'])).out);
-      expect(leads.out[0]).to.equal(`${fence} ${key}`);
-      leads.child.stdin.end('\n');
-      expect(await leads.ended).to.deep.equal({ status: 6, signal: null });
+      expect(leader.out[0]).to.equal(`${fence} ${key}`);
+      leader.child.stdin.end('\n');
+      expect(await leader.exited).to.deep.equal({ status: 6, signal: null });
       expect((await run(['elect', 'command'])).status).to.equal(1);
     });
 
     long.it('elect exits with 3 when the leadership is lost', async () => {
-      const lead = begin('elect', 'lost', 'one', '--ttl', '60');
-      await eventually('it leads', () => lead.out.length === 1);
-      const user = real.client();
-      await user.remove((await user.leader('lost'))?.key ?? '');
-      expect(await lead.ended).to.deep.equal({ status: 3, signal: null });
-      expect(lead.err.join('\n')).to.include('the leadership is lost');
+      const leader = startCommand('elect', 'lost', 'one', '--ttl', '60');
+      await eventually('it leads', () => leader.out.length === 1);
+      const client = fixture.client();
+      await client.remove((await client.leader('lost'))?.key ?? '');
+      expect(await leader.exited).to.deep.equal({ status: 3, signal: null });
+      expect(leader.err.join('\n')).to.include('the leadership is lost');
     });
   });
 
@@ -459,10 +466,10 @@ describe('the command line of transactions, watches, leases, locks, elections an
       'register announces an instance until Ctrl-C, and services lists and follows the instances',
       async () => {
         expect(await run(['services', 'cli'])).to.include({ status: 1, out: '' });
-        const follow = begin('services', 'cli', '--watch');
-        const one = begin('register', 'cli', 'one', '10.0.0.1:80', '--meta', '{"zone":"a"}');
-        await eventually('it is registered', () => one.out.length === 1);
-        expect(one.out[0]).to.equal('one of cli is registered at 10.0.0.1:80');
+        const follow = startCommand('services', 'cli', '--watch');
+        const firstInstance = startCommand('register', 'cli', 'one', '10.0.0.1:80', '--meta', '{"zone":"a"}');
+        await eventually('it is registered', () => firstInstance.out.length === 1);
+        expect(firstInstance.out[0]).to.equal('one of cli is registered at 10.0.0.1:80');
         await eventually('it comes', () => follow.out.length === 1);
         expect((await run(['services', 'cli'])).out).to.equal('one\t10.0.0.1:80\t{"zone":"a"}\n');
         expect(JSON.parse((await run(['services', 'cli', '--json'])).out)).to.deep.equal({
@@ -470,18 +477,18 @@ describe('the command line of transactions, watches, leases, locks, elections an
           address: '10.0.0.1:80',
           meta: { zone: 'a' },
         });
-        const other = begin('register', 'cli', 'one', 'elsewhere');
-        await eventually('it says that it is taken over', () => one.err.length === 1);
-        expect(one.err[0]).to.include('one of cli was replaced by an instance at elsewhere');
+        const other = startCommand('register', 'cli', 'one', 'elsewhere');
+        await eventually('it says that it is taken over', () => firstInstance.err.length === 1);
+        expect(firstInstance.err[0]).to.include('one of cli was replaced by an instance at elsewhere');
         other.child.kill('SIGINT');
-        expect(await other.ended).to.deep.equal({ status: 0, signal: null });
-        await eventually('it is registered again', () => one.out.length === 2);
-        expect(one.out[1]).to.equal(one.out[0]);
-        one.child.kill('SIGINT');
-        expect(await one.ended).to.deep.equal({ status: 0, signal: null });
+        expect(await other.exited).to.deep.equal({ status: 0, signal: null });
+        await eventually('it is registered again', () => firstInstance.out.length === 2);
+        expect(firstInstance.out[1]).to.equal(firstInstance.out[0]);
+        firstInstance.child.kill('SIGINT');
+        expect(await firstInstance.exited).to.deep.equal({ status: 0, signal: null });
         await eventually('it goes', () => follow.out.length === 5);
         follow.child.kill('SIGINT');
-        expect(await follow.ended).to.deep.equal({ status: 0, signal: null });
+        expect(await follow.exited).to.deep.equal({ status: 0, signal: null });
         const up = 'up\tone\t10.0.0.1:80\t{"zone":"a"}';
         expect(follow.out).to.deep.equal([up, 'up\tone\telsewhere', 'down\tone', up, 'down\tone']);
       },
@@ -493,9 +500,9 @@ describe('the command line of transactions, watches, leases, locks, elections an
       const services = async () => (await run(['services', 'checked'])).out;
       const script = 'trap "echo told; read -r line; exit 4" TERM; echo in; while :; do sleep 0.05; done';
       const check = ['--check', `test -e ${healthy}`, '--every', '50ms'];
-      const one = begin('register', 'checked', 'one', 'a:1', ...check, '--', 'sh', '-c', script);
-      await eventually('its check has failed', () => one.err.length === 1);
-      expect(one.err[0]).to.include('one of checked is not registered: its check exits with 1');
+      const instance = startCommand('register', 'checked', 'one', 'a:1', ...check, '--', 'sh', '-c', script);
+      await eventually('its check has failed', () => instance.err.length === 1);
+      expect(instance.err[0]).to.include('one of checked is not registered: its check exits with 1');
       expect(await services()).to.equal('');
       for (let times = 0; times < 2; times += 1) {
         writeFileSync(healthy, '');
@@ -505,11 +512,11 @@ describe('the command line of transactions, watches, leases, locks, elections an
         rmSync(healthy);
         await eventually('it is gone', async () => (await services()) === '');
       }
-      one.child.kill('SIGTERM');
-      await eventually('its command is told', () => one.out.includes('told'));
+      instance.child.kill('SIGTERM');
+      await eventually('its command is told', () => instance.out.includes('told'));
       expect(await services(), 'nobody is sent there any more').to.equal('');
-      one.child.stdin.end('\n');
-      expect(await one.ended).to.deep.equal({ status: 4, signal: null });
+      instance.child.stdin.end('\n');
+      expect(await instance.exited).to.deep.equal({ status: 4, signal: null });
       rmSync(directory, { recursive: true });
     });
 

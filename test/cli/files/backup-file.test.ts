@@ -52,12 +52,12 @@ describe('the file that raftline backup writes', function () {
   let node: ScriptedServer;
   const servers: ScriptedServer[] = [];
 
-  async function served(...how: Parameters<typeof startScriptedServer>): Promise<ScriptedServer> {
-    const server = await startScriptedServer(...how);
+  async function scriptedNode(...args: Parameters<typeof startScriptedServer>): Promise<ScriptedServer> {
+    const server = await startScriptedServer(...args);
     servers.push(server);
     return server;
   }
-  function act({ op, id }: ReceivedRequest, socket: Socket): void {
+  function handle({ op, id }: ReceivedRequest, socket: Socket): void {
     if (op === 'backup') socket.write(CHUNK + DONE);
     else reply(socket, id, OK);
   }
@@ -65,12 +65,12 @@ describe('the file that raftline backup writes', function () {
     const run = path === '-' || path === '/dev/stdout' ? raftline : runInProcess;
     return run(['backup', path, '--address', address]);
   };
-  const asked = () => node.received.filter(({ op }) => op === 'backup').length;
+  const backupRequests = () => node.received.filter(({ op }) => op === 'backup').length;
 
   beforeEach(async () => {
     directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     file = join(directory, 'all.ndjson');
-    node = await served(act);
+    node = await scriptedNode(handle);
   });
   afterEach(async () => {
     await Promise.all(servers.splice(0).map(server => server.close()));
@@ -88,8 +88,8 @@ describe('the file that raftline backup writes', function () {
   });
 
   it('two backups can write to the same file at once', async () => {
-    const ends = await Promise.all([backUp(file), backUp(file)]);
-    for (const end of ends) expect(end, end.err).to.include({ status: 0, err: '' });
+    const results = await Promise.all([backUp(file), backUp(file)]);
+    for (const end of results) expect(end, end.err).to.include({ status: 0, err: '' });
     expect(readFileSync(file, 'utf8')).to.equal(TEXT);
     expect(readdirSync(directory)).to.deep.equal(['all.ndjson']);
   });
@@ -109,8 +109,8 @@ describe('the file that raftline backup writes', function () {
 
   long.it('a backup can write to a pipe or a device, and does not replace it', async () => {
     expect(spawnSync('mkfifo', [file]).status).to.equal(0);
-    const [read, ran] = await Promise.all([readFile(file, 'utf8'), backUp(file)]);
-    expect(ran, ran.err).to.include({ status: 0, err: '' });
+    const [read, result] = await Promise.all([readFile(file, 'utf8'), backUp(file)]);
+    expect(result, result.err).to.include({ status: 0, err: '' });
     expect(read).to.equal(TEXT);
     expect(lstatSync(file).isFIFO()).to.equal(true);
     // Use a link, so that a faulty backup cannot replace the real device.
@@ -136,14 +136,17 @@ describe('the file that raftline backup writes', function () {
   });
 
   it('a backup to a name that ends with .gz is compressed, and is never left incomplete', async () => {
-    const broken = await served(({ op, id }, socket) => {
+    const failingServer = await scriptedNode(({ op, id }, socket) => {
       if (op === 'backup') socket.end(CHUNK);
       else reply(socket, id, OK);
     });
     const compressed = `${file}.gz`;
-    expect(await backUp(compressed, `${broken.address},${node.address}`)).to.include({ status: 0, err: '' });
+    expect(await backUp(compressed, `${failingServer.address},${node.address}`)).to.include({
+      status: 0,
+      err: '',
+    });
     expect(gunzipSync(readFileSync(compressed)).toString()).to.equal(TEXT);
-    expect((await backUp(compressed, broken.address)).status).to.equal(3);
+    expect((await backUp(compressed, failingServer.address)).status).to.equal(3);
     expect(gunzipSync(readFileSync(compressed)).toString()).to.equal(TEXT);
     expect(readdirSync(directory)).to.deep.equal(['all.ndjson.gz']);
   });
@@ -151,10 +154,10 @@ describe('the file that raftline backup writes', function () {
   long.it('--json prints the reply with its hash, or the error', async () => {
     const args = ['backup', file, '--json', '--address'];
     expect(await raftline([...args, node.address])).to.deep.equal({ status: 0, out: DONE, err: '' });
-    const rejecting = await served(({ op, id }, socket) => {
+    const rejectingServer = await scriptedNode(({ op, id }, socket) => {
       reply(socket, id, op === 'backup' ? rejection('BUSY', true, true) : OK);
     });
-    const { status, out, err } = await raftline([...args, rejecting.address]);
+    const { status, out, err } = await raftline([...args, rejectingServer.address]);
     expect(status).to.equal(3);
     expect(JSON.parse(out).error).to.include({ code: 'BUSY' });
     expect(err).to.include('(BUSY)');
@@ -175,37 +178,37 @@ describe('the file that raftline backup writes', function () {
         .to.include(message)
         .and.match(/^raftline: .+\n$/);
     }
-    expect(asked()).to.equal(0);
+    expect(backupRequests()).to.equal(0);
     expect(readdirSync(directory)).to.deep.equal(['circle']);
   });
 
   long.it('a closed pipe makes a backup to standard output fail', async () => {
-    let begin = () => {};
-    node = await served(({ op, id }, socket) => {
+    let signalStarted = () => {};
+    node = await scriptedNode(({ op, id }, socket) => {
       if (op !== 'backup') reply(socket, id, OK);
-      else begin = () => void socket.write(CHUNK + DONE);
+      else signalStarted = () => void socket.write(CHUNK + DONE);
     });
     const child = startProgram(['backup', '/dev/stdout', '--address', node.address]);
     let message = '';
     child.stderr.on('data', text => {
       message += text;
     });
-    await eventually('it is under way', () => asked() === 1);
+    await eventually('it is under way', () => backupRequests() === 1);
     child.stdout.destroy();
-    begin();
+    signalStarted();
     const [status] = await once(child, 'close');
     expect([status, message]).to.satisfy(() => status !== 0 && message.startsWith('raftline: backup'));
   });
 
   long.it('an interrupted backup leaves the previous file unchanged', async () => {
-    node = await served(({ op, id }, socket) => {
+    node = await scriptedNode(({ op, id }, socket) => {
       if (op === 'backup') socket.write(CHUNK);
       else reply(socket, id, OK);
     });
     writeFileSync(file, 'old');
-    for (const [at, signal] of (['SIGINT', 'SIGTERM', 'SIGHUP'] as const).entries()) {
+    for (const [index, signal] of (['SIGINT', 'SIGTERM', 'SIGHUP'] as const).entries()) {
       const child = startProgram(['backup', file, '--address', node.address]);
-      await eventually('it is under way', async () => asked() === at + 1);
+      await eventually('it is under way', async () => backupRequests() === index + 1);
       expect(readdirSync(directory)).to.have.length(2);
       child.kill(signal);
       expect(await once(child, 'exit')).to.deep.equal([null, signal]);
@@ -213,13 +216,13 @@ describe('the file that raftline backup writes', function () {
     }
     const half = CHUNK.slice(0, -5);
     for (const last of [CHUNK, `${CHUNK}${half}`, half]) {
-      node = await served(({ op, id }, socket) => {
+      node = await scriptedNode(({ op, id }, socket) => {
         if (op === 'backup') socket.end(last);
         else reply(socket, id, OK);
       });
-      const broken = await backUp(file);
-      expect(broken).to.include({ status: 3, out: '' });
-      expect(broken.err).to.include('interrupted the backup');
+      const failed = await backUp(file);
+      expect(failed).to.include({ status: 3, out: '' });
+      expect(failed.err).to.include('interrupted the backup');
       expect(readdirSync(directory)).to.deep.equal(['all.ndjson']);
     }
     expect(readFileSync(file, 'utf8')).to.equal('old');
@@ -227,36 +230,36 @@ describe('the file that raftline backup writes', function () {
   });
 
   it('a backup uses the next node when the first one does not respond', async () => {
-    const mute = await served(null);
-    const ran = await backUp(file, `${mute.address},${node.address}`);
-    expect(ran, ran.err).to.include({ status: 0, err: '' });
+    const silentServer = await scriptedNode(null);
+    const result = await backUp(file, `${silentServer.address},${node.address}`);
+    expect(result, result.err).to.include({ status: 0, err: '' });
     expect(readFileSync(file, 'utf8')).to.equal(TEXT);
-    const alone = await backUp(join(directory, 'none'), mute.address);
-    expect(alone).to.include({ status: 3, out: '' });
-    expect(alone.err).to.include(`${mute.address} did not respond within`);
+    const failed = await backUp(join(directory, 'none'), silentServer.address);
+    expect(failed).to.include({ status: 3, out: '' });
+    expect(failed.err).to.include(`${silentServer.address} did not respond within`);
   });
 
   long.it('a backup uses the next node when its connection goes silent', async () => {
-    const dead = await served(({ op, id }, socket) => {
+    const dyingServer = await scriptedNode(({ op, id }, socket) => {
       if (op === 'backup') socket.write(`${CHUNK.slice(0, 40)}`);
       else if (id !== ('alive' as unknown)) reply(socket, id, OK);
     });
-    expect(await backUp(file, `${dead.address},${node.address}`)).to.include({ status: 0, err: '' });
-    expect(dead.received.map(({ op }) => op)).to.include('ping');
+    expect(await backUp(file, `${dyingServer.address},${node.address}`)).to.include({ status: 0, err: '' });
+    expect(dyingServer.received.map(({ op }) => op)).to.include('ping');
   });
 
   long.it('a backup waits for a slow node that still serves other requests', async () => {
-    const slow = await served((request, socket) => {
+    const slowServer = await scriptedNode((request, socket) => {
       if (request.op === 'backup') setTimeout(() => socket.write(CHUNK + DONE), 14_000);
       else reply(socket, request.id, OK);
     });
-    expect(await backUp(file, slow.address)).to.include({ status: 0, err: '' });
+    expect(await backUp(file, slowServer.address)).to.include({ status: 0, err: '' });
   });
 
   long.it('a backup starts again at the only node when its connection is lost', async () => {
     let isLost = false;
-    const only = await served((request, socket) => {
-      if (request.op !== 'backup' || isLost) return act(request, socket);
+    const only = await scriptedNode((request, socket) => {
+      if (request.op !== 'backup' || isLost) return handle(request, socket);
       isLost = true;
       socket.end(CHUNK);
     });
@@ -265,14 +268,14 @@ describe('the file that raftline backup writes', function () {
   });
 
   it('an interrupted backup starts again at the next node, unless output has already been written', async () => {
-    const broken = await served(({ op, id }, socket) => {
+    const failingServer = await scriptedNode(({ op, id }, socket) => {
       if (op === 'backup') socket.end(CHUNK);
       else reply(socket, id, OK);
     });
-    const both = `${broken.address},${node.address}`;
-    expect(await backUp(file, both)).to.include({ status: 0, err: '' });
+    const addresses = `${failingServer.address},${node.address}`;
+    expect(await backUp(file, addresses)).to.include({ status: 0, err: '' });
     expect(readFileSync(file, 'utf8')).to.equal(TEXT);
-    const { status, out, err } = await backUp('/dev/stdout', both);
+    const { status, out, err } = await backUp('/dev/stdout', addresses);
     expect({ status, out }).to.deep.equal({ status: 3, out: TEXT });
     expect(err).to.include('interrupted the backup');
   });
@@ -291,14 +294,14 @@ function backupOf(...keys: readonly (readonly [key: string, value: string])[]): 
 }
 
 describe('raftline backup --check', () => {
-  const whole = backupOf(['/app/db', 'pg'], ['/app/ä', 'ü']);
+  const backup = backupOf(['/app/db', 'pg'], ['/app/ä', 'ü']);
   let directory: string;
   let file: string;
 
   beforeEach(() => {
     directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     file = join(directory, 'all.ndjson');
-    writeFileSync(file, whole);
+    writeFileSync(file, backup);
   });
   afterEach(() => rmSync(directory, { recursive: true, force: true }));
 
@@ -306,14 +309,14 @@ describe('raftline backup --check', () => {
     'a valid backup is described, compressed or not, from a file or a pipe, without a node or a login',
     async () => {
       const env = { RAFTLINE_ADDRESS: 'none.invalid:1', RAFTLINE_USER: 'me' };
-      const content = `revision 2, 2 keys, ${Buffer.byteLength(whole)} bytes`;
+      const content = `revision 2, 2 keys, ${Buffer.byteLength(backup)} bytes`;
       expect(await runInProcess(['backup', '--check', file], env)).to.deep.equal({
         status: 0,
         out: `${file}: ${content}\n`,
         err: '',
       });
       const compressed = `${file}.gz`;
-      writeFileSync(compressed, gzipSync(whole));
+      writeFileSync(compressed, gzipSync(backup));
       expect((await runInProcess(['backup', compressed, '--check'], env)).out).to.include(
         `${compressed}: ${content}`,
       );
@@ -325,19 +328,19 @@ describe('raftline backup --check', () => {
       expect(others).to.deep.equal({
         rev: 2,
         keys: 2,
-        bytes: Buffer.byteLength(whole),
+        bytes: Buffer.byteLength(backup),
       });
-      expect(whole).to.include(sha256);
+      expect(backup).to.include(sha256);
     },
   );
 
   it('a corrupt backup is rejected with the position and the reason, and exit status 2', async () => {
-    const lines = whole.split('\n');
+    const lines = backup.split('\n');
     const third = Buffer.byteLength(lines.slice(0, 2).join('\n')) + 1;
     for (const [content, message] of [
-      [whole.replace('"pg"', '"pq"'), `is corrupt at byte ${third}: the checksum`],
+      [backup.replace('"pg"', '"pq"'), `is corrupt at byte ${third}: the checksum`],
       [lines.slice(0, 4).join('\n'), 'it ends before its last record'],
-      [gzipSync(whole).subarray(0, 200), 'is a corrupt gzip file: unexpected end of file'],
+      [gzipSync(backup).subarray(0, 200), 'is a corrupt gzip file: unexpected end of file'],
       ['', 'is empty'],
       ['a: 1\n', 'does not look like a backup: is it the right file?'],
       [

@@ -59,8 +59,8 @@ describe('raftline export and import', () => {
   });
 
   long.it('export takes a prefix, and import accepts Windows line ends and empty lines', async () => {
-    const many = Array.from({ length: 2_500 }, (_, at) => [`/many/${at}`, `${at}`] as const);
-    const input = `\r\n${many.map(([key, value]) => JSON.stringify({ key, value, mod: 7 })).join('\r\n')}\n\n`;
+    const manyEntries = Array.from({ length: 2_500 }, (_, index) => [`/many/${index}`, `${index}`] as const);
+    const input = `\r\n${manyEntries.map(([key, value]) => JSON.stringify({ key, value, mod: 7 })).join('\r\n')}\n\n`;
     expect(await raftline(['import', ...address], { input })).to.include({
       status: 0,
       out: '2,500 keys imported\n',
@@ -88,17 +88,17 @@ describe('raftline export and import', () => {
   });
 
   long.it('an invalid line makes import fail with its number, and nothing is written', async () => {
-    const good = (at: number) => JSON.stringify({ key: `/k/${at}`, value: 'v' });
+    const validLine = (index: number) => JSON.stringify({ key: `/k/${index}`, value: 'v' });
     const cases: readonly (readonly [input: string | Buffer, words: RegExp])[] = [
-      [`${good(1)}\n{"key":"/x",\n${good(2)}\n`, /line 2 is not JSON/],
-      [`${good(1)}\n\nnull\n${good(2)}\n`, /line 3 is not a JSON object: null/],
-      [`${good(1)}\n{"key":"/x"}\n`, /line 2 is not an object with "key" and "value"/],
-      [`${good(1)}\n{"key":"","value":""}\n`, /line 2: .*BAD_REQUEST/],
+      [`${validLine(1)}\n{"key":"/x",\n${validLine(2)}\n`, /line 2 is not JSON/],
+      [`${validLine(1)}\n\nnull\n${validLine(2)}\n`, /line 3 is not a JSON object: null/],
+      [`${validLine(1)}\n{"key":"/x"}\n`, /line 2 is not an object with "key" and "value"/],
+      [`${validLine(1)}\n{"key":"","value":""}\n`, /line 2: .*BAD_REQUEST/],
       [
-        Buffer.concat([Buffer.from(`${good(1)}\n`), Buffer.from([0x22, 0xff, 0x0a])]),
+        Buffer.concat([Buffer.from(`${validLine(1)}\n`), Buffer.from([0x22, 0xff, 0x0a])]),
         /line 2, has bytes that are not UTF-8/,
       ],
-      [`${good(1)}\n{"key":"/x","value":"${'x'.repeat(1_100_000)}"}\n`, /line 2, is longer than/],
+      [`${validLine(1)}\n{"key":"/x","value":"${'x'.repeat(1_100_000)}"}\n`, /line 2, is longer than/],
     ];
     for (const [input, message] of cases) {
       const { status, out, err } = await raftline(['import', ...address], { input });
@@ -112,7 +112,7 @@ describe('raftline export and import', () => {
   });
 
   long.it('--progress reports how many keys were read and imported', async () => {
-    const input = Array.from({ length: 5_000 }, (_, at) => `{"key":"/k/${at}","value":"v"}\n`).join('');
+    const input = Array.from({ length: 5_000 }, (_, index) => `{"key":"/k/${index}","value":"v"}\n`).join('');
     const { status, err } = await raftline(['import', '--progress', ...address], { input });
     expect(status).to.equal(0);
     expect(err).to.match(/^([\d,]+ keys? read\n)*([\d,]+ of 5,000 keys imported\n)+$/);

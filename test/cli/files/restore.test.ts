@@ -37,15 +37,15 @@ describe('raftline restore', function () {
     directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     const data = join(directory, 'original');
     const old = await startCluster({ stage: 7, nodes: 1, data });
-    const ask = requesterFor(() => old);
-    const leader = await leaderOf(old.ids, ask);
+    const request = requesterFor(() => old);
+    const leader = await leaderOf(old.ids, request);
     for (const key of ['/a', '/ä', '/\u{1f600}', '__proto__'])
-      await ask(leader, { op: 'set', key, value: `of ${key}` });
-    await ask(leader, { op: 'remove', key: '/a' });
-    await ask(leader, { op: 'grant', ttl: 600 });
-    await ask(leader, { op: 'session' });
-    const { index, term } = await ask(leader, { op: 'snapshot' });
-    cluster = (await ask(leader, { op: 'hello' })).cluster;
+      await request(leader, { op: 'set', key, value: `of ${key}` });
+    await request(leader, { op: 'remove', key: '/a' });
+    await request(leader, { op: 'grant', ttl: 600 });
+    await request(leader, { op: 'session' });
+    const { index, term } = await request(leader, { op: 'snapshot' });
+    cluster = (await request(leader, { op: 'hello' })).cluster;
     backup = join(directory, 'backup.ndjson');
     writeFileSync(backup, readFileSync(join(data, leader, 'snapshots', `${index}-${term}.ndjson`)));
     await old.stop();
@@ -53,14 +53,14 @@ describe('raftline restore', function () {
   after(() => rmSync(directory, { recursive: true }));
 
   it('a restored backup makes a new cluster that continues from its revision', async () => {
-    const nodes = (await freeAddresses(3)).map((address, at) => ({ id: `m${at}`, address }));
+    const nodes = (await freeAddresses(3)).map((address, index) => ({ id: `m${index}`, address }));
     const list = nodes.map(({ id, address }) => `${id}=${address}`).join(',');
     const dataOf = (id: string) => join(directory, 'restored', id);
     const hashes = new Set<string | undefined>();
     for (const { id } of nodes) {
-      const ran = await raftline(['restore', backup, '--data', dataOf(id), '--id', id, '--nodes', list]);
-      expect(ran, ran.err).to.include({ status: 0, err: '' });
-      hashes.add(/hash (\S+)/.exec(ran.out)?.[1]);
+      const result = await raftline(['restore', backup, '--data', dataOf(id), '--id', id, '--nodes', list]);
+      expect(result, result.err).to.include({ status: 0, err: '' });
+      hashes.add(/hash (\S+)/.exec(result.out)?.[1]);
     }
     expect(hashes, 'every member begins with the same state').to.have.property('size', 1);
     const start = () =>
@@ -69,8 +69,8 @@ describe('raftline restore', function () {
           startNode(7, { id, listen: parseAddress(address), nodes, data: dataOf(id) }),
         ),
       );
-    const JUMP = 1_000_000_000_000;
-    for (const [at, key] of ['/first', '/second'].entries()) {
+    const REVISION_JUMP = 1_000_000_000_000;
+    for (const [index, key] of ['/first', '/second'].entries()) {
       // With its list, as at any start: the directory knows that it was restored for it.
       const running = await start();
       const [{ address = '' } = {}] = nodes;
@@ -83,9 +83,13 @@ describe('raftline restore', function () {
       );
       expect((await LineClient.request(address, { op: 'get', key: '/a' })).value).to.equal(null);
       // Clients of the old cluster may know ids from after the backup, so none of them is reused.
-      expect((await LineClient.request(address, { op: 'get', key })).mod).to.equal(JUMP + 6 + at);
-      expect((await LineClient.request(address, { op: 'grant', ttl: 60 })).lease).to.equal(JUMP + 2 + at);
-      expect((await LineClient.request(address, { op: 'session' })).session).to.equal(JUMP + 2 + at);
+      expect((await LineClient.request(address, { op: 'get', key })).mod).to.equal(REVISION_JUMP + 6 + index);
+      expect((await LineClient.request(address, { op: 'grant', ttl: 60 })).lease).to.equal(
+        REVISION_JUMP + 2 + index,
+      );
+      expect((await LineClient.request(address, { op: 'session' })).session).to.equal(
+        REVISION_JUMP + 2 + index,
+      );
       expect((await LineClient.request(address, { op: 'watch', prefix: '/', from: 7 })).error?.code).to.equal(
         'COMPACTED',
       );
@@ -95,8 +99,8 @@ describe('raftline restore', function () {
         (await LineClient.request(address, { op: 'renew', lease: 1 })).ok,
         'a lease of the backup is kept',
       ).to.equal(true);
-      const late = { op: 'set', key, value: 'late', session: 1, seq: 1 };
-      expect((await LineClient.request(address, late)).error?.code, 'and a session is not').to.equal(
+      const lateWrite = { op: 'set', key, value: 'late', session: 1, seq: 1 };
+      expect((await LineClient.request(address, lateWrite)).error?.code, 'and a session is not').to.equal(
         'SESSION_EXPIRED',
       );
       const ids = await Promise.all(
@@ -120,8 +124,15 @@ describe('raftline restore', function () {
       ['deep/below', 12_345],
     ] as const) {
       const data = join(owned, name);
-      const ran = await runInProcess(['restore', backup, '--data', `${data}/`, '--nodes', 'a=127.0.0.1:1']);
-      expect(ran, ran.err).to.include({ status: 0 });
+      const result = await runInProcess([
+        'restore',
+        backup,
+        '--data',
+        `${data}/`,
+        '--nodes',
+        'a=127.0.0.1:1',
+      ]);
+      expect(result, result.err).to.include({ status: 0 });
       const files = ['', ...(readdirSync(data, { recursive: true }) as string[])];
       expect(files).to.include('node.json');
       for (const file of files) expect(statSync(join(data, file)).uid, `${name}/${file}`).to.equal(user);
@@ -135,8 +146,8 @@ describe('raftline restore', function () {
     mkdirSync(join(data, 'restoring', 'log'), { recursive: true });
     const isMounted = spawnSync('mount', ['--bind', data, data]).status === 0; // otherwise it is a directory like any other
     try {
-      const ran = await runInProcess(['restore', backup, '--data', data, '--nodes', 'n1=127.0.0.1:1']);
-      expect(ran, ran.err).to.include({ status: 0 });
+      const result = await runInProcess(['restore', backup, '--data', data, '--nodes', 'n1=127.0.0.1:1']);
+      expect(result, result.err).to.include({ status: 0 });
       expect(readdirSync(data).sort()).to.deep.equal(
         ['lock', 'log', 'lost+found', 'node.json', 'snapshots', 'vote.ndjson'].sort(),
       );
@@ -148,9 +159,9 @@ describe('raftline restore', function () {
   long.it('a node does not begin without data where a restore was interrupted', async () => {
     const data = join(directory, 'interrupted');
     mkdirSync(join(data, 'restoring', 'snapshots'), { recursive: true });
-    const ran = await raftline(['serve', '--listen', '127.0.0.1:0', '--data', data]);
-    expect(ran).to.include({ status: 1, out: '' });
-    expect(ran.err).to.include('run raftline restore again');
+    const result = await raftline(['serve', '--listen', '127.0.0.1:0', '--data', data]);
+    expect(result).to.include({ status: 1, out: '' });
+    expect(result.err).to.include('run raftline restore again');
     expect(readdirSync(data).sort()).to.deep.equal(['lock', 'restoring']);
   });
 
@@ -161,9 +172,9 @@ describe('raftline restore', function () {
     const lock = await lockDirectory(data, () => {});
     expect((await failureOf(restore(options))).message).to.include('in use by another process');
     lock.release();
-    const restoring = failureOf(restore(options));
+    const restoreError = failureOf(restore(options));
     writeFileSync(join(data, 'vote.ndjson'), 'a vote');
-    expect((await restoring).message).to.include('is not empty');
+    expect((await restoreError).message).to.include('is not empty');
     expect(readFileSync(join(data, 'vote.ndjson'), 'utf8')).to.equal('a vote');
   });
 
@@ -172,16 +183,18 @@ describe('raftline restore', function () {
     const compressed = join(directory, 'backup.ndjson.gz');
     writeFileSync(compressed, gzipSync(text));
     const data = (name: string) => ['--data', join(directory, 'piped', name), '--nodes', 'a=127.0.0.1:1'];
-    const plain = await raftline(['restore', '-', ...data('plain')], { input: text });
-    expect(plain, plain.err).to.include({ status: 0, err: '' });
+    const uncompressed = await raftline(['restore', '-', ...data('plain')], { input: text });
+    expect(uncompressed, uncompressed.err).to.include({ status: 0, err: '' });
     const piped = await raftline(['restore', '-', ...data('gzip')], { input: gzipSync(text) });
-    const named = await runInProcess(['restore', compressed, ...data('named')]);
+    const fromFile = await runInProcess(['restore', compressed, ...data('named')]);
     const restored = ({ out }: RunResult) => out.replace(/^.*?: /, '');
-    expect([piped, named].map(restored)).to.deep.equal([restored(plain), restored(plain)]);
+    expect([piped, fromFile].map(restored)).to.deep.equal([restored(uncompressed), restored(uncompressed)]);
 
-    const cut = await raftline(['restore', '-', ...data('cut')], { input: gzipSync(text).subarray(0, -20) });
-    expect(cut).to.include({ status: 2, out: '' });
-    expect(cut.err).to.include('standard input is a corrupt gzip file');
+    const truncated = await raftline(['restore', '-', ...data('cut')], {
+      input: gzipSync(text).subarray(0, -20),
+    });
+    expect(truncated).to.include({ status: 2, out: '' });
+    expect(truncated.err).to.include('standard input is a corrupt gzip file');
     const half = await raftline(['restore', '-', ...data('half')], { input: text.subarray(0, 400) });
     expect(half.err).to.include('standard input is corrupt at byte');
     expect((await raftline(['restore', '-', ...data('none')])).err).to.include('standard input is empty');
@@ -193,7 +206,7 @@ describe('raftline restore', function () {
     const restore = async (name: string, content: string | Buffer) => {
       const file = join(directory, name);
       writeFileSync(file, content);
-      const ran = await runInProcess([
+      const result = await runInProcess([
         'restore',
         file,
         '--data',
@@ -201,11 +214,11 @@ describe('raftline restore', function () {
         '--nodes',
         'a=127.0.0.1:1',
       ]);
-      return ran.status === 0 ? ran.out.replace(/^.*?: /, '') : ran.err;
+      return result.status === 0 ? result.out.replace(/^.*?: /, '') : result.err;
     };
     const right = await restore('as it was', text);
     const crlf = text.replaceAll('\n', '\r\n');
-    const saved = {
+    const variants = {
       'with CR LF': crlf,
       'without its last newline': text.trimEnd(),
       'with CR LF, without the last': crlf.trimEnd(),
@@ -215,11 +228,11 @@ describe('raftline restore', function () {
       'in UTF-16': Buffer.from(`\ufeff${crlf}`, 'utf16le'),
       'with CR LF, compressed': gzipSync(crlf),
     };
-    for (const [name, content] of Object.entries(saved))
+    for (const [name, content] of Object.entries(variants))
       expect(await restore(name, content), name).to.equal(right);
 
     const lines = text.trimEnd().split('\n');
-    const changed = {
+    const alteredBackups = {
       'without its last line': [lines.slice(0, -1).join('\r\n'), /: it ends before its last record/],
       'without the end of its last line': [crlf.slice(0, -9), /: it ends before its last record/],
       'without a line': [lines.toSpliced(3, 1).join('\r\n'), /is corrupt at byte/],
@@ -227,7 +240,7 @@ describe('raftline restore', function () {
       'with a line after its last': [`${crlf}more`, /data after its last record/],
       'in UTF-16 without a mark': [Buffer.from(text, 'utf16le'), /is UTF-16 without a byte-order mark/],
     } as const;
-    for (const [name, [content, message]] of Object.entries(changed)) {
+    for (const [name, [content, message]] of Object.entries(alteredBackups)) {
       expect(await restore(name, content), name)
         .to.match(message)
         .and.include('Nothing was written');
@@ -242,18 +255,18 @@ describe('raftline restore', function () {
       mkdirSync(data);
       writeFileSync(join(data, 'mine.txt'), 'mine');
       const list = ['--id', 'a', '--nodes', 'a=127.0.0.1:1'];
-      const taken = await raftline(['restore', backup, '--data', data, ...list]);
-      expect(taken).to.include({ status: 2, out: '' });
-      expect(taken.err).to.include('is not empty');
+      const occupied = await raftline(['restore', backup, '--data', data, ...list]);
+      expect(occupied).to.include({ status: 2, out: '' });
+      expect(occupied.err).to.include('is not empty');
 
-      const broken = join(directory, 'broken.ndjson');
-      writeFileSync(broken, readFileSync(backup));
-      corruptByte(broken, 400);
+      const corruptBackup = join(directory, 'broken.ndjson');
+      writeFileSync(corruptBackup, readFileSync(backup));
+      corruptByte(corruptBackup, 400);
       const target = join(directory, 'never');
-      const corrupt = await raftline(['restore', broken, '--data', target, ...list]);
+      const corrupt = await raftline(['restore', corruptBackup, '--data', target, ...list]);
       expect(corrupt.status).to.equal(2);
       expect(corrupt.err)
-        .to.include(broken)
+        .to.include(corruptBackup)
         .and.to.match(/corrupt at byte \d+/);
 
       const exported = join(directory, 'exported.ndjson');
@@ -270,7 +283,7 @@ describe('raftline restore', function () {
         out: '',
         err: `raftline: restore: ${join(directory, 'none')} does not exist (ENOENT): check the name\n`,
       });
-      const stranger = await raftline([
+      const foreignRestore = await raftline([
         'restore',
         backup,
         '--data',
@@ -280,8 +293,8 @@ describe('raftline restore', function () {
         '--nodes',
         'a=127.0.0.1:1',
       ]);
-      expect(stranger.status).to.equal(2);
-      expect(stranger.err).to.include('which of a');
+      expect(foreignRestore.status).to.equal(2);
+      expect(foreignRestore.err).to.include('which of a');
       expect(existsSync(target)).to.equal(false);
     },
   );

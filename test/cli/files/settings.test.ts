@@ -30,12 +30,12 @@ function repeat(count: number, line: (index: number) => string): string {
 
 describe('reading settings from configuration files', () => {
   it('nested settings are named by their paths, in every format', async () => {
-    const wanted = { 'db/host': 'localhost', 'db/port': '5432' };
-    expect(await read('db:\n  host: localhost\n  port: 5432\n', 'yaml')).to.deep.equal(wanted);
-    expect(await read('{"db":{"host":"localhost","port":5432}}', 'json')).to.deep.equal(wanted);
-    expect(await read('[db]\nhost = "localhost"\nport = 5432', 'toml')).to.deep.equal(wanted);
-    expect(await read('db.host=localhost\ndb.port : 5432\n', 'properties')).to.deep.equal(wanted);
-    expect(await read('[db]\nhost = localhost\nport=5432\n', 'ini')).to.deep.equal(wanted);
+    const expected = { 'db/host': 'localhost', 'db/port': '5432' };
+    expect(await read('db:\n  host: localhost\n  port: 5432\n', 'yaml')).to.deep.equal(expected);
+    expect(await read('{"db":{"host":"localhost","port":5432}}', 'json')).to.deep.equal(expected);
+    expect(await read('[db]\nhost = "localhost"\nport = 5432', 'toml')).to.deep.equal(expected);
+    expect(await read('db.host=localhost\ndb.port : 5432\n', 'properties')).to.deep.equal(expected);
+    expect(await read('[db]\nhost = localhost\nport=5432\n', 'ini')).to.deep.equal(expected);
     expect(await read('DB_HOST=localhost\nexport DB_PORT="5432"', 'env')).to.deep.equal({
       DB_HOST: 'localhost',
       DB_PORT: '5432',
@@ -113,10 +113,10 @@ describe('reading settings from configuration files', () => {
   });
 
   it('a list is one value in JSON', async () => {
-    const wanted = { hosts: '[80,"007","b",{"c":true}]' };
-    expect(await read('hosts:\n  - 80\n  - 007\n  - b\n  - c: true\n', 'yaml')).to.deep.equal(wanted);
-    expect(await read('{"hosts":[80,"007","b",{"c":true}]}', 'json')).to.deep.equal(wanted);
-    expect(await read('hosts = [80, "007", "b", {c = true}]', 'toml')).to.deep.equal(wanted);
+    const expected = { hosts: '[80,"007","b",{"c":true}]' };
+    expect(await read('hosts:\n  - 80\n  - 007\n  - b\n  - c: true\n', 'yaml')).to.deep.equal(expected);
+    expect(await read('{"hosts":[80,"007","b",{"c":true}]}', 'json')).to.deep.equal(expected);
+    expect(await read('hosts = [80, "007", "b", {c = true}]', 'toml')).to.deep.equal(expected);
     expect(await read('[[a.b]]\nip = "1"\n[a.b.c]\nd = 1\n[[a.b]]\nip = "2"', 'toml')).to.deep.equal({
       'a/b': '[{"ip":"1","c":{"d":1}},{"ip":"2"}]',
     });

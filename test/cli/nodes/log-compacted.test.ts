@@ -12,30 +12,30 @@ import {
   writeSnapshot,
 } from '../../src/disk/snapshot-helpers.ts';
 
-const scratch = new TempJournals();
-afterEach(() => scratch.clean());
+const journals = new TempJournals();
+afterEach(() => journals.clean());
 
 /** A log up to entry 60, compacted by a snapshot at 50 with a tail of two entries. */
 async function compacted(): Promise<string> {
-  const path = scratch.directory();
-  const bench = await scratch.open(path);
-  bench.write({ vote: { term: 1, votedFor: null }, entries: keyedEntries(1, 50) });
-  await bench.durable(bench.write({ commit: 50 }));
-  await compact(bench, { index: 50, term: 1 });
-  await bench.durable(bench.write({ entries: keyedEntries(51, 60), commit: 60 }));
-  await bench.close();
+  const path = journals.directory();
+  const journal = await journals.open(path);
+  journal.write({ vote: { term: 1, votedFor: null }, entries: keyedEntries(1, 50) });
+  await journal.durable(journal.write({ commit: 50 }));
+  await compact(journal, { index: 50, term: 1 });
+  await journal.durable(journal.write({ entries: keyedEntries(51, 60), commit: 60 }));
+  await journal.close();
   return path;
 }
 
 /** A log of 5 entries that restarted after a snapshot at 70 from another node. */
 async function restartedLog(): Promise<string> {
-  const path = scratch.directory();
-  const bench = await scratch.open(path);
-  bench.write({ vote: { term: 2, votedFor: null }, entries: keyedEntries(1, 5) });
-  await writeSnapshot(bench, { index: 70, term: 2 }, 0);
-  bench.write({ resetTo: { index: 70, term: 2 }, commit: 70 });
-  await bench.durable(bench.write({ entries: keyedEntries(71, 73, 2) }));
-  await bench.close();
+  const path = journals.directory();
+  const journal = await journals.open(path);
+  journal.write({ vote: { term: 2, votedFor: null }, entries: keyedEntries(1, 5) });
+  await writeSnapshot(journal, { index: 70, term: 2 }, 0);
+  journal.write({ resetTo: { index: 70, term: 2 }, commit: 70 });
+  await journal.durable(journal.write({ entries: keyedEntries(71, 73, 2) }));
+  await journal.close();
   return path;
 }
 
@@ -58,11 +58,13 @@ describe('raftline log after a compaction', () => {
 
   long.it('the output shows where the log restarts after an installed snapshot', async () => {
     const path = await restartedLog();
-    const whole = await raftline(['log', '--data', path, '--from', '1']);
-    expect(whole.out).to.include('the log restarts after a snapshot of entry 70 of term 2\n      71  term 2');
-    expect(whole.out).not.to.include('replaced');
-    const left = await raftline(['log', '--data', path]);
-    expect(left.out).not.to.match(/^ +5 /m);
+    const fullLog = await raftline(['log', '--data', path, '--from', '1']);
+    expect(fullLog.out).to.include(
+      'the log restarts after a snapshot of entry 70 of term 2\n      71  term 2',
+    );
+    expect(fullLog.out).not.to.include('replaced');
+    const remaining = await raftline(['log', '--data', path]);
+    expect(remaining.out).not.to.match(/^ +5 /m);
   });
 
   long.it('a corrupt snapshot is skipped with a warning if the log does not need it', async () => {
@@ -82,7 +84,7 @@ describe('raftline log after a compaction', () => {
       const [name = ''] = snapshotsIn(path);
       const file = `${path}/snapshots/${name}`;
       corruptByte(file, statSync(file).size - 20);
-      const { message } = await failureOf(scratch.open(path));
+      const { message } = await failureOf(journals.open(path));
       expect(message).to.include(name).and.include('the log does not reach back to entry 1');
       const { status, out, err } = await raftline(['log', '--data', path]);
       expect({ status, err }).to.deep.equal({ status: 1, err: `raftline: log: ${message}\n` });

@@ -6,8 +6,8 @@ import { long } from '../../shared/long.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 import { contents, entries, entry, segments, TempJournals } from '../../src/disk/journal-helpers.ts';
 
-const scratch = new TempJournals();
-afterEach(() => scratch.clean());
+const journals = new TempJournals();
+afterEach(() => journals.clean());
 
 /** A process that runs the command with the flags in its argument, and prints its memory use. */
 const PROGRAM = `
@@ -22,14 +22,14 @@ const PROGRAM = `
   if (flags.memory) process.stderr.write(String(most));
 `;
 
-interface Printed {
+interface CommandOutput {
   readonly status: number | null;
   readonly out: string;
   readonly err: string;
 }
 
 /** Runs the command, and stops reading after `max` bytes of its output. */
-async function run(flags: Record<string, unknown>, max = Number.POSITIVE_INFINITY): Promise<Printed> {
+async function run(flags: Record<string, unknown>, max = Number.POSITIVE_INFINITY): Promise<CommandOutput> {
   // With a small heap, the memory that is taken does not depend on when V8 collects its garbage.
   const heap = '--max-old-space-size=64';
   const child = spawn(process.execPath, [heap, '--input-type=module', '-e', PROGRAM, JSON.stringify(flags)]);
@@ -50,16 +50,16 @@ async function run(flags: Record<string, unknown>, max = Number.POSITIVE_INFINIT
 
 /** A node with a log in which a suffix was replaced; still running. */
 async function running(): Promise<string> {
-  const path = scratch.directory();
-  const bench = await scratch.open(path, { segmentBytes: 100 });
-  bench.opened.directory.joinCluster('c1');
-  bench.write({
+  const path = journals.directory();
+  const journal = await journals.open(path, { segmentBytes: 100 });
+  journal.opened.directory.joinCluster('c1');
+  journal.write({
     vote: { term: 1, votedFor: null },
     entries: [{ index: 1, term: 1, command: null, size: 10 }],
   });
-  bench.write({ entries: entries(2, 4, 1), commit: 2 });
-  bench.write({ vote: { term: 2, votedFor: 'n2' } });
-  await bench.durable(bench.write({ entries: [...entries(3, 3, 2), entry(4, 2, '\u009b2J')] }));
+  journal.write({ entries: entries(2, 4, 1), commit: 2 });
+  journal.write({ vote: { term: 2, votedFor: 'n2' } });
+  await journal.durable(journal.write({ entries: [...entries(3, 3, 2), entry(4, 2, '\u009b2J')] }));
   return path;
 }
 
@@ -141,7 +141,7 @@ describe('raftline log', () => {
     expect(err).to.include(`${first} is corrupt at byte ${offset}`);
   });
 
-  for (const [what, spoil, expected] of [
+  for (const [description, corrupt, expected] of [
     [
       'an entry is missing in the middle',
       (path: string) => withoutLine(path, '"/3"'),
@@ -156,15 +156,15 @@ describe('raftline log', () => {
     ['the vote file is missing', (path: string) => rmSync(`${path}/vote.ndjson`), 'the vote of this node'],
     ['no vote is saved', (path: string) => writeFileSync(`${path}/vote.ndjson`, ''), 'an entry of term 1'],
   ] as const) {
-    it(`when ${what}, raftline log prints the rest and the error that serve would give`, async () => {
-      const path = scratch.directory();
-      const bench = await scratch.open(path);
-      bench.write({ vote: { term: 1, votedFor: null } });
-      await bench.durable(bench.write({ entries: entries(1, 5, 1), commit: 2 }));
-      await bench.close();
-      spoil(path);
+    it(`when ${description}, raftline log prints the rest and the error that serve would give`, async () => {
+      const path = journals.directory();
+      const journal = await journals.open(path);
+      journal.write({ vote: { term: 1, votedFor: null } });
+      await journal.durable(journal.write({ entries: entries(1, 5, 1), commit: 2 }));
+      await journal.close();
+      corrupt(path);
       const before = contents(path);
-      const { message } = await failureOf(scratch.open(path));
+      const { message } = await failureOf(journals.open(path));
       expect(message).to.include(expected);
       const { status, out, err } = await run({ data: path });
       expect({ status, err }).to.deep.equal({ status: 1, err: `raftline: log: ${message}\n` });
@@ -178,7 +178,7 @@ describe('raftline log', () => {
     const { status, err } = await run({});
     expect(status).to.equal(2);
     expect(err).to.include('--data');
-    const path = scratch.directory();
+    const path = journals.directory();
     const other = await run({ data: path });
     expect(other.status).to.equal(2);
     expect(other.err).to.include(`raftline: log: ${path} is not a data directory`);
@@ -187,19 +187,19 @@ describe('raftline log', () => {
   long.it(
     'printing a long log needs little memory, and ends quietly when the reader closes the pipe',
     async () => {
-      const path = scratch.directory();
-      const bench = await scratch.open(path);
-      await bench.durable(bench.write({ vote: { term: 1, votedFor: null } }));
-      await bench.close();
+      const path = journals.directory();
+      const journal = await journals.open(path);
+      await journal.durable(journal.write({ vote: { term: 1, votedFor: null } }));
+      await journal.close();
       const fd = openSync(segments(path)[0] ?? '', 'a');
       const text = 'x'.repeat(100_000);
       for (let index = 1; index <= 2_000; index += 1)
         writeSync(fd, `${encodeEntryLine(entry(index, 1, text))}\n`);
       closeSync(fd);
-      const whole = await run({ data: path, memory: true });
-      expect(whole.status).to.equal(0);
-      expect(whole.out.length).to.be.greaterThan(200_000_000);
-      expect(Number(whole.err), 'bytes of memory').to.be.lessThan(190_000_000);
+      const intact = await run({ data: path, memory: true });
+      expect(intact.status).to.equal(0);
+      expect(intact.out.length).to.be.greaterThan(200_000_000);
+      expect(Number(intact.err), 'bytes of memory').to.be.lessThan(190_000_000);
       const head = await run({ data: path }, 1_000);
       expect(head.status).to.equal(0);
       expect(head.err).to.equal('');
