@@ -32,14 +32,14 @@ describe('TLS', () => {
     return node.address;
   }
 
-  async function secured(address: string, name?: string, options: object = {}): Promise<LineClient> {
+  async function connectSecurely(address: string, name?: string, options: object = {}): Promise<LineClient> {
     const client = await certificates.connect(address, name, options);
     sockets.push(client.socket);
     return client;
   }
 
   it('TLS carries the line protocol on the same port, with replies after a half-close', async () => {
-    const client = await secured(await start(), undefined, { allowHalfOpen: true });
+    const client = await connectSecurely(await start(), undefined, { allowHalfOpen: true });
     client.send('ping', { op: 'set', key: '/a', value: '1' }, { op: 'get', key: '/a' });
     client.end();
     const replies = (await client.readUntilClosed()).map(line => JSON.parse(line));
@@ -61,13 +61,13 @@ describe('TLS', () => {
   it('a TLS client of a node without certificates fails at once', async () => {
     const node = await startNode(0);
     nodes.push(node);
-    const failure = await secured(node.address).catch(error => error);
+    const failure = await connectSecurely(node.address).catch(error => error);
     expect(failure.code).to.equal('ERR_SSL_WRONG_VERSION_NUMBER');
   });
 
   it('TLS before version 1.2 and renegotiation are rejected', async () => {
     const address = await start();
-    const old = await secured(address, undefined, {
+    const old = await connectSecurely(address, undefined, {
       maxVersion: 'TLSv1.1',
       minVersion: 'TLSv1',
       ciphers: 'ALL@SECLEVEL=0',
@@ -75,12 +75,12 @@ describe('TLS', () => {
       .then(() => 'accepted')
       .catch(error => error.code);
     expect(old).to.match(/^ERR_SSL|ECONNRESET/);
-    const client = await secured(address, undefined, { maxVersion: 'TLSv1.2' });
+    const client = await connectSecurely(address, undefined, { maxVersion: 'TLSv1.2' });
     expect((await client.request('ping')).pong).to.equal(true);
     (client.socket as TLSSocket).renegotiate({}, () => {});
     client.send('ping');
     await client.waitForClose();
-    expect((await (await secured(address)).request('ping')).pong).to.equal(true);
+    expect((await (await connectSecurely(address)).request('ping')).pong).to.equal(true);
   });
 
   it('an unfinished TLS handshake times out, and delays no other client', async () => {
@@ -95,35 +95,35 @@ describe('TLS', () => {
       client.sendBytes(Buffer.from(bytes));
       return client;
     });
-    expect((await (await secured(address)).request('ping')).pong).to.equal(true);
+    expect((await (await connectSecurely(address)).request('ping')).pong).to.equal(true);
     // One that has closed its side as well, and one that has done so after the handshake.
     stuck[0]?.end();
-    const halfOpen = await secured(address, undefined, { allowHalfOpen: true });
+    const halfOpen = await connectSecurely(address, undefined, { allowHalfOpen: true });
     halfOpen.end();
     for (const client of [...stuck, halfOpen]) await client.waitForClose();
   });
 
   it('--tls-client-auth rejects a client without a certificate with UNAUTHENTICATED', async () => {
     const address = await start({ clientAuth: true });
-    const stranger = await secured(address);
-    const [line = ''] = await stranger.readUntilClosed();
+    const untrusted = await connectSecurely(address);
+    const [line = ''] = await untrusted.readUntilClosed();
     expect(JSON.parse(line).error).to.include({ code: 'UNAUTHENTICATED' });
-    const client = await secured(address, 'app');
+    const client = await connectSecurely(address, 'app');
     expect((await client.request('ping')).pong).to.equal(true);
   });
 
   it('--tls-client-auth tells a client what is wrong with its certificate', async () => {
     const authority = await issueCertificate('authority', { isAuthority: true });
-    const both = certificates.path('with-authority.crt');
-    writeFileSync(both, `${readFileSync(certificates.path('ca.crt'))}${authority.cert}`);
-    const address = await start({ ca: both, clientAuth: true });
+    const bundle = certificates.path('with-authority.crt');
+    writeFileSync(bundle, `${readFileSync(certificates.path('ca.crt'))}${authority.cert}`);
+    const address = await start({ ca: bundle, clientAuth: true });
     for (const [options, message] of [
       [{ issuer: authority, from: -9, to: -1 }, 'the client certificate or its CA has expired'],
       [{ issuer: authority, from: 1 }, 'the client certificate is not valid yet'],
       [{}, 'the client certificate is from another CA'],
     ] as const) {
       const { cert, key } = await issueCertificate('app', options);
-      const [line = ''] = await (await secured(address, undefined, { cert, key })).readUntilClosed();
+      const [line = ''] = await (await connectSecurely(address, undefined, { cert, key })).readUntilClosed();
       expect(JSON.parse(line).error.message).to.include(`a certificate of its cluster: ${message}`);
     }
   });
@@ -131,107 +131,113 @@ describe('TLS', () => {
   it('a CA file may hold several authorities, so that one can be replaced without downtime', async () => {
     const next = await TestCertificates.make();
     try {
-      const both = certificates.path('both.crt');
-      writeFileSync(both, [certificates, next].map(each => readFileSync(each.path('ca.crt'))).join(''));
-      const address = await start({ ca: both, clientAuth: true });
+      const bundle = certificates.path('both.crt');
+      writeFileSync(
+        bundle,
+        [certificates, next].map(authority => readFileSync(authority.path('ca.crt'))).join(''),
+      );
+      const address = await start({ ca: bundle, clientAuth: true });
       const { cert, key } = next.files('app');
       const options = { cert: readFileSync(cert), key: readFileSync(key) };
-      expect((await (await secured(address, undefined, options)).request('ping')).pong).to.equal(true);
-      expect((await (await secured(address, 'app')).request('ping')).pong).to.equal(true);
+      expect((await (await connectSecurely(address, undefined, options)).request('ping')).pong).to.equal(
+        true,
+      );
+      expect((await (await connectSecurely(address, 'app')).request('ping')).pong).to.equal(true);
     } finally {
       next.remove();
     }
   });
 
   it('certificates may come from an intermediate authority, in any order in their files', async () => {
-    const own = await TestCertificates.make();
+    const ownCertificates = await TestCertificates.make();
     try {
       const root = await issueCertificate('root', { isAuthority: true });
-      const middle = await issueCertificate('middle', { isAuthority: true, issuer: root });
+      const intermediate = await issueCertificate('middle', { isAuthority: true, issuer: root });
       for (const name of ['n1', 'app']) {
         const { cert, key } = await issueCertificate(name, {
-          issuer: middle,
+          issuer: intermediate,
           nodes: name === 'n1' ? [name] : [],
         });
-        writeFileSync(own.path(`${name}.crt`), middle.cert + cert);
-        writeFileSync(own.path(`${name}.key`), key);
+        writeFileSync(ownCertificates.path(`${name}.crt`), intermediate.cert + cert);
+        writeFileSync(ownCertificates.path(`${name}.key`), key);
       }
-      writeFileSync(own.path('ca.crt'), root.cert);
-      const node = await startNode(0, { security: own.security('n1', { clientAuth: true }) });
+      writeFileSync(ownCertificates.path('ca.crt'), root.cert);
+      const node = await startNode(0, { security: ownCertificates.security('n1', { clientAuth: true }) });
       nodes.push(node);
       const tls = {
         ca: root.cert,
-        cert: readFileSync(own.path('app.crt')),
-        key: readFileSync(own.path('app.key')),
+        cert: readFileSync(ownCertificates.path('app.crt')),
+        key: readFileSync(ownCertificates.path('app.key')),
       };
       const client = connect(`raftlines://${node.address}`, { tls });
       expect(await client.set('/a', '1')).to.have.property('rev', 1);
       await client.close();
     } finally {
-      own.remove();
+      ownCertificates.remove();
     }
   });
 
   it('changed certificate files are reloaded, and the old ones stay in use if the new ones are invalid', async () => {
-    const own = await TestCertificates.make(10);
+    const ownCertificates = await TestCertificates.make(10);
     try {
-      const node = await startNode(0, { security: own.security('n1') });
+      const node = await startNode(0, { security: ownCertificates.security('n1') });
       nodes.push(node);
-      const look = async () => {
-        const client = await own.connect(node.address);
+      const readSerial = async () => {
+        const client = await ownCertificates.connect(node.address);
         const { serialNumber } = (client.socket as TLSSocket).getPeerCertificate();
         const { notice = '' } = await client.request('status');
         await client.close();
         return { serialNumber, notice };
       };
-      const first = await look();
+      const first = await readSerial();
       expect(first.notice).to.match(/certificate of n1 expires on \d{4}-\d\d-\d\d: renew it/);
-      const good = readFileSync(own.path('n1.key'));
-      writeFileSync(own.path('n1.key'), 'not a key');
+      const validKey = readFileSync(ownCertificates.path('n1.key'));
+      writeFileSync(ownCertificates.path('n1.key'), 'not a key');
       await eventually('the broken key is told of', async () =>
-        (await look()).notice.includes('cannot be used'),
+        (await readSerial()).notice.includes('cannot be used'),
       );
-      expect((await look()).serialNumber).to.equal(first.serialNumber);
-      writeFileSync(own.path('n1.key'), good);
-      await makeCertificates(own.directory, { days: 100 });
+      expect((await readSerial()).serialNumber).to.equal(first.serialNumber);
+      writeFileSync(ownCertificates.path('n1.key'), validKey);
+      await makeCertificates(ownCertificates.directory, { days: 100 });
       await eventually('the new certificate is in use', async () => {
-        const { serialNumber, notice } = await look();
+        const { serialNumber, notice } = await readSerial();
         return serialNumber !== first.serialNumber && notice === '';
       });
     } finally {
-      own.remove();
+      ownCertificates.remove();
     }
   });
 
   it('a changed CA file that does not match the certificate of the node is not used, and status names it', async () => {
-    const own = await TestCertificates.make();
-    const authority = readFileSync(own.path('ca.crt'));
+    const ownCertificates = await TestCertificates.make();
+    const authority = readFileSync(ownCertificates.path('ca.crt'));
     try {
-      const node = await startNode(0, { security: own.security('n1') });
+      const node = await startNode(0, { security: ownCertificates.security('n1') });
       nodes.push(node);
       const notice = async () => {
         // A client of the same authority, which the node would not know with the new file.
-        const client = await certified(node.address);
+        const client = await connectWithCertificate(node.address);
         const status = await client.request('status');
         await client.close();
         return String(status.notice);
       };
-      const certified = (address: string) => own.connect(address, 'app', { ca: authority });
-      for (const [content, why] of [
+      const connectWithCertificate = (address: string) =>
+        ownCertificates.connect(address, 'app', { ca: authority });
+      for (const [content, reason] of [
         [readFileSync(certificates.path('ca.crt')), 'it lacks the CA of '],
         [authority.subarray(0, 300), 'its certificate at line 1 is truncated'],
         ['', 'it is empty'],
       ] as const) {
-        writeFileSync(own.path('ca.crt'), content);
-        await eventually(why, async () =>
-          (await notice()).startsWith(`${own.path('ca.crt')} cannot be used: ${why}`),
+        writeFileSync(ownCertificates.path('ca.crt'), content);
+        await eventually(reason, async () =>
+          (await notice()).startsWith(`${ownCertificates.path('ca.crt')} cannot be used: ${reason}`),
         );
         expect(await notice()).to.match(/\. The earlier content stays in use at n1$/);
       }
-      writeFileSync(own.path('ca.crt'), authority);
+      writeFileSync(ownCertificates.path('ca.crt'), authority);
       await eventually('the right file is in use', async () => (await notice()) === 'undefined');
     } finally {
-      own.remove();
+      ownCertificates.remove();
     }
   });
 
@@ -239,7 +245,7 @@ describe('TLS', () => {
     const next = await TestCertificates.make();
     const directory = next.directory;
     try {
-      const wrong: [tls: object, file: string, why: string][] = [
+      const invalidCases: [tls: object, file: string, why: string][] = [
         [{ ca: next.path('ca.crt') }, next.path('ca.crt'), ' cannot be used: it lacks the CA of '],
         [{ ca: directory }, directory, ' is a directory (EISDIR)'],
         [{ key: next.path('n1.key') }, next.path('n1.key'), ' cannot be used: its key does not match'],
@@ -255,15 +261,15 @@ describe('TLS', () => {
         ],
         [{ cert: next.path('none.crt') }, next.path('none.crt'), ' does not exist (ENOENT)'],
       ];
-      for (const [tls, file, why] of wrong)
-        expect(() => certificates.security('n1', tls)).to.throw(`${file}${why}`);
+      for (const [tls, file, reason] of invalidCases)
+        expect(() => certificates.security('n1', tls)).to.throw(`${file}${reason}`);
     } finally {
       next.remove();
     }
   });
 
   it('status warns of a CA or certificate that is about to expire, with a hint for each', async () => {
-    const own = await TestCertificates.make();
+    const ownCertificates = await TestCertificates.make();
     try {
       const notices: (string | undefined)[] = [];
       for (const [authorityDays, days] of [
@@ -273,10 +279,10 @@ describe('TLS', () => {
       ] as const) {
         const authority = await issueCertificate('authority', { isAuthority: true, to: authorityDays });
         const { cert, key } = await issueCertificate('n2', { nodes: ['n2'], issuer: authority, to: days });
-        writeFileSync(own.path('ca.crt'), authority.cert);
-        writeFileSync(own.path('n2.crt'), cert);
-        writeFileSync(own.path('n2.key'), key);
-        const security = own.security('n2');
+        writeFileSync(ownCertificates.path('ca.crt'), authority.cert);
+        writeFileSync(ownCertificates.path('n2.crt'), cert);
+        writeFileSync(ownCertificates.path('n2.key'), key);
+        const security = ownCertificates.security('n2');
         notices.push(security.notice?.replace(/\d{4}-\d\d-\d\d/, 'DAY'));
         security.close();
       }
@@ -286,26 +292,26 @@ describe('TLS', () => {
         undefined,
       ]);
     } finally {
-      own.remove();
+      ownCertificates.remove();
     }
   });
 
   it('a valid certificate is not replaced by one that has expired', async () => {
-    const own = await TestCertificates.make();
+    const ownCertificates = await TestCertificates.make();
     try {
       const authority = await issueCertificate('authority', { isAuthority: true });
       const names = { nodes: ['n1'], issuer: authority };
       const put = ({ cert, key }: { readonly cert: string; readonly key: string }) => {
-        writeFileSync(own.path('n1.crt'), cert);
-        writeFileSync(own.path('n1.key'), key);
+        writeFileSync(ownCertificates.path('n1.crt'), cert);
+        writeFileSync(ownCertificates.path('n1.key'), key);
       };
-      writeFileSync(own.path('ca.crt'), authority.cert);
+      writeFileSync(ownCertificates.path('ca.crt'), authority.cert);
       put(await issueCertificate('n1', names));
-      const node = await startNode(0, { security: own.security('n1') });
+      const node = await startNode(0, { security: ownCertificates.security('n1') });
       nodes.push(node);
       put(await issueCertificate('n1', { ...names, from: -9, to: -1 }));
       await eventually('the node says so', async () => {
-        const client = await own.connect(node.address);
+        const client = await ownCertificates.connect(node.address);
         const { notice = '' } = await client.request('status');
         await client.close();
         return /n1\.crt cannot be used: its certificate expired on .*\. The earlier content stays in use at n1$/.test(
@@ -313,7 +319,7 @@ describe('TLS', () => {
         );
       });
     } finally {
-      own.remove();
+      ownCertificates.remove();
     }
   });
 });

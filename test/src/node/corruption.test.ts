@@ -12,7 +12,7 @@ import { skip } from '../../shared/skip.ts';
 import { contents, segments } from '../disk/journal-helpers.ts';
 
 /** Fills the log of a stopped node with NULs from the entry of one key up to that of another. Returns the position. */
-function hole(data: string, from: number, to: number): string {
+function removeEntries(data: string, from: number, to: number): string {
   const [segment = ''] = segments(data);
   const bytes = readFileSync(segment);
   const start = bytes.lastIndexOf('\n', bytes.indexOf(`"/kept/${from}"`)) + 1;
@@ -41,14 +41,14 @@ describe('a single node with a corrupt disk', function () {
   let directory: string;
   let data: string;
   let cluster: Cluster;
-  const ask = requesterFor(() => cluster);
+  const request = requesterFor(() => cluster);
   const recover = (...flags: string[]) => runInProcess(['recover', '--data', data, '--survivor', ...flags]);
 
   beforeEach(async () => {
     directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     data = join(directory, 'n1');
     cluster = await startCluster({ nodes: 1, data: directory });
-    await leaderOf(cluster.ids, ask);
+    await leaderOf(cluster.ids, request);
     await fill(cluster);
     await cluster.node('n1').kill();
   });
@@ -61,7 +61,7 @@ describe('a single node with a corrupt disk', function () {
   const rejection = () => rejectionOf(cluster.node('n1'));
 
   it('raftline recover --yes keeps all entries before the corrupt part of the log', async () => {
-    const position = hole(data, 12, 15);
+    const position = removeEntries(data, 12, 15);
     const before = contents(data);
     expect(await rejection())
       .to.include(position)
@@ -82,15 +82,15 @@ describe('a single node with a corrupt disk', function () {
     expect(done, done.err).to.include({ status: 0, err: '' });
     expect(done.out).to.include('n1 is the only member').and.to.include('.ndjson.damaged');
     await start();
-    await leaderOf(['n1'], ask);
-    expect((await ask('n1', { op: 'get', key: '/kept/11' })).value).to.equal('of 11');
-    expect((await ask('n1', { op: 'get', key: '/kept/12' })).value).to.equal(null);
-    const { mod } = await ask('n1', { op: 'set', key: '/kept/12', value: 'again' });
+    await leaderOf(['n1'], request);
+    expect((await request('n1', { op: 'get', key: '/kept/11' })).value).to.equal('of 11');
+    expect((await request('n1', { op: 'get', key: '/kept/12' })).value).to.equal(null);
+    const { mod } = await request('n1', { op: 'set', key: '/kept/12', value: 'again' });
     expect(mod, 'no revision is used twice').to.be.above(1_000_000_000_000);
     await cluster.node('n1').stop();
     await start();
-    await leaderOf(['n1'], ask);
-    expect((await ask('n1', { op: 'get', key: '/kept/12' })).value).to.equal('again');
+    await leaderOf(['n1'], request);
+    expect((await request('n1', { op: 'get', key: '/kept/12' })).value).to.equal('again');
   });
 
   long.it('raftline recover replaces a lost or corrupt vote file of a single node', async () => {
@@ -101,8 +101,8 @@ describe('a single node with a corrupt disk', function () {
       .and.not.to.include('lost');
     expect(await recover('--yes')).to.include({ status: 0, err: '' });
     await start();
-    await leaderOf(['n1'], ask);
-    expect((await ask('n1', { op: 'get', key: '/kept/20' })).value).to.equal('of 20');
+    await leaderOf(['n1'], request);
+    expect((await request('n1', { op: 'get', key: '/kept/20' })).value).to.equal('of 20');
   });
 
   long.it('raftline recover rebuilds node.json of a single node from its log', async () => {
@@ -115,8 +115,8 @@ describe('a single node with a corrupt disk', function () {
     expect((await recover('--id', 'n2')).err).to.include('specify with --id which of n1 this node is');
     expect(await recover('--yes')).to.include({ status: 0, err: '' });
     await start();
-    await leaderOf(['n1'], ask);
-    expect((await ask('n1', { op: 'get', key: '/kept/20' })).value).to.equal('of 20');
+    await leaderOf(['n1'], request);
+    expect((await request('n1', { op: 'get', key: '/kept/20' })).value).to.equal('of 20');
   });
 
   long.it('raftline recover changes nothing if no entry can be recovered', async () => {
@@ -135,7 +135,7 @@ describe('a single node with a corrupt disk', function () {
     const files = () =>
       ['', ...(readdirSync(data, { recursive: true }) as string[])].map(name => join(data, name));
     for (const file of files()) chownSync(file, user, user);
-    hole(data, 12, 15);
+    removeEntries(data, 12, 15);
     for (const flags of [[], ['--yes']]) {
       expect((await recover(...flags)).status).to.equal(0);
       for (const file of files()) expect(statSync(file).uid, file).to.equal(user);
@@ -149,16 +149,16 @@ describe('a member with a corrupt disk in a cluster that has a leader', function
   long.it('a member with corrupt data can rejoin under its id with an empty data directory', async () => {
     const directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     const cluster = await startCluster({ nodes: 3, data: directory });
-    const ask = requesterFor(() => cluster);
-    let again: NodeProcess | undefined;
+    const request = requesterFor(() => cluster);
+    let restarted: NodeProcess | undefined;
     try {
-      await leaderOf(cluster.ids, ask);
+      await leaderOf(cluster.ids, request);
       await fill(cluster);
       const corrupt = cluster.node('n2');
-      await eventually('n2 has it all', async () => (await ask('n2', { op: 'status' })).keys === 20);
+      await eventually('n2 has it all', async () => (await request('n2', { op: 'status' })).keys === 20);
       await corrupt.kill();
       const data = join(directory, 'n2');
-      hole(data, 12, 15);
+      removeEntries(data, 12, 15);
       const rejection = await rejectionOf(corrupt);
       expect(rejection)
         .to.include('If raftline status shows a leader at the other nodes')
@@ -167,20 +167,20 @@ describe('a member with a corrupt disk in a cluster that has a leader', function
       expect(status).to.equal(0);
       expect(out).to.include('If the other nodes have a leader, stop here');
 
-      await leaderOf(['n1', 'n3'], ask);
+      await leaderOf(['n1', 'n3'], request);
       const { address } = cluster.node('n1');
       const removed = await runInProcess(['remove-node', 'n2', '--address', address]);
       expect(removed, removed.err).to.include({ status: 0 });
       const flags = ['--data', join(directory, 'n2 anew'), '--join', address];
-      again = new NodeProcess({ id: 'n2', address: corrupt.address }, { flags });
-      await again.start();
+      restarted = new NodeProcess({ id: 'n2', address: corrupt.address }, { flags });
+      await restarted.start();
       await eventually('it votes, and has everything', async () => {
-        const { members = [], keys } = await ask('n2', { op: 'status' });
-        const own = members.find(({ id }: { id: string }) => id === 'n2');
-        return own?.role === 'voter' && keys === 20;
+        const { members = [], keys } = await request('n2', { op: 'status' });
+        const ownMember = members.find(({ id }: { id: string }) => id === 'n2');
+        return ownMember?.role === 'voter' && keys === 20;
       });
     } finally {
-      await again?.stop();
+      await restarted?.stop();
       await cluster.stop();
       rmSync(directory, { recursive: true, force: true });
     }

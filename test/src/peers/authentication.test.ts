@@ -48,7 +48,7 @@ describe('peer authentication', () => {
   }
 
   /** The node's replies to these lines, sent one after the other, up to the last before it closes. */
-  async function answers(client: LineClient, hello: object): Promise<Reply> {
+  async function handshakeReply(client: LineClient, hello: object): Promise<Reply> {
     client.send(hello);
     const reply = await client.readReply();
     if (!reply.ok) await client.waitForClose();
@@ -56,32 +56,38 @@ describe('peer authentication', () => {
   }
 
   it('a secret file may have several secrets: the first one signs, and all are accepted', () => {
-    const [old, both, next] = ['old', 'both', 'next'].map(name => certificates.path(name)) as [
+    const [old, oldAndNew, next] = ['old', 'both', 'next'].map(name => certificates.path(name)) as [
       string,
       string,
       string,
     ];
     writeFileSync(old, 'an old secret of the cluster');
-    writeFileSync(both, 'a new secret of the cluster\r\nan old secret of the cluster\n');
+    writeFileSync(oldAndNew, 'a new secret of the cluster\r\nan old secret of the cluster\n');
     writeFileSync(next, 'a new secret of the cluster\n');
-    const [before, during, after] = [old, both, next].map(secretIn);
-    const accepts = (by: typeof before, signer: typeof before) =>
-      by?.verify({ ...signer?.sign({}) }) !== undefined;
-    expect([accepts(during, before), accepts(during, after), accepts(after, during)]).to.not.include(false);
-    expect([accepts(before, during), accepts(before, after), accepts(after, before)]).to.not.include(true);
+    const [before, duringRotation, after] = [old, oldAndNew, next].map(secretIn);
+    const accepts = (verifier: typeof before, signer: typeof before) =>
+      verifier?.verify({ ...signer?.sign({}) }) !== undefined;
+    expect([
+      accepts(duringRotation, before),
+      accepts(duringRotation, after),
+      accepts(after, duringRotation),
+    ]).to.not.include(false);
+    expect([accepts(before, duringRotation), accepts(before, after), accepts(after, before)]).to.not.include(
+      true,
+    );
   });
 
   it('a secret is the same in any encoding and with any line ends, and comments are ignored', () => {
     const text = `# of this cluster since March\n${SECRET}\n`;
-    const saved = [
+    const variants = [
       `\ufeff${text}`,
       text.trimEnd(),
       text.replaceAll('\n', '\r\n'),
       Buffer.from(`\ufeff${text}`, 'utf16le'),
     ];
     const signed = secretIn(secretFile)?.sign({});
-    for (const [at, content] of saved.entries()) {
-      const file = certificates.path(`saved-${at}`);
+    for (const [index, content] of variants.entries()) {
+      const file = certificates.path(`saved-${index}`);
       writeFileSync(file, content);
       const secret = secretIn(file);
       expect(secret?.verify({ ...signed }), String(content)).to.deep.equal({});
@@ -111,7 +117,7 @@ describe('peer authentication', () => {
     });
 
   long.it('a node survives any input in place of a handshake', async () => {
-    const deep = '['.repeat(50_000) + ']'.repeat(50_000);
+    const deeplyNested = '['.repeat(50_000) + ']'.repeat(50_000);
     for (const security of [undefined, certificates.security('n1'), new Security('n1', { secretFile })]) {
       const cluster = new InProcessCluster();
       const isSecured = security?.tls !== undefined;
@@ -124,7 +130,7 @@ describe('peer authentication', () => {
       try {
         await cluster.start('n1', { nodes, listen: parseAddress(address), ...(security && { security }) });
         const { cluster: name } = await cluster.status('n1');
-        const good = {
+        const validHandshake = {
           protocol: 1,
           cluster: name,
           from: 'n2',
@@ -134,16 +140,20 @@ describe('peer authentication', () => {
           instance: 'x',
         };
         const send = async (field: string, content: string) => {
-          const others = Object.entries({ ...good, address: other }).filter(([each]) => each !== field);
+          const others = Object.entries({ ...validHandshake, address: other }).filter(
+            ([name]) => name !== field,
+          );
           const client = await cluster.connect(address);
           const hello = JSON.stringify(Object.fromEntries(others)).slice(1, -1);
           client.send(`{"op":"peer",${hello},"${field}":${content}}`);
           await client.readReply();
           await client.close();
         };
-        const fields = [...Object.keys(good), 'asks', 'address', 'nonce', 'statement', 'origin'];
+        const fields = [...Object.keys(validHandshake), 'asks', 'address', 'nonce', 'statement', 'origin'];
         await Promise.all(
-          fields.flatMap(field => ['{"toString":1,"valueOf":1}', deep].map(content => send(field, content))),
+          fields.flatMap(field =>
+            ['{"toString":1,"valueOf":1}', deeplyNested].map(content => send(field, content)),
+          ),
         );
         expect(await cluster.request('n1', { op: 'ping' })).to.include({ ok: true });
       } finally {
@@ -153,7 +163,7 @@ describe('peer authentication', () => {
   });
 
   it('status names a node that is not trusted, with the reason', async () => {
-    const strangers = await TestCertificates.make();
+    const untrustedCertificates = await TestCertificates.make();
     const cluster = new InProcessCluster();
     cluster.connect = address => certificates.connect(address);
     const nodes = [
@@ -161,15 +171,15 @@ describe('peer authentication', () => {
       { id: 'n2', address: await freeAddress() },
     ];
     try {
-      for (const [at, made] of [certificates, strangers].entries()) {
-        const { id = '', address = '' } = nodes[at] ?? {};
-        await cluster.start(id, { nodes, listen: parseAddress(address), security: made.security(id) });
+      for (const [index, issuer] of [certificates, untrustedCertificates].entries()) {
+        const { id = '', address = '' } = nodes[index] ?? {};
+        await cluster.start(id, { nodes, listen: parseAddress(address), security: issuer.security(id) });
       }
       const message = `n2 at ${nodes[1]?.address} is not trusted: its certificate is not signed by the CA in --tls-ca`;
       await eventually('n1 says so', async () => (await cluster.status('n1')).notice === message);
     } finally {
       await cluster.close();
-      strangers.remove();
+      untrustedCertificates.remove();
     }
   });
 
@@ -182,8 +192,8 @@ describe('peer authentication', () => {
       { id: 'n2', address: await freeAddress() },
     ];
     try {
-      for (const [at, file] of [secretFile, other].entries()) {
-        const { id = '', address = '' } = nodes[at] ?? {};
+      for (const [index, file] of [secretFile, other].entries()) {
+        const { id = '', address = '' } = nodes[index] ?? {};
         const security = new Security(id, { secretFile: file });
         await cluster.start(id, { nodes, listen: parseAddress(address), security });
       }
@@ -199,10 +209,10 @@ describe('peer authentication', () => {
     describe(`over ${transport}`, () => {
       describe('with certificates', () => {
         let cluster: InProcessCluster;
-        const over = (name?: string) => (address: string) => certificates.connect(address, name);
+        const connectAs = (name?: string) => (address: string) => certificates.connect(address, name);
 
         before(async () => {
-          cluster = await start(id => ({ tls: certificates.files(id) }), transport, over());
+          cluster = await start(id => ({ tls: certificates.files(id) }), transport, connectAs());
         });
         after(() => cluster.close());
 
@@ -218,10 +228,10 @@ describe('peer authentication', () => {
           const hello = { op: 'peer', protocol: 1, cluster: name, from: 'n2', to: 'n1', level: 99 };
           for (const caller of [undefined, 'admin', 'n3']) {
             const client = await certificates.connect(cluster.address('n1'), caller);
-            expect((await answers(client, hello)).error?.code, caller).to.equal('UNAUTHENTICATED');
+            expect((await handshakeReply(client, hello)).error?.code, caller).to.equal('UNAUTHENTICATED');
           }
           const client = await certificates.connect(cluster.address('n1'), 'n2');
-          expect(await answers(client, hello)).to.include({ ok: true });
+          expect(await handshakeReply(client, hello)).to.include({ ok: true });
           await client.close();
         });
       });
@@ -255,8 +265,8 @@ describe('peer authentication', () => {
               challenge => {
                 const other = certificates.path('other');
                 writeFileSync(other, 'the secret of another one\n');
-                const theirs = secretIn(other);
-                return { op: 'peer', ...theirs?.sign({ ...hello, challenge }) };
+                const otherSecret = secretIn(other);
+                return { op: 'peer', ...otherSecret?.sign({ ...hello, challenge }) };
               },
             ],
             [
@@ -264,11 +274,13 @@ describe('peer authentication', () => {
               challenge => ({ op: 'peer', ...secret?.sign({ op: 'welcome', challenge }) }),
             ],
           ];
-          for (const [what, proof] of rejections) {
+          for (const [description, proof] of rejections) {
             const client = await LineClient.connect(cluster.address('n1'));
             const { challenge } = await client.request(hello);
             expect(challenge).to.be.a('string');
-            expect((await answers(client, proof(challenge))).error?.code, what).to.equal('UNAUTHENTICATED');
+            expect((await handshakeReply(client, proof(challenge))).error?.code, description).to.equal(
+              'UNAUTHENTICATED',
+            );
           }
           const client = await LineClient.connect(cluster.address('n1'));
           const { challenge } = await client.request(hello);
@@ -283,16 +295,16 @@ describe('peer authentication', () => {
             ['n1', undefined],
           ]) {
             const relay = await LineClient.connect(cluster.address('n1'));
-            const asking = { op: 'peer', protocol: 1, from: 'n2', to, asks: true, nonce };
-            const { challenge: fresh } = await relay.request(asking);
-            relay.send({ op: 'peer', ...secret?.sign({ ...asking, challenge: fresh }) });
+            const statusHandshake = { op: 'peer', protocol: 1, from: 'n2', to, asks: true, nonce };
+            const { challenge: newChallenge } = await relay.request(statusHandshake);
+            relay.send({ op: 'peer', ...secret?.sign({ ...statusHandshake, challenge: newChallenge }) });
             expect((await relay.readReply()).error?.code, `meant for ${to}`).to.equal(code);
             await relay.close();
           }
           // Recorded, and sent once more.
-          const again = await LineClient.connect(cluster.address('n1'));
-          await again.request(hello);
-          expect((await answers(again, proof)).error?.code).to.equal('UNAUTHENTICATED');
+          const secondClient = await LineClient.connect(cluster.address('n1'));
+          await secondClient.request(hello);
+          expect((await handshakeReply(secondClient, proof)).error?.code).to.equal('UNAUTHENTICATED');
         });
       });
 

@@ -18,15 +18,15 @@ describe('a link to another node', () => {
   let link: PeerLink | undefined;
   let sockets: Socket[] = [];
   let lines: string[] = [];
-  let ups = 0;
-  let downs = 0;
+  let upCount = 0;
+  let downCount = 0;
   let wasUpBefore: boolean | undefined;
 
   beforeEach(async () => {
     sockets = [];
     lines = [];
-    ups = 0;
-    downs = 0;
+    upCount = 0;
+    downCount = 0;
     server = createServer(socket => {
       sockets.push(socket);
       socket.on('error', () => {});
@@ -40,10 +40,10 @@ describe('a link to another node', () => {
       { op: 'peer', protocol: 1, cluster: 'c', from: 'n1', to: 'n2' },
       {
         onUp: () => {
-          ups += 1;
+          upCount += 1;
         },
         onDown: wasUp => {
-          downs += 1;
+          downCount += 1;
           wasUpBefore = wasUp;
         },
         onReply: () => {},
@@ -56,10 +56,10 @@ describe('a link to another node', () => {
     await new Promise(resolve => server.close(resolve));
   });
 
-  const greeted = () => eventually('it greets', () => lines.length > 0);
+  const waitForHandshake = () => eventually('it greets', () => lines.length > 0);
 
   it('a link sends its handshake before any message', async () => {
-    await greeted();
+    await waitForHandshake();
     expect(JSON.parse(lines[0] ?? '')).to.deep.equal({
       op: 'peer',
       protocol: 1,
@@ -75,7 +75,7 @@ describe('a link to another node', () => {
   });
 
   it('messages sent during the handshake are delivered after it', async () => {
-    await greeted();
+    await waitForHandshake();
     expect(link?.send({ header: { n: 1 }, lines: [] })).to.equal(true);
     sockets[0]?.write('{"ok":true}\n');
     await eventually('the message arrives', () => lines[1] === '{"n":1}');
@@ -83,32 +83,32 @@ describe('a link to another node', () => {
   });
 
   it('a link without a connection rejects messages, and reports that it is down', async () => {
-    await greeted();
+    await waitForHandshake();
     sockets[0]?.write('{"ok":true}\n');
-    await eventually('it is up', () => ups === 1);
+    await eventually('it is up', () => upCount === 1);
     server.close();
     sockets[0]?.destroy();
-    await eventually('it is down', () => downs === 1);
+    await eventually('it is down', () => downCount === 1);
     expect(wasUpBefore).to.equal(true);
     expect(link?.send({ header: { n: 1 }, lines: [] })).to.equal(false);
   });
 
   it('a link reconnects after its connection is lost', async () => {
-    await greeted();
+    await waitForHandshake();
     sockets[0]?.write('{"ok":true}\n');
-    await eventually('it is up', () => ups === 1);
+    await eventually('it is up', () => upCount === 1);
     sockets[0]?.destroy();
     await eventually('it dials again', () => sockets.length >= 2 && lines.length >= 2);
     sockets.at(-1)?.write('{"ok":true}\n');
-    await eventually('it is up again', () => ups === 2);
+    await eventually('it is up again', () => upCount === 2);
   });
 
   it('a link redials at once when the other node has connected, and buffers messages meanwhile', async () => {
-    await greeted();
+    await waitForHandshake();
     sockets[0]?.write('{"ok":true}\n');
-    await eventually('it is up', () => ups === 1);
+    await eventually('it is up', () => upCount === 1);
     sockets[0]?.destroy();
-    await eventually('it is down', () => downs === 1);
+    await eventually('it is down', () => downCount === 1);
     link?.redial();
     expect(link?.send({ header: { n: 1 }, lines: [] })).to.equal(true);
     await eventually('it greets again', () => lines.length === 2);
@@ -120,32 +120,32 @@ describe('a link to another node', () => {
   });
 
   it('a link reconnects when its messages get no acknowledgements for several seconds', async () => {
-    await greeted();
+    await waitForHandshake();
     sockets[0]?.write('{"ok":true,"receipts":true}\n');
-    await eventually('it is up', () => ups === 1);
+    await eventually('it is up', () => upCount === 1);
     expect(link?.send({ header: { n: 1 }, lines: [] })).to.equal(true);
-    await eventually('it is down', () => downs === 1);
+    await eventually('it is down', () => downCount === 1);
     await eventually('it dials again', () => sockets.length >= 2);
   });
 
   it('a link stays connected while acknowledgements arrive', async () => {
-    await greeted();
+    await waitForHandshake();
     const [promises, silent] = [sockets[0], new Promise(resolve => setTimeout(resolve, 6_000))];
     promises?.write('{"ok":true,"receipts":true}\n');
     promises?.on('data', () => promises.write('\n'));
-    await eventually('it is up', () => ups === 1);
-    for (let isOver = false; !isOver; isOver = await Promise.race([silent.then(() => true), pause(100)])) {
+    await eventually('it is up', () => upCount === 1);
+    for (let isDone = false; !isDone; isDone = await Promise.race([silent.then(() => true), pause(100)])) {
       link?.send({ header: { n: 1 }, lines: [] });
     }
-    expect(downs).to.equal(0);
+    expect(downCount).to.equal(0);
   });
 
   it('a rejected handshake reports the link as down, since its messages are lost', async () => {
-    await greeted();
+    await waitForHandshake();
     expect(link?.send({ header: { n: 1 }, lines: [] })).to.equal(true);
     sockets[0]?.write('{"ok":false,"error":{"code":"NOT_INITIALISED","message":"not yet"}}\n');
-    await eventually('it says so', () => downs === 1);
-    expect([ups, wasUpBefore]).to.deep.equal([0, false]);
+    await eventually('it says so', () => downCount === 1);
+    expect([upCount, wasUpBefore]).to.deep.equal([0, false]);
     expect(link?.isRejected, 'the other node has answered').to.equal(true);
     server.close();
     sockets.at(-1)?.destroy();
@@ -155,7 +155,7 @@ describe('a link to another node', () => {
   it('a link tries each address of a host name in turn', async () => {
     const { port } = server.address() as AddressInfo;
     const found = ['127.0.0.2', '127.0.0.1'].map(address => ({ address, family: 4 }));
-    const find = (_name: string, _options: object, done: (error: null, all: typeof found) => void) =>
+    const find = (_name: string, _options: object, done: (error: null, results: typeof found) => void) =>
       done(null, found);
     link?.close();
     lines = [];
@@ -165,7 +165,7 @@ describe('a link to another node', () => {
       { op: 'peer', protocol: 1, cluster: 'c', from: 'n1', to: 'n2' },
       { onUp: () => {}, onDown: () => {}, onReply: () => {} },
     );
-    await greeted();
+    await waitForHandshake();
   });
 });
 
@@ -227,12 +227,12 @@ describe('the send queue of a peer', () => {
   it('a node that reads too slowly gets no further messages until earlier ones have been sent', () => {
     const done: (() => void)[] = [];
     const outbox = new Outbox(({ text = '' }) => text);
-    outbox.open((_, left) => done.push(left));
-    const large = frame('x'.repeat(1_048_576));
+    outbox.open((_, remaining) => done.push(remaining));
+    const largeFrame = frame('x'.repeat(1_048_576));
     let count = 0;
-    while (count < 100 && outbox.send(large)) count += 1;
+    while (count < 100 && outbox.send(largeFrame)) count += 1;
     expect(count, 'about 16 MiB').to.be.within(10, 20);
-    for (const left of done) left();
-    expect(outbox.send(large)).to.equal(true);
+    for (const remaining of done) remaining();
+    expect(outbox.send(largeFrame)).to.equal(true);
   });
 });

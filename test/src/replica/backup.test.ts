@@ -24,24 +24,24 @@ import { OK, rejection, reply, startScriptedServer } from '../../shared/scripted
 
 describe('a backup whose client does not read', () => {
   it('the node waits for a slow client, and frees the backup when the client disconnects', () => {
-    let isGone = false;
+    let isClosed = false;
     const due: (() => void)[] = [];
-    const later = (run: () => void) => {
+    const defer = (run: () => void) => {
       due.push(run);
       return { stop: () => {} };
     };
     const clock: Clock = {
       date: () => 0,
       now: () => 0,
-      soon: later,
-      after: (_, run) => later(run),
-      every: (_, run) => later(run),
+      soon: defer,
+      after: (_, run) => defer(run),
+      every: (_, run) => defer(run),
     };
     const client: Client = {
       push: () => {},
       isFull: true,
       get isClosed() {
-        return isGone;
+        return isClosed;
       },
       setListener: () => {},
     };
@@ -53,11 +53,11 @@ describe('a backup whose client does not read', () => {
       { client, deadline: Number.POSITIVE_INFINITY, reply: () => {} },
       clock,
     );
-    for (let turn = 0; turn < 3; turn += 1) {
+    for (let iteration = 0; iteration < 3; iteration += 1) {
       expect(due).to.have.length(1);
       due.shift()?.();
     }
-    isGone = true;
+    isClosed = true;
     due.shift()?.();
     expect(due).to.deep.equal([]);
   });
@@ -69,16 +69,16 @@ describe('backups of a real cluster', function () {
   let cluster: Cluster;
   let directory: string;
   let leader: string;
-  const ask = requesterFor(() => cluster);
+  const request = requesterFor(() => cluster);
 
   before(async () => {
     directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     cluster = await startCluster({ stage: 7, nodes: 3, data: join(directory, 'data') });
-    leader = await leaderOf(cluster.ids, ask);
+    leader = await leaderOf(cluster.ids, request);
     const client = connectWithLongTimeout(cluster.addresses);
     const value = `${'x'.repeat(900)}ü\u{1f600}"\\\n`;
     await Promise.all(
-      Array.from({ length: 3_000 }, (_, at) => client.set(`/k/${at}`, value, { timeout: 20_000 })),
+      Array.from({ length: 3_000 }, (_, index) => client.set(`/k/${index}`, value, { timeout: 20_000 })),
     );
     await client.close();
   });
@@ -90,14 +90,14 @@ describe('backups of a real cluster', function () {
   it('a backup shows the store as of one revision, from any node, while others write', async () => {
     const client = connectWithLongTimeout(cluster.addresses);
     let isDone = false;
-    const writing = (async () => {
-      for (let at = 0; !isDone; at += 1) await client.set('/both/a', `${at}`);
+    const writeLoop = (async () => {
+      for (let index = 0; !isDone; index += 1) await client.set('/both/a', `${index}`);
     })();
     for (const id of cluster.ids) {
       const file = join(directory, `${id}.ndjson`);
       const rev = (await client.set('/acknowledged', id)).mod;
-      const ran = await raftline(['backup', file, '--address', cluster.node(id).address]);
-      expect(ran, ran.err).to.include({ status: 0, err: '' });
+      const result = await raftline(['backup', file, '--address', cluster.node(id).address]);
+      expect(result, result.err).to.include({ status: 0, err: '' });
       const read = loadSnapshot(REAL_FILE_SYSTEM, file);
       if ('fault' in read) throw new Error(read.fault.what);
       const { state } = read.loaded;
@@ -105,18 +105,18 @@ describe('backups of a real cluster', function () {
       expect(state.get('/acknowledged')?.value).to.equal(id);
       expect(state.level, 'without users and roles, every version can restore it').to.equal(1);
       state.raiseFeatureLevel(MAX_FEATURE_LEVEL); // the printed hash is that of the cluster
-      expect(ran.out).to.include(state.hash).and.to.include(`revision ${state.rev}`);
+      expect(result.out).to.include(state.hash).and.to.include(`revision ${state.rev}`);
       expect(statSync(file).mode & 0o777).to.equal(0o600);
     }
     isDone = true;
-    await writing;
+    await writeLoop;
     await client.close();
     expect(readdirSync(directory).filter(name => name.endsWith('.tmp'))).to.deep.equal([]);
   });
 
   it('a backup is sent as chunks, followed by a reply with the hash of the store', async () => {
     await eventually('nothing is under way', async () => {
-      const hashes = await Promise.all(cluster.ids.map(id => ask(id, { op: 'hash' })));
+      const hashes = await Promise.all(cluster.ids.map(id => request(id, { op: 'hash' })));
       return hashes.every(({ applied }) => applied === hashes[0]?.applied);
     });
     const client = await LineClient.connect(cluster.node(leader).address, { halfOpen: true });
@@ -126,7 +126,7 @@ describe('backups of a real cluster', function () {
     const reply = lines.pop();
     expect(lines.length).to.be.greaterThan(10);
     for (const line of lines) expect(line).to.have.all.keys('chunk');
-    const { hash, applied } = await ask(leader, { op: 'hash' });
+    const { hash, applied } = await request(leader, { op: 'hash' });
     expect(reply).to.include({ id: 'b', ok: true, hash });
     expect(reply.applied).to.be.at.most(applied);
     const text = lines.map(({ chunk }) => chunk).join('');
@@ -134,13 +134,13 @@ describe('backups of a real cluster', function () {
   });
 
   long.it('a slow backup needs little memory, and the node serves other requests meanwhile', async () => {
-    const slow = createConnection({ ...parseAddress(cluster.node(leader).address) });
-    slow.write('{"op":"backup","timeout":30000}\n'); // and nothing is read until somebody listens
-    for (let at = 0; at < 20; at += 1) {
-      expect((await ask(leader, { op: 'set', key: '/meanwhile', value: `${at}` })).ok).to.equal(true);
+    const slowSocket = createConnection({ ...parseAddress(cluster.node(leader).address) });
+    slowSocket.write('{"op":"backup","timeout":30000}\n'); // and nothing is read until somebody listens
+    for (let index = 0; index < 20; index += 1) {
+      expect((await request(leader, { op: 'set', key: '/meanwhile', value: `${index}` })).ok).to.equal(true);
     }
     let last = '';
-    for await (const line of slow.pipe(split2()) as AsyncIterable<string>) {
+    for await (const line of slowSocket.pipe(split2()) as AsyncIterable<string>) {
       last = line;
       if (!line.startsWith('{"chunk"')) break;
     }
@@ -151,11 +151,16 @@ describe('backups of a real cluster', function () {
     'a backup goes to the next address if a node is down, and leaves no file if none responds',
     async () => {
       const file = join(directory, 'second.ndjson');
-      const ran = await raftline(['backup', file, '--address', `127.0.0.1:1,${cluster.node('n2').address}`]);
-      expect(ran.status, ran.err).to.equal(0);
+      const result = await raftline([
+        'backup',
+        file,
+        '--address',
+        `127.0.0.1:1,${cluster.node('n2').address}`,
+      ]);
+      expect(result.status, result.err).to.equal(0);
       expect(readFileSync(file, 'utf8').split('\n').length).to.be.greaterThan(3_000);
-      const none = join(directory, 'none.ndjson');
-      const failed = await raftline(['backup', none, '--address', '127.0.0.1:1']);
+      const missingFile = join(directory, 'none.ndjson');
+      const failed = await raftline(['backup', missingFile, '--address', '127.0.0.1:1']);
       expect(failed.status).to.equal(3);
       expect(failed.err).to.include('127.0.0.1:1');
       expect(readdirSync(directory).filter(name => name.startsWith('none'))).to.deep.equal([]);

@@ -29,12 +29,12 @@ describe('explaining invalid JSON', () => {
     ['a word of another language', '{"a":None}', 5, 'a string needs "double quotes"'],
     ['nothing', '', 0, 'a value is missing'],
   ];
-  for (const [title, text, at, why] of faults)
+  for (const [title, text, position, reason] of faults)
     it(`${title} is explained at its position`, () => {
       expect(() => JSON.parse(text)).to.throw();
       const fault = findJsonFault(text);
-      expect(fault).to.include({ at });
-      expect(fault?.why).to.include(why);
+      expect(fault).to.include({ at: position });
+      expect(fault?.why).to.include(reason);
     });
 
   it('a fault is found exactly where JSON.parse fails', () =>
@@ -55,7 +55,7 @@ describe('explaining invalid JSON', () => {
         ' ',
         '\\',
       ];
-      for (let nth = 0; nth < 5_000; nth += 1) {
+      for (let requestNumber = 0; requestNumber < 5_000; requestNumber += 1) {
         const text = random.text(parts, 8);
         let isJson = true;
         try {
@@ -73,17 +73,17 @@ describe('explaining invalid JSON', () => {
   });
 
   it('a node explains invalid JSON without repeating a password', () => {
-    const answer = (line: string) => {
+    const errorFor = (line: string) => {
       const read = parseRequestLine(line, 8);
       return 'failure' in read ? read.failure.message : '';
     };
-    expect(answer('{"op":"get","key":"/a",}')).to.match(/ is not JSON at character 23: trailing comma/);
-    expect(answer('\ufeff{"op":"ping"}')).to.match(/^"\\ufeff\{.* at character 1: an invisible byte-order/);
-    expect(answer('hi')).to.equal('"hi" is not JSON: send one JSON object per line, or the word help');
-    expect(answer('get /a')).to.equal(
+    expect(errorFor('{"op":"get","key":"/a",}')).to.match(/ is not JSON at character 23: trailing comma/);
+    expect(errorFor('\ufeff{"op":"ping"}')).to.match(/^"\\ufeff\{.* at character 1: an invisible byte-order/);
+    expect(errorFor('hi')).to.equal('"hi" is not JSON: send one JSON object per line, or the word help');
+    expect(errorFor('get /a')).to.equal(
       '"get /a" is not JSON: write it as in {"op":"get","key":"/app/db"}; send help for a list of operations',
     );
-    const secret = answer('{"op":"auth","user":"me","password":"hunter\\2"}');
+    const secret = errorFor('{"op":"auth","user":"me","password":"hunter\\2"}');
     expect(secret).to.include('the line is not JSON at character 44').and.not.include('hunter');
   });
 });

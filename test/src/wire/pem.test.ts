@@ -9,7 +9,7 @@ import {
 } from '../../../src/wire/pem.ts';
 import { issueCertificate } from '../../shared/issue-certificate.ts';
 
-type Issued = Awaited<ReturnType<typeof issueCertificate>>;
+type IssuedCertificate = Awaited<ReturnType<typeof issueCertificate>>;
 
 const file = (content: string | Uint8Array, name = 'ca.crt') => ({
   name,
@@ -18,14 +18,14 @@ const file = (content: string | Uint8Array, name = 'ca.crt') => ({
 const utf16 = (text: string) => Buffer.from(`\ufeff${text}`, 'utf16le');
 
 describe('reading PEM files', () => {
-  let root: Issued;
-  let next: Issued;
+  let root: IssuedCertificate;
+  let next: IssuedCertificate;
   before(async () => {
     root = await issueCertificate('root', { isAuthority: true });
     next = await issueCertificate('next', { isAuthority: true });
   });
 
-  const saved: [title: string, save: (text: string) => string | Uint8Array][] = [
+  const encodings: [title: string, save: (text: string) => string | Uint8Array][] = [
     ['with a byte-order mark', text => `\ufeff${text}`],
     ['in UTF-16, as PowerShell writes it', utf16],
     ['with CR LF', text => text.replaceAll('\n', '\r\n')],
@@ -36,7 +36,7 @@ describe('reading PEM files', () => {
     ['with \\n for each newline, as in JSON', text => text.replaceAll('\n', '\\n')],
     ['without any newline', text => text.replaceAll('\n', '')],
   ];
-  for (const [title, save] of saved)
+  for (const [title, save] of encodings)
     it(`a PEM file ${title} is read completely`, () => {
       const found = parseCertificates(file(save(root.cert + next.cert)));
       expect(found.map(({ subject }) => subject)).to.deep.equal(['CN=root', 'CN=next']);
@@ -79,9 +79,9 @@ describe('reading PEM files', () => {
       'it is a PKCS#7 file; convert it',
     ],
   ];
-  for (const [title, content, why] of rejected)
+  for (const [title, content, reason] of rejected)
     it(`a PEM file ${title} is rejected with the reason`, () => {
-      expect(() => parseCertificates(file(content()))).to.throw(`ca.crt cannot be used: ${why}`);
+      expect(() => parseCertificates(file(content()))).to.throw(`ca.crt cannot be used: ${reason}`);
     });
 
   it('an encrypted private key is rejected', () => {
@@ -114,9 +114,9 @@ describe('reading PEM files', () => {
 describe('a certificate and its key', () => {
   it('a certificate matches its key wherever it is in its file, and TLS gets it first', async () => {
     const root = await issueCertificate('root', { isAuthority: true });
-    const middle = await issueCertificate('middle', { isAuthority: true, issuer: root });
-    const leaf = await issueCertificate('leaf', { issuer: middle });
-    const { certificate, cert } = parseKeyPair(file(middle.cert + leaf.cert), file(leaf.key));
+    const intermediate = await issueCertificate('middle', { isAuthority: true, issuer: root });
+    const leaf = await issueCertificate('leaf', { issuer: intermediate });
+    const { certificate, cert } = parseKeyPair(file(intermediate.cert + leaf.cert), file(leaf.key));
     expect(certificate.subject).to.equal('CN=leaf');
     expect(parseCertificates(file(cert)).map(({ subject }) => subject)).to.deep.equal([
       'CN=leaf',
@@ -131,21 +131,21 @@ describe('a certificate and its key', () => {
 describe('the chain of a certificate', () => {
   it('a certificate chain must end at a root certificate', async () => {
     const root = await issueCertificate('root', { isAuthority: true });
-    const middle = await issueCertificate('middle', { isAuthority: true, issuer: root });
-    const leaf = await issueCertificate('leaf', { issuer: middle });
-    const chain = (intermediates: Issued[], authorities: Issued[]) =>
+    const intermediate = await issueCertificate('middle', { isAuthority: true, issuer: root });
+    const leaf = await issueCertificate('leaf', { issuer: intermediate });
+    const chain = (intermediates: IssuedCertificate[], authorities: IssuedCertificate[]) =>
       trustChain(
         [leaf.parsed],
         intermediates.map(({ parsed }) => parsed),
         authorities.map(({ parsed }) => parsed),
       )?.map(({ subject }) => subject);
-    const whole = ['CN=leaf', 'CN=middle', 'CN=root'];
-    expect(chain([middle], [root])).to.deep.equal(whole);
-    expect(chain([], [root, middle])).to.deep.equal(whole);
+    const fullChain = ['CN=leaf', 'CN=middle', 'CN=root'];
+    expect(chain([intermediate], [root])).to.deep.equal(fullChain);
+    expect(chain([], [root, intermediate])).to.deep.equal(fullChain);
     expect(chain([], [root]), 'without the intermediate certificate').to.equal(undefined);
-    expect(chain([], [middle]), 'without the root').to.equal(undefined);
+    expect(chain([], [intermediate]), 'without the root').to.equal(undefined);
     expect(
-      chain([middle], [await issueCertificate('root', { isAuthority: true })]),
+      chain([intermediate], [await issueCertificate('root', { isAuthority: true })]),
       'of the same name',
     ).to.equal(undefined);
   });

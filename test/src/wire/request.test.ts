@@ -76,11 +76,11 @@ describe('reading request lines', () => {
   });
 
   it('an operation in a transaction has a name and fields of its own', () => {
-    const then = (op: string) => read(`{"op":"txn","then":[${op}]}`, 8);
+    const parseThen = (op: string) => read(`{"op":"txn","then":[${op}]}`, 8);
     for (const op of ['{"key":"/k"}', '{"op":"constructor"}', '{"op":"watch"}', '{"op":["get"],"key":"/k"}'])
-      expect(then(op), op).to.have.nested.property('failure.field', 'then[0].op');
+      expect(parseThen(op), op).to.have.nested.property('failure.field', 'then[0].op');
     for (const field of ['__proto__', 'constructor', 'value', 'timeout'])
-      expect(then(`{"op":"get","key":"/k","${field}":1}`)).to.have.nested.property(
+      expect(parseThen(`{"op":"get","key":"/k","${field}":1}`)).to.have.nested.property(
         'failure.field',
         `then[0].${field}`,
       );
@@ -96,19 +96,19 @@ describe('reading request lines', () => {
   });
 
   it('an error message is well-formed text, even if the request contains a lone surrogate', () => {
-    const lone = '\\ud800';
+    const loneSurrogate = '\\ud800';
     for (const request of [
-      `{"op":"ping","${lone}":1}`,
-      `{"op":"${lone}"}`,
-      `{"op":"get","key":"${lone}"}`,
-      `{"op":"get","key":{"${lone}":1}}`,
-      `{"op":"get","${lone}":${'['.repeat(20)}${']'.repeat(20)}}`,
-      `{"op":"set","key":"/a","value":"","if":{"${lone}":1}}`,
-      `{"op":"txn","then":[{"op":"get","${lone}":1}]}`,
-      `{"op":"init","nodes":{"${lone}":"a:1"}}`,
-      `{"op":"init","nodes":{"n1":"${lone}"}}`,
-      `{"op":"init","nodes":{"n1":"${lone}:1"}}`,
-      `{"op":"add-learner","node":{"id":"n1","${lone}":"a:1"}}`,
+      `{"op":"ping","${loneSurrogate}":1}`,
+      `{"op":"${loneSurrogate}"}`,
+      `{"op":"get","key":"${loneSurrogate}"}`,
+      `{"op":"get","key":{"${loneSurrogate}":1}}`,
+      `{"op":"get","${loneSurrogate}":${'['.repeat(20)}${']'.repeat(20)}}`,
+      `{"op":"set","key":"/a","value":"","if":{"${loneSurrogate}":1}}`,
+      `{"op":"txn","then":[{"op":"get","${loneSurrogate}":1}]}`,
+      `{"op":"init","nodes":{"${loneSurrogate}":"a:1"}}`,
+      `{"op":"init","nodes":{"n1":"${loneSurrogate}"}}`,
+      `{"op":"init","nodes":{"n1":"${loneSurrogate}:1"}}`,
+      `{"op":"add-learner","node":{"id":"n1","${loneSurrogate}":"a:1"}}`,
     ]) {
       const rejected = read(request, 8);
       if (!('failure' in rejected)) throw new Error(`${request} was accepted`);
@@ -126,12 +126,12 @@ describe('reading request lines', () => {
   });
 
   it('error messages have a limited length, whatever the request', () => {
-    const long = 'x'.repeat(500_000);
+    const longValue = 'x'.repeat(500_000);
     for (const line of [
-      long,
-      `{"op":"${long}"}`,
-      `{"op":"get","${long}":1}`,
-      `{"op":"get","key":{"${long}":1}}`,
+      longValue,
+      `{"op":"${longValue}"}`,
+      `{"op":"get","${longValue}":1}`,
+      `{"op":"get","key":{"${longValue}":1}}`,
     ]) {
       const rejected = read(line);
       if (!('failure' in rejected)) throw new Error('it was accepted');
@@ -150,13 +150,13 @@ describe('reading request lines', () => {
     });
     expect(read(line(64), 4)).to.have.property('request');
     const nuls = { op: 'set', key: '/a', value: '\0'.repeat(170_000) };
-    const asked = (count: number) =>
+    const txnWithOps = (count: number) =>
       Object.fromEntries([
         ['op', 'txn'],
         ['then', Array(count).fill(nuls)],
       ]);
-    expect(() => checkRequest(asked(2), 4)).to.throw('as a log entry');
-    expect(checkRequest(asked(1), 4)).to.have.property('op', 'txn');
+    expect(() => checkRequest(txnWithOps(2), 4)).to.throw('as a log entry');
+    expect(checkRequest(txnWithOps(1), 4)).to.have.property('op', 'txn');
   });
 
   it('reading never throws, for random lines', () =>

@@ -9,13 +9,13 @@ function utf16(text: string, isBigEndian = false): Buffer {
 }
 
 describe('decoding text files', () => {
-  const saved: [title: string, bytes: Uint8Array][] = [
+  const encodings: [title: string, bytes: Uint8Array][] = [
     ['in UTF-8', Buffer.from(TEXT)],
     ['in UTF-8 with a byte-order mark', Buffer.from(`\ufeff${TEXT}`)],
     ['in little-endian UTF-16, as PowerShell writes it', utf16(TEXT)],
     ['in big-endian UTF-16', utf16(TEXT, true)],
   ];
-  for (const [title, bytes] of saved)
+  for (const [title, bytes] of encodings)
     it(`a file ${title} is decoded completely`, () => {
       expect(decodeTextFile(bytes, 'a.conf')).to.equal(TEXT);
     });
@@ -56,12 +56,12 @@ describe('decoding text files', () => {
 
 describe('decoding text that arrives in chunks', () => {
   async function* inChunks(bytes: Uint8Array, length: number): AsyncGenerator<Uint8Array> {
-    for (let at = 0; at < bytes.length; at += length) yield bytes.subarray(at, at + length);
+    for (let index = 0; index < bytes.length; index += length) yield bytes.subarray(index, index + length);
   }
-  async function allOf(chunks: AsyncIterable<string>): Promise<string[]> {
-    const all: string[] = [];
-    for await (const chunk of chunks) all.push(chunk);
-    return all;
+  async function collectChunks(chunks: AsyncIterable<string>): Promise<string[]> {
+    const collected: string[] = [];
+    for await (const chunk of chunks) collected.push(chunk);
+    return collected;
   }
 
   it('chunks of any length give the same text as the whole file', async () => {
@@ -75,7 +75,7 @@ describe('decoding text that arrives in chunks', () => {
       Buffer.from('\ufeff'),
     ])
       for (let length = 1; length < 9; length += 1) {
-        const chunks = await allOf(decodeText(inChunks(bytes, length), 'a.conf'));
+        const chunks = await collectChunks(decodeText(inChunks(bytes, length), 'a.conf'));
         expect(chunks.join(''), `${length}`).to.equal(decodeTextFile(bytes, 'a.conf'));
         for (const chunk of chunks) expect(chunk.isWellFormed()).to.equal(true);
       }
@@ -89,7 +89,9 @@ describe('decoding text that arrives in chunks', () => {
       [Buffer.from([0xff, 0xfe, 0, 0, 0x61, 0, 0, 0]), 'a.conf is UTF-32'],
     ] as const)
       for (let length = 1; length < 9; length += 1) {
-        const failure = await allOf(decodeText(inChunks(bytes, length), 'a.conf')).catch(error => error);
+        const failure = await collectChunks(decodeText(inChunks(bytes, length), 'a.conf')).catch(
+          error => error,
+        );
         expect(failure.message, `${length}`).to.include(message);
       }
   });
@@ -97,7 +99,7 @@ describe('decoding text that arrives in chunks', () => {
   it('lines may end with LF or CR LF, and each is available before the input ends', async () => {
     const text = '\ufeffone\r\ntwo\n\nlast';
     for (let length = 1; length < 9; length += 1)
-      expect(await allOf(textLines(inChunks(Buffer.from(text), length), 'it'))).to.deep.equal([
+      expect(await collectChunks(textLines(inChunks(Buffer.from(text), length), 'it'))).to.deep.equal([
         'one',
         'two',
         '',

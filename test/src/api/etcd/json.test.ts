@@ -16,14 +16,14 @@ describe('the etcd JSON gateway', () => {
 
   after(() => node.close());
 
-  async function ask(path: string, body: string | null = '{}', headers = {}) {
+  async function post(path: string, body: string | null = '{}', headers = {}) {
     const method = body === null ? 'GET' : 'POST';
     const response = await fetch(`http://${node.address}${path}`, { method, body, headers });
     return { status: response.status, content: JSON.parse(await response.text()) };
   }
 
   it('replies use the schema’s field names, encode 64-bit integers as strings, and omit zero values', async () => {
-    const { status, content } = await ask('/v3/maintenance/status');
+    const { status, content } = await post('/v3/maintenance/status');
     const { header, version, ...rest } = content;
     expect([status, version]).to.deep.equal([200, '3.6.0']);
     expect(header).to.have.all.keys('cluster_id', 'member_id', 'raft_term', 'revision');
@@ -32,30 +32,30 @@ describe('the etcd JSON gateway', () => {
 
   it('methods are also served under the older path prefixes, and the request body is optional', async () => {
     for (const prefix of ['v3', 'v3beta', 'v3alpha']) {
-      expect((await ask(`/${prefix}/maintenance/status`, '')).status).to.equal(200);
+      expect((await post(`/${prefix}/maintenance/status`, '')).status).to.equal(200);
     }
   });
 
   it('a newline after a request is accepted', async () => {
-    const { status, content } = await ask('/v3/kv/range', '{"key":"L2E="}\n');
+    const { status, content } = await post('/v3/kv/range', '{"key":"L2E="}\n');
     expect([status, content.kvs]).to.deep.equal([200, undefined]);
   });
 
   it('the version and health endpoints need no request body', async () => {
-    expect((await ask('/version', null)).content.etcdcluster).to.equal('3.6.0');
-    expect((await ask('/health', null)).content).to.deep.equal({ health: 'true', reason: '' });
+    expect((await post('/version', null)).content.etcdcluster).to.equal('3.6.0');
+    expect((await post('/health', null)).content).to.deep.equal({ health: 'true', reason: '' });
   });
 
   it('errors match those of etcd', async () => {
-    const wrong = await ask('/v3/maintenance/status', '{"a":');
-    expect([wrong.status, wrong.content.code]).to.deep.equal([400, 3]);
-    expect(wrong.content.message).to.equal(wrong.content.error);
-    const unknown = await ask('/v3/maintenance/nothing');
+    const malformed = await post('/v3/maintenance/status', '{"a":');
+    expect([malformed.status, malformed.content.code]).to.deep.equal([400, 3]);
+    expect(malformed.content.message).to.equal(malformed.content.error);
+    const unknown = await post('/v3/maintenance/nothing');
     expect([unknown.status, unknown.content.message]).to.deep.equal([404, 'Not Found']);
   });
 
   it('the error for a plain-text key says that keys must be base64', async () => {
-    const { status, content } = await ask('/v3/kv/range', '{"key":"/app/db"}');
+    const { status, content } = await post('/v3/kv/range', '{"key":"/app/db"}');
     expect([status, content.code]).to.deep.equal([400, 3]);
     expect(content.message).to.match(/not valid UTF-8.*write keys and values in base64/);
   });
@@ -70,7 +70,7 @@ describe('the etcd JSON gateway', () => {
   });
 
   it('requests from web pages are rejected', async () => {
-    const { status, content } = await ask('/v3/maintenance/status', '{}', { origin: 'http://localhost' });
+    const { status, content } = await post('/v3/maintenance/status', '{}', { origin: 'http://localhost' });
     expect([status, content.code]).to.deep.equal([403, 7]);
   });
 
@@ -102,7 +102,11 @@ describe('the etcd JSON gateway', () => {
   });
 
   it('a large reply is encoded incrementally, with the same result as in one step', () => {
-    const kvs = Array.from({ length: 10_000 }, (_, at) => ({ key: `k${at}`, value: 'v', modRevision: at }));
+    const kvs = Array.from({ length: 10_000 }, (_, index) => ({
+      key: `k${index}`,
+      value: 'v',
+      modRevision: index,
+    }));
     const range = { header: { revision: 5 }, kvs, more: true, count: 20_000 };
     const txn = { header: {}, succeeded: true, responses: [{ responseRange: range }, { responsePut: {} }] };
     for (const [name, message] of Object.entries({ Range: range, Txn: txn })) {

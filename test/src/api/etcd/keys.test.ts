@@ -16,7 +16,7 @@ interface Txn {
   readonly responses: readonly { readonly responseRange?: Range }[];
 }
 
-const put = (key: string, more: object = {}) => ({ requestPut: { key, value: '1', ...more } });
+const put = (key: string, extraFields: object = {}) => ({ requestPut: { key, value: '1', ...extraFields } });
 const remove = (key: string, rangeEnd = '') => ({ requestDeleteRange: { key, rangeEnd } });
 const txn = (...success: readonly object[]) => ({ requestTxn: { success } });
 const DUPLICATE = 'duplicate key given in txn request';
@@ -75,30 +75,32 @@ describe('the etcd KV service', () => {
   });
 
   it('a large range is one reply at one revision, and does not block other requests', async () => {
-    const keys = Array.from({ length: 10_000 }, (_, at) => `long/${String(at).padStart(5, '0')}`);
-    for (let at = 0; at < keys.length; at += 100) {
-      const success = keys.slice(at, at + 100).map(key => put(key));
+    const keys = Array.from({ length: 10_000 }, (_, index) => `long/${String(index).padStart(5, '0')}`);
+    for (let index = 0; index < keys.length; index += 100) {
+      const success = keys.slice(index, index + 100).map(key => put(key));
       await client.call('Txn', { success });
     }
-    const all = { key: 'long/', rangeEnd: 'long0' };
-    const read = async (request: object) => (await client.call('Range', { ...all, ...request })) as Range;
-    const [whole] = await Promise.all([read({}), client.call('Put', { key: 'long/99999', value: '2' })]);
-    const names = whole.kvs.map(({ key }) => key).filter(key => key !== 'long/99999');
+    const wholeRange = { key: 'long/', rangeEnd: 'long0' };
+    const read = async (request: object) =>
+      (await client.call('Range', { ...wholeRange, ...request })) as Range;
+    const [fullRange] = await Promise.all([read({}), client.call('Put', { key: 'long/99999', value: '2' })]);
+    const names = fullRange.kvs.map(({ key }) => key).filter(key => key !== 'long/99999');
     expect(names).to.deep.equal(keys);
     await client.call('DeleteRange', { key: 'long/99999' });
     const last = await read({ sortOrder: 2, limit: 9_000 });
     expect(last.kvs.map(({ key }) => key)).to.deep.equal(keys.slice(1_000).reverse());
     expect([last.more, last.count]).to.deep.equal([true, 10_000]);
-    const bare = await read({ keysOnly: true, limit: 10_000 });
-    expect([bare.kvs.length, bare.more]).to.deep.equal([10_000, false]);
+    const keysOnly = await read({ keysOnly: true, limit: 10_000 });
+    expect([keysOnly.kvs.length, keysOnly.more]).to.deep.equal([10_000, false]);
     const newest = await read({ sortTarget: 2, sortOrder: 2 });
     expect(newest.kvs.map(({ key }) => key).slice(98, 101)).to.deep.equal(
-      [9_998, 9_999, 9_800].map(at => keys[at]),
+      [9_998, 9_999, 9_800].map(index => keys[index]),
     );
     const first = await read({ sortTarget: 2, sortOrder: 2, limit: 3, keysOnly: true });
     expect(first.kvs.map(({ key }) => key)).to.deep.equal(keys.slice(9_900, 9_903));
     expect([first.more, first.count, newest.count]).to.deep.equal([true, 10_000, 10_000]);
-    const [inTxn] = ((await client.call('Txn', { success: [{ requestRange: all }] })) as Txn).responses;
+    const [inTxn] = ((await client.call('Txn', { success: [{ requestRange: wholeRange }] })) as Txn)
+      .responses;
     expect(inTxn?.responseRange).to.deep.equal(await read({}));
     const json = await fetch(`http://${node.address}/v3/kv/txn`, {
       method: 'POST',
@@ -108,7 +110,7 @@ describe('the etcd KV service', () => {
     const { kvs, count } = responses[0].response_range;
     expect(kvs.map(({ key }) => atob(key))).to.deep.equal(keys);
     expect(count).to.equal('10000');
-    await client.call('DeleteRange', all);
+    await client.call('DeleteRange', wholeRange);
   });
 
   it('a key has the same revisions over the etcd API and the line protocol', async () => {
@@ -137,10 +139,13 @@ describe('the etcd KV service', () => {
   it('a binary value survives a round trip, and is a data URL for native clients', async () => {
     const url = 'data:application/octet-stream;base64,/wA=';
     const values = ['\xff\x00', url, 'text', '\xc3'];
-    for (const [at, value] of values.entries()) await client.call('Put', { key: `/bytes/${at}`, value });
+    for (const [index, value] of values.entries())
+      await client.call('Put', { key: `/bytes/${index}`, value });
     const range = { key: '/bytes/', rangeEnd: '/bytes0' };
-    const valuesOf = async (more = {}) => {
-      const { kvs } = (await client.call('Range', { ...range, ...more })) as { kvs: { value: string }[] };
+    const valuesOf = async (extraFields = {}) => {
+      const { kvs } = (await client.call('Range', { ...range, ...extraFields })) as {
+        kvs: { value: string }[];
+      };
       return kvs.map(({ value }) => value);
     };
     expect(await valuesOf()).to.deep.equal(values);
@@ -190,7 +195,7 @@ describe('the etcd KV service', () => {
     const { kv } = node.client();
     await node.request({ op: 'grant', ttl: 600, lease });
     await kv.put({ key: Buffer.from('owned'), value: Buffer.from('1'), lease });
-    const has = async (number: string) => {
+    const hasKey = async (number: string) => {
       const compare = {
         key: Buffer.from('owned'),
         result: 'Equal',
@@ -199,7 +204,7 @@ describe('the etcd KV service', () => {
       } as const;
       return (await kv.txn({ compare: [compare] })).succeeded;
     };
-    expect([await has(lease), await has('7587862094990313478'), await has('-1')]).to.deep.equal([
+    expect([await hasKey(lease), await hasKey('7587862094990313478'), await hasKey('-1')]).to.deep.equal([
       true,
       false,
       false,
@@ -221,14 +226,17 @@ describe('the etcd KV service', () => {
     expect(watch.error).to.include({ code: 'COMPACTED', compacted: before });
     const { kvs } = (await client.call('Range', { key: 'c', revision })) as Range;
     expect(kvs).to.have.length(1);
-    const gone = 'etcdserver: mvcc: required revision has been compacted';
+    const compactedMessage = 'etcdserver: mvcc: required revision has been compacted';
     for (const reply of [
       await client.call('Range', { key: 'c', revision: before }),
       await client.call('Compact', { revision }),
     ])
-      expect(reply).to.deep.equal({ code: 11, error: gone });
-    const future = 'etcdserver: mvcc: required revision is a future revision';
-    expect(await client.call('Compact', { revision: 1e9 })).to.deep.equal({ code: 11, error: future });
+      expect(reply).to.deep.equal({ code: 11, error: compactedMessage });
+    const futureRevMessage = 'etcdserver: mvcc: required revision is a future revision';
+    expect(await client.call('Compact', { revision: 1e9 })).to.deep.equal({
+      code: 11,
+      error: futureRevMessage,
+    });
   });
 
   it('the current revision can be read, whatever was compacted', async () => {
@@ -277,7 +285,7 @@ describe('the etcd KV service', () => {
 
   it('a sorted range with a limit has no more bytes than a reply can have', async () => {
     const value = 'v'.repeat(1_000_000);
-    const entries = Array.from({ length: 100 }, (_, at) => ({ key: `k${at}`, value }));
+    const entries = Array.from({ length: 100 }, (_, index) => ({ key: `k${index}`, value }));
     const node = {
       send: async ({ by }: { by?: string }) =>
         by === undefined

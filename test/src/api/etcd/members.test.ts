@@ -17,10 +17,10 @@ describe('the etcd Cluster and Maintenance services', () => {
   };
 
   before(async () => {
-    for (const [at, id] of IDS.entries()) {
+    for (const [index, id] of IDS.entries()) {
       // The last one has no port for etcd, and the second listens on all addresses.
-      const host = at === 0 ? '127.0.0.1' : '0.0.0.0';
-      await cluster.start(id, at === 2 ? {} : { etcd: { host, port: 0 } });
+      const host = index === 0 ? '127.0.0.1' : '0.0.0.0';
+      await cluster.start(id, index === 2 ? {} : { etcd: { host, port: 0 } });
     }
     await cluster.initialise(...IDS);
   });
@@ -32,7 +32,7 @@ describe('the etcd Cluster and Maintenance services', () => {
 
   it('members are listed with their client addresses', async () => {
     const port = cluster.etcdAddress('n2').split(':')[1];
-    const wanted = {
+    const expected = {
       n1: [`http://${cluster.etcdAddress('n1')}`],
       n2: [`http://127.0.0.1:${port}`],
       n3: [],
@@ -42,7 +42,7 @@ describe('the etcd Cluster and Maintenance services', () => {
       await eventually(`${id} knows all addresses`, async () => {
         const { members } = await client.cluster.memberList({});
         const found = Object.fromEntries(members.map(({ name, clientURLs }) => [name, clientURLs]));
-        return JSON.stringify(found) === JSON.stringify(wanted);
+        return JSON.stringify(found) === JSON.stringify(expected);
       });
     }
   });
@@ -51,8 +51,9 @@ describe('the etcd Cluster and Maintenance services', () => {
     const [first, second] = await Promise.all(['n1', 'n2'].map(id => clientOf(id).cluster.memberList({})));
     expect(first?.members).to.deep.equal(second?.members);
     expect(first?.header.cluster_id).to.equal(second?.header.cluster_id);
-    const own = (reply: typeof first) => reply?.members.find(({ ID }) => ID === reply.header.member_id)?.name;
-    expect([own(first), own(second)]).to.deep.equal(['n1', 'n2']);
+    const ownMember = (reply: typeof first) =>
+      reply?.members.find(({ ID }) => ID === reply.header.member_id)?.name;
+    expect([ownMember(first), ownMember(second)]).to.deep.equal(['n1', 'n2']);
   });
 
   it('MoveLeader transfers leadership, and works only at the leader', async () => {
@@ -88,8 +89,8 @@ describe('the etcd Cluster and Maintenance services', () => {
       const client = new Etcd3({ hosts: pair.etcdAddress('a') });
       clients.push(client);
       // The node answers a read when it has waited for a leader long enough.
-      const answers = [pair.request('a', { op: 'get', key: '/a' }), client.maintenance.status()];
-      expect(await Promise.race<object>(answers)).to.include({ leader: '0' });
+      const replies = [pair.request('a', { op: 'get', key: '/a' }), client.maintenance.status()];
+      expect(await Promise.race<object>(replies)).to.include({ leader: '0' });
       // Revision 0 would mean "now" to a client that resumes from there.
       const read = await client
         .get('/a')

@@ -75,7 +75,7 @@ function endOf(prefix: string): Buffer {
   return end;
 }
 
-function everythingOf(prefix: string): object {
+function prefixRange(prefix: string): object {
   return { key: Buffer.from(prefix), rangeEnd: endOf(prefix) };
 }
 
@@ -92,7 +92,7 @@ describe('watches of etcd clients', () => {
     Number((await node.request({ op: 'set', key, value })).rev);
   /** Writes this many values one after the other, and resolves with the first revision. */
   const setMany = async (count: number, prefix: string, value = ''): Promise<number> => {
-    const keys = Array.from({ length: count }, (_, at) => `${prefix}${at}`);
+    const keys = Array.from({ length: count }, (_, index) => `${prefix}${index}`);
     node.lines.send(...keys.map(key => ({ op: 'set', key, value })));
     const [first] = await node.lines.readReplies(count);
     return Number(first?.rev);
@@ -113,18 +113,18 @@ describe('watches of etcd clients', () => {
   it('a watch of an empty store can be resumed from its start revision', async () => {
     const stream = open();
     stream.create({ key: Buffer.from('/first') });
-    const { rev: begun } = await stream.next();
+    const { rev: startRev } = await stream.next();
     const rev = await set('/first');
-    const again = open();
-    again.create({ key: Buffer.from('/first'), startRevision: begun });
-    await again.next();
-    expect(await again.next()).to.include({ rev });
+    const resumed = open();
+    resumed.create({ key: Buffer.from('/first'), startRevision: startRev });
+    await resumed.next();
+    expect(await resumed.next()).to.include({ rev });
   });
 
   it('a watch gets the changes of its keys, and their previous values on request', async () => {
     const stream = open();
     const rev = await set('/kv/other');
-    stream.create({ ...everythingOf('/kv/a'), prevKv: true }, { key: Buffer.from('/kv/a') });
+    stream.create({ ...prefixRange('/kv/a'), prevKv: true }, { key: Buffer.from('/kv/a') });
     expect(await stream.next()).to.deep.equal({ rev, created: true });
     expect(await stream.next()).to.deep.equal({ rev, watchId: 1, created: true });
     await set('/kv/a', 'x');
@@ -136,18 +136,18 @@ describe('watches of etcd clients', () => {
       { ...kv, modRevision: rev + 1, version: 1, value: 'x' },
       { ...kv, modRevision: rev + 3, version: 2, value: 'y' },
     ];
-    const gone = { type: 'DELETE', kv: { key: '/kv/a', modRevision: rev + 4 } };
+    const deleteEvent = { type: 'DELETE', kv: { key: '/kv/a', modRevision: rev + 4 } };
     const messages = [];
     while (messages.length < 6) messages.push(await stream.next());
     expect(messages.filter(({ watchId }) => watchId === undefined)).to.deep.equal([
       { rev: rev + 1, events: [{ kv: x }] },
       { rev: rev + 3, events: [{ kv: y, prevKv: x }] },
-      { rev: rev + 4, events: [{ ...gone, prevKv: y }] },
+      { rev: rev + 4, events: [{ ...deleteEvent, prevKv: y }] },
     ]);
     expect(messages.filter(({ watchId }) => watchId === 1)).to.deep.equal([
       { rev: rev + 1, watchId: 1, events: [{ kv: x }] },
       { rev: rev + 3, watchId: 1, events: [{ kv: y }] },
-      { rev: rev + 4, watchId: 1, events: [gone] },
+      { rev: rev + 4, watchId: 1, events: [deleteEvent] },
     ]);
   });
 
@@ -158,7 +158,7 @@ describe('watches of etcd clients', () => {
     const zero = bytes(0);
     const ranges: [what: object, wanted: string[]][] = [
       [{ key: bytes('/r/a') }, ['/r/a']],
-      [everythingOf('/r/a'), ['/r/a', '/r/a/', '/r/a/b']],
+      [prefixRange('/r/a'), ['/r/a', '/r/a/', '/r/a/b']],
       [{ key: bytes('/r/a/'), rangeEnd: endOf('/r/a') }, ['/r/a/', '/r/a/b']],
       [{ key: bytes('/r/a/'), rangeEnd: bytes('/r/b') }, ['/r/a/', '/r/a/b']],
       [{ key: bytes('/r/a'), rangeEnd: bytes('/r/a', 0) }, ['/r/a']],
@@ -170,22 +170,22 @@ describe('watches of etcd clients', () => {
       [{ rangeEnd: zero }, keys],
     ];
     const stream = open();
-    stream.create(...ranges.map(([range], at) => ({ ...range, watchId: at + 1 })));
+    stream.create(...ranges.map(([range], index) => ({ ...range, watchId: index + 1 })));
     for (const _ of ranges) expect(await stream.next()).to.include({ created: true });
     for (const key of keys) await set(key);
     const received = ranges.map((): string[] => []);
-    for (let left = ranges.flatMap(([, wanted]) => wanted).length; left > 0; left -= 1) {
+    for (let remaining = ranges.flatMap(([, expected]) => expected).length; remaining > 0; remaining -= 1) {
       const { watchId, events } = await stream.next();
       received[watchId - 1]?.push(...events.map(({ kv }: Any) => kv.key));
     }
-    expect(received).to.deep.equal(ranges.map(([, wanted]) => wanted));
+    expect(received).to.deep.equal(ranges.map(([, expected]) => expected));
   });
 
   it('a watch can start at any revision, including a future one, and applies its filters', async () => {
     const first = await set('/from/a');
     await set('/from/b');
     await remove('/from/a');
-    const range = everythingOf('/from/');
+    const range = prefixRange('/from/');
     const stream = open();
     stream.create(
       { ...range, watchId: 1, startRevision: first, filters: ['NODELETE'] },
@@ -194,7 +194,7 @@ describe('watches of etcd clients', () => {
     );
     const received: Record<number, number[]> = { 1: [], 2: [], 3: [] };
     const take = async (count: number) => {
-      for (let left = count; left > 0; left -= 1) {
+      for (let remaining = count; remaining > 0; remaining -= 1) {
         const { watchId, events = [] } = await stream.next();
         received[watchId]?.push(...events.map(({ kv }: Any) => kv.modRevision - first));
       }
@@ -221,8 +221,8 @@ describe('watches of etcd clients', () => {
     );
     expect(await stream.next()).to.deep.equal({ rev, watchId: 5, created: true });
     for (const reason of ['duplicate watch ID', 'range is empty', 'not valid UTF-8']) {
-      const { cancelReason, ...refusal } = await stream.next();
-      expect(refusal).to.deep.equal({ rev, watchId: -1, created: true, canceled: true });
+      const { cancelReason, ...rejection } = await stream.next();
+      expect(rejection).to.deep.equal({ rev, watchId: -1, created: true, canceled: true });
       expect(cancelReason).to.include(reason);
     }
     expect(await stream.next()).to.include({ watchId: -1, canceled: true });
@@ -233,11 +233,11 @@ describe('watches of etcd clients', () => {
   it('a watch from a compacted revision reports where the client can resume', async () => {
     const rev = (await setMany(700, '/old')) + 699;
     const stream = open();
-    const range = everythingOf('/old');
+    const range = prefixRange('/old');
     stream.create({ ...range, startRevision: 1 });
     expect(await stream.next()).to.deep.equal({ rev, created: true });
-    const { compactRevision, ...ended } = await stream.next();
-    expect(ended).to.deep.equal({ rev, canceled: true });
+    const { compactRevision, ...cancellation } = await stream.next();
+    expect(cancellation).to.deep.equal({ rev, canceled: true });
     stream.create({ ...range, startRevision: compactRevision });
     expect(await stream.next()).to.include({ created: true });
     expect((await stream.next()).rev).to.equal(compactRevision);
@@ -249,22 +249,22 @@ describe('watches of etcd clients', () => {
       await setMany(20_001, '/many/');
       const stream = open();
       const filtered = { key: Buffer.from('/many/1'), rangeEnd: Buffer.from('/many/3') };
-      stream.create(everythingOf('/many/'), filtered, { ...everythingOf('/many/'), fragment: true });
+      stream.create(prefixRange('/many/'), filtered, { ...prefixRange('/many/'), fragment: true });
       for (let created = 0; created < 3; created += 1) await stream.next();
       const { rev } = await node.request({ op: 'remove', prefix: '/many/' });
       await set('/many/1');
       const messages: Any[][] = [[], [], []];
-      for (let later = 0; later < 3; ) {
+      for (let laterCount = 0; laterCount < 3; ) {
         const message = await stream.next();
         if (message.rev === rev) messages[message.watchId ?? 0]?.push(message);
-        else later += 1;
+        else laterCount += 1;
       }
-      const [whole = [], part = [], fragments = []] = messages;
-      expect(whole.map(({ events }) => events.length)).to.deep.equal([20_001]);
+      const [unfragmented = [], part = [], fragments = []] = messages;
+      expect(unfragmented.map(({ events }) => events.length)).to.deep.equal([20_001]);
       expect(part.map(({ events }) => events.length)).to.deep.equal([12_223]);
       expect(fragments.length).to.be.greaterThan(1);
       expect(fragments.findIndex(({ fragment }) => !fragment)).to.equal(fragments.length - 1);
-      expect(fragments.flatMap(({ events }) => events)).to.deep.equal(whole[0].events);
+      expect(fragments.flatMap(({ events }) => events)).to.deep.equal(unfragmented[0].events);
     },
   );
 
@@ -274,10 +274,10 @@ describe('watches of etcd clients', () => {
       await setMany(20_001, '/many/', 'x'.repeat(200));
       const { rev } = await node.request({ op: 'remove', prefix: '/many/' });
       const stream = open();
-      stream.create({ ...everythingOf('/many/'), prevKv: true, startRevision: rev });
+      stream.create({ ...prefixRange('/many/'), prevKv: true, startRevision: rev });
       await stream.next();
       expect(await stream.next()).to.deep.equal({ rev, canceled: true, compactRevision: Number(rev) + 1 });
-      stream.create({ ...everythingOf('/many/'), startRevision: rev });
+      stream.create({ ...prefixRange('/many/'), startRevision: rev });
       await stream.next();
       expect((await stream.next()).events).to.have.length(20_001);
     },
@@ -318,7 +318,7 @@ describe('watches of etcd clients', () => {
     const stream = open();
     const first = await set('/progress/a');
     const rev = await set('/other');
-    const range = everythingOf('/progress/');
+    const range = prefixRange('/progress/');
     stream.create({ ...range, startRevision: first }, { ...range, startRevision: rev, progressNotify: true });
     stream.call.write({ progressRequest: {} });
     const messages = [];
@@ -333,7 +333,7 @@ describe('watches of etcd clients', () => {
   it('the changes of a revision come in one message, or in fragments if the client wants them', async () => {
     await setMany(6, '/whole/', 'x'.repeat(340_000));
     const stream = open();
-    const range = { ...everythingOf('/whole/'), prevKv: true };
+    const range = { ...prefixRange('/whole/'), prevKv: true };
     stream.create(range, { ...range, fragment: true });
     for (const _ of [1, 2]) expect(await stream.next()).to.include({ created: true });
     const { rev } = await node.request({ op: 'remove', prefix: '/whole/' });
@@ -347,10 +347,10 @@ describe('watches of etcd clients', () => {
   });
 
   it('a slow reader is disconnected, and misses nothing when it resumes', async () => {
-    const slow = open();
-    const range = everythingOf('/slow/');
-    slow.create(range);
-    expect(await slow.next()).to.include({ created: true });
+    const slowStream = open();
+    const range = prefixRange('/slow/');
+    slowStream.create(range);
+    expect(await slowStream.next()).to.include({ created: true });
     // So many that the buffers of the client cannot take them all, even if the disk is slow and they come one by one.
     const count = 60;
     const first = await setMany(count, '/slow/', 'x'.repeat(500_000));
@@ -360,18 +360,18 @@ describe('watches of etcd clients', () => {
     );
     const events: number[] = [];
     const error = await (async () => {
-      for (;;) events.push((await slow.next()).rev);
+      for (;;) events.push((await slowStream.next()).rev);
     })().catch(failure => failure);
     expect(error).to.include({ code: 14 });
-    const again = open();
-    again.create({ ...range, startRevision: (events.at(-1) ?? first) + 1 });
-    await again.next();
-    while (events.at(-1) !== first + count - 1) events.push((await again.next()).rev);
-    expect(events).to.deep.equal(Array.from({ length: count }, (_, at) => first + at));
+    const resumed = open();
+    resumed.create({ ...range, startRevision: (events.at(-1) ?? first) + 1 });
+    await resumed.next();
+    while (events.at(-1) !== first + count - 1) events.push((await resumed.next()).rev);
+    expect(events).to.deep.equal(Array.from({ length: count }, (_, index) => first + index));
   });
 
   it('a watch needs permission for its keys, and is cancelled when that is revoked', async () => {
-    const guarded = await EtcdNode.start();
+    const secured = await EtcdNode.start();
     const clients: Stream[] = [];
     try {
       const login = { user: 'ann', password: 'secret' };
@@ -382,23 +382,23 @@ describe('watches of etcd clients', () => {
         { op: 'auth', user: 'root', password: 'secret' },
         { op: 'access', on: true },
       ];
-      for (const step of steps) expect(await guarded.request(step)).to.include({ ok: true });
-      const { token } = await guarded.client().auth.authenticate({ name: 'ann', password: 'secret' });
-      for (const known of [token, undefined]) clients.push(new Stream(guarded.address, known));
-      const [ann, nobody] = clients as [Stream, Stream];
-      nobody.create(everythingOf('/app/'));
-      expect(await nobody.next()).to.include({ watchId: -1, canceled: true });
-      ann.create(everythingOf('/app/'), everythingOf('/'));
+      for (const step of steps) expect(await secured.request(step)).to.include({ ok: true });
+      const { token } = await secured.client().auth.authenticate({ name: 'ann', password: 'secret' });
+      for (const credential of [token, undefined]) clients.push(new Stream(secured.address, credential));
+      const [ann, anonymous] = clients as [Stream, Stream];
+      anonymous.create(prefixRange('/app/'));
+      expect(await anonymous.next()).to.include({ watchId: -1, canceled: true });
+      ann.create(prefixRange('/app/'), prefixRange('/'));
       expect(await ann.next()).to.include({ created: true });
       const cancelReason = 'etcdserver: permission denied';
       expect(await ann.next()).to.include({ watchId: -1, cancelReason });
-      await guarded.request({ op: 'set-role', role: 'web', read: [] });
-      await guarded.request({ op: 'set', key: '/app/db', value: 'x' });
-      const { rev, ...ended } = await ann.next();
-      expect(ended).to.deep.equal({ canceled: true, cancelReason });
+      await secured.request({ op: 'set-role', role: 'web', read: [] });
+      await secured.request({ op: 'set', key: '/app/db', value: 'x' });
+      const { rev, ...cancellation } = await ann.next();
+      expect(cancellation).to.deep.equal({ canceled: true, cancelReason });
     } finally {
       for (const client of clients) client.close();
-      await guarded.close();
+      await secured.close();
     }
   });
 

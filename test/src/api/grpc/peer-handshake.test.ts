@@ -42,21 +42,21 @@ describe('peer calls over gRPC', () => {
 
   function call(...first: object[]): {
     stream: Stream;
-    heard: object[];
-    ended: Promise<ServiceError | null>;
+    received: object[];
+    closed: Promise<ServiceError | null>;
   } {
     const stream: Stream = client.client.makeBidiStreamRequest(
       CONVERSE_METHOD.path,
       CONVERSE_METHOD.requestSerialize as (messages: PeerMessages) => Buffer,
       CONVERSE_METHOD.responseDeserialize as (bytes: Buffer) => PeerMessages,
     );
-    const heard: object[] = [];
-    stream.on('data', ({ messages }: PeerMessages) => heard.push(...(messages.map(plain) as object[])));
-    const ended = new Promise<ServiceError | null>(resolve => {
+    const received: object[] = [];
+    stream.on('data', ({ messages }: PeerMessages) => received.push(...(messages.map(plain) as object[])));
+    const closed = new Promise<ServiceError | null>(resolve => {
       stream.on('error', resolve).on('end', () => resolve(null));
     });
     for (const message of first) stream.write({ messages: [message as Record<string, unknown>] });
-    return { stream, heard, ended };
+    return { stream, received: received, closed: closed };
   }
 
   async function expectHealthy(): Promise<void> {
@@ -96,23 +96,23 @@ describe('peer calls over gRPC', () => {
   });
 
   it('a handshake from a member of the cluster is accepted', async () => {
-    const { heard, stream } = call({ greeting: GREETING });
-    await eventually('it is welcomed', () => heard.length > 0);
-    expect(heard[0]).to.have.property('welcome').that.includes({ node: 'n1', protocol: 1 });
+    const { received, stream } = call({ greeting: GREETING });
+    await eventually('it is welcomed', () => received.length > 0);
+    expect(received[0]).to.have.property('welcome').that.includes({ node: 'n1', protocol: 1 });
     stream.cancel();
   });
 
-  const strangers: [title: string, greeting: object, words: RegExp][] = [
+  const invalidHandshakes: [title: string, greeting: object, words: RegExp][] = [
     ['of another cluster', { ...GREETING, cluster: 'other' }, /belongs to cluster .*, not "other"/],
     ['for another node', { ...GREETING, to: 'n9' }, /this is n1, not "n9"/],
     ['from a node that is no member', { ...GREETING, from: 'n9' }, /has no member "n9"/],
     ['of another version', { ...GREETING, protocol: 2 }, /speaks version 1/],
     ['without any field', {}, /speaks version 1/],
   ];
-  for (const [title, greeting, message] of strangers) {
+  for (const [title, greeting, message] of invalidHandshakes) {
     it(`a handshake ${title} is rejected with the reason`, async () => {
-      const { ended } = call({ greeting });
-      const error = await ended;
+      const { closed } = call({ greeting });
+      const error = await closed;
       const rejection = failureFromTrailers(error?.details ?? '', name =>
         error?.metadata.get(name)[0]?.toString(),
       );
@@ -122,8 +122,8 @@ describe('peer calls over gRPC', () => {
   }
 
   it('a message before the handshake is rejected', async () => {
-    const { ended } = call({ heartbeat: { term: 99 } });
-    expect((await ended)?.metadata.get('raftline-code')).to.deep.equal(['CLUSTER_MISMATCH']);
+    const { closed } = call({ heartbeat: { term: 99 } });
+    expect((await closed)?.metadata.get('raftline-code')).to.deep.equal(['CLUSTER_MISMATCH']);
   });
 
   it('an invalid message ends the call of its sender, and the node continues to serve', async () => {
@@ -137,30 +137,30 @@ describe('peer calls over gRPC', () => {
       { greeting: GREETING },
     ];
     for (const message of messages) {
-      const { heard, stream, ended } = call({ greeting: GREETING });
-      await eventually('it is welcomed', () => heard.length > 0);
+      const { received, stream, closed } = call({ greeting: GREETING });
+      await eventually('it is welcomed', () => received.length > 0);
       stream.write({ messages: [message as Record<string, unknown>] });
-      expect(await ended, JSON.stringify(message)).to.be.instanceOf(Error);
+      expect(await closed, JSON.stringify(message)).to.be.instanceOf(Error);
       await expectHealthy();
     }
   });
 
   it('a forwarded request is answered on the call that brought it', async () => {
-    const { heard, stream } = call({ greeting: GREETING });
+    const { received, stream } = call({ greeting: GREETING });
     stream.write({
       messages: [{ forward: { number: 7, patience: 1_000, request: { list: { values: true } } } }],
     });
-    await eventually('it answers', () => heard.length > 1);
-    expect(heard[1]).to.have.property('forwarded').that.deep.includes({ number: 7 });
+    await eventually('it answers', () => received.length > 1);
+    expect(received[1]).to.have.property('forwarded').that.deep.includes({ number: 7 });
     stream.cancel();
   });
 
   it('a new call from a node replaces its previous one', async () => {
     const first = call({ greeting: GREETING });
-    await eventually('the first is welcomed', () => first.heard.length > 0);
+    await eventually('the first is welcomed', () => first.received.length > 0);
     const second = call({ greeting: GREETING });
-    await eventually('the second is welcomed', () => second.heard.length > 0);
-    expect(await first.ended).to.be.instanceOf(Error);
+    await eventually('the second is welcomed', () => second.received.length > 0);
+    expect(await first.closed).to.be.instanceOf(Error);
     second.stream.cancel();
   });
 
@@ -216,49 +216,49 @@ describe('a gRPC link to another node', () => {
       },
       onReply: () => {},
     };
-    const good = dial(peer, { op: 'peer', ...GREETING } as never, listener);
+    const validLink = dial(peer, { op: 'peer', ...GREETING } as never, listener);
     try {
-      await eventually('it is up', () => good.isUp);
+      await eventually('it is up', () => validLink.isUp);
       expect(events).to.deep.equal({ ups: 1, downs: 0 });
-      expect(good.send({ header: { type: 'heartbeat', term: 1, commit: 0, round: 1 }, lines: [] })).to.equal(
-        true,
-      );
+      expect(
+        validLink.send({ header: { type: 'heartbeat', term: 1, commit: 0, round: 1 }, lines: [] }),
+      ).to.equal(true);
       // The schema cannot express it, so it is not sent, and the link stays up.
-      expect(good.send({ header: { type: 'no such', term: 1 }, lines: [] })).to.equal(false);
+      expect(validLink.send({ header: { type: 'no such', term: 1 }, lines: [] })).to.equal(false);
     } finally {
-      good.close();
+      validLink.close();
       await node.close();
     }
   });
 
   long.it('a link sends one request to a slow proxy, and connects when the proxy responds', async () => {
     const node = await startNode(3, { nodes: NODES });
-    const asked: Socket[] = [];
-    const proxy = createServer().on('connect', (_, socket) => asked.push(socket as Socket));
+    const proxySockets: Socket[] = [];
+    const proxy = createServer().on('connect', (_, socket) => proxySockets.push(socket as Socket));
     await once(proxy.listen(0, '127.0.0.1'), 'listening');
     const { port } = proxy.address() as AddressInfo;
-    const through = dialGrpc(`http://n2@127.0.0.1:${port}`, NO_SECURITY);
+    const viaProxy = dialGrpc(`http://n2@127.0.0.1:${port}`, NO_SECURITY);
     const peer = { id: 'n1', address: node.address };
     const events = { onUp: () => {}, onDown: () => {}, onReply: () => {} };
-    const link = through(peer, { op: 'peer', ...GREETING } as never, events);
+    const link = viaProxy(peer, { op: 'peer', ...GREETING } as never, events);
     try {
-      await eventually('the link asks', () => asked.length > 0);
+      await eventually('the link asks', () => proxySockets.length > 0);
       // Longer than an attempt may take without a proxy.
       await new Promise(resolve => setTimeout(resolve, 3_000));
       link.redial();
-      const [socket] = asked as [Socket];
+      const [socket] = proxySockets as [Socket];
       const { host, port: target } = parseAddress(node.address);
-      const far = connect(target, host, () => socket.write('HTTP/1.1 200 OK\r\n\r\n'));
-      far
+      const upstream = connect(target, host, () => socket.write('HTTP/1.1 200 OK\r\n\r\n'));
+      upstream
         .on('error', () => {})
         .pipe(socket.on('error', () => {}))
-        .pipe(far);
+        .pipe(upstream);
       await eventually('the link is up', () => link.isUp);
-      expect(asked).to.have.length(1);
+      expect(proxySockets).to.have.length(1);
     } finally {
       link.close();
       await node.close();
-      for (const socket of asked) socket.destroy();
+      for (const socket of proxySockets) socket.destroy();
       proxy.close();
     }
   });
@@ -266,25 +266,25 @@ describe('a gRPC link to another node', () => {
   it('a link without a connection rejects messages, and reconnects on its own', async () => {
     const listen = { host: '127.0.0.1', port: await freePort() };
     let node = await startNode(3, { nodes: NODES, listen });
-    let ups = 0;
-    let downs = 0;
+    let upCount = 0;
+    let downCount = 0;
     const link = dial({ id: 'n1', address: node.address }, { op: 'peer', ...GREETING } as never, {
       onUp: () => {
-        ups += 1;
+        upCount += 1;
       },
       onDown: () => {
-        downs += 1;
+        downCount += 1;
       },
       onReply: () => {},
     });
     try {
-      await eventually('it is up', () => ups === 1);
+      await eventually('it is up', () => upCount === 1);
       await node.close();
-      await eventually('it is down', () => downs === 1);
+      await eventually('it is down', () => downCount === 1);
       expect(link.isUp).to.equal(false);
       expect(link.send({ header: { type: 'timeout-now', term: 1 }, lines: [] })).to.equal(false);
       node = await startNode(3, { nodes: NODES, listen });
-      await eventually('it is up again', () => ups === 2);
+      await eventually('it is up again', () => upCount === 2);
     } finally {
       link.close();
       await node.close();
