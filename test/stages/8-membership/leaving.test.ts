@@ -20,40 +20,40 @@ describe('stage 8: removing a node', function () {
     it(`a removed ${role} knows that it was removed, and does not disturb the others`, async () => {
       const leader = await cluster.leader();
       const [follower = ''] = others(leader);
-      const gone = role === 'leader' ? leader : follower;
-      const stay = others(gone);
-      const reply = await cluster.remove(gone, leader);
+      const removedId = role === 'leader' ? leader : follower;
+      const remaining = others(removedId);
+      const reply = await cluster.remove(removedId, leader);
       expect(reply.ok, JSON.stringify(reply)).to.equal(true);
-      expect(reply.members.map(({ id }: { id: string }) => id)).to.have.members(stay);
+      expect(reply.members.map(({ id }: { id: string }) => id)).to.have.members(remaining);
       // A removed leader keeps leading until another node has taken over.
       await eventually('it knows, and does not lead', async () => {
-        const { removed, role: now } = await cluster.status(gone);
+        const { removed, role: now } = await cluster.status(removedId);
         return removed === true && now === 'learner';
       });
-      expect((await cluster.status(gone)).notice).to.contain('was removed');
-      const next = await cluster.leader(...stay);
+      expect((await cluster.status(removedId)).notice).to.contain('was removed');
+      const next = await cluster.leader(...remaining);
       const { term } = await cluster.status(next);
       expect(await cluster.set(next, '/a', '1')).to.include({ ok: true });
-      await cluster.stop(gone);
-      await cluster.start(gone);
-      await eventually('it is told again', async () => (await cluster.status(gone)).removed === true);
+      await cluster.stop(removedId);
+      await cluster.start(removedId);
+      await eventually('it is told again', async () => (await cluster.status(removedId)).removed === true);
       for (let count = 0; count < 30; count += 1)
-        expect((await cluster.set(stay[0] ?? '', '/a', String(count))).ok).to.equal(true);
+        expect((await cluster.set(remaining[0] ?? '', '/a', String(count))).ok).to.equal(true);
       expect(await cluster.status(next)).to.include({ role: 'leader', term });
     });
   }
 
   it('a removed node rejects requests with NOT_LEADER', async () => {
     const leader = await cluster.leader();
-    const [gone = ''] = others(leader);
-    await cluster.stop(gone);
-    await cluster.remove(gone, leader);
-    await cluster.start(gone);
+    const [removed = ''] = others(leader);
+    await cluster.stop(removed);
+    await cluster.remove(removed, leader);
+    await cluster.start(removed);
     // While the leader still contacts it, it forwards requests. That may resume after a first rejection.
     let errors: Reply['error'][] = [];
     await eventually('it is left alone', async () => {
-      const change = await cluster.set(gone, '/a', '1');
-      const read = await cluster.request(gone, { op: 'get', key: '/a' });
+      const change = await cluster.set(removed, '/a', '1');
+      const read = await cluster.request(removed, { op: 'get', key: '/a' });
       errors = [change.error, read.error];
       return errors.every(error => error?.code === 'NOT_LEADER');
     });
@@ -62,55 +62,55 @@ describe('stage 8: removing a node', function () {
 
   it('a removed node cancels its watches with the revision at which to resume', async () => {
     const leader = await cluster.leader();
-    const [gone = ''] = others(leader);
-    const watcher = await LineClient.connect(cluster.address(gone));
+    const [removed = ''] = others(leader);
+    const watcher = await LineClient.connect(cluster.address(removed));
     const { watch, rev = 0 } = await watcher.request({ op: 'watch', prefix: '' });
-    await cluster.remove(gone, leader);
+    await cluster.remove(removed, leader);
     const { closed } = JSON.parse(await watcher.readLine());
     expect(closed).to.include({ code: 'NOT_LEADER', removed: true, resume: rev + 1 });
-    const again = await watcher.request({ op: 'watch', prefix: '', from: rev + 1 });
-    expect(again.error, `instead of ${watch}`).to.include({ code: 'NOT_LEADER', removed: true });
+    const rewatch = await watcher.request({ op: 'watch', prefix: '', from: rev + 1 });
+    expect(rewatch.error, `instead of ${watch}`).to.include({ code: 'NOT_LEADER', removed: true });
     await watcher.close();
   });
 
   it('a removed node that is added again can keep its data', async () => {
     const leader = await cluster.leader();
-    const [gone = ''] = others(leader);
-    await cluster.remove(gone, leader);
-    await eventually('it knows', async () => (await cluster.status(gone)).removed === true);
+    const [removed = ''] = others(leader);
+    await cluster.remove(removed, leader);
+    await eventually('it knows', async () => (await cluster.status(removed)).removed === true);
     // This holds even when its log no longer mentions the removal.
     const limits = { entries: 1_000_000, bytes: 1_000_000_000, tail: 0 };
-    await cluster.stop(gone);
-    await cluster.start(gone, { limits });
-    expect((await cluster.request(gone, { op: 'snapshot' })).ok).to.equal(true);
-    expect(await cluster.status(gone)).to.include({ removed: true });
-    await cluster.stop(gone);
-    await cluster.start(gone, { limits });
-    expect(await cluster.status(gone)).to.include({ removed: true });
-    expect((await cluster.addLearner(gone, leader)).ok).to.equal(true);
+    await cluster.stop(removed);
+    await cluster.start(removed, { limits });
+    expect((await cluster.request(removed, { op: 'snapshot' })).ok).to.equal(true);
+    expect(await cluster.status(removed)).to.include({ removed: true });
+    await cluster.stop(removed);
+    await cluster.start(removed, { limits });
+    expect(await cluster.status(removed)).to.include({ removed: true });
+    expect((await cluster.addLearner(removed, leader)).ok).to.equal(true);
     expect((await cluster.setVoters(['n1', 'n2', 'n3'], leader)).ok).to.equal(true);
-    await eventually('it votes again', async () => (await cluster.status(gone)).role === 'follower');
-    expect(await cluster.status(gone)).to.not.have.property('removed');
+    await eventually('it votes again', async () => (await cluster.status(removed)).role === 'follower');
+    expect(await cluster.status(removed)).to.not.have.property('removed');
   });
 
   it('a removed node that is added again with an empty directory gets all data', async () => {
     const leader = await cluster.leader();
-    const [gone = ''] = others(leader);
+    const [removed = ''] = others(leader);
     await cluster.set(leader, '/a', '1');
     await cluster.waitForEqualState('n1', 'n2', 'n3');
-    await cluster.stop(gone);
-    cluster.wipe(gone);
+    await cluster.stop(removed);
+    cluster.wipe(removed);
     const nodes = ['n1', 'n2', 'n3'].map(id => ({ id, address: cluster.address(id) }));
-    await cluster.start(gone, { nodes });
+    await cluster.start(removed, { nodes });
     // The id belongs to a member, but not to this node, although the node believes so.
-    const { error } = await cluster.addLearner(gone, leader);
+    const { error } = await cluster.addLearner(removed, leader);
     expect(error).to.include({ code: 'CLUSTER_MISMATCH', definite: true });
     expect(error?.message).to.contain('remove-node');
-    expect((await cluster.remove(gone, leader)).ok).to.equal(true);
-    await cluster.stop(gone);
-    cluster.wipe(gone);
-    await cluster.start(gone);
-    expect((await cluster.addLearner(gone, leader)).ok).to.equal(true);
+    expect((await cluster.remove(removed, leader)).ok).to.equal(true);
+    await cluster.stop(removed);
+    cluster.wipe(removed);
+    await cluster.start(removed);
+    expect((await cluster.addLearner(removed, leader)).ok).to.equal(true);
     const reply = await cluster.setVoters(['n1', 'n2', 'n3'], leader);
     expect(reply.ok, JSON.stringify(reply)).to.equal(true);
     await cluster.waitForEqualState('n1', 'n2', 'n3');
@@ -118,9 +118,9 @@ describe('stage 8: removing a node', function () {
 
   it('removing a node is idempotent, and an unknown node is rejected', async () => {
     const leader = await cluster.leader();
-    const [gone = ''] = others(leader);
-    expect((await cluster.remove(gone, leader)).ok).to.equal(true);
-    expect((await cluster.remove(gone, leader)).ok).to.equal(true);
+    const [removed = ''] = others(leader);
+    expect((await cluster.remove(removed, leader)).ok).to.equal(true);
+    expect((await cluster.remove(removed, leader)).ok).to.equal(true);
     expect((await cluster.remove('n7', leader)).error).to.include({ code: 'UNKNOWN_NODE', definite: true });
   });
 
@@ -173,29 +173,29 @@ describe('stage 8: changing the voters', function () {
 
   it('a change that leaves no reachable majority is rejected, unless it is forced', async () => {
     const leader = await cluster.leader();
-    const [gone = '', other = ''] = ['n1', 'n2', 'n3'].filter(id => id !== leader);
-    await cluster.stop(gone);
+    const [removed = '', other = ''] = ['n1', 'n2', 'n3'].filter(id => id !== leader);
+    await cluster.stop(removed);
     await eventually('it is missed', async () => {
       const { members } = await cluster.status(leader);
-      return members.find(({ id }: { id: string }) => id === gone)?.active === false;
+      return members.find(({ id }: { id: string }) => id === removed)?.active === false;
     });
     const { error } = await cluster.remove(other, leader);
     expect(error).to.include({ code: 'NO_QUORUM', definite: true });
-    expect(error?.message).to.contain(gone).and.to.contain('force');
+    expect(error?.message).to.contain(removed).and.to.contain('force');
     expect((await cluster.set(leader, '/a', '1')).ok).to.equal(true);
     const forced = cluster.request(leader, { op: 'remove-node', node: other, force: true, timeout: 15_000 });
     await eventually('it is under way', async () => {
-      const second = await cluster.request(leader, { op: 'remove-node', node: gone });
+      const second = await cluster.request(leader, { op: 'remove-node', node: removed });
       return second.error?.code === 'CHANGE_IN_PROGRESS';
     });
     // The change cannot complete while the node is down. Whichever node leads when it returns completes it.
-    await cluster.start(gone);
+    await cluster.start(removed);
     await forced;
     await eventually('it is done', async () => {
-      const { members } = await cluster.request(gone, { op: 'members' });
+      const { members } = await cluster.request(removed, { op: 'members' });
       return members.length === 2 && members.every(({ id }: { id: string }) => id !== other);
     });
-    expect((await cluster.set(gone, '/a', '2')).ok).to.equal(true);
+    expect((await cluster.set(removed, '/a', '2')).ok).to.equal(true);
   });
 
   it('a change waits until a new voter has caught up, and changes nothing if it times out', async () => {
@@ -205,13 +205,13 @@ describe('stage 8: changing the voters', function () {
     const leader = await cluster.leader();
     await cluster.set(leader, '/a', '1');
     const { last } = (await cluster.status(leader)).log;
-    const late = await cluster.request(leader, {
+    const lateChange = await cluster.request(leader, {
       op: 'change-membership',
       members: ['n1', 'n2', 'n3', 'n4'],
       timeout: 1_500,
     });
-    expect(late.error).to.include({ code: 'TIMEOUT', definite: true });
-    expect(late.error?.message).to.contain('n4');
+    expect(lateChange.error).to.include({ code: 'TIMEOUT', definite: true });
+    expect(lateChange.error?.message).to.contain('n4');
     expect((await cluster.status(leader)).log.last).to.equal(last);
     const pending = cluster.setVoters(['n1', 'n2', 'n3', 'n4'], leader);
     await cluster.start('n4');
