@@ -86,13 +86,13 @@ function expectAlerts(
 /** Checks which alerts fire at the end, with these series in the notation of promtool. */
 function evaluateRules(directory: string, series: readonly object[], alerts: readonly string[]): void {
   const file = join(directory, 'alerts-test.yaml');
-  const firing = {
+  const firingQuery = {
     expr: 'group by (alertname) (ALERTS{alertstate="firing"})',
     eval_time: `${HOURS}h`,
     exp_samples: alerts.map(name => ({ labels: `{alertname="${name}"}`, value: 1 })),
   };
   // JSON is valid YAML.
-  const tests = [{ interval: '1m', input_series: series, promql_expr_test: [firing] }];
+  const tests = [{ interval: '1m', input_series: series, promql_expr_test: [firingQuery] }];
   writeFileSync(file, JSON.stringify({ rule_files: [RULES], evaluation_interval: '1m', tests }));
   const { status, stdout, stderr } = spawnSync('promtool', ['test', 'rules', file], { encoding: 'utf8' });
   expect(status, `${stdout}${stderr}`).to.equal(0);
@@ -224,9 +224,9 @@ long.describe('examples/alerts.yaml', function () {
     }
 
     it('a follower that is frozen fires one alert', async () => {
-      const [frozen] = await findFollowers();
-      world.node(frozen).pause();
-      const samples = [`raftline_member_active{member="${frozen}"} 0`];
+      const [pausedId] = await findFollowers();
+      world.node(pausedId).pause();
+      const samples = [`raftline_member_active{member="${pausedId}"} 0`];
       expectOnly(await metricsWith(samples), ['RaftlineMemberUnresponsive']);
     });
 
@@ -313,15 +313,15 @@ long.describe('examples/alerts.yaml', function () {
         return exited;
       },
     });
-    let printed = '';
+    let output = '';
     child.stdout.on('data', chunk => {
-      printed += chunk;
+      output += chunk;
     });
     let http = '';
     await eventually(
-      () => `the node listens: ${printed}`,
+      () => `the node listens: ${output}`,
       () => {
-        [, http = ''] = /for HTTP on (\S+)/.exec(printed) ?? [];
+        [, http = ''] = /for HTTP on (\S+)/.exec(output) ?? [];
         return http !== '';
       },
     );
