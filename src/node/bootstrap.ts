@@ -18,11 +18,11 @@ type PeerObservation =
   /** It does not respond. */
   | { readonly is: 'away' }
   /** It responds, but is the wrong node, or one of the two nodes rejects the other. */
-  | { readonly is: 'rejected'; readonly why: string }
+  | { readonly is: 'rejected'; readonly reason: string }
   /** It has no data either, and would start the same cluster. */
   | { readonly is: 'ready'; readonly instance: string }
   /** It has no data, and will not start this cluster. */
-  | { readonly is: 'idle'; readonly why: string }
+  | { readonly is: 'idle'; readonly reason: string }
   /** It has lost its data. So another node may still have a copy. */
   | { readonly is: 'lost' }
   | {
@@ -190,13 +190,13 @@ export class Bootstrap {
       // Only a node that has users, and therefore data, requires authentication.
       if (code === 'UNAUTHENTICATED')
         return { is: 'member', cluster: undefined, hasData: true, hasLeader: false, members: undefined };
-      return rejected === true ? { is: 'rejected', why: message } : { is: 'away' };
+      return rejected === true ? { is: 'rejected', reason: message } : { is: 'away' };
     }
     const { node, role, cluster, instance, lost, leader } = status;
     const members = Array.isArray(status.members) ? (status.members as readonly NodeAddress[]) : [];
     if (node !== id) {
       const reason = `the node at ${address} is ${node}, not ${id}: start all nodes with the same, correct list`;
-      return { is: 'rejected', why: reason };
+      return { is: 'rejected', reason };
     }
     if (role !== 'uninitialised') {
       return {
@@ -212,7 +212,7 @@ export class Bootstrap {
       return { is: 'ready', instance };
     const reason =
       members.length === 0 ? 'was started without --nodes' : 'was started with a different --nodes list';
-    return { is: 'idle', why: `${id} ${reason}` };
+    return { is: 'idle', reason: `${id} ${reason}` };
   }
 
   get #canStartCluster(): boolean {
@@ -240,17 +240,17 @@ export class Bootstrap {
   }
 
   /**
-   * Handles the handshake of a cluster member. `knows` is the data-directory id that it has stored for this node, if
-   * any.
+   * Handles the handshake of a cluster member. `expectedInstance` is the data-directory id that it has stored for this
+   * node, if any.
    */
   onHandshake({
     cluster,
     from,
-    knows: expectedInstance,
+    expectedInstance,
   }: {
     cluster: string;
     from: string;
-    knows: string | undefined;
+    expectedInstance: string | undefined;
   }): void {
     const { instance, comparesDirectories } = this.#options;
     const isFounder = this.#peers.some(({ id }) => id === from);
@@ -317,9 +317,9 @@ export class Bootstrap {
       yield `${message}: start ${pronoun}, or bootstrap without ${pronoun} (see raftline init --help)`;
     }
     for (const observation of this.#observations.values()) {
-      if (observation.is === 'rejected') yield observation.why;
+      if (observation.is === 'rejected') yield observation.reason;
       if (observation.is === 'idle')
-        yield `${id} waits, since ${observation.why}: start both with the same list`;
+        yield `${id} waits, since ${observation.reason}: start both with the same list`;
     }
     if (members.length > 0 && !isMember) {
       const address = nodes.find(node => node.id === id)?.address;

@@ -104,8 +104,8 @@ export class ClientRequests implements Service {
     return failure('NOT_INITIALISED', message);
   }
 
-  get vitals(): HealthMetrics | undefined {
-    return this.#node.replica?.vitals;
+  get healthMetrics(): HealthMetrics | undefined {
+    return this.#node.replica?.healthMetrics;
   }
 
   /** The response to a request that needs a cluster, while this node belongs to none. */

@@ -26,7 +26,7 @@ type Instances = Readonly<Record<string, string>>;
 
 /**
  * What a node records about the other founders. It knows their data directories before it first votes, so a founder
- * that loses its disk is rejected by all of them, and cannot vote twice in a term. `known`: the ids that the node has.
+ * that loses its disk is rejected by all of them, and cannot vote twice in a term. `knownInstances`: the ids that the node has.
  */
 export function foundingOf(
   id: string,

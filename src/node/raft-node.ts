@@ -354,7 +354,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
       this.#bootstrap?.onHandshake({
         cluster,
         from,
-        knows: typeof expectedInstance === 'string' ? expectedInstance : undefined,
+        expectedInstance: typeof expectedInstance === 'string' ? expectedInstance : undefined,
       });
     if (this.#joined !== undefined || !supportsMembershipChanges(stage)) return;
     if (expects !== instance && cluster !== storedCluster) return;

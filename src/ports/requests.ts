@@ -56,7 +56,7 @@ export interface Service {
   /** Why this node cannot serve clients yet, because it belongs to no cluster. Undefined once it does. */
   readonly notMemberFailure?: Failure | undefined;
   /** Undefined while this node belongs to no cluster. */
-  readonly vitals?: HealthMetrics | undefined;
+  readonly healthMetrics?: HealthMetrics | undefined;
   /** Resolves once this node has applied everything committed so far, or with the failure that prevented it. */
   catchUp?(): Promise<Failure | undefined>;
   /**

@@ -496,7 +496,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     return this.#featureLevel.hold;
   }
 
-  get vitals(): HealthMetrics {
+  get healthMetrics(): HealthMetrics {
     const { id, configuration } = this.#state;
     const { lastBackupAt, level } = this.store;
     const { usedBytes, maxBytes } = this.#memory;

@@ -113,7 +113,7 @@ export function createMaintenanceService(node: EtcdNode) {
         'the NOSPACE alarm clears automatically once space is freed',
       );
     const { rev, node: id } = await fetchStatus(call);
-    const isFull = node.server.service.vitals?.isFull === true;
+    const isFull = node.server.service.healthMetrics?.isFull === true;
     return {
       header: node.header(rev),
       alarms: isFull ? [{ memberID: numericIdOf(id), alarm: ALARM.NOSPACE }] : [],

@@ -209,16 +209,16 @@ export class Metrics implements MetricsRecorder {
       this.#memberActive.set({ member }, Number(active !== false));
       this.#memberStuck.set({ member }, Number(stuck));
     }
-    this.#updateVitals(server);
+    this.#updateHealthGauges(server);
     await this.#updateDiskGauges();
     return this.#registry.metrics();
   }
 
-  #updateVitals({ service: { vitals }, security }: Frontend): void {
+  #updateHealthGauges({ service: { healthMetrics }, security }: Frontend): void {
     for (const [name, [, read]] of Object.entries(VITALS_GAUGES))
-      this.#gauges.get(name)?.set(vitals === undefined ? Number.NaN : read(vitals));
+      this.#gauges.get(name)?.set(healthMetrics === undefined ? Number.NaN : read(healthMetrics));
     for (const metric of [this.#memberConnected, this.#certificateExpiry]) metric.reset();
-    for (const [member, isConnected] of vitals?.connected ?? [])
+    for (const [member, isConnected] of healthMetrics?.connected ?? [])
       this.#memberConnected.set({ member }, Number(isConnected));
     for (const { of: certificate, subject, at: expiresAt } of security.tls?.expiries ?? [])
       this.#certificateExpiry.set({ certificate, subject }, expiresAt / 1_000);
