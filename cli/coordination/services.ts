@@ -56,22 +56,22 @@ instance; this process reports that, and registers again when the other one is g
     if (every !== undefined && check === undefined)
       throw new UsageError('register: --every requires --check');
     if (invocation.childArgv.length > 0) rejectAtPrompt('register', context);
-    const managed = new ManagedRegistration(invocation, context.client);
+    const registration = new ManagedRegistration(invocation, context.client);
     return runUntilStopped(context, async stopSignal => {
       try {
         // Without a check, the instance is registered first, so that the command is not started in vain. With a check,
         // the command must already run.
-        if (check === undefined) await managed.register(stopSignal);
+        if (check === undefined) await registration.register(stopSignal);
         if (invocation.childArgv.length === 0) {
-          await managed.maintain(stopSignal);
+          await registration.maintain(stopSignal);
           return 0;
         }
-        return await runRegistered(invocation.childArgv, managed, stopSignal);
+        return await runRegistered(invocation.childArgv, registration, stopSignal);
       } catch (error) {
         if (!stopSignal.aborted) throw error;
         return 0;
       } finally {
-        await managed.deregister();
+        await registration.deregister();
       }
     });
   },
@@ -80,13 +80,13 @@ instance; this process reports that, and registers again when the other one is g
 /** Runs the command of a registered instance, and resolves with its exit status. */
 async function runRegistered(
   argv: readonly string[],
-  managed: ManagedRegistration,
+  registration: ManagedRegistration,
   stopSignal: AbortSignal,
 ): Promise<number> {
   const child = new ChildCommand(argv, { commandName: 'register', forwardsSignals: false });
   const exitController = new AbortController();
   const status = child.waitForExit().finally(() => exitController.abort());
-  const maintaining = managed.maintain(AbortSignal.any([stopSignal, exitController.signal]));
+  const maintaining = registration.maintain(AbortSignal.any([stopSignal, exitController.signal]));
   try {
     await maintaining;
   } catch (error) {
@@ -94,7 +94,7 @@ async function runRegistered(
     throw error;
   }
   if (stopSignal.aborted && !exitController.signal.aborted) {
-    await Promise.race([managed.deregister(), sleep(DEREGISTER_TIMEOUT_MS, exitController.signal)]);
+    await Promise.race([registration.deregister(), sleep(DEREGISTER_TIMEOUT_MS, exitController.signal)]);
     child.forwardSignals();
     child.forwardSignal(stopSignal.reason);
   }

@@ -139,9 +139,13 @@ function printChanges(events: readonly HistoryEvent[], showsAttribution: boolean
   const rows = events.map(event => {
     const { rev, type, time, user = '' } = event;
     const change = type === 'set' ? [type, quoteIfNeeded(event.value)] : [type];
-    const who = [formatLocalTime(time), quotedName(user)];
-    if (process.stdout.isTTY) return [String(rev), ...who, ...change];
-    return [String(rev), ...change, ...(showsAttribution ? [...(type === 'set' ? [] : ['']), ...who] : [])];
+    const attribution = [formatLocalTime(time), quotedName(user)];
+    if (process.stdout.isTTY) return [String(rev), ...attribution, ...change];
+    return [
+      String(rev),
+      ...change,
+      ...(showsAttribution ? [...(type === 'set' ? [] : ['']), ...attribution] : []),
+    ];
   });
   return printTable(['REVISION', 'TIME', 'USER', 'CHANGE', 'VALUE'], rows);
 }
@@ -179,15 +183,21 @@ function eventLines(update: WatchUpdate, showsAttribution: boolean): string[] {
     return [line(update.rev, 'reset'), ...entries];
   }
   const { rev, time, user = '' } = update;
-  const who = showsAttribution ? [formatLocalTime(time), quotedName(user)] : [];
+  const attribution = showsAttribution ? [formatLocalTime(time), quotedName(user)] : [];
   return update.events.map(event =>
     event.type === 'set'
-      ? line(rev, colourise('good', 'set'), quoteIfNeeded(event.key), quoteIfNeeded(event.value), ...who)
+      ? line(
+          rev,
+          colourise('good', 'set'),
+          quoteIfNeeded(event.key),
+          quoteIfNeeded(event.value),
+          ...attribution,
+        )
       : line(
           rev,
           colourise('bad', 'remove'),
           quoteIfNeeded(event.key),
-          ...(showsAttribution ? ['', ...who] : []),
+          ...(showsAttribution ? ['', ...attribution] : []),
         ),
   );
 }
