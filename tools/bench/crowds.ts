@@ -82,7 +82,7 @@ export function measureHandover(directory: string, waiterCount: number): Promise
     const proxy = await counter.proxyTo(address);
     const next = connect(proxy.address);
     try {
-      const held = await client.lock('bench', { ttl: 600 });
+      const lock = await client.lock('bench', { ttl: 600 });
       const queue = new EventEmitter();
       const nextLock = next.lock('bench', { ttl: 600, onWait: () => queue.emit('waiting') });
       await once(queue, 'waiting');
@@ -92,7 +92,7 @@ export function measureHandover(directory: string, waiterCount: number): Promise
         Array.from({ length: waiterCount }, (_, n) => client.set(`/locks/bench/${n}`, 'x', { lease })),
       );
       const before = counter.bytes;
-      await held.release();
+      await lock.release();
       await nextLock;
       return counter.bytes - before;
     } finally {

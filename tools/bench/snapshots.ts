@@ -82,12 +82,12 @@ export function measureSnapshots(
     await writeFor(client, keys, value, 500);
     const samples: { quiet: WriteStats; during: WriteStats }[] = [];
     for (let round = 0; round < rounds; round += 1) {
-      const quiet = await writeFor(client, keys, value, 1_000);
+      const idle = await writeFor(client, keys, value, 1_000);
       let isDone = false;
       const snapshot = client.request('snapshot', {}).finally(() => {
         isDone = true;
       });
-      samples.push({ quiet, during: await write(client, keys, value, () => isDone) });
+      samples.push({ quiet: idle, during: await write(client, keys, value, () => isDone) });
       await snapshot;
     }
     return {

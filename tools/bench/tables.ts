@@ -75,7 +75,7 @@ function comparedWith(other: string, rows: readonly Row[]): Row[] {
   return rows.map(row => ({ ...row, baseline: `${OP_LABELS[row.op]}, ${other}` }));
 }
 
-function labelled(label: string, rows: readonly Row[]): Row[] {
+function withLabel(label: string, rows: readonly Row[]): Row[] {
   return rows.map(row => ({ ...row, name: `${row.name}, ${label}` }));
 }
 
@@ -111,9 +111,9 @@ function etcdClientKind({ hasGoClient }: Etcd): ClientKind {
 
 function etcdTable(etcd: Etcd): Table {
   const other = etcdCluster(etcd, 3);
-  const ours = cluster(3);
+  const raftline = cluster(3);
   const compared = (rows: readonly Row[]) => comparedWith(other.name, rows);
-  const unnumbered = rowsOf(ours, 'unnumbered').filter(row => row.op === 'set');
+  const withoutSessions = rowsOf(raftline, 'unnumbered').filter(row => row.op === 'set');
   return {
     name: 'etcd',
     title: 'Compared with etcd',
@@ -132,18 +132,18 @@ function etcdTable(etcd: Etcd): Table {
     shows: 'ratio',
     rows: [
       ...rowsOf(other, etcdClientKind(etcd)),
-      ...compared(rowsOf(ours, 'raftline')),
-      ...compared(labelled('unnumbered', unnumbered)),
+      ...compared(rowsOf(raftline, 'raftline')),
+      ...compared(withLabel('unnumbered', withoutSessions)),
       ...(etcd.hasGoClient
         ? withGoals({ set: [1, 1, 1], get: [1, 1, 1] }, compared(rowsOf(etcdPort(3), 'etcd-go')))
         : []),
-      ...(etcd.hasGoClient ? labelled('Node client', rowsOf(other, 'etcd3')) : []),
+      ...(etcd.hasGoClient ? withLabel('Node client', rowsOf(other, 'etcd3')) : []),
     ],
   };
 }
 
 function openTable(etcd: Etcd | undefined): Table {
-  const ours = rowsOf(cluster(3), 'lines');
+  const raftline = rowsOf(cluster(3), 'lines');
   const paced = (other: string, rows: readonly Row[]): Row[] =>
     rows.map(row => ({ ...row, name: `${row.name}, same rate`, rateOf: `${OP_LABELS[row.op]}, ${other}` }));
   const others = etcd === undefined ? [] : rowsOf(etcdCluster(etcd, 3), etcdClientKind(etcd));
@@ -157,7 +157,7 @@ function openTable(etcd: Etcd | undefined): Table {
     loads: [{ ...CONCURRENT_LOAD, share: 0.5 }],
     shows: 'latency',
     rows: [
-      ...ours,
+      ...raftline,
       ...paced('3 nodes', rowsOf(echo(DEFAULT_VALUE_CHARS), 'lines')),
       ...others,
       ...(etcd === undefined ? [] : paced(`etcd × 3`, rowsOf(cluster(3), 'raftline'))),
@@ -195,10 +195,13 @@ function securityTable(): Table {
 /** Three nodes with larger values, compared with another subject if there is one. */
 function largeValueRows(other: Subject | undefined, otherClient: ClientKind, goal: number): Row[] {
   return VALUE_SIZES.flatMap(([label, size]) => {
-    const ours = labelled(label, rowsOf(cluster(3), 'raftline', size));
-    if (other === undefined) return ours;
-    const compared = withGoals({ set: [goal], get: [goal] }, comparedWith(`${other.name}, ${label}`, ours));
-    return [...labelled(label, rowsOf(other, otherClient, size)), ...compared];
+    const raftline = withLabel(label, rowsOf(cluster(3), 'raftline', size));
+    if (other === undefined) return raftline;
+    const compared = withGoals(
+      { set: [goal], get: [goal] },
+      comparedWith(`${other.name}, ${label}`, raftline),
+    );
+    return [...withLabel(label, rowsOf(other, otherClient, size)), ...compared];
   });
 }
 
@@ -226,8 +229,8 @@ export function comparisonTables(program: string): Table[] {
       shows: 'ratio',
       rows: [1, 3].flatMap(size => {
         const other = otherVersion(size);
-        const ours = comparedWith(other.name, rowsOf(cluster(size), 'lines'));
-        return [...rowsOf(other, 'lines'), ...withGoals({ set: goals, get: goals }, ours)];
+        const raftline = comparedWith(other.name, rowsOf(cluster(size), 'lines'));
+        return [...rowsOf(other, 'lines'), ...withGoals({ set: goals, get: goals }, raftline)];
       }),
     },
     {
@@ -254,7 +257,7 @@ export function transportsTable(): Table {
       ...rowsOf(lines, 'raftline'),
       ...comparedWith(lines.name, [
         ...rowsOf(grpc, 'raftline'),
-        ...labelled('client too', rowsOf(grpc, 'grpc')),
+        ...withLabel('client too', rowsOf(grpc, 'grpc')),
       ]),
     ],
   };

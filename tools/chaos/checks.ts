@@ -73,11 +73,11 @@ export function checkRevisions(history: History, verdicts: Verdicts): void {
     }
     const floor = highest?.rev ?? 0;
     const isInOrder = observation.kind === 'change' ? observation.rev > floor : observation.rev >= floor;
-    const message = `${observation.what}: revision ${observation.rev} after ${floor} (${highest?.what})`;
+    const message = `${observation.source}: revision ${observation.rev} after ${floor} (${highest?.source})`;
     verdicts.check('revisions grow in real time', isInOrder, message);
     if (observation.kind === 'read') continue;
     const duplicate = writesByRev.get(observation.rev);
-    const duplicateMessage = `${observation.what} and ${duplicate?.what} both have revision ${observation.rev}`;
+    const duplicateMessage = `${observation.source} and ${duplicate?.source} both have revision ${observation.rev}`;
     verdicts.check('every write has a unique revision', duplicate === undefined, duplicateMessage);
     writesByRev.set(observation.rev, observation);
   }

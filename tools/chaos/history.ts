@@ -21,7 +21,7 @@ export interface RevisionObservation {
   readonly invoked: number;
   readonly returned: number;
   readonly rev: number;
-  readonly what: string;
+  readonly source: string;
 }
 
 /** Everything that the clients of a run saw. Times are microseconds on the clock of this process. */
@@ -54,7 +54,7 @@ export class History {
     if (typeof reply === 'string' || !reply.ok) return;
     const rev = Number(kind === 'change' ? reply.mod : reply.rev);
     if (Number.isSafeInteger(rev))
-      this.observations.push({ kind, invoked, returned: this.now(), rev, what: source });
+      this.observations.push({ kind, invoked, returned: this.now(), rev, source });
   }
 
   /** Writes the operations and the revisions to files in a directory. */

@@ -64,13 +64,13 @@ async function main(): Promise<void> {
   const counts = { passed: 0, failed: 0, skipped: 0 };
   for (const testCase of TEST_CASES) {
     if (positionals.length > 0 && !positionals.includes(testCase.name)) continue;
-    const folder = join(directory, testCase.name);
+    const caseDirectory = join(directory, testCase.name);
     try {
       const prepared = testCase.prepare({ checkout: values.checkout });
-      const outputs = await runAgainstBoth(prepared, etcd, folder);
+      const outputs = await runAgainstBoth(prepared, etcd, caseDirectory);
       if (values.save !== undefined)
         writeFileSync(join(values.save, `${testCase.name}.txt`), `${outputs.etcd.join('\n')}\n`);
-      const lines = await diffLines(outputs, folder);
+      const lines = await diffLines(outputs, caseDirectory);
       counts[lines.length === 0 ? 'passed' : 'failed'] += 1;
       const sameMessage = `${outputs.etcd.length} lines are the same at etcd ${etcd.version} and at raftline`;
       console.log(

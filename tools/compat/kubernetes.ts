@@ -135,7 +135,7 @@ async function startControlPlane(binDir: string, endpoints: readonly string[], d
   const { status, stderr } = spawnSync('openssl', ['genrsa', '-out', key, '2048'], { encoding: 'utf8' });
   if (status !== 0) throw new Error(`openssl failed to generate a key: ${stderr}`);
   writeFileSync(path('tokens.csv'), 'compat,admin,1,"system:masters"\n');
-  const named = (kind: string, fields: object) => ({ [`${kind}s`]: [{ name: 'compat', ...fields }] });
+  const namedSection = (kind: string, fields: object) => ({ [`${kind}s`]: [{ name: 'compat', ...fields }] });
   const address = { server: `https://127.0.0.1:${port}`, 'insecure-skip-tls-verify': true };
   const config = path('config');
   writeFileSync(
@@ -143,9 +143,9 @@ async function startControlPlane(binDir: string, endpoints: readonly string[], d
     JSON.stringify({
       apiVersion: 'v1',
       kind: 'Config',
-      ...named('cluster', { cluster: address }),
-      ...named('user', { user: { token: 'compat' } }),
-      ...named('context', { context: { cluster: 'compat', user: 'compat' } }),
+      ...namedSection('cluster', { cluster: address }),
+      ...namedSection('user', { user: { token: 'compat' } }),
+      ...namedSection('context', { context: { cluster: 'compat', user: 'compat' } }),
       'current-context': 'compat',
     }),
   );

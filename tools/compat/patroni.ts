@@ -85,41 +85,41 @@ export const patroni: CompatCase = {
           return until(`${node.name} has all rows`, hasRows, FAILOVER_TIMEOUT_MS);
         };
 
-        const [one, two] = nodes as [Node, Node];
+        const [first, second] = nodes as [Node, Node];
         const result: string[] = [];
         try {
-          await one.daemon.start();
-          await waitUntilLeads(one, 0);
-          await two.daemon.start();
-          await waitUntilLeads(one, 1);
+          await first.daemon.start();
+          await waitUntilLeads(first, 0);
+          await second.daemon.start();
+          await waitUntilLeads(first, 1);
           result.push('bootstrap: one leads, two streams from it');
-          await sql(one, 'CREATE TABLE t AS SELECT generate_series(1, 100) AS n');
+          await sql(first, 'CREATE TABLE t AS SELECT generate_series(1, 100) AS n');
 
-          const switchover = await fetch(`http://127.0.0.1:${one.api}/switchover`, {
+          const switchover = await fetch(`http://127.0.0.1:${first.api}/switchover`, {
             method: 'POST',
             body: JSON.stringify({ leader: 'one', candidate: 'two' }),
           });
           result.push(`switchover: ${switchover.status} ${await switchover.text()}`);
-          await waitUntilLeads(two, 1);
-          result.push(await describeRowCount(two));
-          await sql(two, 'INSERT INTO t SELECT generate_series(101, 200)');
-          await waitForRows(one, 200);
+          await waitUntilLeads(second, 1);
+          result.push(await describeRowCount(second));
+          await sql(second, 'INSERT INTO t SELECT generate_series(101, 200)');
+          await waitForRows(first, 200);
 
           const postmaster = Number(
-            readFileSync(join(two.dir, 'data', 'postmaster.pid'), 'utf8').split('\n')[0],
+            readFileSync(join(second.dir, 'data', 'postmaster.pid'), 'utf8').split('\n')[0],
           );
-          await two.daemon.kill();
+          await second.daemon.kill();
           process.kill(postmaster, 'SIGKILL');
-          await waitUntilLeads(one, 0);
-          result.push(`the leader is killed: one leads, ${await describeRowCount(one)}`);
-          await sql(one, 'INSERT INTO t SELECT generate_series(201, 300)');
-          await two.daemon.start();
-          await waitUntilLeads(one, 1);
-          await waitForRows(two, 300);
-          result.push(`two is back: ${await describeRowCount(two)}`);
+          await waitUntilLeads(first, 0);
+          result.push(`the leader is killed: one leads, ${await describeRowCount(first)}`);
+          await sql(first, 'INSERT INTO t SELECT generate_series(201, 300)');
+          await second.daemon.start();
+          await waitUntilLeads(first, 1);
+          await waitForRows(second, 300);
+          result.push(`two is back: ${await describeRowCount(second)}`);
 
           const patronictl = async (command: string): Promise<Record<string, string>[]> => {
-            const args = ['-c', one.file, command, '--format', 'json'];
+            const args = ['-c', first.file, command, '--format', 'json'];
             const lines = await runForLines(join(binDir, 'patronictl'), args, {
               timeout: STATEMENT_TIMEOUT_MS,
             });
@@ -132,7 +132,7 @@ export const patroni: CompatCase = {
           return result;
         } finally {
           // The replica first, so that no node becomes the leader once more.
-          for (const { daemon } of [two, one]) await daemon.stop();
+          for (const { daemon } of [second, first]) await daemon.stop();
         }
       },
     };
