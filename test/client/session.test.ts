@@ -25,7 +25,7 @@ describe('the session of a client', () => {
   const newClient = (...args: Parameters<typeof connect>): Client => closeLater(connect(...args));
   const DONE = { ok: true, rev: 1, mod: 1 };
 
-  /** A server that opens the sessions 1, 2, …; `act` gets every other request, and the count of those before it. */
+  /** A server that opens the sessions 1, 2, …; `handler` gets every other request, and the count of those before it. */
   async function server(
     handler: (...args: [...Parameters<NonNullable<Parameters<typeof startScriptedServer>[0]>>]) => void,
     level?: () => number,
