@@ -108,18 +108,18 @@ describe('splitting received bytes into lines', () => {
 
 /** A connection's input, the lines that it has delivered, and the calls on its socket. */
 class ObservedInput {
-  readonly seen: string[] = [];
+  readonly events: string[] = [];
   /** Called with every line, before the next. */
   onEachLine: (line: string) => void = () => {};
   readonly input = new LineInput(
-    { pause: () => this.seen.push('(socket paused)'), resume: () => this.seen.push('(socket resumed)') },
-    { onLine: line => this.#onLine(line), onEnd: () => this.seen.push(`(end: ${this.input.fault})`) },
+    { pause: () => this.events.push('(socket paused)'), resume: () => this.events.push('(socket resumed)') },
+    { onLine: line => this.#onLine(line), onEnd: () => this.events.push(`(end: ${this.input.fault})`) },
     100,
     new MemoryBudget(1_000_000),
   );
 
   #onLine(line: string): void {
-    this.seen.push(line);
+    this.events.push(line);
     this.onEachLine(line);
   }
 }
@@ -135,30 +135,30 @@ const nextTick = () => new Promise(resolve => setImmediate(resolve));
 
 describe('the input of a connection', () => {
   it('lines arrive one by one, and an unfinished last line arrives when the input ends', () => {
-    const { input, seen } = new ObservedInput();
+    const { input, events } = new ObservedInput();
     input.receive(Buffer.from('one\n\ntwo\r\nth'));
     input.receive(Buffer.from('ree\né€\u{1f600}\nla'));
     input.end();
-    expect(seen).to.deep.equal(['one', '', 'two\r', 'three', 'é€\u{1f600}', 'la', '(end: undefined)']);
+    expect(events).to.deep.equal(['one', '', 'two\r', 'three', 'é€\u{1f600}', 'la', '(end: undefined)']);
   });
 
   it('a paused input delivers no lines until it is resumed', async () => {
     const observed = new ObservedInput();
-    const { input, seen } = observed;
+    const { input, events } = observed;
     observed.onEachLine = line => line === 'two' && input.pause();
     input.receive(Buffer.from('one\ntwo\nthree\n'));
     input.receive(Buffer.from('four\nfi'));
     input.end();
-    expect(seen.splice(0)).to.deep.equal(['one', 'two', '(socket paused)']);
+    expect(events.splice(0)).to.deep.equal(['one', 'two', '(socket paused)']);
     input.resume();
-    expect(seen).to.deep.equal([]);
+    expect(events).to.deep.equal([]);
     await nextTick();
-    expect(seen).to.deep.equal(['three', 'four', 'fi', '(end: undefined)', '(socket resumed)']);
+    expect(events).to.deep.equal(['three', 'four', 'fi', '(end: undefined)', '(socket resumed)']);
   });
 
   it('lines keep their order when a handler pauses and resumes the input', async () => {
     const observed = new ObservedInput();
-    const { input, seen } = observed;
+    const { input, events } = observed;
     observed.onEachLine = () => {
       input.pause();
       input.resume();
@@ -168,7 +168,7 @@ describe('the input of a connection', () => {
       if (line === 'four') input.pause();
     };
     input.receive(Buffer.from('three\nfour\nfive\n'));
-    const receivedLines = () => seen.filter(line => !line.startsWith('('));
+    const receivedLines = () => events.filter(line => !line.startsWith('('));
     await nextTick();
     expect(receivedLines()).to.deep.equal(['one', 'two', 'three', 'four']);
     input.resume();
@@ -178,7 +178,7 @@ describe('the input of a connection', () => {
 
   it('a framing error is reported once, after the lines before it', async () => {
     const observed = new ObservedInput();
-    const { input, seen } = observed;
+    const { input, events } = observed;
     observed.onEachLine = () => input.pause();
     input.receive(Buffer.concat([Buffer.from('one\ntwo\n'), Buffer.alloc(101, 'x')]));
     input.receive(Buffer.from('never\n'));
@@ -191,7 +191,7 @@ describe('the input of a connection', () => {
     // It was paused again before it resumed, so its socket has stayed paused.
     const paused = '(socket paused)';
     const expected = ['one', paused, 'two', paused, '(end: LINE_TOO_LONG)', '(socket resumed)'];
-    expect(seen).to.deep.equal(expected);
+    expect(events).to.deep.equal(expected);
   });
 
   long.it('a long line that was processed uses no memory while later lines wait', () => {
@@ -231,7 +231,7 @@ describe('the input of a connection', () => {
     observed.input.resume();
     await nextTick();
     observed.input.end();
-    expect(observed.seen).to.not.include('two').and.not.include('(end: undefined)');
+    expect(observed.events).to.not.include('two').and.not.include('(end: undefined)');
   });
 });
 
@@ -245,7 +245,7 @@ describe('an input that is destroyed by its line handler', () => {
         observed.input.receive(bytes.subarray(0, index));
         observed.input.receive(bytes.subarray(index));
         observed.input.end();
-        expect(observed.seen, `cut at ${index}`).to.deep.equal(['one', 'bad']);
+        expect(observed.events, `cut at ${index}`).to.deep.equal(['one', 'bad']);
       }
     }
   });
