@@ -27,7 +27,7 @@ const OFFLINE = /ENOTFOUND|EAI_AGAIN|ECONNREFUSED|ECONNRESET|ENETUNREACH|ETIMEDO
 /** The npm flags that avoid unnecessary registry requests. */
 const INSTALL = ['--prefer-offline', '--no-audit', '--no-fund', '--fetch-retries=0'];
 /** What the examples and the documentation use beside raftline. One installation costs as much as the next. */
-const OTHERS = [
+const EXAMPLE_DEPENDENCIES = [
   'vitest@5.1.2',
   'mocha@12.0.3',
   'node-cron@4.6.0',
@@ -52,7 +52,7 @@ describe('the files of the package', function () {
   afterEach(() => rmSync(directory, { recursive: true }));
 
   it('the package contains no secrets or drafts that lie beside its files', function () {
-    const wanted = [
+    const expected = [
       'docs/guides/cluster-setup.md',
       'examples/deploy/compose.yaml',
       'examples/lock.js',
@@ -64,8 +64,8 @@ describe('the files of the package', function () {
       'examples/certs/ca.key',
       'docs/draft.txt',
     ];
-    const built = ['dist/test/a.test.js', 'dist/src/state/store.js', 'dist/.tsbuildinfo'];
-    for (const file of [...wanted, ...others, ...built, 'proto/notes', 'data/node.json', 'secret']) {
+    const builtFiles = ['dist/test/a.test.js', 'dist/src/state/store.js', 'dist/.tsbuildinfo'];
+    for (const file of [...expected, ...others, ...builtFiles, 'proto/notes', 'data/node.json', 'secret']) {
       mkdirSync(dirname(join(directory, file)), { recursive: true });
       writeFileSync(join(directory, file), 'x');
     }
@@ -78,7 +78,7 @@ describe('the files of the package', function () {
     expect(status, stderr).to.equal(0);
     const [{ files }] = JSON.parse(stdout);
     const paths = files.map(({ path }: { readonly path: string }) => path);
-    expect(paths).to.have.members(['package.json', ...wanted]);
+    expect(paths).to.have.members(['package.json', ...expected]);
   });
 
   it('git ignores the credentials and backups that the manual creates', function () {
@@ -158,12 +158,12 @@ long.describe('the package', function () {
   });
 
   it('the package contains all necessary files, and neither tests nor sources', () => {
-    const wanted =
+    const expected =
       /^(package\.json|LICENSE|[A-Z]+\.md|docs\/.+\.(md|webp)|examples\/.+|stages\/[^/]+\/README\.md|proto\/.*\.proto)$/;
-    const built =
+    const builtPattern =
       /^dist\/((client|src\/wire)\/.*\.(js|js\.map|cjs|d\.c?ts)|(raftline|client|program)\.cjs(\.map)?|raftline\.1)$/;
     const page = /^dist\/page\/.*\.(js|js\.map|html|css|txt|json)$/;
-    const others = files.filter(file => ![wanted, built, page].some(pattern => pattern.test(file)));
+    const others = files.filter(file => ![expected, builtPattern, page].some(pattern => pattern.test(file)));
     expect(others).to.deep.equal([]);
     expect(files).to.include.members(['dist/raftline.cjs', 'dist/page/index.html', 'LICENSE']);
   });
@@ -176,7 +176,7 @@ long.describe('the package', function () {
       const { sources, sourcesContent } = JSON.parse(readFileSync(join(home, file), 'utf8'));
       const isThere = (source: string) => existsSync(normalize(join(home, dirname(file), source)));
       return !sources.every(
-        (source: string, at: number) => sourcesContent?.[at] !== undefined || isThere(source),
+        (source: string, index: number) => sourcesContent?.[index] !== undefined || isThere(source),
       );
     });
     expect(lost).to.deep.equal([]);
@@ -236,7 +236,7 @@ long.describe('the package', function () {
     for (const file of examples)
       cpSync(join(root, 'examples', file), join(project, file), { recursive: true });
     if (areOthersInstalled) return;
-    const { status, stderr } = run('npm', ['install', ...INSTALL, ...OTHERS], project);
+    const { status, stderr } = run('npm', ['install', ...INSTALL, ...EXAMPLE_DEPENDENCIES], project);
     expect(status, stderr).to.equal(0);
     areOthersInstalled = true;
   }
@@ -318,13 +318,13 @@ long.describe('the package', function () {
     const flags = ['--noEmit', '--strict', '--exactOptionalPropertyTypes'];
     const node = ['--types', 'node', '--typeRoots', join(root, 'node_modules', '@types')];
     // A lib without esnext.disposable does not know `await using`.
-    const older = ['--target', 'es2022', '--lib', 'es2022,dom'];
+    const olderTargetFlags = ['--target', 'es2022', '--lib', 'es2022,dom'];
     const nodenext = ['--module', 'nodenext'];
     const bundler = ['--module', 'esnext', '--moduleResolution', 'bundler'];
     for (const [types, modules] of [
       [[], nodenext],
       [node, bundler],
-      [older, nodenext],
+      [olderTargetFlags, nodenext],
     ] as const) {
       const args = [compiler, ...flags, ...modules, ...types, 'use.ts'];
       const { status, stdout } = run(process.execPath, args, project);
@@ -447,29 +447,31 @@ describe('the package with the client alone', function () {
   });
   afterEach(() => rmSync(directory, { recursive: true, force: true }));
 
-  const use = (address: string) => run(process.execPath, ['use.js', address], directory);
+  const runProgram = (address: string) => run(process.execPath, ['use.js', address], directory);
 
   /** Installs the package without npm, which would contact a registry. Returns its directory. */
   function installAlone(): string {
-    const own = join(directory, 'node_modules', 'raftline-client');
-    mkdirSync(own, { recursive: true });
+    const packageDirectory = join(directory, 'node_modules', 'raftline-client');
+    mkdirSync(packageDirectory, { recursive: true });
     const archive = script.packClient(root, directory);
-    expect(run('tar', ['-xzf', archive, '--strip-components=1', '-C', own], directory).status).to.equal(0);
-    return own;
+    expect(
+      run('tar', ['-xzf', archive, '--strip-components=1', '-C', packageDirectory], directory).status,
+    ).to.equal(0);
+    return packageDirectory;
   }
 
   it('the client package runs without any other package, and is smaller than 1 MB', async () => {
-    const own = installAlone();
-    const { dependencies } = JSON.parse(readFileSync(join(own, 'package.json'), 'utf8'));
+    const installed = installAlone();
+    const { dependencies } = JSON.parse(readFileSync(join(installed, 'package.json'), 'utf8'));
     expect(dependencies).to.deep.equal({});
-    const sizes = readdirSync(own, { recursive: true, encoding: 'utf8' }).map(
-      path => statSync(join(own, path)).size,
+    const sizes = readdirSync(installed, { recursive: true, encoding: 'utf8' }).map(
+      path => statSync(join(installed, path)).size,
     );
     expect(sizes.reduce((sum, size) => sum + size, 0)).to.be.below(1_000_000);
     const store = await startStore();
     try {
-      expect(use(store.address)).to.include({ status: 0, stdout: 'pg\n' });
-      expect(use(`grpc://${store.address}`).stdout).to.contain('npm install @grpc/grpc-js');
+      expect(runProgram(store.address)).to.include({ status: 0, stdout: 'pg\n' });
+      expect(runProgram(`grpc://${store.address}`).stdout).to.contain('npm install @grpc/grpc-js');
     } finally {
       await store.close();
     }
@@ -507,9 +509,9 @@ describe('the package with the client alone', function () {
             .then(() => client.close());`;
         const options = { bundle: true, minify: true, platform: 'node', logLevel: 'error' } as const;
         await build({ stdin: { contents, resolveDir: directory }, outfile, format, ...options });
-        const answer = (address: string) => run(process.execPath, [outfile, address], directory).stdout;
-        expect(answer(store.address)).to.equal('null\n');
-        expect(answer(`grpc://${store.address}`)).to.contain('make raftline an external package');
+        const runBundle = (address: string) => run(process.execPath, [outfile, address], directory).stdout;
+        expect(runBundle(store.address)).to.equal('null\n');
+        expect(runBundle(`grpc://${store.address}`)).to.contain('make raftline an external package');
       }
     } finally {
       await store.close();
@@ -528,8 +530,13 @@ describe('the package with the client alone', function () {
       const repository = join(directory, 'source.git');
       git('init', '-q', '--bare', repository);
       // The repository of this clone stays as it is.
-      const who = { GIT_AUTHOR_NAME: 'test', GIT_AUTHOR_EMAIL: 'test@localhost' };
-      process.env = { ...before, ...who, GIT_COMMITTER_NAME: 'test', GIT_COMMITTER_EMAIL: 'test@localhost' };
+      const gitIdentity = { GIT_AUTHOR_NAME: 'test', GIT_AUTHOR_EMAIL: 'test@localhost' };
+      process.env = {
+        ...before,
+        ...gitIdentity,
+        GIT_COMMITTER_NAME: 'test',
+        GIT_COMMITTER_EMAIL: 'test@localhost',
+      };
       process.env.GIT_DIR = repository;
       try {
         git('update-ref', 'HEAD', git('commit-tree', git('mktree', '--missing'), '-m', 'nothing'));
@@ -545,7 +552,7 @@ describe('the package with the client alone', function () {
       expect(packages).to.deep.equal(['raftline-client']);
       const store = await startStore();
       try {
-        expect(use(store.address)).to.include({ status: 0, stdout: 'pg\n' });
+        expect(runProgram(store.address)).to.include({ status: 0, stdout: 'pg\n' });
       } finally {
         await store.close();
       }

@@ -26,7 +26,7 @@ describe('the checks of a chaos run', () => {
     returnedAt: number,
     rev: number,
   ): RevisionObservation => {
-    return { kind, invoked: invokedAt, returned: returnedAt, rev, what: `${kind} ${rev}` };
+    return { kind, invoked: invokedAt, returned: returnedAt, rev, source: `${kind} ${rev}` };
   };
   const failuresForObservations = (...observations: RevisionObservation[]) =>
     failuresOf((history, verdicts) => {
