@@ -210,12 +210,12 @@ export class Client implements StoreMethods {
    * Atomically increments the number in a key, and resolves with the new number as `value`. A missing key counts as 0.
    * Unlike transactions, concurrent calls never conflict.
    *
-   *     const { value } = await client.add('/limits/ann', 1, { ttl: 60 });
+   *     const { value } = await client.add('/limits/ann', 1, { window: 60 });
    *     if (value > 100) throw new Error('ann has made 100 requests in this minute');
    */
   async add(key: string, by = 1, options: AddOptions = {}): Promise<AddReply> {
-    const { if: conditions, prev, ttl, ...rest } = options;
-    const reply = await this.request('add', { key, by, if: conditions, prev, ttl }, rest);
+    const { if: conditions, prev, ttl, window, ...rest } = options;
+    const reply = await this.request('add', { key, by, if: conditions, prev, ttl, window }, rest);
     return { ...reply, value: Number(reply.value) } as AddReply;
   }
 

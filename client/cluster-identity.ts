@@ -24,7 +24,7 @@ export function isSameCluster(a: ClusterId, b: ClusterId): boolean {
 }
 
 /** The highest feature level that matters to this client. */
-const MAX_USED_FEATURE_LEVEL = Math.max(FEATURE_LEVEL.sessionAck, FEATURE_LEVEL.listByAge);
+const MAX_USED_FEATURE_LEVEL = FEATURE_LEVEL.implicitLeases;
 
 /**
  * The cluster that a client uses. Between two connections, another cluster may have taken its place at the same

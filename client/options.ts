@@ -119,9 +119,11 @@ export interface AddOptions extends ChangeOptions {
   readonly prev?: boolean;
   /**
    * If this call creates the key, it expires after this many seconds, regardless of later increments. An existing key
-   * keeps its lease.
+   * keeps its lease, or stays without one.
    */
   readonly ttl?: number;
+  /** Like `ttl`, but an existing key without a lease also starts to expire. Requires feature level 7. */
+  readonly window?: number;
 }
 
 export interface ListOptions extends ReadOptions {
@@ -208,6 +210,7 @@ export type TxnOp =
       readonly if?: Condition | readonly Condition[];
       readonly prev?: boolean;
       readonly ttl?: number;
+      readonly window?: number;
     }>
   | {
       readonly op: 'remove';
@@ -315,6 +318,7 @@ type AnyOptions = ClientOptions &
   ListOptions &
   RangeOptions &
   WatchOptions &
+  AddOptions &
   HistoryOptions &
   ChangesOptions &
   LockOptions &
@@ -358,6 +362,7 @@ const OPTION_NAMES: Readonly<Record<keyof AnyOptions, true>> = {
   values: true,
   wait: true,
   who: true,
+  window: true,
 };
 
 /**

@@ -6,7 +6,7 @@ const client = connect(address);
 await client.remove('/example/limits/ann');
 
 async function request(user) {
-  const { value } = await client.add(`/example/limits/${user}`, 1, { ttl: 60 });
+  const { value } = await client.add(`/example/limits/${user}`, 1, { window: 60 });
   return value <= 3 ? 'served' : 'refused';
 }
 

@@ -26,7 +26,7 @@ const EXPIRY_GRACE_MS = 250;
 const DEFAULT_SESSION_TTL_SECONDS = 3_600;
 const DEFAULT_PAGE_LIMIT = 1_000;
 /** The feature levels that change what existing commands do. */
-const FEATURE_LEVEL = { keyOwners: 4, seen: 6, workBudget: 7 };
+const FEATURE_LEVEL = { keyOwners: 4, seen: 6, workBudget: 7, implicitLeases: 7 };
 /** Fields that a node adds to a request or takes from it on its way into the log. */
 const ENVELOPE_FIELDS = ['id', 'timeout', 'forward', 'at', 'epoch', 'who', 'login'];
 
@@ -187,6 +187,7 @@ export class Model {
     const reply = replyOf(() => {
       const fields = this.#execute(write, login);
       if (this.keys.hasUncommitted) this.keys.commit();
+      this.#endEmptyImplicitLeases();
       return { rev: this.rev, ...fields };
     });
     if (reply.code === undefined) return reply;
@@ -194,6 +195,13 @@ export class Model {
     this.#lastLease = lastLease;
     for (const id of this.leases.keys()) if (!leases.has(id)) this.leases.delete(id);
     return reply;
+  }
+
+  #endEmptyImplicitLeases(): void {
+    const implicit = [...this.leases].filter(([, { isImplicit }]) => isImplicit);
+    if (implicit.length === 0) return;
+    const used = new Set(this.keys.select({}).map(({ lease }) => lease));
+    for (const [id] of implicit) if (!used.has(id)) this.leases.delete(id);
   }
 
   #execute(write: WriteRequest, login: Login): Fields {
@@ -227,7 +235,9 @@ export class Model {
     const owner = this.level >= FEATURE_LEVEL.keyOwners ? this.accounts.userOf(login)?.id : undefined;
     const hasLease = (id: LeaseId): boolean => this.leases.has(id);
     const work = new WorkBudget(this.level >= FEATURE_LEVEL.workBudget);
-    const context = { keys, owner, work, hasLease, grant: (ttl: number) => this.#grant(ttl, login) };
+    const isImplicit = this.level >= FEATURE_LEVEL.implicitLeases;
+    const grant = (ttl: number): LeaseId => this.#grant(ttl, login, undefined, isImplicit);
+    const context = { keys, owner, work, hasLease, grant };
     if (owner === undefined) return execute(context, op);
     const before = keys.usageOf(owner);
     const fields = execute(context, op);
@@ -254,11 +264,11 @@ export class Model {
     return { session: this.#lastSession, ttl };
   }
 
-  #grant(ttl: number, login: Login, chosen?: LeaseId): LeaseId {
+  #grant(ttl: number, login: Login, chosen?: LeaseId, isImplicit = false): LeaseId {
     if (chosen !== undefined && this.leases.has(chosen))
       throw new Rejection('LEASE_EXISTS', { lease: chosen });
-    const lease = this.#newExpiring(ttl, login);
-    this.accounts.checkQuota(login, 'leases', countOwned(this.leases, lease.owner) + 1);
+    const lease = { ...this.#newExpiring(ttl, login), isImplicit };
+    if (!isImplicit) this.accounts.checkQuota(login, 'leases', countOwned(this.leases, lease.owner) + 1);
     if (chosen === undefined) {
       do this.#lastLease += 1;
       while (this.leases.has(this.#lastLease));
@@ -327,5 +337,5 @@ export class Model {
 }
 
 function countOwned(items: ReadonlyMap<unknown, Expiring>, user: number | undefined): number {
-  return [...items.values()].filter(({ owner }) => owner === user).length;
+  return [...items.values()].filter(({ owner, isImplicit }) => owner === user && !isImplicit).length;
 }

@@ -1,9 +1,10 @@
 import { isUtf8 } from 'node:buffer';
 import { fstatSync } from 'node:fs';
-import type { Client } from '../../client/client.ts';
+import type { Client, ClientError, Fields } from '../../client/client.ts';
 import type { Entry, GetReply, PageReply, RemoveReply, SetReply, TxnReply } from '../../client/results.ts';
 import { decodeBinaryValue, encodeBinaryValue, MAX_BINARY_VALUE_BYTES } from '../../src/wire/binary-value.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
+import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { type LeaseId, parseLeaseId } from '../../src/wire/fields.ts';
 import { describeJsonFault } from '../../src/wire/json-fault.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
@@ -169,26 +170,34 @@ With --ttl, the key expires after that time unless it is set again.
       }
     }
     const condition = mod !== undefined ? { mod } : absent ? { absent: true } : undefined;
-    const write = (leaseId: unknown) =>
-      sendRequest<SetReply>('set', { key, value, if: condition, lease: leaseId }, invocation, context);
-    if (typeof ttl !== 'number') {
-      await printConfirmation(invocation, `${quoteIfNeeded(key)} is set, mod ${(await write(lease)).mod}`);
-      return 0;
-    }
-    const { client } = context;
-    const granted = await client.grant(ttl);
-    try {
-      await printConfirmation(
-        invocation,
-        `${quoteIfNeeded(key)} is set, mod ${(await write(granted.lease)).mod}, for ${ttl} s`,
-      );
-      return 0;
-    } catch (error) {
-      await client.revoke(granted.lease).catch(() => {}); // it expires anyway
-      throw error;
-    }
+    const write = (expiry: Fields) =>
+      sendRequest<SetReply>('set', { key, value, if: condition, ...expiry }, invocation, context);
+    const written = await (typeof ttl === 'number'
+      ? writeWithTtl(context.client, ttl, write)
+      : write({ lease }));
+    const ttlNote = ttl === undefined ? '' : `, for ${ttl} s`;
+    await printConfirmation(invocation, `${quoteIfNeeded(key)} is set, mod ${written.mod}${ttlNote}`);
+    return 0;
   },
 });
+
+/** Like `client.set` with a `ttl`, but `write` sends the request, so that `--json` can print its reply. */
+async function writeWithTtl(
+  client: Client,
+  ttl: number,
+  write: (expiry: Fields) => Promise<SetReply>,
+): Promise<SetReply> {
+  const { level } = await client.request('status', {});
+  if (Number(level) >= FEATURE_LEVEL.implicitLeases) return write({ ttl });
+  const { lease } = await client.grant(ttl);
+  try {
+    return await write({ lease });
+  } catch (error) {
+    // If the key may have been written, leave the lease to expire with it.
+    if ((error as ClientError).definite) await client.revoke(lease).catch(() => {});
+    throw error;
+  }
+}
 
 async function readValueArg(
   arg: string | undefined,
@@ -235,16 +244,24 @@ function isPipe(descriptor: number): boolean {
 export const add = clientCommand({
   name: 'add',
   about: 'atomically increments the number in a key',
-  usage: 'add KEY [BY] [--ttl SECONDS]',
+  usage: 'add KEY [BY] [--ttl SECONDS | --window SECONDS]',
   details: `Adds BY (default: 1; may be negative) and prints the new number. A missing key counts as 0. Concurrent increments are never
 lost.
 
-With --ttl, a newly created key expires after that time, which restarts the count. An existing key keeps its expiry.
+With --ttl, a newly created key expires after that time, which restarts the count. An existing key keeps its expiry,
+or stays without one. --window also makes an existing key expire, which is what a rate limiter needs.
 
   raftline add /visits
   raftline add /stock -3
-  raftline add /limits/ann --ttl 60     counts requests per minute`,
-  flags: { ttl: { type: 'seconds', about: 'expire a new key after this time', min: 1 } },
+  raftline add /limits/ann --window 60     counts requests per minute`,
+  flags: {
+    ttl: { type: 'seconds', about: 'expire a new key after this time', min: 1 },
+    window: {
+      type: 'seconds',
+      about: 'expire the key after this time, unless it has an expiry already',
+      min: 1,
+    },
+  },
   arity: [1, 2],
   async perform(invocation, context) {
     const [key = '', arg = '1'] = invocation.args;
@@ -253,7 +270,7 @@ With --ttl, a newly created key expires after that time, which restarts the coun
       throw new UsageError(`add: BY must be an integer within ±(2^53-1), not ${quoteIfNeeded(arg)}`);
     const { value } = await sendRequest<Entry>(
       'add',
-      { key, by: delta, ttl: invocation.flags.ttl },
+      { key, by: delta, ttl: invocation.flags.ttl, window: invocation.flags.window },
       invocation,
       context,
     );

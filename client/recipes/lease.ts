@@ -1,3 +1,4 @@
+import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { backoffMs } from '../backoff.ts';
 import type { Fields } from '../call.ts';
 import { ClientError, localError } from '../errors.ts';
@@ -205,12 +206,12 @@ export class Lease {
   }
 }
 
-/** Writes a key with a lease of its own, which nobody renews. */
+/** Writes a key that expires. Below `FEATURE_LEVEL.implicitLeases`, its lease has to be granted separately. */
 export async function setWithTtl(
   context: ClientContext,
   fields: Fields,
   ttl: number,
-  options: CallOptions,
+  options: CallOptions = {},
 ): Promise<SetReply> {
   if (fields.lease !== undefined) {
     const message = '"ttl" and "lease" are mutually exclusive';
@@ -218,14 +219,13 @@ export async function setWithTtl(
   }
   const { timeout = context.timeout } = options;
   const deadline = performance.now() + timeout;
-  const { lease } = (await context.request('grant', { ttl }, options)) as LeaseReply;
-  const remainingMs = Math.max(1, Math.ceil(deadline - performance.now()));
+  const remaining = () => ({ ...options, timeout: Math.max(1, Math.ceil(deadline - performance.now())) });
+  const level = context.clusterLevel || Number((await context.request('status', {}, options)).level);
+  if (level >= FEATURE_LEVEL.implicitLeases)
+    return (await context.request('set', { ...fields, ttl }, remaining())) as SetReply;
+  const { lease } = (await context.request('grant', { ttl }, remaining())) as LeaseReply;
   try {
-    return (await context.request(
-      'set',
-      { ...fields, lease },
-      { ...options, timeout: remainingMs },
-    )) as SetReply;
+    return (await context.request('set', { ...fields, lease }, remaining())) as SetReply;
   } catch (error) {
     // If the key may have been written, leave the lease to expire with it.
     if ((error as ClientError).definite) context.request('revoke', { lease }).catch(() => {});

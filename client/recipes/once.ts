@@ -5,6 +5,7 @@ import type { OnceOptions } from '../options.ts';
 import type { GetReply, LeaseReply } from '../results.ts';
 import { type ClientContext, retryUntilAborted, startWithRetry } from './context.ts';
 import { runWhileHolding, type Turn } from './lead.ts';
+import { setWithTtl } from './lease.ts';
 import { lock } from './lock.ts';
 
 const DEFAULT_KEEP_SECONDS = 86_400;
@@ -103,9 +104,14 @@ class WorkRecord {
 
   /** Writes the value under the lock's guard, and restarts the retention period. */
   async write(value: string, { guard }: Turn): Promise<void> {
-    const lease = (await this.#tryRenewLease()) ?? (await this.#grantLease());
-    this.#lease = lease;
-    await this.#context.request('set', { key: this.#key, value, lease, if: guard });
+    const fields = { key: this.#key, value, if: guard };
+    const lease = await this.#tryRenewLease();
+    if (lease !== undefined) await this.#context.request('set', { ...fields, lease });
+    else {
+      await setWithTtl(this.#context, fields, this.#keepSeconds);
+      // The next write reuses the lease, which counts against a quota while the cluster is at an older feature level.
+      await this.read();
+    }
   }
 
   /** The lease of the last write, if it has not expired. */
@@ -117,9 +123,5 @@ class WorkRecord {
       if (error instanceof ClientError && error.code === 'LEASE_NOT_FOUND') return undefined;
       throw error;
     }
-  }
-
-  async #grantLease(): Promise<number> {
-    return ((await this.#context.request('grant', { ttl: this.#keepSeconds })) as LeaseReply).lease;
   }
 }

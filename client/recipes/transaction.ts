@@ -3,7 +3,7 @@ import { LIMITS, MAX_TIMER_MS } from '../../src/wire/limits.ts';
 import type { Success } from '../../src/wire/reply.ts';
 import { ClientError, localError } from '../errors.ts';
 import { anchor, anchorOf } from '../guards.ts';
-import type { CallOptions, TxnOp } from '../options.ts';
+import type { AddOptions, CallOptions, TxnOp } from '../options.ts';
 import type { Entry, GetReply, TxnReply } from '../results.ts';
 import { clearTimeout, performance, setTimeout } from '../timers.ts';
 import { type ClientContext, interruptedError, sleep } from './context.ts';
@@ -24,7 +24,7 @@ export interface Transaction {
    * Increments a key at commit, like `client.add`. Concurrent increments cause a retry only if the transaction has also
    * read the key.
    */
-  add(key: string, by?: number, options?: { readonly ttl?: number }): void;
+  add(key: string, by?: number, options?: Pick<AddOptions, 'ttl' | 'window'>): void;
   /** Removes a key, or every key that begins with `prefix`, when the transaction is committed. */
   remove(target: string | { readonly prefix: string }): void;
 }
@@ -276,13 +276,18 @@ class Attempt implements Transaction {
     this.#writes.set(key, [{ op: 'set', key, value, ...(lease !== undefined && { lease }) }]);
   }
 
-  add(rawKey: string, by = 1, { ttl }: { readonly ttl?: number } = {}): void {
+  add(rawKey: string, by = 1, { ttl, window }: Pick<AddOptions, 'ttl' | 'window'> = {}): void {
     const key = this.#context.canonicalKey(rawKey);
     const writes = this.#writes.get(key) ?? [];
     const last = writes.at(-1);
     // Only the first `add` can create the key, so only its `ttl` counts.
-    if (last?.op === 'add') this.#writes.set(key, [...writes.slice(0, -1), { ...last, by: last.by + by }]);
-    else this.#writes.set(key, [...writes, { op: 'add', key, by, ...(ttl !== undefined && { ttl }) }]);
+    if (last?.op === 'add' && window === undefined)
+      this.#writes.set(key, [...writes.slice(0, -1), { ...last, by: last.by + by }]);
+    else
+      this.#writes.set(key, [
+        ...writes,
+        { op: 'add', key, by, ...(ttl !== undefined && { ttl }), ...(window !== undefined && { window }) },
+      ]);
   }
 
   remove(target: string | { readonly prefix: string }): void {

@@ -101,7 +101,9 @@ export class KeyOperations {
       key,
       value: keep === 'value' || keep === 'both' ? '' : this.#value(),
       ...(keep && { keep }),
-      ...sometimes(rng, keep === 'lease' || keep === 'both' ? 0 : 0.25, () => ({ lease: this.lease() })),
+      ...sometimes(rng, keep === 'lease' || keep === 'both' ? 0 : 0.35, () =>
+        rng.chance(0.7) ? { lease: this.lease() } : { ttl: this.ttl() },
+      ),
       ...this.#writeOptions(key),
     };
   }
@@ -120,7 +122,7 @@ export class KeyOperations {
       op: 'add',
       key,
       by: delta,
-      ...sometimes(rng, 0.5, () => ({ ttl: this.ttl() })),
+      ...sometimes(rng, 0.5, () => (rng.chance(0.6) ? { ttl: this.ttl() } : { window: this.ttl() })),
       ...this.#writeOptions(key),
     };
   }

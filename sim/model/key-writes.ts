@@ -67,7 +67,7 @@ function chargeRange({ keys, work }: WriteContext, op: OpOf<'range'>): void {
     for (const { value } of filtered(entries, op)) work.charge('characters', value?.length ?? 0);
 }
 
-function set({ keys, owner, work, hasLease }: WriteContext, op: OpOf<'set'>): Fields {
+function set({ keys, owner, work, hasLease, grant }: WriteContext, op: OpOf<'set'>): Fields {
   const { key, keep, lease } = op;
   checkConditions(keys, op.if, key);
   if (lease !== undefined && !hasLease(lease)) throw new Rejection('LEASE_NOT_FOUND', { lease });
@@ -78,14 +78,14 @@ function set({ keys, owner, work, hasLease }: WriteContext, op: OpOf<'set'>): Fi
   const { mod } = keys.put(
     key,
     keptValue ?? op.value,
-    keep === 'lease' || keep === 'both' ? before.lease : lease,
+    keep === 'lease' || keep === 'both' ? before.lease : op.ttl === undefined ? lease : grant(op.ttl),
     owner,
   );
   return { mod, ...previous(op, before) };
 }
 
 function add({ keys, owner, grant }: WriteContext, op: OpOf<'add'>): Fields {
-  const { key, by, ttl } = op;
+  const { key, by, ttl, window } = op;
   checkConditions(keys, op.if, key);
   const before = keys.get(key);
   const digits = before.value ?? '0';
@@ -93,7 +93,9 @@ function add({ keys, owner, grant }: WriteContext, op: OpOf<'add'>): Fields {
     throw new Rejection('BAD_REQUEST', { field: 'key', key });
   const sum = BigInt(digits) + BigInt(by);
   if (!isSafe(sum)) throw new Rejection('TOO_LARGE', { field: 'by', key });
-  const lease = before.value === null && ttl !== undefined ? grant(ttl) : before.lease;
+  let { lease } = before;
+  if (before.value === null && ttl !== undefined) lease = grant(ttl);
+  if (lease === undefined && window !== undefined) lease = grant(window);
   const { mod, value } = keys.put(key, `${sum}`, lease, owner);
   return { mod, value, ...previous(op, before) };
 }

@@ -13,6 +13,8 @@ export interface Expiring {
   /** When it was last renewed: in cluster time, and in the true time of the simulation. */
   renewedAt: number;
   trulyRenewedAt: number;
+  /** A lease that a write has granted for the TTL of its key. */
+  readonly isImplicit?: boolean;
 }
 
 interface CachedReply {

@@ -49,9 +49,12 @@ export function needsTime(write: WriteRequest): boolean {
   return write.op === 'txn' ? operationsOf(write).some(mayGrantLease) : mayGrantLease(write);
 }
 
-/** An `add` with a `ttl` grants a lease if its key is absent. */
-function mayGrantLease(op: { readonly op: string; readonly ttl?: number }): boolean {
-  return op.op === 'add' && op.ttl !== undefined;
+function mayGrantLease(op: {
+  readonly op: string;
+  readonly ttl?: number;
+  readonly window?: number;
+}): boolean {
+  return (op.ttl ?? op.window) !== undefined;
 }
 
 /**
@@ -297,6 +300,7 @@ function applyWrite(
         return quotaRejection;
       }
       if (store.hasChanged) store.commit();
+      store.leases.deleteVacated();
       return outcome;
     }
     case 'grant':
@@ -357,17 +361,12 @@ function applyAccessChange(store: Store, command: AccessRequest & WithLogin): Ap
 }
 
 function* applyLongWrite(store: Store, command: Exclude<LongCommand, TimeCommand>): Work<ApplyResult> {
-  switch (command.op) {
-    case 'remove': {
-      const outcome = yield* removeAll(store, command);
-      if (store.hasChanged) store.commit();
-      return outcome;
-    }
-    case 'txn':
-      return yield* transact(store, command);
-    case 'revoke':
-      return yield* revoke(store, command);
-  }
+  if (command.op === 'revoke') return yield* revoke(store, command);
+  const outcome = yield* command.op === 'txn' ? transact(store, command) : removeAll(store, command);
+  // A transaction has committed or rolled back its own writes.
+  if (store.hasChanged) store.commit();
+  while (!store.leases.deleteVacated(LEASES_PER_STEP)) yield;
+  return outcome;
 }
 
 function openSession(

@@ -16,6 +16,7 @@ import { equalOr, StringPool } from './string-pool.ts';
  *    `level` if above 1, `backedUp` (`Store.lastBackupAt`), `ancestors`, and from level 6 on `quickAfter`
  *    (`Store.fastHashAfterRev`).
  * 2. Each lease, `{lease: [id, ttl, deadline, user?]}`, and each session, `{session: [id, ttl, used, floor, user?]}`.
+ *    From level 7 on, an implicit lease has the tag `implicitLease` instead.
  *    If there are users or roles: `{access: [lastId, isOn]}`, each `{role: {name, …}}` and each `{user: {name, …}}`.
  * 3. Each retained result, `{result: [session, seq, high, low, outcome]}`, where `high` and `low` are the write's
  *    fingerprint. From level 7 on, the outcome of a failed write is a `Rejection`.
@@ -41,8 +42,10 @@ export function* serializeStore(
     ...(level > 1 && { level }),
     ...(store.usesFastHash && { quickAfter: store.fastHashAfterRev }),
   };
-  for (const { id, ttl, deadline, user } of leases.entries(0))
-    yield { lease: [id, ttl, deadline, ...(user === undefined ? [] : [user])] };
+  for (const { id, ttl, deadline, user, isImplicit } of leases.entries(0))
+    yield {
+      [isImplicit ? 'implicitLease' : 'lease']: [id, ttl, deadline, ...(user === undefined ? [] : [user])],
+    };
   for (const { id, ttl, used, floor, user } of sessions.entries())
     yield { session: [id, ttl, used, floor, ...(user === undefined ? [] : [user])] };
   if (access.lastId > 0 || access.hasRoles) yield { access: [access.lastId, Number(access.isOn)] };
@@ -166,10 +169,11 @@ export class ImageReader {
     const [[name, content] = [], ...otherFields] = Object.entries(record ?? {});
     const { leases, sessions, access } = this.#store;
     switch (name) {
-      case 'lease': {
+      case 'lease':
+      case 'implicitLease': {
         const [id, ...rest] = Array.isArray(content) ? (content as unknown[]) : [];
         const [ttl, deadline, user] = parseCounts(rest, 2, 3);
-        leases.restore(parseLease(id), ttl, deadline, user);
+        leases.restore({ id: parseLease(id), ttl, deadline, user, isImplicit: name === 'implicitLease' });
         return;
       }
       case 'session': {

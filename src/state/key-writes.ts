@@ -6,7 +6,7 @@ import type { SingleOp } from '../wire/key-ops.ts';
 import { LIMITS } from '../wire/limits.ts';
 import { type ApplyResult, type Rejection, rejection } from '../wire/rejection.ts';
 import { quotaExceeded } from './access.ts';
-import { leaseNotFound, newLease } from './lease-writes.ts';
+import { leaseNotFound, newImplicitLease } from './lease-writes.ts';
 import { entriesWithin } from './ranges.ts';
 import type { Store, Work } from './store.ts';
 
@@ -25,7 +25,7 @@ export function isRangeRemoval({ key, to }: Omit<OpOf<'remove'>, 'op'>): boolean
  */
 
 export function set(store: Store, op: OpOf<'set'>, login: number | undefined): ApplyResult {
-  const { key, lease, prev, keep } = op;
+  const { key, lease, ttl, prev, keep } = op;
   const conflictRejection = checkConditions(store, op.if, key);
   if (conflictRejection) return conflictRejection;
   if (lease !== undefined && store.leases.get(lease) === undefined) return leaseNotFound(lease);
@@ -33,17 +33,19 @@ export function set(store: Store, op: OpOf<'set'>, login: number | undefined): A
   if (keep !== undefined && existing === undefined)
     return rejection('KEY_NOT_FOUND', 'nothingToKeep', { key, keep }, { key });
   const value = keep === undefined || keep === 'lease' ? op.value : (existing?.value ?? '');
-  const effectiveLease = keep === undefined || keep === 'value' ? lease : existing?.lease;
+  const newLease = ttl === undefined ? lease : newImplicitLease(store, ttl, login);
+  if (typeof newLease === 'object') return newLease;
+  const effectiveLease = keep === undefined || keep === 'value' ? newLease : existing?.lease;
   const entry = store.put(key, value, effectiveLease, store.access.idOf(login));
   return setReply(entry, prev ? (existing ?? null) : undefined);
 }
 
 /**
  * Increments a counter. The key keeps its lease, so the counter resets when the TTL of the first `add` expires, however
- * often it is incremented meanwhile.
+ * often it is incremented meanwhile. `ttl` applies only to a new key, and `window` to any key without a lease.
  */
 export function add(store: Store, op: OpOf<'add'>, login: number | undefined): ApplyResult {
-  const { key, by, ttl, prev } = op;
+  const { key, by, prev } = op;
   const conflictRejection = checkConditions(store, op.if, key);
   if (conflictRejection) return conflictRejection;
   const previous = store.get(key);
@@ -52,7 +54,8 @@ export function add(store: Store, op: OpOf<'add'>, login: number | undefined): A
   const sum = parsed + by;
   if (!Number.isSafeInteger(sum))
     return rejection('TOO_LARGE', 'integerOverflow', { key }, { field: 'by', key, limit: LIMITS.integer });
-  const lease = previous === undefined && ttl !== undefined ? newLease(store, ttl, login) : previous?.lease;
+  const ttl = op.window ?? (previous === undefined ? op.ttl : undefined);
+  const lease = previous?.lease ?? (ttl === undefined ? undefined : newImplicitLease(store, ttl, login));
   if (typeof lease === 'object') return lease;
   const { mod, value } = store.put(key, String(sum), lease, store.access.idOf(login));
   const outcome = { ok: true, rev: mod, mod, value } as const;

@@ -1,4 +1,5 @@
 import { type Failure, failure } from '../wire/errors.ts';
+import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { LeaseId } from '../wire/fields.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import { type ApplyResult, type Rejection, rejection } from '../wire/rejection.ts';
@@ -37,7 +38,7 @@ export function grant(
 }
 
 /** Grants a lease and returns its id. The caller must check that `requestedId` is free. */
-export function newLease(
+function newLease(
   store: Store,
   ttl: number,
   login: number | undefined,
@@ -48,6 +49,13 @@ export function newLease(
   const { most: maxLeases = Number.POSITIVE_INFINITY } = store.access.limitsOf(login)?.leases ?? {};
   if (store.quotaUsage.forUser(user).leases >= maxLeases) return quotaExceeded(store.access, login, 'leases');
   return store.leases.grant(ttl, store.time, user, requestedId).id;
+}
+
+/** Grants the lease for the TTL of a key that is about to be written, and returns its id. */
+export function newImplicitLease(store: Store, ttl: number, login: number | undefined): LeaseId | Rejection {
+  if (store.level < FEATURE_LEVEL.implicitLeases) return newLease(store, ttl, login);
+  if (store.leases.size >= MAX_LEASES) return clusterFull('leases', MAX_LEASES);
+  return store.leases.grantImplicit(ttl, store.time, store.access.idOf(login)).id;
 }
 
 /** Renews one lease or a batch. In a batch, a missing lease is not an error, and gets a TTL of 0. */

@@ -16,7 +16,15 @@ export interface Lease {
   readonly keys: number;
   /** The id of the user who owns the lease, if there was a login. */
   readonly user?: number | undefined;
+  /**
+   * Granted by a write, for the TTL of its key. It ends as soon as it has no keys, so the key quota bounds such leases
+   * and the lease quota does not count them.
+   */
+  readonly isImplicit: boolean;
 }
+
+/** A lease without its keys. */
+type LeaseTerms = Omit<Lease, 'keys'>;
 
 type Attachment = readonly [lease: LeaseId, key: string];
 
@@ -31,6 +39,9 @@ export class Leases {
   /** Client-chosen ids that `#nextId` has skipped, and that a rollback must therefore not delete. */
   readonly #skippedIds = new Set<LeaseId>();
   #hasStringIds: boolean;
+  #implicitCount: number;
+  /** The implicit leases that the current write has left without keys at some point. */
+  readonly #vacatedIds: LeaseId[] = [];
 
   /** Creates an empty table, or a copy of `source` in O(1). */
   constructor(order: KeyOrder, quotaUsage: QuotaUsage, source?: Leases) {
@@ -46,6 +57,7 @@ export class Leases {
     this.#digest = new Digest(source === undefined ? undefined : source.#digest);
     this.#lastId = source === undefined ? 0 : source.#lastId;
     this.#hasStringIds = source === undefined ? false : source.#hasStringIds;
+    this.#implicitCount = source === undefined ? 0 : source.#implicitCount;
   }
 
   get size(): number {
@@ -67,6 +79,10 @@ export class Leases {
     return this.#hasStringIds;
   }
 
+  get hasImplicitLeases(): boolean {
+    return this.#implicitCount > 0;
+  }
+
   markStringIds(): void {
     this.#hasStringIds = true;
   }
@@ -86,8 +102,24 @@ export class Leases {
 
   /** The caller must check that `requestedId` is free. */
   grant(ttl: number, now: number, user?: number, requestedId?: LeaseId): Lease {
-    if (user !== undefined) this.#quotaUsage.add(user, 'leases', 1);
-    return this.#put({ id: requestedId ?? this.#nextId(), ttl, deadline: now + ttl * 1_000, keys: 0, user });
+    const id = requestedId ?? this.#nextId();
+    return this.#insert({ id, ttl, deadline: now + ttl * 1_000, user, isImplicit: false });
+  }
+
+  /** The caller must attach a key in the same write. */
+  grantImplicit(ttl: number, now: number, user?: number): Lease {
+    return this.#insert({ id: this.#nextId(), ttl, deadline: now + ttl * 1_000, user, isImplicit: true });
+  }
+
+  #insert({ id, ttl, deadline, user, isImplicit }: LeaseTerms): Lease {
+    const lease = { id, ttl, deadline, keys: 0, user, isImplicit };
+    this.#count(lease, 1);
+    return this.#put(lease);
+  }
+
+  #count({ user, isImplicit }: Lease, delta: 1 | -1): void {
+    if (isImplicit) this.#implicitCount += delta;
+    else if (user !== undefined) this.#quotaUsage.add(user, 'leases', delta);
   }
 
   #nextId(): number {
@@ -112,13 +144,24 @@ export class Leases {
     this.#unindex(lease);
     this.#leases.delete(id);
     this.#skippedIds.delete(id);
-    if (lease.user !== undefined) this.#quotaUsage.add(lease.user, 'leases', -1);
+    this.#count(lease, -1);
+  }
+
+  /** Ends implicit leases that a committed write has left without keys. Returns false if `limit` has cut that short. */
+  deleteVacated(limit = Number.POSITIVE_INFINITY): boolean {
+    for (let count = 0; count < limit; count += 1) {
+      const id = this.#vacatedIds.pop();
+      if (id === undefined) return true;
+      if (this.#leases.get(id)?.keys === 0) this.delete(id);
+    }
+    return false;
   }
 
   /** Deletes the leases that a rolled-back write granted after `lastId`. Their keys must be deleted first. */
   rollBackTo(lastId: number): void {
     for (let id = this.#lastId; id > lastId; id -= 1) if (!this.#skippedIds.delete(id)) this.delete(id);
     this.#lastId = lastId;
+    this.#vacatedIds.length = 0;
   }
 
   /** Up to `limit` expired leases, earliest first. */
@@ -152,21 +195,23 @@ export class Leases {
 
   detach(id: LeaseId, key: string): void {
     this.#attachments.delete([id, key]);
-    this.#adjustKeyCount(id, -1);
+    const { keys, isImplicit } = this.#adjustKeyCount(id, -1);
+    if (isImplicit && keys === 0) this.#vacatedIds.push(id);
   }
 
-  #adjustKeyCount(id: LeaseId, delta: number): void {
+  #adjustKeyCount(id: LeaseId, delta: number): Lease {
     const lease = this.#leases.get(id);
     if (lease === undefined) throw new Error(`broken invariant: a key refers to missing lease ${id}`);
     // The hash of a lease does not include the number of its keys, because the hash of each key includes its lease.
-    this.#leases.set(id, { ...lease, keys: lease.keys + delta });
+    const updated = { ...lease, keys: lease.keys + delta };
+    this.#leases.set(id, updated);
+    return updated;
   }
 
   /** Restores a lease from a snapshot, before its keys. */
-  restore(id: LeaseId, ttl: number, deadline: number, user?: number): void {
-    if (this.#leases.has(id)) throw new Error(`duplicate lease ${id}`);
-    if (user !== undefined) this.#quotaUsage.add(user, 'leases', 1);
-    this.#put({ id, ttl, deadline, keys: 0, user });
+  restore(lease: LeaseTerms): void {
+    if (this.#leases.has(lease.id)) throw new Error(`duplicate lease ${lease.id}`);
+    this.#insert(lease);
   }
 
   restoreLastId(lastId: number): void {
@@ -187,7 +232,8 @@ export class Leases {
   }
 }
 
-function hashOf({ id, ttl, deadline, user }: Lease): Hash {
+function hashOf({ id, ttl, deadline, user, isImplicit }: Lease): Hash {
+  if (isImplicit) return hashOfNumbers(Number(id), ttl, deadline, user ?? 0, 1);
   if (typeof id === 'string') return combineHashes(hashOfText(id), hashOfNumbers(ttl, deadline, user ?? 0));
   return user === undefined ? hashOfNumbers(id, ttl, deadline) : hashOfNumbers(id, ttl, deadline, user);
 }

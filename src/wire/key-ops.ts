@@ -143,6 +143,7 @@ const SINGLE_OPS = {
       if: fromLevel(1, conditions),
       prev: fromLevel(1, flag),
       lease: fromStage(6, fromLevel(1, leaseId)),
+      ttl: fromStage(6, fromLevel(7, seconds)),
       keep: fromStage(4, fromLevel(5, oneOf('value', 'lease', 'both'))),
     },
   },
@@ -155,6 +156,7 @@ const SINGLE_OPS = {
       if: fromLevel(4, conditions),
       prev: fromLevel(4, flag),
       ttl: fromStage(6, fromLevel(4, seconds)),
+      window: fromStage(6, fromLevel(7, seconds)),
     },
   },
   remove: {
@@ -292,6 +294,7 @@ function checkKeyOp(input: unknown, name: string, stage: number): KeyOp {
   }
   if (op === 'remove') checkRemove(checked as { readonly op: 'remove' }, name);
   if (op === 'set') checkSet(checked as CheckedFields<typeof KEY_OPS.set>, name);
+  if (op === 'add') checkAdd(checked as CheckedFields<typeof KEY_OPS.add>, name);
   return checked as unknown as KeyOp;
 }
 
@@ -314,14 +317,23 @@ export function checkRemove(op: CheckedFields<typeof KEY_OPS.remove>, name: stri
 
 /** A `set` cannot both keep and provide a value or a lease. */
 export function checkSet(
-  { keep, value: newValue, lease }: CheckedFields<typeof KEY_OPS.set>,
+  { keep, value: newValue, lease, ttl }: CheckedFields<typeof KEY_OPS.set>,
   name: string,
 ): void {
+  if (ttl !== undefined && lease !== undefined)
+    rejectRequest('BAD_REQUEST', `${name}: "ttl" and "lease" are mutually exclusive`, { field: 'ttl' });
   if (keep === undefined) return;
   if (keep !== 'lease' && newValue !== '')
     rejectRequest('BAD_REQUEST', `${name} keeps the value, so its "value" must be ""`, { field: 'value' });
   if (keep !== 'value' && lease !== undefined)
     rejectRequest('BAD_REQUEST', `${name} keeps the lease, so it cannot have "lease"`, { field: 'lease' });
+  if (keep !== 'value' && ttl !== undefined)
+    rejectRequest('BAD_REQUEST', `${name} keeps the lease, so it cannot have a "ttl"`, { field: 'ttl' });
+}
+
+export function checkAdd({ ttl, window }: CheckedFields<typeof KEY_OPS.add>, name: string): void {
+  if (ttl !== undefined && window !== undefined)
+    rejectRequest('BAD_REQUEST', `${name}: "ttl" and "window" are mutually exclusive`, { field: 'window' });
 }
 
 /** All operations in both branches of a transaction, with nested transactions flattened. */

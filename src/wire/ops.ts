@@ -177,7 +177,7 @@ export const OPS = {
     addsData: true,
     needsTime: false,
     about:
-      'set key value [if, lease, prev, keep]: writes one key, when all conditions hold; keep leaves its value or its lease',
+      'set key value [if, lease, ttl, prev, keep]: writes one key if all conditions hold; ttl expires it; keep leaves its value or lease',
     example: '{"op":"set","key":"/app/db","value":"pg","if":{"absent":true}}',
     required: KEY_OPS.set.required,
     optional: { ...KEY_OPS.set.optional, ...SESSION_FIELDS },
@@ -190,7 +190,7 @@ export const OPS = {
     addsData: true,
     needsTime: false,
     about:
-      'add key by [ttl, if, prev]: adds to the number in a key; an absent key is 0, and ttl ends a new one after that time',
+      'add key by [ttl, window, if, prev]: adds to the number in a key (0 if absent); ttl expires a new key, window any without a lease',
     example: '{"op":"add","key":"/limits/ann","by":1}',
     required: KEY_OPS.add.required,
     optional: { ...KEY_OPS.add.optional, ...SESSION_FIELDS },

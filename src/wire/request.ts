@@ -2,7 +2,7 @@ import { failure, RaftlineError, rejectRequest } from './errors.ts';
 import { type Field, rejectWrongStage } from './fields.ts';
 import { jsonBytesOf, maxJsonBytesOf } from './json.ts';
 import { describeJsonFault } from './json-fault.ts';
-import { checkRemove, checkSet } from './key-ops.ts';
+import { checkAdd, checkRemove, checkSet } from './key-ops.ts';
 import { LIMITS } from './limits.ts';
 import {
   COMMON_FIELDS,
@@ -222,6 +222,7 @@ function rejectUnknownField(op: string, spec: Op, name: string): never {
 /** Checks of several fields together. */
 const CROSS_FIELD_CHECKS: { readonly [Name in Request['op']]?: (request: Request) => void } = {
   set: request => checkSet(request as RequestOf<'set'>, 'set'),
+  add: request => checkAdd(request as RequestOf<'add'>, 'add'),
   remove: request => checkRemove(request as RequestOf<'remove'>, 'remove'),
   renew: request => checkRenew(request as RequestOf<'renew'>),
   list: request => checkList(request as RequestOf<'list'>),

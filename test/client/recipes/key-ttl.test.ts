@@ -1,0 +1,56 @@
+import { expect } from 'chai';
+import type { Client, ClientError } from '../../../client/client.ts';
+import { eventually } from '../../shared/cluster.ts';
+import { cheapHash } from '../../shared/passwords.ts';
+import { collect, failureOf } from '../../shared/scripted-server.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
+
+describe('keys with a TTL in the client', function () {
+  this.timeout(90_000).slow(20_000);
+  const fixture = TestCluster.withoutReset({ nodes: 1 });
+  let client: Client;
+
+  before(async () => {
+    const admin = fixture.client();
+    await admin.request('set-role', { role: 'web', write: [''], limits: { leases: 2 } });
+    await admin.request('set-user', { user: 'root', hash: cheapHash('root'), all: true });
+    await admin.request('set-user', { user: 'web', hash: cheapHash('web'), roles: ['web'] });
+    await admin.request('access', { on: true });
+    client = fixture.client(undefined, { user: 'web', password: 'web' });
+  });
+
+  after(() => client.close());
+
+  it('rewriting or removing a key with a TTL leaves no lease behind', async () => {
+    const admin = fixture.client(undefined, { user: 'root', password: 'root' });
+    for (let count = 0; count < 5; count += 1) {
+      await client.set('/heartbeat', 'up', { ttl: 600 });
+      await client.add('/counter', 1, { ttl: 600 });
+      await client.remove('/counter');
+    }
+    expect(await collect(admin.leases())).to.have.length(1);
+    await client.set('/heartbeat', 'permanent');
+    expect(await collect(admin.leases())).to.deep.equal([]);
+    await admin.close();
+  });
+
+  it('keys with a TTL and records of once do not count against the lease quota, but granted leases do', async () => {
+    for (let id = 0; id < 5; id += 1) {
+      await client.set(`/many/${id}`, 'up', { ttl: 600 });
+      expect(await client.once('job', String(id), () => {})).to.equal(true);
+    }
+    await Promise.all([client.grant(600), client.grant(600)]);
+    expect(await failureOf<ClientError>(client.grant(600))).to.include({ code: 'LIMIT_REACHED' });
+  });
+
+  it('a counter that was reset with set expires after an add with window, but not with ttl', async () => {
+    await client.set('/limits/ann', '0');
+    await client.add('/limits/ann', 1, { ttl: 1 });
+    expect((await client.get('/limits/ann')).lease).to.equal(undefined);
+    expect(await client.add('/limits/ann', 1, { window: 1 })).to.include({ value: 2 });
+    await eventually(
+      'the count restarts',
+      async () => (await client.add('/limits/ann', 1, { window: 1 })).value === 1,
+    );
+  });
+});
