@@ -90,7 +90,7 @@ export class Attempt {
     guard(() => {
       rev = replyChecker.checkReply(this.#node.id, this.#request, outcome, this.#minRev);
     });
-    trace(() => `${this.#node.id} answers ${describeRequest(this.#request)}: ${describeOutcome(outcome)}`);
+    trace(() => `${this.#node.id} replies to ${describeRequest(this.#request)}: ${describeOutcome(outcome)}`);
     if (rng.chance(0.005)) return; // the connection breaks, and the reply is lost
     timeline.after(100 + rng.exponential(300), () => {
       if (!this.#isFinished) replyChecker.markSeen(rev);

@@ -98,8 +98,8 @@ export class Invariants {
     const { log } = state;
     const { index: last, term: lastTerm } = log.last;
     if (durable.base > log.base.index) {
-      const message = `${id}: its files begin after ${durable.base}, and its log after ${log.base.index}`;
-      violated('the files never begin after the log does', message);
+      const message = `${id}: its log on disk starts after ${durable.base}, but its log in memory after ${log.base.index}`;
+      violated('the log on disk starts no later than the log in memory', message);
     }
     if (last === terms.length && lastTerm === (terms[last - 1] ?? 0)) return;
     const { base } = log;

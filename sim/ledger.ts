@@ -147,7 +147,10 @@ export class Ledger {
     }
     const code = this.#forbidden.get(mark);
     if (code !== undefined) {
-      violated('a definite error is never committed', `${mark} was answered ${code} and is entry ${index}`);
+      violated(
+        `${mark} was rejected with ${code}, but is entry ${index}`,
+        `${mark} was answered ${code} and is entry ${index}`,
+      );
     }
     if (this.#denied.has(mark)) checkDenied(mark, effect);
     const committedWrite = { index, effect, at: this.#options.now() };

@@ -86,7 +86,7 @@ export class Machines {
         isFinished = true;
         from.runIoCallback(() => done(status));
       };
-      const message = `${id} at ${address} does not answer; start it, or correct its address`;
+      const message = `${id} at ${address} does not respond; start it, or correct its address`;
       timeline.after(timeoutMs * MS, () =>
         finish(failed(failure('NODE_UNREACHABLE', message, { node: id }))),
       );

@@ -59,23 +59,23 @@ export class MessageChecker {
   #checkAppendAck({ id, durable, raft }: SimNode, term: number, match: number): void {
     if (durable.term < term) {
       violated(
-        'no answer before its fsync',
-        `${id} answered in term ${term}, but its disk has term ${durable.term}`,
+        'no reply before its fsync',
+        `${id} replied in term ${term}, but its disk has term ${durable.term}`,
       );
     }
     // A leader of a higher term may have replaced the entry before it was written. Then the reply no longer matters.
     if (durable.term > term) return;
     if (durable.highestIndex < match) {
       violated(
-        'no answer before its fsync',
-        `${id} answered for ${match}; its disk has ${durable.highestIndex}`,
+        'no reply before its fsync',
+        `${id} acknowledged entry ${match}, but its disk ends at ${durable.highestIndex}`,
       );
     }
     // Or it has replaced the entry on the disk, and the higher term is about to become durable.
     if (raft === undefined || raft.state.term > term || match === 0) return;
     if (match <= durable.snapshot || durable.entryAt(match)?.term === raft.state.log.termAt(match)) return;
     violated(
-      'no answer before its fsync',
+      'no reply before its fsync',
       `${id} acknowledged entry ${match}, but its disk has another entry there`,
     );
   }

@@ -79,7 +79,9 @@ export class OrderedConnection {
     const pending = this.#pending.shift();
     if (pending === undefined) return;
     const { request, minRev, sentAt, onReply } = pending;
-    trace(() => `${this.#node.id} answers ${this.#options.name} ${request.op}: ${JSON.stringify(outcome)}`);
+    trace(
+      () => `${this.#node.id} replies to ${this.#options.name} ${request.op}: ${JSON.stringify(outcome)}`,
+    );
     guard(() => {
       const rev = replyChecker.checkReply(this.#node.id, request, outcome, minRev);
       if (outcome.ok && timeline.now - sentAt < MAX_FOLLOWER_LAG_MS * MS)
@@ -96,7 +98,7 @@ export class OrderedConnection {
     if (rev >= this.#rev) return;
     violated(
       ORDERING_PROPERTY,
-      `${this.#node.id} answers ${op} at revision ${rev}, after an answer at ${this.#rev}`,
+      `${this.#node.id} replies to ${op} at revision ${rev}, after a reply at ${this.#rev}`,
     );
   }
 

@@ -93,7 +93,7 @@ export class ReplyChecker {
     if (candidates.length === 0) {
       violated(
         'nothing is acknowledged before it is committed',
-        `${node} answered ${name}: ${abbreviate(outcome)}`,
+        `${node} replied to ${name}: ${abbreviate(outcome)}`,
       );
     }
     const matching = candidates.filter(({ effect }) => matches(outcome, effect.reply));
@@ -101,7 +101,7 @@ export class ReplyChecker {
       const entries = candidates.map(({ index, effect }) => `entry ${index} did ${abbreviate(effect)}`);
       violated(
         'the applied state is a function of the log alone',
-        `${node} answered ${name}: ${abbreviate(outcome)}, but ${entries.join('; ')}`,
+        `${node} replied to ${name}: ${abbreviate(outcome)}, but ${entries.join('; ')}`,
       );
     }
     if (mark === undefined && outcome.ok) this.#checkAssignedId(node, request, outcome);

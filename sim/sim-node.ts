@@ -271,7 +271,7 @@ export class SimNode implements LinkEnd {
       try {
         if (Object.hasOwn(process.build.OPS, request.op))
           process.node.requests.execute(request, pendingRequest);
-        else pendingRequest.reply(failed(failure('UNKNOWN_OP', `there is no ${request.op}`)));
+        else pendingRequest.reply(failed(failure('UNKNOWN_OP', `unknown op ${request.op}`)));
       } catch (error) {
         pendingRequest.reply(outcomeOfError(error));
       }
@@ -322,7 +322,7 @@ function sweep({ loop, pending, build }: SimProcess): void {
     const { request, deadline } = expiring;
     if (deadline > now) continue;
     expiring.reply(
-      failed(failure('TIMEOUT', 'not done in time', { definite: !build.isMutating(request.op) })),
+      failed(failure('TIMEOUT', 'request timed out', { definite: !build.isMutating(request.op) })),
     );
   }
 }

@@ -346,7 +346,7 @@ export class World {
   ): void {
     const { minRev } = this.replyChecker;
     const checkAndReply = (outcome: Outcome) => {
-      this.trace(() => `${node.id} answers ${request.op}: ${JSON.stringify(outcome)}`);
+      this.trace(() => `${node.id} replies to ${request.op}: ${JSON.stringify(outcome)}`);
       this.#guard(() =>
         this.replyChecker.markSeen(this.replyChecker.checkReply(node.id, request, outcome, minRev)),
       );

@@ -338,7 +338,7 @@ export async function readNewPassword(name: string, hint = ''): Promise<string> 
   if (!process.stdin.isTTY) return readFirstLine();
   const password = await promptSecret(`New password for ${escapeInvisible(name)}${hint && ` ${hint}`}: `);
   if (password !== '' && (await promptSecret('Retype password: ')) !== password)
-    throw new UsageError('user: the two passwords differ; try again');
+    throw new UsageError('user: the passwords do not match; try again');
   return password;
 }
 

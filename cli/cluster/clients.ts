@@ -33,7 +33,7 @@ With access control, this needs a role with --cluster. Exits with 3 if a member 
     if (selected.length === 0) {
       const ids = allMembers.map(({ id }) => id).join(', ');
       throw new UsageError(
-        `clients: there is no member ${JSON.stringify(escapeInvisible(nodeId ?? ''))}: the members are ${ids}`,
+        `clients: unknown member ${JSON.stringify(escapeInvisible(nodeId ?? ''))}: the members are ${ids}`,
       );
     }
     const rows: (ConnectedClient & { readonly node: string })[] = [];

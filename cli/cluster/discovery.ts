@@ -186,7 +186,7 @@ export class Registry {
       if (!(error instanceof RaftlineError) || error.code !== 'CONFLICT') throw error;
       const existing = parseRegistration(id, (await this.#client.get(key)).value);
       if (existing?.instance === instance && existing.address === address) return;
-      const conflict = `${id} is registered already, at ${existing?.address ?? 'no address'}`;
+      const conflict = `${id} is already registered, at ${existing?.address ?? 'no address'}`;
       const reason =
         existing?.address === address
           ? 'with data that this directory does not have: a node that lost its data must not come back under its id'

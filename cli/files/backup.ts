@@ -108,7 +108,9 @@ async function recordBackup(invocation: Invocation): Promise<void> {
     if (level >= OPS['note-backup'].level) await client.request('note-backup', {});
   } catch (error) {
     if (!(error instanceof ClientError)) throw error;
-    printError(`backup: the backup is complete, but the cluster did not note it: ${error.message}`);
+    printError(
+      `backup: the backup is complete, but the cluster did not record its completion: ${error.message}`,
+    );
   } finally {
     await client.close();
   }
@@ -220,7 +222,7 @@ async function fetchFrom(
     for (;;) {
       const { done, value } = await chunks.next();
       if (done === true) {
-        if (verifier.loaded === undefined) throw new Error('the backup ends before its last line; try again');
+        if (verifier.loaded === undefined) throw new Error('the backup stream is truncated; try again');
         return { reply: value, bytes };
       }
       const chunk = Buffer.from(value);

@@ -80,7 +80,7 @@ are never touched. If an application keeps writing the old names, those keys are
       );
     const { keys: remainingKeys } = await mover.scan();
     if (remainingKeys === 0) return 0;
-    const message = `${formatCount(remainingKeys, 'key')} with old names were written meanwhile, and are still there`;
+    const message = `${formatCount(remainingKeys, 'key')} with old names were written during the move, and still exist`;
     return reportNoResult(
       invocation,
       `move: ${message}: switch your applications to ${quoteIfNeeded(to)}, and run it again`,

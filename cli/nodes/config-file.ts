@@ -84,7 +84,7 @@ function parseValue(raw: string, location: string): string {
   if (doubleQuoted !== undefined) return doubleQuoted.replace(/\\(["\\$`])/g, '$1');
   if (`'"`.includes(first) && first !== '')
     throw new UsageError(
-      `${location}: put the whole value between two ${first}, with nothing but a comment after it`,
+      `${location}: enclose the whole value in ${first}, with nothing but a comment after it`,
     );
   if (/[“”„‘’‚]/.test(first)) throw new UsageError(`${location}: ${first} is not a valid quote: use " or '`);
   const [path] = WINDOWS_PATH.exec(raw) ?? [];

@@ -85,7 +85,7 @@ function readTls(flags: Invocation['flags']): TlsOptions | undefined {
     const missing = names.filter(name => flags[name] === undefined).map(name => `--${name}`);
     rejectRequest(
       'BAD_REQUEST',
-      `${missing.join(' and ')} missing: TLS needs all three; raftline certs makes the files`,
+      `${missing.join(' and ')} missing: TLS requires all three options; raftline certs creates the files`,
     );
   }
   return {
@@ -99,7 +99,7 @@ function readTls(flags: Invocation['flags']): TlsOptions | undefined {
 
 function rejectUnprotectedListener(address: string, hasPeers: boolean): never {
   const risk = hasPeers
-    ? 'and anyone there could pretend to be a node'
+    ? 'and anyone there could impersonate a node'
     : 'and anyone there could read and change everything';
   const hint = hasPeers
     ? 'make certificates with raftline certs, or give all nodes the same --secret-file'
@@ -119,5 +119,5 @@ function rejectUnprotectedListener(address: string, hasPeers: boolean): never {
 export function insecureWarning(address: string, hasPeers: boolean, { tls }: Security): string {
   const subject = `anyone who can reach ${address} can`;
   const exposure = 'read and change everything while access control is off';
-  return `is insecure: ${subject} ${hasPeers && (tls === undefined || tls.isOptional) ? 'pose as a node, and ' : ''}${exposure}`;
+  return `is insecure: ${subject} ${hasPeers && (tls === undefined || tls.isOptional) ? 'impersonate a node, and ' : ''}${exposure}`;
 }

@@ -184,8 +184,8 @@ async function serveUntilStopped(
     ].some(type => error instanceof type);
     if (isKnownFatal) log.write({ event: 'fatal', level: 'error', message: error.message });
     else if (isSystemError(error) && error.code === 'EIO')
-      logEvent('fatal', 'error', `stops: ${describeSystemError(error, options.data ?? 'a file')}`);
-    else logEvent('fatal', 'error', `stops because of a bug: ${format(error)}`);
+      logEvent('fatal', 'error', `is stopping: ${describeSystemError(error, options.data ?? 'a file')}`);
+    else logEvent('fatal', 'error', `is stopping because of an internal error: ${format(error)}`);
     process.exit(1);
   });
   // Listens from here on, so that a signal during the start is not lost.
@@ -193,7 +193,7 @@ async function serveUntilStopped(
   let isStarting = true;
   void stopRequested.then(() => {
     const exitIfStillStarting = () => {
-      if (isStarting) forceExit('was stopped before it had started');
+      if (isStarting) forceExit('was stopped during startup');
     };
     setTimeout(exitIfStillStarting, STOP_DURING_START_TIMEOUT_MS).unref();
   });
@@ -246,12 +246,12 @@ async function serveUntilStopped(
     Promise.resolve();
   // If the cluster rejects the node permanently, exit as for an invalid option.
   const rejection = await Promise.race([stopRequested, bootstrapping.then(() => stopRequested)]).then(
-    reason => logEvent('stopping', 'info', `shuts down: ${reason}`),
+    reason => logEvent('stopping', 'info', `is shutting down: ${reason}`),
     (error: unknown) => error,
   );
   shutdownController.abort();
   const seconds = SHUTDOWN_TIMEOUT_MS / 1_000;
-  setTimeout(() => forceExit(`did not shut down within ${seconds} s, and ends`), SHUTDOWN_TIMEOUT_MS).unref();
+  setTimeout(() => forceExit(`did not shut down within ${seconds} s; exiting`), SHUTDOWN_TIMEOUT_MS).unref();
   await Promise.all([node.close(), bootstrapping.catch(() => {}), rejoining]);
   if (rejection !== undefined) throw rejection;
 }
@@ -279,11 +279,11 @@ function notifySupervisor(): void {
     emitEvent({
       event: 'attention',
       level: 'warn',
-      message: `systemd was not told that the node listens: ${reason}`,
+      message: `failed to notify systemd of readiness: ${reason}`,
     });
   const child = spawn('systemd-notify', ['--ready'], { stdio: 'ignore' });
   child.on('error', error => warnFailure(error.message));
-  child.on('exit', status => status !== 0 && warnFailure(`systemd-notify ended with status ${status}`));
+  child.on('exit', status => status !== 0 && warnFailure(`systemd-notify exited with status ${status}`));
 }
 
 /** The relation of a node to its cluster, as text that follows its name. */
@@ -319,7 +319,7 @@ function waitForStopRequest(stopWithStdin: boolean): Promise<string> {
       requestedAt ??= performance.now();
       resolve(reason);
     };
-    const hasNpm = endWithNpm(() => requestStop('npm has ended'));
+    const hasNpm = endWithNpm(() => requestStop('npm has exited'));
     for (const [signal, status] of [
       ['SIGTERM', 143],
       ['SIGINT', 130],
@@ -330,15 +330,15 @@ function waitForStopRequest(stopWithStdin: boolean): Promise<string> {
           requestedAt !== undefined &&
           !(hasNpm && performance.now() - requestedAt < DUPLICATE_SIGNAL_WINDOW_MS);
         if (isSecond) process.exit(status);
-        requestStop(`it got ${signal}`);
+        requestStop(`received ${signal}`);
       });
     }
     const hasTerminal = isatty(0);
     process.on('SIGHUP', () => {
       // Windows sends it only when the console window was closed, and ends the process a few seconds later.
-      if (process.platform === 'win32' || (hasTerminal && !isatty(0))) requestStop('its terminal is gone');
+      if (process.platform === 'win32' || (hasTerminal && !isatty(0))) requestStop('its terminal was closed');
     });
-    const onStdinEnd = () => requestStop('its standard input has ended');
+    const onStdinEnd = () => requestStop('its standard input was closed');
     if (stopWithStdin)
       process.stdin.on('end', onStdinEnd).on('error', onStdinEnd).on('close', onStdinEnd).resume();
   });

@@ -173,7 +173,8 @@ export class Cluster implements LabCluster {
   node(id: string): NodeProcess {
     const node = this.#nodes.get(id);
     if (node !== undefined) return node;
-    if (this.#removed.has(id)) throw new Error(`${id} was removed from the cluster: add brings a new node`);
+    if (this.#removed.has(id))
+      throw new Error(`${id} was removed from the cluster: use add to create a new node`);
     const suggestion = closestNodeId(id, this.#nodes.keys());
     const hint =
       suggestion === undefined ? `the nodes are ${this.ids.join(', ')}` : `did you mean ${suggestion}?`;
@@ -328,7 +329,9 @@ export class Cluster implements LabCluster {
   #requireStage(op: 'add-learner' | 'remove-node'): void {
     const { stage } = OPS[op];
     if (this.stage.number >= stage) return;
-    throw new Error(`members change from stage ${stage} on; this cluster runs stage ${this.stage.number}`);
+    throw new Error(
+      `membership changes require stage ${stage}; this cluster runs stage ${this.stage.number}`,
+    );
   }
 
   /** A free port, next to those of the other nodes if possible. */

@@ -50,7 +50,7 @@ export class LiveCluster implements LiveFeed {
   }
 
   async execute(line: string): Promise<string> {
-    if (/^\s*(quit|exit)\s*$/.test(line)) return 'the lab ends where it was started: type quit there';
+    if (/^\s*(quit|exit)\s*$/.test(line)) return 'the page cannot stop the lab: type quit in its terminal';
     return this.#session.execute(line);
   }
 

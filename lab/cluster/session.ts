@@ -89,7 +89,7 @@ export class Session {
         return this.#setDefaultNode(args);
       case 'quit':
       case 'exit':
-        if (args !== '') throw new Error(`usage: ${name}; it stops every node, and ends`);
+        if (args !== '') throw new Error(`usage: ${name}; it stops every node and exits`);
         this.#hasQuit = true;
         return '';
     }
@@ -100,7 +100,9 @@ export class Session {
 
   #setDefaultNode(id: string): string {
     this.#defaultNode = id === '' ? undefined : this.#cluster.node(id);
-    return id === '' ? 'asks the first node that can be reached' : `asks ${id}; use alone forgets it`;
+    return id === ''
+      ? 'asks the first node that can be reached'
+      : `asks ${id}; use without a node resets this`;
   }
 
   /** Sends a request to a node: a command, a line of JSON, or a word like `ping`. */
@@ -214,18 +216,18 @@ function formatHelp(externalCommands: readonly string[]): string {
     ...rows(Object.values(KV_COMMANDS)),
     ['{"op":"get","key":"/a"}', 'any line of JSON, sent as it is'],
     ['@n3 get /a', 'asks n3; also @n3 status, hello, help, or JSON'],
-    ['use n3', 'asks n3 from now on; use alone forgets it'],
+    ['use n3', 'asks n3 from now on; use without a node resets this'],
   ]);
   const labCommands = formatColumns([
     ...rows(Object.values(COMMANDS)),
     ['help', 'this list'],
-    ['quit', 'stops every node, and ends'],
+    ['quit', 'stops every node and exits'],
   ]);
   const extra = formatColumns([[externalCommands.join(', '), 'as in raftline; for details: watch --help']]);
   return [
     `Ask the first node that can be reached:\n${kv}`,
     ...(externalCommands.length === 0 ? [] : [extra]),
-    `\nBreak and mend:\n${labCommands}`,
+    `\nInject and repair faults:\n${labCommands}`,
   ].join('\n');
 }
 

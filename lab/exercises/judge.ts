@@ -148,7 +148,7 @@ function runInWorker(job: WorkerJob, signal: AbortSignal | undefined): Promise<V
     const stop = () => finish('stopped');
     const cancelTimeout = onDeadline(TEST_TIMEOUT_MS, elapsed =>
       finish(
-        `This test did not end within ${elapsed}: ${currentTest}. Does your code loop or wait for ever?`,
+        `This test did not finish within ${elapsed}: ${currentTest}. Does your code loop or wait for ever?`,
       ),
     );
     signal?.addEventListener('abort', stop);
@@ -168,6 +168,6 @@ function runInWorker(job: WorkerJob, signal: AbortSignal | undefined): Promise<V
       failures.push(report);
     });
     worker.on('error', (error: Error) => finish(`The program does not run with your file: ${error.message}`));
-    worker.on('exit', () => finish('Your code has ended the process.'));
+    worker.on('exit', () => finish('Your code has exited the process.'));
   });
 }

@@ -17,7 +17,7 @@ const RULES: readonly (readonly [property: string, rule: string])[] = [
   ['durable', 'A node writes its term, its vote and its entries to the disk before it answers (Figure 2).'],
   ['durability', 'An entry is committed only when it is on the disks of a majority (§5.3).'],
   ['no vote before its fsync', 'A node writes its vote to the disk before it answers (Figure 2).'],
-  ['no answer before its fsync', 'A node writes entries to the disk before it answers (Figure 2).'],
+  ['no reply before its fsync', 'A node writes entries to the disk before it answers (Figure 2).'],
   ['linearizable', 'Each read sees every write that was acknowledged before it began (§8).'],
   ['monotonic commit', 'What is committed stays committed: the commit index never goes back (Figure 2).'],
   ['monotonic term', 'Terms only increase (§5.1).'],

@@ -65,18 +65,18 @@ export class LiveLab implements SceneSource {
     try {
       return await this.#connection.execute(line);
     } catch (error) {
-      return `the lab does not answer: ${error instanceof Error ? error.message : error}`;
+      return `the lab does not respond: ${error instanceof Error ? error.message : error}`;
     }
   }
 
   /** Called when the connection to the lab is lost. What the nodes do is unknown until the lab answers again. */
   onDisconnect(): void {
     if (this.scene.noReportsReason !== undefined) return;
-    this.scene.noReportsReason = 'The lab does not answer. It may have ended.';
+    this.scene.noReportsReason = 'The lab does not respond. It may have ended.';
     for (const id of this.#processes.keys()) this.scene.updateNode(id, 'ended', undefined);
     this.#processes.clear();
     this.scene.cuts = new Set();
-    this.scene.addEvent('alarm', 'the lab does not answer');
+    this.scene.addEvent('alarm', 'the lab does not respond');
   }
 
   handleEvent(event: LabEvent): void {

@@ -237,7 +237,7 @@ export class Sandbox implements SceneSource, LabCluster, TimeControl {
   #requireMembership(): void {
     const { stage } = OPS['add-learner'];
     if (this.stage >= stage) return;
-    const message = `members change from stage ${stage} on; this is stage ${this.stage}`;
+    const message = `membership changes require stage ${stage}; this cluster runs stage ${this.stage}`;
     this.scene.addEvent('members', `refused: ${message}`);
     throw new Error(message);
   }

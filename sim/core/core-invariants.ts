@@ -67,11 +67,15 @@ export class CoreInvariants {
     const before = this.#lastChecked.get(id);
     const entries = entriesOf(state);
     if (before !== undefined) {
-      assertProperty(term >= before.term, 'monotonic term', `${id} went from ${before.term} to ${term}`);
+      assertProperty(
+        term >= before.term,
+        'monotonic term',
+        `the term of ${id} went from ${before.term} to ${term}`,
+      );
       assertProperty(
         commit >= before.commit,
         'monotonic commit',
-        `${id} went from ${before.commit} to ${commit}`,
+        `the commit index of ${id} went from ${before.commit} to ${commit}`,
       );
       const isSameLeadership = role === 'leader' && before.role === 'leader' && before.term === term;
       const isAppendOnly = before.entries.every(

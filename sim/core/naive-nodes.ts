@@ -86,7 +86,7 @@ export class NaiveNodes implements Nodes {
     const { replication, forwarded } = this.#node(id);
     replication.onFollowerDown(peer);
     if (peer !== this.#leader) return;
-    const reason = `${peer} stopped before it answered; the change may or may not have happened`;
+    const reason = `${peer} stopped before it replied; the write may or may not have been applied`;
     for (const reply of forwarded.values()) reply(failed(failure('LEADER_LOST', reason)));
     forwarded.clear();
   }
@@ -124,7 +124,7 @@ export class NaiveNodes implements Nodes {
     const { store, replication, forwarded } = this.#node(id);
     if (isOfKind(request, 'read')) reply(readLocally(store, request));
     else if (!isKeyWrite(request)) {
-      reply(failed(failure('WRONG_STAGE', `${request.op} comes with a later stage`)));
+      reply(failed(failure('WRONG_STAGE', `${request.op} requires a later stage`)));
     } else if (id === this.#leader) {
       const { id: _, timeout, forward, ...command } = request;
       const number = replication.propose(command, outcome => {

@@ -169,7 +169,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     file: HEARTBEATS_FILE,
     find: 'number: this.#round,',
     replace: 'number: this.#round - 1,',
-    caughtBy: 'answers to an earlier round do not confirm a read',
+    caughtBy: 'replies to an earlier heartbeat round do not confirm a read',
   },
   {
     name: 'a read of an earlier term is confirmed by answers in a later one',
@@ -178,21 +178,21 @@ export const CORE_MUTANTS: readonly Mutant[] = [
         this.#pendingReads = new Map();
         this.#unconfirmedRounds = [];`,
     replace: 'this.#ticksSinceLeader = 0;\n        this.#pendingReads = new Map();',
-    caughtBy: 'answers in a later term do not confirm a read of an earlier one',
+    caughtBy: 'replies in a later term do not confirm a read of an earlier one',
   },
   {
-    name: 'a leader sends any number of messages to a node that does not answer',
+    name: 'a leader sends any number of messages to a node that does not respond',
     file: REPLICATION_FILE,
     find: 'progress.inFlight < MAX_INFLIGHT_MESSAGES &&',
     replace: '',
-    caughtBy: 'a leader sends only a limited amount to a node that does not answer',
+    caughtBy: 'a leader sends only a limited amount to a node that does not respond',
   },
   {
-    name: 'a leader sends any number of bytes to a node that does not answer',
+    name: 'a leader sends any number of bytes to a node that does not respond',
     file: REPLICATION_FILE,
     find: 'progress.inFlightBytes < MAX_INFLIGHT_BYTES &&',
     replace: '',
-    caughtBy: 'a leader sends only a limited amount to a node that does not answer',
+    caughtBy: 'a leader sends only a limited amount to a node that does not respond',
   },
   {
     name: 'a leader that had lost its majority steps down whenever it is elected',

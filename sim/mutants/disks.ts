@@ -78,14 +78,14 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     file: 'src/disk/journal-open.js',
     find: 'files.fsyncNow(directoryFd);',
     replace: '',
-    caughtBy: 'nothing is lost in a segment that a killed process began',
+    caughtBy: 'nothing is lost in a segment that a killed process created',
   },
   {
     name: 'a vote counts before the name of its file is durable',
     file: 'src/disk/journal.js',
     find: 'this.#files.fsync(this.#directoryFd, done);',
     replace: 'done(null);',
-    caughtBy: 'no vote is lost in a file that a killed process began',
+    caughtBy: 'no vote is lost in a file that a killed process created',
   },
   {
     name: 'a new segment begins before the last one is durable',
@@ -99,7 +99,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     file: 'src/disk/journal-open.js',
     find: 'const current = this.#openForWriting(segment.path, segment.bytes, replay.isTorn);',
     replace: 'const current = this.#openForWriting(segment.path, segment.bytes, false);',
-    caughtBy: 'nothing remains of a record that a loss of power cut off',
+    caughtBy: 'nothing remains of a record that was torn by a power loss',
   },
   {
     name: 'replaced entries come back after a restart',
@@ -113,6 +113,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     file: 'src/replica/writes.js',
     find: 'if (isLeader && !this.#context.storage.isFull)',
     replace: 'if (isLeader)',
-    caughtBy: 'a node with a full disk loses nothing, acknowledges nothing, and continues when there is room',
+    caughtBy:
+      'a node with a full disk loses nothing, acknowledges nothing, and continues when space is freed',
   },
 ];

@@ -47,7 +47,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
     file: MEMBERSHIP_FILE,
     find: 'commitIndex < configurationIndex || commitIndex < termStartIndex',
     replace: 'commitIndex < termStartIndex',
-    caughtBy: 'a change of the members waits for the previous one',
+    caughtBy: 'a membership change waits for the previous one',
   },
   {
     name: 'a membership change starts before the no-op is committed',
@@ -55,21 +55,21 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
     find: `if (commitIndex < termStartIndex)
             return 'no-op';`,
     replace: '',
-    caughtBy: "no change of the members begins before the leader's no-op is committed",
+    caughtBy: "no membership change starts before the leader's no-op is committed",
   },
   {
     name: 'a new leader finishes a membership change before its no-op is committed',
     file: MEMBERSHIP_FILE,
     find: 'commitIndex < configurationIndex || commitIndex < termStartIndex',
     replace: 'commitIndex < configurationIndex',
-    caughtBy: 'a new leader commits its no-op before it ends a joint configuration',
+    caughtBy: 'a new leader commits its no-op before it completes a joint configuration',
   },
   {
     name: 'a membership change starts while another is under way',
     file: MEMBERSHIP_FILE,
     find: 'this.#pendingChange !== undefined || !isStable',
     replace: 'this.#pendingChange !== undefined',
-    caughtBy: 'a change of the members waits for the previous one',
+    caughtBy: 'a membership change waits for the previous one',
   },
   {
     name: 'a truncated configuration still counts',
@@ -117,28 +117,28 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
     file: 'src/replica/cluster-level.js',
     find: 'return level >= MAX_FEATURE_LEVEL || levelNeededBy(request) <= level;',
     replace: 'return true;',
-    caughtBy: 'a new operation is refused until every member knows it',
+    caughtBy: 'a new operation is rejected until every member supports it',
   },
   {
     name: 'the feature level is raised although a member does not know it',
     file: 'src/replica/cluster-level.js',
     find: '(levelOfNode(node) ?? 0) < level',
     replace: '(levelOfNode(node) ?? level) === 0',
-    caughtBy: 'a new operation is refused until every member knows it',
+    caughtBy: 'a new operation is rejected until every member supports it',
   },
   {
     name: 'the feature level is raised although an operator holds it',
     file: 'src/replica/cluster-level.js',
     find: 'this.hold !== undefined && this.#releaseRequests.length === 0',
     replace: 'false',
-    caughtBy: 'a level that is held stays until it is released',
+    caughtBy: 'a held feature level stays until it is released',
   },
   {
     name: 'a node skips a command that it does not know',
     file: 'src/replica/writes.js',
     find: 'requiredFeatureLevel(command) > MAX_FEATURE_LEVEL',
     replace: 'false',
-    caughtBy: 'a node that does not know the level of its cluster stops',
+    caughtBy: 'a node that does not support the feature level of its cluster stops',
   },
   {
     name: 'a change that waited in an earlier term begins when its leader leads again',
@@ -146,7 +146,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
     find: `becomeLeader() {
         this.#pendingChange = undefined;`,
     replace: 'becomeLeader() {',
-    caughtBy: 'a change of the members that has not begun ends with the term of its leader',
+    caughtBy: 'a pending membership change is dropped when the term of its leader ends',
   },
   {
     name: 'a leader forgets a member that it had removed in an earlier term',

@@ -145,7 +145,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
         this.#entriesToApply = [];
         this.#appliedCount = 0;`,
     replace: 'this.store.replaceWith(loaded);',
-    caughtBy: 'an installed snapshot ends the work on entries that it covers',
+    caughtBy: 'an installed snapshot cancels the application of entries that it covers',
   },
   {
     name: 'after an installed snapshot, a node continues the removal that it had begun',
@@ -153,14 +153,14 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     find: `onSnapshotRestored(throughIndex) {
         this.#longCommand = undefined;`,
     replace: 'onSnapshotRestored(throughIndex) {',
-    caughtBy: 'an installed snapshot ends the work on entries that it covers',
+    caughtBy: 'an installed snapshot cancels the application of entries that it covers',
   },
   {
     name: 'after an installed snapshot, a node counts the time from before it',
     file: 'src/replica/replica.js',
     find: 'this.#time.reset();',
     replace: '',
-    caughtBy: 'a lease in an installed snapshot ends on time',
+    caughtBy: 'a lease in an installed snapshot expires on time',
   },
   {
     name: 'a leader begins again with each newer snapshot, and none arrives',

@@ -14,7 +14,7 @@ function atomicTransaction(driver: ScenarioDriver): void {
   const leader = driver.node(1);
   driver.start();
   driver.establishLeader(leader);
-  driver.expectOk(driver.set(leader, '/b', 'there'), 'a change');
+  driver.expectOk(driver.set(leader, '/b', 'there'), 'a write');
   const handle = driver.transact(leader, [
     { op: 'set', key: '/a', value: 'half' },
     { op: 'set', key: '/b', value: 'never', if: [{ absent: true }] },
@@ -47,7 +47,7 @@ function sessionKeepsUnackedReplies(driver: ScenarioDriver): void {
   const session = driver.openSession(leader, 3_600);
   driver.waitUntil(
     () => leader.replica?.store.level === MAX_FEATURE_LEVEL,
-    'the cluster reaches the level that this needs',
+    'the cluster reaches the required feature level',
   );
   const writeRequest = (seq: number, answered = {}) =>
     ({ op: 'set', key: '/a', value: `${seq}`, session, seq, ...answered }) as const;
@@ -87,7 +87,7 @@ function sessionInUse(driver: ScenarioDriver): void {
   }
   driver.elapse(4_000);
   const late = driver.request(leader, { op: 'set', key: '/a', value: 'late', session, seq: 13 });
-  driver.expectRejected(late, 'SESSION_EXPIRED', 'a change in an expired session');
+  driver.expectRejected(late, 'SESSION_EXPIRED', 'a write in an expired session');
   driver.recover();
 }
 
@@ -201,7 +201,7 @@ function permissionsAfterRestart(driver: ScenarioDriver): void {
   driver.start();
   driver.establishLeader(leader);
   driver.waitUntil(() => leader.replica?.store.level === MAX_FEATURE_LEVEL, 'every member supports users');
-  driver.expectOk(driver.set(leader, '/secret', 'x'), 'a change');
+  driver.expectOk(driver.set(leader, '/secret', 'x'), 'a write');
   for (const user of ['root', 'guest'])
     driver.expectOk(
       driver.request(leader, { op: 'set-user', user, hash: PASSWORD_HASH, all: user === 'root' }),
@@ -240,7 +240,7 @@ function watchAcrossFailover(driver: ScenarioDriver): void {
     driver.expectOk(driver.set(other, '/a', `${count}`), 'a write that nobody watches');
   watchedNode = other;
   driver.elapse(1_500);
-  driver.expectOk(driver.set(other, '/a', '7'), 'a change that is watched again');
+  driver.expectOk(driver.set(other, '/a', '7'), 'a write that is watched again');
   driver.waitUntil(() => watcher.isCaughtUp, 'the watcher receives the events that it missed');
   driver.recover();
 }
@@ -252,7 +252,7 @@ function watchAtFollower(driver: ScenarioDriver): void {
   driver.establishLeader(leader);
   driver.elapse(300);
   const watcher = driver.watch('/', () => [follower]);
-  driver.expectOk(driver.set(leader, '/a', 'before'), 'a change');
+  driver.expectOk(driver.set(leader, '/a', 'before'), 'a write');
   driver.waitUntil(() => watcher.isCaughtUp, 'the watcher receives the event');
   const index = lastIndexOf(leader);
   driver.dropMessages((_from, to, message) => to !== follower.id && hasEntriesAfter(message, index));
@@ -272,7 +272,7 @@ function readAtNewLeader(driver: ScenarioDriver): void {
   const [oldLeader, newLeader] = [driver.node(1), driver.node(2)];
   driver.start();
   driver.establishLeader(oldLeader);
-  driver.expectOk(driver.set(oldLeader, '/a', 'old'), 'a change');
+  driver.expectOk(driver.set(oldLeader, '/a', 'old'), 'a write');
   driver.elapse(300);
   const index = lastIndexOf(oldLeader) + 1;
   driver.dropMessages(
@@ -356,7 +356,7 @@ function snapshotDuringRemoval(driver: ScenarioDriver): void {
   node.disk.stalls = path => path.includes('/snapshots');
   driver.expectOk(driver.write(leader, { op: 'remove', prefix: '/big/' }), 'the removal');
   const removal = lastIndexOf(leader);
-  for (const value of ['1', '2', '3']) driver.expectOk(driver.set(leader, '/after', value), 'a change');
+  for (const value of ['1', '2', '3']) driver.expectOk(driver.set(leader, '/after', value), 'a write');
   driver.elapse(3_000);
   driver.expectOk(driver.request(leader, { op: 'snapshot' }), 'a snapshot');
   heldAcks.release();
@@ -376,10 +376,10 @@ function fullMemory(driver: ScenarioDriver): void {
   const [leader, n2, n3] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
   driver.establishLeader(leader);
-  driver.expectOk(driver.set(leader, '/a', 'there'), 'a change');
+  driver.expectOk(driver.set(leader, '/a', 'there'), 'a write');
   n2.memory.isFull = true;
   driver.elapse(500);
-  driver.expectOk(driver.set(n2, '/b', 'there'), 'a change while one of three is full');
+  driver.expectOk(driver.set(n2, '/b', 'there'), 'a write while one of three is full');
   n3.memory.isFull = true;
   driver.elapse(500);
   const rejected = [
@@ -396,7 +396,7 @@ function fullMemory(driver: ScenarioDriver): void {
   driver.expectOk(driver.request(n3, removal), 'a removal under a new session');
   n3.memory.isFull = false;
   driver.elapse(500);
-  driver.expectOk(driver.set(n3, '/c', 'there'), 'a change when memory is free again');
+  driver.expectOk(driver.set(n3, '/c', 'there'), 'a write when memory is free again');
   driver.recover();
 }
 
@@ -405,7 +405,7 @@ function exhaustedMemory(driver: ScenarioDriver): void {
   const [leader, , small] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
   driver.establishLeader(leader);
-  driver.expectOk(driver.set(leader, '/a', 'there'), 'a change');
+  driver.expectOk(driver.set(leader, '/a', 'there'), 'a write');
   driver.elapse(500);
   const before = small.replica?.store.rev;
   Object.assign(small.memory, { isFull: true, isExhausted: true });
@@ -421,32 +421,36 @@ function exhaustedMemory(driver: ScenarioDriver): void {
 export const APPLICATION_SCENARIOS: readonly Scenario[] = [
   { name: 'a transaction is applied completely or not at all', size: 3, play: atomicTransaction },
   {
-    name: 'a change in a session is applied once, however often it is sent',
+    name: 'a write in a session is applied once, however often it is sent',
     size: 3,
     play: sessionDeduplicatesRetries,
   },
   {
-    name: 'a session forgets only the results that its client has received',
+    name: 'a session evicts only the results that its client has received',
     size: 3,
     play: sessionKeepsUnackedReplies,
   },
-  { name: 'a session that is in use ends at no node', size: 3, play: sessionInUse },
+  { name: 'a session that is in use expires at no node', size: 3, play: sessionInUse },
   {
-    name: 'an installed snapshot ends the work on entries that it covers',
+    name: 'an installed snapshot cancels the application of entries that it covers',
     size: 3,
     limits: { entries: 100_000, bytes: 67_108_864, tail: 0, catchUp: 0 },
     segmentBytes: 500,
     play: snapshotDuringRemoval,
   },
-  { name: 'a lease ends on time under a new leader', size: 3, play: leaseAcrossLeaders },
+  { name: 'a lease expires on time under a new leader', size: 3, play: leaseAcrossLeaders },
   { name: 'a removed user changes nothing after the removal', size: 3, play: removedUser },
-  { name: 'a new leader does not use outdated rights', size: 3, play: permissionsAtNewLeader },
-  { name: 'a restarted node knows all rights that it knew before', size: 3, play: permissionsAfterRestart },
+  { name: 'a new leader does not use outdated permissions', size: 3, play: permissionsAtNewLeader },
+  {
+    name: 'a restarted node keeps all permissions that it knew before',
+    size: 3,
+    play: permissionsAfterRestart,
+  },
   { name: 'a watch resumes at another node without a gap', size: 3, play: watchAcrossFailover },
   { name: 'a watch at a follower receives only committed changes', size: 3, play: watchAtFollower },
   { name: 'a read at a new leader waits for its no-op', size: 3, play: readAtNewLeader },
   {
-    name: 'with full memory, a cluster refuses new data and still accepts removals',
+    name: 'with full memory, a cluster rejects new data and still accepts removals',
     size: 3,
     play: fullMemory,
   },

@@ -7,12 +7,12 @@ function pausedLeader(driver: ScenarioDriver): void {
   const [oldLeader, newLeader] = [driver.node(1), driver.node(2)];
   driver.start();
   driver.establishLeader(oldLeader);
-  driver.expectOk(driver.set(oldLeader, '/a', 'old'), 'a change');
+  driver.expectOk(driver.set(oldLeader, '/a', 'old'), 'a write');
   driver.elapse(300);
   driver.world.pause(oldLeader, 3_600_000);
   driver.isolate(oldLeader);
   driver.establishLeader(newLeader);
-  driver.expectOk(driver.set(newLeader, '/a', 'new'), 'a change at the new leader');
+  driver.expectOk(driver.set(newLeader, '/a', 'new'), 'a write at the new leader');
   oldLeader.process?.loop.resume();
   const read = driver.request(oldLeader, { op: 'get', key: '/a', timeout: 2_000 });
   driver.elapse(3_000);
@@ -25,7 +25,7 @@ function lateHeartbeatReplies(driver: ScenarioDriver): void {
   const [oldLeader, newLeader] = [driver.node(1), driver.node(2)];
   driver.start();
   driver.establishLeader(oldLeader);
-  driver.expectOk(driver.set(oldLeader, '/a', 'old'), 'a change');
+  driver.expectOk(driver.set(oldLeader, '/a', 'old'), 'a write');
   driver.elapse(300);
   const heldReplies = driver.holdMessages(
     (_from, to, message) => to === oldLeader.id && message.type === 'heartbeat-answer',
@@ -34,7 +34,7 @@ function lateHeartbeatReplies(driver: ScenarioDriver): void {
   driver.world.pause(oldLeader, 3_600_000);
   driver.isolate(oldLeader);
   driver.establishLeader(newLeader);
-  driver.expectOk(driver.set(newLeader, '/a', 'new'), 'a change at the new leader');
+  driver.expectOk(driver.set(newLeader, '/a', 'new'), 'a write at the new leader');
   oldLeader.process?.loop.resume();
   driver.request(oldLeader, { op: 'get', key: '/a', timeout: 2_000 });
   driver.elapse(1);
@@ -48,13 +48,13 @@ function readOfAnEarlierTerm(driver: ScenarioDriver): void {
   const [n1, n2, n3] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
   driver.establishLeader(n1);
-  driver.expectOk(driver.set(n1, '/a', 'old'), 'a change');
+  driver.expectOk(driver.set(n1, '/a', 'old'), 'a write');
   driver.elapse(300);
   // All nodes have the next write, but the leader gets no acknowledgement.
   driver.dropMessages((_from, to, { type }) => to === n1.id && type === 'appended');
   const index = lastIndexOf(n1) + 1;
   driver.set(n1, '/a', 'new');
-  driver.waitUntil(() => [n2, n3].every(({ durable }) => durable.last === index), 'all have the write');
+  driver.waitUntil(() => [n2, n3].every(({ durable }) => durable.last === index), 'all nodes have the write');
   driver.world.pause(n1, 3_600_000);
   const appends = driver.holdMessages((_from, to, message) => to === n1.id && isAppend(message));
   driver.dropMessages((_from, to) => to === n1.id);
@@ -83,7 +83,7 @@ function readAcrossRestart(driver: ScenarioDriver): void {
   const [leader, follower, third] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
   driver.establishLeader(leader);
-  driver.expectOk(driver.set(leader, '/a', 'old'), 'a change');
+  driver.expectOk(driver.set(leader, '/a', 'old'), 'a write');
   const heldReplies = driver.holdMessages(
     (_from, to, message) => to === follower.id && message.type === 'read-index-answer',
   );
@@ -98,7 +98,7 @@ function readAcrossRestart(driver: ScenarioDriver): void {
     (_from, to, message) =>
       to === follower.id && message.type !== 'read-index-answer' && message.type !== 'heartbeat',
   );
-  driver.expectOk(driver.set(third, '/a', 'new'), 'a change that the follower misses');
+  driver.expectOk(driver.set(third, '/a', 'new'), 'a write that the follower misses');
   driver.request(follower, { op: 'get', key: '/a', timeout: 1_000 });
   driver.elapse(50);
   heldReplies.deliverCopies(1);
@@ -111,17 +111,17 @@ function duplicatedReadIndexReply(driver: ScenarioDriver): void {
   const [leader, follower, third] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
   driver.establishLeader(leader);
-  driver.expectOk(driver.set(leader, '/a', 'old'), 'a change');
+  driver.expectOk(driver.set(leader, '/a', 'old'), 'a write');
   driver.elapse(300);
   const heldReplies = driver.holdMessages(
     (_from, to, message) => to === follower.id && message.type === 'read-index-answer',
   );
   const first = driver.request(follower, { op: 'get', key: '/a' });
-  driver.waitUntil(() => heldReplies.count() > 0, 'the leader answers');
+  driver.waitUntil(() => heldReplies.count() > 0, 'the leader responds');
   heldReplies.deliverCopies(1);
   driver.expectOk(first, 'the first read');
   driver.dropMessages((_from, to, message) => to === follower.id && message.type !== 'heartbeat');
-  driver.expectOk(driver.set(third, '/a', 'new'), 'a change that the follower misses');
+  driver.expectOk(driver.set(third, '/a', 'new'), 'a write that the follower misses');
   driver.request(follower, { op: 'get', key: '/a', timeout: 1_000 });
   driver.elapse(20);
   heldReplies.deliverCopies(1);
@@ -140,7 +140,7 @@ function replacedProposal(driver: ScenarioDriver): void {
   const lost = driver.set(oldLeader, '/a', 'lost to a change');
   driver.elapse(20);
   driver.elect(newLeader);
-  driver.expectOk(driver.set(newLeader, '/b', 'kept'), 'a change at the new leader');
+  driver.expectOk(driver.set(newLeader, '/b', 'kept'), 'a write at the new leader');
   driver.healNetwork();
   driver.waitUntil(() => lost.outcome !== undefined, 'the write that was replaced is answered', 2_500);
   driver.expect(lost.outcome?.ok === false, 'it is not acknowledged');
@@ -306,7 +306,7 @@ function highLatency(driver: ScenarioDriver): void {
   driver.world.kill(third);
   const write = driver.set(follower, '/a', 'with another leader');
   driver.waitUntil(() => write.outcome !== undefined, 'a write without a leader is answered');
-  driver.expectOk(driver.set(follower, '/a', 'with another leader'), 'a change at another leader');
+  driver.expectOk(driver.set(follower, '/a', 'with another leader'), 'a write at another leader');
   driver.recover();
 }
 
@@ -315,12 +315,12 @@ const HIGH_LATENCY_TIMING: Timing = { ...DEFAULT_TIMING, electionTicks: 2_000 / 
 
 export const CLIENT_SCENARIOS: readonly Scenario[] = [
   {
-    name: 'changes of one connection keep their order when the leader changes',
+    name: 'writes of one connection keep their order when the leader changes',
     size: 3,
     play: writesAcrossLeaders,
   },
   {
-    name: 'a leader accepts no change that was forwarded to it in an earlier term',
+    name: 'a leader accepts no write that was forwarded to it in an earlier term',
     size: 3,
     play: writeOfAnEarlierTerm,
   },
@@ -340,26 +340,30 @@ export const CLIENT_SCENARIOS: readonly Scenario[] = [
     size: 3,
     play: pausedLeader,
   },
-  { name: 'answers to an earlier round do not confirm a read', size: 3, play: lateHeartbeatReplies },
   {
-    name: 'answers in a later term do not confirm a read of an earlier one',
+    name: 'replies to an earlier heartbeat round do not confirm a read',
+    size: 3,
+    play: lateHeartbeatReplies,
+  },
+  {
+    name: 'replies in a later term do not confirm a read of an earlier one',
     size: 3,
     play: readOfAnEarlierTerm,
   },
   {
-    name: 'an answer to a process does not reach the next process of the node',
+    name: 'a reply sent before a restart does not confirm a read after it',
     size: 3,
     play: readAcrossRestart,
   },
-  { name: 'a duplicated answer confirms only one read', size: 3, play: duplicatedReadIndexReply },
-  { name: 'a change whose entry was replaced is not acknowledged', size: 3, play: replacedProposal },
+  { name: 'a duplicated reply confirms only one read', size: 3, play: duplicatedReadIndexReply },
+  { name: 'a write whose entry was replaced is not acknowledged', size: 3, play: replacedProposal },
   {
-    name: 'a change that timed out and is committed later did not get a definite error',
+    name: 'a write that timed out and is committed later did not get a definite error',
     size: 3,
     play: adoptedProposal,
   },
   {
-    name: 'a change whose entry is replaced by another one is still answered',
+    name: 'a write whose entry is replaced still gets a reply',
     size: 3,
     play: proposalAtSameIndex,
   },

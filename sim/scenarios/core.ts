@@ -97,7 +97,7 @@ function longerOlderLog(driver: ScenarioDriver): void {
   for (let count = 0; count < 20; count += 1) driver.set(oldLeader, '/a', `lost ${count}`);
   driver.waitUntil(() => oldLeader.durable.last > 20, 'the old leader appends unreplicated entries');
   driver.elect(newLeader);
-  driver.expectOk(driver.set(newLeader, '/a', 'kept'), 'a change at the new leader');
+  driver.expectOk(driver.set(newLeader, '/a', 'kept'), 'a write at the new leader');
   driver.elapse(300);
   driver.world.kill(newLeader);
   driver.healNetwork();
@@ -174,7 +174,7 @@ function leadsAgain(driver: ScenarioDriver): void {
   driver.establishLeader(leader);
   const term = leader.raft?.state.term;
   driver.elapse(3_000);
-  driver.expect(leader.raft?.state.role === 'leader', 'it still leads');
+  driver.expect(leader.raft?.state.role === 'leader', 'the leader is unchanged');
   driver.expect(leader.raft?.state.term === term, 'the term is the same');
   driver.recover();
 }
@@ -186,7 +186,7 @@ function transferToLaggard(driver: ScenarioDriver): void {
   driver.establishLeader(leader);
   driver.isolate(laggard);
   driver.elapse(200);
-  driver.expectOk(driver.set(leader, '/a', 'before'), 'a change before the transfer');
+  driver.expectOk(driver.set(leader, '/a', 'before'), 'a write before the transfer');
   const transfer = driver.request(leader, { op: 'transfer-leader', to: laggard.id });
   driver.elapse(20);
   const write = driver.set(leader, '/a', 'meanwhile');
@@ -232,7 +232,7 @@ function unverifiedSuffix(driver: ScenarioDriver): void {
   for (const value of ['one', 'two', 'three']) driver.set(follower, '/a', value);
   driver.waitUntil(() => follower.durable.last === commonIndex + 3, 'it has entries of its own');
   driver.establishLeader(leader);
-  driver.expectOk(driver.set(leader, '/a', 'kept'), 'a change at the new leader');
+  driver.expectOk(driver.set(leader, '/a', 'kept'), 'a write at the new leader');
   const state = leader.raft?.state;
   if (state === undefined) return;
   const { term, log, commitIndex: commit } = state;
@@ -256,7 +256,7 @@ function unacknowledgedEntries(driver: ScenarioDriver): void {
     driver.waitForConvergence();
     driver.dropMessages((from, _to, { type }) => from === silent.id && type === 'appended');
     for (let round = 0; round < count; round += 1)
-      driver.expectOk(driver.set(leader, '/a', value), 'a change');
+      driver.expectOk(driver.set(leader, '/a', value), 'a write');
     const { nextIndex: next = 0 } = leader.raft?.state.progress.get(silent.id) ?? {};
     driver.expect(next <= lastIndexOf(leader), 'the leader keeps some entries back');
     driver.clearFilters();
@@ -281,14 +281,14 @@ export const CORE_SCENARIOS: readonly Scenario[] = [
   { name: 'a leader that cannot receive or cannot send is replaced', size: 3, play: asymmetricPartition },
   { name: 'a leader that had lost its majority can lead again', size: 3, play: leadsAgain },
   {
-    name: 'a transfer to an unreachable node is cancelled, and changes continue',
+    name: 'a transfer to an unreachable node is cancelled, and writes continue',
     size: 3,
     play: transferToLaggard,
   },
   { name: 'a follower commits no more than a message has verified', size: 3, play: unverifiedSuffix },
   { name: 'old messages change nothing', size: 3, play: oldMessages },
   {
-    name: 'a leader sends only a limited amount to a node that does not answer',
+    name: 'a leader sends only a limited amount to a node that does not respond',
     size: 3,
     play: unacknowledgedEntries,
   },

@@ -9,7 +9,7 @@ function hangingDisk(driver: ScenarioDriver): void {
   driver.establishLeader(leader);
   driver.elapse(300);
   leader.disk.stalls = () => true;
-  driver.expectOk(driver.set(driver.node(2), '/a', 'on two disks'), 'a change while the disk hangs');
+  driver.expectOk(driver.set(driver.node(2), '/a', 'on two disks'), 'a write while the disk hangs');
   driver.expectOk(driver.request(driver.node(3), { op: 'get', key: '/a' }), 'a read while the disk hangs');
   driver.world.losePower(leader);
   driver.waitUntil(
@@ -24,7 +24,7 @@ function fullDisk(driver: ScenarioDriver): void {
   const { world } = driver;
   driver.start();
   driver.establishLeader(driver.node(1));
-  driver.expectOk(driver.set(driver.node(1), '/a', 'before'), 'a change before the disk is full');
+  driver.expectOk(driver.set(driver.node(1), '/a', 'before'), 'a write before the disk is full');
   for (const node of driver.nodes) node.disk.freeBytes = 30; // a part of a record: the write is short
   const stuck = driver.set(driver.node(1), '/a', 'does not fit');
   driver.waitUntil(() => stuck.outcome !== undefined, 'the write that fills the disk gets a reply', 3_000);
@@ -55,7 +55,7 @@ function fullDiskOfTheLeader(driver: ScenarioDriver): void {
   const last = driver.set(leader, '/a', 'on two disks');
   driver.expectOk(last, 'a write that only the others have space for');
   driver.waitUntil(() => world.leader !== undefined && world.leader !== leader, 'another leads', 3_000);
-  driver.expectOk(driver.set(leader, '/a', 'after'), 'a change sent to the node whose disk is full');
+  driver.expectOk(driver.set(leader, '/a', 'after'), 'a write sent to the node whose disk is full');
   driver.expect(leader.isRunning, 'the node whose disk is full keeps running');
   leader.disk.freeBytes = Number.POSITIVE_INFINITY;
   driver.recover();
@@ -87,7 +87,7 @@ function failingSync(driver: ScenarioDriver): void {
     world.losePower(node);
   };
   follower.disk.failsNextSync = true;
-  driver.expectOk(driver.set(leader, '/a', 'on two disks'), 'a change that one disk fails to sync');
+  driver.expectOk(driver.set(leader, '/a', 'on two disks'), 'a write that one disk fails to sync');
   driver.waitUntil(() => fatalCount === 1, 'the process with the failing disk exits');
   driver.elapse(1_000);
   driver.recover();
@@ -165,7 +165,7 @@ function replacedEntries(driver: ScenarioDriver): void {
   for (let count = 1; count <= 5; count += 1) driver.set(oldLeader, '/a', `lost ${count}`);
   driver.waitUntil(() => oldLeader.durable.last === last + 5, 'the old leader appends unreplicated entries');
   driver.establishLeader(newLeader);
-  driver.expectOk(driver.set(newLeader, '/a', 'kept'), 'a change at the new leader');
+  driver.expectOk(driver.set(newLeader, '/a', 'kept'), 'a write at the new leader');
   driver.healNetwork();
   driver.waitForConvergence();
   driver.world.kill(oldLeader);
@@ -239,7 +239,7 @@ function segmentOfAKilledProcess(driver: ScenarioDriver): void {
     driver.waitForConvergence();
     node.disk.stalls = path => path.endsWith('/log');
     while (node.durable.last === lastIndexOf(leader)) {
-      driver.expectOk(driver.set(leader, '/a', 'x'.repeat(50)), 'a change');
+      driver.expectOk(driver.set(leader, '/a', 'x'.repeat(50)), 'a write');
       driver.elapse(10);
     }
     world.kill(node);
@@ -330,7 +330,7 @@ function lastCopy(driver: ScenarioDriver): void {
   const [survivor, ...wiped] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.start();
   driver.establishLeader(survivor);
-  driver.expectOk(driver.set(survivor, '/a', 'in the last copy'), 'a change');
+  driver.expectOk(driver.set(survivor, '/a', 'in the last copy'), 'a write');
   driver.waitForConvergence();
   const last = lastIndexOf(survivor);
   driver.world.kill(survivor);
@@ -347,7 +347,7 @@ function lastCopy(driver: ScenarioDriver): void {
 export const DISK_SCENARIOS: readonly Scenario[] = [
   { name: "the cluster keeps working while the leader's disk hangs", size: 3, play: hangingDisk },
   {
-    name: 'a node with a full disk loses nothing, acknowledges nothing, and continues when there is room',
+    name: 'a node with a full disk loses nothing, acknowledges nothing, and continues when space is freed',
     size: 3,
     play: fullDisk,
   },
@@ -378,18 +378,18 @@ export const DISK_SCENARIOS: readonly Scenario[] = [
     play: voteBehindAnotherWrite,
   },
   {
-    name: 'nothing is lost in a segment that a killed process began',
+    name: 'nothing is lost in a segment that a killed process created',
     size: 3,
     segmentBytes: 500,
     play: segmentOfAKilledProcess,
   },
   {
-    name: 'no vote is lost in a file that a killed process began',
+    name: 'no vote is lost in a file that a killed process created',
     size: 3,
     play: voteFileOfAKilledProcess,
   },
   {
-    name: 'nothing remains of a record that a loss of power cut off',
+    name: 'nothing remains of a record that was torn by a power loss',
     size: 3,
     segmentBytes: 500,
     play: tornTail,

@@ -139,7 +139,7 @@ function truncatedConfiguration(driver: ScenarioDriver): void {
   driver.establishLeader(old);
   driver.isolate(third); // under the truncated configuration, nothing would commit without this node
   driver.expectOk(driver.set(old, '/a', 'by a majority of three'), 'a write at the old leader');
-  driver.expect(old.raft?.state.role === 'leader', 'it still leads');
+  driver.expect(old.raft?.state.role === 'leader', 'the leader is unchanged');
   driver.recover();
 }
 
@@ -349,7 +349,7 @@ function removedLeaderReadded(driver: ScenarioDriver): void {
   driver.waitForConvergence();
   driver.establishLeader(leader);
   driver.elapse(COMMIT_WAIT_MS);
-  driver.expect(leader.raft?.state.role === 'leader', 'it still leads');
+  driver.expect(leader.raft?.state.role === 'leader', 'the leader is unchanged');
   driver.recover();
 }
 
@@ -359,28 +359,28 @@ export const MEMBER_SCENARIOS: readonly Scenario[] = [
   { name: 'the old voters alone cannot commit a joint configuration', size: 3, play: oldVotersAlone },
   { name: 'the new voters alone cannot commit a joint configuration', size: 3, play: newVotersAlone },
   {
-    name: "no change of the members begins before the leader's no-op is committed",
+    name: "no membership change starts before the leader's no-op is committed",
     size: 3,
     play: changeBeforeNoOp,
   },
-  { name: 'a change of the members waits for the previous one', size: 3, play: secondChange },
+  { name: 'a membership change waits for the previous one', size: 3, play: secondChange },
   { name: 'a configuration that is truncated no longer counts', size: 3, play: truncatedConfiguration },
   { name: 'a removed leader does not count itself, and steps down', size: 3, play: removedLeader },
   { name: 'a node that was removed while it was down disturbs nobody', size: 3, play: removedWhileIsolated },
   { name: 'no node votes against a leader that it still hears', size: 3, play: disruptiveCandidate },
   {
-    name: 'a new leader ends the joint configuration of the last one',
+    name: 'a new leader completes the joint configuration of its predecessor',
     size: 3,
     play: jointFinishedByNewLeader,
   },
   {
-    name: 'a new leader commits its no-op before it ends a joint configuration',
+    name: 'a new leader commits its no-op before it completes a joint configuration',
     size: 3,
     play: jointFinishedAfterNoOp,
   },
   { name: 'a node that is added again without its data gets everything', size: 3, play: readdedWithoutData },
   {
-    name: 'a change of the members that has not begun ends with the term of its leader',
+    name: 'a pending membership change is dropped when the term of its leader ends',
     size: 3,
     play: changeAbortedOnTransfer,
   },

@@ -231,7 +231,7 @@ function catchUpFromLog(driver: ScenarioDriver): void {
   driver.expect((leader.raft?.state.log.base.index ?? 0) <= last, 'the log is kept for it');
   driver.clearFilters();
   driver.waitForConvergence();
-  driver.expect(node.raft?.state.snapshot.index === 0, 'it needs no snapshot');
+  driver.expect(node.raft?.state.snapshot.index === 0, 'the follower needs no snapshot');
   driver.waitUntil(() => (leader.raft?.state.log.base.index ?? 0) > last, 'then the log is compacted');
   driver.recover();
 }
@@ -250,18 +250,18 @@ function catchUpFromLeaderDisk(driver: ScenarioDriver): void {
   const last = node.durable.last;
   driver.expect(
     (leader.raft?.state.log.firstCachedIndex ?? 0) > last + 1,
-    'what it lacks is only on the disk',
+    'the missing entries are only on disk',
   );
   const heldMessages = driver.holdMessages(
     (_from, to, message) => to === node.id && message.type === 'append',
   );
   world.start(node);
-  driver.waitUntil(() => heldMessages.count() > 0, 'it is back');
+  driver.waitUntil(() => heldMessages.count() > 0, 'the node has restarted');
   compact(driver, leader);
   write();
   heldMessages.release();
   driver.waitForConvergence();
-  driver.expect(node.raft?.state.snapshot.index === 0, 'it needs no snapshot');
+  driver.expect(node.raft?.state.snapshot.index === 0, 'the follower needs no snapshot');
   driver.recover();
 }
 
@@ -283,11 +283,11 @@ function catchUpAfterLeaderRestart(driver: ScenarioDriver): void {
   driver.establishLeader(leader);
   driver.expect(
     (leader.raft?.state.log.firstCachedIndex ?? 0) > last + 1,
-    'what it lacks is only on the disk',
+    'the missing entries are only on disk',
   );
   world.start(node);
   driver.waitForConvergence();
-  driver.expect(node.raft?.state.snapshot.index === 0, 'it needs no snapshot');
+  driver.expect(node.raft?.state.snapshot.index === 0, 'the follower needs no snapshot');
   driver.recover();
 }
 
@@ -477,7 +477,7 @@ const SCENARIOS: readonly Scenario[] = [
     limits: { ...MANUAL_COMPACTION, piece: 300 },
     play: newerSnapshots,
   },
-  { name: 'a lease in an installed snapshot ends on time', size: 3, play: timeInSnapshot },
+  { name: 'a lease in an installed snapshot expires on time', size: 3, play: timeInSnapshot },
   { name: 'no snapshot is durable before its term', size: 3, play: termBeforeSnapshot },
 ];
 

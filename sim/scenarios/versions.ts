@@ -20,7 +20,7 @@ function put(driver: ScenarioDriver, node: SimNode, mark: string): RequestHandle
 }
 
 function waitForLevel(driver: ScenarioDriver, node: SimNode, level: number): void {
-  driver.waitUntil(() => node.replica?.store.level === level, `${node.id} is at level ${level}`);
+  driver.waitUntil(() => node.replica?.store.level === level, `${node.id} is at feature level ${level}`);
 }
 
 /** Whichever node leads, a new operation is rejected until the last member is upgraded. */
@@ -65,7 +65,7 @@ function downgradedPastLevel(driver: ScenarioDriver): void {
     (_from, to, message) => to === third.id && hasEntriesAfter(message, upgradeIndex - 1),
   );
   restartWith(driver, third, nextBuild());
-  driver.waitUntil(() => heldAcks.count() > 0, 'the step to the next level is in the log of two');
+  driver.waitUntil(() => heldAcks.count() > 0, 'two nodes have the upgrade entry in their logs');
   restartWith(driver, third, CURRENT_BUILD);
   driver.elapse(500);
   appends.release();
@@ -73,7 +73,7 @@ function downgradedPastLevel(driver: ScenarioDriver): void {
   driver.elapse(10);
   heldAcks.release();
   driver.set(leader, '/a', 'told with the step');
-  driver.waitUntil(() => stopped === third, 'the node that does not know the level stops');
+  driver.waitUntil(() => stopped === third, 'the node that does not support the feature level stops');
   restartWith(driver, third, nextBuild());
   driver.expectOk(put(driver, third, 'done'), 'the new operation');
   driver.recover();
@@ -111,7 +111,11 @@ function heldLevel(driver: ScenarioDriver): void {
 }
 
 export const VERSION_SCENARIOS: readonly Scenario[] = [
-  { name: 'a new operation is refused until every member knows it', size: 3, play: rollingUpgrade },
-  { name: 'a level that is held stays until it is released', size: 3, play: heldLevel },
-  { name: 'a node that does not know the level of its cluster stops', size: 3, play: downgradedPastLevel },
+  { name: 'a new operation is rejected until every member supports it', size: 3, play: rollingUpgrade },
+  { name: 'a held feature level stays until it is released', size: 3, play: heldLevel },
+  {
+    name: 'a node that does not support the feature level of its cluster stops',
+    size: 3,
+    play: downgradedPastLevel,
+  },
 ];

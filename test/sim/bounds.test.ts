@@ -41,8 +41,8 @@ describe('a leader that cannot commit', () => {
         expect(errorOf(rejected)).to.include({ code: 'BUSY', definite: true, retry: true });
         expect(small.outcome, 'what still finds room is taken on').to.equal(undefined);
         for (const follower of driver.nodes.slice(1)) follower.disk.unstall();
-        for (const change of [...pending, small]) driver.expectOk(change, 'a change that was taken on');
-        driver.expectOk(driver.set(leader, '/more', VALUE), 'a change that found no room before');
+        for (const change of [...pending, small]) driver.expectOk(change, 'an accepted write');
+        driver.expectOk(driver.set(leader, '/more', VALUE), 'a write that was rejected before');
         driver.recover();
       });
       expect(violation?.message).to.equal(undefined);

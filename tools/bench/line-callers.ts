@@ -85,7 +85,7 @@ class LineCaller {
   checkReady(): Promise<void> {
     return new Promise(resolve => {
       const timer = setTimeout(() => {
-        this.failure ??= `the server did not answer within ${FIRST_REPLY_TIMEOUT_MS} ms`;
+        this.failure ??= `the server did not respond within ${FIRST_REPLY_TIMEOUT_MS} ms`;
         this.#onReady();
       }, FIRST_REPLY_TIMEOUT_MS);
       this.#onReady = () => {
@@ -119,7 +119,7 @@ class LineCaller {
     if (!this.#isChecked) {
       this.#isChecked = true;
       if (!chunk.includes('"ok":true'))
-        this.failure ??= `the server answered with an error: ${chunk.toString('utf8', 0, 200)}`;
+        this.failure ??= `the server replied with an error: ${chunk.toString('utf8', 0, 200)}`;
     }
     let count = 0;
     for (let offset = chunk.indexOf(NEWLINE); offset !== -1; offset = chunk.indexOf(NEWLINE, offset + 1))

@@ -47,7 +47,7 @@ export async function startProcess(
 }
 
 async function firstLine({ stdout }: ChildProcess): Promise<string> {
-  if (stdout === null) throw new Error('the output of the process is needed');
+  if (stdout === null) throw new Error('the standard output of the process is not piped');
   const [data] = (await once(stdout, 'data')) as [Buffer];
   return data.toString().trim();
 }

@@ -14,7 +14,7 @@ export interface ProcessStats {
 
 const [number, options = '{}'] = process.argv.slice(2);
 const stage = STAGES.find(candidate => candidate.number === Number(number));
-if (stage === undefined) throw new Error(`there is no stage ${number}`);
+if (stage === undefined) throw new Error(`unknown stage ${number}`);
 const { start } = await stage.load();
 const delay = monitorEventLoopDelay({ resolution: 1 });
 delay.enable();

@@ -104,13 +104,17 @@ export class Audit {
         index <= Number(message.match) ? write : [],
       );
       const ballots = this.#ballots.filter(ballot => ballot.term <= term);
-      this.#checkDurableBeforeSend('an append response leaves after the fsync of its entries', entries, line);
-      this.#checkDurableBeforeSend('an append response leaves after the fsync of its term', ballots, line);
+      this.#checkDurableBeforeSend(
+        'an append response is sent after the fsync of its entries',
+        entries,
+        line,
+      );
+      this.#checkDurableBeforeSend('an append response is sent after the fsync of its term', ballots, line);
     } else if (message.type === 'vote' && message.granted === true && message.pre === false) {
       const votes = this.#ballots.filter(ballot => ballot.term === term && ballot.vote !== null);
       const detail = `${this.#node} granted its vote of term ${term}, and never wrote it`;
-      this.#verdicts.check('a vote leaves after its fsync', votes.length > 0, detail);
-      this.#checkDurableBeforeSend('a vote leaves after its fsync', votes, line);
+      this.#verdicts.check('a vote is sent after its fsync', votes.length > 0, detail);
+      this.#checkDurableBeforeSend('a vote is sent after its fsync', votes, line);
     } else if (message.ok === true && message.mod !== undefined && typeof message.id === 'string') {
       this.#acknowledgedAt.set(message.id, timeMs);
     }
@@ -144,7 +148,7 @@ export function checkAcknowledgements(
       const durable = times[majority - 1];
       const isSafe = durable !== undefined && durable <= timeMs + clockSkewMs;
       const detail = `${writeId} was acknowledged at ${timeMs}; durable at ${times.join(', ') || 'no node'}`;
-      verdicts.check('an acknowledgement leaves after the fsync of a majority', isSafe, detail);
+      verdicts.check('an acknowledgement is sent after the fsync of a majority', isSafe, detail);
     }
   }
   return count;

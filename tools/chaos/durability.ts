@@ -183,7 +183,7 @@ async function checkTracedSyscalls(options: DurabilityOptions, nodes: number): P
       auditedCount >= acknowledged && acknowledged > 50,
       message,
     );
-    const votes = verdicts.all.find(({ name }) => name === 'a vote leaves after its fsync')?.times ?? 0;
+    const votes = verdicts.all.find(({ name }) => name === 'a vote is sent after its fsync')?.times ?? 0;
     verdicts.check('the audit has seen a vote', votes > 0, 'none was cast');
   });
 }

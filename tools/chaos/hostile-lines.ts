@@ -105,7 +105,7 @@ class FuzzConnection {
     this.#socket.write(Buffer.concat([...lines, Buffer.from(`{"op":"ping","id":"mark ${this.#batch}"}\n`)]));
     const isOpen = await outcome;
     clearTimeout(timer);
-    const message = `no answer within ${BATCH_TIMEOUT_MS} ms`;
+    const message = `no reply within ${BATCH_TIMEOUT_MS} ms`;
     verdicts.check('a valid request after corrupt lines is answered', isOpen !== 'late', message);
     if (isOpen !== true) this.close();
     return isOpen === true;

@@ -52,7 +52,7 @@ export function leaseHolder(options: ClientOptions): WorkloadClient {
       if (!isOk(reply)) continue;
       const now = performance.now();
       const isPresent = reply.value !== null;
-      const earlyMessage = `${key} was gone ${Math.round(now - invoked)} ms after its lease of ${ttlMs} ms was renewed`;
+      const earlyMessage = `${key} expired ${Math.round(now - invoked)} ms after its lease of ${ttlMs} ms was renewed`;
       verdicts.check('no lease expires early', isPresent || now >= invoked + ttlMs, earlyMessage);
       const sinceRenewalMs = Math.round(sentAt - lastRenewalAt);
       const isLate =

@@ -144,13 +144,13 @@ export function runFaults(
 /** Sends corrupt lines to a cluster while clients use it. */
 export function runCorruptLines(options: RunOptions, lines: number): Promise<RunResult> {
   const { seed, nodes, stage, directory } = options;
-  return runWithReport(`${lines} damaged lines at stage ${stage}`, options, async verdicts => {
+  return runWithReport(`${lines} malformed lines at stage ${stage}`, options, async verdicts => {
     const { outcome, findings } = await runWithWorkload(
       { stage, nodes, directory, verdicts, flags: flagsOf(options) },
       seed,
       async (world, clients) => {
         const result = await sendHostileLines(world, lines, seed);
-        await clients.checkRecovery('the last damaged line');
+        await clients.checkRecovery('the last malformed line');
         return result;
       },
     );

@@ -149,7 +149,7 @@ export class World {
     if (line === undefined) return undefined;
     const reply = parseReply(line);
     const message = `${id} answered ${request.op} with ${line}`;
-    this.check('a line from a node is JSON', reply.error?.code !== GARBLED, message);
+    this.check('every reply is valid JSON', reply.error?.code !== GARBLED, message);
     return reply;
   }
 

@@ -10,7 +10,7 @@ export async function freePorts(count: number): Promise<readonly number[]> {
   for (const { ports, claim } of portBlocks(randomFirstPort(), count)) {
     if ((await reservePort(claim)) && (await arePortsFree(ports))) return ports;
   }
-  throw new Error(`no ${count} free ports`);
+  throw new Error(`cannot find ${count} free ports`);
 }
 
 export async function freePort(): Promise<number> {

@@ -123,7 +123,7 @@ async function route(): Promise<void> {
     if (location.hash === hash) await start(); // or the reader has gone on meanwhile
   } catch {
     showNotice(
-      'This part of the page cannot be loaded: its server does not answer. If it was a lab, start it again.',
+      'This part of the page cannot be loaded: its server does not respond. If it was a lab, start it again.',
     );
   }
 }

@@ -56,7 +56,7 @@ describe('raftline serve', () => {
       await listening(node);
       node.child.kill(signal);
       expect(await node.exit).to.deep.equal({ status: 0, signal: null });
-      expect(node.errors).to.match(/^\d{4}-\S+Z n1 shuts down: it got SIG\w+\n$/);
+      expect(node.errors).to.match(/^\d{4}-\S+Z n1 is shutting down: received SIG\w+\n$/);
     });
   }
 
@@ -103,7 +103,7 @@ describe('raftline serve', () => {
     const records = `${node.output}${node.errors}`.trimEnd().split('\n');
     const [listening, stopping] = records.map(line => JSON.parse(line));
     expect(listening).to.include({ node: 'n1', level: 'info', event: 'listening' });
-    expect(stopping).to.include({ event: 'stopping', message: 'n1 shuts down: it got SIGTERM' });
+    expect(stopping).to.include({ event: 'stopping', message: 'n1 is shutting down: received SIGTERM' });
     expect(Date.now() - Date.parse(stopping.time)).to.be.within(0, 60_000);
     expect(records).to.have.length(2);
   });
@@ -116,7 +116,7 @@ describe('raftline serve', () => {
     started.push(node);
     node.child.stdin?.end();
     expect((await node.exit).status).to.equal(1);
-    expect(node.errors).to.contain('was stopped before it had started');
+    expect(node.errors).to.contain('was stopped during startup');
   });
 
   for (const transport of ['lines', 'grpc']) {

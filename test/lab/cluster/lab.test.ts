@@ -180,7 +180,10 @@ describe('raftline lab', () => {
       await program.sendAndWait('cut n3 n2', /cut: n3 → n2/);
       await program.sendAndWait('delay n2 1ms', /n2 is 1 ms away/);
       await program.sendAndWait('remove n2', /n2 is no longer a member; members: n1, n3, n4/);
-      await program.sendAndWait('restart n2', /n2 was removed from the cluster: add brings a new node/);
+      await program.sendAndWait(
+        'restart n2',
+        /n2 was removed from the cluster: use add to create a new node/,
+      );
       await program.sendAndWait('add n2', /n2 was removed, and its id cannot be used again/);
       await program.sendAndWait('add n3', /n3 already exists/);
       await program.sendAndWait('add n9 n10', /one at a time/);
@@ -219,7 +222,7 @@ describe('raftline lab', () => {
       ['cut n1 n1', /usage: cut n1 n2/],
       ['partition n1 | n1', /n1 cannot be on two sides at once/],
       ['@n1 dance', /unknown request: expected get, set/],
-      ['add', /members change from stage 8 on; this cluster runs stage 0/],
+      ['add', /membership changes require stage 8; this cluster runs stage 0/],
       ['__proto__', /unknown command __proto__/],
     ];
     long.it('an invalid command gets a hint, and the lab continues', async () => {

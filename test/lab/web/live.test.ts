@@ -40,7 +40,7 @@ describe('the page of a lab', () => {
     lab.handleEvent(view('n1', LEADER_VIEW));
     expect(describeLeadership(lab.scene)).to.equal('n1 leads term 2.');
     lab.onDisconnect();
-    expect(describeLeadership(lab.scene)).to.match(/lab does not answer/);
+    expect(describeLeadership(lab.scene)).to.match(/lab does not respond/);
     expect(lab.scene.leaders).to.deep.equal([]);
     lab.handleEvent(stateOf({ n1: 'running' }));
     lab.handleEvent(view('n1', LEADER_VIEW));

@@ -63,7 +63,7 @@ describe('the simulated cluster in the browser', () => {
     expect(await sandbox.execute('kill n2')).to.match(/^n2 is killed/);
     expect(await sandbox.execute('kill n9')).to.match(/unknown node "n9"/);
     expect(await sandbox.execute('partition n1 | n3')).to.equal('cut: n1 | n3 | n2');
-    expect(await sandbox.execute('add')).to.match(/members change from stage 8 on/);
+    expect(await sandbox.execute('add')).to.match(/membership changes require stage 8/);
     expect(await sandbox.execute('speed 1/20')).to.equal('20 times slower than real');
     expect(await sandbox.execute('status')).to.match(/n2 .*killed[\s\S]*slow motion, 1\/20/);
   });

@@ -123,7 +123,7 @@ long.describe('chaos on real processes', function () {
     });
     rmSync(directory, { recursive: true });
     const check = verdicts.all.find(
-      ({ name }) => name === 'an append response leaves after the fsync of its entries',
+      ({ name }) => name === 'an append response is sent after the fsync of its entries',
     );
     expect(check?.failures).to.not.deep.equal([]);
   });

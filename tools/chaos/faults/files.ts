@@ -63,9 +63,9 @@ export const fileFaults = {
           `a bit flipped at byte ${offset}`,
         );
         world.check(
-          'a damaged file is left as it is',
+          'a corrupt file is left unchanged',
           readFileSync(path).equals(bytes),
-          `${id} has changed the damaged ${path}`,
+          `${id} has changed the corrupt ${path}`,
         );
         renameSync(intactCopy, path);
       }
