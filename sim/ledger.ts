@@ -148,8 +148,8 @@ export class Ledger {
     const code = this.#forbidden.get(mark);
     if (code !== undefined) {
       violated(
+        'a definite error is never committed',
         `${mark} was rejected with ${code}, but is entry ${index}`,
-        `${mark} was answered ${code} and is entry ${index}`,
       );
     }
     if (this.#denied.has(mark)) checkDenied(mark, effect);

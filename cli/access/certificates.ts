@@ -60,13 +60,11 @@ export async function makeCertificates(
   const isNew = !existsSync(join(directory, 'ca.crt'));
   const wasInterrupted = existsSync(join(directory, `ca.crt${STAGED_SUFFIX}`));
   if (isNew && !wasInterrupted && existsSync(join(directory, 'ca.key'))) {
-    const hint = 'restore it from a copy on any node, or choose a new folder';
+    const hint = 'restore it from a copy on any node, or choose a new directory';
     throw new UsageError(`certs: ${quoteIfNeeded(directory)} has ca.key, but no ca.crt: ${hint}`);
   }
   if (isNew && nodes.length === 0)
-    throw new UsageError(
-      `certs: ${quoteIfNeeded(directory)} has no authority yet: name the nodes with --nodes`,
-    );
+    throw new UsageError(`certs: ${quoteIfNeeded(directory)} has no CA yet: name the nodes with --nodes`);
   const authority = isNew ? await makeAuthority() : await readAuthority(directory);
   const isRenewal = nodes.length === 0 && users.length === 0;
   const subjects = isRenewal
@@ -191,9 +189,9 @@ async function readAuthority(directory: string): Promise<Authority> {
   const path = join(directory, 'ca.key');
   if (!existsSync(path))
     throw new UsageError(
-      `certs: ${quoteIfNeeded(path)} is missing: it is needed to make certificates of this cluster`,
+      `certs: ${quoteIfNeeded(path)} is missing: it is required to issue certificates for this cluster`,
     );
-  const key = readPemFile(path, parsePrivateKey, 'is no key that can sign: restore it from your copy');
+  const key = readPemFile(path, parsePrivateKey, 'is not a private key: restore it from your copy');
   const problem = 'is not a certificate: restore it from a copy on any node';
   // During a CA rotation, the file also contains the old CA.
   const matching = readPemFile(join(directory, 'ca.crt'), parseCertificates, problem).filter(candidate =>
@@ -203,13 +201,11 @@ async function readAuthority(directory: string): Promise<Authority> {
   if (certificate === undefined) {
     const [validityProblem] = matching.map(describeInvalidPeriod);
     const reason =
-      validityProblem === undefined
-        ? 'does not belong to ca.crt'
-        : `belongs to an authority that ${validityProblem}`;
+      validityProblem === undefined ? 'does not belong to ca.crt' : `belongs to a CA that ${validityProblem}`;
     const hint =
       validityProblem === undefined
-        ? 'restore the two files from the same folder'
-        : 'create a new authority in a new folder';
+        ? 'restore the two files from the same directory'
+        : 'create a new CA in a new directory';
     throw new UsageError(`certs: ${quoteIfNeeded(path)} ${reason}: ${hint}`);
   }
   const der = key.export({ type: 'pkcs8', format: 'der' });
@@ -219,8 +215,8 @@ async function readAuthority(directory: string): Promise<Authority> {
       key: await webcrypto.subtle.importKey('pkcs8', der, ALGORITHM, false, ['sign']),
     };
   } catch {
-    const reason = 'is not a key with which certs can sign (EC P-256)';
-    const hint = 'sign with another program, or create a new authority in a new folder';
+    const reason = 'has an unsupported key type (expected EC P-256)';
+    const hint = 'sign with another program, or create a new CA in a new directory';
     throw new UsageError(`certs: ${quoteIfNeeded(path)} ${reason}: ${hint}`);
   }
 }

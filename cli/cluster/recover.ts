@@ -50,7 +50,7 @@ were lost, so the revision and the ids of new leases and sessions are raised by 
 leases get their full TTL again, and all sessions expire.`,
   flags: {
     data: { type: 'string', value: 'DIR', about: 'the data directory of the surviving node' },
-    id: { type: 'string', value: 'ID', about: 'the id of the node, if its node.json is lost or damaged' },
+    id: { type: 'string', value: 'ID', about: 'the id of the node, if its node.json is lost or corrupt' },
     survivor: { type: 'boolean', about: 'confirms that this node will be the only member' },
     yes: {
       type: 'boolean',
@@ -61,7 +61,7 @@ leases get their full TTL again, and all sessions expire.`,
   async run({ flags }: Invocation): Promise<number> {
     exitOnOutputError();
     if (typeof flags.data !== 'string' || flags.data === '' || flags.survivor !== true) {
-      printError('recover: needs --data DIR and --survivor; raftline recover --help explains when and how');
+      printError('recover: --data DIR and --survivor are required; see raftline recover --help');
       return 2;
     }
     try {
@@ -79,7 +79,7 @@ function describeError(error: unknown, path: string): string {
   if (!(error instanceof DataDirectoryError)) return (error as Error).message;
   if (error.problem === 'damaged') return unrecoverableMessage(path, error.fault);
   if (error.problem !== 'in use') return error.message;
-  return `a node runs on ${path}: check it with raftline status; to recover, stop every node first`;
+  return `a node is running on ${path}: check it with raftline status; to recover, stop every node first`;
 }
 
 function unrecoverableMessage(path: string, problem: string): string {
@@ -92,7 +92,7 @@ async function lockAndRecover(path: string, id: unknown, isConfirmed: boolean): 
   const owner = statSync(directory.log, { throwIfNoEntry: false });
   if (owner === undefined) {
     printError(
-      `recover: ${path} is not a data directory: it has no folder log; name the --data of the surviving node`,
+      `recover: ${path} is not a data directory: it has no log directory; give the --data of the surviving node`,
     );
     return 2;
   }

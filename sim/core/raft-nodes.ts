@@ -232,7 +232,7 @@ export class RaftNodes implements Nodes {
         this.#world.after(from, 0, () => done(this.handleNodeRequest(id, { op: 'status' })));
         return;
       }
-      const reason = `${id} at ${address} does not answer; start it`;
+      const reason = `${id} at ${address} does not respond; start it`;
       this.#world.after(from, timeout, () => done(failed(failure('NODE_UNREACHABLE', reason, { node: id }))));
     };
   }

@@ -114,7 +114,7 @@ export class DataDirectory {
     const { format, node, cluster, list, left, instance, peers, removed, outvoted, lost, hold } = (content ??
       {}) as Record<string, unknown>;
     if (typeof format === 'number' && format > MAX_FEATURE_LEVEL) {
-      const message = `${this.node} says format ${format}, and this version reads format ${MAX_FEATURE_LEVEL}: use the version of raftline that wrote ${this.path}, or a later one. Nothing was changed.`;
+      const message = `${this.node} has format ${format}, but this version reads format ${MAX_FEATURE_LEVEL}: use the version of raftline that wrote ${this.path}, or a later one. Nothing was changed.`;
       throw new DataDirectoryError('future', message, this.node, 0);
     }
     const hasFormatAndNode = isNonNegativeInteger(format) && format > 0 && typeof node === 'string';

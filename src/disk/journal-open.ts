@@ -122,7 +122,7 @@ function hintFor(code: string | undefined): string {
   switch (code) {
     case 'EACCES':
     case 'EPERM':
-      return 'make the user that runs this node the owner of it and everything in it';
+      return 'change the owner of the directory and its contents to the user that runs this node';
     case 'EBUSY':
       return 'close the program that has it open';
     default:
@@ -216,7 +216,7 @@ class JournalOpener {
     }
     const segments = listSegments(this.#files, log);
     for (const path of [vote, ...segments.map(segment => segment.path)]) {
-      if (!this.#isEmpty(path)) throwCorruption(node, 0, `it is missing, but ${path} is there`);
+      if (!this.#isEmpty(path)) throwCorruption(node, 0, `it is missing, but ${path} exists`);
     }
   }
 
@@ -241,7 +241,7 @@ class JournalOpener {
     const directory = this.#directory;
     const { replay, vote } = startupState;
     const segment = replay.segments.at(-1);
-    if (segment === undefined) throw new Error('a log without segments was read');
+    if (segment === undefined) throw new Error('broken invariant: the log has no segments');
     const spare = new SpareDescriptor(files, directory.path);
     this.#cleanUpSnapshots(startupState);
     const current = this.#openForWriting(segment.path, segment.bytes, replay.isTorn);
@@ -319,7 +319,7 @@ class JournalOpener {
       const quarantinePath = `${fault.path}.damaged`;
       files.rename(fault.path, quarantinePath);
       this.#warn(
-        `${fault.path} is damaged at byte ${fault.offset}: ${fault.what}; it is not needed, and is now ${quarantinePath}`,
+        `${fault.path} is corrupt at byte ${fault.offset}: ${fault.what}; it is not needed, and was renamed to ${quarantinePath}`,
       );
     }
     // After `kill -9` the name of the newest snapshot may be only in the page cache, and the log is about to rely on it.
@@ -332,7 +332,7 @@ class JournalOpener {
    */
   #resetLog(current: AppendFile, base: Position): void {
     this.#warn(
-      `${current.path}: the log lacks entry ${base.index} of term ${base.term}, the last in the snapshot, and restarts after it; either the node crashed while it installed the snapshot, or the end of the log was cut off`,
+      `${current.path}: the log lacks entry ${base.index} of term ${base.term}, the last in the snapshot, and restarts after it; either the node crashed while it installed the snapshot, or the log was truncated`,
     );
     if (!current.append(`${encodeResetRecord(base)}\n`)) {
       const message = `${current.path}: the disk is full; free some space, then start this node again`;

@@ -87,7 +87,7 @@ function assertNoData(path: string, target: DataDirectory, staging: DataDirector
     ? RESTORED_PATHS.map(part => basename(target[part]))
     : [];
   if (readdirSync(path).every(name => IGNORED_NAMES.includes(name) || leftovers.includes(name))) return;
-  throw new DataDirectoryError('unusable', `${path} is not empty: keep it, and name a new directory`, path);
+  throw new DataDirectoryError('unusable', `${path} is not empty: keep it, and choose a new directory`, path);
 }
 
 /**

@@ -139,7 +139,7 @@ export function joinNotices(...notices: readonly (string | false | undefined)[])
 }
 
 function memoryExhaustedNotice(node: string): string {
-  const message = `the memory of ${node} is used up, so it applies no more changes, and falls behind the other nodes`;
+  const message = `${node} is out of memory, so it applies no more entries, and falls behind the other nodes`;
   return `${message}: start it with more (NODE_OPTIONS=--max-old-space-size=MEGABYTES)`;
 }
 

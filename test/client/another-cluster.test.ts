@@ -58,7 +58,7 @@ describe('a client whose node now belongs to another cluster', function () {
       const cached = client.cached('/app/');
       const updates = collectUpdates(client);
       await cached.ready;
-      await eventually('the watch has begun', () => updates.length === 1);
+      await eventually('the watch has started', () => updates.length === 1);
       await node.close();
       const waiting = failureOf<ClientError>(client.set('/app/late', 'rests on the old cluster'));
       await startCluster('second');
@@ -83,12 +83,12 @@ describe('a client whose node now belongs to another cluster', function () {
         'the lease of the same number is another',
       ).to.equal(true);
 
-      await eventually('the cache is right', () => cached.get('/app/db') === 'new');
-      await eventually('the watch has begun anew', () => updates.length > 1);
+      await eventually('the cache has the keys of the new cluster', () => cached.get('/app/db') === 'new');
+      await eventually('the watch has reset', () => updates.length > 1);
       expect(updates.slice(0, 2).map(({ type }) => type)).to.deep.equal(['reset', 'reset']);
       const { mod } = await client.set('/app/on', 'done');
       expect(await client.get('/app/on')).to.include({ value: 'done', mod });
-      await eventually('it hears of that', () => updates.at(-1)?.rev === mod);
+      await eventually('the watch receives the write', () => updates.at(-1)?.rev === mod);
     });
   }
 
@@ -99,10 +99,10 @@ describe('a client whose node now belongs to another cluster', function () {
       await client.set('/app/db', 'kept');
       const { index, term } = await client.request('snapshot');
       const updates = collectUpdates(client);
-      await eventually('the watch has begun', () => updates.length === 1);
+      await eventually('the watch has started', () => updates.length === 1);
       const lock = await client.lock('job');
       for (let n = 0; n < 5; n += 1) await client.set('/app/lost', String(n));
-      await eventually('it has heard all', () => updates.length === 6);
+      await eventually('the watch has received all events', () => updates.length === 6);
       await node.close();
       const position = { index: Number(index), term: Number(term) };
       const backup = snapshotPath(join(directory, 'first', 'snapshots'), position);
@@ -112,7 +112,7 @@ describe('a client whose node now belongs to another cluster', function () {
       await eventually('the lock is lost', () => lock.lost.aborted);
       const nextLock = await client.lock('job');
       expect(nextLock.fence).to.be.above(lock.fence);
-      await eventually('what is there now is told', () => updates.length === 7);
+      await eventually('the watch resets to the current keys', () => updates.length === 7);
       expect(updates.at(-1)).to.deep.include({ type: 'reset' }).and.have.nested.property('entries.length', 1);
       expect(updates.at(-1)?.rev).to.be.above(1_000_000_000_000);
     },
@@ -141,13 +141,13 @@ describe('a client whose node now belongs to another cluster', function () {
     const lease = await client.lease(60);
     const lock = await client.lock('job');
     const updates = collectUpdates(client);
-    await eventually('it watches', () => updates.length === 1);
+    await eventually('the watch has started', () => updates.length === 1);
     await node.close();
     const waiting = client.set('/app/db', 'once');
     await startCluster('first');
     await waiting;
     expect([lease.isHeld, lock.isHeld]).to.deep.equal([true, true]);
-    await eventually('it hears of that', () => updates.length === 2);
+    await eventually('the watch receives the write', () => updates.length === 2);
     expect(updates.map(({ type }) => type)).to.deep.equal(['reset', 'events']);
   });
 });

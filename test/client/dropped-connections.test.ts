@@ -80,7 +80,7 @@ for (const transport of TRANSPORTS)
                 for (const event of update.events) if (event.type === 'set') observed.push(event.value);
           })();
           await Promise.all([cache.ready, services.ready]);
-          await eventually('the watch has begun', async () => {
+          await eventually('the watch has started', async () => {
             await writer.set('/forgotten/watched/key', 'first');
             return observed.length > 0;
           });
@@ -88,7 +88,7 @@ for (const transport of TRANSPORTS)
           await writer.set('/forgotten/watched/key', 'last');
           await writer.set('/forgotten/cached/key', 'new');
           await writer.register('forgotten', { id: 'one', address: '127.0.0.1:80' });
-          await eventually('all of them have heard', () => {
+          await eventually('all watchers have received the write', () => {
             const isCached = cache.get('/forgotten/cached/key') === 'new';
             return observed.at(-1) === 'last' && isCached && services.list().length === 1;
           });
@@ -104,7 +104,7 @@ for (const transport of TRANSPORTS)
         const lock = await client.lock('forgotten', { ttl: Math.ceil(3 * times) });
         balancer.blackholeConnections();
         const { accepted } = balancer;
-        await eventually('there is another connection', () => balancer.accepted > accepted);
+        await eventually('the client has reconnected', () => balancer.accepted > accepted);
         await new Promise(resolve => setTimeout(resolve, 4_000 * times)); // longer than both last without a renewal
         expect([lease.lost.aborted, lock.lost.aborted]).to.deep.equal([false, false]);
         await client.set('/forgotten/guarded', 'yes', { if: lock.guard });

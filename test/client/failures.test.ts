@@ -69,7 +69,7 @@ describe('the client during failures', () => {
     expect(performance.now() - startedAt).to.be.at.least(295);
   });
 
-  it('with failFast, a client still waits for a node that waits for a leader', async () => {
+  it('with failFast, a client still waits for a node that has no leader yet', async () => {
     const leaderlessServer = await server((request, socket) => {
       const replyNoLeader = () => reply(socket, request.id, rejection('NO_LEADER', true, true));
       setTimeout(replyNoLeader, Number(request.timeout) - 250);

@@ -30,7 +30,10 @@ describe('the client over gRPC', function () {
     node = await start('127.0.0.1:0');
     address = `grpc://${node.grpcAddress}`;
     const lines = await LineClient.connect(node.address);
-    await eventually('it leads', async () => (await lines.request({ op: 'hello' })).role === 'leader');
+    await eventually(
+      'the node is the leader',
+      async () => (await lines.request({ op: 'hello' })).role === 'leader',
+    );
     await lines.close();
   });
   after(async () => {
@@ -82,9 +85,9 @@ describe('the client over gRPC', function () {
       }
     })();
     try {
-      await eventually('it has begun', () => updates.length === 1);
+      await eventually('the watch has started', () => updates.length === 1);
       await client.set('/w/a', 'first');
-      await eventually('it is told', () => updates.length === 2);
+      await eventually('the watch receives the write', () => updates.length === 2);
       await node.close();
       node = await start(node.grpcAddress ?? '');
       await client.set('/w/a', 'second');

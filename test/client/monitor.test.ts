@@ -48,9 +48,9 @@ describe('the events of a client', function () {
     const client = fixture.client(fixture.cluster.ids.filter(id => id !== leader));
     const leaders: (string | null)[] = [];
     const stop = client.on('leader', ({ id }) => leaders.push(id));
-    await eventually('the present one is told', () => leaders[0] === leader);
+    await eventually('the current leader is reported', () => leaders[0] === leader);
     await fixture.cluster.node(leader).kill();
-    await eventually('the next one is told', () => ![leader, null].includes(leaders.at(-1) ?? null));
+    await eventually('the next leader is reported', () => ![leader, null].includes(leaders.at(-1) ?? null));
     const { length } = leaders;
     stop();
     await fixture.cluster.node(leader).start();

@@ -297,7 +297,7 @@ describe('the session of a client', () => {
     for (let seq = 1; seq < 20; seq += 1) await client.set('/k', `${seq}`);
     expect(node.received.some(({ answered }) => answered !== undefined)).to.equal(false);
     level = 4;
-    await eventually('it says what it has received', async () => {
+    await eventually('the client acknowledges its replies', async () => {
       await client.set('/k', 'v');
       return node.received.some(({ answered }) => answered !== undefined);
     });

@@ -78,7 +78,7 @@ describe('streams of pushes in the client', () => {
     });
     const exchange = newExchange(node.address);
     const watches = [follow(exchange), follow(exchange)];
-    await eventually('all has come', () => watches.every(({ pushes }) => pushes.length === 2));
+    await eventually('all pushes have arrived', () => watches.every(({ pushes }) => pushes.length === 2));
     for (const [index, { replies, pushes, ends }] of watches.entries()) {
       expect(replies[0]).to.include({ watch: index + 1, rev: 4 });
       expect(pushes.map(({ watch, rev }) => [watch, rev])).to.deep.equal([
@@ -96,7 +96,7 @@ describe('streams of pushes in the client', () => {
       push(socket, { watch: 1, rev: 6, events: [] });
     });
     const { ends, pushes } = follow(newExchange(node.address));
-    await eventually('it has ended', () => ends.length > 0);
+    await eventually('the stream has ended', () => ends.length > 0);
     expect(ends).to.have.length(1);
     expect(ends[0]?.failure).to.include({ code: 'SLOW_CONSUMER', resume: 5 });
     expect(pushes).to.deep.equal([]);
@@ -107,7 +107,7 @@ describe('streams of pushes in the client', () => {
       reply(socket, request.id, rejection('COMPACTED', true, false, { compacted: 9 })),
     );
     const { ends, replies } = follow(newExchange(node.address));
-    await eventually('it has ended', () => ends.length > 0);
+    await eventually('the stream has ended', () => ends.length > 0);
     expect(ends[0]?.failure).to.include({ code: 'COMPACTED', compacted: 9 });
     expect(replies).to.deep.equal([]);
   });
@@ -120,12 +120,12 @@ describe('streams of pushes in the client', () => {
     });
     const exchange = newExchange(node.address);
     const interrupted = follow(exchange);
-    await eventually('it is open', () => interrupted.replies.length === 1);
+    await eventually('the stream is open', () => interrupted.replies.length === 1);
     sockets[0]?.destroy();
-    await eventually('it has ended', () => interrupted.ends.length === 1);
+    await eventually('the stream has ended', () => interrupted.ends.length === 1);
     expect(interrupted.ends[0]).to.include({ code: 'LEADER_LOST', retry: true });
     const abandoned = follow(exchange);
-    await eventually('it is open', () => abandoned.replies.length === 1);
+    await eventually('the stream is open', () => abandoned.replies.length === 1);
     await exchange.close();
     expect(abandoned.ends[0]).to.include({ code: 'SHUTTING_DOWN', retry: false });
     const lateWatch = follow(exchange);
@@ -144,7 +144,7 @@ describe('streams of pushes in the client', () => {
     });
     const exchange = newExchange(node.address);
     const first = follow(exchange);
-    await eventually('it is open', () => first.replies.length === 1);
+    await eventually('the stream is open', () => first.replies.length === 1);
     first.stream.close();
     await node.waitForRequests(2);
     expect(node.received[1]).to.include({ op: 'unwatch', watch: 1 });
@@ -165,7 +165,7 @@ describe('streams of pushes in the client', () => {
     const other = await server((request, socket) => reply(socket, request.id, { ...HELLO, watch: 1 }));
     const exchange = newExchange([lost.address, other.address], { checkEvery: 100 });
     const { ends } = follow(exchange);
-    await eventually('it has ended', () => ends.length > 0);
+    await eventually('the stream has ended', () => ends.length > 0);
     expect(ends[0]).to.include({ code: 'LEADER_LOST', retry: true });
     expect(exchange.address).to.equal(other.address);
     await eventually('the connection is closed', () => lost.sockets.size === 0);
@@ -178,7 +178,7 @@ describe('streams of pushes in the client', () => {
     const other = await server((request, socket) => reply(socket, request.id, HELLO));
     const exchange = newExchange([hangingServer.address, other.address], { checkEvery: 100 });
     const { ends } = follow(exchange);
-    await eventually('it has ended', () => ends.length > 0);
+    await eventually('the stream has ended', () => ends.length > 0);
     expect(ends[0]).to.include({ code: 'LEADER_LOST', retry: true });
     expect(exchange.address).to.equal(other.address);
   });

@@ -112,7 +112,7 @@ describe('a client whose addresses lead to two clusters', function () {
       await cluster.stop('n1');
       expect((await client.get('/name')).value).to.equal('n');
       expect(lock.isHeld).to.equal(true);
-      await eventually('it warns', () => warnings.some(message => message.includes('two clusters')));
+      await eventually('the client warns', () => warnings.some(message => message.includes('two clusters')));
       await lock.release();
     },
   );
@@ -124,6 +124,6 @@ describe('a client whose addresses lead to two clusters', function () {
     await eventually('n1 has no leader', async () => (await cluster.status('n1')).leader === null);
     const client = closeLater(connect(addresses(['a', 'n1']), { shuffle: false }));
     expect((await client.get('/name')).value).to.equal('a');
-    await eventually('it warns', () => warnings.some(message => message.includes('no leader')));
+    await eventually('the client warns', () => warnings.some(message => message.includes('no leader')));
   });
 });

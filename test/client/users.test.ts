@@ -48,7 +48,7 @@ describe('the client with a user and password', function () {
     node = await startNode(8, { data, nodes, listen: { host: '127.0.0.1', port }, grpcListen });
     root = await LineClient.connect(node.address);
     await eventually(
-      'users are known',
+      'the cluster supports users',
       async () => (await root.request('status')).level === MAX_FEATURE_LEVEL,
     );
     await expectOk({ op: 'set-role', role: 'jobs', ...JOBS });
@@ -86,7 +86,7 @@ describe('the client with a user and password', function () {
       const lock = await app.lock('jobs');
       await app.set('/jobs/last', transport, { if: lock.guard });
       await lock.release();
-      await eventually('the cache has it', () => cache.get('/jobs/last') === transport);
+      await eventually('the cache has the value', () => cache.get('/jobs/last') === transport);
       const leadership = await app.elect('jobs', 'me');
       expect((await app.leader('jobs'))?.value).to.equal('me');
       await leadership.resign();
@@ -124,11 +124,11 @@ describe('the client with a user and password', function () {
         for await (const update of updates) heard.push(update);
       })().catch(error => error);
       await app.set('/jobs/a', 'before');
-      await eventually('the watch hears', () => heard.length > 0);
+      await eventually('the watch receives an event', () => heard.length > 0);
       writeFileSync(file, 'second\n');
       await expectOk({ op: 'set-user', user: 'app', hash: cheapHash('second') });
       await app.set('/jobs/a', 'after');
-      await eventually('the watch goes on', () => heard.length > 1);
+      await eventually('the watch continues', () => heard.length > 1);
       stop.abort();
       expect((await listening).name).to.equal('AbortError');
     } finally {
@@ -258,7 +258,7 @@ describe('the client with a user and password', function () {
     const removeListener = addEventsListener(({ event }) => events.push(event));
     node = await startNode(8, { data, listen: parseAddress(node.address) });
     const anonymous = await LineClient.connect(node.address);
-    await eventually('the user is there', async () => {
+    await eventually('the user exists', async () => {
       const { error } = await anonymous.request({ op: 'auth', user: 'rescued', password: 'again' });
       return error === undefined;
     });

@@ -149,9 +149,9 @@ describe('a client that starts before its cluster', function () {
     const cache = client.cached('/kept/');
     await cache.ready;
     await Promise.all(fixture.cluster.nodes.map(node => node.kill()));
-    await eventually('it is not current', () => !cache.isCurrent);
+    await eventually('the cache is stale', () => !cache.isCurrent);
     expect(cache.get('/kept/a')).to.equal('1');
     await Promise.all(fixture.cluster.nodes.map(node => node.start()));
-    await eventually('it is current again', () => cache.isCurrent);
+    await eventually('the cache is current again', () => cache.isCurrent);
   });
 });

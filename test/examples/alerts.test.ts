@@ -172,7 +172,7 @@ long.describe('examples/alerts.yaml', function () {
     expectAlerts(directory, texts, alertsOfThisDisk());
     running.splice(running.indexOf(third), 1);
     await third.close();
-    await eventually('both survivors miss the third node', async () => {
+    await eventually('both survivors report the third node as disconnected', async () => {
       texts = await scrapeAll([first, second]);
       return texts.every(text => metric(text, 'raftline_member_connected{member="n3"}') === 0);
     });

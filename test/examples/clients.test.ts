@@ -88,7 +88,7 @@ for (const [language, { tool, build }] of Object.entries(LANGUAGES)) {
         const request = requesterFor(() => cluster);
         const leader = await connectedLeader(cluster);
         await eventually(
-          'it takes every change',
+          'the cluster is at the highest feature level',
           async () => (await request(leader, { op: 'status' })).level === MAX_FEATURE_LEVEL,
         );
         const env = { ADDRESSES: cluster.addresses.join(), TOTAL: String(TOTAL) };
@@ -112,7 +112,7 @@ for (const [language, { tool, build }] of Object.entries(LANGUAGES)) {
       const root = await certificates.connect(node.address);
       try {
         await eventually(
-          'it takes every change',
+          'the cluster is at the highest feature level',
           async () => (await root.request('status')).level === MAX_FEATURE_LEVEL,
         );
         for (const request of [

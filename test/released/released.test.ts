@@ -71,7 +71,7 @@ for (const release of directoriesIn(releases))
         await withNode(PROGRAM, data, ['--listen', address, '--nodes', `n1=${address}`], async node => {
           const client = await LineClient.connect(node.address);
           await eventually(
-            'it takes every change',
+            'the cluster is at the highest feature level',
             async () => (await client.request('status')).level === MAX_FEATURE_LEVEL,
           );
           for (const line of protocolExamples(releasePath('PROTOCOL.md'))) {

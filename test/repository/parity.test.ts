@@ -150,7 +150,7 @@ describe('the gRPC schema and the line protocol', () => {
     const client = await LineClient.connect(node.address);
     try {
       await eventually(
-        'it takes every change',
+        'the cluster is at the highest feature level',
         async () => (await client.request('status')).level === MAX_FEATURE_LEVEL,
       );
       const failed: string[] = [];

@@ -35,7 +35,7 @@ describe('PROTOCOL.md', () => {
     node = await startNode(STAGES.at(-1)?.number ?? 0, { data, nodes, listen: { host: '127.0.0.1', port } });
     client = await LineClient.connect(node.address);
     await eventually(
-      'it takes every change',
+      'the cluster is at the highest feature level',
       async () => (await client.request('status')).level === MAX_FEATURE_LEVEL,
     );
   });

@@ -174,7 +174,7 @@ long.describe('tools/build/raftline.mjs', function () {
       await eventually('both files run', () => pids().length === 4, 60_000);
       script.child.kill(signal);
       expect(await script.exit).to.equal(status);
-      await eventually('all of them end', () => !pids().some(isAlive));
+      await eventually('all processes have exited', () => !pids().some(isAlive));
     });
   }
 

@@ -37,7 +37,7 @@ export function clusterConformance({
       const start = async () => {
         const node = cluster.node(ROLES[role](await leaderOf(cluster.ids, request), cluster.ids));
         await eventually(
-          'it takes changes',
+          'the cluster accepts writes',
           async () => (await request(node.id, { op: 'remove', key: '/none' })).ok,
         );
         return { address: node.address, close: async () => {} };

@@ -37,7 +37,7 @@ export class InProcessCluster {
     const nodes = Object.fromEntries(ids.map(id => [id, this.address(id)]));
     const reply = await this.#requestWithRetry(ids[0] ?? '', { op: 'init', nodes, timeout: 60_000 });
     if (!reply.ok) throw new Error(JSON.stringify(reply));
-    await eventually('all have the origin and the level of the cluster', async () => {
+    await eventually('all nodes have the origin and the feature level of the cluster', async () => {
       const statuses = await Promise.all(ids.map(id => this.status(id)));
       return statuses.every(({ origin, level }) => origin !== undefined && level === MAX_FEATURE_LEVEL);
     });

@@ -41,10 +41,10 @@ export function naiveReplication(stage: number): void {
     it('a write at any node reaches every node', async () => {
       expect(await request('n4', { op: 'set', key: '/brought/a', value: '1' })).to.include({ ok: true });
       for (const id of cluster.ids) {
-        await eventually(`${id} has it`, async () => (await valueAt(id, '/brought/a')) === '1');
+        await eventually(`${id} has the value`, async () => (await valueAt(id, '/brought/a')) === '1');
       }
       expect(await request('n5', { op: 'remove', prefix: '/brought/' })).to.include({ ok: true, removed: 1 });
-      await eventually('n2 has lost it', async () => (await valueAt('n2', '/brought/a')) === null);
+      await eventually('n2 has removed the key', async () => (await valueAt('n2', '/brought/a')) === null);
     });
 
     long.it('a node accepts writes at once after a long outage', async () => {
@@ -55,7 +55,7 @@ export function naiveReplication(stage: number): void {
         await cluster.node(id).restart();
         const reply = await request(id, { op: 'set', key: `/back/${id}`, value: '1', timeout: 30_000 });
         expect(reply, JSON.stringify(reply)).to.include({ ok: true });
-        await eventually('n5 has it', async () => (await valueAt('n5', `/back/${id}`)) === '1');
+        await eventually('n5 has the value', async () => (await valueAt('n5', `/back/${id}`)) === '1');
         await waitUntilConnected();
       }
     });
@@ -107,12 +107,15 @@ export function naiveReplication(stage: number): void {
       expect(error).to.include({ code: 'NO_QUORUM', definite: false });
       expect(error?.message).to.match(/n3, n4, n5 did not respond; restart or reconnect them/);
       expect(await valueAt('n1', '/failed')).to.equal('old');
-      await eventually('n2 keeps it', async () => (await valueAt('n2', '/failed')) === 'failed');
+      await eventually(
+        'n2 keeps the failed write',
+        async () => (await valueAt('n2', '/failed')) === 'failed',
+      );
     });
 
     it('fault: a follower that restarts has lost all data, and does not get it back', async () => {
       await request('n1', { op: 'set', key: '/forgotten', value: '1' });
-      await eventually('n5 has it', async () => (await valueAt('n5', '/forgotten')) === '1');
+      await eventually('n5 has the value', async () => (await valueAt('n5', '/forgotten')) === '1');
       await cluster.node('n5').kill();
       await cluster.node('n5').restart();
       await waitUntilConnected();

@@ -196,7 +196,7 @@ export class LabProgram extends Program {
 
   /** Resolves when all its nodes have exited, and removes the data that a killed lab leaves behind. */
   async waitForNodesToExit(): Promise<void> {
-    await eventually('the nodes are gone', () => this.nodes.every(node => !isAlive(node.pid)));
+    await eventually('the nodes have exited', () => this.nodes.every(node => !isAlive(node.pid)));
     const [, directory] = /^data: (\S+) \(removed at the end\)$/m.exec(this.output) ?? [];
     if (directory !== undefined) rmSync(directory, { recursive: true, force: true });
   }

@@ -97,7 +97,7 @@ export async function failureOf<E = Error>(promise: Promise<unknown>): Promise<E
     (error: E) => ({ error }),
   );
   if ('error' in value) return value.error;
-  throw new Error(`it did not fail, but came to ${JSON.stringify(value.result)}`);
+  throw new Error(`expected a failure, but got ${JSON.stringify(value.result)}`);
 }
 
 /** All items of an iterator. */

@@ -35,7 +35,7 @@ describe('a simulated world', () => {
   it('an exception in the simulator itself is reported as a violation', () => {
     const world = new World({ seed: 1, size: 1 });
     world.timeline.after(10, () => {
-      throw new Error('a die fell off the table');
+      throw new Error('a simulator bug');
     });
     expect(world.run(1)).to.equal(false);
     expect(world.violation?.message).to.contain('the simulator').and.contain('off the table');

@@ -291,7 +291,7 @@ async function takeLock() {
       if (codeOf(error) !== 'EEXIST') throw error;
     }
     if (!isHeld()) rmSync(lock, { force: true });
-    else if (isFirst) log('another process installs or builds: waiting for it');
+    else if (isFirst) log('waiting for another process to finish installing or building');
     await new Promise(resolve => setTimeout(resolve, 100));
   }
   rmSync(mine);

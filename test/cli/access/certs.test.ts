@@ -166,8 +166,8 @@ describe('raftline certs', () => {
     const argsOf = (line: string) => line.trim().split(' ').slice(1);
     const node = new Program([...argsOf(start).map(word => word.replace('./n1', join(dir, 'data')))]);
     try {
-      await eventually('it listens', () => node.output.includes('listens on'));
-      await eventually('it leads', async () => {
+      await eventually('the node is listening', () => node.output.includes('listens on'));
+      await eventually('the node is the leader', async () => {
         const statusProgram = new Program(argsOf(statusCommand));
         return (await statusProgram.exit).status === 0;
       });

@@ -27,7 +27,7 @@ describe('managing a cluster from the command line', function () {
     const init = () => run(['init', '--address', address(1), '--nodes', list]);
     let result = await init();
     // On a busy machine, a node may answer too late. Then the same command can be repeated.
-    await eventually('the nodes answer in time', async () => {
+    await eventually('init reaches all nodes', async () => {
       if (result.err.includes('NODE_UNREACHABLE')) result = await init();
       return !result.err.includes('NODE_UNREACHABLE');
     });

@@ -74,13 +74,13 @@ describe('discovery through another cluster', function () {
   it('raftline discover lists the registered nodes, and shows which are up', async () => {
     const [a, b] = [discover('a', 1), discover('b', 2)];
     await Promise.all([a, b].map(program => program.waitForOutput(/2 of 3/)));
-    await eventually('both show themselves', async () => {
+    await eventually('both nodes are listed as up', async () => {
       const { status, out } = await run(['discover', token()]);
       return status === 0 && /^a\t\S+\tfounder\tup$/m.test(out) && /^b\t\S+\tfounder\tup$/m.test(out);
     });
     await b.end();
     await eventually(
-      'one is gone',
+      'one node is listed as down',
       async () => {
         return /^b\t\S+\tfounder\tdown$/m.test((await run(['discover', token()])).out);
       },
@@ -98,14 +98,14 @@ describe('discovery through another cluster', function () {
       await a.waitForOutput(/2 of 3 have registered/);
       const c = discover('c', 3);
       await Promise.all([a, b, c].map(program => program.waitForOutput(/begins a cluster of/)));
-      await eventually('it takes changes', async () => {
+      await eventually('the cluster accepts writes', async () => {
         return (await run(['set', '/order', '66', '--address', addressAt(1)])).status === 0;
       });
       const d = discover('d', 4);
       await d.waitForOutput(/is a learner now/);
-      await eventually('the first node knows it, too', async () => (await roles(1)).d !== undefined);
+      await eventually('the first node knows the new member', async () => (await roles(1)).d !== undefined);
       expect(await roles(1)).to.deep.equal({ a: 'voter', b: 'voter', c: 'voter', d: 'learner' });
-      await eventually('the latecomer has everything', async () => {
+      await eventually('the late node has caught up', async () => {
         return (await run(['get', '/order', '--address', addressAt(4)])).out === '66\n';
       });
 
@@ -113,7 +113,7 @@ describe('discovery through another cluster', function () {
       await registry.end();
       const retried = discover('a', 1);
       await retried.waitForOutput(/ listens on /);
-      await eventually('it is back, though the registry is away', async () => {
+      await eventually('the node has rejoined without the registry', async () => {
         const { role } = JSON.parse((await run(['status', '--json', '--address', addressAt(1)])).out);
         return role === 'follower' || role === 'leader';
       });

@@ -37,7 +37,7 @@ describe('raftline recover --survivor', function () {
     const client = connectWithLongTimeout(cluster.addresses);
     for (let number = 0; number < 20; number += 1) await client.set(`/kept/${number}`, `${number}`);
     await client.close();
-    await eventually('n2 has it all', async () => (await request('n2', { op: 'status' })).keys === 20);
+    await eventually('n2 has all keys', async () => (await request('n2', { op: 'status' })).keys === 20);
     await Promise.all(cluster.nodes.map(node => node.kill()));
   }
 
@@ -54,17 +54,20 @@ describe('raftline recover --survivor', function () {
     expect((await request('n1', { op: 'get', key: '/kept/7' })).value).to.equal('7');
   });
 
-  long.it('recover rejects the directory of a running node, and one that is no data directory', async () => {
-    const running = await recover('--survivor', '--yes');
-    expect(running.status).to.equal(2);
-    expect(running.err).to.match(/a node runs on .*: .*stop every node first/);
-    const missingDirectory = await raftline(['recover', '--data', join(data, 'no such'), '--survivor']);
-    expect(missingDirectory.status).to.equal(2);
-    expect(missingDirectory.err).to.match(/^raftline: recover: .* is not a data directory/);
-    const withoutSurvivor = await recover('--yes');
-    expect(withoutSurvivor.status).to.equal(2);
-    expect(withoutSurvivor.err).to.match(/--survivor/);
-  });
+  long.it(
+    'recover rejects the directory of a running node, and one that is not a data directory',
+    async () => {
+      const running = await recover('--survivor', '--yes');
+      expect(running.status).to.equal(2);
+      expect(running.err).to.match(/a node runs on .*: .*stop every node first/);
+      const missingDirectory = await raftline(['recover', '--data', join(data, 'no such'), '--survivor']);
+      expect(missingDirectory.status).to.equal(2);
+      expect(missingDirectory.err).to.match(/^raftline: recover: .* is not a data directory/);
+      const withoutSurvivor = await recover('--yes');
+      expect(withoutSurvivor.status).to.equal(2);
+      expect(withoutSurvivor.err).to.match(/--survivor/);
+    },
+  );
 
   long.it(
     'recover --yes makes the node the only member of a new cluster, which ignores the old members',
@@ -109,7 +112,7 @@ describe('raftline recover --survivor', function () {
       const self = { id: 'n1', address: cluster.node('n1').address };
       newNode = new NodeProcess(self, { flags: ['--data', join(data, 'n1 anew'), '--join', address] });
       await newNode.start();
-      await eventually('it votes', async () => {
+      await eventually('the node is a voter', async () => {
         const { members } = await request('n2', { op: 'status' });
         return members.some(({ id, role }: { id: string; role: string }) => id === 'n1' && role === 'voter');
       });

@@ -54,7 +54,7 @@ const n3 = statusOf('n3');
 const refusedMessage = (id: string) => `${address(id)} refused the connection (ECONNREFUSED)`;
 
 describe('the output of raftline status', () => {
-  it('status at a removed node says only to stop it', () => {
+  it('status at a removed node advises only to stop it', () => {
     const notice = 'n2 was removed from its cluster: stop it';
     expect(collectFindings({ ...n2, removed: true, notice }, probesOf({ n2 }))).to.deep.equal([notice]);
   });
@@ -264,7 +264,7 @@ describe('the output of raftline status', () => {
     expect(text).to.match(/^n3 +10.0.0.3:7001 +removed +– +– +– +0 {2}yes$/m);
   });
 
-  it('a cluster is healthy with a leader that hears a majority', () => {
+  it('a cluster is healthy if its leader is in contact with a majority', () => {
     const isolatedLeader = statusOf('n1', {
       members: n1.members.map(member => ({ ...member, active: member.id === 'n1' })),
     });

@@ -86,7 +86,7 @@ describe('managing a cluster with processes and the command line', function () {
       '--nodes',
       `1=http://${addressAt(0)},2=http://${addressAt(1)}`,
     );
-    await eventually('it takes changes', async () => {
+    await eventually('the cluster accepts writes', async () => {
       return (await run(['set', '/app/name', 'confer', '--address', addressAt(0)])).status === 0;
     });
     await raftline('add-learner', '--address', addressAt(0), '--node', `3=http://${addressAt(2)}`);
@@ -96,7 +96,7 @@ describe('managing a cluster with processes and the command line', function () {
     expect(await raftline('get', '/app/name', '--address', addressAt(2))).to.equal('confer\n');
     // Three voters: any one of them may be lost.
     await programs[0]?.end();
-    await eventually('the others go on', async () => {
+    await eventually('the other nodes accept writes', async () => {
       return (await run(['set', '/app/name', 'raftline', '--address', addressAt(1)])).status === 0;
     });
     await raftline('remove-node', '1', '--address', addressAt(1));
@@ -110,15 +110,17 @@ describe('managing a cluster with processes and the command line', function () {
       await serve('n1', 0, '--nodes', nodes);
       const moved = await serve('n2', 1, '--nodes', nodes);
       await eventually(
-        'they lead',
+        'the cluster accepts writes',
         async () => (await run(['set', '/a', '1', '--address', addressAt(0)])).status === 0,
       );
-      await eventually('n2 says who leads', () => / n2 (leads|follows n1) \(term \d+\)\n/.test(moved.errors));
+      await eventually('n2 logs the leader', () =>
+        / n2 (leads|follows n1) \(term \d+\)\n/.test(moved.errors),
+      );
       expect(moved.errors).to.not.contain('looks for it');
       await moved.end();
       const misplaced = await serve('n2', 2, '--nodes', nodes);
       const message = `n2 listens on ${addressAt(2)}, but its cluster knows it at ${addressAt(1)}`;
-      await eventually(`there is: ${message}`, () => misplaced.errors.includes(message));
+      await eventually(`the log contains: ${message}`, () => misplaced.errors.includes(message));
       const { out } = await run(['status', '--address', addressAt(2)]);
       expect(out).to.contain(`raftline add-learner --node n2=${addressAt(2)}`);
     },
@@ -127,7 +129,7 @@ describe('managing a cluster with processes and the command line', function () {
   long.it('add-learner with a wrong address changes nothing', async () => {
     await serve('1', 0, '--nodes', `1=${addressAt(0)}`);
     await eventually(
-      'it leads',
+      'the node is the leader',
       async () => (await run(['set', '/a', '1', '--address', addressAt(0)])).status === 0,
     );
     const rejected = await run(['add-learner', '--address', addressAt(0), '--node', `2=${addressAt(4)}`]);
@@ -142,7 +144,7 @@ describe('managing a cluster with processes and the command line', function () {
   long.it('serve --join adds two nodes as voters at the same time, and can be repeated', async () => {
     await serve('n1', 0, '--nodes', `n1=${addressAt(0)}`);
     await eventually(
-      'it leads',
+      'the node is the leader',
       async () => (await run(['set', '/a', '1', '--address', addressAt(0)])).status === 0,
     );
     const joining = await Promise.all([
@@ -153,7 +155,7 @@ describe('managing a cluster with processes and the command line', function () {
     await hasRoles(2, { n1: 'voter', n2: 'voter', n3: 'voter' });
     await joining[0]?.end();
     const restarted = await serve('n2', 1, '--join', addressAt(0), '--stop-with-stdin');
-    await eventually('it is back', async () => {
+    await eventually('the node has rejoined', async () => {
       const status = JSON.parse(await raftline('status', '--json', '--address', addressAt(1)));
       return status.role === 'follower' || status.role === 'leader';
     });
@@ -165,7 +167,7 @@ describe('managing a cluster with processes and the command line', function () {
   long.it('serve --join contacts the members through --peer-proxy, even when it has to log in', async () => {
     await serve('n1', 0, '--nodes', `n1=${addressAt(0)}`);
     await eventually(
-      'it leads',
+      'the node is the leader',
       async () => (await run(['set', '/a', '1', '--address', addressAt(0)])).status === 0,
     );
     const board = new Switchboard();
@@ -199,7 +201,7 @@ describe('managing a cluster with processes and the command line', function () {
   long.it('a member that has lost its data says so at its start, and cannot --join again', async () => {
     await serve('n1', 0, '--nodes', `n1=${addressAt(0)}`);
     await eventually(
-      'it leads',
+      'the node is the leader',
       async () => (await run(['set', '/a', '1', '--address', addressAt(0)])).status === 0,
     );
     await (await serve('n2', 1, '--join', addressAt(0))).waitForOutput(/is a voter now/);
@@ -222,7 +224,7 @@ describe('managing a cluster with processes and the command line', function () {
   long.it('serve --join does not add a removed node again, but add-learner does', async () => {
     await serve('n1', 0, '--nodes', `n1=${addressAt(0)}`);
     await eventually(
-      'it leads',
+      'the node is the leader',
       async () => (await run(['set', '/a', '1', '--address', addressAt(0)])).status === 0,
     );
     const joined = await serve('n2', 1, '--join', addressAt(0));
@@ -244,7 +246,7 @@ describe('managing a cluster with processes and the command line', function () {
     await joiner.waitForOutput(/n2 is a member of a cluster now/);
     expect(await roles()).to.deep.equal({ n1: 'voter', n2: 'learner' });
     // A restarted learner resumes where it was.
-    await eventually('it has everything', async () => {
+    await eventually('the node has caught up', async () => {
       return (await run(['get', '/a', '--address', addressAt(1)])).out === '1\n';
     });
     await joiner.end();
@@ -255,7 +257,7 @@ describe('managing a cluster with processes and the command line', function () {
   long.it('serve --join exits with the reason when the cluster rejects the node', async () => {
     await serve('n1', 0, '--nodes', `n1=${addressAt(0)}`);
     await serve('m1', 1, '--nodes', `m1=${addressAt(1)}`);
-    await eventually('they lead', async () => {
+    await eventually('both clusters accept writes', async () => {
       const done = await Promise.all(
         [0, 1].map(index => run(['set', '/a', '1', '--address', addressAt(index)])),
       );

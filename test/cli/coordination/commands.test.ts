@@ -140,11 +140,11 @@ describe('the command line of transactions, watches, leases, locks, elections an
     long.it('watch prints a line for each event from a revision on, until Ctrl-C', async () => {
       const { mod } = JSON.parse((await run(['set', '/w/a', 'x\ny', '--json'])).out);
       const watch = startCommand('watch', '/w/', '--from', String(mod));
-      await eventually('the past is there', () => watch.out.length === 1);
+      await eventually('the past event is printed', () => watch.out.length === 1);
       await run(['set', '/w/b', '2']);
       await run(['set', '/elsewhere', '']);
       await run(['remove', '/w/', '--prefix']);
-      await eventually('all is there', () => watch.out.length === 4);
+      await eventually('all events are printed', () => watch.out.length === 4);
       watch.child.kill('SIGINT');
       expect(await watch.exited).to.deep.equal({ status: 0, signal: null });
       expect(watch.out.map(line => line.split('\t').slice(1))).to.deep.equal([
@@ -162,11 +162,11 @@ describe('the command line of transactions, watches, leases, locks, elections an
       const addresses = [leader, ...others].map(id => fixture.cluster.node(id).address).join(',');
       const { mod } = JSON.parse((await run(['set', '/wj/a', '1', '--json'])).out);
       const watch = startCommand('watch', '/wj/', '--json', '--from', String(mod), '--address', addresses);
-      await eventually('it has begun', () => watch.out.length === 1);
+      await eventually('the watch has started', () => watch.out.length === 1);
       expect(JSON.parse(watch.out[0] ?? '')).to.include({ rev: mod, type: 'set', key: '/wj/a', value: '1' });
       await fixture.cluster.node(leader).kill();
       await eventually('it takes changes', async () => (await run(['set', '/wj/b', '2'])).status === 0);
-      await eventually('it is there', () => watch.out.length >= 2);
+      await eventually('the event is printed', () => watch.out.length >= 2);
       expect(JSON.parse(watch.out[1] ?? '')).to.include({ key: '/wj/b' });
     });
 
@@ -175,13 +175,13 @@ describe('the command line of transactions, watches, leases, locks, elections an
       const watch = startCommand('watch', '--cluster');
       const leaders = () =>
         watch.out.filter(line => line.startsWith('leader\t')).map(line => line.split('\t')[1]);
-      await eventually('the leader is there', () => leaders().at(-1) === leader);
+      await eventually('the leader is printed', () => leaders().at(-1) === leader);
       expect(watch.out.findLast(line => line.startsWith('leader\t'))).to.match(
         /^leader\tn\d\t127\.0\.0\.1:\d+\tterm \d+$/,
       );
       const to = fixture.cluster.ids.find(id => id !== leader) ?? '';
       await eventually('it leads', async () => (await run(['transfer-leader', to])).status === 0);
-      await eventually('the next is there', () => leaders().at(-1) === to);
+      await eventually('the next leader is printed', () => leaders().at(-1) === to);
     });
 
     it('watch reports invalid arguments, and exits with 3 if no node responds', async () => {
@@ -258,7 +258,10 @@ describe('the command line of transactions, watches, leases, locks, elections an
         expect(rejected.err).to.include(`held by ${hostname()} ${first.child.pid}`);
         const second = startCommand('lock', 'signal', '--', 'echo', 'mine');
         const client = fixture.client();
-        await eventually('it waits', async () => (await collect(client.list('/locks/signal/'))).length === 2);
+        await eventually(
+          'the second command is queued',
+          async () => (await collect(client.list('/locks/signal/'))).length === 2,
+        );
         first.child.kill('SIGTERM');
         expect(await first.exited).to.deep.equal({ status: 5, signal: null });
         expect(first.out).to.deep.equal(['in', 'over']);
@@ -272,13 +275,13 @@ describe('the command line of transactions, watches, leases, locks, elections an
       ['its own end', 'sleep 600 & echo $!', undefined],
       ['kill -9 of raftline, before another may have the lock', 'sleep 600 & echo $!; wait', 'SIGKILL'],
     ] as const) {
-      long.it(`the child processes of a lock command end at ${end}`, async function () {
+      long.it(`the child processes of a lock command are terminated at ${end}`, async function () {
         this.retries(2); // raftline may be killed in the moment between the start of its command and that of its guard
         const name = `children-${stop}`;
         const lock = startCommand('lock', name, '--ttl', '60', '--', 'sh', '-c', script);
         await eventually('it runs', () => lock.out.length === 1);
         if (stop !== undefined) lock.child.kill(stop);
-        await eventually('its child has ended', () => !isAlive(Number(lock.out[0])));
+        await eventually('the child process has exited', () => !isAlive(Number(lock.out[0])));
         const isHeld = (await run(['list', `/locks/${name}/`])).out !== '';
         if (stop === 'SIGKILL') expect(isHeld).to.equal(true);
         await lock.exited;
@@ -310,11 +313,11 @@ describe('the command line of transactions, watches, leases, locks, elections an
       const client = fixture.client();
       const queue = () => collect(client.list('/locks/leave/'));
       const holder = startCommand('lock', 'leave', '--', 'sleep', '60');
-      await eventually('it is held', async () => (await queue()).length === 1);
+      await eventually('the lock is held', async () => (await queue()).length === 1);
       const [key] = await queue();
       const waiting = ['SIGINT', 'SIGTERM'] as const;
       const programs = waiting.map(() => startCommand('lock', 'leave', '--', 'echo', 'never'));
-      await eventually('they wait', async () => (await queue()).length === 3);
+      await eventually('two commands are queued', async () => (await queue()).length === 3);
       for (const [index, signal] of waiting.entries()) programs[index]?.child.kill(signal);
       const exits = await Promise.all(programs.map(({ exited }) => exited));
       expect(exits.map(({ status }) => status)).to.deep.equal([130, 143]);
@@ -353,7 +356,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
         const waiting = startCommand(...args('echo never'));
         const client = fixture.client();
         const queue = () => collect(client.list('/locks/once/nightly/'));
-        await eventually('the others wait', async () => (await queue()).length === 3);
+        await eventually('the other commands are queued', async () => (await queue()).length === 3);
         waiting.child.kill('SIGTERM');
         expect(await waiting.exited).to.deep.equal({ status: 143, signal: null });
         first.child.stdin.end('\n');
@@ -376,7 +379,9 @@ describe('the command line of transactions, watches, leases, locks, elections an
         await eventually('it runs', () => lock.out.includes('in'));
         for (const node of fixture.cluster.nodes) node.pause();
         lock.child.stdin.end('\n');
-        await eventually('it waits for a node', () => lock.err.join().includes('waiting for a node'));
+        await eventually('the command waits for a node', () =>
+          lock.err.join().includes('waiting for a node'),
+        );
         lock.child.kill('SIGINT');
         expect(await lock.exited).to.deep.equal({ status: 130, signal: null });
       },
@@ -428,28 +433,34 @@ describe('the command line of transactions, watches, leases, locks, elections an
       expect(first.out[0]).to.match(/^one leads cli, fence \d+$/);
       const second = startCommand('elect', 'cli', 'two', '--json');
       const client = fixture.client();
-      await eventually('it waits', async () => (await collect(client.list('/elections/cli/'))).length === 2);
+      await eventually(
+        'the second candidate is queued',
+        async () => (await collect(client.list('/elections/cli/'))).length === 2,
+      );
       expect((await client.leader('cli'))?.value).to.equal('one');
       first.child.kill('SIGINT');
       expect(await first.exited).to.deep.equal({ status: 0, signal: null });
-      await eventually('the next leads', () => second.out.length === 1);
+      await eventually('the next candidate is elected', () => second.out.length === 1);
       expect(JSON.parse(second.out[0] ?? '')).to.include({ name: 'cli', value: 'two' });
       second.child.kill('SIGTERM');
       expect(await second.exited).to.deep.equal({ status: 0, signal: null });
     });
 
-    long.it('elect without a value prints the leader, and with a command leads until that ends', async () => {
-      expect(await run(['elect', 'command'])).to.include({ status: 1, out: '' });
-      const script = 'echo "$RAFTLINE_FENCE $RAFTLINE_LOCK_KEY"; read -r line; exit 6';
-      const leader = startCommand('elect', 'command', 'me', '--', 'sh', '-c', script);
-      await eventually('it runs', () => leader.out.length === 1);
-      expect(await run(['elect', 'command'])).to.deep.equal({ status: 0, out: 'me\n', err: '' });
-      const { fence, key } = JSON.parse((await run(['elect', 'command', '--json'])).out);
-      expect(leader.out[0]).to.equal(`${fence} ${key}`);
-      leader.child.stdin.end('\n');
-      expect(await leader.exited).to.deep.equal({ status: 6, signal: null });
-      expect((await run(['elect', 'command'])).status).to.equal(1);
-    });
+    long.it(
+      'elect without a value prints the leader, and with a command leads until the command exits',
+      async () => {
+        expect(await run(['elect', 'command'])).to.include({ status: 1, out: '' });
+        const script = 'echo "$RAFTLINE_FENCE $RAFTLINE_LOCK_KEY"; read -r line; exit 6';
+        const leader = startCommand('elect', 'command', 'me', '--', 'sh', '-c', script);
+        await eventually('it runs', () => leader.out.length === 1);
+        expect(await run(['elect', 'command'])).to.deep.equal({ status: 0, out: 'me\n', err: '' });
+        const { fence, key } = JSON.parse((await run(['elect', 'command', '--json'])).out);
+        expect(leader.out[0]).to.equal(`${fence} ${key}`);
+        leader.child.stdin.end('\n');
+        expect(await leader.exited).to.deep.equal({ status: 6, signal: null });
+        expect((await run(['elect', 'command'])).status).to.equal(1);
+      },
+    );
 
     long.it('elect exits with 3 when the leadership is lost', async () => {
       const leader = startCommand('elect', 'lost', 'one', '--ttl', '60');
@@ -468,9 +479,9 @@ describe('the command line of transactions, watches, leases, locks, elections an
         expect(await run(['services', 'cli'])).to.include({ status: 1, out: '' });
         const follow = startCommand('services', 'cli', '--watch');
         const firstInstance = startCommand('register', 'cli', 'one', '10.0.0.1:80', '--meta', '{"zone":"a"}');
-        await eventually('it is registered', () => firstInstance.out.length === 1);
+        await eventually('the instance is registered', () => firstInstance.out.length === 1);
         expect(firstInstance.out[0]).to.equal('one of cli is registered at 10.0.0.1:80');
-        await eventually('it comes', () => follow.out.length === 1);
+        await eventually('the instance is reported as up', () => follow.out.length === 1);
         expect((await run(['services', 'cli'])).out).to.equal('one\t10.0.0.1:80\t{"zone":"a"}\n');
         expect(JSON.parse((await run(['services', 'cli', '--json'])).out)).to.deep.equal({
           id: 'one',
@@ -478,15 +489,15 @@ describe('the command line of transactions, watches, leases, locks, elections an
           meta: { zone: 'a' },
         });
         const other = startCommand('register', 'cli', 'one', 'elsewhere');
-        await eventually('it says that it is taken over', () => firstInstance.err.length === 1);
+        await eventually('the replacement is reported', () => firstInstance.err.length === 1);
         expect(firstInstance.err[0]).to.include('one of cli was replaced by an instance at elsewhere');
         other.child.kill('SIGINT');
         expect(await other.exited).to.deep.equal({ status: 0, signal: null });
-        await eventually('it is registered again', () => firstInstance.out.length === 2);
+        await eventually('the instance is registered again', () => firstInstance.out.length === 2);
         expect(firstInstance.out[1]).to.equal(firstInstance.out[0]);
         firstInstance.child.kill('SIGINT');
         expect(await firstInstance.exited).to.deep.equal({ status: 0, signal: null });
-        await eventually('it goes', () => follow.out.length === 5);
+        await eventually('the instance is reported as down', () => follow.out.length === 5);
         follow.child.kill('SIGINT');
         expect(await follow.exited).to.deep.equal({ status: 0, signal: null });
         const up = 'up\tone\t10.0.0.1:80\t{"zone":"a"}';
@@ -501,19 +512,19 @@ describe('the command line of transactions, watches, leases, locks, elections an
       const script = 'trap "echo told; read -r line; exit 4" TERM; echo in; while :; do sleep 0.05; done';
       const check = ['--check', `test -e ${healthy}`, '--every', '50ms'];
       const instance = startCommand('register', 'checked', 'one', 'a:1', ...check, '--', 'sh', '-c', script);
-      await eventually('its check has failed', () => instance.err.length === 1);
+      await eventually('the health check has failed', () => instance.err.length === 1);
       expect(instance.err[0]).to.include('one of checked is not registered: its check exits with 1');
       expect(await services()).to.equal('');
       for (let times = 0; times < 2; times += 1) {
         writeFileSync(healthy, '');
-        await eventually('it is there', async () => (await services()) === 'one\ta:1\n');
+        await eventually('the instance is listed', async () => (await services()) === 'one\ta:1\n');
         expect((await run(['services'])).out).to.match(/^checked\t1 instance$/m);
         if (times > 0) break;
         rmSync(healthy);
-        await eventually('it is gone', async () => (await services()) === '');
+        await eventually('the instance is removed', async () => (await services()) === '');
       }
       instance.child.kill('SIGTERM');
-      await eventually('its command is told', () => instance.out.includes('told'));
+      await eventually('the command has received the signal', () => instance.out.includes('told'));
       expect(await services(), 'nobody is sent there any more').to.equal('');
       instance.child.stdin.end('\n');
       expect(await instance.exited).to.deep.equal({ status: 4, signal: null });

@@ -193,7 +193,7 @@ describe('the file that raftline backup writes', function () {
     child.stderr.on('data', text => {
       message += text;
     });
-    await eventually('it is under way', () => backupRequests() === 1);
+    await eventually('the backup has started', () => backupRequests() === 1);
     child.stdout.destroy();
     signalStarted();
     const [status] = await once(child, 'close');
@@ -208,7 +208,7 @@ describe('the file that raftline backup writes', function () {
     writeFileSync(file, 'old');
     for (const [index, signal] of (['SIGINT', 'SIGTERM', 'SIGHUP'] as const).entries()) {
       const child = startProgram(['backup', file, '--address', node.address]);
-      await eventually('it is under way', async () => backupRequests() === index + 1);
+      await eventually('the backup has started', async () => backupRequests() === index + 1);
       expect(readdirSync(directory)).to.have.length(2);
       child.kill(signal);
       expect(await once(child, 'exit')).to.deep.equal([null, signal]);

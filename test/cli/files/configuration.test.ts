@@ -289,7 +289,7 @@ describe('managing configuration from the command line', function () {
     it('an invalid list is rejected with its line, and nothing is imported', async () => {
       const item = '{"key":"/wrong/a","value":"1"}';
       for (const [text, message] of [
-        [`[${item},\n]`, 'line 1 is not JSON: nothing follows this comma'],
+        [`[${item},\n]`, 'line 1 is not JSON: trailing comma'],
         [`[${item}\n${item}]`, 'line 2 is not JSON: a comma is missing'],
         [`[\n${item}`, 'line 2 is not JSON: the text ends here, and the closing ] is missing'],
         [`[\n${item.slice(0, -1)}`, 'line 2 is not JSON: the text ends here, and the closing } is missing'],

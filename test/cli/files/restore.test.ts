@@ -75,7 +75,7 @@ describe('raftline restore', function () {
       const running = await start();
       const [{ address = '' } = {}] = nodes;
       await eventually(
-        'it takes changes',
+        'the cluster accepts writes',
         async () => (await LineClient.request(address, { op: 'set', key, value: 'x' })).ok,
       );
       expect((await LineClient.request(address, { op: 'get', key: '/\u{1f600}' })).value).to.equal(
@@ -156,7 +156,7 @@ describe('raftline restore', function () {
     }
   });
 
-  long.it('a node does not begin without data where a restore was interrupted', async () => {
+  long.it('a node does not start empty in a directory where a restore was interrupted', async () => {
     const data = join(directory, 'interrupted');
     mkdirSync(join(data, 'restoring', 'snapshots'), { recursive: true });
     const result = await raftline(['serve', '--listen', '127.0.0.1:0', '--data', data]);

@@ -209,11 +209,11 @@ describe('raftline serve', () => {
   });
 
   for (const [name, fields, message] of [
-    ['a bug in a node', '{}', 'n1 stops because of a bug: Error: a planted fault'],
+    ['a bug in a node', '{}', 'n1 is stopping because of an internal error: Error: a planted fault'],
     [
       'a failed disk',
       '{code:"EIO",syscall:"fsync",path:"/data/node.json"}',
-      'n1 stops: /data/node.json cannot be read or written (EIO): check the disk',
+      'n1 is stopping: /data/node.json cannot be read or written (EIO): check the disk',
     ],
   ] as const)
     long.it(`${name} is reported, and the node exits with status 1`, async () => {
@@ -316,9 +316,9 @@ describe('raftline serve', () => {
         const status = async () => JSON.parse(await requestOnce(first, 'status', 30_000));
         await start('n2');
         await start('n1');
-        await eventually('n1 gets no answer', async () => /waits for n2/.test((await status()).notice));
+        await eventually('n1 waits for n2', async () => /waits for n2/.test((await status()).notice));
         board.heal();
-        await eventually('they begin a cluster', async () => (await status()).leader !== null);
+        await eventually('the cluster has bootstrapped', async () => (await status()).leader !== null);
       } finally {
         await Promise.all(started.splice(0).map(node => node.end()));
         await board.close();

@@ -34,7 +34,7 @@ describe('the settings of serve', () => {
     expect(flags(['--config', file]).tick).to.equal(10);
   });
 
-  it('only the strongest source decides how a node enters a cluster', () => {
+  it('only the source with the highest precedence decides how a node joins a cluster', () => {
     const env = { RAFTLINE_NODES: 'n1=127.0.0.1:7001', RAFTLINE_DATA: '/data' };
     expect(flags(['--join', '127.0.0.1:7002'], env))
       .to.include({ data: '/data' })
@@ -102,8 +102,8 @@ describe('the settings of serve', () => {
     });
 
   for (const [text, message] of [
-    ['data = "./data', /line 1: put the whole value between two "/],
-    ['id = n1\ndata = "./data" 2', /line 2: put the whole value between two "/],
+    ['data = "./data', /line 1: enclose the whole value in "/],
+    ['id = n1\ndata = "./data" 2', /line 2: enclose the whole value in "/],
     ['data = “./data”', /line 1: “ is not a valid quote/],
     [
       'nodes = n1=127.0.0.1:7001,\\\nn2=127.0.0.1:7002\n\nidd = n1',
@@ -112,12 +112,12 @@ describe('the settings of serve', () => {
     ['insecure = maybe', /line 1: insecure must be true or false, not "maybe"/],
     [Buffer.from('id = n1\ndata = ./Größe', 'latin1'), /line 2, has bytes that are not UTF-8/],
   ] as const)
-    it(`an ambiguous line in a settings file is refused: ${JSON.stringify(String(text))}`, () => {
+    it(`an ambiguous line in a settings file is rejected: ${JSON.stringify(String(text))}`, () => {
       writeFileSync(file, text);
       expect(() => flags(['--config', file])).to.throw(UsageError, message);
     });
 
-  it('a line without a value in the settings file has no effect, and the operator is told so', () => {
+  it('a line without a value in the settings file is ignored with a warning', () => {
     writeFileSync(file, 'id = n1\netcd =\nhttp = "" # later\ntick =\n');
     const settled = withSettings(serve, parseInvocation(serve, ['--config', file]), { RAFTLINE_TICK: '10' });
     expect(settled.flags).to.deep.equal({ config: file, id: 'n1', tick: 10 });
@@ -128,7 +128,7 @@ describe('the settings of serve', () => {
     ]);
   });
 
-  it('a stronger source can turn off a flag that a weaker one turns on', () => {
+  it('a source with higher precedence can turn off a flag that a lower one turns on', () => {
     writeFileSync(file, 'insecure = yes\n');
     expect(flags(['--config', file], { RAFTLINE_INSECURE: 'no' }).insecure).to.equal(false);
     expect(flags(['--insecure=false'], { RAFTLINE_INSECURE: '1' }).insecure).to.equal(false);
@@ -168,7 +168,7 @@ describe('the settings of serve', () => {
     for (const flag of Object.keys(serve.flags)) expect(envVariableFor(flag)).to.match(/^RAFTLINE_[A-Z_]+$/);
   });
 
-  it('a data path with ~ or a shell variable is refused', async () => {
+  it('a data path with ~ or a shell variable is rejected', async () => {
     for (const data of ['~/data', '$HOME/data', `\${HOME}/data`]) {
       writeFileSync(file, `data = ${data}\n`);
       const { status, err } = await runInProcess(['serve', '--config', file]);
@@ -195,7 +195,7 @@ describe('the settings of serve', () => {
     const node = new Program(['serve'], 'ignore', env);
     try {
       await node.waitForOutput(/stage 0/);
-      await eventually('systemd is told', () => {
+      await eventually('systemd is notified', () => {
         try {
           return readFileSync(logFile, 'utf8') === '--ready\n';
         } catch {

@@ -27,7 +27,7 @@ describe('the command line on Windows', () => {
 
   const start = (...args: string[]) => toSpawnSpec(args, `"/no/folder";${directory}`, 'win32');
 
-  it('a program is started as it is, and a batch file by cmd', () => {
+  it('an executable is started directly, and a batch file through cmd', () => {
     expect(start('node', 'a b')).to.deep.equal({ file: join(directory, 'node.exe'), args: ['a b'] });
     expect(start('dir', '/b')).to.deep.equal({ file: 'dir', args: ['/b'] });
     for (const name of ['npm', 'npm.cmd', join(directory, 'npm')]) {
@@ -85,7 +85,7 @@ describe('the command line on Windows', () => {
     );
   });
 
-  it('a key whose name Windows would change or take for a device becomes no file there', () => {
+  it('a key whose name Windows would change or treat as a device is not exported as a file', () => {
     for (const name of ['con', 'NUL.txt', 'com1', 'a.', 'a ', 'a:b', 'a\\b', 'a\tb', '..\\a']) {
       expect(isFileName(name, 'win32'), name).to.equal(false);
       if (!name.startsWith('..')) expect(isFileName(name, 'linux'), name).to.equal(true);
@@ -94,7 +94,7 @@ describe('the command line on Windows', () => {
       expect(isFileName(name, 'win32'), name).to.equal(true);
   });
 
-  it('a key that Git Bash has turned into a path is noticed, and the path of a command is not', () => {
+  it('a key that Git Bash has converted to a path is detected, but the path of a command is accepted', () => {
     const env = { SHELL: 'C:\\Program Files\\Git\\usr\\bin\\bash.exe' };
     const key = 'C:/Program Files/Git/app/db';
     expect(findGitBashMangledArg(['get', key], env)).to.equal(key);

@@ -43,7 +43,7 @@ describe('caches and watches of a real cluster', function () {
         { op: 'remove', key: '/c/moment' },
       ],
     });
-    await eventually('it has heard', () => cache.rev === rev);
+    await eventually('the cache has caught up', () => cache.rev === rev);
     expect(received, 'what came and went changed nothing').to.have.length(2);
     expect(received[0]?.map(({ key, before, entry }) => [key, before?.value, entry?.value])).to.deep.equal([
       ['/c/a', '1', '10'],
@@ -84,7 +84,7 @@ describe('caches and watches of a real cluster', function () {
       await Promise.all(fixture.cluster.nodes.map(node => node.kill()));
       await Promise.all(fixture.cluster.nodes.map(node => node.start()));
       await write(50);
-      await eventually('all has been heard', () => updates.length === written.length);
+      await eventually('all events have arrived', () => updates.length === written.length);
       expect(updates.map(update => update.rev)).to.deep.equal(written.sort((a, b) => a - b));
       for (const update of updates.slice(1)) {
         expect(update.type === 'events' && update.events.length, 'both keys of each').to.equal(2);
@@ -132,7 +132,7 @@ describe('caches and watches of a real cluster', function () {
         const received: { readonly type: string; readonly rev: number; readonly keys: readonly string[] }[] =
           [];
         child.stdout.pipe(split2()).on('data', (line: string) => received.push(JSON.parse(line)));
-        await eventually('it reads', () => received.length === 1);
+        await eventually('the watch has started', () => received.length === 1);
         const written = [rev];
         const pauseReader = async (whilePaused?: () => Promise<unknown>) => {
           child.kill('SIGSTOP');
@@ -143,16 +143,16 @@ describe('caches and watches of a real cluster', function () {
           child.kill('SIGCONT');
         };
         await pauseReader();
-        await eventually('it has caught up', () => received.at(-1)?.rev === written.at(-1));
+        await eventually('the watch has caught up', () => received.at(-1)?.rev === written.at(-1));
         expect(received.map(update => update.rev)).to.deep.equal(written);
 
         await pauseReader(() => compactHistory(client));
-        await eventually('it has begun anew', () => received.at(-1)?.type === 'reset');
+        await eventually('the watch has reset', () => received.at(-1)?.type === 'reset');
         expect(received.at(-1)?.keys).to.deep.equal(['/slow/begin', '/slow/large']);
         const before = received.slice(0, -1).map(update => update.rev);
         expect(before, 'what it had been sent by then').to.deep.equal(written.slice(0, before.length));
         const last = await client.set('/slow/last', '');
-        await eventually('it goes on', () => received.at(-1)?.rev === last.rev);
+        await eventually('the watch continues', () => received.at(-1)?.rev === last.rev);
         expect(received.filter(({ type }) => type === 'reset')).to.have.length(1);
       } finally {
         child.kill('SIGKILL');

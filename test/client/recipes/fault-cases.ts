@@ -77,7 +77,10 @@ async function keepsLock({
     return lock;
   });
   waiter.catch(() => {});
-  await eventually('it waits', async () => (await collect(firstClient.list('/locks/trial/'))).length === 2);
+  await eventually(
+    'the client is queued',
+    async () => (await collect(firstClient.list('/locks/trial/'))).length === 2,
+  );
   return async () => {
     await firstClient.set('/trial/lock', 'one', { if: first.guard });
     await waitPastTtl();
@@ -141,7 +144,10 @@ async function deliversEachRevisionOnce({
   return async () => {
     await writeLoop.done;
     for (const watch of watches) {
-      await eventually('all has been heard', () => watch.failure || watch.received.length >= written.length);
+      await eventually(
+        'all events have arrived',
+        () => watch.failure || watch.received.length >= written.length,
+      );
       expect(watch.failure).to.equal(undefined);
       expect(watch.received.map(update => update.rev)).to.deep.equal(written);
       for (const update of watch.received.slice(1)) {
@@ -171,7 +177,7 @@ async function cacheConverges({
     const { rev } = await writer.set(`${prefix}last`, 'yes');
     const entries = await collect<Entry>(writer.list(prefix, { values: true }));
     for (const cache of caches) {
-      await eventually('it has come', () => cache.rev >= rev);
+      await eventually('the cache has caught up', () => cache.rev >= rev);
       expect(cache.entries()).to.deep.equal(entries);
     }
   };
@@ -285,16 +291,16 @@ async function staysRegistered({
     for (const list of lists) expect(list.list().map(({ id }) => id)).to.deep.equal(ids);
     expect(changes).to.deep.equal([]);
     await Promise.all(registrations.map(registration => registration.withdraw()));
-    await eventually('all hear of that', () => lists.every(list => list.list().length === 0));
+    await eventually('all service lists are empty', () => lists.every(list => list.list().length === 0));
   };
 }
 
 async function reportsLeader({ faultedLeader, followerClient }: FaultContext): Promise<() => Promise<void>> {
   const { received } = follow<ClusterEvent>(followerClient().watchCluster());
   const leaders = () => received.flatMap(event => (event.type === 'leader' && event.id ? [event.id] : []));
-  await eventually('it is told of one', () => leaders().length > 0);
+  await eventually('a leader is reported', () => leaders().length > 0);
   return () =>
-    eventually('it is told of another', () => ![undefined, faultedLeader()].includes(leaders().at(-1)));
+    eventually('the next leader is reported', () => ![undefined, faultedLeader()].includes(leaders().at(-1)));
 }
 
 /** The recipes, each with the guarantee that it must keep. */

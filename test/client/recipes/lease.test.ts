@@ -32,12 +32,12 @@ describe('leases in the client', function () {
     await Promise.all(granted.map(({ lease }) => client.revoke(lease)));
   });
 
-  long.it('a lease that is not renewed expires, but not before its time', async () => {
+  long.it('a lease that is not renewed expires, but not before its TTL', async () => {
     const [owner, client] = [fixture.client(), fixture.client()];
     const startedAt = performance.now();
     const { lease } = await owner.grant(2);
     await owner.set('/l/left', '1', { lease });
-    await eventually('the key is gone', async () => (await client.get('/l/left')).value === null);
+    await eventually('the key has expired', async () => (await client.get('/l/left')).value === null);
     expect(performance.now() - startedAt).to.be.above(2_000);
   });
 
@@ -86,7 +86,7 @@ describe('leases in the client', function () {
     const [owner, client] = [fixture.client(), fixture.client()];
     const lease = await owner.lease(2);
     await client.revoke(lease.id);
-    await eventually('it is lost', () => lease.lost.aborted);
+    await eventually('the lease is lost', () => lease.lost.aborted);
     expect(lease.isHeld).to.equal(false);
     await lease.revoke();
   });

@@ -46,7 +46,7 @@ describe('live settings in the client', function () {
       tx.set('/typed/banner', '{"text":"Sale"}');
       tx.set('/typed/other', 'is no setting');
     });
-    await eventually('all have changed', () => settings.banner?.text === 'Sale');
+    await eventually('all settings have changed', () => settings.banner?.text === 'Sale');
     const now = { pageSize: 50, isOpen: false, name: '7', hosts: ['b', 'c'], banner: { text: 'Sale' } };
     expect({ ...settings }).to.deep.equal(now);
     expect(Object.fromEntries(changes as [string, unknown][])).to.deep.equal(now);
@@ -86,7 +86,7 @@ describe('live settings in the client', function () {
     }
     expect({ ...settings }).to.deep.equal({ size: 30, hosts: ['a'], isOpen: true, port: 80 });
     await client.set('/checked/port', '8080');
-    await eventually('it goes on with the next good value', () => settings.port === 8_080);
+    await eventually('the next valid value is used', () => settings.port === 8_080);
     expect(problems).to.have.length(6);
   });
 

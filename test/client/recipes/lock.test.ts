@@ -36,7 +36,7 @@ describe('locks and elections in the client', function () {
     const messages: Record<string, unknown>[] = [];
     child.stdout.pipe(split2()).on('data', (line: string) => messages.push(JSON.parse(line)));
     const waitForField = async (field: string): Promise<Record<string, unknown>> => {
-      await eventually(`the holder says "${field}"`, () => messages.some(message => field in message));
+      await eventually(`the holder prints "${field}"`, () => messages.some(message => field in message));
       return messages.find(message => field in message) ?? {};
     };
     return { child, said: messages, hears: waitForField };
@@ -70,7 +70,7 @@ describe('locks and elections in the client', function () {
           expect(lock.lost.aborted).to.equal(false);
         })(),
       );
-      await eventually('it stands in the queue', async () => {
+      await eventually('the client is queued', async () => {
         return order.includes(index) || (await waiting(clients[0] as Client, 'fair')) > index;
       });
     }
@@ -144,7 +144,7 @@ describe('locks and elections in the client', function () {
     const stopped = await failureOf<ClientError>(second.lock('taken', { signal: stop.signal, onWait }));
     expect(stopped).to.include({ name: 'AbortError' });
     expect(stopped.message).to.equal('the wait for the lock "taken" was interrupted: "machine 1" has it');
-    await eventually('nobody waits any more', async () => (await waiting(first, 'taken')) === 1);
+    await eventually('the queue has no waiters', async () => (await waiting(first, 'taken')) === 1);
     await lock.release();
     await (await second.lock('taken', { wait: 0 })).release();
     expect(await failureOf(second.lock('taken', { wait: -1 }))).to.include({ code: 'BAD_REQUEST' });
@@ -168,7 +168,7 @@ describe('locks and elections in the client', function () {
     expect((await client.leader('hand'))?.value).to.equal('me');
     // Nobody would take away what was held if this were still a place.
     await client.set(lock.key, 'x', { if: lock.guard });
-    await eventually('it is lost', () => lock.lost.aborted);
+    await eventually('the lock is lost', () => lock.lost.aborted);
     await leadership.resign();
   });
 
@@ -185,7 +185,7 @@ describe('locks and elections in the client', function () {
       expect(Date.parse(String(error.failure.until))).to.be.within(startedAt + 60_000, Date.now() + 62_000);
       const closingClient = connect(fixture.cluster.addresses);
       for (const node of fixture.cluster.nodes) node.resume();
-      await eventually('it is released', async () => (await waiting(closingClient, 'unheard')) === 0);
+      await eventually('the lock is released', async () => (await waiting(closingClient, 'unheard')) === 0);
       await closingClient.lock('unclosed', { ttl: 60 });
       for (const node of fixture.cluster.nodes) node.pause();
       await closingClient.close();
@@ -203,14 +203,14 @@ describe('locks and elections in the client', function () {
     const first = await firstClient.lock('left');
     const abort = new AbortController();
     const second = failureOf<ClientError>(secondClient.lock('left', { signal: abort.signal }));
-    await eventually('it waits', async () => (await waiting(firstClient, 'left')) === 2);
+    await eventually('the client is queued', async () => (await waiting(firstClient, 'left')) === 2);
     const third = failureOf<ClientError>(thirdClient.lock('left'));
-    await eventually('it waits', async () => (await waiting(firstClient, 'left')) === 3);
+    await eventually('the client is queued', async () => (await waiting(firstClient, 'left')) === 3);
     const fourth = four.lock('left');
-    await eventually('it waits', async () => (await waiting(firstClient, 'left')) === 4);
+    await eventually('the client is queued', async () => (await waiting(firstClient, 'left')) === 4);
     abort.abort('enough');
     expect(await second).to.include({ name: 'AbortError', cause: 'enough' });
-    await eventually('its place is gone', async () => (await waiting(firstClient, 'left')) === 3);
+    await eventually('the queue entry is removed', async () => (await waiting(firstClient, 'left')) === 3);
     await thirdClient.close();
     expect(await third).to.be.instanceOf(Error);
     await firstClient.close();
@@ -223,7 +223,7 @@ describe('locks and elections in the client', function () {
     const events: string[] = [];
     const first = await firstClient.lock('told', { onWait: () => events.push('first') });
     const second = secondClient.lock('told', { onWait: () => events.push('second') });
-    await eventually('the second is told', () => events.includes('second'));
+    await eventually('onWait is called for the second client', () => events.includes('second'));
     await first.release();
     await (await second).release();
     expect(events).to.deep.equal(['second']);
@@ -263,13 +263,13 @@ describe('locks and elections in the client', function () {
     const [first, second] = [fixture.client(), fixture.client()];
     const removed = await first.lock('removed', { ttl: 60 });
     await second.remove(removed.key);
-    await eventually('it is lost', () => removed.lost.aborted);
+    await eventually('the lock is lost', () => removed.lost.aborted);
     expect(removed.isHeld).to.equal(false);
     expect(String(removed.lost.reason)).to.include('was removed');
     const revoked = await first.lock('revoked', { ttl: 60 });
     const { lease } = await second.get(revoked.key);
     await second.revoke(Number(lease));
-    await eventually('it is lost', () => revoked.lost.aborted);
+    await eventually('the lock is lost', () => revoked.lost.aborted);
   });
 
   for (const [cause, end] of Object.entries({
@@ -282,12 +282,12 @@ describe('locks and elections in the client', function () {
       const queue = () => collect(firstClient.list('/locks/again/', { values: true }));
       const first = await firstClient.lock('again', { ttl: 60 });
       const second = secondClient.lock('again', { ttl: 60 });
-      await eventually('it waits', async () => (await queue()).length === 2);
+      await eventually('the client is queued', async () => (await queue()).length === 2);
       const [ticket] = (await queue()).filter(({ key }) => key !== first.key);
       const third = thirdClient.lock('again', { ttl: 60 });
-      await eventually('it waits', async () => (await queue()).length === 3);
+      await eventually('the client is queued', async () => (await queue()).length === 3);
       await end(firstClient, ticket as Entry);
-      await eventually('it waits again', async () => {
+      await eventually('the client is queued again', async () => {
         const keys = (await queue()).map(({ key }) => key);
         return keys.length === 3 && !keys.includes(ticket?.key ?? '');
       });
@@ -352,18 +352,21 @@ describe('locks and elections in the client', function () {
       const { keys: found } = await client.request('list', { prefix: '/locks/herd/' });
       return (found as string[]).length;
     };
-    await eventually('all stand in it', async () => (await keys()) === 20 && heldEntries.length === 1);
+    await eventually('all clients are queued', async () => (await keys()) === 20 && heldEntries.length === 1);
     // Each watches its own key, and all but the head the one before.
     await eventually('each watches two keys', () => requestCounts.watch === 39);
     const before = { ...requestCounts };
     await heldEntries[0]?.release();
-    await eventually('the next has it', () => heldEntries.length === 2);
+    await eventually('the next client holds the lock', () => heldEntries.length === 2);
     expect(requestCounts.list - before.list, 'one has looked').to.equal(1);
     expect(requestCounts.watch - before.watch, 'and watches what it watched').to.equal(0);
     for (let index = 1; index < 20; index += 1) {
       requestCounts.entries = 0;
       await heldEntries[index]?.release();
-      await eventually('the next has it', () => heldEntries.length > index + 1 || index === 19);
+      await eventually(
+        'the next client holds the lock',
+        () => heldEntries.length > index + 1 || index === 19,
+      );
       const next = heldEntries[index + 1];
       if (next !== undefined && limitedEntries.has(next)) expect(requestCounts.entries).to.equal(1);
     }

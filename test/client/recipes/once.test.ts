@@ -13,7 +13,7 @@ const WORKER = fileURLToPath(new URL('once-worker.js', import.meta.url));
 
 /** Resolves when the signal is aborted. */
 const aborted = (signal: AbortSignal) =>
-  eventually('the work is told to stop', () => signal.aborted).then(() => undefined);
+  eventually('the work is aborted', () => signal.aborted).then(() => undefined);
 
 describe('once: work that is done by one instance', function () {
   this.timeout(90_000).slow(20_000);
@@ -32,7 +32,7 @@ describe('once: work that is done by one instance', function () {
     const messages: Record<string, unknown>[] = [];
     child.stdout.pipe(split2()).on('data', (line: string) => messages.push(JSON.parse(line)));
     const waitForField = (field: string) =>
-      eventually(`the worker says "${field}"`, () => messages.some(message => field in message));
+      eventually(`the worker prints "${field}"`, () => messages.some(message => field in message));
     return { child, said: messages, says: waitForField };
   }
 
@@ -137,7 +137,7 @@ describe('once: work that is done by one instance', function () {
     const client = fixture.client();
     expect(await client.once('forgotten', 'run', async () => {}, { keep: 1 })).to.equal(true);
     await eventually(
-      'the record is gone',
+      'the record has expired',
       async () => (await client.get('/once/forgotten/run')).value === null,
     );
     expect(await collect(client.list('/locks/once/forgotten/'))).to.deep.equal([]);
@@ -237,7 +237,7 @@ describe('lead: work that is done by the leader', function () {
       throw signal.reason;
     });
     await eventually('the first leads', async () => (await second.leader('closed'))?.value === 'one');
-    const waitingCandidate = second.lead('closed', 'two', () => expect.fail('it leads'));
+    const waitingCandidate = second.lead('closed', 'two', () => expect.fail('the node is the leader'));
     const queueEntries = () => collect(fixture.client().list('/elections/closed/'));
     await eventually('the second waits', async () => (await queueEntries()).length === 2);
     await second.close();

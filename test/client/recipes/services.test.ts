@@ -21,7 +21,7 @@ describe('service discovery in the client', function () {
     await second.register('web', { id: 'b', address: '10.0.0.2:80' });
     const first = await firstClient.register('web', { id: 'a', address: '10.0.0.1:80', meta: { zone: 'x' } });
     expect(first.isThere).to.equal(true);
-    await eventually('both are there', () => services.list().length === 2);
+    await eventually('both instances are listed', () => services.list().length === 2);
     expect(services.list()).to.deep.equal([
       { id: 'a', address: '10.0.0.1:80', meta: { zone: 'x' } },
       { id: 'b', address: '10.0.0.2:80' },
@@ -29,7 +29,7 @@ describe('service discovery in the client', function () {
     await first.withdraw();
     expect(first.isThere).to.equal(false);
     await second.close();
-    await eventually('both are gone', () => services.list().length === 0);
+    await eventually('both instances are removed', () => services.list().length === 0);
     expect(lists.map(list => list.map(({ id }) => id))).to.deep.equal([['b'], ['a', 'b'], ['b'], []]);
   });
 
@@ -42,7 +42,7 @@ describe('service discovery in the client', function () {
     await client.set('/services/odd/deeper/x', '{"address":"a"}');
     await client.set('/services/odd/byhand', '{"address":"a"}'); // without a lease it would never expire
     await client.register('odd', { id: 'good', address: 'a' });
-    await eventually('it is there', () => services.list().length === 1);
+    await eventually('the instance is listed', () => services.list().length === 1);
     expect(services.list()).to.deep.equal([{ id: 'good', address: 'a' }]);
     for (const [service, id] of [
       ['', 'a'],
@@ -68,24 +68,27 @@ describe('service discovery in the client', function () {
       fixture.cluster.addresses.join(','),
     ];
     const child = spawn(process.execPath, [PROGRAM, ...args], { stdio: 'ignore', timeout: 60_000 });
-    await eventually('it is there', () => services.list().length === 1);
+    await eventually('the instance is listed', () => services.list().length === 1);
     child.kill('SIGKILL');
-    await eventually('it is gone', () => services.list().length === 0);
+    await eventually('the instance has expired', () => services.list().length === 0);
   });
 
   long.it('an instance is registered again after a long failure of the cluster', async () => {
     const services = fixture.client().services('back');
     await services.ready;
     const registration = await fixture.client().register('back', { id: 'me', address: 'a' }, { ttl: 2 });
-    await eventually('it is there', () => services.list().length === 1);
+    await eventually('the instance is listed', () => services.list().length === 1);
     for (const node of fixture.cluster.nodes) node.pause();
-    await eventually('it is lost', () => !registration.isThere);
+    await eventually('the registration is lost', () => !registration.isThere);
     for (const node of fixture.cluster.nodes) node.resume();
-    await eventually('it is back', () => registration.isThere);
+    await eventually('the instance is registered again', () => registration.isThere);
     const other = connect(fixture.cluster.addresses);
-    await eventually('others find it', async () => (await other.get('/services/back/me')).value !== null);
+    await eventually(
+      'other clients find the instance',
+      async () => (await other.get('/services/back/me')).value !== null,
+    );
     await other.close();
-    await eventually('it is in the list', () => services.list().length === 1);
+    await eventually('the instance is listed again', () => services.list().length === 1);
   });
 
   it('an instance that is registered a second time is replaced, and returns when its successor leaves', async () => {
@@ -96,21 +99,27 @@ describe('service discovery in the client', function () {
     const events: (string | undefined)[] = [];
     first.onChange(() => events.push(first.isThere ? 'there' : first.successor?.address));
     const second = await secondClient.register('over', { id: 'me', address: 'new' });
-    await eventually('the first is told', () => events.length === 1);
+    await eventually('the first instance is notified', () => events.length === 1);
     expect(first.isThere).to.equal(false);
-    await eventually('the new one is there', () => services.list()[0]?.address === 'new');
+    await eventually('the new instance is listed', () => services.list()[0]?.address === 'new');
     const third = await thirdClient.register('over', { id: 'me', address: 'newest' });
-    await eventually('both are told', () => events.length === 2 && second.successor?.address === 'newest');
+    await eventually(
+      'both instances are notified',
+      () => events.length === 2 && second.successor?.address === 'newest',
+    );
     await second.withdraw();
     expect((await secondClient.get('/services/over/me')).value).to.equal('{"address":"newest"}');
     await third.withdraw();
-    await eventually('the first is there again', () => first.isThere);
+    await eventually('the first instance is registered again', () => first.isThere);
     expect(events).to.deep.equal(['new', 'newest', 'there']);
-    await eventually('others find it', () => services.list()[0]?.address === 'old');
+    await eventually('other clients find the instance', () => services.list()[0]?.address === 'old');
     await firstClient.remove('/services/over/me');
-    await eventually('it is there again', async () => (await firstClient.get(first.key)).value !== null);
+    await eventually(
+      'the key is written again',
+      async () => (await firstClient.get(first.key)).value !== null,
+    );
     expect(events).to.have.length(3);
     await first.withdraw();
-    await eventually('it is gone', () => services.list().length === 0);
+    await eventually('the instance is removed', () => services.list().length === 0);
   });
 });

@@ -124,7 +124,7 @@ describe('watches in the client', () => {
     });
     const client = newClient(node.address, { failFast: true });
     const updates = take(client.watch('/a/'), 1);
-    await eventually('it has tried many times', () => attempts.length >= 14);
+    await eventually('the watch has retried many times', () => attempts.length >= 14);
     expect((attempts[13] ?? 0) - (attempts[1] ?? 0)).to.be.greaterThan(500);
     await client.close();
     await updates;

@@ -45,7 +45,7 @@ describe('a test cluster of real processes', () => {
     await node.restart();
     expect(exits).to.deep.equal([]);
     process.kill(node.pid ?? 0, 'SIGTERM');
-    await eventually('it is heard of', () => exits.length === 1);
+    await eventually('the exit is reported', () => exits.length === 1);
     expect([node.state, node.exit]).to.deep.equal(['ended', { status: 0, signal: null }]);
   });
 
@@ -131,7 +131,7 @@ describe('a test cluster of real processes', () => {
           () => true,
         );
       node.pause();
-      await eventually('it is paused', () => isSilent(300));
+      await eventually('the node is paused', () => isSilent(300));
       const reply = node.request('{"op":"ping"}', 30_000);
       node.resume();
       expect(await reply).to.contain('"ok":true');
@@ -153,13 +153,16 @@ describe('a test cluster of real processes', () => {
       ];
       expect(await cluster.waitForLeader()).to.equal(n1);
       await set(n1, 'old');
-      await eventually('all have it', async () => (await value(n2)) === 'old' && (await value(n3)) === 'old');
+      await eventually(
+        'all nodes have the value',
+        async () => (await value(n2)) === 'old' && (await value(n3)) === 'old',
+      );
       cluster.cut('n1', 'n2');
       await set(n1, 'new', 500);
-      await eventually('n3 hears of it', async () => (await value(n3)) === 'new');
+      await eventually('n3 has the new value', async () => (await value(n3)) === 'new');
       expect(await value(n2)).to.equal('old');
       cluster.heal();
-      await eventually('n2 hears of it', async () => (await value(n2)) === 'new');
+      await eventually('n2 has the new value', async () => (await value(n2)) === 'new');
     });
 
     it('an invalid partition is rejected, and cuts no link', async () => {
@@ -204,7 +207,7 @@ describe('a test cluster of real processes', () => {
         JSON.parse(await requestOnce(cluster.node(id).address, 'status', 30_000));
       const others = cluster.ids.filter(id => id !== leader.id);
       cluster.partition([[leader.id], others]);
-      await eventually('there is another', async () => {
+      await eventually('another leader is elected', async () => {
         const observedLeader = (await status(others[0] ?? '')).leader;
         return observedLeader !== null && observedLeader.id !== leader.id;
       });

@@ -46,7 +46,7 @@ describe('raftline lab', () => {
         return found !== null;
       };
       program.child.stdin?.write('status\n');
-      await eventually('it fits', hasMatched, 2_000).catch(() => {});
+      await eventually('the output matches', hasMatched, 2_000).catch(() => {});
       return found !== null;
     });
     return found as unknown as RegExpExecArray;
@@ -198,7 +198,7 @@ describe('raftline lab', () => {
       expect(program.output.slice(before), 'what was said of n2 went with it').not.to.match(/cut|away/);
       // A node that another client has removed keeps running.
       await program.sendAndWait('@n1 {"op":"remove-node","node":"n9"}', /"ok":true/);
-      await eventually('it knows', async () => {
+      await eventually('status shows the change', async () => {
         const [row] = await program.sendAndWait('status', /n9 .*\n/);
         return / removed /.test(row);
       });
@@ -268,13 +268,13 @@ describe('raftline lab', () => {
       const program = new Program(['lab', '0'], 'ignore');
       const children = () => childrenOf(program.pid);
       let pids: number[] = [];
-      await eventually('a node is there', () => {
+      await eventually('a node has started', () => {
         pids = children() ?? [];
         return pids.length > 0;
       });
       program.child.kill('SIGKILL');
       await program.exit;
-      await eventually('it is gone', () => !pids.some(isAlive));
+      await eventually('the nodes have exited', () => !pids.some(isAlive));
     });
 
     long.it('the lab uses other ports if the default ones are busy, so that two labs can run', async () => {
@@ -367,7 +367,7 @@ describe('raftline lab', () => {
         const pid = Number(/^n1 +\S+ +(\d+)$/m.exec(output)?.[1]);
         expect(isAlive(pid)).to.equal(true);
         npm.kill(signal);
-        await eventually('the node is gone', () => !isAlive(pid));
+        await eventually('the node has exited', () => !isAlive(pid));
       });
     }
   });

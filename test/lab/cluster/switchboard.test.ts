@@ -97,7 +97,7 @@ describe('the switchboard between nodes', () => {
   it('a connection carries bytes in both directions, and closes each of them separately', async () => {
     const { socket, far } = await tunnel();
     socket.write('ping');
-    await eventually('b has it', () => b.received === 'ping');
+    await eventually('b receives the bytes', () => b.received === 'ping');
     socket.end();
     await once(far, 'end');
     far.end('late');
@@ -128,7 +128,7 @@ describe('the switchboard between nodes', () => {
     expect(local.socket.destroyed, 'the tunnel looks alive').to.equal(false);
     board.heal();
     await eventually(
-      'all of it arrives',
+      'all bytes arrive',
       () => b.received === '12' && local.received === 'xy' && local.hasEnded,
     );
   });
@@ -172,12 +172,12 @@ describe('the switchboard between nodes', () => {
     board.cut('a', 'b');
     local.socket.write('lost?');
     local.far.write('heard');
-    await eventually('b is heard', () => local.received === 'heard');
+    await eventually('the bytes of b arrive', () => local.received === 'heard');
     await settle();
     expect(b.received).to.equal('');
     expect(board.cuts).to.deep.equal([['a', 'b']]);
     board.heal();
-    await eventually('a is heard', () => b.received === 'lost?');
+    await eventually('the bytes of a arrive', () => b.received === 'lost?');
   });
 
   it('healing one direction leaves other cuts in place', async () => {
@@ -187,7 +187,7 @@ describe('the switchboard between nodes', () => {
     local.socket.write('late');
     local.far.write('never');
     board.mend('a', 'b');
-    await eventually('a is heard', () => b.received === 'late');
+    await eventually('the bytes of a arrive', () => b.received === 'late');
     await settle();
     expect(local.received).to.equal('');
     expect(board.cuts).to.deep.equal([['b', 'a']]);
@@ -200,9 +200,9 @@ describe('the switchboard between nodes', () => {
     const startedAt = performance.now();
     local.socket.write('slow');
     local.far.write('fast');
-    await eventually('b is heard', () => local.received === 'fast');
+    await eventually('the bytes of b arrive', () => local.received === 'fast');
     expect(b.received).to.equal('');
-    await eventually('a is heard', () => b.received === 'slow');
+    await eventually('the bytes of a arrive', () => b.received === 'slow');
     expect(performance.now() - startedAt).to.be.at.least(delay - 1);
   });
 
@@ -266,7 +266,7 @@ describe('the switchboard between nodes', () => {
   it('a reset closes existing connections, and new ones can be opened at once', async () => {
     const local = await tunnel();
     board.reset('b', 'a');
-    await eventually('the tunnel is gone', () => local.socket.destroyed);
+    await eventually('the tunnel is closed', () => local.socket.destroyed);
     expect((await dial('a')).status).to.equal(200);
   });
 
@@ -274,7 +274,7 @@ describe('the switchboard between nodes', () => {
     const local = await tunnel();
     const text = Array.from({ length: 200_000 }, (_, number) => `${number}\n`).join('');
     local.far.end(text);
-    await eventually('all of it arrives', () => local.hasEnded);
+    await eventually('all bytes arrive', () => local.hasEnded);
     expect(local.received === text).to.equal(true);
   });
 });

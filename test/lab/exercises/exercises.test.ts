@@ -126,7 +126,7 @@ describe('the exercises', () => {
     expect(stages).to.deep.equal(stages.toSorted((a, b) => a - b));
   });
 
-  it('the page of each stage leads to its exercises', () => {
+  it('the README of each stage links to its exercises', () => {
     const stages = readdirSync(join(PROJECT_ROOT, 'stages'));
     for (const { name } of EXERCISES) {
       const stage = stages.find(directory => directory.startsWith(`${name[0]}-`)) ?? '';

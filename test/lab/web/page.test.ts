@@ -273,7 +273,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       expect(await leaders(page)).to.deep.equal(['n1', 'n2']);
     });
 
-    it('a failed computer gives no reply in the first tour, which does not look like an empty log', async () => {
+    it('the first tour shows a failed node as unresponsive, not as having an empty log', async () => {
       await show('first-tour');
       await page.click('#guide .ask button:text-is("No answer")');
       await page.click('#guide button:has-text("Do it")');
@@ -296,7 +296,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       await page.locator('#answer:has-text(\'"ok":true\')').waitFor();
     });
 
-    it('time passes in a cluster that is shown after a long time without a touch', async () => {
+    it('a simulated cluster still runs when it is shown after a long idle time', async () => {
       const { page: other } = await openPage(browser, address, 10 * SPEED);
       await other.locator('#time button[aria-label=Go]').waitFor({ state: 'attached' });
       await other.evaluate(`location.hash = 'stage-8'`);
@@ -388,24 +388,27 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       expect(await page.locator('#rule-place').textContent()).to.match(/^election\.ts:\d+/);
     });
 
-    long.it('the tour of a stage can be completed, and its fault repeated at the next', async function () {
-      this.timeout(600_000);
-      // The last two: one is followed by another stage. lab/web/tour takes every step of all tours in simulated clusters.
-      for (const { stage, steps, next } of TOURS.slice(-2)) {
-        await show(`tour-${stage}`);
-        await type(page, 'speed 1');
-        for (const { question } of steps) {
-          await page.click(`#guide .ask button:text-is("${question.answers[question.correctIndex]}")`);
-          await page.click('#guide button:has-text("Do it")');
-          await page.click('#guide button:text-matches("Next|Why")');
-        }
-        await page.locator('#guide b:has-text("Why")').waitFor();
-        if (next !== undefined) {
-          await page.click('#guide button:has-text("Repeat this")');
+    long.it(
+      'the tour of a stage can be completed, and its fault replayed at the next stage',
+      async function () {
+        this.timeout(600_000);
+        // The last two: one is followed by another stage. lab/web/tour takes every step of all tours in simulated clusters.
+        for (const { stage, steps, next } of TOURS.slice(-2)) {
+          await show(`tour-${stage}`);
           await type(page, 'speed 1');
-          await page.locator('#guide .seen').waitFor();
+          for (const { question } of steps) {
+            await page.click(`#guide .ask button:text-is("${question.answers[question.correctIndex]}")`);
+            await page.click('#guide button:has-text("Do it")');
+            await page.click('#guide button:text-matches("Next|Why")');
+          }
+          await page.locator('#guide b:has-text("Why")').waitFor();
+          if (next !== undefined) {
+            await page.click('#guide button:has-text("Repeat this")');
+            await type(page, 'speed 1');
+            await page.locator('#guide .seen').waitFor();
+          }
         }
-      }
-    });
+      },
+    );
   });
 });

@@ -14,7 +14,7 @@ export function counters({ connect, uniquePrefix }: Subject, stage: number): voi
     beforeEach(async () => {
       client = await connect();
       await eventually(
-        'it takes every change',
+        'the cluster is at the highest feature level',
         async () => (await client.request('status')).level === MAX_FEATURE_LEVEL,
       );
     });

@@ -123,7 +123,7 @@ export function nodeInfo({ connect, address }: Subject): void {
     it('status counts connections', async () => {
       const client = await connect();
       // A connection of an earlier test may still be closing, so retry until the count rises by exactly one.
-      await eventually('one more is counted as one more', async () => {
+      await eventually('status counts the new connection', async () => {
         const before = await client.request('status');
         const other = await connect();
         await other.request('ping');

@@ -127,7 +127,7 @@ export function ranges({ connect, uniquePrefix, exceptions }: Subject): void {
       expect(expectRejection(await client.request(guardedSet), 'BAD_REQUEST').message).to.contain('"to"');
     });
 
-    it('the conditions of an nested transaction are checked before the first write', async () => {
+    it('the conditions of a nested transaction are checked before the first write', async () => {
       const client = await connect();
       const keyPrefix = uniquePrefix();
       const mod = await setAll(client, [`${keyPrefix}a`]);

@@ -41,7 +41,10 @@ export function loadTests({ node, connect }: Target): void {
     disconnecting.sendBytes('{"op":"list","prefix":"/heavy/","values":true}\n'.repeat(1_300));
     await new Promise(resolve => disconnecting.socket.once('data', resolve));
     disconnecting.reset();
-    await eventually('it is forgotten', async () => (await bystander.request('status')).connections === 1);
+    await eventually(
+      'the connection is released',
+      async () => (await bystander.request('status')).connections === 1,
+    );
     const { cpu } = await node().usage();
     await pause(500);
     expect((await node().usage()).cpu - cpu, 'milliseconds of work').to.be.lessThan(150);
@@ -58,7 +61,7 @@ export function loadTests({ node, connect }: Target): void {
       client.reset();
     }
     const isCleanedUp = async () => (await bystander.request('status')).connections === connections;
-    await eventually('every broken connection is forgotten', isCleanedUp);
+    await eventually('every broken connection is released', isCleanedUp);
   });
 
   it(`a node serves other clients alongside ${IDLE_CONNECTIONS} idle connections`, async () => {
@@ -69,7 +72,7 @@ export function loadTests({ node, connect }: Target): void {
     while (idle.length < IDLE_CONNECTIONS) {
       idle.push(...(await Promise.all(Array.from({ length: 100 }, () => connect()))));
     }
-    await eventually('all are accepted', async () => {
+    await eventually('all connections are accepted', async () => {
       return (await bystander.request('status')).connections === connections + IDLE_CONNECTIONS;
     });
     const after = await node().usage();
@@ -77,7 +80,7 @@ export function loadTests({ node, connect }: Target): void {
     expect((await bystander.request({ op: 'set', key: '/beside', value: 'them' })).ok).to.equal(true);
     for (const client of idle) client.socket.destroy();
     const isCleanedUp = async () => (await bystander.request('status')).connections === connections;
-    await eventually('all are forgotten', isCleanedUp);
+    await eventually('all connections are released', isCleanedUp);
   });
 
   it('a client that sends requests without a pause does not delay others', async () => {

@@ -11,7 +11,7 @@ interface PendingSync {
 }
 
 export function systemError(code: string, call: string): NodeJS.ErrnoException {
-  return Object.assign(new Error(`${code}: as the test asked, ${call}`), { code, syscall: call });
+  return Object.assign(new Error(`${code}: injected by the test, ${call}`), { code, syscall: call });
 }
 
 /**
@@ -181,7 +181,7 @@ export class FaultyDisk implements FileSystem {
 
   #failureOf(call: string, path: string): string | undefined {
     this.callsLeft -= 1;
-    if (this.callsLeft < 0) throw new Error('the power is gone');
+    if (this.callsLeft < 0) throw new Error('simulated power loss');
     const name = `${call} ${basename(path)}`;
     this.calls.push(name);
     const code = this.failures.get(name);

@@ -38,7 +38,7 @@ function problemOf(path: string): DataDirectoryError | undefined {
 function expectCorrupt(path: string, file: string, offset?: number): DataDirectoryError {
   const before = contents(path);
   const problem = problemOf(path);
-  if (problem === undefined) throw new Error(`${basename(file)} is damaged at ${offset}, and is accepted`);
+  if (problem === undefined) throw new Error(`${basename(file)} is corrupt at ${offset}, but was accepted`);
   expect(contents(path)).to.deep.equal(before);
   expect(problem.file).to.equal(file);
   if (offset !== undefined) {

@@ -98,7 +98,7 @@ describe('unauthenticated clients', function () {
           ok: true,
         });
       await eventually(
-        'none of it counts for users',
+        'the budget of users is untouched',
         async () => (await node.metric('raftline_received_bytes')) === 0,
       );
     });
@@ -225,7 +225,7 @@ describe('the connection limit with access control on', () => {
       };
       const withCertificate = await connect('n1');
       const root = { op: 'set-user', user: 'root', hash: cheapHash('root'), all: true };
-      await eventually('it takes users', async () => (await withCertificate.request(root)).ok);
+      await eventually('the node accepts a user', async () => (await withCertificate.request(root)).ok);
       expect((await withCertificate.request({ op: 'access', on: true })).ok).to.equal(true);
       for (let n = 0; n < 6; n += 1) await (await connect()).request('ping');
       const auth = { op: 'auth', user: 'root', password: 'root' };

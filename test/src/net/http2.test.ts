@@ -233,7 +233,7 @@ describe('HTTP/2 for gRPC', () => {
     const client = open();
     const stream = client.request({ ':method': 'POST', ':path': '/1' });
     client.request({ ':method': 'POST', ':path': '/2' }).on('error', () => {});
-    await eventually('both are there', () => calls.length === 2);
+    await eventually('both calls have arrived', () => calls.length === 2);
     stream.on('error', () => {}).close(8);
     await eventually('one is cancelled', () => calls[0]?.isCancelled === true);
     expect(calls[1]?.isCancelled).to.equal(false);
@@ -244,10 +244,10 @@ describe('HTTP/2 for gRPC', () => {
   it('a PING acknowledgement is sent with the reply to a call, or alone if there is none', async () => {
     respond = ({ stream }) => setImmediate(() => stream.end(0));
     const socket = dial(port(), '127.0.0.1');
-    await eventually('the server has begun', () => writes.length === 1);
+    await eventually('the server has sent its settings', () => writes.length === 1);
     const ping = Buffer.from([0, 0, 8, 6, 0, 0, 0, 0, 0, ...Buffer.from('the ping')]);
     socket.write(Buffer.concat([Buffer.from(PREFACE), ping, Buffer.from([0, 0, 1, 1, 5, 0, 0, 0, 1, 0x82])]));
-    await eventually('the reply is there', () => writes.length === 2);
+    await eventually('the reply is sent', () => writes.length === 2);
     expect(writes[1]).to.be.greaterThan(ping.length);
     socket.write(ping);
     await eventually('the ping is answered', () => writes.length === 3);

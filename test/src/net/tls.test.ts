@@ -112,7 +112,7 @@ describe('TLS', () => {
     expect((await client.request('ping')).pong).to.equal(true);
   });
 
-  it('--tls-client-auth tells a client what is wrong with its certificate', async () => {
+  it('--tls-client-auth reports why a client certificate is rejected', async () => {
     const authority = await issueCertificate('authority', { isAuthority: true });
     const bundle = certificates.path('with-authority.crt');
     writeFileSync(bundle, `${readFileSync(certificates.path('ca.crt'))}${authority.cert}`);
@@ -193,7 +193,7 @@ describe('TLS', () => {
       expect(first.notice).to.match(/certificate of n1 expires on \d{4}-\d\d-\d\d: renew it/);
       const validKey = readFileSync(ownCertificates.path('n1.key'));
       writeFileSync(ownCertificates.path('n1.key'), 'not a key');
-      await eventually('the broken key is told of', async () =>
+      await eventually('the invalid key is reported', async () =>
         (await readSerial()).notice.includes('cannot be used'),
       );
       expect((await readSerial()).serialNumber).to.equal(first.serialNumber);
@@ -310,7 +310,7 @@ describe('TLS', () => {
       const node = await startNode(0, { security: ownCertificates.security('n1') });
       nodes.push(node);
       put(await issueCertificate('n1', { ...names, from: -9, to: -1 }));
-      await eventually('the node says so', async () => {
+      await eventually('the node reports the expired certificate', async () => {
         const client = await ownCertificates.connect(node.address);
         const { notice = '' } = await client.request('status');
         await client.close();

@@ -200,7 +200,7 @@ describe('access control on every interface', function () {
     expect(app?.error?.message).to.match(/names the user app, .* raftline user set app$/);
   });
 
-  it('without --tls-client-auth, a client that has only a certificate is told of this flag', async () => {
+  it('without --tls-client-auth, the error for a client that has only a certificate names that flag', async () => {
     const [admin] = await requestWithCertificate(['admin'], false);
     expect(admin?.error?.code).to.equal('UNAUTHENTICATED');
     expect(admin?.error?.message).to.match(/names the user admin, but .* --tls-client-auth/);
@@ -389,7 +389,7 @@ describe('access control on every interface', function () {
         );
         const others = protectedOps.filter(op => !ownOps.includes(op));
         expect(await findMismatches(others, 'UNAUTHENTICATED', () => removedUser)).to.deep.equal([]);
-        await eventually('the node has heard of it', async () => {
+        await eventually('the node has applied the removal', async () => {
           return (await findMismatches(ownOps, 'UNAUTHENTICATED', () => removedUser)).length === 0;
         });
         removedUser.close();

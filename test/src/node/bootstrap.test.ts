@@ -111,7 +111,10 @@ describe('bootstrapping a cluster with --nodes', function () {
         cluster.wipe(id);
         await start(id);
         if (id !== 'n3')
-          await eventually(`${id} knows`, async () => (await cluster.status(id)).lost === true);
+          await eventually(
+            `${id} reports that it lost its data`,
+            async () => (await cluster.status(id)).lost === true,
+          );
       }
       await eventually('n3 says why it waits', async () =>
         /since n1, n2 lost the data of an earlier one/.test((await cluster.status('n3')).notice),

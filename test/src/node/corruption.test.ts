@@ -155,7 +155,7 @@ describe('a member with a corrupt disk in a cluster that has a leader', function
       await leaderOf(cluster.ids, request);
       await fill(cluster);
       const corrupt = cluster.node('n2');
-      await eventually('n2 has it all', async () => (await request('n2', { op: 'status' })).keys === 20);
+      await eventually('n2 has all keys', async () => (await request('n2', { op: 'status' })).keys === 20);
       await corrupt.kill();
       const data = join(directory, 'n2');
       removeEntries(data, 12, 15);
@@ -174,7 +174,7 @@ describe('a member with a corrupt disk in a cluster that has a leader', function
       const flags = ['--data', join(directory, 'n2 anew'), '--join', address];
       restarted = new NodeProcess({ id: 'n2', address: corrupt.address }, { flags });
       await restarted.start();
-      await eventually('it votes, and has everything', async () => {
+      await eventually('n2 is a voter, and has all keys', async () => {
         const { members = [], keys } = await request('n2', { op: 'status' });
         const ownMember = members.find(({ id }: { id: string }) => id === 'n2');
         return ownMember?.role === 'voter' && keys === 20;

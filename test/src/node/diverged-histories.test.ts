@@ -38,7 +38,7 @@ describe('two histories after an old copy of a data directory was restored', fun
     const leader = await leaderOf(ids, request);
     expect(await request(leader, { op: 'set', key: '/which', value })).to.include({ ok: true });
     let position = '';
-    await eventually('both have it', async () => {
+    await eventually('both nodes have the write', async () => {
       const [first, other] = (await Promise.all(ids.map(id => request(id, { op: 'status' })))) as [
         Reply,
         Reply,
@@ -88,7 +88,7 @@ describe('two histories after an old copy of a data directory was restored', fun
     await divide();
     await start(...cluster.ids);
     const node = cluster.node('n1');
-    await eventually('n1 stops for good', async () => {
+    await eventually('n1 stops permanently', async () => {
       // If a node is slow to respond, no state has a majority. Then a node stops, and asks for all nodes to be started.
       const isTied = ({ stderr }: NodeProcess) => stderr.some(line => line.includes('Start every node'));
       const exited = cluster.nodes.filter(({ state }) => state === 'ended');
@@ -100,7 +100,7 @@ describe('two histories after an old copy of a data directory was restored', fun
       .and.not.include('bug');
     const leader = await leaderOf(['n2', 'n3'], request);
     await eventually(
-      'the others work',
+      'the other nodes accept writes',
       async () => (await request(leader, { op: 'set', key: '/on', value: 'x' })).ok,
     );
     for (const id of ['n2', 'n3'])

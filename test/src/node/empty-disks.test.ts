@@ -27,7 +27,7 @@ describe('nodes with empty data directories', function () {
       const { ok } = await request('n1', { op: 'set', key: '/app/db', value: 'pg' });
       return ok;
     });
-    await eventually('every node has it', async () => {
+    await eventually('every node has the value', async () => {
       const statuses = await Promise.all(cluster.ids.map(statusOf));
       return statuses.every(({ keys }) => keys === 1);
     });
@@ -47,7 +47,8 @@ describe('nodes with empty data directories', function () {
     rmSync(join(data, id), { recursive: true });
   }
 
-  const isLost = (id: string) => eventually(`${id} knows`, async () => (await statusOf(id)).lost === true);
+  const isLost = (id: string) =>
+    eventually(`${id} reports that it lost its data`, async () => (await statusOf(id)).lost === true);
 
   long.it('nodes that have lost their data do not outvote the last node that has it', async () => {
     await Promise.all(['n2', 'n3'].map(wipe));
@@ -66,7 +67,7 @@ describe('nodes with empty data directories', function () {
     await cluster.node('n1').kill();
     await Promise.all(['n2', 'n3'].map(wipe));
     await Promise.all(['n2', 'n3'].map(id => cluster.node(id).start()));
-    await eventually('n2 says for whom it waits', async () =>
+    await eventually('n2 reports that it waits for n1', async () =>
       /waits for n1/.test((await statusOf('n2')).notice),
     );
     expect(await statusOf('n3')).to.include({ role: 'uninitialised' });
@@ -85,7 +86,7 @@ describe('nodes with empty data directories', function () {
       return statuses.every(({ keys, members }) => keys === 1 && members.length === 3);
     });
     await Promise.all(cluster.nodes.map(node => node.restart()));
-    await eventually('the value is there', async () => {
+    await eventually('the value is readable', async () => {
       return (await request('n2', { op: 'get', key: '/app/db' })).value === 'pg';
     });
   });
@@ -138,7 +139,7 @@ describe('a node of stage 6 with an empty data directory', function () {
       'a value is stored',
       async () => (await request('n1', { op: 'set', key: '/a', value: '1' })).ok,
     );
-    await eventually('every node has it', async () => {
+    await eventually('every node has the value', async () => {
       return (await Promise.all(cluster.ids.map(statusOf))).every(({ keys }) => keys === 1);
     });
   });
@@ -158,10 +159,13 @@ describe('a node of stage 6 with an empty data directory', function () {
     async () => {
       const leader = await leaderOf(cluster.ids, request);
       await wipe(leader);
-      await eventually('it has the data again', async () => (await statusOf(leader)).keys === 1);
+      await eventually('the node has the data again', async () => (await statusOf(leader)).keys === 1);
       const [lost = '', other = '', last = ''] = cluster.ids;
       await wipe(lost, other);
-      await eventually('it says that it waits', async () => (await statusOf(lost)).notice !== undefined);
+      await eventually(
+        'the node reports that it is waiting',
+        async () => (await statusOf(lost)).notice !== undefined,
+      );
       expect(await statusOf(lost)).to.include({ role: 'uninitialised' });
       expect((await statusOf(last)).log.last).to.be.above(1);
     },

@@ -54,7 +54,7 @@ describe('the events of a node', () => {
     const silence = Array.from({ length: 9 }, () => ({ term: 1 }));
     const lines = eventsFor({ term: 1, leader: leader('n2') }, ...silence, { term: 1, leader: leader('n2') });
     expect(lines).to.have.length(3);
-    expect(lines[1]).to.include('n1 has known no leader for 5 s');
+    expect(lines[1]).to.include('n1 has had no leader for 5 s');
     expect(lines[2]).to.equal(lines[0]);
   });
 
@@ -63,7 +63,7 @@ describe('the events of a node', () => {
     const voter = { ...learner, role: 'voter' as const };
     expect(
       eventsFor({}, { members: [...members, learner] }, { members: [...members, voter] }, {}),
-    ).to.deep.equal(['n4 is a member now, a learner', 'n4 is now a voter', 'n4 is no longer a member']);
+    ).to.deep.equal(['n4 joined as a learner', 'n4 is now a voter', 'n4 is no longer a member']);
   });
 
   it('a problem is reported when it appears, when it is resolved, and when it recurs', () => {
@@ -94,7 +94,7 @@ describe('the events of a node', () => {
     const logged = [0, 6_000]
       .flatMap(now => events.detect(status, now, connections))
       .map(({ message }) => message);
-    expect(logged.at(-1)).to.equal('n3 at n3:7001 answers, but does not take part: raftline status says why');
+    expect(logged.at(-1)).to.equal('n3 at n3:7001 responds, but does not participate: see raftline status');
   });
 
   it('a member that does not respond is reported, but a quick restart is not', () => {
@@ -104,7 +104,7 @@ describe('the events of a node', () => {
     });
     const statuses = (count: number, active: boolean) => Array.from({ length: count }, () => withN3(active));
     const dead =
-      'n3 at n3:7001 does not answer n1, which leads: start it again, or run raftline remove-node n3 if it is lost';
+      'n3 at n3:7001 does not respond to its leader n1: start it again, or run raftline remove-node n3 if it is lost';
     const leads = 'n1 leads (term 1)';
     expect(eventsFor(...statuses(2, true), ...statuses(4, false), ...statuses(20, true))).to.deep.equal([
       leads,
@@ -130,15 +130,15 @@ describe('the events of a node', () => {
       }),
     ).flat();
     expect(lines.map(({ message }) => message)).to.deep.equal([
-      'n1 has known no leader for 5 s, and has no connection to n3; n2 answers, but does not take part (raftline status says why): changes wait, and so do most reads',
+      'n1 has had no leader for 5 s, and has no connection to n3; n2 responds, but does not participate (see raftline status): writes and linearizable reads are blocked',
     ]);
   });
 
   it('snapshots are reported at most once a minute', () => {
     const statuses = Array.from({ length: 62 }, (_, index) => ({ snapshot: { index, term: 1, bytes: 9 } }));
     expect(eventsFor(...statuses)).to.deep.equal([
-      'n1 has a snapshot of everything up to entry 1 (9 bytes)',
-      'n1 has a snapshot of everything up to entry 61 (9 bytes)',
+      'n1 saved a snapshot up to entry 1 (9 bytes)',
+      'n1 saved a snapshot up to entry 61 (9 bytes)',
     ]);
   });
 });

@@ -53,7 +53,7 @@ describe('leases and sessions of real nodes', function () {
   after(() => cluster.stop());
 
   async function hashesAgree(): Promise<void> {
-    await eventually('all have applied the same, to the same effect', async () => {
+    await eventually('all nodes have the same applied index and hash', async () => {
       const [first, ...rest] = await Promise.all(cluster.ids.map(id => sendRequest(id, { op: 'hash' })));
       return rest.every(({ applied, hash }) => applied === first?.applied && hash === first?.hash);
     });
@@ -115,7 +115,7 @@ describe('leases and sessions of real nodes', function () {
     });
     for (const id of others()) cluster.node(id).pause();
     const due = performance.now() + ttl * 1_000;
-    await eventually('the lease has outlived its time', async () => {
+    await eventually('the TTL of the lease has elapsed', async () => {
       const { role } = await sendRequest(leader, { op: 'status' });
       return role !== 'leader' && performance.now() > due;
     });

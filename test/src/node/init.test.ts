@@ -62,7 +62,7 @@ describe('nodes that wait for a cluster', function () {
     expect(reply?.ok, JSON.stringify(reply)).to.equal(true);
     expect(reply?.members).to.have.length(3);
     await eventually(
-      'they take changes',
+      'the cluster accepts writes',
       async () => (await LineClient.request(nodes.c, { op: 'set', key: '/a', value: '1' })).ok,
     );
     const { error } = await LineClient.request(nodes.a, { op: 'init', nodes });
@@ -72,7 +72,7 @@ describe('nodes that wait for a cluster', function () {
     for (const [id, address] of Object.entries(nodes))
       running.push(await startNode(6, { id, listen: parseAddress(address), data: join(data, id) }));
     await eventually(
-      'they remember',
+      'the value has survived the restart',
       async () => (await LineClient.request(nodes.a, { op: 'get', key: '/a' })).value === '1',
     );
   });
@@ -120,7 +120,7 @@ describe('nodes that wait for a cluster', function () {
     const a = await waiting('a');
     expect((await LineClient.request(a, { op: 'init', nodes: { a } })).ok).to.equal(true);
     await eventually(
-      'it leads',
+      'the node is the leader',
       async () => (await LineClient.request(a, { op: 'status' })).role === 'leader',
     );
     expect(await LineClient.request(a, { op: 'set', key: '/a', value: '1' })).to.include({

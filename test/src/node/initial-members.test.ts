@@ -9,7 +9,7 @@ import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { long } from '../../shared/long.ts';
 import { allowWarnings } from '../../shared/warnings.ts';
 
-describe('what init tells the initial members about each other', function () {
+describe('init distributes the data directory ids of the initial members', function () {
   this.timeout(60_000);
   allowWarnings('refused');
   let cluster: InProcessCluster;
@@ -66,7 +66,7 @@ describe('what init tells the initial members about each other', function () {
     expect(await cluster.status('n2')).to.include({ role: 'uninitialised' });
   });
 
-  it('init rejects malformed instances', async () => {
+  it('init rejects malformed instance ids', async () => {
     await start('n1');
     for (const instances of [[], { n1: 1 }, { n1: '' }, { 'not an id': 'a' }])
       expect((await cluster.request('n1', { op: 'init', nodes, instances })).error?.code).to.equal(
@@ -82,7 +82,7 @@ describe('what init tells the initial members about each other', function () {
       // Whichever node leads must know this from its disk.
       for (const node of ['n1', 'n2']) await cluster.stop(node);
       await Promise.all([start('n1'), start('n2')]);
-      await eventually('both are at the highest level', async () =>
+      await eventually('both nodes are at the highest feature level', async () =>
         (await Promise.all(['n1', 'n2'].map(node => cluster.status(node)))).every(
           ({ level }) => level === MAX_FEATURE_LEVEL,
         ),

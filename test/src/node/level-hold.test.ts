@@ -156,7 +156,7 @@ long.describe('stage 8: an upgrade with a held feature level', function () {
       expect(await hold('on', 'n1')).to.deep.equal({ status: 0, out: message, err: '' });
     }
     for (const id of ['n2', 'n3']) await restart(id, newProgram);
-    await eventually('the leader knows that all members know a higher level', async () => {
+    await eventually('the leader knows that all members support a higher feature level', async () => {
       const statuses = await Promise.all(IDS.map(id => sendRequest(id, { op: 'status' })));
       const leader = statuses.find(({ role }) => role === 'leader');
       return leader?.members.every((member: { level?: number }) => Number(member.level) > level) === true;

@@ -79,7 +79,7 @@ describe('a user with quotas alongside one without', function () {
     second.send(watch, { op: 'watch', cluster: true });
     expect(codesIn(await second.readReplies(2))).to.deep.equal({ ok: 1, LIMIT_REACHED: 1 });
     await first.close();
-    await eventually('the places of a closed connection are free', async () => {
+    await eventually('the watch quota of a closed connection is released', async () => {
       const { ok } = await second.request(watch);
       return ok;
     });
@@ -121,7 +121,7 @@ describe('a user with quotas alongside one without', function () {
       client.send(...Array.from({ length: count }, () => ({ op: 'set', key: '/a', value: 'x' })));
       return codesIn(await client.readReplies(count));
     };
-    await eventually('the follower knows the limit, and refuses some', async () => {
+    await eventually('the follower enforces the rate limit', async () => {
       const { LIMIT_REACHED = 0 } = await send(atFollower, 50);
       return LIMIT_REACHED > 0;
     });
@@ -238,7 +238,7 @@ describe('a user with quotas alongside one without', function () {
         (error: unknown) => error,
       );
       const registration = await client.register('limits', { id: 'a', address: '127.0.0.1:1' });
-      await eventually('it leads', () => iterations === 1);
+      await eventually('the node is the leader', () => iterations === 1);
       const line = await connectAs('lasting');
       const others = [
         await line.request({ op: 'grant', ttl: 600 }),
@@ -249,14 +249,17 @@ describe('a user with quotas alongside one without', function () {
       const leasesWithKeys = leases.filter(({ keys }: { readonly keys: number }) => keys > 0);
       expect(leasesWithKeys).to.have.length(2);
       for (const { lease } of leasesWithKeys) await expectOk({ op: 'revoke', lease });
-      await eventually('both are refused a new lease', async () => {
+      await eventually('both lease grants are rejected', async () => {
         const metrics = await (await fetch(`http://${cluster.httpAddress(leader)}/metrics`)).text();
         const [, rejected = 0] =
           /^raftline_requests_total\{op="grant",code="LIMIT_REACHED"\} (\d+)/m.exec(metrics) ?? [];
         return Number(rejected) >= 2;
       });
       for (const { lease } of others) await expectOk({ op: 'revoke', lease });
-      await eventually('both are back', () => registration.isThere && iterations === 2);
+      await eventually(
+        'the registration and the leadership are restored',
+        () => registration.isThere && iterations === 2,
+      );
       expect(registration.failure).to.equal(undefined);
       stop.abort();
       await outcome;

@@ -17,7 +17,10 @@ describe('graceful shutdown of a cluster member', function () {
   beforeEach(async () => {
     leader = await healCluster(cluster);
     follower = cluster.ids.find(id => id !== leader) ?? '';
-    await eventually('it is known', async () => (await sendRequest(follower, { op: 'get', key: '/a' })).ok);
+    await eventually(
+      'the follower serves reads',
+      async () => (await sendRequest(follower, { op: 'get', key: '/a' })).ok,
+    );
   });
   after(() => cluster.stop());
 

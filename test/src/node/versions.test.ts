@@ -51,7 +51,7 @@ describe('stage 8: a mixed-version cluster', function () {
 
   function hasLevel(id: string, level: number): Promise<void> {
     return eventually(
-      `${id} is at level ${level}`,
+      `${id} is at feature level ${level}`,
       async () => (await request(id, { op: 'status' })).level === level,
     );
   }

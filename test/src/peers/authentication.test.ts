@@ -176,7 +176,10 @@ describe('peer authentication', () => {
         await cluster.start(id, { nodes, listen: parseAddress(address), security: issuer.security(id) });
       }
       const message = `n2 at ${nodes[1]?.address} is not trusted: its certificate is not signed by the CA in --tls-ca`;
-      await eventually('n1 says so', async () => (await cluster.status('n1')).notice === message);
+      await eventually(
+        'n1 reports the untrusted node',
+        async () => (await cluster.status('n1')).notice === message,
+      );
     } finally {
       await cluster.close();
       untrustedCertificates.remove();
@@ -199,7 +202,9 @@ describe('peer authentication', () => {
       }
       const message = 'n1 and n2 have different secrets: start both with the same --secret-file';
       for (const id of ['n1', 'n2'])
-        await eventually(`${id} says so`, async () => (await cluster.status(id)).notice?.includes(message));
+        await eventually(`${id} reports the different secrets`, async () =>
+          (await cluster.status(id)).notice?.includes(message),
+        );
     } finally {
       await cluster.close();
     }

@@ -100,9 +100,11 @@ describe('stage 8: the first handshake between two nodes', () => {
     node.startCluster([{ id: 'n1', address: '127.0.0.1:7001' }]);
     expect(node.status.notice).to.equal(undefined);
     disk.freeBytes = 0; // it has yet to vote for itself
-    await eventually('it says so', () => /^n1 accepts no writes, since its disk is full/.test(notice()));
+    await eventually('status reports the full disk', () =>
+      /^n1 accepts no writes, since its disk is full/.test(notice()),
+    );
     freeDisk();
-    await eventually('it says so no more', () => notice() === '');
+    await eventually('the notice is cleared', () => notice() === '');
   });
   const notice = () => node.status.notice ?? '';
 

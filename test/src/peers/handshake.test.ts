@@ -75,7 +75,7 @@ describe('stage 8: handshakes between nodes', () => {
     );
   });
 
-  it('a removed node is told of its removal, unless it may know a later configuration', () => {
+  it('a removed node is notified of its removal, unless it may know a later configuration', () => {
     expect(membershipMismatch({ from: 'n4', member: 20 }, localNode())).to.include({
       removed: true,
       retry: false,

@@ -56,7 +56,7 @@ describe('a link to another node', () => {
     await new Promise(resolve => server.close(resolve));
   });
 
-  const waitForHandshake = () => eventually('it greets', () => lines.length > 0);
+  const waitForHandshake = () => eventually('the link sends its handshake', () => lines.length > 0);
 
   it('a link sends its handshake before any message', async () => {
     await waitForHandshake();
@@ -98,7 +98,7 @@ describe('a link to another node', () => {
     sockets[0]?.write('{"ok":true}\n');
     await eventually('it is up', () => upCount === 1);
     sockets[0]?.destroy();
-    await eventually('it dials again', () => sockets.length >= 2 && lines.length >= 2);
+    await eventually('the link redials', () => sockets.length >= 2 && lines.length >= 2);
     sockets.at(-1)?.write('{"ok":true}\n');
     await eventually('it is up again', () => upCount === 2);
   });
@@ -111,7 +111,7 @@ describe('a link to another node', () => {
     await eventually('it is down', () => downCount === 1);
     link?.redial();
     expect(link?.send({ header: { n: 1 }, lines: [] })).to.equal(true);
-    await eventually('it greets again', () => lines.length === 2);
+    await eventually('the link sends another handshake', () => lines.length === 2);
     const dialled = sockets.length; // on a busy machine the link may have dialled by itself, too
     link?.redial(); // a handshake in progress is not restarted
     sockets.at(-1)?.write('{"ok":true}\n');
@@ -125,7 +125,7 @@ describe('a link to another node', () => {
     await eventually('it is up', () => upCount === 1);
     expect(link?.send({ header: { n: 1 }, lines: [] })).to.equal(true);
     await eventually('it is down', () => downCount === 1);
-    await eventually('it dials again', () => sockets.length >= 2);
+    await eventually('the link redials', () => sockets.length >= 2);
   });
 
   it('a link stays connected while acknowledgements arrive', async () => {
@@ -144,7 +144,7 @@ describe('a link to another node', () => {
     await waitForHandshake();
     expect(link?.send({ header: { n: 1 }, lines: [] })).to.equal(true);
     sockets[0]?.write('{"ok":false,"error":{"code":"NOT_INITIALISED","message":"not yet"}}\n');
-    await eventually('it says so', () => downCount === 1);
+    await eventually('the link is reported as down', () => downCount === 1);
     expect([upCount, wasUpBefore]).to.deep.equal([0, false]);
     expect(link?.isRejected, 'the other node has answered').to.equal(true);
     server.close();
@@ -180,7 +180,7 @@ describe('the send queue of a peer', () => {
     outbox.open(messages => writes.push(messages));
     expect(writes).to.deep.equal([['a']]);
     for (const text of ['b', 'c']) outbox.send(frame(text));
-    await eventually('the next messages leave', () => writes.length > 1);
+    await eventually('the next messages are sent', () => writes.length > 1);
     expect(writes).to.deep.equal([['a'], ['b', 'c']]);
   });
 
@@ -193,7 +193,7 @@ describe('the send queue of a peer', () => {
     );
     outbox.open(messages => writes.push(messages));
     outbox.send({ ...frame('commit 1'), brings: 'news' });
-    await eventually('in a quiet cluster it leaves at once', () => writes.length === 1);
+    await eventually('an idle link sends the commit index at once', () => writes.length === 1);
     outbox.send({ ...frame('commit 2'), brings: 'news' });
     outbox.send({ ...frame('entry 3'), brings: 'entries' });
     outbox.send({ ...frame('commit 3'), brings: 'news' });
@@ -201,7 +201,7 @@ describe('the send queue of a peer', () => {
     expect(writes).to.deep.equal([['commit 1'], ['commit 2', 'entry 3'], ['entry 4']]);
     outbox.send({ ...frame('commit 4'), brings: 'news' });
     outbox.send(frame('an answer'));
-    await eventually('they leave together', () => writes.length === 4);
+    await eventually('the messages are sent together', () => writes.length === 4);
     expect(writes[3]).to.deep.equal(['commit 4', 'an answer']);
     outbox.send({ ...frame('commit 5'), brings: 'news' });
     await eventually('no entries have followed', () => writes.length === 5);

@@ -115,7 +115,7 @@ describe('backups of a real cluster', function () {
   });
 
   it('a backup is sent as chunks, followed by a reply with the hash of the store', async () => {
-    await eventually('nothing is under way', async () => {
+    await eventually('all nodes have the same hash', async () => {
       const hashes = await Promise.all(cluster.ids.map(id => request(id, { op: 'hash' })));
       return hashes.every(({ applied }) => applied === hashes[0]?.applied);
     });

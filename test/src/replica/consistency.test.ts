@@ -127,7 +127,7 @@ describe('comparing the states of members after the same entry', () => {
     expect(members.pass(8).stopped).to.deep.equal({ n1: 'undecided' });
   });
 
-  it('if the only two members differ, one of them stops', () => {
+  it('if the states of a cluster’s only two members differ, one of them stops', () => {
     expect(new Members({ n1: 'A', n2: 'B' }).pass(2).stopped).to.deep.equal({ n2: 'undecided' });
   });
 

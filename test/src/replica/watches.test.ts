@@ -727,7 +727,7 @@ describe('watches of a saturated node', () => {
     }
   });
 
-  it('a prompt client gets every event, although it can take only one per event-loop iteration', () => {
+  it('a fast client gets every event, even if it reads only one per event-loop iteration', () => {
     const [prompt, nonReader] = [new TimedReader(1), new TimedReader(Number.POSITIVE_INFINITY)];
     const fixture = fixtureWith([prompt, nonReader]);
     saturate(fixture, [prompt, nonReader], 600);
@@ -825,7 +825,7 @@ describe('finding the watches of a changed key', () => {
     }
   };
 
-  it('a watch is found for exactly its keys, until it is released', () => {
+  it('the watch index matches a watch for exactly its keys, until the watch is released', () => {
     const groups = new WatchGroups();
     const keys = ['', '/', '/a', '/a/b', '/a/b/c', '/b', '/é'];
     const selections = keys.flatMap(text =>

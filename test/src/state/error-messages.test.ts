@@ -26,7 +26,7 @@ describe('the error messages of the store', () => {
     [{ op: 'users' }, 'use users', '--all'],
   ];
   for (const [request, action, flag] of denials) {
-    it(`a user who may not ${action} is told that ${flag} allows it`, () => {
+    it(`the error for a user who may not ${action} names ${flag}`, () => {
       expect(read(securedStore(), request, ANN_ID).error.message).to.equal(
         `ann may not ${action}; a role can allow it (raftline role set … ${flag})`,
       );

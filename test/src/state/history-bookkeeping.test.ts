@@ -29,7 +29,7 @@ describe('the bookkeeping of the history', () => {
       );
   });
 
-  it('the first revision since a date is found wherever it is', () => {
+  it('the first revision since a timestamp is found at any position in the history', () => {
     const history = sixtyRevisions();
     for (let date = 0; date <= 1_100; date += 5)
       expect(history.firstSince(date), `since ${date}`).to.equal(
@@ -37,13 +37,13 @@ describe('the bookkeeping of the history', () => {
       );
   });
 
-  it('the date is known of each retained revision and of the last compacted one', () => {
+  it('the history has the timestamp of each retained revision and of the last compacted one', () => {
     const history = sixtyRevisions();
     const dates = [1, 39, 40, 41, 100, 101, 500].map(rev => history.attributionOf(rev).date);
     expect(dates).to.deep.equal([undefined, undefined, 400, 410, 1_000, undefined, undefined]);
   });
 
-  it('a history that retains nothing still knows the date of its last revision', () => {
+  it('a history that retains nothing still has the timestamp of its last revision', () => {
     const emptied = new History(UNBOUNDED_HISTORY, sixtyRevisions());
     emptied.setWatchProgress(0);
     emptied.setBounds(NO_HISTORY);

@@ -104,7 +104,7 @@ describe('the records of a snapshot', () => {
     expect([featureLevelOfImage(records[0]), featureLevelOfImage({ level: 5 })]).to.deep.equal([1, 5]);
   });
 
-  it('a date is written only for a revision whose date differs from the one before', () => {
+  it('a timestamp is written only for a revision whose timestamp differs from the previous one', () => {
     const timedSet = (key: string, time: number) => set(key, 'x', { at: time, epoch: 5_000 });
     const records = [
       ...serializeStore(storeAfter(timedSet('/a', 100), timedSet('/b', 150), timedSet('/c', 200))),
@@ -129,7 +129,7 @@ describe('the records of a snapshot', () => {
     expect(history.compacted).to.equal(32);
   });
 
-  it('a string lease id that only the history has still needs its feature level after loading', () => {
+  it('a snapshot needs the feature level of string lease ids even if only its history contains one', () => {
     const granted = () =>
       storeAfter(
         { op: 'grant', lease: STRING_LEASE, ttl: 5, at: 0 },

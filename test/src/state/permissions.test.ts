@@ -123,7 +123,7 @@ describe('users, roles and permissions', () => {
     expect(summarize(readStore(fixture.store, { op: 'get', key: '/app/db' }))).to.equal('UNAUTHENTICATED');
   });
 
-  it('a login ends when its user is removed or gets a new password, and a role when it is removed', () => {
+  it('a login is invalidated when its user is removed or gets a new password, and a removed role grants nothing', () => {
     const fixture = new StoreWithUsers();
     const write = { op: 'set', key: '/app/web/a', value: '1' };
     fixture.asRoot({ op: 'set-user', user: 'app', hash: HASH });

@@ -64,7 +64,7 @@ describe('the quotas of a role', () => {
     expect([1, 2].map(key => fixture.set('noisy', `/noisy/${key}`))).to.deep.equal(['ok', 'ok']);
     const { hash } = fixture.store;
     const rejected = fixture.as('noisy', { op: 'set', key: '/noisy/3', value: 'x' });
-    if (rejected.ok) throw new Error('it was accepted');
+    if (rejected.ok) throw new Error('expected a rejection');
     const { message, ...error } = rejected.error;
     expect(error).to.deep.equal({
       ...{ code: 'LIMIT_REACHED', definite: true, retry: false },

@@ -10,11 +10,11 @@ function attributionAfter(store: Store, fields: object): string {
   return `${user} ${date}`;
 }
 
-describe('who wrote a revision, and when', () => {
+describe('the author and timestamp of a revision', () => {
   const withUsers = () =>
     storeAfter(...['ann', 'bob'].map(user => ({ op: 'set-user', user, hash: 'h', all: true })));
 
-  it('each write has its own user and date, whatever the write before had', () => {
+  it('each write records its own user and timestamp, independently of the previous write', () => {
     const store = withUsers();
     const writes: [fields: object, expected: string][] = [
       [{ by: ANN_ID }, 'ann undefined'],
@@ -32,7 +32,7 @@ describe('who wrote a revision, and when', () => {
     );
   });
 
-  it('a login has no name once its user is removed', () => {
+  it('the login of a removed user resolves to no user name', () => {
     const store = write(withUsers(), { op: 'remove-user', user: 'ann', by: ANN_ID });
     expect(attributionAfter(store, { by: ANN_ID })).to.equal('undefined undefined');
   });

@@ -26,7 +26,7 @@ describe('the size of the results that a session retains', () => {
     expect(sessionWith(resultOf(512), resultOf(513), conflict).evictableCharacters).to.equal(513);
   });
 
-  it('the totals follow results that are replaced or dropped, and a copy has its own', () => {
+  it('the size totals track replaced and dropped results, independently in each copy', () => {
     const session = sessionWith(resultOf(100), resultOf(600), resultOf(700), resultOf(800));
     const copy = session.copyFor({});
     session.retainResult(3, resultOf(50));
@@ -72,7 +72,7 @@ describe('copies of a store', () => {
     dates: [store.epoch, store.lastBackupAt, store.attribution],
   });
 
-  it('a write to a store or to its copy leaves the other as it was', () => {
+  it('a write to a store does not affect its copy, and vice versa', () => {
     const expected = observe(original());
     expect(expected).to.deep.include({
       due: [5_250, 3_600_250],
@@ -91,7 +91,7 @@ describe('copies of a store', () => {
     }
   });
 
-  it('a store that is replaced takes over the dates and the audit log of the other', () => {
+  it('replacing the state of a store also replaces its timestamps and audit log', () => {
     const [store, other] = [new Store(), original()];
     store.replaceWith(other);
     expect(store).to.include({ epoch: 1_000, lastBackupAt: 1_000, accessLog: other.accessLog });

@@ -98,7 +98,7 @@ describe('the size of a page', () => {
     expect(sizes).to.deep.equal([1, 2]);
   });
 
-  it('a page of a range is filled to the byte, in any order', () => {
+  it('a page of a range is filled exactly to its byte limit, in any sort order', () => {
     const store = fill(storeAfter(), 30);
     const entryBytes = JSON.stringify(read(store, { op: 'range', ...ALL }).entries[0]).length + 1;
     for (const query of [{}, { minMod: 1 }, { by: 'mod' }]) {
@@ -137,7 +137,7 @@ describe('the size of a page', () => {
 });
 
 describe('the memory that a store accounts for', () => {
-  it('memory follows keys, leases, sessions and history, also in copies and snapshots', () => {
+  it('memory accounting covers keys, leases, sessions and history, also in copies and snapshots', () => {
     const store = storeAfter(
       GRANT,
       GRANT,

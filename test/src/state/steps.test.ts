@@ -16,7 +16,7 @@ const stepsOf = (store: Store, command: object) => startLongCommand(store, comma
 const isStepped = (store: Store, command: object) => stepsOf(store, command) !== undefined;
 
 describe('which commands run in steps', () => {
-  it('a command runs in steps from 2,048 keys on', () => {
+  it('a command that affects 2,048 keys or more is applied incrementally', () => {
     const commands = [
       { op: 'remove', prefix: '/' },
       { op: 'revoke', lease: 1 },
@@ -90,7 +90,7 @@ describe('which commands run in steps', () => {
 });
 
 describe('the length of a step', () => {
-  it('a step removes 256 keys', () => {
+  it('an incremental removal deletes 256 keys per step', () => {
     const yields = (command: object) =>
       yieldsOf(stepsOf(fill(storeAfter(GRANT), LARGE_COUNT, 'x', 1), command));
     expect(yields({ op: 'revoke', lease: 1 })).to.equal(8);
@@ -139,7 +139,7 @@ describe('the length of a step', () => {
     ]);
   });
 
-  it('a bounded meter rejects the first key or character beyond its limits, and an unbounded one none', () => {
+  it('a bounded work meter rejects the first key or character beyond its limits, and an unbounded one rejects nothing', () => {
     const reasons = (meter: WorkMeter) =>
       [
         meter.chargeKeys(MAX_SCANNED_KEYS),

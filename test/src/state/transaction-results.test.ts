@@ -21,7 +21,7 @@ describe('the size of the results of a transaction', () => {
     return fill(storeAfter(), keys, 'x'.repeat(bytes - overhead));
   }
 
-  it('the results may fill a page to the byte, and no more', () => {
+  it('the results of a transaction may fill a page exactly, but not exceed it', () => {
     const getOps = txn(...Array(64).fill(GET));
     expect(errorOf(storeWithResultsOf(MAX_PAGE_BYTES / 64), getOps)).to.equal(undefined);
     expect(errorOf(storeWithResultsOf(MAX_PAGE_BYTES / 64 + 1), getOps)).to.include({
@@ -43,7 +43,7 @@ describe('the size of the results of a transaction', () => {
     }
   });
 
-  it('the ranges of a transaction are those of its reads and conditions that name an end', () => {
+  it('the ranges of a transaction are its reads and conditions that have a range end', () => {
     const request = {
       ...txn(
         { op: 'range', key: '/a', to: '/b' },

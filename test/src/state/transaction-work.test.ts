@@ -84,7 +84,7 @@ describe('the work of a transaction', function () {
     },
   );
 
-  it('a set that keeps a large value counts towards the same bound', () => {
+  it('a set that keeps a large value counts towards the work limit of a transaction', () => {
     const store = storeWith(['x'.repeat(2 ** 19)]);
     const keepValue = { op: 'set', key: '/k0', value: '', keep: 'value' } as const;
     const { reply, steps } = inSteps(store, txn(times(1_024, () => keepValue)));
@@ -106,7 +106,7 @@ describe('the work of a transaction', function () {
     expect(apply(storeWith([], 6), txn([...creates, ...scans(allowed + 1)])).ok).to.equal(true);
   });
 
-  it('a range that only counts its keys is charged a sixteenth of them, from feature level 7 on', () => {
+  it('a count-only range is charged one sixteenth of its keys, from feature level 7 on', () => {
     const creates = times(8_192, (index): KeyOp => ({ op: 'set', key: `/k${index}`, value: '' }));
     // These scans are charged in full but stop at once, and leave the cost of 16 counts.
     const scan = { op: 'range', ...ALL, minMod: 1, limit: 1 } as const;

@@ -9,7 +9,7 @@ function rejectionOf(action: () => unknown): string {
     if (error instanceof RaftlineError && error.code === 'BAD_REQUEST') return error.message;
     throw error;
   }
-  throw new Error('it was accepted');
+  throw new Error('expected a rejection');
 }
 
 describe('addresses', () => {

@@ -70,7 +70,7 @@ describe('reading request lines', () => {
 
   it('an unknown field is rejected first, with a list of the valid ones', () => {
     const rejected = read('{"op":"get","zzzzzz":1}');
-    if (!('failure' in rejected)) throw new Error('it was accepted');
+    if (!('failure' in rejected)) throw new Error('expected a rejection');
     expect(rejected.failure).to.include({ code: 'BAD_REQUEST', field: 'zzzzzz' });
     expect(rejected.failure.message).to.contain('op, id, key, read, timeout, forward');
   });
@@ -134,7 +134,7 @@ describe('reading request lines', () => {
       `{"op":"get","key":{"${longValue}":1}}`,
     ]) {
       const rejected = read(line);
-      if (!('failure' in rejected)) throw new Error('it was accepted');
+      if (!('failure' in rejected)) throw new Error('expected a rejection');
       expect(JSON.stringify(rejected.failure).length).to.be.lessThan(600);
     }
   });

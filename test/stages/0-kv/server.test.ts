@@ -79,7 +79,7 @@ describe('the small server', () => {
     expect(await client.request({ op: 'ping' })).to.include({ pong: true, rev: 0 });
   });
 
-  it('cuts off a line that does not end', async () => {
+  it('closes the connection when a line exceeds the length limit', async () => {
     client.sendBytes('x'.repeat(2 * LIMITS.line));
     const replies = await client.readUntilClosed();
     expect(replies.map(line => JSON.parse(line).error.code)).to.deep.equal(['LINE_TOO_LONG']);
@@ -93,7 +93,7 @@ describe('the small server', () => {
     expect(await client.request({ op: 'ping' })).to.include({ pong: true });
   });
 
-  it('runs the code of at most six files with 800 lines for a get', async () => {
+  it('serves a get with at most six source files and 800 lines', async () => {
     await client.request({ op: 'set', key: '/app/db', value: 'pg' });
     const session = new Session();
     session.connect();
@@ -122,7 +122,7 @@ describe('the small server', () => {
     expect(lines.length, files.join()).to.be.at.most(800);
   });
 
-  it('runs as a program, and so does the small client', async () => {
+  it('runs as a standalone process, as does the small client', async () => {
     const run = (file: string, ...args: string[]) =>
       spawn(process.execPath, [fileURLToPath(new URL(`stages/${file}`, DIST)), ...args]);
     const program = run('0-kv/server.js', '0');

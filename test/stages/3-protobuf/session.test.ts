@@ -165,7 +165,7 @@ describe('the same requests over gRPC and the line protocol', function () {
     const scheme = transport === 'grpc' ? 'grpc://' : '';
     const client = connect(`${scheme}${node.address}`, { session: false });
     try {
-      await eventually('it leads', async () => (await client.hello()).role === 'leader');
+      await eventually('the node is the leader', async () => (await client.hello()).role === 'leader');
       replies.set(transport, await runAll(client));
       watched.set(transport, await watch(client));
     } finally {
@@ -191,7 +191,10 @@ describe('the same requests over gRPC and the line protocol', function () {
     const node = await startNode(stage, { nodes, data, listen, transport: 'grpc' });
     const client = new GrpcClient(node.address);
     try {
-      await eventually('it leads', async () => (await client.call('Hello')).reply.role === 'leader');
+      await eventually(
+        'the node is the leader',
+        async () => (await client.call('Hello')).reply.role === 'leader',
+      );
       const results: unknown[] = [];
       for (const [op, fields] of SESSION) results.push(await replyOverGrpc(client, op, fields as Fields));
       replies.set('calls', results);

@@ -11,7 +11,7 @@ describe('log replication between real nodes', function () {
   const valueAt = async (id: string, key: string) => (await request(id, { op: 'get', key })).value;
   const write = async (value: string) => {
     await eventually(
-      `a majority takes ${value}`,
+      `the write of ${value} is committed`,
       async () => (await request('n1', { op: 'set', key: '/a', value })).ok,
     );
   };
@@ -23,7 +23,7 @@ describe('log replication between real nodes', function () {
   after(() => cluster.stop());
 
   async function allAgree(): Promise<void> {
-    await eventually('all have applied the same, to the same effect', async () => {
+    await eventually('all nodes have the same applied index and hash', async () => {
       const hashes = await Promise.all(cluster.ids.map(id => request(id, { op: 'hash' })));
       return hashes.every(({ applied, hash }) => applied === hashes[0]?.applied && hash === hashes[0]?.hash);
     });
@@ -31,7 +31,7 @@ describe('log replication between real nodes', function () {
 
   it('a write that reached no majority is later applied on every node, or on none', async () => {
     await write('old');
-    await eventually('n2 has it', async () => (await valueAt('n2', '/a')) === 'old');
+    await eventually('n2 has the value', async () => (await valueAt('n2', '/a')) === 'old');
     for (const id of ['n3', 'n4', 'n5']) await cluster.node(id).kill();
     const { error } = await request('n1', { op: 'set', key: '/a', value: 'new', timeout: 500 });
     expect(error).to.include({ code: 'TIMEOUT', definite: false });
@@ -39,14 +39,14 @@ describe('log replication between real nodes', function () {
     expect(await valueAt('n2', '/a'), 'what is not committed is not applied').to.equal('old');
     for (const id of ['n3', 'n4', 'n5']) await cluster.node(id).restart();
     for (const id of cluster.ids) {
-      await eventually(`${id} has it`, async () => (await valueAt(id, '/a')) === 'new');
+      await eventually(`${id} has the value`, async () => (await valueAt(id, '/a')) === 'new');
     }
     await allAgree();
   });
 
   it('a follower keeps its data across a restart, and gets the writes that it missed', async () => {
     await write('1');
-    await eventually('n5 has it', async () => (await valueAt('n5', '/a')) === '1');
+    await eventually('n5 has the value', async () => (await valueAt('n5', '/a')) === '1');
     await cluster.node('n5').kill();
     await write('2');
     await cluster.node('n5').restart();
@@ -71,7 +71,10 @@ describe('log replication between real nodes', function () {
     cluster.reset('n1', 'n5');
     await write('missed');
     cluster.heal();
-    await eventually('n5 has what it missed', async () => (await valueAt('n5', '/a')) === 'missed');
+    await eventually(
+      'n5 has the writes that it missed',
+      async () => (await valueAt('n5', '/a')) === 'missed',
+    );
     await allAgree();
     const [atN1, atN5] = await Promise.all([
       request('n1', { op: 'get', key: '/a' }),
@@ -107,7 +110,7 @@ describe('log replication between real nodes', function () {
 
   it('still breaks: an isolated follower serves stale reads', async () => {
     await write('1');
-    await eventually('n5 has it', async () => (await valueAt('n5', '/a')) === '1');
+    await eventually('n5 has the value', async () => (await valueAt('n5', '/a')) === '1');
     cluster.partition([['n5'], ['n1', 'n2', 'n3', 'n4']]);
     await write('2');
     const { rev = 0 } = await request('n1', { op: 'get', key: '/a' });

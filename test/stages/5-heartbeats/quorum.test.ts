@@ -15,7 +15,7 @@ describe('heartbeats between real nodes', function () {
   beforeEach(async () => {
     await healCluster(cluster);
     await eventually(
-      'changes are taken',
+      'the cluster accepts writes',
       async () => (await request('n2', { op: 'set', key: '/a', value: '1' })).ok,
     );
   });
@@ -36,7 +36,10 @@ describe('heartbeats between real nodes', function () {
     const read = await request('n1', { op: 'get', key: '/a' });
     expect(read.error, 'never the value that may be old').to.include({ code: 'NO_QUORUM', definite: true });
     cluster.heal();
-    await eventually('it goes on by itself', async () => (await request('n1', { op: 'get', key: '/a' })).ok);
+    await eventually(
+      'the leader serves reads again',
+      async () => (await request('n1', { op: 'get', key: '/a' })).ok,
+    );
   });
 
   it('a read at a follower returns the latest committed value', async () => {
@@ -48,7 +51,7 @@ describe('heartbeats between real nodes', function () {
 
   it('an isolated follower returns a value only for stale reads', async () => {
     await eventually(
-      'n3 has it',
+      'n3 has the value',
       async () => (await request('n3', { op: 'get', key: '/a', read: 'stale' })).value === '1',
     );
     cluster.partition([['n3'], ['n1', 'n2']]);
@@ -62,9 +65,15 @@ describe('heartbeats between real nodes', function () {
   long.it('status at a follower shows the time since last leader contact', async () => {
     expect((await request('n2', { op: 'status' })).silence).to.be.a('number');
     cluster.node('n1').pause();
-    await eventually('n2 counts', async () => (await request('n2', { op: 'status' })).silence >= 500);
+    await eventually(
+      'the time since last leader contact grows at n2',
+      async () => (await request('n2', { op: 'status' })).silence >= 500,
+    );
     cluster.node('n1').resume();
-    await eventually('n2 hears it again', async () => (await request('n2', { op: 'status' })).silence < 300);
+    await eventually(
+      'n2 hears from the leader again',
+      async () => (await request('n2', { op: 'status' })).silence < 300,
+    );
   });
 
   long.it('a write without a reachable leader gets a definite NO_LEADER at once', async () => {
@@ -76,13 +85,16 @@ describe('heartbeats between real nodes', function () {
       expect(error).to.include({ code: 'NO_LEADER', definite: true, retry: true });
     }
     await cluster.node('n1').restart();
-    await eventually('n1 is back', async () => (await request('n2', { op: 'get', key: '/a' })).ok);
+    await eventually('n1 is reachable again', async () => (await request('n2', { op: 'get', key: '/a' })).ok);
     expect(await request('n2', { op: 'get', key: '/unled' })).to.include({ value: null });
   });
 
   it('still breaks: a dead leader is never replaced', async () => {
     await cluster.node('n1').kill();
-    await eventually('n2 hears nothing', async () => (await request('n2', { op: 'status' })).silence > 2_000);
+    await eventually(
+      'n2 has had no leader contact for 2 s',
+      async () => (await request('n2', { op: 'status' })).silence > 2_000,
+    );
     expect(await request('n2', { op: 'status' })).to.deep.include({ role: 'follower', term: 1 });
   });
 });

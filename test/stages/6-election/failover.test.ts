@@ -25,7 +25,7 @@ for (const [transport, { stage, kills }] of Object.entries(RUNS))
     after(() => cluster.stop());
 
     async function hashesAgree(): Promise<void> {
-      await eventually('all have applied the same, to the same effect', async () => {
+      await eventually('all nodes have the same applied index and hash', async () => {
         const hashes = await Promise.all(cluster.ids.map(id => request(id, { op: 'hash' })));
         const [first] = hashes;
         return hashes.every(({ applied, hash }) => applied === first?.applied && hash === first?.hash);

@@ -85,7 +85,7 @@ describe('stage 6: leadership transfer (thesis §3.10)', () => {
     cluster.deliverAll();
     cluster.transfer('n3', 'n1');
     cluster.deliverAll();
-    if (order === undefined) throw new Error('nobody was asked to stand');
+    if (order === undefined) throw new Error('no TimeoutNow was sent');
     cluster.step('n1', 'n3', order);
     cluster.deliverAll();
     expect(cluster.leaders).to.deep.equal(['n1']);

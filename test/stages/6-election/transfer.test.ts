@@ -18,7 +18,10 @@ describe('leadership transfer between real nodes', function () {
   it('transfer-leader works at any node, and makes the named node the leader', async () => {
     const leader = await leaderOf(cluster.ids, request);
     const [first = '', other = ''] = cluster.ids.filter(id => id !== leader);
-    await eventually('they know each other', async () => (await request(first, { op: 'get', key: '/a' })).ok);
+    await eventually(
+      'the node serves reads',
+      async () => (await request(first, { op: 'get', key: '/a' })).ok,
+    );
     const reply = await request(first, { op: 'transfer-leader', to: other });
     expect(reply.leader).to.deep.equal({ id: other, address: cluster.node(other).address });
     expect(await leaderOf(cluster.ids, request)).to.equal(other);
@@ -28,7 +31,7 @@ describe('leadership transfer between real nodes', function () {
     const leader = await leaderOf(cluster.ids, request);
     const [other = '', contacted = ''] = cluster.ids.filter(id => id !== leader);
     await eventually(
-      'they know each other',
+      'the node serves reads',
       async () => (await request(contacted, { op: 'get', key: '/a' })).ok,
     );
     const client = await LineClient.connect(cluster.node(contacted).address);
@@ -77,13 +80,13 @@ describe('leadership transfer between real nodes', function () {
     const [isolated = ''] = cluster.ids.filter(id => id !== leader);
     cluster.partition([[isolated], cluster.ids.filter(id => id !== isolated)]);
     await eventually(
-      'it looks for votes',
+      'the isolated node is a candidate',
       async () => (await request(isolated, { op: 'status' })).role === 'candidate',
     );
     const { term } = await request(leader, { op: 'status' });
     cluster.heal();
     await eventually(
-      'it follows',
+      'the node follows the leader',
       async () => (await request(isolated, { op: 'status' })).leader?.id === leader,
     );
     expect(await request(leader, { op: 'status' })).to.include({ role: 'leader', term });
@@ -93,7 +96,7 @@ describe('leadership transfer between real nodes', function () {
     const leader = await leaderOf(cluster.ids, request);
     for (const id of cluster.ids) if (id !== leader) cluster.cut(id, leader);
     const others = cluster.ids.filter(id => id !== leader);
-    await eventually('another leads', async () => {
+    await eventually('another leader is elected', async () => {
       const statuses = await Promise.all(others.map(id => request(id, { op: 'status' })));
       return statuses.some(({ role }) => role === 'leader');
     });
@@ -104,7 +107,7 @@ describe('leadership transfer between real nodes', function () {
     const leader = await leaderOf(cluster.ids, request);
     for (const id of cluster.ids) if (id !== leader) cluster.cut(leader, id);
     const others = cluster.ids.filter(id => id !== leader);
-    await eventually('another leads', async () => {
+    await eventually('another leader is elected', async () => {
       const statuses = await Promise.all(others.map(id => request(id, { op: 'status' })));
       return statuses.some(({ role }) => role === 'leader');
     });

@@ -53,7 +53,7 @@ describe('compaction by real nodes', function () {
   }
 
   async function allAgree(): Promise<void> {
-    await eventually('all have applied the same, to the same effect', async () => {
+    await eventually('all nodes have the same applied index and hash', async () => {
       const hashes = await Promise.all(cluster.ids.map(id => request(id, { op: 'hash' })));
       return hashes.every(({ applied, hash }) => applied === hashes[0]?.applied && hash === hashes[0]?.hash);
     });

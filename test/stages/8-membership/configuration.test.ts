@@ -59,7 +59,7 @@ describe('stage 8: whether a node was ever a member', () => {
     expect(state.wasMember).to.equal(true);
   });
 
-  it('a node was no member if the configuration that named it was rolled back', () => {
+  it('a node was never a member if the configuration that named it was rolled back', () => {
     const state = nonMemberState();
     configure(state, 'n1', 'n2');
     state.truncate(1);

@@ -30,8 +30,8 @@ describe('stage 8: adding a node', function () {
     const reply = await cluster.addLearner('n3', 'n2');
     expect(reply.ok, JSON.stringify(reply)).to.equal(true);
     expect(reply.members).to.have.length(3);
-    await eventually('it knows', async () => (await cluster.status('n3')).role === 'learner');
-    await eventually('it has it', async () => {
+    await eventually('n3 is a learner', async () => (await cluster.status('n3')).role === 'learner');
+    await eventually('n3 has the value', async () => {
       const { value } = await cluster.request('n3', { op: 'get', key: '/a', read: 'stale' });
       return value === '1';
     });
@@ -108,7 +108,7 @@ describe('stage 8: adding a node', function () {
     await cluster.addLearner('n3');
     await cluster.stop('n3');
     await cluster.start('n3');
-    await eventually('it is back', async () => (await cluster.status('n3')).role === 'learner');
+    await eventually('n3 is a learner again', async () => (await cluster.status('n3')).role === 'learner');
     await cluster.waitForEqualState('n1', 'n2', 'n3');
   });
 
@@ -123,7 +123,9 @@ describe('stage 8: adding a node', function () {
     expect(error).to.include({ code: 'CLUSTER_MISMATCH', definite: true });
     expect(error?.message).to.contain('remove-node').and.to.contain('join again');
     expect(await cluster.status('n3')).to.include({ role: 'uninitialised' });
-    await eventually('it knows', async () => /lost its data/.test((await cluster.status('n3')).notice));
+    await eventually('n3 reports that it lost its data', async () =>
+      /lost its data/.test((await cluster.status('n3')).notice),
+    );
     expect((await cluster.remove('n3', 'n1')).ok).to.equal(true);
     await cluster.start('n4');
     expect((await cluster.addLearner('n4', 'n1')).ok).to.equal(true);
@@ -188,7 +190,7 @@ describe('stage 8: adding a node', function () {
       await cluster.start('n1');
       await cluster.start('n2', { nodes });
       // n1 remembers another n2.
-      await eventually('n2 tells why', async () =>
+      await eventually('n2 reports that it lost its data', async () =>
         /^n2 has lost its data.* join again$/.test((await cluster.status('n2')).notice),
       );
       const { error } = await cluster.request('n1', { op: 'set', key: '/b', value: '1', timeout: 1_000 });

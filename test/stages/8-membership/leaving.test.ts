@@ -26,7 +26,7 @@ describe('stage 8: removing a node', function () {
       expect(reply.ok, JSON.stringify(reply)).to.equal(true);
       expect(reply.members.map(({ id }: { id: string }) => id)).to.have.members(remaining);
       // A removed leader keeps leading until another node has taken over.
-      await eventually('it knows, and does not lead', async () => {
+      await eventually('the node knows of its removal, and does not lead', async () => {
         const { removed, role: now } = await cluster.status(removedId);
         return removed === true && now === 'learner';
       });
@@ -36,7 +36,10 @@ describe('stage 8: removing a node', function () {
       expect(await cluster.set(next, '/a', '1')).to.include({ ok: true });
       await cluster.stop(removedId);
       await cluster.start(removedId);
-      await eventually('it is told again', async () => (await cluster.status(removedId)).removed === true);
+      await eventually(
+        'the node learns of its removal again',
+        async () => (await cluster.status(removedId)).removed === true,
+      );
       for (let count = 0; count < 30; count += 1)
         expect((await cluster.set(remaining[0] ?? '', '/a', String(count))).ok).to.equal(true);
       expect(await cluster.status(next)).to.include({ role: 'leader', term });
@@ -51,7 +54,7 @@ describe('stage 8: removing a node', function () {
     await cluster.start(removed);
     // While the leader still contacts it, it forwards requests. That may resume after a first rejection.
     let errors: Reply['error'][] = [];
-    await eventually('it is left alone', async () => {
+    await eventually('the removed node rejects writes', async () => {
       const change = await cluster.set(removed, '/a', '1');
       const read = await cluster.request(removed, { op: 'get', key: '/a' });
       errors = [change.error, read.error];
@@ -77,7 +80,10 @@ describe('stage 8: removing a node', function () {
     const leader = await cluster.leader();
     const [removed = ''] = others(leader);
     await cluster.remove(removed, leader);
-    await eventually('it knows', async () => (await cluster.status(removed)).removed === true);
+    await eventually(
+      'the node knows of its removal',
+      async () => (await cluster.status(removed)).removed === true,
+    );
     // This holds even when its log no longer mentions the removal.
     const limits = { entries: 1_000_000, bytes: 1_000_000_000, tail: 0 };
     await cluster.stop(removed);
@@ -89,7 +95,10 @@ describe('stage 8: removing a node', function () {
     expect(await cluster.status(removed)).to.include({ removed: true });
     expect((await cluster.addLearner(removed, leader)).ok).to.equal(true);
     expect((await cluster.setVoters(['n1', 'n2', 'n3'], leader)).ok).to.equal(true);
-    await eventually('it votes again', async () => (await cluster.status(removed)).role === 'follower');
+    await eventually(
+      'the node is a voter again',
+      async () => (await cluster.status(removed)).role === 'follower',
+    );
     expect(await cluster.status(removed)).to.not.have.property('removed');
   });
 
@@ -164,7 +173,7 @@ describe('stage 8: changing the voters', function () {
 
   it('a change to the current voters succeeds at once, without a log entry', async () => {
     // Entries from the bootstrap or an election may intervene once, but not every time.
-    await eventually('it leaves no entry', async () => {
+    await eventually('the change appends no entry', async () => {
       const { last } = (await cluster.status(await cluster.leader())).log;
       expect((await cluster.setVoters(['n3', 'n2', 'n1'])).ok).to.equal(true);
       return (await cluster.status(await cluster.leader())).log.last === last;
@@ -175,7 +184,7 @@ describe('stage 8: changing the voters', function () {
     const leader = await cluster.leader();
     const [removed = '', other = ''] = ['n1', 'n2', 'n3'].filter(id => id !== leader);
     await cluster.stop(removed);
-    await eventually('it is missed', async () => {
+    await eventually('the node is reported as inactive', async () => {
       const { members } = await cluster.status(leader);
       return members.find(({ id }: { id: string }) => id === removed)?.active === false;
     });
@@ -184,14 +193,14 @@ describe('stage 8: changing the voters', function () {
     expect(error?.message).to.contain(removed).and.to.contain('force');
     expect((await cluster.set(leader, '/a', '1')).ok).to.equal(true);
     const forced = cluster.request(leader, { op: 'remove-node', node: other, force: true, timeout: 15_000 });
-    await eventually('it is under way', async () => {
+    await eventually('the membership change is in progress', async () => {
       const second = await cluster.request(leader, { op: 'remove-node', node: removed });
       return second.error?.code === 'CHANGE_IN_PROGRESS';
     });
     // The change cannot complete while the node is down. Whichever node leads when it returns completes it.
     await cluster.start(removed);
     await forced;
-    await eventually('it is done', async () => {
+    await eventually('the membership change is complete', async () => {
       const { members } = await cluster.request(removed, { op: 'members' });
       return members.length === 2 && members.every(({ id }: { id: string }) => id !== other);
     });

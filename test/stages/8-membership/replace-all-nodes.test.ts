@@ -80,7 +80,7 @@ long.describe('five nodes under constant writes', function () {
     const lost = [...acknowledged].filter(([key, value]) => found.get(key) !== value);
     expect(lost).to.deep.equal([]);
     expect(acknowledged.size).to.be.greaterThan(500);
-    await eventually('all have applied the same, to the same effect', async () => {
+    await eventually('all nodes have the same applied index and hash', async () => {
       const hashes = await Promise.all(cluster.ids.map(id => request(id, { op: 'hash' })));
       const [first] = hashes;
       return hashes.every(({ applied, hash }) => applied === first?.applied && hash === first?.hash);

@@ -63,7 +63,7 @@ for (const transport of RUNS_LONG_TESTS ? TRANSPORTS : ['lines'])
     long.it('restarting all nodes at once loses nothing', async () => {
       const leader = await leaderOf(cluster.ids, request);
       await eventually(
-        'it takes changes',
+        'the cluster accepts writes',
         async () => (await request(leader, { op: 'set', key: '/a', value: '1' })).ok,
       );
       await Promise.all(cluster.nodes.map(node => node.restart()));

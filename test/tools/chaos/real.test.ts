@@ -89,7 +89,7 @@ long.describe('chaos on real processes', function () {
     expectNoViolation(await runCrashPoints(options(1), 1));
   });
 
-  it('a disk that lies about its syncs is found by the lost writes after a power loss', async () => {
+  it('a disk that ignores fsync is detected by the writes lost after a power loss', async () => {
     const verdicts = new Verdicts();
     const world = await World.start({ stage, nodes: 1, directory, verdicts });
     const workload = await Workload.start(world, 1);

@@ -140,7 +140,7 @@ describe('etcd Auth: users and roles', function () {
         const { token } = await client.auth.authenticate({ name: 'ann', password: 'first' });
         expect(await callOnAllNodes(token)).to.deep.equal(onAllNodes('answered'));
         await root.auth.userChangePassword({ name: 'ann', password: 'second' });
-        await eventually('the token has ended', async () => (await request('n3', token)) !== 'answered');
+        await eventually('the token is invalid', async () => (await request('n3', token)) !== 'answered');
         expect(await callOnAllNodes(token)).to.deep.equal(onAllNodes('16 etcdserver: invalid auth token'));
         const secondLogin = await client.auth.authenticate({ name: 'ann', password: 'second' });
         expect(await callOnAllNodes(secondLogin.token)).to.deep.equal(onAllNodes('answered'));

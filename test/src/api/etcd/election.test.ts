@@ -52,7 +52,7 @@ describe('the election service of etcd', () => {
     const leader = await first.won;
     expect(String(leader.key)).to.equal(`boss/${first.lease.toString(16)}`);
     const second = await campaign('boss', 'two');
-    await eventually('it waits', async () => (await candidates('boss')) === 2);
+    await eventually('the client is queued', async () => (await candidates('boss')) === 2);
     expect(await leaderOf('boss')).to.equal('one');
     await elections.call('Resign', { leader });
     await elections.call('Resign', { leader: await second.won });
@@ -75,10 +75,10 @@ describe('the election service of etcd', () => {
   it('a candidate that gives up leaves no key behind, and one whose key was removed does not win', async () => {
     const leader = await (await campaign('gone', 'one')).won;
     const [cancelled, removed] = [await campaign('gone', 'two'), await campaign('gone', 'three')];
-    await eventually('both wait', async () => (await candidates('gone')) === 3);
+    await eventually('both candidates are queued', async () => (await candidates('gone')) === 3);
     cancelled.call.cancel();
     expect(await detailsOf(cancelled.won)).to.include('ancelled');
-    await eventually('its key is gone', async () => (await candidates('gone')) === 2);
+    await eventually('the key of the candidate is removed', async () => (await candidates('gone')) === 2);
     await node.request({ op: 'revoke', lease: removed.lease });
     expect(await detailsOf(removed.won)).to.equal('election: not leader');
     await elections.call('Resign', { leader });
@@ -89,7 +89,7 @@ describe('the election service of etcd', () => {
     const observer = elections.stream('Observe', { name: 'seen' });
     observer.on('data', ({ kv }) => observed.push(String(kv.value))).on('error', () => {});
     const waitForValues = (...values: string[]) =>
-      eventually(`it sees ${values}`, () => String(observed) === String(values));
+      eventually(`the observer sees ${values}`, () => String(observed) === String(values));
     const leader = await (await campaign('seen', 'one')).won;
     await waitForValues('one');
     await elections.call('Proclaim', { leader, value: 'more' });
@@ -99,6 +99,9 @@ describe('the election service of etcd', () => {
     await waitForValues('one', 'more', 'two');
     await elections.call('Resign', { leader: await next.won });
     observer.cancel();
-    await eventually('its watches end', async () => (await node.request({ op: 'status' })).watches === 0);
+    await eventually(
+      'the watches are cancelled',
+      async () => (await node.request({ op: 'status' })).watches === 0,
+    );
   });
 });

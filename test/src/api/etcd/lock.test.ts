@@ -66,7 +66,7 @@ describe('the lock service of etcd', function () {
         await unlock(reply.key, node);
       });
       waiting.push(acquired);
-      await eventually('it waits', async () => (await keysOf('jobs')).length === index + 2);
+      await eventually('the client is queued', async () => (await keysOf('jobs')).length === index + 2);
     }
     expect(order).to.deep.equal([]);
     await unlock(key);
@@ -86,10 +86,10 @@ describe('the lock service of etcd', function () {
   it('a waiter that gives up leaves no key behind', async () => {
     const { key } = await lock('left', await grant());
     const waiter = lock('left', await grant(), 'n2');
-    await eventually('it waits', async () => (await keysOf('left')).length === 2);
+    await eventually('the client is queued', async () => (await keysOf('left')).length === 2);
     waiter.cancel();
     await waiter.catch(() => {});
-    await eventually('its key is gone', async () => (await keysOf('left')).length === 1);
+    await eventually('the key of the waiter is removed', async () => (await keysOf('left')).length === 1);
     await unlock(key);
   });
 
@@ -97,7 +97,7 @@ describe('the lock service of etcd', function () {
     const { key } = await lock('moved', await grant());
     const lease = await grant();
     const firstLock = lock('moved', lease, 'n2');
-    await eventually('it waits', async () => (await keysOf('moved')).length === 2);
+    await eventually('the client is queued', async () => (await keysOf('moved')).length === 2);
     const version = async () =>
       (await fixture.request('n1', { op: 'get', key: `moved/${lease.toString(16)}` })).version;
     const secondLock = lock('moved', lease, 'n3');
@@ -113,7 +113,7 @@ describe('the lock service of etcd', function () {
     const { key } = await lock('ended', await grant());
     const lease = await grant();
     const waiter = lock('ended', lease, 'n2').catch(error => error);
-    await eventually('it waits', async () => (await keysOf('ended')).length === 2);
+    await eventually('the client is queued', async () => (await keysOf('ended')).length === 2);
     await fixture.request('n3', { op: 'revoke', lease });
     expect((await waiter).details).to.equal('mutex: session is expired');
     await unlock(key);
@@ -137,7 +137,7 @@ describe('the lock service of etcd', function () {
       return entries as readonly { readonly key: string; readonly create: number }[];
     };
     const waiting = [first, other].map(async node => lock('killed', await grant(), node));
-    await eventually('both wait', async () => (await entries()).length === 3);
+    await eventually('both clients are queued', async () => (await entries()).length === 3);
     await fixture.cluster.node(leader).kill();
     const { key } = await Promise.race(waiting);
     const remaining = await entries();

@@ -85,7 +85,7 @@ describe('the etcd Cluster and Maintenance services', () => {
       await pair.start('b');
       await pair.initialise('a', 'b');
       await pair.stop('b');
-      await eventually('nobody leads', async () => (await pair.status('a')).leader === null);
+      await eventually('there is no leader', async () => (await pair.status('a')).leader === null);
       const client = new Etcd3({ hosts: pair.etcdAddress('a') });
       clients.push(client);
       // The node answers a read when it has waited for a leader long enough.

@@ -42,7 +42,7 @@ describe('two nodes on IPv6', () => {
     const lines = await LineClient.connect(second ?? '');
     const grpc = new GrpcClient(first ?? '');
     try {
-      await eventually('the second brings a change to the first', async () => {
+      await eventually('the second node forwards a write to the first', async () => {
         const { ok } = await lines.request({ op: 'set', key: '/a', value: '1' });
         return ok;
       });

@@ -97,7 +97,7 @@ describe('peer calls over gRPC', () => {
 
   it('a handshake from a member of the cluster is accepted', async () => {
     const { received, stream } = call({ greeting: GREETING });
-    await eventually('it is welcomed', () => received.length > 0);
+    await eventually('the handshake is accepted', () => received.length > 0);
     expect(received[0]).to.have.property('welcome').that.includes({ node: 'n1', protocol: 1 });
     stream.cancel();
   });
@@ -138,7 +138,7 @@ describe('peer calls over gRPC', () => {
     ];
     for (const message of messages) {
       const { received, stream, closed } = call({ greeting: GREETING });
-      await eventually('it is welcomed', () => received.length > 0);
+      await eventually('the handshake is accepted', () => received.length > 0);
       stream.write({ messages: [message as Record<string, unknown>] });
       expect(await closed, JSON.stringify(message)).to.be.instanceOf(Error);
       await expectHealthy();
@@ -150,16 +150,16 @@ describe('peer calls over gRPC', () => {
     stream.write({
       messages: [{ forward: { number: 7, patience: 1_000, request: { list: { values: true } } } }],
     });
-    await eventually('it answers', () => received.length > 1);
+    await eventually('the node replies', () => received.length > 1);
     expect(received[1]).to.have.property('forwarded').that.deep.includes({ number: 7 });
     stream.cancel();
   });
 
   it('a new call from a node replaces its previous one', async () => {
     const first = call({ greeting: GREETING });
-    await eventually('the first is welcomed', () => first.received.length > 0);
+    await eventually('the first handshake is accepted', () => first.received.length > 0);
     const second = call({ greeting: GREETING });
-    await eventually('the second is welcomed', () => second.received.length > 0);
+    await eventually('the second handshake is accepted', () => second.received.length > 0);
     expect(await first.closed).to.be.instanceOf(Error);
     second.stream.cancel();
   });
@@ -242,7 +242,7 @@ describe('a gRPC link to another node', () => {
     const events = { onUp: () => {}, onDown: () => {}, onReply: () => {} };
     const link = viaProxy(peer, { op: 'peer', ...GREETING } as never, events);
     try {
-      await eventually('the link asks', () => proxySockets.length > 0);
+      await eventually('the link contacts the proxy', () => proxySockets.length > 0);
       // Longer than an attempt may take without a proxy.
       await new Promise(resolve => setTimeout(resolve, 3_000));
       link.redial();

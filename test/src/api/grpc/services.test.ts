@@ -213,9 +213,9 @@ describe('the gRPC health service', () => {
     const output: string[] = [];
     stream.on('data', ({ status: word }) => output.push(word));
     stream.on('error', () => {});
-    await eventually('it serves', () => output.at(-1) === 'SERVING');
+    await eventually('the status is SERVING', () => output.at(-1) === 'SERVING');
     await node.close();
-    await eventually('it says that it stops', () => output.at(-1) === 'NOT_SERVING');
+    await eventually('the status is NOT_SERVING', () => output.at(-1) === 'NOT_SERVING');
     node = { ...node, close: async () => {} };
   });
 });
@@ -239,10 +239,13 @@ describe('the connection limit over gRPC', () => {
           code: 'BUSY',
           connections: 2,
         });
-        await eventually('it is gone', async () => (await lines.request('status')).connections === 2);
+        await eventually(
+          'the connection is closed',
+          async () => (await lines.request('status')).connections === 2,
+        );
         first.close();
         await eventually(
-          'it has the room of the first',
+          'the second client gets the free slot',
           async () => (await second.call('Get', { key: '/a' })).code === 0,
         );
       } finally {
@@ -330,20 +333,20 @@ describe('a call over gRPC', () => {
       { key: '/a' },
       () => {},
     );
-    await eventually('it is asked', () => service.pending.length === 1);
+    await eventually('the request reaches the service', () => service.pending.length === 1);
     call.cancel();
     const [{ responder } = { responder: { deadline: 0 } }] = service.pending;
-    await eventually('it counts as given up', () => responder.deadline <= performance.now());
+    await eventually('the request has expired', () => responder.deadline <= performance.now());
     service.reply(service.pending.findIndex(({ request }) => request.op === 'get'));
     const ping = client.call('Ping');
-    await eventually('the next one is asked', () => service.pending.length === 2);
+    await eventually('the next request reaches the service', () => service.pending.length === 2);
     service.reply(service.pending.findIndex(({ request }) => request.op === 'ping'));
     expect((await ping).code).to.equal(0);
   });
 
   it('a node that stops completes its pending calls first', async () => {
     const get = client.call('Get', { key: '/a' });
-    await eventually('it is asked', () => service.pending.length === 1);
+    await eventually('the request reaches the service', () => service.pending.length === 1);
     const closed = service.server.close();
     service.reply(service.pending.findIndex(({ request }) => request.op === 'get'));
     expect((await get).code).to.equal(0);
@@ -391,7 +394,7 @@ describe('a call over gRPC', () => {
       expect(codes).to.deep.equal(['BUSY', 'BUSY']);
       expect(third?.closed).to.equal(false);
       const ping = client.call('Ping');
-      await eventually('another is asked', () => service.pending.length === 1);
+      await eventually('another request reaches the service', () => service.pending.length === 1);
       service.reply(service.pending.findIndex(({ request }) => request.op === 'ping'));
       expect((await ping).code).to.equal(0);
     });

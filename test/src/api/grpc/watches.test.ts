@@ -26,7 +26,10 @@ describe('watches over gRPC', function () {
     const nodes = [{ id: 'n1', address: `127.0.0.1:${listen.port}` }];
     node = await startNode(7, { nodes, data, listen, grpcListen: ANY, http: ANY });
     client = new GrpcClient(node.grpcAddress ?? '');
-    await eventually('it leads', async () => (await client.call('Hello')).reply.role === 'leader');
+    await eventually(
+      'the node is the leader',
+      async () => (await client.call('Hello')).reply.role === 'leader',
+    );
   });
   afterEach(async () => {
     client.close();
@@ -52,23 +55,23 @@ describe('watches over gRPC', function () {
   it('a watch confirms its creation, sends each revision, and can be cancelled', async () => {
     const stream = client.stream('Watch', { prefix: '/a/' });
     const { messages, ended } = collect(stream);
-    await eventually('it has begun', () => messages.length === 1);
+    await eventually('the watch has started', () => messages.length === 1);
     expect(messages[0]).to.include({ watch: 1 });
     const mod = await set('/a/b', 'é');
     await set('/c', '');
     await client.call('Remove', { key: '/a/b' });
-    await eventually('all is told', () => messages.length === 3);
+    await eventually('all events have arrived', () => messages.length === 3);
     expect(messages[1]).to.deep.include({ rev: mod });
     expect(messages.flatMap(({ events = [] }) => events)).to.have.length(2);
     expect(await watches()).to.equal(1);
     stream.cancel();
     expect((await ended).code).to.equal(status.CANCELLED);
-    await eventually('nothing is left of it', async () => (await watches()) === 0);
+    await eventually('the watch is released', async () => (await watches()) === 0);
   });
 
   it('/metrics counts watches and backups over gRPC, like requests over the line protocol', async () => {
     const watch = collect(client.stream('Watch', { prefix: '/a/' }));
-    await eventually('the watch has begun', () => watch.messages.length === 1);
+    await eventually('the watch has started', () => watch.messages.length === 1);
     await collect(client.stream('Watch', {})).ended;
     const backup = client.stream('Backup').resume();
     await once(backup, 'end');
@@ -93,7 +96,7 @@ describe('watches over gRPC', function () {
     const keys = Array.from({ length: 11 }, (_, number) => `/long/${number}`);
     for (const key of keys) await set(key, 'x'.repeat(400_000));
     const first = collect(client.stream('Watch', { prefix: '/long/', prev: true }));
-    await eventually('it has begun', () => first.messages.length === 1);
+    await eventually('the watch has started', () => first.messages.length === 1);
     const { rev = 0 } = (await client.call('Remove', { prefix: '/long/' })).reply as { rev?: number };
     expect((await first.ended).code).to.equal(status.RESOURCE_EXHAUSTED);
     const replayed = await collect(client.stream('Watch', { prefix: '/long/', prev: true, from: rev })).ended;
@@ -101,7 +104,7 @@ describe('watches over gRPC', function () {
     expect(replayed.details).to.include('list again, then watch from its rev + 1');
     const next = collect(client.stream('Watch', { prefix: '/long/', prev: true, from: rev + 1 }));
     await set('/long/new', 'y');
-    await eventually('the next revision is told', () => next.messages.length > 1);
+    await eventually('the next revision arrives', () => next.messages.length > 1);
   });
 
   long.it(
@@ -113,11 +116,11 @@ describe('watches over gRPC', function () {
       stream.pause();
       const value = 'v'.repeat(500_000);
       const fastWatch = collect(client.stream('Watch', { prefix: '/slow/' }));
-      await eventually('both have begun', async () => (await watches()) === 2);
+      await eventually('both watches have started', async () => (await watches()) === 2);
       let last = 0;
       // A paused reader still takes a few messages, and both the connection and the node buffer some more.
       for (let count = 0; count < 80; count += 1) last = await set(`/slow/${count}`, value);
-      await eventually('the other one is told all', () => fastWatch.messages.at(-1)?.rev === last);
+      await eventually('the other watch has all events', () => fastWatch.messages.at(-1)?.rev === last);
       await eventually('the slow one is closed', async () => (await watches()) === 1);
       const slowWatch = collect(stream);
       stream.resume();
@@ -131,7 +134,7 @@ describe('watches over gRPC', function () {
 
   it('WatchCluster sends the leader and the members', async () => {
     const { messages } = collect(client.stream('WatchCluster'));
-    await eventually('it is told', () => messages.length >= 2);
+    await eventually('the cluster state arrives', () => messages.length >= 2);
     const [leader, members] = (messages[1]?.events ?? []) as Message[];
     expect(leader).to.have.nested.property('leader.id', 'n1');
     expect(members).to.have.nested.property('members.members').with.length(1);
@@ -139,9 +142,9 @@ describe('watches over gRPC', function () {
 
   it('when the node stops, a watch ends with the revision at which to resume', async () => {
     const { messages, ended } = collect(client.stream('Watch', { prefix: '' }));
-    await eventually('it has begun', () => messages.length === 1);
+    await eventually('the watch has started', () => messages.length === 1);
     const mod = await set('/a', '1');
-    await eventually('it is told', () => messages.length === 2);
+    await eventually('the closing message arrives', () => messages.length === 2);
     const closed = node.close();
     node = { ...node, close: () => closed };
     const error = await ended;

@@ -39,7 +39,7 @@ describe('the memory and connection limits of a server', function () {
     }
     const isClosed = (client: LineClient) => client.socket.readableEnded;
     // Sixteen fit into the budget, and the connections of the others are closed.
-    await eventually('what does not fit is closed', () => holders.filter(isClosed).length >= 24);
+    await eventually('connections beyond the budget are closed', () => holders.filter(isClosed).length >= 24);
     const other = await connect();
     await other.request('ping');
     await pause(50);
@@ -73,11 +73,14 @@ describe('the memory and connection limits of a server', function () {
     for (let n = 0; n < 10; n += 1) {
       const client = await connect();
       client.sendBytes(' '.repeat(MEBIBYTE - 1));
-      await eventually('the node holds it', () => client.socket.writableLength === 0);
+      await eventually('the partial line is sent', () => client.socket.writableLength === 0);
       const witness = await connect();
       await witness.request('ping');
       client.reset();
-      await eventually('it is forgotten', async () => (await witness.request('status')).connections === 1);
+      await eventually(
+        'the connection is released',
+        async () => (await witness.request('status')).connections === 1,
+      );
       await witness.close();
     }
     const client = await connect();
@@ -104,7 +107,7 @@ describe('the memory and connection limits of a server', function () {
         expect((await reader.request(page)).entries).to.have.length(2);
       }
       const connections = async () => (await reader.request('status')).connections;
-      await eventually('those beyond the bound are cut off', async () => (await connections()) <= 6);
+      await eventually('connections beyond the limit are closed', async () => (await connections()) <= 6);
       expect((await node?.usage())?.rss).to.be.lessThan(192 * MEBIBYTE);
 
       const last = nonReaders.at(-1);
@@ -114,7 +117,7 @@ describe('the memory and connection limits of a server', function () {
       first?.socket.resume();
       await first?.waitForClose();
       for (const client of nonReaders) client.socket.destroy();
-      await eventually('all are forgotten', async () => (await connections()) === 1);
+      await eventually('all connections are released', async () => (await connections()) === 1);
       // Their share of the budget is free again: four times the limit passes.
       for (let n = 0; n < 16; n += 1) expect((await reader.request(page)).ok).to.equal(true);
     },
@@ -138,7 +141,7 @@ describe('the memory and connection limits of a server', function () {
     }
     await clients[0]?.close();
     const isOpen = async () => (await clients[1]?.request('status'))?.connections === 2;
-    await eventually('one has gone', isOpen);
+    await eventually('a connection slot is free', isOpen);
     expect((await (await connect()).request('ping')).pong).to.equal(true);
   });
 
@@ -162,7 +165,7 @@ describe('the memory and connection limits of a server', function () {
       const client = await connect();
       client.socket.on('close', () => rejected.add(client));
     }
-    await eventually('some are refused', () => rejected.size >= 300 - 192);
+    await eventually('some connections are rejected', () => rejected.size >= 300 - 192);
     expect(rejected.size).to.be.lessThan(300 - 128);
     expect(await node.openFiles(64)).to.equal(64);
     const open = clients.find(client => !rejected.has(client));

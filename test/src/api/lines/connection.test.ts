@@ -29,7 +29,7 @@ describe('a client connection whose handler replies late', () => {
   const pendingRequests = () =>
     service.pending.map(({ request }) => (request.op === 'set' ? request.value : request.op));
   const waitForPending = (count: number) =>
-    eventually(`${count} are asked`, () => service.pending.length === count);
+    eventually(`${count} requests are pending`, () => service.pending.length === count);
   const set = (value: string | number, extraFields: object = {}) => ({
     op: 'set',
     key: '/k',
@@ -62,7 +62,7 @@ describe('a client connection whose handler replies late', () => {
     expect(server.received.reserved).to.be.above(0);
     (server.clients[0] as Connection).disconnectSlowClient();
     service.reply(0);
-    await eventually('it is closed', () => server.connections === 0);
+    await eventually('the connection is closed', () => server.connections === 0);
     expect(server.received.reserved).to.equal(0);
     service.reply(1);
     expect(server.received.reserved).to.equal(0);
@@ -82,7 +82,7 @@ describe('a client connection whose handler replies late', () => {
       },
     };
     client.send({ op: 'peer', from: 'n2' }, 'good', 'bad', 'never');
-    await eventually('it is closed', () => received.includes('(closed)'));
+    await eventually('the connection is closed', () => received.includes('(closed)'));
     expect(received).to.deep.equal(['good', 'bad', '(closed)']);
   });
 
@@ -138,7 +138,7 @@ describe('a client connection whose handler replies late', () => {
     const push = await client.readReply();
     expect([push.watch, push.text.length]).to.deep.equal([1, 320 * part.length]);
     expect((await client.readReplies(2)).map(reply => reply.rev)).to.deep.equal([0, 1]);
-    await eventually('it may be pushed more', () => hasRoom);
+    await eventually('the connection has drained', () => hasRoom);
     expect(reader?.isFull).to.equal(false);
   });
 
@@ -149,7 +149,7 @@ describe('a client connection whose handler replies late', () => {
     client.socket.pause();
     const reader = service.pending[0]?.responder.client;
     reader?.push(new Notification({}, new Array<string>(320).fill('x'.repeat(65_536))), 1);
-    await eventually('it is closed', () => reader?.isClosed === true);
+    await eventually('the connection is closed', () => reader?.isClosed === true);
   });
 
   it('a second reply to the same request is ignored', async () => {
@@ -205,7 +205,7 @@ describe('a client connection whose handler replies late', () => {
     await pause(50);
     expect(service.pending).to.have.length(1_024);
     for (let n = 0; n < count; n += 1) {
-      await eventually('it is asked', () => service.pending.length > n);
+      await eventually('the request reaches the service', () => service.pending.length > n);
       service.reply(n);
     }
     expect((await client.readReplies(count)).map(reply => reply.rev)).to.deep.equal(
@@ -231,7 +231,7 @@ describe('a client connection whose handler replies late', () => {
     disconnected.send(...requests(9));
     await waitForPending(18);
     disconnected.reset();
-    await eventually('it is forgotten', () => service.server.connections === 2);
+    await eventually('the connection is released', () => service.server.connections === 2);
     first.send(...requests(9));
     await waitForPending(27);
     for (let n = 9; n < 27; n += 1) service.reply(n);

@@ -20,7 +20,10 @@ describe('the leader of stage 6', function () {
     const address = await freeAddress();
     node = await startNode(6, { data, listen: parseAddress(address), nodes: [{ id: 'n1', address }] });
     const client = await LineClient.connect(address);
-    await eventually('it leads', async () => (await client.request('status')).role === 'leader');
+    await eventually(
+      'the node is the leader',
+      async () => (await client.request('status')).role === 'leader',
+    );
     await client.close();
   });
   afterEach(async () => {
