@@ -1,4 +1,4 @@
-import { type Client, ClientError } from '../../client/client.ts';
+import { type Client, ClientError, type GetReply } from '../../client/client.ts';
 import { hashOfText } from '../../src/state/digest.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
@@ -38,9 +38,9 @@ that is null is skipped. JSON may have comments. If a YAML or Spring properties 
 second, and --document 1,2 applies the second over the first.
 
 In a DIRECTORY, each file becomes a key with the file's content as its value. .git, names that start with "..", and files such
-as .DS_Store are ignored.
+as .DS_Store are ignored. Binary files need --bytes, which reads what raftline export --to DIRECTORY --bytes wrote.
 
-The whole input is validated first. If anything is invalid, such as a binary file or a corrupt line, nothing is written and the
+The whole input is validated first. If anything is invalid, such as an oversized file or a corrupt line, nothing is written and the
 error names it. Unchanged keys are skipped, so they cause no watch events. The others are written in batches of ${LIMITS.operations}, each in one
 revision. Keys that had a lease are skipped, because they would never expire. Empty input is an error, because the command feeding
 it may have failed; --allow-empty accepts it.
@@ -74,6 +74,7 @@ cluster, and its value in the source.
       value: 'N[,M…]',
       about: 'the documents to read from a file that has several; later ones override earlier ones',
     },
+    bytes: { type: 'boolean', about: 'import the files of a DIRECTORY byte for byte, including binary ones' },
     prune: { type: 'boolean', about: 'also remove keys that are not in the DIRECTORY or configuration file' },
     compare: { type: 'boolean', about: 'print what would change, and write nothing' },
     yes: { type: 'boolean', about: 'allow --prune for the whole store, as with the prefix /' },
@@ -96,6 +97,7 @@ cluster, and its value in the source.
         prefix: flags.prefix as string | undefined,
         format: parseFormatFlag(invocation),
         documents: parseDocumentFlag(invocation),
+        asBytes: flags.bytes === true,
       }),
     );
     try {
@@ -262,18 +264,33 @@ async function writeAll(
   total: number,
 ): Promise<{ imported: number; unchanged: number; removed: number }> {
   const counts = { imported: 0, unchanged: 0, removed: 0 };
+  const pendingRemovals = staleKeys.toReversed();
+  async function apply(batch: readonly KeyWrite[]): Promise<void> {
+    const writes = (await effectiveWrites(batch, client)).map(({ op }) => op);
+    const removed = writes.filter(({ op }) => op === 'remove').length;
+    await writeBatch(writes, client);
+    counts.imported += writes.length - removed;
+    counts.removed += removed;
+    counts.unchanged += batch.length - writes.length;
+    progress.update(() => {
+      const [written] = formatCount(counts.imported + counts.unchanged, 'key').split(' ');
+      return `${written} of ${formatCount(total, 'key')} imported`;
+    });
+  }
   try {
-    for await (const batch of batchesOf(withRemovals(sets, staleKeys), op => [op])) {
-      const writes = (await effectiveWrites(batch, client)).map(({ op }) => op);
-      const removed = writes.filter(({ op }) => op === 'remove').length;
-      await writeBatch(writes, client);
-      counts.imported += writes.length - removed;
-      counts.removed += removed;
-      counts.unchanged += batch.length - writes.length;
-      progress.update(() => {
-        const [written] = formatCount(counts.imported + counts.unchanged, 'key').split(' ');
-        return `${written} of ${formatCount(total, 'key')} imported`;
-      });
+    for await (const batch of batchesOf(withRemovals(sets, pendingRemovals), op => [op])) {
+      try {
+        await apply(batch);
+      } catch (error) {
+        if (!isQuotaError(error) || staleKeys.length === 0) throw error;
+        // Removals come last, but a user at the quota needs their space now. A quota applies to a whole transaction,
+        // so old keys are removed only together with the new ones.
+        const pairs = batch.map((op): KeyWrite[] => {
+          const key = pendingRemovals.pop();
+          return key === undefined ? [op] : [{ op: 'remove', key }, op];
+        });
+        for await (const group of batchesOf(pairs, pair => pair)) await apply(group.flat());
+      }
     }
     return counts;
   } catch (error) {
@@ -303,26 +320,43 @@ async function findStaleKeys(
   return staleKeys;
 }
 
+/** Yields the sets, and then removes keys from the end of `pendingRemovals` until it is empty. */
 async function* withRemovals(
   sets: AsyncIterable<KeyWrite>,
-  staleKeys: readonly string[],
+  pendingRemovals: string[],
 ): AsyncGenerator<KeyWrite> {
   yield* sets;
-  for (const key of staleKeys) yield { op: 'remove', key };
+  for (let key = pendingRemovals.pop(); key !== undefined; key = pendingRemovals.pop())
+    yield { op: 'remove', key };
 }
 
-/** The operations of a batch that would change something, each with the value that the key has now. */
+/** The operations of a batch that would change something, each with the current value of its key. */
 async function effectiveWrites(
   batch: readonly KeyWrite[],
   client: Client,
 ): Promise<{ readonly op: KeyWrite; readonly now: string | null }[]> {
-  const currentEntries = await client.getMany(batch.map(({ key }) => key));
+  const currentEntries = await readEntries(batch, client);
   return batch.flatMap((op, index) => {
     const { value: now = null, lease } = currentEntries[index] ?? {};
     // A key with a lease must be rewritten even if its value matches, or it would expire.
     const isEffective = op.op === 'remove' ? now !== null : now !== op.value || lease !== undefined;
     return isEffective ? [{ op, now }] : [];
   });
+}
+
+/** Reads keys concurrently. Under a rate quota not all reads fit in one timeout, so the rest follow one by one. */
+async function readEntries(batch: readonly KeyWrite[], client: Client): Promise<GetReply[]> {
+  const results = await Promise.allSettled(batch.map(({ key }) => client.get(key)));
+  const entries: GetReply[] = [];
+  for (const [index, result] of results.entries()) {
+    if (result.status === 'rejected' && !isQuotaError(result.reason)) throw result.reason;
+    entries.push(result.status === 'fulfilled' ? result.value : await client.get(batch[index]?.key ?? ''));
+  }
+  return entries;
+}
+
+function isQuotaError(error: unknown): boolean {
+  return error instanceof ClientError && error.code === 'LIMIT_REACHED';
 }
 
 /** Prints what an import would change, and resolves with the exit status. */
@@ -334,7 +368,7 @@ async function compareAll(
   total: number,
 ): Promise<number> {
   let isEqual = true;
-  for await (const batch of batchesOf(withRemovals(sets, staleKeys), op => [op])) {
+  for await (const batch of batchesOf(withRemovals(sets, staleKeys.toReversed()), op => [op])) {
     for (const { op, now } of await effectiveWrites(batch, client)) {
       isEqual = false;
       const value = op.op === 'remove' ? null : op.value;

@@ -2,7 +2,9 @@ import { isUtf8 } from 'node:buffer';
 import { lstatSync, mkdirSync, readdirSync, readFileSync, rmdirSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { makeDirectory } from '../../src/disk/file-system.ts';
+import { encodeBinaryValue, MAX_BINARY_VALUE_BYTES } from '../../src/wire/binary-value.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
+import { LIMITS } from '../../src/wire/limits.ts';
 import { decodeTextFile } from '../../src/wire/text-file.ts';
 import { UsageError } from '../program/command-spec.ts';
 import { quoteIfNeeded } from '../program/output.ts';
@@ -15,6 +17,8 @@ import { stageIfChanged } from './atomic-file.ts';
 
 /** The longest file name in bytes on most file systems. */
 const MAX_FILE_NAME_BYTES = 255;
+/** The largest file that can fit in a value: ASCII text in UTF-16, with a byte-order mark. */
+const MAX_TEXT_FILE_BYTES = 2 * LIMITS.value + 2;
 const MAX_LISTED_PROBLEMS = 10;
 
 /** A file with its relative path (separated by `/`), and its content or the reason why it cannot be imported. */
@@ -29,9 +33,9 @@ const OS_METADATA_FILES = /^(?:\.DS_Store|Thumbs\.db|\._.*)$/;
 
 /**
  * All files under a directory, sorted by path. Skips `.git`, OS metadata files, and names that start with `..`, where
- * Kubernetes keeps the targets of the visible symlinks.
+ * Kubernetes keeps the targets of the visible symlinks. With `asBytes`, files need not be text, and are not decoded.
  */
-export function* readKeyFiles(directory: string): Generator<KeyFile> {
+export function* readKeyFiles(directory: string, asBytes: boolean): Generator<KeyFile> {
   for (const path of listFilePaths(directory)) {
     const file = join(directory, path);
     const stats = statSync(file, { throwIfNoEntry: false });
@@ -40,14 +44,28 @@ export function* readKeyFiles(directory: string): Generator<KeyFile> {
     if (stats === undefined)
       yield unreadable(`${quoteIfNeeded(file)} has a name that is not UTF-8, or is a broken link`);
     else if (!stats.isFile()) yield unreadable(`${quoteIfNeeded(file)} is not a file`);
-    else {
-      try {
-        yield { path, value: readValue(file) };
-      } catch (error) {
-        if (!(error instanceof RaftlineError)) throw error;
-        yield unreadable(error.message);
-      }
-    }
+    else yield { path, ...readKeyFile(file, stats.size, asBytes) };
+  }
+}
+
+function readKeyFile(file: string, size: number, asBytes: boolean): Omit<KeyFile, 'path'> {
+  const tooLarge = (limit: string) => ({
+    value: undefined,
+    fault: `${quoteIfNeeded(file)} exceeds the limit of ${limit}`,
+  });
+  if (size > (asBytes ? LIMITS.value : MAX_TEXT_FILE_BYTES))
+    return tooLarge(`${LIMITS.value} bytes for a value`);
+  if (asBytes) {
+    const value = encodeBinaryValue(readFileSync(file));
+    return value.length > LIMITS.value
+      ? tooLarge(`${MAX_BINARY_VALUE_BYTES} bytes for a binary value`)
+      : { value };
+  }
+  try {
+    return { value: readValue(file) };
+  } catch (error) {
+    if (!(error instanceof RaftlineError)) throw error;
+    return { value: undefined, fault: `${error.message}, or add --bytes` };
   }
 }
 
@@ -144,7 +162,7 @@ export function writeKeyDirectory(
 /** Whether a file has this text, in whichever encoding. Such a file is left as it was saved. */
 function hasText(file: string, text: string): boolean {
   try {
-    return readValue(file) === text;
+    return statSync(file).size <= MAX_TEXT_FILE_BYTES && readValue(file) === text;
   } catch (error) {
     if (error instanceof RaftlineError) return false;
     throw error;

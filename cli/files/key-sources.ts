@@ -17,9 +17,9 @@ import { MAX_SETTINGS_CHARS, parseSettings, type SettingFormat } from './setting
 /** A key of a source, before it is written. */
 export interface SourceItem {
   readonly key: string;
-  /** Undefined if a file is not text. */
+  /** Undefined if a file cannot be imported. */
   readonly value: string | undefined;
-  /** What cannot be imported and why, if a file is not text. */
+  /** Why the file cannot be imported. */
   readonly fault?: string;
   /** A key that had a lease is left out, because nothing would remove it here. */
   readonly isLeased?: boolean;
@@ -45,11 +45,17 @@ export interface SourceOptions {
   readonly format: Format | undefined;
   /** The documents to read from a configuration file that has several. */
   readonly documents: readonly number[] | undefined;
+  /** Whether the files of a directory are binary data. */
+  readonly asBytes?: boolean;
 }
 
 /** Opens a file, standard input (`-`), or a directory. */
 export async function openSource(from: string, options: SourceOptions): Promise<KeySource> {
   if (from === '-' || !statSync(from).isDirectory()) {
+    if (options.asBytes)
+      throw new UsageError(
+        'import: --bytes applies only to a directory; for one file, use set KEY - --bytes < FILE',
+      );
     const input = await RepeatableInput.open(from);
     return fileSource(from, input, options).catch(async error => {
       await input.close();
@@ -60,7 +66,7 @@ export async function openSource(from: string, options: SourceOptions): Promise<
     const flag = options.format === undefined ? '--document' : '--format';
     throw new UsageError(`import: ${flag} applies only to a file; each file of a directory is a value`);
   }
-  return directorySource(from, directoryPrefix(options.prefix ?? '/'));
+  return directorySource(from, directoryPrefix(options.prefix ?? '/'), options.asBytes === true);
 }
 
 async function fileSource(from: string, input: RepeatableInput, options: SourceOptions): Promise<KeySource> {
@@ -153,14 +159,14 @@ async function* decompress(input: RepeatableInput, name: string): AsyncGenerator
   }
 }
 
-function directorySource(directory: string, prefix: string): KeySource {
+function directorySource(directory: string, prefix: string, asBytes: boolean): KeySource {
   return {
     name: directory,
     prefix,
     isZeroBytes: false,
     warnings: new Set(),
     async *read() {
-      for (const { path, ...item } of readKeyFiles(directory))
+      for (const { path, ...item } of readKeyFiles(directory, asBytes))
         yield validateItem({ ...item, key: prefix + path }, path);
     },
     async close() {},
