@@ -1,5 +1,5 @@
-import { readFileSync } from 'node:fs';
 import { describeSystemError, RaftlineError, rejectRequest } from '../src/wire/errors.ts';
+import { readSmallFile } from '../src/wire/small-file.ts';
 import { decodeTextFile } from '../src/wire/text-file.ts';
 
 export interface Login {
@@ -59,7 +59,7 @@ export function resolveLogin(
 /** The first line of a file, as editors and secret stores write it. */
 export function readPasswordFile(path: string): string {
   try {
-    return decodeTextFile(readFileSync(path), `the password file ${path}`).split(/\r?\n/, 1)[0] ?? '';
+    return decodeTextFile(readSmallFile(path), `the password file ${path}`).split(/\r?\n/, 1)[0] ?? '';
   } catch (error) {
     if (error instanceof RaftlineError) throw error;
     rejectRequest('BAD_REQUEST', `the password file ${describeSystemError(error as Error, path)}`);

@@ -1,9 +1,9 @@
-import { readFileSync } from 'node:fs';
 import { connect, isIP, type Socket } from 'node:net';
 import type { ConnectionOptions, PeerCertificate } from 'node:tls';
 import { certificateNodeIds, nodeDnsName } from '../src/wire/address.ts';
 import { describeSystemError, rejectRequest } from '../src/wire/errors.ts';
 import { type NamedFile, parseCertificates, parseKeyPair, secureContext, toPem } from '../src/wire/pem.ts';
+import { readSmallFile } from '../src/wire/small-file.ts';
 import type { DialledAddress } from './link.ts';
 import type { TlsOptions } from './options.ts';
 
@@ -132,7 +132,7 @@ function withFieldInError<T>(field: string, read: () => T): T {
 
 function readFile(path: string): Buffer {
   try {
-    return readFileSync(path);
+    return readSmallFile(path);
   } catch (error) {
     return rejectRequest('BAD_REQUEST', describeSystemError(error as Error, path));
   }

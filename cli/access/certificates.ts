@@ -1,6 +1,7 @@
+import { readSmallFile } from '../../src/wire/small-file.ts';
 import 'reflect-metadata';
 import { type X509Certificate as CheckedCertificate, randomBytes, webcrypto } from 'node:crypto';
-import { chmodSync, existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { chmodSync, existsSync, readdirSync, writeFileSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { join } from 'node:path';
 import {
@@ -150,7 +151,7 @@ function readSubjects(directory: string): Subject[] {
 /** Reads a PEM file. `problem`: what the error says if the file cannot be used, before the reason. */
 function readPemFile<Content>(path: string, parse: (file: NamedFile) => Content, problem: string): Content {
   try {
-    return parse({ name: path, content: readFileSync(path) });
+    return parse({ name: path, content: readSmallFile(path) });
   } catch (error) {
     if (isSystemError(error)) error.path ??= path; // EISDIR names no file
     if (!(error instanceof RaftlineError)) throw error;

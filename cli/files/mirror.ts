@@ -1,8 +1,8 @@
-import { readFileSync } from 'node:fs';
 import { ADDRESS_SEPARATORS } from '../../client/addresses.ts';
 import { type Client, ClientError, type ClientOptions, connect } from '../../client/client.ts';
 import { parseAddressUser, readPasswordFile } from '../../client/login.ts';
 import { describeSystemError, isSystemError, RaftlineError } from '../../src/wire/errors.ts';
+import { readSmallFile } from '../../src/wire/small-file.ts';
 import { promptSecret } from '../access/access.ts';
 import { keyPrefix } from '../keys/prefix.ts';
 import {
@@ -230,7 +230,7 @@ async function connectToTarget({ flags }: Invocation): Promise<Client> {
   const readSettingFile = (name: string) => {
     const path = setting(name);
     try {
-      return path === undefined ? undefined : readFileSync(path);
+      return path === undefined ? undefined : readSmallFile(path);
     } catch (error) {
       if (!isSystemError(error)) throw error;
       throw new UsageError(`mirror: --${name}: ${describeSystemError(error, path ?? '')}`);

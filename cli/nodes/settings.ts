@@ -1,6 +1,7 @@
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { describeSystemError, isSystemError } from '../../src/wire/errors.ts';
+import { readSmallFile } from '../../src/wire/small-file.ts';
 import { closestMatch } from '../../src/wire/suggestions.ts';
 import { parseInvocation } from '../program/arguments.ts';
 import { type Command, type Invocation, UsageError } from '../program/command-spec.ts';
@@ -113,7 +114,7 @@ function readEnvSettings({ flags }: Command, env: NodeJS.ProcessEnv): SettingSou
 function readFileSettings({ name: commandName, flags }: Command, path: string): SettingSource {
   let content: Buffer;
   try {
-    content = readFileSync(path);
+    content = readSmallFile(path);
   } catch (error) {
     if (!isSystemError(error)) throw error;
     throw new UsageError(`${commandName}: --config ${describeSystemError(error, path)}`);

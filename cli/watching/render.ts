@@ -1,4 +1,4 @@
-import { readFileSync, statSync, writeFileSync } from 'node:fs';
+import { statSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 // LiquidJS interprets templates. Most other libraries compile them to JavaScript, so the author of a template could run
 // any code here. It is well maintained, and its only dependency is used by its own command line.
@@ -7,6 +7,7 @@ import type { Cached, Client, Services } from '../../client/client.ts';
 import { decodeBinaryValue, isDataUrl } from '../../src/wire/binary-value.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { describeJsonFault } from '../../src/wire/json-fault.ts';
+import { readSmallFile } from '../../src/wire/small-file.ts';
 import { decodeTextFile } from '../../src/wire/text-file.ts';
 import { stageIfChanged } from '../files/atomic-file.ts';
 import { ChildCommand } from '../program/child-command.ts';
@@ -329,7 +330,7 @@ function replaceWithBytes(text: string, dataUrls: readonly string[]): Buffer {
 }
 
 function readTemplate(path: string): string {
-  return decodeTextFile(readFileSync(path), quoteIfNeeded(path));
+  return decodeTextFile(readSmallFile(path), quoteIfNeeded(path));
 }
 
 function parseJson(text: string): unknown {

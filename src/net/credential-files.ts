@@ -1,8 +1,9 @@
-import { readFileSync, statSync } from 'node:fs';
-import { readFile } from 'node:fs/promises';
+import { statSync } from 'node:fs';
+import { readFile, stat } from 'node:fs/promises';
 import { emitEvent } from '../ports/events.ts';
 import { describeSystemError, isSystemError, rejectRequest } from '../wire/errors.ts';
 import type { NamedFile } from '../wire/pem.ts';
+import { checkFileSize, readSmallFile } from '../wire/small-file.ts';
 
 const POLL_INTERVAL_MS = 1_000;
 
@@ -90,7 +91,7 @@ function serializeContents(files: readonly NamedFile[]): string {
 
 function readCredentialSync(path: string): Buffer {
   try {
-    return readFileSync(path);
+    return readSmallFile(path);
   } catch (error) {
     throw withPathInMessage(error, path);
   }
@@ -98,6 +99,7 @@ function readCredentialSync(path: string): Buffer {
 
 async function readCredential(path: string): Promise<Buffer> {
   try {
+    checkFileSize(path, (await stat(path)).size);
     return await readFile(path);
   } catch (error) {
     throw withPathInMessage(error, path);

@@ -1,0 +1,39 @@
+import { truncateSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { readSmallFile } from '../../../src/wire/small-file.ts';
+import { freeAddresses } from '../../../tools/shared/free-ports.ts';
+import { withTempDirectory } from '../../released/release.ts';
+import { runInProcess } from '../../shared/program.ts';
+
+describe('reading a file that should be small', () => {
+  it('the limit is inclusive', () =>
+    withTempDirectory(async directory => {
+      const file = join(directory, 'file');
+      const content = Buffer.alloc(100_000, 'abc');
+      writeFileSync(file, content);
+      expect(readSmallFile(file, 100_000).equals(content)).to.equal(true);
+      expect(() => readSmallFile(file, 99_999)).to.throw('exceeds the size limit of 99999 bytes');
+    }));
+
+  it('a device without an end is read only up to the limit', () => {
+    expect(() => readSmallFile('/dev/zero')).to.throw('/dev/zero exceeds the size limit');
+  });
+
+  it('a huge file in an option is rejected by its name', () =>
+    withTempDirectory(async directory => {
+      const file = join(directory, 'huge');
+      writeFileSync(file, '');
+      truncateSync(file, 600_000_000);
+      const address = ['--address', ...(await freeAddresses(1))];
+      for (const args of [
+        ['serve', '--config', file],
+        ['get', '/a', ...address, '--tls-ca', file],
+        ['get', '/a', ...address, '--user', 'ann'],
+      ]) {
+        const { status, err } = await runInProcess(args, { RAFTLINE_PASSWORD_FILE: file });
+        expect(err, args.join(' ')).to.include(`${file} exceeds the size limit`);
+        expect(status).to.equal(2);
+      }
+    }));
+});
