@@ -168,6 +168,8 @@ export class RootContext implements ClientContext {
     await Promise.race([allClosed, timedOut]);
     clearTimeout(timer);
     const expiryTimes = [...this.#handles.values()].flatMap(expiresBy => expiresBy?.() ?? []);
-    return expiryTimes.length === 0 ? undefined : Math.max(...expiryTimes);
+    return expiryTimes.length === 0
+      ? undefined
+      : expiryTimes.reduce((latest, time) => Math.max(latest, time));
   }
 }

@@ -41,8 +41,11 @@ With access control, this needs a role with --cluster. Exits with 3 if a member 
     for (const member of selected) {
       try {
         // The address that the user has given may be the only way to this node.
-        if (member.id === node) rows.push(...(await fetchClients(invocation, context)));
-        else rows.push(...(await fetchClientsAt(member, invocation, context)));
+        const fetched =
+          member.id === node
+            ? fetchClients(invocation, context)
+            : fetchClientsAt(member, invocation, context);
+        for (const client of await fetched) rows.push(client);
       } catch (error) {
         if (!(error instanceof ClientError) || error.code === 'DENIED') throw error;
         unreachableCount += 1;

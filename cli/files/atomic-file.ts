@@ -197,6 +197,7 @@ function resolveSymlinks(path: string): string {
   } catch {
     return path; // not a link; the error code for that varies on Windows network drives
   }
+  statSync(path, { throwIfNoEntry: false }); // throws ELOOP for a cycle of links
   // The path is not normalised: after a symlinked directory, `..` means the parent of the target.
   return resolveSymlinks(isAbsolute(link) ? link : `${dirname(path)}/${link}`);
 }

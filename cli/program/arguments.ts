@@ -40,7 +40,7 @@ export function parseInvocation(command: Command, args: readonly string[]): Invo
       index += 1;
     }
   }
-  if (!command.takesCommand) positionals.push(...after);
+  if (!command.takesCommand) for (const arg of after) positionals.push(arg);
   checkArity(command, positionals);
   return {
     args: positionals,

@@ -198,7 +198,7 @@ export class Reads {
     if (this.#revisionWaits.length > 0) this.#resolveRevisionWaits(Number.NEGATIVE_INFINITY);
     const isReady = ({ index }: ReadBatch) => index !== undefined && index <= lastApplied;
     if (!this.#batches.some(isReady)) return;
-    this.#readyReads = this.#readyReads.concat(...this.#batches.filter(isReady).map(({ reads }) => reads));
+    this.#readyReads = this.#readyReads.concat(this.#batches.filter(isReady).flatMap(({ reads }) => reads));
     this.#batches = this.#batches.filter(batch => !isReady(batch));
     this.#serveReadyReads();
   }

@@ -9,11 +9,19 @@ function throwInvalidField(field: Field, expected: string): never {
   throw new EtcdError('INVALID_ARGUMENT', `"${field.name}" must be ${expected}`);
 }
 
+/** Bounds the recursion. The deepest valid request has 128 nested transactions of two messages each. */
+const MAX_MESSAGE_DEPTH = 300;
+
 /**
  * Follows protobuf's JSON mapping: either spelling of a field name, 64-bit integers as strings or numbers, and bytes
  * as base64. Unknown fields are ignored, as in etcd.
  */
-export function messageFromJson(messageType: MessageType, input: unknown): object {
+export function messageFromJson(messageType: MessageType, input: unknown, depth = 0): object {
+  if (depth > MAX_MESSAGE_DEPTH)
+    throw new EtcdError(
+      'INVALID_ARGUMENT',
+      `the request is nested deeper than ${MAX_MESSAGE_DEPTH} messages`,
+    );
   if (typeof input !== 'object' || input === null || Array.isArray(input)) {
     throw new EtcdError('INVALID_ARGUMENT', `${messageType.name} must be a JSON object`);
   }
@@ -21,17 +29,18 @@ export function messageFromJson(messageType: MessageType, input: unknown): objec
   for (const field of messageType.fields) {
     const content = (input as Fields)[field.name] ?? (input as Fields)[field.key];
     if (content === undefined || content === null) continue;
-    if (!field.isRepeated) message[field.key] = valueFromJson(field, content);
-    else if (Array.isArray(content)) message[field.key] = content.map(item => valueFromJson(field, item));
+    if (!field.isRepeated) message[field.key] = valueFromJson(field, content, depth);
+    else if (Array.isArray(content))
+      message[field.key] = content.map(item => valueFromJson(field, item, depth));
     else throwInvalidField(field, 'a list');
   }
   return message;
 }
 
-function valueFromJson(field: Field, content: unknown): unknown {
+function valueFromJson(field: Field, content: unknown, depth: number): unknown {
   switch (field.kind) {
     case 'message':
-      return messageFromJson(field.messageType as MessageType, content);
+      return messageFromJson(field.messageType as MessageType, content, depth + 1);
     case 'int64':
     case 'number':
       if (Number.isSafeInteger(content)) return content;

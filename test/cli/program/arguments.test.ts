@@ -5,6 +5,11 @@ import { type Command, UsageError } from '../../../cli/program/command-spec.ts';
 import { splitWords } from '../../../cli/program/split-words.ts';
 
 describe('parsing the arguments of a command', () => {
+  it('any number of arguments after -- is counted', () => {
+    const args = ['--', ...new Array<string>(200_000).fill('a')];
+    expect(() => parseInvocation(set, args)).to.throw(UsageError, 'unexpected argument');
+  });
+
   for (const [args, positionals, flags] of [
     [['/n', '007'], ['/n', '007'], {}],
     [['/n', '0x10'], ['/n', '0x10'], {}],
