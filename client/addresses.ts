@@ -152,7 +152,7 @@ export class AddressList {
   async #resolveAll(): Promise<void> {
     const resolved = await Promise.all(this.#configured.map(configured => this.#resolveTargets(configured)));
     const targets = new Map(resolved.flat().map(target => [target.name, target]));
-    // Known addresses keep their order, so that each has its turn. A name server may change the order each time.
+    // Known addresses keep their order, so that the rotation reaches each. A name server may change the order each time.
     const retained = this.#targets.filter(({ name }) => targets.has(name));
     for (const { name } of retained) targets.delete(name);
     const next = this.#targets[this.#currentIndex]?.name;
@@ -267,7 +267,7 @@ export class AddressList {
     if (this.#failureReasons.size > 0) this.#failureReasons.clear();
   }
 
-  /** Forgets the failures, so that the next request begins a round of its own. */
+  /** Clears the failures, so that the next request starts a new round. */
   resetFailures(): void {
     this.#failures = 0;
   }

@@ -123,7 +123,7 @@ export interface StreamListener {
 
 /** A stream of pushes that was requested. */
 export interface Stream {
-  /** Ends the stream, and tells the node if that is necessary. */
+  /** Ends the stream, and notifies the node if necessary. */
   close(): void;
 }
 
@@ -173,7 +173,7 @@ export class InFlightCalls {
     this.#resent.set(id, call);
   }
 
-  /** Forgets calls that were sent to another node and are settled, or too old. */
+  /** Drops calls that were sent to another node and are settled or too old. */
   pruneResent(now: number): void {
     for (const [id, call] of this.#resent)
       if (call.isSettled || call.deadline <= now) this.#resent.delete(id);

@@ -120,7 +120,7 @@ export class OrderedConnection {
 
 const ORDERING_PROPERTY = 'requests without ids on one connection take effect in order';
 
-/** A client that sends series of requests without ids on one connection, most of them changes of one key. */
+/** A client that pipelines requests without ids on one connection, mostly writes to one key. */
 export class OrderedClient {
   readonly #options: OrderedOptions;
   readonly #connections: OrderedConnection[] = [];

@@ -75,7 +75,7 @@ export class SimFile {
 
   /**
    * A power loss. The data since the last sync survives up to a random byte. NUL bytes may follow, if the new size reached
-   * the disk and the block did not. Other damage is not simulated, because a journalling file system writes a block before the
+   * the disk and the block did not. Other corruption is not simulated, because a journalling file system writes a block before the
    * size that includes it.
    */
   losePower(rng: Rng): void {

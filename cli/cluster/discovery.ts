@@ -139,9 +139,9 @@ export interface RegisteredNode extends NodeAddress {
 
 /** What a registry shows of a registered node. */
 export interface DiscoveredNode extends NodeAddress {
-  /** Whether it is one of the initial voters. */
+  /** Whether the node is one of the initial voters. */
   readonly isFounder: boolean;
-  /** Whether it has renewed its key lately. */
+  /** Whether the node's lease is still alive. */
   readonly isUp: boolean;
 }
 

@@ -262,7 +262,7 @@ function spareVoters(leader: StatusReply, responding: readonly RespondingMember[
   return tolerableFailures(leader.members) - stuckVoters(leader, responding).length;
 }
 
-/** What stuck voters mean for writes, unless a notice of the leader says so. */
+/** Describes the effect of stuck voters on writes, unless the leader's notice already does. */
 function stuckVoterFindings(
   responding: readonly RespondingMember[],
   leader: StatusReply | undefined,
@@ -420,7 +420,7 @@ function mismatchFindings(seedStatus: StatusReply, probes: readonly MemberProbe[
   });
 }
 
-/** The voters that answer, and have lost their data. */
+/** The voters that respond, but have lost their data. */
 function votersWithLostData(probes: readonly MemberProbe[]): string[] {
   return probes.flatMap(({ member, status }) =>
     status?.lost === true && member.role === 'voter' ? [member.id] : [],
@@ -446,7 +446,7 @@ function noticeFindings(seedStatus: StatusReply, probes: readonly MemberProbe[])
   return [...new Set(reported)].filter(notice => !isMoot(notice)).map(notice => `${notice}.`);
 }
 
-/** The number of voters, of voters that answer, and of voters that are a majority. */
+/** The number of voters, of responding voters, and of voters needed for a majority. */
 function countVoters(probes: readonly MemberProbe[], responding: readonly RespondingMember[]) {
   const isVoter = ({ member }: MemberProbe) => member.role === 'voter';
   const voters = probes.filter(isVoter).length;

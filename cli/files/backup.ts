@@ -34,7 +34,7 @@ import { AtomicFile, withFileErrors } from './atomic-file.ts';
 
 const DEFAULT_BACKUP_TIMEOUT_MS = 3_600_000;
 const PING_TIMEOUT_MS = 5_000;
-/** Shorter, for when there are other nodes to try. */
+/** The shorter timeout used when there are other nodes to try. */
 const FAILOVER_PING_TIMEOUT_MS = 2_000;
 
 export const backup: Command = {
@@ -103,7 +103,7 @@ position, and the exit status is 2.
 async function recordBackup(invocation: Invocation): Promise<void> {
   const client = clientFor({ ...invocation, flags: { ...invocation.flags, timeout: PING_TIMEOUT_MS } });
   try {
-    // During an upgrade, the cluster does not count the days since the last backup yet.
+    // During an upgrade, the cluster's feature level may be too low to record backups.
     const { level = 0 } = await client.status();
     if (level >= OPS['note-backup'].level) await client.request('note-backup', {});
   } catch (error) {
@@ -134,7 +134,7 @@ async function check(file: string, { flags }: Invocation): Promise<number> {
   return 0;
 }
 
-/** Fills the output and keeps it. If that fails, discards it. */
+/** Writes the backup to the output and commits it, or discards it on failure. */
 async function writeOrDiscard(output: BackupOutput, fill: () => Promise<FetchResult>): Promise<FetchResult> {
   try {
     const fetched = await fill();
@@ -201,7 +201,7 @@ async function rejectTwoClusters(invocation: Invocation): Promise<void> {
   }
 }
 
-/** Throws if a node does not answer. Without this check, a node that hangs would use up the timeout of the backup. */
+/** Throws if a node does not respond. Without this check, a hung node would use up the timeout of the backup. */
 async function pingNode(address: Address, isGrpc: boolean, timeout: number): Promise<void> {
   const client = connect(`${isGrpc ? 'grpc://' : ''}${formatAddress(address)}`, { failFast: true, timeout });
   try {

@@ -90,6 +90,6 @@ function parseValue(raw: string, location: string): string {
   const [path] = WINDOWS_PATH.exec(raw) ?? [];
   if (path !== undefined) return path;
   const [plain = ''] = UNQUOTED_VALUE.exec(raw) ?? [];
-  // A backslash before a letter or a digit stays, as in an INI file: `C:\data` is a folder.
+  // A backslash before a letter or a digit stays, as in an INI file: `C:\data` is a directory.
   return plain.replace(/\\([^A-Za-z0-9])/g, '$1');
 }

@@ -19,7 +19,7 @@ export function endWithNpm(onNpmExit: () => void = () => process.kill(process.pi
   const npm = findNpmAncestor(parent);
   if (npm === undefined) return false;
   const pollTimer = setInterval(() => {
-    // A signal ends the shell, and so the parent changes. If npm is killed, the shell goes on waiting, so npm is
+    // A signal ends the shell, and so the parent changes. If npm is killed, the shell keeps waiting, so npm is
     // checked, too.
     if (process.ppid === parent && isAlive(npm)) return;
     clearInterval(pollTimer);

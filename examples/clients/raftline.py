@@ -23,7 +23,7 @@ SILENCE = 25.0  # a node says something to a watch every 10 seconds
 
 
 class RaftlineError(Exception):
-    """A refusal. `code` is for programs. If `definite` is false, the change may have been applied."""
+    """A rejected request. `code` is for programs. If `definite` is false, the write may have been applied."""
 
     def __init__(self, error):
         super().__init__(f"{error['code']}: {error['message']}")
@@ -86,7 +86,7 @@ class Raftline:
                 return
 
     def change(self, op, **fields):
-        """A change in the session of this client: it is applied once, however often it has to be sent."""
+        """A write in the session of this client: it is applied once, however often it has to be sent."""
         with self._lock:
             end = time.monotonic() + self._timeout
             while True:
@@ -119,7 +119,7 @@ class Raftline:
     # Requests and connections.
 
     def _ask(self, request, end):
-        """Sends a request until it is answered: to the next node if one fails. Only reads, and changes with a seq, come here,
+        """Sends a request until it is answered: to the next node if one fails. Only reads, and writes with a seq, come here,
         so that it does no harm to send them again. (A session that is opened twice ends by itself.)"""
         request = {name: value for name, value in request.items() if value is not None}
         is_open = False  # whether an earlier try may have been applied

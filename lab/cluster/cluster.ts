@@ -53,8 +53,8 @@ export interface ClusterOptions extends Pick<ProcessOptions, 'program' | 'onEnd'
 }
 
 /**
- * A cluster of real node processes on this machine, with a network that can be broken. When the process that started
- * the cluster ends, for whatever reason, the nodes end, too.
+ * A cluster of real node processes on this machine, with injectable network faults. When the process that started
+ * the cluster exits, for whatever reason, the nodes exit too.
  *
  *     const cluster = await Cluster.start({ stage: 2, nodes: 3 });
  *     await cluster.node('n2').kill();
@@ -305,7 +305,7 @@ export class Cluster implements LabCluster {
     throw new Error(`${id} is running, but is not a voter after ${JOIN_TIMEOUT_MS / 1_000} s: see status`);
   }
 
-  /** Removes a node from the cluster, and ends its process. */
+  /** Removes a node from the cluster, and stops its process. */
   async remove(id: string): Promise<void> {
     this.#requireStage('remove-node');
     const node = this.node(id);
@@ -346,7 +346,7 @@ export class Cluster implements LabCluster {
     throw new Error('no port is free');
   }
 
-  /** Stops every node, and the network. Resolves when nothing is left. */
+  /** Stops every node and the network proxy. */
   async stop(): Promise<void> {
     this.load = 0;
     await Promise.all(this.nodes.map(node => node.stop()));
@@ -404,7 +404,7 @@ async function isConnectedLeader(node: NodeProcess): Promise<boolean> {
   }
 }
 
-/** The members as a node knows them, each with its role; undefined if the node does not answer. */
+/** The members and their roles as a node reports them; undefined if the node does not respond. */
 async function fetchRoles({ address }: NodeProcess): Promise<ReadonlyMap<string, string> | undefined> {
   try {
     const { members } = JSON.parse(await requestOnce(address, '{"op":"members"}', POLL_TIMEOUT_MS));

@@ -265,7 +265,7 @@ function parsePair(text: string, name: string): [string, string] {
   return [from, to];
 }
 
-/** The role of a node with access control, until a person has logged in at the lab. */
+/** The role shown for a node with access control until the user has logged in. */
 const NEEDS_LOGIN = 'needs a login';
 const COLUMNS = ['role', 'term', 'leader', 'commit', 'applied', 'rev', 'keys'] as const;
 

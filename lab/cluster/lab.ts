@@ -25,10 +25,10 @@ const FIRST_PORT = 7_001;
 const LEADER_TIMEOUT_MS = 5_000;
 /** A second signal within this window is taken to be the first one, forwarded by npm. */
 const DUPLICATE_SIGNAL_WINDOW_MS = 1_000;
-/** Each node is a process. */
+/** The limit is low because each node is a process. */
 const MAX_NODES = 25;
 
-/** `raftline lab`: a whole cluster on this machine, to use and to break. */
+/** `raftline lab`: runs a local cluster, with a prompt for requests and fault injection. */
 export const lab: Command = {
   name: 'lab',
   about: 'a whole cluster of real node processes on this machine, with a prompt',

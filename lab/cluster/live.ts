@@ -5,9 +5,9 @@ import type { NodeProcess } from './node-process.ts';
 import type { LiveFeed } from './page-server.ts';
 import { Session } from './session.ts';
 
-/** For what nodes do not report themselves: processes, links, and the load. */
+/** The polling interval for state that nodes do not report: processes, links and load. */
 const POLL_INTERVAL_MS = 100;
-/** A page gets these when it opens. */
+/** How many recent commands a newly opened page receives. */
 const MAX_RECENT_COMMANDS = 30;
 const MAX_COMMAND_CHARS = 200;
 
@@ -17,7 +17,7 @@ export class LiveCluster implements LiveFeed {
   readonly #session: Session;
   readonly #watchers = new Set<(event: string) => void>();
   readonly #views = new Map<string, unknown>();
-  /** The latest commands with consecutive numbers. So a page that reconnects knows which ones it has already. */
+  /** The latest commands, numbered so that a page that reconnects can skip those it already has. */
   readonly #recentCommands: { readonly number: number; readonly text: string }[] = [];
   #timer: NodeJS.Timeout | undefined;
   #lastStateJson = '';

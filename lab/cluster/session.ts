@@ -29,7 +29,7 @@ export class Session {
   readonly #cluster: LabCluster;
   readonly #externalCommands: ExternalCommands;
   readonly #onDone: (line: string, reply: string) => void;
-  /** The node that gets the lines that name no node. */
+  /** The default node, for lines that do not name one. */
   #defaultNode: LabNode | undefined;
   #hasQuit = false;
 
@@ -58,7 +58,7 @@ export class Session {
     return this.#externalCommands.interrupt();
   }
 
-  /** Carries out a line, and resolves with the text to print. Never rejects. */
+  /** Executes a line, and resolves with the text to print. Never rejects. */
   async execute(line: string): Promise<string> {
     const reply = await this.#execute(line.trim()).catch(error =>
       error instanceof Error ? error.message : String(error),
@@ -138,7 +138,7 @@ export class Session {
         return `${node.id}  ${format(await node.request(line, timeoutOf(line)))}`;
       } catch (error) {
         if (!(error instanceof NoReplyError)) throw error;
-        // Another node is asked only if this one did not get the line. Otherwise a write could be applied twice.
+        // Fail over only if this node did not receive the line. Otherwise a write could be applied twice.
         if (chosen === undefined && error.isRefused) continue;
         const state = node.state === 'running' ? '' : ` (it is ${node.state})`;
         throw new Error(`${node.id}${state}: ${error.message}`);

@@ -71,7 +71,7 @@ export class Switchboard {
     this.#idsByAddress.set(formatAddress(parseAddress(address)), id);
   }
 
-  /** Removes a node. Nobody is connected to it from now on. */
+  /** Removes a node. Later connections to it are rejected. */
   unregister(id: string): void {
     for (const [address, other] of this.#idsByAddress) if (other === id) this.#idsByAddress.delete(address);
     for (const [name, { from, to }] of this.#links) if (from === id || to === id) this.#links.delete(name);
@@ -346,7 +346,7 @@ class Flow {
     this.flush();
   }
 
-  /** Passes on what is due. Called for the timer, the `drain` of the target, new bytes, and the end of a cut. */
+  /** Forwards the bytes that are due. Called on the timer, on `drain` of the target, on new bytes, and when a cut is healed. */
   flush(): void {
     clearTimeout(this.#timer);
     for (let next = this.#chunks[0]; next !== undefined && this.#canDeliver(); next = this.#chunks[0]) {

@@ -12,7 +12,7 @@ import type { TestResult, WorkerJob, WorkerReport } from './test-worker.ts';
 export interface Verdict {
   readonly tests: number;
   readonly failures: readonly TestResult[];
-  /** Why the tests did not run, or not to their end. */
+  /** Why the tests did not run or did not finish. */
   readonly error: string | undefined;
 }
 
@@ -27,7 +27,7 @@ export const BUILD_COPIES_DIR = join(PROJECT_ROOT, '.raftline', 'learn', String(
 const WORKER_URL = new URL('./test-worker.js', import.meta.url);
 /** On an idle machine. After this, the learner's code is assumed to hang. */
 const TEST_TIMEOUT_MS = 30_000;
-/** Milliseconds on an idle machine after the first failure. Without a leader, most tests would wait for one to their end. */
+/** The time limit after the first failure, on an idle machine. Without a leader, most tests would run until their timeout. */
 const GRACE_AFTER_FAILURE_MS = 5_000;
 /** Random schedules in each randomized test. The test suite runs more, but these catch every stub. */
 const SCHEDULES = '15';
@@ -38,7 +38,7 @@ let copyCount = 0;
 export interface Attempt {
   readonly text: string;
   readonly directory: string;
-  /** Where errors say that it is. */
+  /** The path that error messages show. */
   readonly path: string;
   /** The directory with its tsconfig.json. Without it, types are not checked. */
   readonly tsconfigDir?: string;
@@ -61,7 +61,7 @@ export async function withAttempt<T>(
   );
   try {
     const tree = makeVariant(root, [...new Set([...COMPILED_DIRECTORIES, ...tests])], []);
-    // Some tests read their scenario files from there.
+    // Some tests read scenario files from the source tree.
     symlinkSync(join(PROJECT_ROOT, 'test'), join(root, 'test'), 'junction');
     const target = join(tree, fileOf(exercise).replace(/\.ts$/, '.js'));
     rmSync(target); // it is linked to the file of the project, which must stay as it is

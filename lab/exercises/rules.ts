@@ -1,6 +1,6 @@
 import type { TestResult } from './test-worker.ts';
 
-/** What the checks of the tests and of the simulator say when a rule is broken, and the rule in full. */
+/** Maps the name of each violated invariant to a full statement of the rule. */
 const RULES: readonly (readonly [property: string, rule: string])[] = [
   ['Election Safety', 'At most one leader can be elected in a term (Figure 3, §5.2).'],
   ['Leader Append-Only', 'A leader never overwrites or deletes entries of its own log (Figure 3, §5.3).'],
@@ -30,7 +30,7 @@ export function ruleOf({ message = '' }: TestResult): string | undefined {
   return RULES.find(([property]) => message.includes(property))?.[1];
 }
 
-/** The failures that say most about what is wrong: one for each rule that is named, and then the others. */
+/** The most informative failures first: one for each violated rule, then the others. */
 export function mostInformative(failures: readonly TestResult[]): readonly TestResult[] {
   const firstPerRule = RULES.flatMap(([property]) => {
     const first = failures.find(({ message }) => message?.includes(property));

@@ -77,7 +77,7 @@ function selectTests(suite: Mocha.Suite, selection: Extract<TestSelection, { fil
   return suite.suites.reduce((sum, inner) => sum + selectTests(inner, selection), suite.tests.length);
 }
 
-/** What chai shortens to `{ ok: true, …(4) }` is written out. */
+/** Expands the values that chai abbreviates as `{ ok: true, …(4) }`. */
 function messageOf(error: Error): string {
   const { message, actual, expected } = error as Error & { actual?: unknown; expected?: unknown };
   const [prefix = '', ...rest] = message.split(/(?:^|: )expected /);

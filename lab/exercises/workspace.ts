@@ -18,13 +18,13 @@ const DEFAULT_DIRECTORY = 'exercises';
 
 interface ExerciseProgress {
   readonly isDone: boolean;
-  /** How many hints are open. */
+  /** The number of hints revealed so far. */
   readonly hints: number;
   /** The hash of the original source when the learner's file was made. */
   readonly source: string;
 }
 
-/** The learner's files, and what is done. */
+/** The learner's files and progress. */
 export class Workspace {
   readonly #root: string;
 
@@ -57,7 +57,7 @@ export class Workspace {
     return existsSync(this.fileOf(exercise));
   }
 
-  /** Writes the file to edit. An earlier one is kept beside it, with `.old` at its end. */
+  /** Writes the file to edit. An existing one is kept with the suffix `.old`. */
   setUp(exercise: Exercise): void {
     const file = this.fileOf(exercise);
     if (existsSync(file)) renameSync(file, `${file}.old`);
@@ -88,7 +88,7 @@ export class Workspace {
     return source !== undefined && source !== hashOf(exercise);
   }
 
-  /** Opens one more hint, and returns all that are open. */
+  /** Reveals one more hint, and returns all revealed hints. */
   revealHint(exercise: Exercise): readonly string[] {
     const hints = Math.min(exercise.hints.length, (this.#progress[exercise.name]?.hints ?? 0) + 1);
     this.#saveProgress(exercise, { hints });

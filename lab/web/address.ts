@@ -1,4 +1,4 @@
-/** Elections that end in other ways than usual. The game about votes refers to them. */
+/** The unusual elections that the voting game links to. */
 export type Election = 'two-terms' | 'split-vote';
 
 /** The view that the URL fragment selects. */

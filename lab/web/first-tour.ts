@@ -186,7 +186,7 @@ export const FIRST_TOUR: readonly Tour[] = [
   },
 ];
 
-/** What the game about votes refers to: elections that end in other ways. */
+/** The unusual elections that the voting game links to. */
 export const ELECTION_TOURS: Readonly<Record<Election, Tour>> = {
   'two-terms': {
     stage: 8,

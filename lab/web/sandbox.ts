@@ -114,7 +114,7 @@ export class Sandbox implements SceneSource, LabCluster, TimeControl {
     this.goTo(before ?? Math.max(0, now - MAX_FRAME_MS));
   }
 
-  // What the commands need.
+  // The interface that the lab's commands use.
 
   #perform(action: ClusterAction, reply?: (line: string | undefined) => void): void {
     this.#futureActions = [];

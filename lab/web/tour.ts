@@ -21,7 +21,7 @@ export interface Baseline extends NodeRoles {
 
 type Condition = (scene: Scene, since: Baseline) => boolean;
 
-/** What a text can speak of. `changes`: the logs for beginners. `terms`: terms and votes in the ring. `truth`: also who leads. */
+/** The panes that a text can refer to. `changes`: simplified logs. `terms`: terms and votes. `truth`: also the leader. */
 export type Table = 'keys' | 'logs' | 'changes' | 'terms' | 'truth';
 
 /** What the reader predicts before a step. */
@@ -32,17 +32,17 @@ export interface Question {
   readonly correctIndex: number;
 }
 
-/** One thing to do, and what to see. */
+/** One step of a tour: an action and its expected result. */
 export interface TourStep {
   readonly text: string;
   readonly question: Question;
-  /** What the text speaks of. By default these are the logs and who leads, or before stage 4 the keys. */
+  /** The panes that the text refers to. Default: the logs and the leader, or before stage 4 the keys. */
   readonly tables?: readonly Table[];
   /** The speed at which the step can be followed. */
   readonly pace?: number;
   /** The commands of the button. */
   readonly commands: (roles: NodeRoles) => readonly string[];
-  /** Whether everything that `seen` says has happened. */
+  /** Whether the result that `seen` describes has occurred. */
   readonly until: Condition;
   /** Replaces `until` at the next stage, if the step ends differently there. */
   readonly untilAtNextStage?: Condition;
@@ -104,7 +104,7 @@ export const allHave = (scene: Scene, key: string, value: string) =>
   runningNodes(scene).length === scene.nodes.size &&
   runningNodes(scene).every(node => valueAt(node, key) === value);
 
-/** The replies to clients since then that have this text. */
+/** The replies to clients since the baseline that contain this text. */
 export const countReplies = (scene: Scene, { at: since }: Baseline, pattern: RegExp) =>
   scene.events.filter(({ kind, text, at }) => kind === 'request' && at >= since && pattern.test(text)).length;
 
@@ -120,7 +120,7 @@ export const isCaughtUp = (scene: Scene, id: string) => {
 
 const votersOf = (scene: Scene) => scene.nodes.get(leaderOf(scene)?.id ?? '')?.view?.voters ?? [];
 
-/** Whether there are so many voters, and all of them run. */
+/** Whether there are this many voters, all of them running. */
 export const hasVoters = (scene: Scene, count: number) =>
   votersOf(scene).length === count &&
   scene.nodes.size === count &&

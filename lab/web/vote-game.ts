@@ -8,7 +8,7 @@ const TERM = 2;
 
 /**
  * A game: the player hands out the votes of one term, and tries to make both candidates lead. A vote may be given twice, so that
- * people see which node Raft forbids it.
+ * the player sees which node would have to break the rule.
  */
 export class VoteGame implements SceneSource {
   readonly voters = VOTERS;
@@ -22,7 +22,7 @@ export class VoteGame implements SceneSource {
     this.#updateScene();
   }
 
-  /** A game has no time. */
+  /** The game has no clock. */
   advance(): void {}
 
   has(voter: string, candidate: string): boolean {
@@ -45,7 +45,7 @@ export class VoteGame implements SceneSource {
     return VOTERS.filter(voter => CANDIDATES.every(candidate => this.has(voter, candidate)));
   }
 
-  /** What the votes mean. */
+  /** Explains the result of the votes cast so far. */
   get outcome(): string {
     const [{ id: first, votes: leadingVotes }, { id: second, votes: trailingVotes }] = this.#ranking;
     const unused = VOTERS.filter(voter => CANDIDATES.every(candidate => !this.has(voter, candidate)));

@@ -5,7 +5,7 @@ import { type Baseline, captureBaseline, rolesOf, type Tour } from './tour.ts';
 const CLUSTER_SIZE = 5;
 /** A cluster runs for this many milliseconds before it is shown, so that it has elected its first leader. */
 export const HEAD_START_MS = 1_000;
-/** The maximum milliseconds that this may take. */
+/** The timeout for that election, in milliseconds. */
 const ELECTION_TIMEOUT_MS = 10_000;
 
 /** Creates the cluster of a tour, with everything that is done before the first step. The same seed gives the same cluster. */
@@ -39,7 +39,7 @@ export class TourProgress {
   readonly #tourBaseline: Baseline;
   #stepBaseline: Baseline;
 
-  /** `run` carries out a command. */
+  /** `run` executes a command. */
   constructor(tour: Tour, source: SceneSource, run: (line: string) => unknown, isNextStage = false) {
     this.tour = tour;
     this.#source = source;

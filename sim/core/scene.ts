@@ -104,7 +104,7 @@ export class Scene {
   /** The delay of each node in milliseconds. */
   delays: ReadonlyMap<string, number> = new Map();
   inFlight: InFlightMessage[] = [];
-  /** The load in changes per second. */
+  /** The load in writes per second. */
   load = 0;
   /** Why nothing is known about the nodes at present; undefined if they report. */
   noReportsReason: string | undefined;

@@ -37,7 +37,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     file: STATE_FILE,
     find: 'this.#voteMark <= this.#durableMark',
     replace: 'this.#voteMark <= this.#durableMark + 1',
-    // The vote is written in the same turn, and a scenario cannot let an older write end within it.
+    // The vote is written in the same Ready cycle, and a scenario cannot complete an older write within it.
     caughtBy: {
       file: 'test/stages/6-election/paper.test.js',
       title: 'a candidate counts its own vote when that is durable',

@@ -58,7 +58,7 @@ export class ReplyBudget {
     if (bytes < 0) this.#schedule();
   }
 
-  /** Calls `startNext` of the connection when it has its turn. */
+  /** Calls the connection's `startNext` when it reaches the head of the queue. */
   enqueue(queue: ReplyQueue): void {
     this.#waiting.push(queue);
     this.#schedule();

@@ -13,7 +13,7 @@ const PROBLEM_SOLVED_AFTER_MS = 10_000;
 /** The connections of a node to the other members. */
 interface Connections {
   isUp(id: string): boolean;
-  /** The member answers, but one of the two nodes does not accept the other. */
+  /** The member responds, but one of the two nodes rejects the other. */
   isRejected(id: string): boolean;
 }
 

@@ -30,7 +30,7 @@ export interface SplitBrainGuardOptions {
   readonly clock: Clock;
   /** Undefined while this node serves no cluster. */
   readonly local: () => LocalCluster | undefined;
-  /** Stops serving for good, because this node belongs to the cluster of `peer`. */
+  /** Stops serving permanently, because this node belongs to the cluster of `peer`. */
   readonly fence: (peer: NodeAddress) => void;
 }
 

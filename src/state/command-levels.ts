@@ -20,7 +20,7 @@ export interface TimeCommand {
 export interface UpgradeCommand {
   readonly op: 'upgrade';
   readonly level: number;
-  /** The leader's version, which a node that lacks the level tells its operator to install. */
+  /** The leader's version. A node that lacks the feature level names it in its error message. */
   readonly version: string;
 }
 

@@ -63,7 +63,7 @@ describe('a client whose node now belongs to another cluster', function () {
       const waiting = failureOf<ClientError>(client.set('/app/late', 'rests on the old cluster'));
       await startCluster('second');
 
-      // What another client does there has the very same revisions, lease and session.
+      // Another client of the new cluster gets the same revisions, lease id and session id.
       const other = closeLater(connect(`${scheme}${address}`));
       await other.set('/app/db', 'new');
       const otherLock = await other.lock('job');

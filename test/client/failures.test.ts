@@ -22,7 +22,7 @@ import {
 describe('the client during failures', () => {
   const open: { close(): Promise<void> }[] = [];
 
-  /** Whatever is given is closed after the test. */
+  /** Registers a resource to close after the test. */
   function closeLater<T extends { close(): Promise<void> }>(resource: T): T {
     open.push(resource);
     return resource;

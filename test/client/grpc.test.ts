@@ -103,7 +103,7 @@ describe('the client over gRPC', function () {
     const client = connect(address);
     const file = join(data, 'backup.ndjson');
     await client.set('/kept', 'é'.repeat(50_000));
-    // The backup is noted in the log afterwards, with its time, and the time is a part of the hash.
+    // The backup's timestamp is recorded in the log afterwards, which changes the hash.
     const { hash } = (await client.request('hash')) as unknown as { hash: string };
     const { status, out, err } = await run('backup', file);
     expect(status, err).to.equal(0);

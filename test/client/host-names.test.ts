@@ -11,7 +11,7 @@ import { startNode } from '../shared/nodes.ts';
 import { failureOf } from '../shared/scripted-server.ts';
 import { closeAfterEach } from './recipes/closing.ts';
 
-/** One name for several nodes, as that of a headless service is. */
+/** One host name for several nodes, as with a Kubernetes headless service. */
 describe('a host name with several addresses', function () {
   this.timeout(30_000);
   const closeLater = closeAfterEach();

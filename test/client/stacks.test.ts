@@ -43,7 +43,7 @@ describe('the stack of a client error', () => {
       async takeLock() {
         await client.lock('a');
       },
-      // The work of a transaction has read the key, so its own line says more than that of the transaction.
+      // The callback of the transaction read the key, so its line is more useful than that of the `transaction` call.
       async moveMoney() {
         await client.transaction(async function moveMoney(tx) {
           tx.set('/a', (await tx.get('/a')) ?? '');

@@ -39,7 +39,7 @@ describe('streams of pushes in the client', () => {
   const server = async (
     handler: (request: ReceivedRequest, socket: Socket, requestNumber: number) => void,
   ): Promise<ScriptedServer> => closeLater(await startScriptedServer(handler));
-  /** `options`: for a test of the checks, a shorter time between them. Others do not expect one among their requests. */
+  /** `options` shortens the leader check interval for tests of that check. Other tests expect no such request. */
   const newExchange = (
     addresses: string | string[],
     options: { readonly checkEvery?: number } = {},

@@ -136,7 +136,7 @@ long.describe('examples/alerts.yaml', function () {
     return started;
   }
 
-  /** Makes a backup as soon as the cluster can note it. */
+  /** Takes a backup as soon as the cluster's feature level can record it. */
   async function backUp({ address }: { readonly address: string }): Promise<void> {
     await eventually('the cluster notes a backup', async () => {
       const client = await LineClient.connect(address);

@@ -16,7 +16,7 @@ import { skip } from '../shared/skip.ts';
 
 const PAGE = fileURLToPath(new URL('../../../docs/guides/migration.md', import.meta.url));
 
-/** A command that goes on until Ctrl-C. */
+/** A command that runs until Ctrl-C. */
 const LONG_RUNNING_COMMAND = /^(raftline|etcdctl) (watch|elect|register)\b/;
 
 /** One section of the page: pairs of commands, and the lines that move data. */
@@ -82,7 +82,7 @@ describe('the page for users of other stores', function () {
   const hasPrograms = (...programs: string[]) =>
     programs.every(name => spawnSync('sh', ['-c', `command -v ${name}`]).status === 0);
 
-  /** Runs a line as a shell does; one without an end gets Ctrl-C once it has printed something. */
+  /** Runs a line in a shell. A long-running command gets Ctrl-C once it has printed something. */
   async function run(line: string): Promise<string> {
     const isEndless = LONG_RUNNING_COMMAND.test(line);
     // Without a shell between, the signal reaches the program itself.
@@ -96,7 +96,7 @@ describe('the page for users of other stores', function () {
       err += text;
     });
     const exited = once(child, 'close');
-    // Some wait for input unless there is none.
+    // Some commands wait for input until standard input is closed.
     child.stdin.end();
     if (isEndless && !/make-report$/.test(line)) {
       await eventually(`something comes of ${line}: ${err}`, async () => {

@@ -13,7 +13,7 @@ import { skip } from '../shared/skip.ts';
 
 const directory = fileURLToPath(new URL('../../../examples/', import.meta.url));
 
-/** What each prints, line by line. */
+/** The expected output of each example, line by line. */
 const EXAMPLES: Readonly<Record<string, readonly (string | RegExp)[]>> = {
   'configuration.js': ['level info', '/example/config/level info -> debug', 'level debug'],
   'election.js': ['leader one', 'leader two with a higher fence: true', 'leader null'],

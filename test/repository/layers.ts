@@ -98,7 +98,7 @@ function mayImport(file: string, imported: string): boolean {
     case 'client':
       return to === 'client' || imported.startsWith('src/wire/');
     case 'stages':
-      // The lists of the stages know all of them.
+      // The stage lists import every stage.
       if (!/^stages\/\d/.test(file)) return ['src', 'stages'].includes(to);
       return ['src', 'client'].includes(to) || mayImportStage(fromModule, imported);
     case 'sim':

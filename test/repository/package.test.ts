@@ -26,7 +26,7 @@ const root = fileURLToPath(new URL('../../../', import.meta.url));
 const OFFLINE = /ENOTFOUND|EAI_AGAIN|ECONNREFUSED|ECONNRESET|ENETUNREACH|ETIMEDOUT|ENOTCACHED|network/;
 /** The npm flags that avoid unnecessary registry requests. */
 const INSTALL = ['--prefer-offline', '--no-audit', '--no-fund', '--fetch-retries=0'];
-/** What the examples and the documentation use beside raftline. One installation costs as much as the next. */
+/** The other packages that the examples and the documentation use. They are installed together to save time. */
 const EXAMPLE_DEPENDENCIES = [
   'vitest@5.1.2',
   'mocha@12.0.3',

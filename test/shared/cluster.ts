@@ -8,7 +8,7 @@ import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
 import { LineClient, type Reply } from '../../tools/shared/line-client.ts';
 
 /**
- * The factor, from 1 to 4, for a timeout or TTL that a test has to sit out, and that must still outlast a few round trips.
+ * The factor, from 1 to 4, for a timeout or TTL that a test waits out, and that must still outlast a few round trips.
  * Unlike `slowdownFactor()`, which is only for how long a test is willing to wait, it is bounded.
  */
 export function timeoutFactor(): number {

@@ -18,10 +18,10 @@ export class InProcessCluster {
   readonly #addresses = new Map<string, string>();
   #directories = 0;
   readonly #directoryOf = new Map<string, string>();
-  /** How the nodes are asked: over TLS, for example. */
+  /** The options for connections to the nodes, such as TLS. */
   connect: (address: string) => Promise<LineClient> = LineClient.connect;
 
-  /** Starts nodes that wait, and makes a cluster of them. */
+  /** Starts uninitialised nodes, and bootstraps a cluster from them. */
   static async of(...ids: string[]): Promise<InProcessCluster> {
     const cluster = new InProcessCluster();
     for (const id of ids) await cluster.start(id);
@@ -30,8 +30,8 @@ export class InProcessCluster {
   }
 
   /**
-   * Makes a cluster of nodes that wait, and resolves with the id of its leader. By then, all nodes have the origin and the
-   * level that the leader of a new cluster writes into the log. So they take every change, and the log is at rest.
+   * Bootstraps a cluster from uninitialised nodes, and resolves with the id of its leader. By then, all nodes have the
+   * origin and feature level that a new leader writes to the log, so they accept every write, and the log is idle.
    */
   async initialise(...ids: string[]): Promise<string> {
     const nodes = Object.fromEntries(ids.map(id => [id, this.address(id)]));
@@ -46,7 +46,7 @@ export class InProcessCluster {
 
   /** Starts a node, or starts it again. */
   async start(id: string, options: Partial<NodeOptions> = {}): Promise<void> {
-    // A port that the system chose could be somebody else's when the node comes back.
+    // A port that the system chose could be in use when the node restarts.
     const listen = parseAddress(this.#addresses.get(id) ?? (await freeAddress()));
     const data = this.directory(id);
     const node = await startNode(8, { id, listen, data, ...options });
@@ -71,12 +71,12 @@ export class InProcessCluster {
     return this.#directoryOf.get(id) ?? this.#newDirectory(id);
   }
 
-  /** Its next start will find an empty directory. */
+  /** Wipes the data directory of a stopped node. */
   wipe(id: string): void {
     this.#newDirectory(id);
   }
 
-  /** It will listen elsewhere from its next start on. */
+  /** Gives a node a new port from its next start on. */
   move(id: string): void {
     this.#addresses.delete(id);
   }
@@ -91,12 +91,12 @@ export class InProcessCluster {
     return address;
   }
 
-  /** Where a node that was started with `http` answers. */
+  /** The HTTP address of a node that was started with `http`. */
   httpAddress(id: string): string {
     return this.#running.get(id)?.httpAddress ?? '';
   }
 
-  /** Where a node that was started with `etcd` answers the clients of etcd. */
+  /** The etcd address of a node that was started with `etcd`. */
   etcdAddress(id: string): string {
     return this.#running.get(id)?.etcdAddress ?? '';
   }
@@ -136,7 +136,7 @@ export class InProcessCluster {
     return this.#requestWithRetry(via ?? (await this.leader()), { op: 'remove-node', node });
   }
 
-  /** Repeats a request that may be repeated, as a client would: on a busy machine, nodes may answer too late. */
+  /** Retries an idempotent request, as a client would: on a busy machine, nodes may time out. */
   async #requestWithRetry(id: string, request: object): Promise<Reply> {
     for (let attempts = 0; ; attempts += 1) {
       const reply = await this.request(id, request);
@@ -150,7 +150,7 @@ export class InProcessCluster {
     return this.request(id, { op: 'set', key, value });
   }
 
-  /** Waits until these nodes hold equal state, as far as the first has come. */
+  /** Waits until these nodes have caught up with the first, and have the same state. */
   async waitForEqualState(...ids: string[]): Promise<void> {
     await eventually(`${ids.join(', ')} agree`, async () => {
       const hashes = await Promise.all(ids.map(id => this.request(id, { op: 'hash' })));
@@ -164,5 +164,5 @@ export class InProcessCluster {
   }
 }
 
-/** An address at which nobody listens. */
+/** An address that refuses connections. */
 export const UNREACHABLE_ADDRESS = formatAddress({ host: '127.0.0.1', port: 1 });

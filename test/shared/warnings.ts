@@ -1,6 +1,6 @@
 import { addEventsListener, printErrorSync } from '../../src/ports/events.ts';
 
-/** A node looks for these problems only while somebody listens, so the listener below is their cause. */
+/** A node checks for these problems only while it has an event listener, so the listener below causes them. */
 const POLLED_EVENTS = ['no-leader', 'attention'];
 
 /**

@@ -304,7 +304,7 @@ function isLinearizableSlowly(history: readonly Operation[], register: Register 
   return history.some((operation, index) => {
     if (operation.result.kind === 'failed') return false;
     if (history.some(other => isRequired(other) && other.returned < operation.invoked)) return false;
-    // The checker's shortcut is not for this search.
+    // The brute-force search must not use the checker's pruning.
     const after = applyOperation({ ...register, isUnobserved: false }, operation);
     return after !== undefined && isLinearizableSlowly(history.toSpliced(index, 1), after);
   });

@@ -67,7 +67,7 @@ function compareReplays(workload: Workload): void {
       interrupted = reload(interrupted, rng.chance(0.3));
       interrupted.history.setBounds(rng.pick(HISTORY_SETTINGS));
     } else if (roll < 0.07) {
-      // A snapshot is written from a copy, which shares memory with a store that goes on.
+      // A snapshot is written from a copy, which shares memory with a store that keeps changing.
       const original = interrupted;
       interrupted = new Store(original);
       apply(original, { op: 'time', at: original.time + 10_000 });

@@ -11,7 +11,7 @@ import { LineClient } from '../../tools/shared/line-client.ts';
 import { eventually } from '../shared/cluster.ts';
 import { connectWithLongTimeout } from '../shared/patient-client.ts';
 
-// A cluster on Windows, in processes of its own. Ends with an error if it does not keep a promise. The arguments are an empty
+// Runs a cluster of processes on Windows, and exits with an error if a check fails. The arguments are an empty
 // directory, and an address for each node.
 const [directory = '', ...addresses] = process.argv.slice(2);
 

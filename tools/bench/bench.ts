@@ -120,7 +120,7 @@ async function main(): Promise<void> {
         ? [[transportsTable()], [transportBytes]]
         : [allTables(etcd), FIGURES];
   const tables = selectTables(suiteTables, flags);
-  // Figures have no rows, so `--only` excludes them.
+  // `--only` selects table rows, so it excludes the standalone measurements.
   const figures = flags.only ? [] : suiteFigures.filter(({ name }) => flags.tables?.includes(name) ?? true);
   const plan = values.quick ? QUICK_PLAN : FULL_PLAN;
 

@@ -9,7 +9,7 @@ const FIRST_REPLY_TIMEOUT_MS = 10_000;
 
 /**
  * Opens a socket for each caller. Callers write prepared bytes, and only count the replies, so they cost very little. This
- * resolves when each caller has had one reply. A server accepts one new connection in each turn of its event loop, so the
+ * resolves when each caller has had one reply. A server accepts one new connection in each event-loop iteration, so the
  * last callers would otherwise wait during the first 0.2 s of the measurement.
  */
 export async function openLineCallers(task: Task, latencies: Histogram): Promise<Callers> {

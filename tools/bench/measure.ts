@@ -46,7 +46,7 @@ interface Round extends LoadResult {
 }
 
 /**
- * Measures the rows of a table under each of its loads. In each round every row has its turn, so other work of the machine
+ * Measures the rows of a table under each of its loads. Each round measures every row, so other load on the machine
  * affects all rows alike. Servers and load generators have their own processes.
  */
 export async function measureTable(

@@ -7,10 +7,10 @@ const CALLER_COUNT = 64;
 /** Operations in one transaction, and transactions at the same time, while a store is filled. */
 const OPS_PER_TXN = 100;
 const CONCURRENT_TXNS = 8;
-/** A limit that no log reaches, so that a node makes snapshots only when it is asked. */
+/** A limit that no log reaches, so that a node takes snapshots only on request. */
 const NO_COMPACTION_FLAGS = ['--compact-entries', '100000000', '--compact-bytes', '1000000000000'];
 
-/** The latencies of writes in milliseconds, and the longest time in which none was answered. */
+/** The latencies of writes in milliseconds, and the longest time without a reply. */
 interface WriteStats {
   readonly p50: number;
   readonly pause: number;

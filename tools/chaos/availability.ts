@@ -10,7 +10,7 @@ const STALL_CHECK_INTERVAL_MS = 20;
 
 /**
  * Measures when the cluster serves its clients. It sends small writes to every node all the time. Every acknowledged
- * change counts as service, also those of other clients.
+ * write counts as service, including those of other clients.
  */
 export class AvailabilityMonitor {
   readonly #connections = new Map<string, NodeConnection>();
@@ -53,12 +53,12 @@ export class AvailabilityMonitor {
     return maxGapMs;
   }
 
-  /** Milliseconds that this process was delayed since it began, because the machine was busy. */
+  /** Milliseconds for which a busy machine has delayed this process so far. */
   get stalledMs(): number {
     return this.#stalledMs;
   }
 
-  /** Records that faults begin, or that they are over and service is back. */
+  /** Records that faults have started, or that they are over and service is restored. */
   setDisturbed(isDisturbed: boolean): void {
     this.#stableSince = isDisturbed ? undefined : performance.now();
   }

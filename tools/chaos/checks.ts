@@ -16,7 +16,7 @@ export interface WatchRecord {
   readonly range: readonly [after: number, last: number];
 }
 
-/** For each key. The check fails if this is not enough. */
+/** The search limit for each key. The check fails if it is reached. */
 const MAX_LINEARIZABILITY_STEPS = 3_000_000;
 
 /** Codes that prove a bug: an internal error, or a valid request that was rejected as invalid. */

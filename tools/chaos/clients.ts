@@ -21,13 +21,13 @@ export interface ClientOptions {
 
 /** Timeouts of requests, in milliseconds. */
 const REQUEST_TIMEOUTS_MS = [500, 1_000, 2_000, 3_000];
-/** For each client that inserts keys. */
+/** The number of concurrent writes of each inserting client. */
 const INSERT_CONCURRENCY = 4;
 const MAX_THINK_TIME_MS = 12;
 /** The prefix of all inserted keys. */
 export const INSERTED_PREFIX = '/inserted/';
 
-/** Reads and changes keys that other clients use at the same time, one operation after the other. */
+/** Reads and writes keys that other clients use concurrently, one operation at a time. */
 export function contender(options: ClientOptions): WorkloadClient {
   const { name, rng, keys, history, availability } = options;
   const connection = new FailoverConnection(options.addresses, rng);

@@ -15,7 +15,7 @@ export interface CrashOptions {
   readonly stage: number;
   readonly directory: string;
   readonly verdicts: Verdicts;
-  /** For each workload and kind of crash. By default all points are tried. */
+  /** The maximum crash points for each workload and kind of crash. By default all are tried. */
   readonly maxPoints?: number;
   readonly rng: Random;
   readonly print: (line: string) => void;
@@ -34,7 +34,7 @@ const CRASH_KINDS: readonly CrashKind[] = [
   { moment: 'after', isPowerCut: true },
 ];
 
-/** A single node has no one to wait for, so short timeouts are safe and save time. */
+/** A single node waits for no peer, so short timeouts are safe and save time. */
 const FAST_TIMING = ['--tick', '5', '--heartbeat', '10', '--election-timeout', '40'];
 /** The id of the cluster comes from this list. So the list stays the same, although each start uses another port. */
 const NODE_LIST = 'n1=127.0.0.1:9';
@@ -227,7 +227,7 @@ async function runWorkload(node: NodeProcess, steps: readonly Step[], acknowledg
   await node.stop();
 }
 
-/** Repeats a request until the node leads and can answer, or has crashed. */
+/** Retries a request until the node is the leader and replies, or has crashed. */
 async function retryUntilReply(
   connection: NodeConnection,
   request: LineRequest,

@@ -12,7 +12,7 @@ import type { Verdicts } from './verdicts.ts';
 import { World } from './world.ts';
 
 const SYNC_DELAY_MS = 200;
-/** Milliseconds by which two timers may differ. */
+/** The allowed skew between two timers, in milliseconds. */
 const CLOCK_SKEW_MS = 2;
 
 export interface DurabilityOptions {
@@ -20,11 +20,11 @@ export interface DurabilityOptions {
   readonly directory: string;
   readonly verdicts: Verdicts;
   readonly print: (line: string) => void;
-  /** Receives what this machine cannot test. */
+  /** Receives a note for each check that this machine cannot run. */
   readonly note: (message: string) => void;
 }
 
-/** Checks that no reply leaves before the fsync that it depends on: with slow syncs, failing syncs, and strace. */
+/** Checks that no reply is sent before the fsync that it depends on: with slow syncs, failing syncs, and strace. */
 export async function auditDurability(options: DurabilityOptions): Promise<void> {
   for (const nodes of [1, 3]) {
     await checkSlowSyncs(options, nodes);
@@ -146,7 +146,7 @@ async function checkFailingSyncAtStart(options: DurabilityOptions): Promise<void
   await node.stop();
 }
 
-/** Checks the order of the system calls that strace records, during changes and an election. */
+/** Checks the order of the system calls that strace records, during writes and an election. */
 async function checkTracedSyscalls(options: DurabilityOptions, nodes: number): Promise<void> {
   options.print(`${nodes} nodes under strace`);
   const { verdicts, directory } = options;

@@ -62,7 +62,7 @@ export class NodeConnection {
     this.#lastId += 1;
     const { id = this.#lastId, timeout = DEFAULT_TIMEOUT_MS } = request;
     return new Promise(resolve => {
-      // A node that does not answer in time gets no more time: all pending requests have an unknown outcome.
+      // If the node does not reply in time, the connection is dropped, and all pending requests have an unknown outcome.
       const timer = setTimeout(() => socket.destroy(), timeout + TIMEOUT_MARGIN_MS);
       this.#pending.set(id, outcome => {
         clearTimeout(timer);

@@ -177,7 +177,7 @@ export function runSuccessors(options: RunOptions, count: number): Promise<RunRe
   );
 }
 
-/** Checks that each reply leaves after the fsync that it depends on. */
+/** Checks that each reply is sent after the fsync that it depends on. */
 export function runDurability(options: RunOptions): Promise<RunResult> {
   const notes: string[] = [];
   return runWithReport(`durability at stage ${options.stage}`, options, async verdicts => {

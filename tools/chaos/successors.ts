@@ -10,7 +10,7 @@ import { runCommand } from './command.ts';
 import { runInLoop } from './failover-connection.ts';
 import type { Verdicts } from './verdicts.ts';
 
-/** How a new cluster can begin at the addresses of the previous one. */
+/** The ways to create a new cluster at the addresses of the previous one. */
 const START_MODES = ['restored', 'recovered', 'started empty'] as const;
 /**
  * How long applications use each cluster. The first cluster is short-lived and an empty one follows, so the second

@@ -1,11 +1,11 @@
-/** How often a check was made, and what was wrong. */
+/** The number of times that a check ran, and its failures. */
 export interface Verdict {
   readonly name: string;
   readonly times: number;
   readonly failures: readonly string[];
 }
 
-/** For each check. The first failures are the most informative. */
+/** The failures kept for each check. The first ones are the most informative. */
 const MAX_REPORTED_FAILURES = 5;
 
 /** The results of all checks of a run. */

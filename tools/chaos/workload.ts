@@ -276,7 +276,7 @@ export class Workload {
   }
 }
 
-/** Says how long a node waited for a busy machine, if it was long enough to matter. */
+/** Describes how long a node waited for a CPU, if that was long enough to matter. */
 function busyNote(cpuWaitMs: number): string {
   return cpuWaitMs < 100 ? '' : `, of which a node waited ${Math.round(cpuWaitMs)} ms for a CPU`;
 }

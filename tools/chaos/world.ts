@@ -66,7 +66,7 @@ export class World {
   readonly #allowedToExit: Set<string>;
   /** The next version of the program, once nodes are upgraded to it. */
   #nextProgram: string | undefined;
-  /** The number of faults that cut each link. */
+  /** For each link, the number of active faults that cut it. */
   readonly #cuts = new Map<string, number>();
 
   private constructor(cluster: Cluster, options: WorldOptions, disks: Disks, allowedToExit: Set<string>) {
@@ -140,7 +140,7 @@ export class World {
     return leader === undefined ? undefined : String(leader.node);
   }
 
-  /** Sends a request to a node; undefined if the node does not answer. */
+  /** Sends a request to a node; undefined if the node does not respond. */
   async request(id: string, request: LineRequest, timeoutMs = 7_000): Promise<Reply | undefined> {
     if (this.node(id).state !== 'running') return undefined;
     const line = await requestOnce(this.node(id).address, JSON.stringify(request), timeoutMs).catch(
@@ -282,7 +282,7 @@ export class World {
     this.#isMembershipChanged = !isSettled;
   }
 
-  /** The links of a plan. If the plan says so, the leader and another node change places. */
+  /** The links that a fault affects. If its plan says so, the leader is swapped with another node. */
   linksOf({ links = [], swapLeaderWith }: FaultPlan): readonly DirectedLink[] {
     if (swapLeaderWith === undefined) return links;
     const leader = this.#leader;

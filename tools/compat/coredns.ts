@@ -14,7 +14,7 @@ const RECORDS: Readonly<Record<string, object>> = {
   '/skydns/local/home/note': { text: 'grüße', host: '::1' },
 };
 
-/** CoreDNS answers from keys that a person wrote. */
+/** CoreDNS serves DNS records from keys written over the line protocol. */
 export const coredns: CompatCase = {
   name: 'coredns',
   description: 'CoreDNS with its etcd plugin answers from keys that nc has written',

@@ -4,7 +4,7 @@ import { createInterface } from 'node:readline';
 import { until } from '../../lab/cluster/poll.ts';
 import { buildGoProgram, type CompatCase, runForLines } from './compat-case.ts';
 
-/** Our programs with etcd's Go client: the package and the name of the program. */
+/** The package and binary name of our test programs that use etcd's Go client. */
 const GO_CLIENTS = ['.', 'compat-clients'] as const;
 /** Milliseconds that all recipes may take together, and that a cluster has to serve again after a failure. */
 const RECIPES_TIMEOUT_MS = 300_000;

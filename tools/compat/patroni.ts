@@ -11,7 +11,7 @@ import { type CompatCase, MissingDependencyError, runForLines } from './compat-c
 const PACKAGES = ['patroni[etcd3]==4.1.5', 'psycopg[binary]'];
 /** The lowest leader TTL that Patroni accepts. */
 const LEADER_TTL_SECONDS = 20;
-/** Milliseconds for a change of the leader, and for a copy of the database. */
+/** The timeout for a failover or a database copy, in milliseconds. */
 const FAILOVER_TIMEOUT_MS = 120_000;
 const STATEMENT_TIMEOUT_MS = 20_000;
 const PASSWORD = 'compat';
@@ -65,7 +65,7 @@ export const patroni: CompatCase = {
               );
               const streaming = members.filter(({ state }) => state === 'streaming');
               if (!isLeader || streaming.length !== replicas) return false;
-              // A new leader takes writes a moment later.
+              // A new leader accepts writes only a moment later.
               return (await sql(leader, 'SELECT pg_is_in_recovery()')) === 'f';
             },
             FAILOVER_TIMEOUT_MS,

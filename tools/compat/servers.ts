@@ -54,7 +54,7 @@ export async function startEtcdServer(
 ): Promise<Server> {
   const certificate = isEncrypted ? await makeCertificate(join(directory, 'certificates')) : undefined;
   const tlsAddress = await freeAddress();
-  // etcd listens with and without TLS, and this module asks it without.
+  // etcd listens with and without TLS, and this module uses the plaintext port.
   const flags = certificate && ['--cert-file', certificate.cert, '--key-file', certificate.key];
   const cluster = await startEtcd(etcd, nodes, directory, flags, certificate && tlsAddress);
   const { address } = cluster;
@@ -134,7 +134,7 @@ export async function startRaftlineServer(
   };
 }
 
-/** Asks all nodes for their hash until they have applied the same changes. */
+/** Polls the hashes of all nodes until they have applied the same entries. */
 function convergedHashes<Node>(
   nodes: readonly Node[],
   fetchHash: (node: Node) => Promise<{ readonly hash: string; readonly applied: number }>,

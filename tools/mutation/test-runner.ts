@@ -47,7 +47,7 @@ export class TestRunner {
     if (result?.outcome === 'contaminated') {
       await this.close();
       result = await this.#runTrial({ mutant, tests });
-      // The thread was new, so the damage is the work of this mutant.
+      // The thread was new, so this mutant must have corrupted its state.
       if (result?.outcome === 'contaminated') await this.close();
     }
     if (result === undefined || result.outcome === 'endless') return 'endless';
@@ -75,7 +75,7 @@ export class TestRunner {
     return tests.sort((a, b) => a.cpuMicros - b.cpuMicros);
   }
 
-  /** Moves the last killer forward, behind the cheapest tests that together cost as much as it does. */
+  /** Moves the test that killed the previous mutant forward, behind the cheapest tests of the same total cost. */
   #inOrder(tests: readonly Profile[]): readonly Profile[] {
     const lastKiller = this.#lastKiller;
     if (lastKiller === undefined || !tests.includes(lastKiller)) return tests;
@@ -88,7 +88,7 @@ export class TestRunner {
     return others.toSpliced(position, 0, lastKiller);
   }
 
-  /** Returns undefined if the trial runs out of CPU time or memory. */
+  /** Returns undefined if the test runs out of CPU time or memory. */
   async #runTrial(trial: Trial): Promise<TrialResult | undefined> {
     const abort = new AbortController();
     const before = process.cpuUsage();

@@ -27,7 +27,7 @@ export interface Trial {
   readonly tests: readonly { readonly index: number; readonly maxSteps: number }[];
 }
 
-/** `contaminated`: the test also fails without the mutant, so a mutant has damaged state that outlives a test. */
+/** `contaminated`: the test also fails without the mutant, so a mutant has corrupted state that outlives a test. */
 export type TrialResult =
   | { readonly outcome: 'survived' }
   | { readonly outcome: 'failed' | 'endless' | 'contaminated'; readonly index: number };

@@ -18,7 +18,7 @@ const TOKENS = [
   ...['"__proto__":', '"constructor":{},', '"op":', '"id":', '"key":"', 'op', '//', '['.repeat(18)],
 ];
 
-/** A valid line with random damage, and its newline. */
+/** A valid line with random mutations, including its newline. */
 export function mutatedLine(random: Random): Buffer {
   let codePoints = Array.from(random.pick(VALID_LINES));
   for (let times = 1 + random.below(3); times > 0; times -= 1) codePoints = applyMutation(codePoints, random);

@@ -47,7 +47,7 @@ export class ChangesPane {
   }
 }
 
-/** The new values that a node has written down, by the indexes of their entries. */
+/** The values that a node has written, by log index. */
 function changesIn(view: NodeView): ReadonlyMap<number, Change> {
   const changes = new Map<number, Change>();
   const { log, keys } = view;

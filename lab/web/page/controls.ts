@@ -59,7 +59,7 @@ export class TimeBar {
       this.isStopped = true;
       this.#source().history?.goTo(Number(this.#track.value));
     });
-    // After a click on a slider, the arrow keys belong to the time again.
+    // After a click on a slider, the arrow keys step through time again.
     for (const slider of [this.#track, this.#pace]) slider.addEventListener('pointerup', () => slider.blur());
     this.#pace.addEventListener('input', () => this.#setPace(Number(this.#pace.value)));
   }

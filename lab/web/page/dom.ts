@@ -55,7 +55,7 @@ export function button(text: string, onClick: () => void, attributes: Attributes
   return element;
 }
 
-/** The class that colours what belongs to a term. The number always stands beside the colour. */
+/** The CSS class for the colour of a term. The term number is always shown too. */
 export function termClass(term: number | undefined): string {
   return term === undefined || term === 0 ? 'term-0' : `term-${1 + ((term - 1) % 6)}`;
 }

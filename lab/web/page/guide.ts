@@ -13,7 +13,7 @@ export function showGuide(...content: readonly (Node | string)[]): void {
   if (hadFocus) next?.focus({ preventScroll: true });
 }
 
-/** Says what this is, with one large button. */
+/** Shows the introduction, with a button that starts the tour. */
 export function showWelcome(isLab: boolean): void {
   const hint = isLab
     ? 'The picture shows the processes of your lab. Click a node, and kill it with the button below.'

@@ -11,7 +11,7 @@ const SHORTCUTS: readonly (readonly [keys: string, what: string])[] = [
   ['/', 'type a command: help lists them all'],
 ];
 
-/** Shows what the picture means, the words of Raft, and the keys of the keyboard. */
+/** Shows the legend, the glossary and the keyboard shortcuts. */
 export function showHelp(): void {
   const rows = SHORTCUTS.map(([keys, description]) =>
     html('tr', {}, html('th', {}, html('kbd', {}, keys)), html('td', {}, description)),

@@ -45,7 +45,7 @@ async function connect(secret: string): Promise<void> {
 
 /** A history of the simulator. Only the static site has the simulator. */
 interface Replay extends SceneSource {
-  /** What is shown, and how it ends. */
+  /** A description of the replay and its outcome. */
   readonly description: string;
 }
 
@@ -120,7 +120,7 @@ async function route(): Promise<void> {
   }
   try {
     const start = await loadView(target);
-    if (location.hash === hash) await start(); // or the reader has gone on meanwhile
+    if (location.hash === hash) await start(); // the user may have navigated away meanwhile
   } catch {
     showNotice(
       'This part of the page cannot be loaded: its server does not respond. If it was a lab, start it again.',
@@ -128,7 +128,7 @@ async function route(): Promise<void> {
   }
 }
 
-/** Loads what a tour, a game or a scenario needs, and returns what begins it. */
+/** Loads the modules of a tour, game or scenario, and returns a function that starts it. */
 async function loadView(
   target: Extract<Route, { show: 'first-tour' | 'tour' | 'votes' | 'election' | 'story' }>,
 ): Promise<() => Promise<void> | void> {

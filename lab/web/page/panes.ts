@@ -69,7 +69,7 @@ export class LogsPane {
   }
 
   #drawIndexes(first: number): void {
-    // Long numbers have no room beside each other.
+    // Long indexes would overlap.
     const step = first + 99 >= 1_000 ? 5 : 1;
     for (const [column, cell] of this.#rows.get('')?.cells.entries() ?? [])
       setText(cell, (first + column) % step === 0 ? String(first + column) : '');
@@ -136,7 +136,7 @@ export class KeysPane {
   readonly #more = html('p', { class: 'empty' });
   readonly #rows: KeyRow[] = [];
 
-  /** `run` carries out the command that shows a whole value. */
+  /** `run` executes the command that shows a whole value. */
   constructor(run: (line: string) => void) {
     this.#run = run;
     const list = button('List them all', () => run('list'), { class: 'quiet' });

@@ -3,7 +3,7 @@ import { html } from './dom.ts';
 
 let tooltipCount = 0;
 
-/** A paragraph in which the words of Raft are explained when somebody points at them or reaches them with Tab. */
+/** A paragraph whose Raft terms show a definition on hover or focus. */
 export function paragraph(text: string, attributes: { readonly class?: string } = {}): HTMLParagraphElement {
   const segments = splitAtGlossaryTerms(text).map(({ text: segment, entry }) => {
     if (entry === undefined) return segment;

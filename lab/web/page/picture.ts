@@ -13,7 +13,7 @@ import { EventsPane, KeysPane, LogsPane } from './panes.ts';
 import { drawLegend, MIN_PACE_FOR_RATES, Ring, titleOf } from './ring.ts';
 import type { RulePane } from './rule.ts';
 
-/** Milliseconds between two drawings of the panes beside the ring while time passes. */
+/** The redraw interval of the side panes while time runs, in milliseconds. */
 const PANE_REDRAW_INTERVAL_MS = 60;
 /** The frame intervals when no message moves, and when the page is idle. */
 const STILL_FRAME_MS = 200;
@@ -34,9 +34,9 @@ const TABLES: readonly Table[] = ['keys', 'logs', 'changes', 'terms', 'truth'];
 interface ShowOptions {
   /** Called several times a second. */
   readonly onRefresh?: () => void;
-  /** What the text beside the ring speaks of. A small screen shows it first. */
+  /** The pane that the guide text refers to. A small screen shows it first. */
   readonly tables?: readonly Table[];
-  /** Whether nothing else is shown, since the text is for beginners. */
+  /** Whether the other panes are hidden, as in the tour for beginners. */
   readonly isBeginnerMode?: boolean;
 }
 
@@ -93,7 +93,7 @@ export class Picture {
     elementById('prompt').hidden = source.execute === undefined;
   }
 
-  /** Says what the text speaks of now; undefined if there is no text. */
+  /** Sets the pane that the guide text refers to; undefined if there is no text. */
   showTables(tables: readonly Table[] | undefined): void {
     const { classList } = document.body;
     classList.toggle('guided', tables !== undefined);

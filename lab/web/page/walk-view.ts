@@ -13,7 +13,7 @@ import type { Picture } from './picture.ts';
 /** How fast a tour repeats its steps at the next stage. */
 const NEXT_STAGE_PACE = 0.5;
 
-/** Creates the button that changes the walk. */
+/** Creates the button that advances the tour. */
 type ButtonFactory = (
   text: string,
   onClick: () => void,
@@ -35,7 +35,7 @@ export function startStageTour(picture: Picture, stage: number, isNextStage = fa
   ]);
 }
 
-/** Shows a cluster, and beside it what `draw` says whenever the walk has changed. */
+/** Shows a cluster, and redraws the guide text with `draw` whenever the tour changes. */
 function showWalk(
   picture: Picture,
   source: SceneSource,
@@ -70,7 +70,7 @@ function showWalk(
   refresh();
 }
 
-/** What the current step speaks of. Before stage 4 there are no logs, and nobody is elected. */
+/** The pane that the current step refers to. Before stage 4 there are no logs or elections. */
 function tablesOf({ tour, stepIndex: index }: TourProgress): readonly Table[] {
   return tour.steps[index]?.tables ?? (tour.stage < 4 ? ['keys'] : ['truth', 'logs']);
 }
@@ -239,7 +239,7 @@ function renderQuestion(
   return html('div', { class: 'ask', role: 'group', 'aria-label': text }, html('p', {}, text), ...choices);
 }
 
-/** What has happened, and whether the reader predicted it. */
+/** The result of a step, and whether the reader predicted it. */
 function renderOutcome(
   { question: { answers, correctIndex: right }, outcome }: TourStep,
   { guess }: TourProgress,

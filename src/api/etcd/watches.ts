@@ -249,7 +249,7 @@ class WatchStream implements Client {
     while (this.#isProgressRequested && this.#watches.size > 0) {
       this.#isProgressRequested = false;
       const reply = await this.#node.send({ op: 'progress' }, this.#call, this).catch(() => undefined);
-      if (reply === undefined) continue; // it reads too slowly, and can ask again
+      if (reply === undefined) continue; // the client reads too slowly, and can repeat its request
       // A client resumes every watch from this revision, even one that starts at a later revision.
       const isReached = [...this.#watches.values()].every(({ from }) => from <= reply.rev);
       if (isReached) this.#call.send({ header: this.#node.header(reply.rev), watchId: NO_WATCH_ID });

@@ -13,7 +13,7 @@ describe('discovery through another cluster', function () {
   let registry: Program;
   const programs: Program[] = [];
   let addresses: readonly string[] = [];
-  /** Each test has a token of its own with the registry. */
+  /** Each test uses its own discovery token. */
   let tokens = 0;
   const addressAt = (index: number) => addresses[index] ?? '';
   const token = () => `${addressAt(0)}/orders-${tokens}`;
@@ -90,7 +90,7 @@ describe('discovery through another cluster', function () {
     expect(unknownToken).to.include({ status: 1, out: '' });
   });
 
-  // The last one, since it ends the registry.
+  // This test runs last, because it stops the registry.
   long.it(
     'the first three nodes bootstrap the cluster, a fourth becomes a learner, and a restarted node is recognised',
     async () => {

@@ -78,7 +78,7 @@ describe('raftline recover --survivor', function () {
       expect(status).to.equal(0);
       expect(out).to.match(/n2 is the only member of cluster/);
 
-      // With or without the list of nodes as it was.
+      // It starts with or without the original --nodes.
       await cluster.node('n2').start();
       await leaderOf(['n2'], request);
       await cluster.node('n2').stop();
@@ -102,12 +102,12 @@ describe('raftline recover --survivor', function () {
       const after = await request('n2', { op: 'status' });
       expect(after.members.map(({ id }: { id: string }) => id)).to.deep.equal(['n2']);
       expect(before).not.to.include(after.cluster);
-      // The others still are a majority of the old cluster; it goes on without n2, and neither hears of the other.
+      // The others are still a majority of the old cluster. It continues without n2, and the two clusters ignore each other.
       await leaderOf(['n1', 'n3'], request);
       expect((await request('n1', { op: 'get', key: '/kept/on' })).value).to.equal(null);
       expect(after.ancestors).to.deep.equal([(await request('n1', { op: 'status' })).origin]);
 
-      // In the new cluster an old id is as good as a new one, on an empty data directory.
+      // An old id can join the new cluster with an empty data directory.
       await cluster.node('n1').kill();
       const self = { id: 'n1', address: cluster.node('n1').address };
       newNode = new NodeProcess(self, { flags: ['--data', join(data, 'n1 anew'), '--join', address] });

@@ -25,7 +25,7 @@ describe('shell completion', () => {
   /** Runs lines in a shell after its completion script. */
   async function run(shell: string, lines: string): Promise<string[]> {
     const { out: script } = await raftline(['completion', shell]);
-    // A person waits half a second for the keys. This machine may have much else to do.
+    // Completion waits only half a second for keys, which is too short on a busy machine.
     expect(script).to.include('--timeout 500');
     const out = script.replace('--timeout 500', '--timeout 30000');
     const [prelude, program] = {

@@ -16,7 +16,7 @@ export const TTL_SECONDS = 10;
 
 /** The environment in which a recipe is tested. */
 export interface FaultContext {
-  /** Who led when the fault struck. */
+  /** The leader at the time of the fault. */
   faultedLeader(): string | undefined;
   /** A client that prefers the leader. */
   leaderClient(): Client;

@@ -166,7 +166,7 @@ describe('locks and elections in the client', function () {
     const lock = await client.lock('hand');
     const leadership = await client.elect('hand', 'me');
     expect((await client.leader('hand'))?.value).to.equal('me');
-    // Nobody would take away what was held if this were still a place.
+    // If this key still counted as a queue entry, the lock would never be released.
     await client.set(lock.key, 'x', { if: lock.guard });
     await eventually('the lock is lost', () => lock.lost.aborted);
     await leadership.resign();

@@ -142,7 +142,7 @@ describe('transactions in the client', function () {
       else {
         txns += 1;
         const sendReply = () => reply(socket, id, { ok: true, rev: 2, succeeded: txns > 3, results: [] });
-        // The first two collide. Then one is sent, and the other finds what it will leave behind.
+        // The first two conflict. Then one is sent, and the other reads its uncommitted value.
         if (txns === 3) heldReply = sendReply;
         else sendReply();
       }

@@ -176,7 +176,7 @@ describe('raftline lab', () => {
       await program.sendAndWait('set n2 a key', /"ok":true/);
       const [, pid] = await program.sendAndWait('add', /n4 at \S+ votes now \(pid (\d+)\)/);
       program.nodes.push({ id: 'n4', address: '', pid: Number(pid) });
-      // Not on n1's way, which is asked, to n2, which may lead.
+      // The cut spares the path from n1, which gets the request, to n2, which may be the leader.
       await program.sendAndWait('cut n3 n2', /cut: n3 → n2/);
       await program.sendAndWait('delay n2 1ms', /n2 is 1 ms away/);
       await program.sendAndWait('remove n2', /n2 is no longer a member; members: n1, n3, n4/);

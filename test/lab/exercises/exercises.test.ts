@@ -41,7 +41,7 @@ function withFirstTestOnly(exercise: Exercise): Exercise {
   return { ...exercise, tests: exercise.kind === 'find the bug' ? [] : exercise.tests.slice(0, 1) };
 }
 
-/** Correct solutions that are not those of production: the code of the rule, and what may stand in its place. */
+/** Alternative correct solutions: the code of the rule, and its replacement. */
 const OTHER_SOLUTIONS: readonly (readonly [name: string, code: string])[] = [
   ['0/get', '  return { ok: true, rev: store.rev, key, ...(store.get(key) ?? ABSENT_ENTRY) };'],
   ['0/compare-and-set', "  if (![undefined, mod].includes(condition.mod)) return 'was written since';"],
@@ -73,7 +73,7 @@ const OTHER_SOLUTIONS: readonly (readonly [name: string, code: string])[] = [
   ['8/joint', 'const sets = [voters, old].filter(set => set !== undefined);\n  return new Quorum(...sets);'],
 ];
 
-/** Mistakes that people are likely to make, in the place of the rule. */
+/** Likely mistakes, as replacements for the rule. */
 const WRONG_SOLUTIONS: readonly (readonly [name: string, code: string])[] = [
   ['4/majority', '  return values.toSorted((a, b) => b - a)[Math.ceil(values.length / 2) - 1] ?? 0;'],
   [
@@ -202,7 +202,7 @@ describe('the exercises', () => {
       });
     }
 
-    // The exercises with another correct solution prove it with that one.
+    // An exercise with an alternative solution is checked with that solution instead.
     const others = new Set(OTHER_SOLUTIONS.map(([name]) => name));
     const rest = EXERCISES.filter(({ name }) => !others.has(name));
     for (const file of new Set(rest.map(fileOf))) {

@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs';
 import { type Browser, chromium, type Page } from 'playwright-core';
 import { slowdownFactor } from '../../../sim/deadline.ts';
 
-/** Where systems keep a browser of the kind that the tests can drive. */
+/** The usual paths of Chromium-based browsers. */
 const BROWSER_PATHS = [
   process.env.CHROMIUM ?? '',
   '/usr/bin/chromium',
@@ -18,15 +18,15 @@ export const NO_BROWSER = 'needs a browser: install chromium, or name one in CHR
 
 export function openBrowser(): Promise<Browser> {
   if (CHROMIUM === undefined) throw new Error(NO_BROWSER);
-  // Chromium refuses its sandbox to root, as which containers run.
+  // Chromium's sandbox does not work as root, which is the usual user in containers.
   const args = process.getuid?.() === 0 ? ['--no-sandbox'] : [];
-  // Letters without colours at their edges look alike on every screen, and make smaller pictures.
+  // Without subpixel antialiasing, text looks the same on every screen, and screenshots are smaller.
   return chromium.launch({ executablePath: CHROMIUM, args: [...args, '--disable-lcd-text'] });
 }
 
 /**
- * A page of its own, and whatever goes wrong in it: errors, and what its own policy forbids. `speed`: how many times faster the clock
- * of the page runs, so that nobody waits for slow motion.
+ * Opens a page, and collects its errors and content security policy violations. `speed`: how many times faster the clock
+ * of the page runs, so that tests need not wait for slow motion.
  */
 export async function openPage(
   browser: Browser,

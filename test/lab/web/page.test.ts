@@ -11,13 +11,13 @@ import { LabProgram } from '../../shared/program.ts';
 import { skip } from '../../shared/skip.ts';
 import { CHROMIUM, NO_BROWSER, openBrowser, openPage } from './browser.ts';
 
-/** The clock of a page without a lab runs so many times faster. */
+/** The speed-up of the clock in a page without a lab. */
 const SPEED = 6;
 
 /** Bytes that the first view may take over the wire. */
 const FIRST_VIEW = 165_000;
 
-/** What axe-core finds. */
+/** The accessibility violations that axe-core finds. */
 interface AxeResults {
   readonly violations: readonly {
     readonly id: string;
@@ -301,7 +301,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       await other.locator('#time button[aria-label=Go]').waitFor({ state: 'attached' });
       await other.evaluate(`location.hash = 'stage-8'`);
       const clock = async () => Number.parseFloat((await other.locator('.clock').textContent()) ?? '');
-      // The cluster begins with its first second behind it.
+      // The cluster has already run for one second when it is shown.
       await until('time passes', async () => (await clock()) > 1);
       await other.close();
     });
@@ -392,7 +392,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       'the tour of a stage can be completed, and its fault replayed at the next stage',
       async function () {
         this.timeout(600_000);
-        // The last two: one is followed by another stage. lab/web/tour takes every step of all tours in simulated clusters.
+        // Only the last two tours. tour.test.ts runs every step of all tours in simulated clusters.
         for (const { stage, steps, next } of TOURS.slice(-2)) {
           await show(`tour-${stage}`);
           await type(page, 'speed 1');

@@ -43,7 +43,7 @@ describe('the replay of a simulated cluster', () => {
       try {
         const { buildSite } = await import(pathToFileURL(join(root, 'tools', 'build', 'site.mjs')).href);
         await buildSite(root, directory);
-        // A browser takes it for a module; Node does so by its name.
+        // A browser loads it as an ES module; Node needs the file extension for that.
         const module = join(directory, 'simulator.mjs');
         renameSync(join(directory, 'simulator.js'), module);
         const { Replay: BrowserReplay } = await import(pathToFileURL(module).href);

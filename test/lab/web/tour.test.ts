@@ -6,14 +6,14 @@ import type { Tour } from '../../../lab/web/tour.ts';
 import { clusterFor, TourProgress } from '../../../lab/web/walk.ts';
 import { long } from '../../shared/long.ts';
 
-/** Milliseconds of simulated time that anything may take to be seen. */
+/** The timeout of a step, in milliseconds of simulated time. */
 const TIMEOUT_MS = 40_000;
 const FRAME = 20;
 /** Each seed is another cluster, with other leaders and other elections. */
 const SEEDS = 3;
 const MORE_SEEDS = 20;
 
-/** Lets simulated time pass until the walk has seen what it waits for. */
+/** Advances simulated time until the step has its expected result. */
 async function expectStepOutcome(walk: TourProgress, sandbox: Sandbox, seed: number): Promise<void> {
   const end = sandbox.scene.now + TIMEOUT_MS;
   while (!walk.checkOutcome()) {

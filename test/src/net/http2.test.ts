@@ -7,7 +7,7 @@ import { Http2Session, type Stream } from '../../../src/net/http2.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 
-/** What the server has got on a stream. */
+/** The data that the server has received on a stream. */
 interface Call {
   readonly headers: Headers;
   readonly stream: Stream;
@@ -21,13 +21,13 @@ interface Reply {
   readonly body: Buffer;
 }
 
-/** What every client sends first. */
+/** The HTTP/2 connection preface. */
 const PREFACE = 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n';
 
 describe('HTTP/2 for gRPC', () => {
   let server: Server;
   let calls: Call[] = [];
-  /** What each call is answered with, when the client has sent everything. */
+  /** The reply to each call, sent once its request is complete. */
   let respond: (call: Call) => void;
   let clients: ClientHttp2Session[] = [];
   let unread = 0;
@@ -189,7 +189,7 @@ describe('HTTP/2 for gRPC', () => {
       const receivedHeaders = calls.at(-1)?.headers;
       for (const [name, value] of Object.entries(headers)) expect(receivedHeaders?.get(name)).to.equal(value);
     }
-    // Enough to push the earlier ones out of the table that both sides keep.
+    // Enough headers to evict the earlier ones from the HPACK dynamic table.
     for (let index = 0; index < 200; index += 1)
       await request(client, { [`name-${index}`]: `value ${index}`, every: printableAscii });
     expect(calls.at(-1)?.headers.get('name-199')).to.equal('value 199');

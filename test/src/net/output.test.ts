@@ -3,7 +3,7 @@ import { Duplex } from 'node:stream';
 import { expect } from 'chai';
 import { FlushThreshold, ReplyBacklog, ReplyWriter } from '../../../src/net/output.ts';
 
-/** The replies of a client that takes everything, and the sizes of the writes in which they came. */
+/** The output of a client that reads without delay, and the sizes of its socket writes. */
 function outputOf(threshold: FlushThreshold) {
   const writes: number[] = [];
   const socket = new Duplex({

@@ -32,7 +32,7 @@ const USER_WITHOUT_PERMISSION: Readonly<Record<Permission, User | undefined>> = 
   ...{ cluster: 'writer', backup: 'staff', all: 'staff' },
 };
 
-/** Requests that change nothing of what the others need. For all other operations it is the example of `help`. */
+/** Requests without side effects on the other cases. All other operations use their example from `help`. */
 const SAMPLE_FIELDS_BY_OP: { readonly [Name in OpName]?: object } = {
   auth: { user: 'guest', password: 'guest' },
   'set-user': { user: 'other', roles: [] },
@@ -125,7 +125,7 @@ const OVER_HTTP: readonly OpName[] = ['get', 'list', 'watch'];
 
 describe('access control on every interface', function () {
   this.timeout(60_000);
-  /** The nodes take connections with TLS and without. */
+  /** The nodes accept both TLS and plaintext connections. */
   let certificates: TestCertificates;
   let cluster: InProcessCluster;
   let leader: string;
@@ -383,7 +383,7 @@ describe('access control on every interface', function () {
         const removedUser = await open('leaver');
         expect((await removedUser.send({ op: transport === 'HTTP' ? 'list' : 'users' })).ok).to.equal(true);
         await root.send({ op: 'remove-user', user: 'leaver' });
-        // A node decides these by what it knows itself, and may hear of the removal a moment later.
+        // A node authorises these from its local state, and may apply the removal a moment later.
         const ownOps = protectedOps.filter(
           op => OPS[op].kind === 'node' || op === 'init' || op === 'snapshot',
         );

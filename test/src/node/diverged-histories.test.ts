@@ -32,7 +32,7 @@ describe('two histories after an old copy of a data directory was restored', fun
   const start = (...ids: string[]) => Promise.all(ids.map(id => cluster.node(id).start()));
   const stop = (...ids: string[]) => Promise.all(ids.map(id => cluster.node(id).kill()));
 
-  /** Two nodes elect a leader and set a key. Then both are killed. Returns where the change is in the log. */
+  /** Two nodes elect a leader and set a key. Then both are killed. Returns the log position of the write. */
   async function write(ids: readonly [string, string], value: string): Promise<string> {
     await start(...ids);
     const leader = await leaderOf(ids, request);

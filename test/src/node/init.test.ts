@@ -51,7 +51,7 @@ describe('nodes that wait for a cluster', function () {
   it('init at any node makes the listed nodes a cluster, which survives a restart', async () => {
     const nodes = { a: await waiting('a'), b: await waiting('b'), c: await waiting('c') };
     let reply: Reply | undefined;
-    // On a busy machine, a node may answer too late. Then the same request can be repeated.
+    // On a busy machine a node may time out. The request is idempotent, so retry it.
     await eventually(
       () => `init succeeds: ${JSON.stringify(reply)}`,
       async () => {

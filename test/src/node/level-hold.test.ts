@@ -88,7 +88,7 @@ long.describe('stage 8: an upgrade with a held feature level', function () {
   let newProgram = PROGRAM;
   let cluster: Cluster;
   let data: string;
-  /** The level of the earlier version. */
+  /** The feature level of the earlier version. */
   let level: number;
   const written: string[] = [];
   const sendRequest = requesterFor(() => cluster);
@@ -103,7 +103,7 @@ long.describe('stage 8: an upgrade with a held feature level', function () {
     data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     written.length = 0;
     cluster = await startCluster({ stage: 8, nodes: 3, data, program: PREVIOUS_RELEASE ?? PROGRAM });
-    // Access control needs the highest level of every released version.
+    // Access control needs the highest feature level of every released version.
     await done('n1', { op: 'set-user', user: 'ann' });
     level = (await sendRequest('n1', { op: 'status' })).level;
   });
@@ -148,7 +148,7 @@ long.describe('stage 8: an upgrade with a held feature level', function () {
     return file;
   }
 
-  /** Upgrades all nodes. The level is held after the first, or from its start. */
+  /** Upgrades all nodes. The feature level is held after the first upgrade, or from the start of that node. */
   async function upgrade(isHeldFromStart = false): Promise<void> {
     await restart('n1', isHeldFromStart ? writeHoldScript() : newProgram);
     if (!isHeldFromStart) {

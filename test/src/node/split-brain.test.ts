@@ -70,7 +70,7 @@ describe('an initial member that loses its disk, on real processes', function ()
     await Promise.all(IDS.map(holderAt));
   }
 
-  /** Lets n1 start a second cluster while no member of the first can tell it. */
+  /** Lets n1 bootstrap a second cluster while no member of the first is running. */
   async function splitBrain(): Promise<Program> {
     await kill('n2', 'n3');
     await wipe('n1');

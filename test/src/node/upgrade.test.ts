@@ -15,7 +15,7 @@ const IDS = [1, 2, 3] as const;
 const addressOf = (node: number) => `10.77.0.${node}:7001`;
 const NODES = IDS.map(node => `n${node}=${addressOf(node)}`).join(',');
 
-/** The machines of the nodes and of the programs: two network namespaces with a cable between them. */
+/** The hosts of the nodes and of the applications: two connected network namespaces. */
 const [MACHINES, REMOTE_NAMESPACE] = [`raftline-${process.pid}-a`, `raftline-${process.pid}-b`];
 const VETH_SETUP_SCRIPT = `set -e; a=$1; b=$2; ip netns add $a; ip netns add $b
   ip -n $a link add cable type veth peer name cable netns $b
@@ -66,7 +66,7 @@ long.describe(
       return spawnSync('ip', command, { input, env, encoding: 'utf8' }).stdout;
     }
 
-    /** Starts a node, again if it runs, and waits until the leader hears every member. */
+    /** Starts or restarts a node, and waits until the leader is in contact with every member. */
     async function restart(node: number, flags: readonly string[]): Promise<void> {
       const before = nodes.get(node);
       before?.kill('SIGTERM');

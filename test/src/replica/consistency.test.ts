@@ -59,7 +59,7 @@ class Members {
     return this.all.filter(({ stopped }) => stopped === undefined);
   }
 
-  /** Who has stopped, and how. */
+  /** The members that have stopped, with their reasons. */
   get stopped(): Readonly<Record<string, string | undefined>> {
     return Object.fromEntries(
       this.all.flatMap(({ id, stopped }) => (stopped === undefined ? [] : [[id, stopped]])),

@@ -59,7 +59,7 @@ class SingleNode {
     });
   }
 
-  /** Lets the disk finish what was written. */
+  /** Completes the pending disk writes. */
   store(): void {
     this.replica.onDurable(this.#written);
   }
@@ -68,14 +68,14 @@ class SingleNode {
     for (const callback of this.#callbacks.splice(0)) callback();
   }
 
-  /** Lets a tenth of a second pass. */
+  /** Advances time by 100 ms. */
   tick(): void {
     this.#now += 100;
     for (const run of this.#timers) run();
     this.runScheduled();
   }
 
-  /** Lets seconds pass, with a disk that is fast. */
+  /** Advances time by some seconds, completing disk writes at once. */
   pass(): void {
     for (let step = 0; step < 100; step += 1) {
       this.tick();
@@ -84,7 +84,7 @@ class SingleNode {
     }
   }
 
-  /** Waits until this node leads, and leaves its first entry to a disk that is slow. */
+  /** Waits until this node is the leader, and leaves the write of its first entry pending. */
   elect(): void {
     while (this.replica.core.state.role !== 'leader') {
       this.store();
@@ -96,7 +96,7 @@ class SingleNode {
     return this.#now;
   }
 
-  /** Asks the node to add another as a learner; returns the outcomes that the client gets. */
+  /** Sends add-learner to the node, and returns the outcomes that the client gets. */
   add(id: string): readonly Outcome[] {
     const outcomes: Outcome[] = [];
     this.replica.requests.route(

@@ -9,7 +9,7 @@ describe('the origin of a cluster', () => {
   const configuration = configurationOf({ nodes, voters: ['n1'] });
   const marked = configurationOf({ nodes, voters: ['n1'], origin: 'first' });
 
-  /** What a leader does for each of the configurations in its log. */
+  /** The origin that a leader proposes, given the configurations in its log. */
   function configurationAfter(...configurations: readonly Configuration[]): Configuration | undefined {
     const entries = configurations.map((command, index) => ({
       index: index + 1,

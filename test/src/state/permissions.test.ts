@@ -14,7 +14,7 @@ import { Store } from '../../../src/state/store.ts';
 import type { ReadRequest } from '../../../src/wire/ops.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
 
-/** Any password: only nodes look at it. */
+/** An arbitrary password hash: the state machine never verifies it. */
 const HASH = `$scrypt$ln=10,r=8,p=1$${'a'.repeat(22)}$${'b'.repeat(43)}`;
 
 /** The outcome of a request: `ok`, or the code and the missing permission, as in `DENIED write /a`. */

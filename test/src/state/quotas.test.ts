@@ -243,7 +243,7 @@ describe('the quotas of a role', () => {
           const copy = restored(fixture.store);
           expect(copy.hash).to.equal(fixture.store.hash);
           const before = ['noisy', 'calm'].map(name => fixture.holds(name));
-          // Whatever the copy does from now on, the first store must not notice.
+          // Writes to the copy must not affect the original.
           const previousStore = fixture.store;
           fixture.store = random.chance(0.5) ? copy : new Store(previousStore);
           expect(['noisy', 'calm'].map(name => fixture.holds(name))).to.deep.equal(before);

@@ -145,7 +145,7 @@ describe('stage 8: adding a node', function () {
         cluster.wipe(id);
         await cluster.start(id, { nodes });
       }
-      await cluster.leader('n1', 'n2'); // before that, n3 would tell them that they have lost their data
+      await cluster.leader('n1', 'n2'); // before that, n3 would report that they have lost their data
       await cluster.start('n3');
       await cluster.set('n1', '/b', 'of the later');
       const { error } = await cluster.addLearner('n3', 'n1');
@@ -189,7 +189,7 @@ describe('stage 8: adding a node', function () {
       await cluster.stop('n1');
       await cluster.start('n1');
       await cluster.start('n2', { nodes });
-      // n1 remembers another n2.
+      // n1 has recorded a different data directory for n2.
       await eventually('n2 reports that it lost its data', async () =>
         /^n2 has lost its data.* join again$/.test((await cluster.status('n2')).notice),
       );

@@ -45,7 +45,7 @@ for (const transport of RUNS_LONG_TESTS ? TRANSPORTS : ['lines'])
             if (next === leader) expect(after.term).to.equal(term + 1);
             else expect(after).to.include({ node: leader, term });
             await cluster.node(next).start();
-            await eventually(`${next} is back`, async () => {
+            await eventually(`${next} has rejoined`, async () => {
               const { members } = await request(after.node, { op: 'status' });
               return members.every(({ active }: { active: boolean }) => active);
             });

@@ -10,7 +10,7 @@ function cutLinks(world: World, plan: FaultPlan) {
   return () => world.mend(links);
 }
 
-/** Half of the time, the leader takes the place of this node: a leader that is cut off does not know it. */
+/** Half of the time, the fault hits the leader instead of this node, since an isolated leader does not notice at once. */
 function maybeSwapWithLeader(rng: Random, id: string): FaultPlan {
   return rng.chance(0.5) ? { swapLeaderWith: id } : {};
 }

@@ -2,7 +2,7 @@
 export type Target = string;
 export const LEADER: Target = 'leader';
 
-/** What is decided at random about a fault. */
+/** The random parameters of a fault. */
 export interface FaultPlan {
   readonly on?: readonly Target[];
   /** The node that leads when the fault begins is left out of `on`. */

@@ -33,7 +33,7 @@ async function kill(world: World, { on = [] }: FaultPlan) {
   return ids.length === 0 ? undefined : () => world.restartNodes(ids);
 }
 
-/** Kills nodes as a power cut does: a random part of what was not synced is lost, or all of it. Slow syncs make that more. */
+/** Simulates a power loss: some or all unsynced data is lost. Slow syncs increase the amount. */
 async function cutPower(world: World, { on = [], amount = 0 }: FaultPlan) {
   const ids = world.reserve(on);
   const rng = new Random(amount);

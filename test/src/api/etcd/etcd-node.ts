@@ -22,7 +22,7 @@ export class EtcdNode {
     this.lines = lines;
   }
 
-  /** Where the clients of etcd connect, as `127.0.0.1:2379`. */
+  /** The address of the etcd port, such as `127.0.0.1:2379`. */
   get address(): string {
     return this.#cluster.etcdAddress('n1');
   }

@@ -41,7 +41,7 @@ describe('the lock service of etcd', function () {
     for (const client of Object.values(locks)) client.close();
   });
 
-  /** A new lease, on a node that runs. */
+  /** Grants a lease at a running node. */
   const grant = async (ttl = 60) => (await fixture.request('n1', { op: 'grant', ttl })).lease as number;
   const lock = (name: string, lease: number, node = 'n1') =>
     locks[node]?.call('Lock', { name, lease }) as RawCall;
@@ -53,7 +53,7 @@ describe('the lock service of etcd', function () {
     const leases = [await grant(), await grant(), await grant(), await grant()];
     const { key, header } = await lock('jobs', leases[0] ?? 0);
     expect(String(key)).to.equal(`jobs/${leases[0]?.toString(16)}`);
-    // A node answers a ping at once, maybe before it has applied the change.
+    // A node replies to a ping at once, possibly before it has applied the write.
     expect(header).to.include({
       revision: (await fixture.request('n1', { op: 'get', key: String(key) })).rev,
     });
