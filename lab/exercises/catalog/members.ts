@@ -20,7 +20,7 @@ export const MEMBER_EXERCISES: readonly Exercise[] = [
     code: 'const logMatches = this.log.termAt(index) === term;',
     stub: 'const logMatches = this.log.last.index >= index;',
     tests: [
-      { file: 'stages/7-compaction/installed' },
+      { file: 'stages/7-compaction/follower-install' },
       { scenario: 'a snapshot that conflicts with the log replaces the whole log' },
       SNAPSHOT_SCHEDULE_TESTS,
     ],
@@ -66,7 +66,7 @@ export const MEMBER_EXERCISES: readonly Exercise[] = [
       'A follower has applied entry 90. Then a snapshot arrives that was sent a while ago, and it ends at entry 80. The node takes it.',
     mutant: 'a snapshot that is behind the log is installed',
     tests: [
-      { file: 'stages/7-compaction/installed' },
+      { file: 'stages/7-compaction/follower-install' },
       { scenario: 'a snapshot that conflicts with the log replaces the whole log' },
       SNAPSHOT_SCHEDULE_TESTS,
     ],
