@@ -28,7 +28,7 @@ export interface SalvageResult extends RecoveredLog {
  */
 export interface LogLoss {
   readonly fault: DataDirectoryError;
-  readonly place: LogLocation;
+  readonly location: LogLocation;
   /** The last entry after the corruption, and the highest commit index that is recorded there; 0 without one. */
   readonly last: number;
   readonly commit: number;
@@ -65,7 +65,7 @@ function readLog(
     const location = { path: error.file, offset: error.offset ?? 0 };
     const log = recoverLog(files, directory, { until: location });
     const { term, ...rest } = scanAfterCorruption(files, directory, location);
-    return { log, loss: { fault: error, place: location, ...rest }, lostTerm: term };
+    return { log, loss: { fault: error, location, ...rest }, lostTerm: term };
   }
 }
 

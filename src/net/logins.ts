@@ -178,11 +178,11 @@ export class PasswordVerifier {
   /** Dequeues the next attempt that is not backing off. If there is none, sets a timer. */
   #takeNextAttempt(): LoginAttempt | undefined {
     const now = performance.now();
-    let soonest = Number.POSITIVE_INFINITY;
+    let earliest = Number.POSITIVE_INFINITY;
     for (const [address, attempts] of this.#waiting) {
       for (const [index, { source }] of attempts.entries()) {
         const allowedAt = this.#nextAllowedAt(source);
-        soonest = Math.min(soonest, allowedAt);
+        earliest = Math.min(earliest, allowedAt);
         if (allowedAt > now) continue;
         const [next] = attempts.splice(index, 1);
         this.#waiting.delete(address);
@@ -191,8 +191,8 @@ export class PasswordVerifier {
         return next;
       }
     }
-    if (soonest < Number.POSITIVE_INFINITY)
-      this.#timer = setTimeout(() => void this.#checkNext(), soonest - now).unref();
+    if (earliest < Number.POSITIVE_INFINITY)
+      this.#timer = setTimeout(() => void this.#checkNext(), earliest - now).unref();
     return undefined;
   }
 

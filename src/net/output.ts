@@ -15,7 +15,7 @@ const MIN_PROGRESS_CHARS = 65_536;
 const STALL_SWEEPS = 40;
 
 /** What one client has not read. */
-interface Unread {
+interface UnreadOutput {
   size: number;
   /** The sweep at which the client last made progress, and what it has read since. */
   readonly since: number;
@@ -31,7 +31,7 @@ export class ReplyBacklog {
   #total = 0;
   #sweeps = 0;
   /** The client that has made no progress for the longest time comes first. */
-  readonly #unreadByClient = new Map<Recipient, Unread>();
+  readonly #unreadByClient = new Map<Recipient, UnreadOutput>();
 
   constructor(maxBytes: number) {
     this.maxBytes = maxBytes;

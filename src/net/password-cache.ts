@@ -54,9 +54,9 @@ export class PasswordCache {
       if (isNewSource) addBounded(this.#knownSources, source);
       return true;
     }
-    const miss = `${login} ${fingerprint.toString('base64')}`;
-    if (this.#misses.has(miss)) return false;
-    addBounded(this.#misses, miss);
+    const missKey = `${login} ${fingerprint.toString('base64')}`;
+    if (this.#misses.has(missKey)) return false;
+    addBounded(this.#misses, missKey);
     this.#perAddress.add(source, now);
     if (isNewSource) this.#perUser.add(`${login}`, now);
     return false;

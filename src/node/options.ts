@@ -78,7 +78,7 @@ export interface RunningNode extends ListenAddresses {
   /** From stage 6: calls the listener with the current state, and after each change. */
   onMemberState?(listener: (state: MemberState) => void): void;
   /** From stage 2 on. */
-  readonly inside?: NodeInspector;
+  readonly inspector?: NodeInspector;
   /** Drains the pending requests, and closes all connections and files. */
   close(): Promise<void>;
 }

@@ -193,7 +193,7 @@ export async function startRaftNode(options: NodeOptions, stage: RaftStage): Pro
     const server: LineServer = new LineServer(node.requests, options);
     server.peers = node;
     const running = await runNode(node, server, journal, options);
-    return { ...running, inside: createInspector(node, clock) };
+    return { ...running, inspector: createInspector(node, clock) };
   } catch (error) {
     await journal.storage.close();
     throw error;

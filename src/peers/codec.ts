@@ -57,9 +57,9 @@ export const raftCodec: Codec<NodeMessage> = {
     if (message.type !== 'append') return { header: { ...message }, lines: [] };
     const { entries, ...header } = message;
     // An empty AppendEntries mainly carries the commit index.
-    if (entries.length === 0) return { header, lines: [], brings: 'news' };
+    if (entries.length === 0) return { header, lines: [], payloadKind: 'commit' };
     if (hasLongEntry(entries)) return new LazyAppendFrame(header, entries);
-    return { header, ...encodeEntries(entries), size: totalBytes(entries), brings: 'entries' };
+    return { header, ...encodeEntries(entries), size: totalBytes(entries), payloadKind: 'entries' };
   },
 
   decode(header, lines, bytes = []) {
@@ -95,7 +95,7 @@ export const raftCodec: Codec<NodeMessage> = {
 
 /** An append with long entries, which are encoded only in the form that the transport reads. */
 class LazyAppendFrame implements Frame {
-  readonly brings = 'entries';
+  readonly payloadKind = 'entries';
   readonly header: Frame['header'];
   readonly #entries: readonly Entry[];
 

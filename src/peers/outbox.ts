@@ -66,11 +66,11 @@ export class Outbox<Encoded> {
   send(frame: Frame): boolean {
     const isForward = frame.header.type === 'forward' || frame.header.type === 'forwarded';
     if (this.#waitingBytes > (isForward ? MAX_WAITING_BYTES_FOR_FORWARDS : MAX_WAITING_BYTES)) return false;
-    if (frame.brings === 'news') {
+    if (frame.payloadKind === 'commit') {
       this.#holdCommitUpdate(frame);
       return true;
     }
-    const hasEntries = frame.brings === 'entries';
+    const hasEntries = frame.payloadKind === 'entries';
     if (hasEntries) {
       this.#heldCommitUpdate = undefined;
       this.#isStreaming = this.#now() - this.#commitUpdateAt < COMMIT_UPDATE_DELAY_MS;

@@ -15,10 +15,10 @@ interface SecurityMode {
 
 /** The modes to try, in order. There are several only while a cluster migrates to TLS or to a secret. */
 function securityModesOf({ tls, secret, isInsecure }: Security): readonly SecurityMode[] {
-  const plain = { isEncrypted: false, usesSecret: secret !== undefined };
+  const plainTransport = { isEncrypted: false, usesSecret: secret !== undefined };
   return [
     ...(tls === undefined ? [] : [{ isEncrypted: true, usesSecret: false }]),
-    ...(tls === undefined || tls.isOptional ? [plain] : []),
+    ...(tls === undefined || tls.isOptional ? [plainTransport] : []),
     ...(secret !== undefined && isInsecure ? [{ isEncrypted: false, usesSecret: false }] : []),
   ];
 }

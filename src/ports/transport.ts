@@ -30,8 +30,8 @@ export interface Frame {
   readonly bytes?: readonly Uint8Array[];
   /** The bytes of all lines, if the sender knows them. */
   readonly size?: number;
-  /** `entries`: urgent, since clients are waiting. `news`: only a commit index, which the next append supersedes. */
-  readonly brings?: 'entries' | 'news';
+  /** `entries`: urgent, since clients are waiting. `commit`: only a commit index, which the next append supersedes. */
+  readonly payloadKind?: 'entries' | 'commit';
 }
 
 /** Encodes messages for a transport, and decodes them. */

@@ -57,11 +57,11 @@ export class HistoricalKeys {
   /** Merges the current keys with the changed ones. */
   *entries(isReversed: boolean): Generator<readonly [string, Entry]> {
     const changed = isReversed ? this.#changed.entriesReversed() : this.#changed.entries();
-    let past = changed.next();
+    let nextChange = changed.next();
     for (const present of this.#store.entriesInRange(this.#range, isReversed)) {
       let hasChanged = false;
-      for (; past.done !== true; past = changed.next()) {
-        const [key, entry] = past.value;
+      for (; nextChange.done !== true; nextChange = changed.next()) {
+        const [key, entry] = nextChange.value;
         const order = byCodePoint(key, present[0]);
         if (isReversed ? order < 0 : order > 0) break;
         hasChanged = order === 0;
@@ -69,8 +69,8 @@ export class HistoricalKeys {
       }
       if (!hasChanged) yield present;
     }
-    for (; past.done !== true; past = changed.next()) {
-      const [key, entry] = past.value;
+    for (; nextChange.done !== true; nextChange = changed.next()) {
+      const [key, entry] = nextChange.value;
       if (entry !== undefined) yield [key, entry];
     }
   }

@@ -32,10 +32,10 @@ export interface PeerMessages {
   readonly messages: readonly Message[];
 }
 
-const converse = serviceOf(RAFT_SERVICE).Converse;
-if (converse === undefined) throw new Error('the schema has no peer method');
+const converseMethod = serviceOf(RAFT_SERVICE).Converse;
+if (converseMethod === undefined) throw new Error('the schema has no peer method');
 /** The only method of the service between nodes. */
-export const CONVERSE_METHOD = converse;
+export const CONVERSE_METHOD = converseMethod;
 
 const PEER_MESSAGE = messageTypeOf('PeerMessage');
 const FORWARD_VARIANT = PEER_MESSAGE.variants.get('forward');
