@@ -187,13 +187,13 @@ type BasicField =
  * An operation that 0.2.0 did not have. A program that has ruled out three of the four basic operations reads the fields
  * of the fourth, so these must be readable here too.
  */
-type Extended<Op> = Op & { readonly [Name in Exclude<BasicField, keyof Op>]?: Unchecked };
+type WithBasicFields<Op> = Op & { readonly [Name in Exclude<BasicField, keyof Op>]?: Unchecked };
 
 /** One operation of a `txn`. */
 export type TxnOp =
   | { readonly op: 'get'; readonly key: string }
-  | Extended<{ readonly op: 'range'; readonly key: string } & RangeFields>
-  | Extended<NestedTxn>
+  | WithBasicFields<{ readonly op: 'range'; readonly key: string } & RangeFields>
+  | WithBasicFields<NestedTxn>
   | {
       readonly op: 'set';
       readonly key: string;
@@ -203,7 +203,7 @@ export type TxnOp =
       readonly prev?: boolean;
       readonly keep?: SetOptions['keep'];
     }
-  | Extended<{
+  | WithBasicFields<{
       readonly op: 'add';
       readonly key: string;
       readonly by: number;

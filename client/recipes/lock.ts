@@ -22,7 +22,7 @@ const LOCKS_PREFIX = '/locks/';
 const ELECTIONS_PREFIX = '/elections/';
 
 /** What locks and leaderships have in common. */
-interface Held {
+interface HeldEntry {
   /** The key of the holder. It is removed when the lock or leadership ends. */
   readonly key: string;
   /** The fencing token: a number that is greater than that of every earlier holder. */
@@ -46,7 +46,7 @@ interface Held {
  * A lock that this client holds. If it is lost, `lost` is aborted before another client acquires it, unless this
  * process was paused. A write with `guard` is rejected even then.
  */
-export interface Lock extends Held {
+export interface Lock extends HeldEntry {
   readonly name: string;
   /**
    * Releases the lock to the next waiter. Rejects if no node confirms it in time; the client then retries in the
@@ -56,7 +56,7 @@ export interface Lock extends Held {
 }
 
 /** An election that this client has won. */
-export interface Leadership extends Held {
+export interface Leadership extends HeldEntry {
   readonly name: string;
   readonly value: string;
   /** Gives up the leadership; the next client in the queue leads at once. Rejects like `release` of a lock. */
@@ -176,7 +176,7 @@ function queuePrefix(root: string, name: string): string {
   throw localError('BAD_REQUEST', 'a lock or an election needs a name', { op: 'lock' });
 }
 
-function toHandle(context: ClientContext, queueEntry: QueueEntry): Held {
+function toHandle(context: ClientContext, queueEntry: QueueEntry): HeldEntry {
   const { key, create } = queueEntry;
   return {
     key,

@@ -89,8 +89,8 @@ export class SettingReader {
 
   /** An empty object as the default stands for a map of strings. Returns a default for each name below the key. */
   #childrenOf(key: string): [name: string, defaultValue: unknown][] {
-    const below = this.#cache.entries().filter(entry => entry.key.startsWith(`${key}/`));
-    const names = new Set(below.map(entry => entry.key.slice(key.length + 1).replace(/\/.*/s, '')));
+    const nestedEntries = this.#cache.entries().filter(entry => entry.key.startsWith(`${key}/`));
+    const names = new Set(nestedEntries.map(entry => entry.key.slice(key.length + 1).replace(/\/.*/s, '')));
     return [...names].map(name => [name, this.#cache.get(`${key}/${name}`) === undefined ? {} : '']);
   }
 

@@ -69,10 +69,10 @@ export function settings<Values extends object>(
     for (const name of paths) {
       const reader = readers.get(name);
       if (reader === undefined) continue;
-      const known = new Set(reader.problems.map(({ message }) => message));
+      const knownProblems = new Set(reader.problems.map(({ message }) => message));
       const value = reader.read();
       problems.push(
-        ...reader.problems.filter(({ key, message }) => changedKeys.has(key) || !known.has(message)),
+        ...reader.problems.filter(({ key, message }) => changedKeys.has(key) || !knownProblems.has(message)),
       );
       if (isDeepStrictEqual(value, current[name])) continue;
       changed.push({ name, value, before: current[name] });
