@@ -168,9 +168,9 @@ async function recoverDirectory(
     await print(message);
   }
   if (identity.fencedBy !== undefined) {
-    const { id: peer, address: at } = identity.fencedBy;
+    const { id: peer, address: peerAddress } = identity.fencedBy;
     await print(
-      `${node} has stopped serving this data, because it is a member of the cluster of ${peer} at ${at}. Continue only to abandon that cluster, and stop its nodes first.`,
+      `${node} has stopped serving this data, because it is a member of the cluster of ${peer} at ${peerAddress}. Continue only to abandon that cluster, and stop its nodes first.`,
     );
   }
   await printRecoveryPlan(salvaged, identity, isOnlyVoter);
@@ -183,7 +183,7 @@ async function recoverDirectory(
     identity;
   const { list = cluster, left: previousCluster = list, ...retainedFields } = carriedOver;
   const newIdentity = { ...retainedFields, left: previousCluster, cluster: newClusterId };
-  const corruptSegment = recovering?.corruptSegment ?? (loss && basename(loss.place.path));
+  const corruptSegment = recovering?.corruptSegment ?? (loss && basename(loss.location.path));
   // The following steps hide the faults that were found. If they are interrupted, the mark keeps the node from starting
   // and makes the next run repeat them.
   directory.writeIdentity({

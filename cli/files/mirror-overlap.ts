@@ -44,8 +44,8 @@ export async function checkOverlap(
 }
 
 /** Whether two overlapping mappings copy the same source key to each name that they share. */
-function mapSameKeys(one: PrefixMapping, other: PrefixMapping): boolean {
-  const [outer, inner] = other.to.startsWith(one.to) ? [one, other] : [other, one];
+function mapSameKeys(first: PrefixMapping, other: PrefixMapping): boolean {
+  const [outer, inner] = other.to.startsWith(first.to) ? [first, other] : [other, first];
   return outer.sourceKeyOf(inner.to) === inner.from;
 }
 
@@ -53,9 +53,9 @@ function mapSameKeys(one: PrefixMapping, other: PrefixMapping): boolean {
  * The target prefix of a position of version 0.3.0, whose key has only its `name`: the prefix without slashes at either
  * end. Where that is ambiguous, the result is the prefix that overlaps more.
  */
-function legacyTargetPrefix(name: string, { from }: MirrorPosition, own: PrefixMapping): string {
-  if (statePrefixOf(from) === statePrefixOf(name) && prefixesOverlap(from, own.to)) return from;
-  const leadingSlashes = /^\/*/.exec(own.to)?.[0] ?? '';
+function legacyTargetPrefix(name: string, { from }: MirrorPosition, ownMapping: PrefixMapping): string {
+  if (statePrefixOf(from) === statePrefixOf(name) && prefixesOverlap(from, ownMapping.to)) return from;
+  const leadingSlashes = /^\/*/.exec(ownMapping.to)?.[0] ?? '';
   return leadingSlashes + (endsWithName(name) ? `${name}/` : name);
 }
 

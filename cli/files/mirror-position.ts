@@ -62,10 +62,10 @@ export function parsePosition(key: string, value: string): MirrorPosition {
 }
 
 export function isSameCluster(
-  one: Pick<MirrorPosition, 'cluster'> & { readonly origin?: string | undefined },
+  first: Pick<MirrorPosition, 'cluster'> & { readonly origin?: string | undefined },
   other: SourceIdentity,
 ): boolean {
-  return one.cluster === other.cluster && one.origin === other.origin;
+  return first.cluster === other.cluster && first.origin === other.origin;
 }
 
 /**

@@ -50,6 +50,6 @@ export class PrefixMapping {
 }
 
 /** Whether a key can start with both prefixes. */
-export function prefixesOverlap(one: string, other: string): boolean {
-  return one.startsWith(other) || other.startsWith(one);
+export function prefixesOverlap(first: string, other: string): boolean {
+  return first.startsWith(other) || other.startsWith(first);
 }

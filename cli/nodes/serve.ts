@@ -202,7 +202,7 @@ async function serveUntilStopped(
   disablePretenuring();
   const node: RunningNode = await start(options);
   isStarting = false;
-  if (node.inside !== undefined) serveParentObserver(node.inside);
+  if (node.inspector !== undefined) serveParentObserver(node.inspector);
   const size = options.nodes?.length ?? (stage.hasPeers ? undefined : 1);
   const nodes = size === undefined ? '' : `, ${formatCount(size, 'node')}`;
   const extraListeners = [
