@@ -85,7 +85,7 @@ class NaiveNode implements Service, TransportListener<Message> {
     const addresses = await listen(this.#server, options);
     for (const node of this.#nodes) if (node.id !== this.#self.id) this.#peers.addContact(node);
     this.#sweepTimer = setInterval(() => this.#forwarding.sweep(this.#leader.id), 1_000).unref();
-    return { ...addresses, inside: this.#inspector, close: () => this.#close() };
+    return { ...addresses, inspector: this.#inspector, close: () => this.#close() };
   }
 
   /** For the lab's web page. `setPace` does nothing, since this stage has no timers to slow down. */
