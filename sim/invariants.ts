@@ -130,7 +130,9 @@ export class Invariants {
     { log, configuration, configurationIndex, quorum }: State,
     terms: readonly number[],
   ) {
-    const index = this.#configIndexes.findLast(at => this.#configurationAt(at, terms) !== undefined) ?? 0;
+    const index =
+      this.#configIndexes.findLast(configIndex => this.#configurationAt(configIndex, terms) !== undefined) ??
+      0;
     const isSame =
       index > log.base.index ? configurationIndex === index : configurationIndex <= log.base.index;
     const { voters, old = [] } = this.#configurationAt(index, terms) ?? configuration;
@@ -173,7 +175,9 @@ export class Invariants {
 
   /** The configuration in a log with these terms: the latest that it has, committed or not (§6). */
   #configurationIn(terms: readonly number[]): Configuration {
-    const index = this.#configIndexes.findLast(at => this.#configurationAt(at, terms) !== undefined);
+    const index = this.#configIndexes.findLast(
+      configIndex => this.#configurationAt(configIndex, terms) !== undefined,
+    );
     return this.#configurationAt(index ?? 0, terms) ?? NO_CONFIGURATION;
   }
 
@@ -211,7 +215,7 @@ export class Invariants {
     const to = this.#configurationAt(index, terms);
     if (to === undefined || index === 1) return;
     const previousIndex = this.#configIndexes.findLast(
-      at => at < index && this.#configurationAt(at, terms) !== undefined,
+      configIndex => configIndex < index && this.#configurationAt(configIndex, terms) !== undefined,
     );
     const from = this.#configurationAt(previousIndex ?? 0, terms) ?? NO_CONFIGURATION;
     const message = `${id} appends ${JSON.stringify(to)} after ${JSON.stringify(from)}`;

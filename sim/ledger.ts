@@ -176,7 +176,7 @@ function entryKey(index: number, term: number): number {
   return index * 2 ** 20 + term;
 }
 
-interface Markable {
+interface MarkableWrite {
   readonly op: string;
   readonly session?: number;
   readonly seq?: number;
@@ -192,7 +192,7 @@ export function markCondition(mark: string): { readonly key: string; readonly ab
 }
 
 /** The mark that identifies a write: its number in a session, or its condition. Undefined if it has neither. */
-export function markOf({ session, seq, if: conditions }: Markable): string | undefined {
+export function markOf({ session, seq, if: conditions }: MarkableWrite): string | undefined {
   if (session !== undefined) return `session ${session} seq ${seq}`;
   for (const { key } of conditions ?? [])
     if (key?.startsWith(MARK_PREFIX)) return key.slice(MARK_PREFIX.length);

@@ -100,8 +100,8 @@ export class Model {
     login: Login,
   ): Fields {
     const describe = ([lease, { ttl, renewedAt }]: [LeaseId, Expiring]): Fields => {
-      const left = Math.max(0, Math.ceil((renewedAt + ttl * 1_000 - this.time) / 1_000));
-      return { lease, ttl, left, keys: this.#keysOf(lease).length };
+      const remainingSeconds = Math.max(0, Math.ceil((renewedAt + ttl * 1_000 - this.time) / 1_000));
+      return { lease, ttl, left: remainingSeconds, keys: this.#keysOf(lease).length };
     };
     if (id === undefined) {
       const leases = [...this.leases].filter(([lease]) => compareLeaseIds(lease, from) >= 0);
@@ -300,10 +300,10 @@ export class Model {
     const deadline = ({ renewedAt, ttl }: Expiring): number => renewedAt + ttl * 1_000 + EXPIRY_GRACE_MS;
     const due = [...this.leases].filter(([, lease]) => deadline(lease) <= this.time);
     due.sort(([idA, a], [idB, b]) => deadline(a) - deadline(b) || compareLeaseIds(idA, idB));
-    let spent = 0;
+    let cost = 0;
     for (const [id, lease] of due) {
-      if (spent >= budget) return;
-      spent += 1 + this.#revoke(id);
+      if (cost >= budget) return;
+      cost += 1 + this.#revoke(id);
       this.expired.push({ name: `lease ${id}`, ...lease });
     }
     for (const [id, session] of this.sessions) {

@@ -109,12 +109,12 @@ export class Replay implements SceneSource, TimeControl {
     this.#playUntil(Math.min(this.end, this.#scene.now + milliseconds * this.pace));
   }
 
-  goTo(at: number): void {
-    if (at < this.#scene.now) {
+  goTo(time: number): void {
+    if (time < this.#scene.now) {
       this.#scene = new Scene(8, TICK_MS);
       this.#cursor = { frames: 0, messages: 0, reports: 0 };
     }
-    this.#playUntil(Math.min(this.end, Math.max(0, at)));
+    this.#playUntil(Math.min(this.end, Math.max(0, time)));
   }
 
   stepForward(): void {

@@ -181,10 +181,11 @@ export class World {
       return `${id} ${role} of term ${term}, log to ${log.last.index}, committed ${commitIndex}, applied ${lastApplied}`;
     });
     const { rev } = this.ledger.model;
-    const behind = this.watchers
+    const laggingWatchers = this.watchers
       .filter(({ isCaughtUp: isLevel }) => !isLevel)
       .map(watcher => watcher.description);
-    const watchers = behind.length === 0 ? '' : `; at revision ${rev}: ${behind.join(', ')}`;
+    const watchers =
+      laggingWatchers.length === 0 ? '' : `; at revision ${rev}: ${laggingWatchers.join(', ')}`;
     const members = JSON.stringify(this.invariants.configuration);
     return `after ${this.seconds.toFixed(1)} s, ${this.ledger.lastIndex} committed, ${members}: ${states.join('; ')}${watchers}`;
   }

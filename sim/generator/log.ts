@@ -100,7 +100,7 @@ export class LogGenerator {
     const { leases, sessions, time } = this.#model;
     const deadlines = [...leases.values(), ...sessions.values()]
       .map(({ renewedAt, ttl }) => renewedAt + ttl * 1_000 + 250)
-      .filter(at => at > time && at < time + 3_000);
+      .filter(expiry => expiry > time && expiry < time + 3_000);
     const isAtDeadline = deadlines.length > 0 && rng.chance(0.33);
     return {
       op: 'time',
@@ -122,7 +122,7 @@ export class LogGenerator {
   /** The time of a new leader can be slightly behind. */
   #timestamp(): { readonly at: number; readonly epoch?: number } {
     const rng = this.#rng;
-    const at = Math.max(0, this.#model.time + rng.pick([0, 0, -20, rng.below(60)]));
-    return { at, ...sometimes(rng, 0.1, () => ({ epoch: EPOCH_MS + rng.below(5_000) })) };
+    const stamp = Math.max(0, this.#model.time + rng.pick([0, 0, -20, rng.below(60)]));
+    return { at: stamp, ...sometimes(rng, 0.1, () => ({ epoch: EPOCH_MS + rng.below(5_000) })) };
   }
 }
