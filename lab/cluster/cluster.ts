@@ -362,7 +362,9 @@ export class Cluster implements LabCluster {
 export function findStage(number: number | undefined): Stage {
   const stage = number === undefined ? STAGES.at(-1) : STAGES.find(candidate => candidate.number === number);
   if (stage !== undefined) return stage;
-  throw new Error(`unknown stage ${number}: the stages are ${STAGES.map(each => each.number).join(', ')}`);
+  throw new Error(
+    `unknown stage ${number}: the stages are ${STAGES.map(candidate => candidate.number).join(', ')}`,
+  );
 }
 
 export function defaultClusterSize({ hasPeers }: Stage): number {

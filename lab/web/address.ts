@@ -35,10 +35,11 @@ export function parseRoute(hash: string): Route {
   if (kind === 'stage' && SANDBOX_STAGES.includes(stage))
     return { show: 'sandbox', stage, seed: sandboxSeed === undefined ? undefined : Number(sandboxSeed) };
   if (kind === 'tour' && TOUR_STAGES.includes(stage)) return { show: 'tour', stage };
-  const [, seed, scenario, at] = /^(?:seed=(\d+)|scenario=(.+?))(?:&at=(\d+(?:\.\d+)?)s?)?$/.exec(name) ?? [];
+  const [, seed, scenario, time] =
+    /^(?:seed=(\d+)|scenario=(.+?))(?:&at=(\d+(?:\.\d+)?)s?)?$/.exec(name) ?? [];
   const replaySource = seed === undefined ? scenario : Number(seed);
   if (replaySource !== undefined)
-    return { show: 'film', of: replaySource, at: at === undefined ? undefined : Number(at) * 1_000 };
+    return { show: 'film', of: replaySource, at: time === undefined ? undefined : Number(time) * 1_000 };
   return /^[a-z][a-z0-9-]*$/.test(name) && kind === undefined
     ? { show: 'story', name }
     : { show: 'nothing', name };
