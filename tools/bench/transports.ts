@@ -60,6 +60,6 @@ async function countBytes(transport: 'lines' | 'grpc', directory: string): Promi
   } finally {
     await client.close();
     await cluster.stop();
-    for (const each of [clientProxy, peerCounter, clientCounter]) each.close();
+    for (const counter of [clientProxy, peerCounter, clientCounter]) counter.close();
   }
 }

@@ -49,19 +49,19 @@ export function readStrace(text: string): TraceEvent[] {
   let syncCount = 0;
   for (const line of text.split('\n')) {
     const [, thread = '', time, rest = ''] = /^(\d+) +([\d.]+) (.*)$/s.exec(line) ?? [];
-    const at = Number(time) * 1_000;
+    const timeMs = Number(time) * 1_000;
     const [, name, path = '', args = ''] = /^(\w+)\(\d+<([^>]*(?:->[^>]*)?)>(.*)$/s.exec(rest) ?? [];
     if (name === 'fdatasync' || name === 'fsync') {
       syncCount += 1;
-      events.push({ kind: 'sync', path, call: syncCount, at });
+      events.push({ kind: 'sync', path, call: syncCount, at: timeMs });
       syncs.set(thread, syncCount);
     } else if (name !== undefined) {
       const bytes = [...args.matchAll(/"((?:[^"\\]|\\.)*)"/gs)].map(([, quoted = '']) =>
         decodeCString(quoted),
       );
       const content = bytes.join('');
-      if (path.startsWith('TCP')) events.push({ kind: 'send', text: content, at });
-      else if (name.startsWith('pwrite')) events.push({ kind: 'write', path, text: content, at });
+      if (path.startsWith('TCP')) events.push({ kind: 'send', text: content, at: timeMs });
+      else if (name.startsWith('pwrite')) events.push({ kind: 'write', path, text: content, at: timeMs });
     }
     const call = syncs.get(thread);
     const [, durationSeconds] =
@@ -71,7 +71,7 @@ export function readStrace(text: string): TraceEvent[] {
     events.push({
       kind: 'synced',
       call,
-      at: rest.startsWith('<') ? at : at + Number(durationSeconds) * 1_000,
+      at: rest.startsWith('<') ? timeMs : timeMs + Number(durationSeconds) * 1_000,
     });
     syncs.delete(thread);
   }

@@ -110,10 +110,10 @@ export class UnsyncedTracker {
 }
 
 /** Removes the bytes from `keptBytes` to `written` from a file. If the file was extended in advance, they become zeros. */
-function discardTail(path: string, kept: number, written: number): void {
+function discardTail(path: string, keptBytes: number, written: number): void {
   if (!existsSync(path)) return;
-  if (statSync(path).size <= written) truncateSync(path, kept);
-  else write(path, 'r+', Buffer.alloc(written - kept), kept);
+  if (statSync(path).size <= written) truncateSync(path, keptBytes);
+  else write(path, 'r+', Buffer.alloc(written - keptBytes), keptBytes);
 }
 
 function write(path: string, flags: string, bytes: Buffer, position: number): void {

@@ -79,9 +79,9 @@ export class Watcher implements WorkloadClient {
       this.#startRev = Number(reply.rev);
       this.#lastRev = this.#startRev;
     }
-    const early = this.#earlyPushes ?? [];
+    const earlyPushes = this.#earlyPushes ?? [];
     this.#earlyPushes = undefined;
-    for (const push of early) this.#onPush(push);
+    for (const push of earlyPushes) this.#onPush(push);
   }
 
   #onPush(push: Reply): void {

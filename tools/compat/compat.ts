@@ -52,7 +52,9 @@ async function main(): Promise<void> {
   if (values.help) return console.log(USAGE);
   const names = TEST_CASES.map(({ name }) => name);
   if (values.list)
-    return console.log(TEST_CASES.map(each => each.name.padEnd(10) + each.description).join('\n'));
+    return console.log(
+      TEST_CASES.map(testCase => testCase.name.padEnd(10) + testCase.description).join('\n'),
+    );
   const unknown = positionals.find(arg => !names.includes(arg));
   if (unknown !== undefined)
     throw new Error(`unknown test case "${unknown}"; expected one of ${names.join(', ')}`);

@@ -25,11 +25,11 @@ export interface Fault {
 
 /** A fault of the one node that its plan names. It is skipped if that node is down, or reserved by another fault. */
 export function onOneNode(
-  begin: (world: World, id: string, plan: FaultPlan) => ReturnType<Fault['begin']>,
+  inject: (world: World, id: string, plan: FaultPlan) => ReturnType<Fault['begin']>,
 ): Fault['begin'] {
   return (world, plan) => {
     const [id] = world.reserve(plan.on ?? []);
-    return id === undefined ? undefined : begin(world, id, plan);
+    return id === undefined ? undefined : inject(world, id, plan);
   };
 }
 
