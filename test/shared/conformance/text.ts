@@ -26,18 +26,18 @@ const TRICKY_STRINGS: readonly string[][] = [
 /** Keys and values come back code point for code point, or are rejected. They are never repaired. */
 export function strings({ connect, uniquePrefix }: Subject): void {
   describe('Unicode', () => {
-    for (const [name = '', tricky = ''] of TRICKY_STRINGS) {
+    for (const [name = '', text = ''] of TRICKY_STRINGS) {
       it(`a key and a value keep ${name} unchanged`, async () => {
         const client = await connect();
-        for (const key of [tricky, uniquePrefix() + tricky]) {
-          const set = await client.request({ op: 'set', key, value: tricky });
+        for (const key of [text, uniquePrefix() + text]) {
+          const set = await client.request({ op: 'set', key, value: text });
           expect(set.ok, JSON.stringify(set)).to.equal(true);
-          expect(await client.request({ op: 'get', key })).to.include({ key, value: tricky, mod: set.mod });
+          expect(await client.request({ op: 'get', key })).to.include({ key, value: text, mod: set.mod });
           const list = await client.request({ op: 'list', prefix: key, values: true });
-          expect(list.entries[0]).to.include({ key, value: tricky });
+          expect(list.entries[0]).to.include({ key, value: text });
           const conflict = await client.request({ op: 'set', key, value: '', if: { absent: true } });
           expect(expectRejection(conflict, 'CONFLICT').key).to.equal(key);
-          expect(await client.request({ op: 'remove', key, if: { value: tricky } })).to.include({
+          expect(await client.request({ op: 'remove', key, if: { value: text } })).to.include({
             removed: 1,
           });
         }
