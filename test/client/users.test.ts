@@ -119,16 +119,16 @@ describe('the client with a user and password', function () {
       const app = clientOf({ user: 'app' });
       const stop = new AbortController();
       const updates = app.watch('/jobs/', { signal: stop.signal });
-      const heard: WatchUpdate[] = [];
+      const seenUpdates: WatchUpdate[] = [];
       const listening = (async () => {
-        for await (const update of updates) heard.push(update);
+        for await (const update of updates) seenUpdates.push(update);
       })().catch(error => error);
       await app.set('/jobs/a', 'before');
-      await eventually('the watch receives an event', () => heard.length > 0);
+      await eventually('the watch receives an event', () => seenUpdates.length > 0);
       writeFileSync(file, 'second\n');
       await expectOk({ op: 'set-user', user: 'app', hash: cheapHash('second') });
       await app.set('/jobs/a', 'after');
-      await eventually('the watch continues', () => heard.length > 1);
+      await eventually('the watch continues', () => seenUpdates.length > 1);
       stop.abort();
       expect((await listening).name).to.equal('AbortError');
     } finally {
