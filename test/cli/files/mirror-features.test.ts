@@ -104,13 +104,13 @@ describe('raftline mirror with other features', function () {
   describe('keys that are not copied', () => {
     it('a leased source key never removes a key of the target with the same name', async () => {
       const { lease } = await source.client.grant(600);
-      const own = { '/app/before': 'own', '/app/during': 'own', '/app/leased': 'own' };
+      const ownKeys = { '/app/before': 'own', '/app/during': 'own', '/app/leased': 'own' };
       await target.client.set('/app/before', 'own');
       await source.client.set('/app/before', 'x', { lease });
       await mirrorUntil(await set('/app/copied'));
       await target.client.set('/app/during', 'own');
       await target.client.set('/app/leased', 'own', { ttl: 600 });
-      for (const key of Object.keys(own)) await source.client.set(key, 'y', { lease });
+      for (const key of Object.keys(ownKeys)) await source.client.set(key, 'y', { lease });
       expect((await run('--status')).out).to.include('up to date');
       expect(await mirrorUntil(await set('/app/copied', '2'))).to.deep.equal(['resumed']);
       expect(await run('--compare')).to.include({ status: 0 });
@@ -119,7 +119,7 @@ describe('raftline mirror with other features', function () {
       expect(await mirrorUntil(await compactSource())).to.include('0 written, 1 removed');
       await source.client.revoke(lease);
       await mirrorUntil(await set('/app/last'));
-      expect(await contentOf(target.client)).to.deep.equal({ ...own, '/app/last': '1' });
+      expect(await contentOf(target.client)).to.deep.equal({ ...ownKeys, '/app/last': '1' });
     });
 
     it('a key under /mirrors/ in the source does not remove the key that would be its copy', async () => {
@@ -267,22 +267,22 @@ describe('raftline mirror with other features', function () {
   });
 
   describe('access control and quotas', () => {
-    let guarded: SingleNode;
+    let securedNode: SingleNode;
     let root: Client;
-    const asCopier = () => ({ address: guarded.address, login: { user: 'copier', password: 'secret' } });
+    const asCopier = () => ({ address: securedNode.address, login: { user: 'copier', password: 'secret' } });
 
     before(async () => {
-      guarded = await SingleNode.start();
+      securedNode = await SingleNode.start();
       const hash = cheapHash('secret');
-      await guarded.client.request('set-role', { role: 'copier' });
-      await guarded.client.request('set-user', { user: 'copier', hash, roles: ['copier'] });
-      await guarded.client.request('set-user', { user: 'root', hash, all: true });
-      await guarded.client.request('access', { on: true });
-      root = connect(guarded.address, { user: 'root', password: 'secret', timeout: 60_000 });
+      await securedNode.client.request('set-role', { role: 'copier' });
+      await securedNode.client.request('set-user', { user: 'copier', hash, roles: ['copier'] });
+      await securedNode.client.request('set-user', { user: 'root', hash, all: true });
+      await securedNode.client.request('access', { on: true });
+      root = connect(securedNode.address, { user: 'root', password: 'secret', timeout: 60_000 });
     });
     after(async () => {
       await root.close();
-      await guarded.close();
+      await securedNode.close();
     });
     beforeEach(() => root.remove({ prefix: '' }));
 

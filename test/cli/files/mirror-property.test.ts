@@ -76,8 +76,9 @@ class Workload {
   }
 }
 
-function countDifferences(one: Content, other: Content): number {
-  return [...new Set([...one.keys(), ...other.keys()])].filter(key => one.get(key) !== other.get(key)).length;
+function countDifferences(first: Content, other: Content): number {
+  return [...new Set([...first.keys(), ...other.keys()])].filter(key => first.get(key) !== other.get(key))
+    .length;
 }
 
 /**
@@ -108,15 +109,18 @@ async function checkHistory(
     if (position === undefined)
       expect(countDifferences(before, copy), 'changes without a position').to.equal(0);
     else {
-      const at = (rev: number) => expected.get(rev) as Content;
+      const contentAt = (rev: number) => expected.get(rev) as Content;
       const description = JSON.stringify(position);
       expect(position.rev, description).to.be.at.least(copiedRev);
       if (position.part !== undefined)
-        expect(countDifferences(at(position.rev), at(position.rev + 1)), description).to.be.above(maxWrites);
+        expect(
+          countDifferences(contentAt(position.rev), contentAt(position.rev + 1)),
+          description,
+        ).to.be.above(maxWrites);
       else if (position.comparing !== true)
-        expect(countDifferences(copy, at(position.rev)), description).to.equal(0);
+        expect(countDifferences(copy, contentAt(position.rev)), description).to.equal(0);
       else if (!isResyncing)
-        expect(countDifferences(before, at(position.rev)), description).to.be.above(maxWrites);
+        expect(countDifferences(before, contentAt(position.rev)), description).to.be.above(maxWrites);
       copiedRev = position.rev;
       isResyncing = position.comparing === true;
     }

@@ -63,7 +63,7 @@ describe('raftline mirror', function () {
   after(() => Promise.all([source.close(), target.close()]));
   beforeEach(() => Promise.all([source, target].map(({ client }) => client.remove({ prefix: '' }))));
 
-  async function copied(expected: Record<string, string>): Promise<void> {
+  async function waitForCopy(expected: Record<string, string>): Promise<void> {
     let found = '';
     await eventually(
       () => `the copy is ${JSON.stringify(expected)} and not ${found}`,
@@ -81,7 +81,7 @@ describe('raftline mirror', function () {
     for (const key of ['/app/a', '/app/b', '/other']) await client.set(key, '1');
     await client.set('/app/leased', 'x', { ttl: 600 });
     const { progress: done } = mirror(source, target, { to: '/copy/' }).mirror;
-    await copied({ '/copy/a': '1', '/copy/b': '1' });
+    await waitForCopy({ '/copy/a': '1', '/copy/b': '1' });
     const { rev } = await target.client.get('/copy/a');
     // Later versions have to read this.
     const { cluster, origin, rev: last } = await source.client.status();
@@ -100,18 +100,18 @@ describe('raftline mirror', function () {
       tx.remove('/app/b');
       tx.set('/app/c', '2');
     });
-    await copied({ '/copy/a': '2', '/copy/c': '2' });
+    await waitForCopy({ '/copy/a': '2', '/copy/c': '2' });
     for await (const update of target.client.watch('/copy/', { from: rev + 1 })) {
       expect(update.type === 'events' && update.events).to.have.length(3);
       break;
     }
     // The copy of a key that gets a lease would stay for ever when the lease ends while the mirror is away.
     await client.set('/app/a', '3', { ttl: 600 });
-    await copied({ '/copy/c': '2' });
+    await waitForCopy({ '/copy/c': '2' });
     await client.set('/app/a', '4');
-    await copied({ '/copy/a': '4', '/copy/c': '2' });
+    await waitForCopy({ '/copy/a': '4', '/copy/c': '2' });
     await client.remove({ prefix: '/app/' });
-    await copied({});
+    await waitForCopy({});
     await eventually('only keys of the copy count as removed', () => done.removed === 4);
   });
 
@@ -119,13 +119,13 @@ describe('raftline mirror', function () {
     const { client } = source;
     await client.set('/app/a', '0');
     const first = mirror(source, target);
-    await copied({ '/app/a': '0' });
+    await waitForCopy({ '/app/a': '0' });
     await first.stop();
     const { rev } = await target.client.get('/app/a');
     for (let count = 1; count <= 10; count += 1) await client.set(`/app/${count % 2}`, String(count));
     await client.remove('/app/a');
     const second = mirror(source, target);
-    await copied({ '/app/0': '10', '/app/1': '9' });
+    await waitForCopy({ '/app/0': '10', '/app/1': '9' });
     expect(second.events).to.deep.equal(['resumed']);
     const observed: string[] = [];
     for await (const update of target.client.watch('/app/', { from: rev + 1 })) {
@@ -145,14 +145,14 @@ describe('raftline mirror', function () {
       const { client } = source;
       for (const key of ['/app/gone', '/app/same', '/app/changed']) await client.set(key, '1');
       const first = mirror(source, target);
-      await copied({ '/app/changed': '1', '/app/gone': '1', '/app/same': '1' });
+      await waitForCopy({ '/app/changed': '1', '/app/gone': '1', '/app/same': '1' });
       await first.stop();
       await client.remove('/app/gone');
       await client.set('/app/changed', '2');
       for (let count = 0; count < 50; count += 1) await client.set('/other', String(count));
       const { mod } = await target.client.get('/app/same');
       const second = mirror(source, target);
-      await copied({ '/app/changed': '2', '/app/same': '1' });
+      await waitForCopy({ '/app/changed': '2', '/app/same': '1' });
       await eventually('it has compared', () => second.events.includes('1 written, 1 removed'));
       expect((await target.client.get('/app/same')).mod).to.equal(mod);
     },
@@ -161,12 +161,12 @@ describe('raftline mirror', function () {
   long.it('the second of two mirrors for one copy waits, and takes over', async () => {
     const first = mirror(source, target);
     await source.client.set('/app/a', '1');
-    await copied({ '/app/a': '1' });
+    await waitForCopy({ '/app/a': '1' });
     const second = mirror(source, target);
     await eventually('the second waits', () => second.events.includes('waiting'));
     await first.stop();
     await source.client.set('/app/a', '2');
-    await copied({ '/app/a': '2' });
+    await waitForCopy({ '/app/a': '2' });
     await eventually('the second has written it', () => second.mirror.progress.written > 0);
   });
 
@@ -178,17 +178,17 @@ describe('raftline mirror', function () {
       await mirror(source, target).expectRejection('already has other keys');
       expect(await contentOf(target.client)).to.deep.equal({ '/app/mine': 'x' });
       const first = mirror(source, target, { overwrites: true });
-      await copied({ '/app/a': '1' });
+      await waitForCopy({ '/app/a': '1' });
       await first.stop();
       await mirror(source, target, { from: '/other/', to: '/app/' }).expectRejection(
         'belongs to a mirror of /app/',
       );
       // The same addresses, but a cluster that knows nothing of the earlier one: an empty original must not empty the copy.
-      const fresh = await ChildNode.start('--temporary');
+      const emptyStore = await ChildNode.start('--temporary');
       try {
-        await mirror(fresh, target).expectRejection('is not the cluster that');
+        await mirror(emptyStore, target).expectRejection('is not the cluster that');
       } finally {
-        await fresh.close();
+        await emptyStore.close();
       }
       await mirror(source, source, { to: '/app/copy/' }).expectRejection('are the same cluster');
       expect(await contentOf(target.client)).to.deep.equal({ '/app/a': '1' });
@@ -199,34 +199,34 @@ describe('raftline mirror', function () {
     const { client } = source;
     for (const key of ['/app/a', '/web/b']) await client.set(key, '1');
     const outer = mirror(source, target);
-    await copied({ '/app/a': '1' });
+    await waitForCopy({ '/app/a': '1' });
     await mirror(source, target, { from: '/web/', to: '/app/web/' }).expectRejection(
       'remove /mirrors/app/position from',
     );
     await outer.stop();
     await target.client.remove({ prefix: '' });
-    const inner = mirror(source, target, { from: '/web/', to: '/app/web/' });
-    await copied({ '/app/web/b': '1' });
+    const nestedMirror = mirror(source, target, { from: '/web/', to: '/app/web/' });
+    await waitForCopy({ '/app/web/b': '1' });
     await mirror(source, target, { overwrites: true }).expectRejection(
       'remove /mirrors/app/web/position from',
     );
-    await inner.stop();
+    await nestedMirror.stop();
     expect(await contentOf(target.client)).to.deep.equal({ '/app/web/b': '1' });
   });
 
   it('two mirrors may copy the same keys to the same names, one of them more than the other', async () => {
     for (const key of ['/app/a', '/app/web/b']) await source.client.set(key, '1');
     mirror(source, target);
-    await copied({ '/app/a': '1', '/app/web/b': '1' });
-    const inner = mirror(source, target, { from: '/app/web/' });
-    await eventually('the second works, too', () => inner.events.includes('0 written, 0 removed'));
+    await waitForCopy({ '/app/a': '1', '/app/web/b': '1' });
+    const nestedMirror = mirror(source, target, { from: '/app/web/' });
+    await eventually('the second works, too', () => nestedMirror.events.includes('0 written, 0 removed'));
   });
 
   it('--compare names what differs, and --status reports the lag of the copy', async () => {
     for (const key of ['/app/a', '/app/b', '/app/c']) await source.client.set(key, '1');
     expect((await run('--status')).status).to.equal(1);
     const first = mirror(source, target);
-    await copied({ '/app/a': '1', '/app/b': '1', '/app/c': '1' });
+    await waitForCopy({ '/app/a': '1', '/app/b': '1', '/app/c': '1' });
     expect(await run('--compare')).to.deep.equal({ status: 0, out: '3 keys compared: equal\n', err: '' });
     await source.client.set('/app/leased', 'x', { ttl: 600 });
     expect((await run('--compare')).out).to.equal('3 keys compared (1 with a lease left out): equal\n');
@@ -239,8 +239,8 @@ describe('raftline mirror', function () {
       .to.include('3 changes behind')
       .and.to.include('no mirror is running');
     expect(JSON.parse((await run('--status', '--json')).out)).to.include({ behind: 3, mirror: null });
-    const compared = await run('--compare');
-    expect(compared).to.include({ status: 1, out: 'extra\t/app/a\ndifferent\t/app/b\nmissing\t/app/d\n' });
+    const comparison = await run('--compare');
+    expect(comparison).to.include({ status: 1, out: 'extra\t/app/a\ndifferent\t/app/b\nmissing\t/app/d\n' });
   });
 
   long.it('each cluster has its own user, who needs permissions only for the keys', async () => {
@@ -339,7 +339,7 @@ describe('raftline mirror', function () {
       }
     })();
     const stop = new AbortController();
-    const backwards: string[] = [];
+    const regressions: string[] = [];
     const watchLoop = (async () => {
       const last = new Map<string, number>();
       for await (const update of other.client.watch('/app/', { from: 1, signal: stop.signal })) {
@@ -347,7 +347,7 @@ describe('raftline mirror', function () {
         for (const event of update.events) {
           if (event.type !== 'set') continue;
           const value = Number(event.value);
-          if (value <= (last.get(event.key) ?? -1)) backwards.push(`${event.key}: ${value}`);
+          if (value <= (last.get(event.key) ?? -1)) regressions.push(`${event.key}: ${value}`);
           last.set(event.key, value);
         }
       }
@@ -378,7 +378,7 @@ describe('raftline mirror', function () {
         'the copy is equal',
         async () => (await runInProcess([...args, '--compare'])).status === 0,
       );
-      expect(backwards).to.deep.equal([]);
+      expect(regressions).to.deep.equal([]);
     } finally {
       isDone = true;
       stop.abort();
@@ -400,7 +400,7 @@ describe('raftline mirror', function () {
       await first.client.set('/app/a', 'new');
       await first.client.set('/app/b', 'new');
       const started = mirror(first, target);
-      await copied({ '/app/a': 'new', '/app/b': 'new' });
+      await waitForCopy({ '/app/a': 'new', '/app/b': 'new' });
       await first.kill();
       rmSync(data, { recursive: true });
       const restored = await runInProcess([
@@ -413,13 +413,13 @@ describe('raftline mirror', function () {
       ]);
       expect(restored.status, restored.err).to.equal(0);
       await first.restart();
-      await copied({ '/app/a': 'old' });
+      await waitForCopy({ '/app/a': 'old' });
       await eventually('it has compared', () => started.events.at(-1) === '1 written, 1 removed');
       await eventually('a client that knew the earlier cluster writes again', async () => {
         const written = await first.client.set('/app/c', '1').catch(({ code }) => code);
         return written !== 'CLUSTER_MISMATCH';
       });
-      await copied({ '/app/a': 'old', '/app/c': '1' });
+      await waitForCopy({ '/app/a': 'old', '/app/c': '1' });
     } finally {
       await first.close();
       rmSync(directory, { recursive: true, force: true });
