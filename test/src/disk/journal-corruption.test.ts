@@ -215,12 +215,12 @@ describe('the journal: corrupt files', () => {
     const journal = await journals.open(path);
     const [first = ''] = segments(path);
     const original = readFileSync(first);
-    const at = lineAt(original, 60);
-    original[at + 20] = 0x21;
+    const corruptOffset = lineAt(original, 60);
+    original[corruptOffset + 20] = 0x21;
     writeFileSync(first, original);
     expect(() => journal.storage.read(1, 9, 1e9)).to.throw(
       DataDirectoryError,
-      `${first} is corrupt at byte ${at}`,
+      `${first} is corrupt at byte ${corruptOffset}`,
     );
   });
 });

@@ -21,7 +21,7 @@ const vote = { term: 1, votedFor: 'n1' };
 const SEGMENT = '0000000000000001.ndjson';
 
 /** A journal whose vote is durable, on a disk whose syncs the test finishes itself. */
-async function held(
+async function openWithHeldSyncs(
   options: TestJournalOptions = {},
 ): Promise<{ disk: FaultyDisk; bench: TestJournal; path: string }> {
   const disk = new FaultyDisk();
@@ -45,7 +45,7 @@ async function release(disk: FaultyDisk): Promise<void> {
 
 describe('the journal: when writes are durable', () => {
   it('a batch is reported durable only after a sync that started after its write', async () => {
-    const { disk, bench } = await held();
+    const { disk, bench } = await openWithHeldSyncs();
     const first = bench.write({ entries: entries(1, 1) });
     const second = bench.write({ entries: entries(2, 2) });
     const third = bench.write({ entries: entries(3, 3) });
@@ -67,7 +67,7 @@ describe('the journal: when writes are durable', () => {
   });
 
   it('entries are written to the page cache at once, even during a sync', async () => {
-    const { disk, bench, path } = await held();
+    const { disk, bench, path } = await openWithHeldSyncs();
     bench.write({ entries: entries(1, 1) });
     bench.write({ entries: entries(2, 2) });
     const [segment = ''] = segments(path);
@@ -76,7 +76,7 @@ describe('the journal: when writes are durable', () => {
   });
 
   it('the entries of a batch are written only when its vote is durable', async () => {
-    const { disk, bench, path } = await held();
+    const { disk, bench, path } = await openWithHeldSyncs();
     const marks = [
       bench.write({ vote: { term: 2, votedFor: 'n2' }, entries: entries(1, 1, 2) }),
       bench.write({ entries: entries(2, 2, 2) }),
@@ -98,7 +98,7 @@ describe('the journal: when writes are durable', () => {
   });
 
   it('a vote is reported durable only together with everything written before it', async () => {
-    const { disk, bench } = await held();
+    const { disk, bench } = await openWithHeldSyncs();
     const first = bench.write({ entries: entries(1, 1) });
     const second = bench.write({ vote: { term: 2, votedFor: null } });
     expect(disk.pendingSyncs, 'different files sync side by side').to.equal(2);
@@ -112,7 +112,7 @@ describe('the journal: when writes are durable', () => {
   });
 
   it('a commit index alone needs no sync, and is reported in a later event-loop iteration', async () => {
-    const { disk, bench } = await held();
+    const { disk, bench } = await openWithHeldSyncs();
     bench.write({ entries: entries(1, 1) });
     disk.finishSync();
     bench.durableMarks.length = 0;
@@ -126,7 +126,7 @@ describe('the journal: when writes are durable', () => {
   });
 
   it('a new segment starts only when the previous one is durable, and counts once its name is synced', async () => {
-    const { disk, bench } = await held({ segmentBytes: 100 });
+    const { disk, bench } = await openWithHeldSyncs({ segmentBytes: 100 });
     bench.write({ entries: entries(1, 3) });
     const last = bench.write({ entries: entries(4, 6) });
     const name = '0000000000000004.ndjson';
@@ -144,7 +144,7 @@ describe('the journal: when writes are durable', () => {
   });
 
   it('the commit index at the end of a full segment is synced before the next segment starts', async () => {
-    const { disk, bench } = await held({ segmentBytes: 100 });
+    const { disk, bench } = await openWithHeldSyncs({ segmentBytes: 100 });
     disk.holdsSyncs = false;
     await bench.durable(bench.write({ entries: entries(1, 3) }));
     const commits = () => disk.calls.filter(call => call === `write ${SEGMENT}`).length;
@@ -190,7 +190,7 @@ describe('the journal: when writes are durable', () => {
   ];
   for (const [description, call, batch] of failures) {
     it(`after a failed ${description}, the journal reports one fatal error, and writes nothing more`, async () => {
-      const { disk, bench } = await held();
+      const { disk, bench } = await openWithHeldSyncs();
       disk.holdsSyncs = false;
       disk.failures.set(call, 'EIO');
       bench.write(batch);
@@ -208,7 +208,7 @@ describe('the journal: when writes are durable', () => {
   }
 
   it('a failed sync of the directory of a new segment is a fatal error', async () => {
-    const { disk, bench } = await held({ segmentBytes: 100 });
+    const { disk, bench } = await openWithHeldSyncs({ segmentBytes: 100 });
     disk.holdsSyncs = false;
     await bench.durable(bench.write({ entries: entries(1, 3) }));
     disk.failures.set('fsync log', 'EIO');
@@ -219,7 +219,7 @@ describe('the journal: when writes are durable', () => {
   });
 
   it('a sync that fails for lack of space is a fatal error, not a full disk', async () => {
-    const { disk, bench } = await held();
+    const { disk, bench } = await openWithHeldSyncs();
     disk.holdsSyncs = false;
     disk.failures.set(`fdatasync ${SEGMENT}`, 'ENOSPC');
     bench.write({ entries: entries(1, 1) });
@@ -228,7 +228,7 @@ describe('the journal: when writes are durable', () => {
   });
 
   it('closing the journal makes everything durable', async () => {
-    const { disk, bench, path } = await held();
+    const { disk, bench, path } = await openWithHeldSyncs();
     const mark = bench.write({ vote: { term: 2, votedFor: null }, entries: entries(1, 5, 2) });
     const closed = bench.close();
     await release(disk);
@@ -243,7 +243,7 @@ describe('the journal: when writes are durable', () => {
 
 describe('the journal: closing', () => {
   it('a failed sync while closing is a fatal error', async () => {
-    const { disk, bench } = await held();
+    const { disk, bench } = await openWithHeldSyncs();
     disk.holdsSyncs = false;
     await bench.durable(bench.write({ entries: entries(1, 1) }));
     await bench.durable(bench.write({ commit: 1 }));
@@ -255,7 +255,7 @@ describe('the journal: closing', () => {
 
 describe('the journal: a full disk', () => {
   it('a journal with a full disk loses nothing, acknowledges nothing, and continues when space is freed', async () => {
-    const { disk, bench, path } = await held();
+    const { disk, bench, path } = await openWithHeldSyncs();
     disk.holdsSyncs = false;
     await bench.durable(bench.write({ entries: entries(1, 3) }));
     const [segment = ''] = segments(path);
@@ -290,7 +290,7 @@ describe('the journal: a full disk', () => {
     ['a new segment', 'open 0000000000000004.ndjson'],
   ] as const) {
     it(`${description} waits for free space on a full disk`, async () => {
-      const { disk, bench, path } = await held({ segmentBytes: 100 });
+      const { disk, bench, path } = await openWithHeldSyncs({ segmentBytes: 100 });
       disk.holdsSyncs = false;
       await bench.durable(bench.write({ entries: entries(1, 3) }));
       disk.failures.set(call, 'ENOSPC');
@@ -304,7 +304,7 @@ describe('the journal: a full disk', () => {
   }
 
   it('closing a journal with a full disk drops its waiting writes, which were never acknowledged', async () => {
-    const { disk, bench, path } = await held();
+    const { disk, bench, path } = await openWithHeldSyncs();
     disk.holdsSyncs = false;
     disk.freeBytes = 10;
     bench.write({ entries: entries(1, 3) });

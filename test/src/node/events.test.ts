@@ -20,27 +20,27 @@ const leader = (id: string) => ({ id, address: `${id}:7001` });
 /** The events that are reported for a node that is polled in these states, one second apart. */
 function eventsFor(...statuses: Partial<NodeStatus>[]): string[] {
   const events = new EventDetector();
-  if (statuses.every(look => look.term === undefined)) {
-    statuses = statuses.map(look => ({ ...look, term: 1, leader: leader('n2') }));
+  if (statuses.every(status => status.term === undefined)) {
+    statuses = statuses.map(status => ({ ...status, term: 1, leader: leader('n2') }));
     events.detect({ ...HEALTHY, ...statuses[0] }, 0);
   }
-  return statuses.flatMap((look, second) =>
-    events.detect({ ...HEALTHY, ...look }, second * 1_000).map(({ message }) => message),
+  return statuses.flatMap((status, second) =>
+    events.detect({ ...HEALTHY, ...status }, second * 1_000).map(({ message }) => message),
   );
 }
 
 describe('the events of a node', () => {
   it('a new leader is reported once for each term', () => {
-    const [one, two] = [leader('n1'), leader('n2')];
+    const [leaderN1, leaderN2] = [leader('n1'), leader('n2')];
     expect(
       eventsFor(
-        { term: 1, leader: two },
-        { term: 1, leader: two },
+        { term: 1, leader: leaderN2 },
+        { term: 1, leader: leaderN2 },
         { term: 1 }, // it is silent for a moment
-        { term: 1, leader: two },
-        { term: 2, leader: one, role: 'leader' },
+        { term: 1, leader: leaderN2 },
+        { term: 2, leader: leaderN1, role: 'leader' },
         { term: 3 },
-        { term: 3, leader: two },
+        { term: 3, leader: leaderN2 },
       ),
     ).to.deep.equal([
       'n1 follows n2 (term 1)',
@@ -68,27 +68,37 @@ describe('the events of a node', () => {
 
   it('a problem is reported when it appears, when it is resolved, and when it recurs', () => {
     const notice = 'the disk is full';
-    const gone = Array.from({ length: 11 }, () => ({}));
-    const lines = eventsFor({}, { notice }, { notice }, ...gone, { notice }, { notice });
+    const idleSeconds = Array.from({ length: 11 }, () => ({}));
+    const lines = eventsFor({}, { notice }, { notice }, ...idleSeconds, { notice }, { notice });
     expect(lines).to.deep.equal([notice, `solved: ${notice}`, notice]);
   });
 
   it('a flapping problem is not reported as resolved', () => {
     const notice = 'the memory is full';
-    const flickers = Array.from({ length: 120 }, (_, second) => (second % 3 === 0 ? { notice } : {}));
-    expect(eventsFor({}, ...flickers)).to.deep.equal([notice]);
+    const flapping = Array.from({ length: 120 }, (_, second) => (second % 3 === 0 ? { notice } : {}));
+    expect(eventsFor({}, ...flapping)).to.deep.equal([notice]);
   });
 
   it('simultaneous problems are reported separately', () => {
     const [disk, memory] = ['the disk is full', 'the memory is full'];
-    const both = { notice: `${disk}; ${memory}` };
-    const one = Array.from({ length: 12 }, () => ({ notice: disk }));
-    expect(eventsFor({}, { notice: disk }, both, ...one)).to.deep.equal([disk, memory, `solved: ${memory}`]);
+    const twoNotices = { notice: `${disk}; ${memory}` };
+    const diskNotices = Array.from({ length: 12 }, () => ({ notice: disk }));
+    expect(eventsFor({}, { notice: disk }, twoNotices, ...diskNotices)).to.deep.equal([
+      disk,
+      memory,
+      `solved: ${memory}`,
+    ]);
   });
 
   it('a member that responds but does not participate is not reported as unreachable', () => {
-    const away = members.map(member => ({ ...member, active: member.id !== 'n3' }));
-    const status = { ...HEALTHY, term: 1, role: 'leader' as const, leader: leader('n1'), members: away };
+    const withInactiveN3 = members.map(member => ({ ...member, active: member.id !== 'n3' }));
+    const status = {
+      ...HEALTHY,
+      term: 1,
+      role: 'leader' as const,
+      leader: leader('n1'),
+      members: withInactiveN3,
+    };
     const connections = { isUp: () => false, isRejected: (id: string) => id === 'n3' };
     const events = new EventDetector();
     const logged = [0, 6_000]
@@ -103,22 +113,27 @@ describe('the events of a node', () => {
       members: members.map(member => ({ ...member, active: member.id !== 'n3' || active })),
     });
     const statuses = (count: number, active: boolean) => Array.from({ length: count }, () => withN3(active));
-    const dead =
+    const unreachableNotice =
       'n3 at n3:7001 does not respond to its leader n1: start it again, or run raftline remove-node n3 if it is lost';
-    const leads = 'n1 leads (term 1)';
+    const leaderLine = 'n1 leads (term 1)';
     expect(eventsFor(...statuses(2, true), ...statuses(4, false), ...statuses(20, true))).to.deep.equal([
-      leads,
+      leaderLine,
     ]);
     expect(eventsFor(...statuses(2, true), ...statuses(60, false), ...statuses(12, true))).to.deep.equal([
-      leads,
-      dead,
-      `solved: ${dead}`,
+      leaderLine,
+      unreachableNotice,
+      `solved: ${unreachableNotice}`,
     ]);
-    const follows = Array.from({ length: 20 }, () => ({ term: 2, leader: leader('n2') }));
+    const asFollower = Array.from({ length: 20 }, () => ({ term: 2, leader: leader('n2') }));
     expect(
-      eventsFor(...statuses(10, false), ...follows),
+      eventsFor(...statuses(10, false), ...asFollower),
       'only a leader knows that it is solved',
-    ).to.deep.equal([leads, dead, 'n1 is no longer the leader (term 1)', 'n1 follows n2 (term 2)']);
+    ).to.deep.equal([
+      leaderLine,
+      unreachableNotice,
+      'n1 is no longer the leader (term 1)',
+      'n1 follows n2 (term 2)',
+    ]);
   });
 
   it('a report of a missing leader names the members without a connection, and those that respond but do not participate', () => {

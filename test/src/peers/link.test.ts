@@ -192,18 +192,18 @@ describe('the send queue of a peer', () => {
       () => 0,
     );
     outbox.open(messages => writes.push(messages));
-    outbox.send({ ...frame('commit 1'), brings: 'news' });
+    outbox.send({ ...frame('commit 1'), payloadKind: 'commit' });
     await eventually('an idle link sends the commit index at once', () => writes.length === 1);
-    outbox.send({ ...frame('commit 2'), brings: 'news' });
-    outbox.send({ ...frame('entry 3'), brings: 'entries' });
-    outbox.send({ ...frame('commit 3'), brings: 'news' });
-    outbox.send({ ...frame('entry 4'), brings: 'entries' });
+    outbox.send({ ...frame('commit 2'), payloadKind: 'commit' });
+    outbox.send({ ...frame('entry 3'), payloadKind: 'entries' });
+    outbox.send({ ...frame('commit 3'), payloadKind: 'commit' });
+    outbox.send({ ...frame('entry 4'), payloadKind: 'entries' });
     expect(writes).to.deep.equal([['commit 1'], ['commit 2', 'entry 3'], ['entry 4']]);
-    outbox.send({ ...frame('commit 4'), brings: 'news' });
+    outbox.send({ ...frame('commit 4'), payloadKind: 'commit' });
     outbox.send(frame('an answer'));
     await eventually('the messages are sent together', () => writes.length === 4);
     expect(writes[3]).to.deep.equal(['commit 4', 'an answer']);
-    outbox.send({ ...frame('commit 5'), brings: 'news' });
+    outbox.send({ ...frame('commit 5'), payloadKind: 'commit' });
     await eventually('no entries have followed', () => writes.length === 5);
     expect(writes[4]).to.deep.equal(['commit 5']);
   });
@@ -212,7 +212,7 @@ describe('the send queue of a peer', () => {
     const outbox = new Outbox(({ text = '' }) => text);
     expect(outbox.isEmpty).to.equal(true);
     outbox.send(frame('a request'));
-    outbox.send({ ...frame('entry 1'), brings: 'entries' });
+    outbox.send({ ...frame('entry 1'), payloadKind: 'entries' });
     expect(outbox.isEmpty).to.equal(false);
   });
 

@@ -56,7 +56,7 @@ describe('the audit log of permission changes', () => {
       ['ann', 1_060_002],
     ];
     const log = attempts.reduce(
-      (before, [user, date], at) => before.withFailedLogins([[user, 2, `host${at}`]], at, date),
+      (before, [user, date], index) => before.withFailedLogins([[user, 2, `host${index}`]], index, date),
       new AccessLog(),
     );
     expect(log.logins.map(({ name, count, address }) => `${name} ${count} ${address}`)).to.deep.equal([

@@ -42,19 +42,19 @@ describe('watches over gRPC', function () {
 
   function collect(stream: ClientReadableStream<Message>): {
     messages: Message[];
-    ended: Promise<ServiceError>;
+    closed: Promise<ServiceError>;
   } {
     const messages: Message[] = [];
     stream.on('data', message => messages.push(message));
     const failed = new Promise<ServiceError>(resolve => stream.on('error', resolve));
-    return { messages, ended: failed };
+    return { messages, closed: failed };
   }
 
   const codeOf = ({ metadata }: ServiceError) => metadata.get('raftline-code')[0];
 
   it('a watch confirms its creation, sends each revision, and can be cancelled', async () => {
     const stream = client.stream('Watch', { prefix: '/a/' });
-    const { messages, ended } = collect(stream);
+    const { messages, closed } = collect(stream);
     await eventually('the watch has started', () => messages.length === 1);
     expect(messages[0]).to.include({ watch: 1 });
     const mod = await set('/a/b', 'é');
@@ -65,14 +65,14 @@ describe('watches over gRPC', function () {
     expect(messages.flatMap(({ events = [] }) => events)).to.have.length(2);
     expect(await watches()).to.equal(1);
     stream.cancel();
-    expect((await ended).code).to.equal(status.CANCELLED);
+    expect((await closed).code).to.equal(status.CANCELLED);
     await eventually('the watch is released', async () => (await watches()) === 0);
   });
 
   it('/metrics counts watches and backups over gRPC, like requests over the line protocol', async () => {
     const watch = collect(client.stream('Watch', { prefix: '/a/' }));
     await eventually('the watch has started', () => watch.messages.length === 1);
-    await collect(client.stream('Watch', {})).ended;
+    await collect(client.stream('Watch', {})).closed;
     const backup = client.stream('Backup').resume();
     await once(backup, 'end');
     const metrics = await (await fetch(`http://${node.httpAddress}/metrics`)).text();
@@ -81,14 +81,14 @@ describe('watches over gRPC', function () {
   });
 
   it('an invalid watch ends with the same error as over the line protocol', async () => {
-    const { ended } = collect(client.stream('Watch', { prefix: '', from: 1_000_000 }));
-    const error = await ended;
+    const { closed } = collect(client.stream('Watch', { prefix: '', from: 1_000_000 }));
+    const error = await closed;
     expect(error.code).to.equal(status.OUT_OF_RANGE);
     expect(failureFromTrailers(error.details, name => error.metadata.get(name)[0]?.toString())).to.include({
       code: 'FUTURE_REV',
       definite: true,
     });
-    const rejected = await collect(client.stream('Watch', {})).ended;
+    const rejected = await collect(client.stream('Watch', {})).closed;
     expect(codeOf(rejected)).to.equal('BAD_REQUEST');
   });
 
@@ -98,8 +98,9 @@ describe('watches over gRPC', function () {
     const first = collect(client.stream('Watch', { prefix: '/long/', prev: true }));
     await eventually('the watch has started', () => first.messages.length === 1);
     const { rev = 0 } = (await client.call('Remove', { prefix: '/long/' })).reply as { rev?: number };
-    expect((await first.ended).code).to.equal(status.RESOURCE_EXHAUSTED);
-    const replayed = await collect(client.stream('Watch', { prefix: '/long/', prev: true, from: rev })).ended;
+    expect((await first.closed).code).to.equal(status.RESOURCE_EXHAUSTED);
+    const replayed = await collect(client.stream('Watch', { prefix: '/long/', prev: true, from: rev }))
+      .closed;
     expect(codeOf(replayed)).to.equal('COMPACTED');
     expect(replayed.details).to.include('list again, then watch from its rev + 1');
     const next = collect(client.stream('Watch', { prefix: '/long/', prev: true, from: rev + 1 }));
@@ -124,7 +125,7 @@ describe('watches over gRPC', function () {
       await eventually('the slow one is closed', async () => (await watches()) === 1);
       const slowWatch = collect(stream);
       stream.resume();
-      const error = await slowWatch.ended;
+      const error = await slowWatch.closed;
       expect(codeOf(error)).to.equal('SLOW_CONSUMER');
       const failure = failureFromTrailers(error.details, name => error.metadata.get(name)[0]?.toString());
       const received = slowWatch.messages.filter(({ events }) => events !== undefined);
@@ -141,13 +142,13 @@ describe('watches over gRPC', function () {
   });
 
   it('when the node stops, a watch ends with the revision at which to resume', async () => {
-    const { messages, ended } = collect(client.stream('Watch', { prefix: '' }));
+    const { messages, closed } = collect(client.stream('Watch', { prefix: '' }));
     await eventually('the watch has started', () => messages.length === 1);
     const mod = await set('/a', '1');
     await eventually('the closing message arrives', () => messages.length === 2);
-    const closed = node.close();
-    node = { ...node, close: () => closed };
-    const error = await ended;
+    const shutdown = node.close();
+    node = { ...node, close: () => shutdown };
+    const error = await closed;
     expect(codeOf(error), error.message).to.equal('SHUTTING_DOWN');
     const failure = failureFromTrailers(error.details, name => error.metadata.get(name)[0]?.toString());
     expect(failure).to.include({ resume: mod + 1, retry: true });

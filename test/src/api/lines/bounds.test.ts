@@ -74,14 +74,14 @@ describe('the memory and connection limits of a server', function () {
       const client = await connect();
       client.sendBytes(' '.repeat(MEBIBYTE - 1));
       await eventually('the partial line is sent', () => client.socket.writableLength === 0);
-      const witness = await connect();
-      await witness.request('ping');
+      const otherClient = await connect();
+      await otherClient.request('ping');
       client.reset();
       await eventually(
         'the connection is released',
-        async () => (await witness.request('status')).connections === 1,
+        async () => (await otherClient.request('status')).connections === 1,
       );
-      await witness.close();
+      await otherClient.close();
     }
     const client = await connect();
     client.sendBytes(`${' '.repeat(MEBIBYTE - 20)}ping\n`);
