@@ -44,9 +44,9 @@ class Server {
   }
 
   takeReply(): Message | undefined {
-    const { mark, messagesAfterSync: answers } = this.state.ready();
+    const { mark, messagesAfterSync } = this.state.ready();
     this.state.onDurable(mark);
-    return answers[0]?.message;
+    return messagesAfterSync[0]?.message;
   }
 
   /** The messages that a Ready cycle sends to a node. */
@@ -162,10 +162,10 @@ describe('stage 4: the Raft paper’s rules for followers', () => {
       commit: 0,
     } as const;
     server.replication.step('n2', append);
-    const { messages, messagesAfterSync: answers, entries } = server.state.ready();
+    const { messages, messagesAfterSync, entries } = server.state.ready();
     expect(messages).to.deep.equal([]);
     expect(entries).to.have.length(1);
-    expect(answers).to.have.length(1);
+    expect(messagesAfterSync).to.have.length(1);
   });
 
   it('a rejection carries a hint that lets the leader skip a whole conflicting term (§5.3)', () => {
@@ -256,9 +256,9 @@ describe('stage 4: the Raft paper’s rules for leaders', () => {
     const server = new Server([1]).lead();
     server.propose();
     server.replication.broadcast();
-    const { messages, messagesAfterSync: answers, entries } = server.state.ready();
+    const { messages, messagesAfterSync, entries } = server.state.ready();
     expect(messages).to.have.length(2);
-    expect(answers).to.have.length(0);
+    expect(messagesAfterSync).to.have.length(0);
     expect(entries).to.have.length(1);
   });
 
