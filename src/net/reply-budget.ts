@@ -28,7 +28,7 @@ export class ReplyBudget {
   readonly #waiting: ReplyQueue[] = [];
   #reserved = 0;
   /** The part of `#reserved` that is for ordinary replies. */
-  #ordinary = 0;
+  #ordinaryBytes = 0;
   #tookNewest = false;
   #isScheduled = false;
 
@@ -46,13 +46,13 @@ export class ReplyBudget {
 
   #admits(bytes: number): boolean {
     if (this.#reserved < this.#maxBytes) return true;
-    return bytes <= MAX_ORDINARY_REPLY_BYTES && this.#ordinary < this.#maxBytes * HEADROOM;
+    return bytes <= MAX_ORDINARY_REPLY_BYTES && this.#ordinaryBytes < this.#maxBytes * HEADROOM;
   }
 
   /** Adds one reservation of a connection. `bytes` is negative for its release. */
   add(queue: ReplyQueue, bytes: number): void {
     this.#reserved += bytes;
-    if (Math.abs(bytes) <= MAX_ORDINARY_REPLY_BYTES) this.#ordinary += bytes;
+    if (Math.abs(bytes) <= MAX_ORDINARY_REPLY_BYTES) this.#ordinaryBytes += bytes;
     if (queue.reserved > 0) this.#holders.add(queue);
     else this.#holders.delete(queue);
     if (bytes < 0) this.#schedule();
