@@ -20,10 +20,12 @@ export class LogsPane {
     // Entries are described on hover. Describing all of them up front would use too much memory.
     this.#pane.addEventListener('pointerover', ({ target }) => {
       for (const [id, { cells }] of this.#rows) {
-        const at = cells.indexOf(target as HTMLElement);
+        const column = cells.indexOf(target as HTMLElement);
         const log = this.#scene?.nodes.get(id)?.view?.log;
-        if (at !== -1)
-          setAttributes(cells[at] ?? this.#pane, { title: log && describeEntry(log, this.#firstIndex + at) });
+        if (column !== -1)
+          setAttributes(cells[column] ?? this.#pane, {
+            title: log && describeEntry(log, this.#firstIndex + column),
+          });
       }
     });
   }
@@ -231,7 +233,7 @@ function mostCommon(values: readonly (string | undefined)[]): string | undefined
 
 interface EventActions {
   /** Turns time back to a moment; undefined if the source does not support this. */
-  readonly goTo: ((at: number) => void) | undefined;
+  readonly goTo: ((time: number) => void) | undefined;
   show(event: SceneEvent): void;
 }
 
