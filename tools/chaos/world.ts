@@ -286,8 +286,8 @@ export class World {
   linksOf({ links = [], swapLeaderWith }: FaultPlan): readonly DirectedLink[] {
     if (swapLeaderWith === undefined) return links;
     const leader = this.#leader;
-    const swapped = (id: string) => (id === swapLeaderWith ? leader : id === leader ? swapLeaderWith : id);
-    return links.map(([from, to]): DirectedLink => [swapped(from), swapped(to)]);
+    const afterSwap = (id: string) => (id === swapLeaderWith ? leader : id === leader ? swapLeaderWith : id);
+    return links.map(([from, to]): DirectedLink => [afterSwap(from), afterSwap(to)]);
   }
 
   cut(links: readonly DirectedLink[]): void {

@@ -65,8 +65,8 @@ export const kubernetes: CompatCase = {
     return {
       requirements: { nodes: 3 },
       run: async (server, directory) => {
-        const plane = await startControlPlane(binDir, server.endpoints, directory);
-        const { kubectl } = plane;
+        const controlPlane = await startControlPlane(binDir, server.endpoints, directory);
+        const { kubectl } = controlPlane;
         const create = async (object: object) => {
           const file = join(directory, 'object.json');
           writeFileSync(file, JSON.stringify(object));
@@ -120,7 +120,7 @@ export const kubernetes: CompatCase = {
           await record('get', 'namespaces', '-o=name');
           return [...output, `different states: ${new Set(await server.hashes()).size}`];
         } finally {
-          await plane.stop();
+          await controlPlane.stop();
         }
       },
     };

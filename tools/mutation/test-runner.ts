@@ -89,14 +89,14 @@ export class TestRunner {
   }
 
   /** Returns undefined if the test runs out of CPU time or memory. */
-  async #runTrial(trial: Trial): Promise<TrialResult | undefined> {
+  async #runTrial(testRun: Trial): Promise<TrialResult | undefined> {
     const abort = new AbortController();
     const before = process.cpuUsage();
     const watchdog = setInterval(() => {
       if (process.cpuUsage(before).user > MAX_TRIAL_CPU_MICROS) abort.abort();
     }, CPU_CHECK_INTERVAL_MS);
     try {
-      return await this.#request<TrialResult>(trial, abort.signal);
+      return await this.#request<TrialResult>(testRun, abort.signal);
     } catch (error) {
       const isOutOfMemory = (error as NodeJS.ErrnoException).code === 'ERR_WORKER_OUT_OF_MEMORY';
       if (!isOutOfMemory && !abort.signal.aborted) throw error;
