@@ -78,7 +78,7 @@ export class GrpcClient {
     return this.client.makeServerStreamRequest(
       path,
       requestSerialize,
-      bytes => plain(responseDeserialize(bytes)) as Message,
+      bytes => toPlain(responseDeserialize(bytes)) as Message,
       toMessage(request, fields),
       metadata,
     );
@@ -90,11 +90,11 @@ export class GrpcClient {
 }
 
 /** A decoded message with its 64-bit integers converted to numbers, at any depth. */
-export function plain(content: unknown): unknown {
+export function toPlain(content: unknown): unknown {
   const decoded = decodeInt64(content);
-  if (Array.isArray(decoded)) return decoded.map(plain);
+  if (Array.isArray(decoded)) return decoded.map(toPlain);
   if (typeof decoded !== 'object' || decoded === null || Buffer.isBuffer(decoded)) return decoded;
-  return Object.fromEntries(Object.entries(decoded).map(([name, value]) => [name, plain(value)]));
+  return Object.fromEntries(Object.entries(decoded).map(([name, value]) => [name, toPlain(value)]));
 }
 
 export function methodOf(name: string): Method {
