@@ -193,8 +193,11 @@ async function appliesTransfersOnce({
   const names = ['a', 'b', 'c', 'd', 'e', 'f', 'g'] as const;
   await Promise.all(names.map(name => client.set(`/trial/bank/${name}`, '100')));
   const transfer = (client: Client, name: string, iteration: number) => {
-    const at = (index: number) => names[index % names.length];
-    const [from, to] = [at(iteration * iteration), at(iteration * iteration + 1 + (iteration % 2))];
+    const accountAt = (index: number) => names[index % names.length];
+    const [from, to] = [
+      accountAt(iteration * iteration),
+      accountAt(iteration * iteration + 1 + (iteration % 2)),
+    ];
     return client.transaction(async (tx: Transaction) => {
       const [a, b] = [Number(await tx.get(`/trial/bank/${from}`)), Number(await tx.get(`/trial/bank/${to}`))];
       tx.set(`/trial/bank/${from}`, String(a - 1));

@@ -194,7 +194,7 @@ describe('locks and elections in the client', function () {
   );
 
   it('a waiting client leaves the queue when it aborts or closes', async () => {
-    const [firstClient, secondClient, thirdClient, four] = [
+    const [firstClient, secondClient, thirdClient, fourthClient] = [
       fixture.client(),
       fixture.client(),
       fixture.client(),
@@ -206,7 +206,7 @@ describe('locks and elections in the client', function () {
     await eventually('the client is queued', async () => (await waiting(firstClient, 'left')) === 2);
     const third = failureOf<ClientError>(thirdClient.lock('left'));
     await eventually('the client is queued', async () => (await waiting(firstClient, 'left')) === 3);
-    const fourth = four.lock('left');
+    const fourth = fourthClient.lock('left');
     await eventually('the client is queued', async () => (await waiting(firstClient, 'left')) === 4);
     abort.abort('enough');
     expect(await second).to.include({ name: 'AbortError', cause: 'enough' });
