@@ -30,7 +30,7 @@ describe('leases and sessions of real nodes', function () {
   async function waitForExpiry(
     id: string,
     key: string,
-  ): Promise<{ readonly seen: number; readonly missed: number }> {
+  ): Promise<{ readonly lastSeenAt: number; readonly missedAt: number }> {
     for (let lastSeenAt = performance.now(); ; await pause(20)) {
       const sentAt = performance.now();
       const { ok, value } = await sendRequest(id, { op: 'get', key }).catch(() => ({
@@ -38,7 +38,7 @@ describe('leases and sessions of real nodes', function () {
         value: undefined,
       }));
       if (!ok) continue;
-      if (value === null) return { seen: lastSeenAt, missed: performance.now() };
+      if (value === null) return { lastSeenAt, missedAt: performance.now() };
       lastSeenAt = sentAt;
     }
   }
@@ -64,16 +64,16 @@ describe('leases and sessions of real nodes', function () {
     const ttl = Math.round(TTL * ttlFactor());
     const { lease } = await requestUntilFinal(leader, { op: 'grant', ttl });
     await requestUntilFinal(leader, { op: 'set', key: '/leased', value: '', lease });
-    const sent = performance.now();
+    const sentAt = performance.now();
     expect(await requestUntilFinal(survivor, { op: 'renew', lease })).to.include({ ok: true });
     const renewed = performance.now();
     await cluster.node(leader).kill();
     await requestUntilFinal(survivor, { op: 'get', key: '/leased' });
     // Without a leader no lease expires, and several elections may be necessary.
     const due = Math.max(renewed + ttl * 1_000, performance.now());
-    const { seen, missed } = await waitForExpiry(survivor, '/leased');
-    expect(missed - sent, 'too early').to.be.at.least(ttl * 1_000);
-    expect(seen - due, 'too late').to.be.lessThan(2_000 * slowdownFactor());
+    const { lastSeenAt, missedAt } = await waitForExpiry(survivor, '/leased');
+    expect(missedAt - sentAt, 'too early').to.be.at.least(ttl * 1_000);
+    expect(lastSeenAt - due, 'too late').to.be.lessThan(2_000 * slowdownFactor());
     await cluster.node(leader).restart();
     await hashesAgree();
   });
@@ -99,10 +99,10 @@ describe('leases and sessions of real nodes', function () {
           lease,
         });
       }
-      const sent = performance.now();
+      const sentAt = performance.now();
       await requestUntilFinal(leader, renewal);
-      const { missed } = await waitForExpiry(leader, '/leased');
-      expect(missed - sent, 'too early').to.be.at.least(ttl * 1_000);
+      const { missedAt } = await waitForExpiry(leader, '/leased');
+      expect(missedAt - sentAt, 'too early').to.be.at.least(ttl * 1_000);
       await hashesAgree();
     },
   );

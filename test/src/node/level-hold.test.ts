@@ -26,10 +26,13 @@ const IDS = ['n1', 'n2', 'n3'];
 
 describe('propagating a feature level hold', () => {
   /**
-   * The nodes that n1 notifies. `levels`: the feature levels of those connected to it. `up`: those that it is connected
+   * The nodes that n1 notifies. `levels`: the feature levels of those connected to it. `connectedIds`: those that it is connected
    * to.
    */
-  function notifiedNodes(levels: Readonly<Record<string, number>>, up: readonly string[]): string[] {
+  function notifiedNodes(
+    levels: Readonly<Record<string, number>>,
+    connectedIds: readonly string[],
+  ): string[] {
     const nodes = { n1: 'a:1', n2: 'a:2', n3: 'a:3' };
     const hold = { level: 3, since: 1 };
     const level = new ClusterFeatureLevel({
@@ -37,7 +40,7 @@ describe('propagating a feature level hold', () => {
       state: { id: 'n1', role: 'follower', term: 1, leader: 'n2', configuration: { nodes } },
       levelOf: (id: string) => levels[id],
       holds: { latest: () => hold, hold: () => true },
-      transport: { isUp: (id: string) => up.includes(id) },
+      transport: { isUp: (id: string) => connectedIds.includes(id) },
     } as unknown as ConstructorParameters<typeof ClusterFeatureLevel>[0]);
     const notified: string[] = [];
     const forwarding = { forward: (_: object, __: object, { id }: { id: string }) => notified.push(id) };

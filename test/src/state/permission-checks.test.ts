@@ -36,9 +36,9 @@ describe('permissions for requests that do not enter the log', () => {
   it('each permission of a role allows its own requests, and no others', () => {
     const basic = allowed({}, ANN_LOGIN);
     expect(basic).to.deep.equal(['hello', 'status', 'cluster watch', 'one lease']);
-    const added = (permissions: object) =>
+    const additionallyAllowed = (permissions: object) =>
       allowed(permissions, ANN_LOGIN).filter(name => !basic.includes(name));
-    expect([{ read: ['/a'] }, { cluster: true }, { backup: true }].map(added)).to.deep.equal([
+    expect([{ read: ['/a'] }, { cluster: true }, { backup: true }].map(additionallyAllowed)).to.deep.equal([
       ['key watch'],
       ['administration'],
       ['backup'],

@@ -13,7 +13,7 @@ import { failureFromTrailers } from '../../../../src/wire/grpc.ts';
 import { freePort } from '../../../../tools/shared/free-ports.ts';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
 import { eventually } from '../../../shared/cluster.ts';
-import { GrpcClient, plain } from '../../../shared/grpc-client.ts';
+import { GrpcClient, toPlain } from '../../../shared/grpc-client.ts';
 import { long } from '../../../shared/long.ts';
 import { startNode } from '../../../shared/nodes.ts';
 import { allowWarnings } from '../../../shared/warnings.ts';
@@ -51,7 +51,7 @@ describe('peer calls over gRPC', () => {
       CONVERSE_METHOD.responseDeserialize as (bytes: Buffer) => PeerMessages,
     );
     const received: object[] = [];
-    stream.on('data', ({ messages }: PeerMessages) => received.push(...(messages.map(plain) as object[])));
+    stream.on('data', ({ messages }: PeerMessages) => received.push(...(messages.map(toPlain) as object[])));
     const closed = new Promise<ServiceError | null>(resolve => {
       stream.on('error', resolve).on('end', () => resolve(null));
     });
