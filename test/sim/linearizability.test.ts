@@ -228,7 +228,10 @@ describe('the linearizability checker', () => {
     );
     const history = [
       ...reads,
-      ...[10, 20, 30].flatMap(at => [op(at, at + 4, ...set(`v${at}`, at)), op(at + 5, at + 9, ...remove(1))]),
+      ...[10, 20, 30].flatMap(time => [
+        op(time, time + 4, ...set(`v${time}`, time)),
+        op(time + 5, time + 9, ...remove(1)),
+      ]),
     ];
     expect(checkLinearizable([...history, op(50, 60, ...get(null, 0))])).to.include({ ok: true });
     const verdict = checkLinearizable([...history, op(50, 60, ...get('v30', 30))], { steps: 1_000 });
@@ -258,9 +261,9 @@ describe('the linearizability checker', () => {
       });
     }
     const shortHistory = longHistory(new Random(11), 8, 1_000);
-    const at = shortHistory.findLastIndex(({ action }) => action.op === 'get');
-    const corrupted = shortHistory.with(at, {
-      ...(shortHistory[at] as Operation),
+    const lastGetIndex = shortHistory.findLastIndex(({ action }) => action.op === 'get');
+    const corrupted = shortHistory.with(lastGetIndex, {
+      ...(shortHistory[lastGetIndex] as Operation),
       result: { kind: 'ok', value: 'never' },
     });
     expect(checkLinearizable(corrupted)).to.include({ ok: false, isUndecided: false });
