@@ -212,7 +212,7 @@ describe('health is derived from progress', () => {
       n3.memory.isExhausted = true;
       cluster.write();
       expect(cluster.stalls).to.deep.equal({ n3: ['replication'] });
-      expect(statusOf(n3).notice).to.match(/^the memory of n3 is used up[^;]*$/);
+      expect(statusOf(n3).notice).to.match(/^n3 is out of memory[^;]*$/);
       n3.memory.isExhausted = false;
     });
   });

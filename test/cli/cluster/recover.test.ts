@@ -59,7 +59,7 @@ describe('raftline recover --survivor', function () {
     async () => {
       const running = await recover('--survivor', '--yes');
       expect(running.status).to.equal(2);
-      expect(running.err).to.match(/a node runs on .*: .*stop every node first/);
+      expect(running.err).to.match(/a node is running on .*: .*stop every node first/);
       const missingDirectory = await raftline(['recover', '--data', join(data, 'no such'), '--survivor']);
       expect(missingDirectory.status).to.equal(2);
       expect(missingDirectory.err).to.match(/^raftline: recover: .* is not a data directory/);
