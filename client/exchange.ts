@@ -3,16 +3,8 @@ import type { Success } from '../src/wire/reply.ts';
 import { AddressList, type Lookup } from './addresses.ts';
 import { backoffMs } from './backoff.ts';
 import { AbortSignalRegistry, Call, type Fields } from './call.ts';
-import { ClusterIdentity, isSameCluster } from './cluster-identity.ts';
-import {
-  ClusterSurvey,
-  describeClusters,
-  type Sighting,
-  SURVEY_TIMEOUT_MS,
-  sightingOf,
-  unvouchedAddresses,
-  verdictOn,
-} from './cluster-survey.ts';
+import { ClusterCheck, type ClusterConflict } from './cluster-check.ts';
+import { ClusterIdentity } from './cluster-identity.ts';
 import {
   abortError,
   type ClientError,
@@ -33,7 +25,6 @@ import {
 import type { Dial, Link, LinkOwner, Reply, Stream, StreamListener } from './link.ts';
 import { ConnectionMonitor } from './monitor.ts';
 import { isDiscardable, Outbox } from './outbox.ts';
-import { warn } from './recipes/context.ts';
 import { Session, type SessionOwner } from './session.ts';
 import { Streams, type StreamsOwner } from './streams.ts';
 import { clearInterval, performance, setImmediate, setInterval } from './timers.ts';
@@ -110,12 +101,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   /** Whether the node of that connection has named its cluster, and the pending request for that. */
   #isClusterVerified = false;
   #statusProbe: Call | undefined;
-  /** Whether that node has replied to a greeting, and was compared with the other addresses if that was necessary. */
-  #isChecked = false;
-  #survey: ClusterSurvey | undefined;
-  /** Replies to reads that came before that comparison was done. */
-  #unchecked: { readonly call: Call; readonly reply: Reply; readonly line: string }[] = [];
-  #hasWarnedOfTwoClusters = false;
+  readonly #check: ClusterCheck;
   /** The current connection, and earlier ones, which stay open until their last reply has come. */
   readonly #links = new Set<Link>();
   readonly #outbox = new Outbox();
@@ -136,6 +122,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     this.#streams = new Streams(this, checkEvery);
     this.#addresses = new AddressList(addresses, options);
     this.#dial = dial;
+    this.#check = new ClusterCheck(this.#addresses, dial);
     this.#failFast = failFast;
     this.#session = session && new Session(this, session.ttl, this.#cluster);
   }
@@ -234,20 +221,20 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
    * dead. All other requests are pipelined with the probe.
    */
   #ensureVerified(link: Link): boolean {
-    if (this.#survey !== undefined) return false;
+    if (this.#check.isSurveying) return false;
     const mayBeDead =
       link.lastReceivedAt === 0 || performance.now() - link.lastReceivedAt > IDLE_PROBE_AFTER_MS;
     if (this.#isClusterVerified && (!mayBeDead || this.#outbox.isRepeatable)) return true;
     this.#isClusterVerified = false;
     if (this.#statusProbe === undefined) this.#sendStatusProbe(link);
     if (this.#cluster.isKnown && !this.#outbox.isClusterIndependent) return false;
-    if (this.#awaitsCheck && !this.#outbox.isDiscardable) return false;
+    if (this.#check.isPending && !this.#outbox.isDiscardable) return false;
     return !mayBeDead || this.#outbox.isRepeatable;
   }
 
   #sendStatusProbe(link: Link): void {
     // The requests that wait for the reply leave a silent node as early as they would on their own.
-    const waiting = this.#awaitsCheck ? this.#outbox.calls : [];
+    const waiting = this.#check.isPending ? this.#outbox.calls : [];
     const timeout = waiting.reduce((min, call) => Math.min(min, call.timeout), SILENCE_TIMEOUT_MS);
     this.#statusProbe = new Call(
       { op: 'status', fields: {}, timeout, isOwn: true },
@@ -269,67 +256,25 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     this.#sendStatusProbe(link);
   }
 
-  /** Whether the current connection may lead to one of two clusters. */
-  get #awaitsCheck(): boolean {
-    return this.#survey !== undefined || (!this.#isChecked && !this.#addresses.hasSingleAddress);
-  }
-
-  /** Before the client adopts a cluster, it checks that its other addresses do not lead to a second one. */
   #checkCluster(link: Link, status: Reply): void {
-    const ownSighting = sightingOf(link.name, status);
-    const knownCluster = this.#cluster.current;
-    if (
-      ownSighting === undefined ||
-      (knownCluster !== undefined && isSameCluster(knownCluster, ownSighting))
-    ) {
-      this.#handleStatusReply(link, status);
-      return;
-    }
-    const others =
-      knownCluster === undefined
-        ? unvouchedAddresses(this.#addresses, link.name, status)
-        : this.#addresses.except([link.name]);
-    if (others.length === 0) {
-      this.#handleStatusReply(link, status);
-      return;
-    }
-    // A silent address must not use up a short timeout. But the time that a call has left does not count: after an
-    // outage one is always about to expire, and the survey would end before any address could reply.
-    const timeoutMs = [...this.#outbox.calls, ...link.inFlight.values()].reduce(
-      (min, { timeout }) => Math.min(min, timeout / 2),
-      SURVEY_TIMEOUT_MS,
-    );
-    this.#survey = new ClusterSurvey(others, this.#dial, Math.ceil(timeoutMs), sightings =>
-      this.#surveyed(link, status, ownSighting, sightings),
-    );
+    const knownCluster = () => this.#cluster.current;
+    this.#check.run(link, status, knownCluster, this.#outbox.calls, conflict => {
+      if (conflict === undefined) this.#handleStatusReply(link, status);
+      else this.#leaveSecondCluster(link, conflict);
+    });
   }
 
-  #surveyed(link: Link, status: Reply, ownSighting: Sighting, sightings: readonly Sighting[]): void {
-    this.#survey = undefined;
-    const verdict = verdictOn(ownSighting, sightings, this.#cluster.current);
-    if (verdict.kind === 'proceed') {
-      this.#handleStatusReply(link, status);
-      return;
-    }
-    const message = `${describeClusters(ownSighting, verdict.other)}; list the nodes of one cluster only, and run raftline status with each address to compare them`;
-    if (verdict.kind !== 'reject' && !this.#hasWarnedOfTwoClusters) {
-      this.#hasWarnedOfTwoClusters = true;
-      warn(message);
-    }
-    if (verdict.kind === 'warn') {
-      this.#handleStatusReply(link, status);
-      return;
-    }
+  #leaveSecondCluster(link: Link, { kind, otherAddress, message }: ClusterConflict): void {
     const reason = 'belongs to a second cluster';
     this.#abandonLink(link, reason);
     link.destroy(reason);
-    if (verdict.kind === 'return') {
-      this.#addresses.preferLeader(verdict.other.address);
+    if (kind === 'return') {
+      this.#addresses.preferLeader(otherAddress);
       this.#scheduleFlush();
       return;
     }
     this.#nextDialAt = performance.now() + TWO_CLUSTERS_PAUSE_MS;
-    const details = { addresses: [ownSighting.address, verdict.other.address] };
+    const details = { addresses: [link.name, otherAddress] };
     const waiting = [
       ...(this.#session?.waitingCalls ?? []),
       ...this.#outbox.takeQueue(),
@@ -345,17 +290,13 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     this.#session?.advance();
   }
 
-  /** The check of the current connection will not finish. The reads whose replies waited for it are sent again. */
   #cancelCheck(): void {
-    this.#survey?.cancel();
-    this.#survey = undefined;
-    for (const { call } of this.#unchecked.splice(0)) this.#outbox.push(call);
+    for (const call of this.#check.cancel()) this.#outbox.push(call);
   }
 
   /** Handles the reply to the status probe, which may be an error. */
   #handleStatusReply(link: Link, reply: Reply): void {
     this.#statusProbe = undefined;
-    this.#isChecked = true;
     const isRetryable = !reply.ok && (reply.error as { retry?: unknown } | null)?.retry === true;
     const isSameCluster = reply.ok ? this.#cluster.observeStatus(reply) : isRetryable ? undefined : true;
     this.#isClusterVerified = isSameCluster !== undefined;
@@ -364,7 +305,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     const isUninitialised = reply.ok && reply.role === 'uninitialised';
     if (isSameCluster === undefined && this.#cluster.isKnown)
       this.#rejectClusterBoundCalls(link, isUninitialised);
-    for (const { call, reply, line } of this.#unchecked.splice(0))
+    for (const { call, reply, line } of this.#check.heldReplies.splice(0))
       if (!call.isSettled) this.onReply(link, call, reply, line);
     this.#scheduleFlush();
   }
@@ -440,15 +381,12 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   onReply(link: Link, call: Call, reply: Reply, line: string): void {
     this.#addresses.recordReply();
     if (call === this.#statusProbe) this.#checkCluster(link, reply);
-    else if (reply.ok && link === this.#link && this.#awaitsCheck && isDiscardable(call))
-      this.#unchecked.push({ call, reply, line });
-    else if (!reply.ok)
-      this.#handleErrorReply(
-        link,
-        call,
-        withTotalTimeout(call, replyError(reply.error, call.op, link.name, line)),
-      );
-    else {
+    else if (reply.ok && link === this.#link && this.#check.isPending && isDiscardable(call))
+      this.#check.heldReplies.push({ call, reply, line });
+    else if (!reply.ok) {
+      const error = replyError(reply.error, call.op, link.name, line);
+      this.#handleErrorReply(link, call, withTotalTimeout(call, error));
+    } else {
       if (call.attempts > 1) this.#removeFromInFlight(call);
       call.succeed(reply as Success, line);
       this.#streams.handleAccepted(link, call, reply as Success);
@@ -523,7 +461,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   #detachCurrentLink(): void {
     this.#link = undefined;
     this.#isClusterVerified = false;
-    this.#isChecked = false;
+    this.#check.reset();
     this.#cancelCheck();
     // The next connection sends its own probe.
     this.#statusProbe?.succeed({ ok: true, rev: 0 }, '');
@@ -602,7 +540,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   }
 
   #isIdle(): boolean {
-    if (this.#session?.isIdle === false || this.#survey !== undefined) return false;
+    if (this.#session?.isIdle === false || this.#check.isSurveying) return false;
     for (const link of this.#links) if (!link.isOpen || !link.inFlight.isIdle) return false;
     return true;
   }

@@ -1,27 +1,17 @@
 import { TIME_SLICE_MS } from '../ports/clock.ts';
-import { type Client, type ClientListener, Notification, type Responder } from '../ports/requests.ts';
-import { type Access, limitReached } from '../state/access.ts';
+import { type Client, Notification, type Responder } from '../ports/requests.ts';
 import { EVENT_CHARACTERS, type KeyEvent, type Revision } from '../state/history.ts';
 import type { Work } from '../state/store.ts';
 import { type Failure, failure } from '../wire/errors.ts';
-import type { RequestOf, WatchRequest } from '../wire/ops.ts';
+import type { WatchRequest } from '../wire/ops.ts';
 import { failed } from '../wire/reply.ts';
 import type { ClusterStatus } from './cluster-status.ts';
 import type { ReplicaContext } from './context.ts';
 import { EventSerializer, MAX_NOTIFICATION_CHARACTERS } from './event-serializer.ts';
-import { noLeader } from './leadership.ts';
 import type { Reads } from './reads.ts';
 import { PAUSE_CHECK_INTERVAL_MS, WatchPacing } from './watch-pacing.ts';
-import {
-  type ClusterWatcher,
-  SharedNotification,
-  Watcher,
-  type WatchGroup,
-  WatchGroups,
-  type WatchSelection,
-} from './watcher.ts';
-
-const MAX_WATCHES_PER_CONNECTION = 10_000;
+import { compactedFailure, slowConsumerFailure, WatchRegistry } from './watch-registry.ts';
+import { SharedNotification, Watcher, type WatchGroup } from './watcher.ts';
 
 /** A client that is behind and has read nothing for this long is stalled: the history retains nothing extra for it. */
 const STALL_TIMEOUT_MS = 3_000;
@@ -40,14 +30,6 @@ const NOTIFICATION_CACHE_TTL_MS = 5_000;
 
 type Context = Pick<ReplicaContext, 'store' | 'core' | 'clock' | 'hasHeartbeats' | 'scheduleReadyCycle'>;
 
-/** The watches of one connection. */
-interface ClientWatches extends ClientListener {
-  readonly watchers: Map<number, Watcher | ClusterWatcher>;
-  /** The user of each watch, including those that have an id but have not started yet. */
-  readonly userByWatchId: Map<number, number>;
-  lastWatchId: number;
-}
-
 /** A `progress` request. It completes when all watches of its client have been sent everything up to `rev`. */
 interface ProgressRequest {
   readonly client: Client;
@@ -56,7 +38,7 @@ interface ProgressRequest {
 }
 
 /**
- * Serves watches from the locally applied revisions, so uncommitted changes are never sent.
+ * Delivers the locally applied revisions to the watches in a `WatchRegistry`, so uncommitted changes are never sent.
  *
  * Events are dispatched in their own time slices, so that they do not delay applying entries; if they pile up, the
  * next entry waits (see `dispatchBeforeApply`). Up-to-date watchers get each revision in turn, serialised once per
@@ -69,12 +51,9 @@ interface ProgressRequest {
  */
 export class Watches {
   readonly #context: Context;
-  readonly #reads: Pick<Reads, 'confirm' | 'isWaiting'>;
-  readonly #cluster: Pick<ClusterStatus, 'events'>;
-  readonly #watchesByClient = new Map<Client, ClientWatches>();
-  readonly #groups = new WatchGroups();
+  readonly #reads: Pick<Reads, 'isWaiting'>;
+  readonly #registry: WatchRegistry;
   readonly #serializer = new EventSerializer();
-  readonly #clusterWatchers = new Set<ClusterWatcher>();
   readonly #laggingWatchers = new Set<Watcher>();
   readonly #pacing = new WatchPacing();
   /** The revision that the slowest watcher with pause credit has reached. */
@@ -83,9 +62,6 @@ export class Watches {
   /** The end of this cycle's time slice for `dispatchBeforeApply`; undefined until it dispatches. */
   #dispatchDeadline: number | undefined;
   #progressRequests: ProgressRequest[] = [];
-  #count = 0;
-  /** How many watches each user has. */
-  readonly #countByUser = new Map<number, number>();
   /** The last revision that was sent to the watchers that are up to date, or is being sent by `#currentDispatch`. */
   #dispatchedRev: number;
   #currentDispatch: Work<void> | undefined;
@@ -98,8 +74,6 @@ export class Watches {
   #preparing: { readonly watcher: Watcher; readonly steps: Work<void> } | undefined;
   #isScheduled = false;
   #progressCheckedAt = 0;
-  /** The users and permissions with which the watches were last checked. */
-  #access: Access;
 
   constructor(
     context: Context,
@@ -108,204 +82,61 @@ export class Watches {
   ) {
     this.#context = context;
     this.#reads = reads;
-    this.#cluster = cluster;
-    this.#access = context.store.access;
+    this.#registry = new WatchRegistry(context, reads, cluster, {
+      onAdd: watcher => {
+        this.#markLagging(watcher);
+        this.#wake();
+      },
+      onRemove: watcher => {
+        this.#laggingWatchers.delete(watcher);
+        if (this.#preparing?.watcher === watcher) this.#endPreparation();
+      },
+      onDrain: () => this.#wake(),
+      finishRevision: () => {
+        while (this.#currentDispatch !== undefined) this.#dispatchStep();
+        return this.#dispatchedRev;
+      },
+    });
     this.#dispatchedRev = context.store.rev;
   }
 
-  /** The error for all watches when this node was removed from its cluster. */
-  get #removalFailure(): Failure | undefined {
-    const { core } = this.#context;
-    return core.membership.isRemoved ? noLeader(core) : undefined;
-  }
-
   get count(): number {
-    return this.#count;
+    return this.#registry.count;
   }
 
   countOf(client: Client): number {
-    return this.#watchesByClient.get(client)?.watchers.size ?? 0;
+    return this.#registry.watchersOf(client).size;
   }
 
   /** Handles `watch`, `unwatch` and `progress`. */
   watch(request: WatchRequest, responder: Responder): void {
     const { client } = responder;
-    const removalFailure = this.#removalFailure;
     if (client === undefined) {
       responder.reply(
         failed(failure('BAD_REQUEST', `${request.op} must be sent to a node directly, not forwarded`)),
       );
-    } else if (request.op === 'unwatch') this.#unwatch(client, request.watch, responder);
-    else if (request.op === 'progress') {
+    } else if (request.op === 'progress') {
       this.#progressRequests.push({ client, rev: this.#context.store.rev, responder });
       this.#replyToProgressRequests();
-    } else if ((this.#watchesByClient.get(client)?.watchers.size ?? 0) >= MAX_WATCHES_PER_CONNECTION) {
-      const message = `this connection has reached its limit of ${MAX_WATCHES_PER_CONNECTION} watches; cancel some, or open another connection`;
-      responder.reply(failed(failure('BUSY', message)));
-    } else if (removalFailure !== undefined) responder.reply(failed(removalFailure));
-    else if (request.cluster) this.#watchCluster(client, responder);
-    else this.#watchKeys(client, request, responder);
+    } else if (request.op === 'unwatch') this.#registry.unwatch(client, request.watch, responder);
+    else this.#registry.watch(client, request, responder);
   }
 
-  #unwatch(client: Client, watchId: number, responder: Responder): void {
-    const watcher = this.#watchesByClient.get(client)?.watchers.get(watchId);
-    if (watcher === undefined) {
-      const message = `there is no watch ${watchId} on this connection; it may have been closed`;
-      responder.reply(failed(failure('BAD_REQUEST', message, { field: 'watch' })));
-      return;
-    }
-    this.#remove(watcher);
-    responder.reply({ ok: true, rev: this.#context.store.rev });
-  }
-
-  #watchKeys(client: Client, request: RequestOf<'watch'>, responder: Responder): void {
-    const { store } = this.#context;
-    // A watch from now, or from a revision that this node has not applied, needs a read barrier. With access control
-    // on, every watch does, since this node may not know yet that a user was removed.
-    if (request.from === undefined || request.from > store.rev + 1 || store.access.isOn) {
-      this.#reads.confirm(responder, () => this.#openWatch(client, request, responder));
-    } else this.#openWatch(client, request, responder);
-  }
-
-  #openWatch(
-    client: Client,
-    { key, prefix = '', from, prev = false, who = false }: RequestOf<'watch'>,
-    responder: Responder,
-  ): void {
-    const { store, clock, core, hasHeartbeats } = this.#context;
-    const { rev, history, access } = store;
-    const { login } = responder;
-    const nextRev = Math.max(1, from ?? rev + 1);
-    const compactedRev = Math.max(history.compacted, history.inherited);
-    const denial = access.checkPermission(login, toWatchRequest({ key, prefix }));
-    if (denial !== undefined) responder.reply(failed(denial));
-    else if (nextRev <= compactedRev) responder.reply(failed(compactedFailure(compactedRev)));
-    else if (nextRev > rev + 1) {
-      // Before stage 5 a follower cannot ask the leader, so more may be committed.
-      const mayLag = !hasHeartbeats && core.state.role !== 'leader';
-      responder.reply(failed(futureRevisionFailure(rev, mayLag)));
-    } else {
-      const watchId = this.#allocateWatchId(client, responder);
-      if (watchId === undefined) return;
-      responder.reply({ ok: true, rev, watch: watchId }, () => {
-        const clientWatches = this.#watchesByClient.get(client);
-        if (clientWatches === undefined) return; // the client has disconnected
-        const group = this.#groups.getOrCreate({ key, prefix, prev, who });
-        const watcher = new Watcher(client, watchId, login, group, nextRev, clock.now());
-        if (nextRev <= rev) watcher.replayEndRev = rev;
-        this.#add(clientWatches, watcher);
-        group.watchers.add(watcher);
-        this.#markLagging(watcher);
-        this.#wake();
-      });
-    }
-  }
-
-  #watchCluster(client: Client, responder: Responder): void {
-    const { store, clock } = this.#context;
-    const { login } = responder;
-    const denial = store.access.checkPermission(login, CLUSTER_WATCH);
-    if (denial !== undefined) {
-      responder.reply(failed(denial));
-      return;
-    }
-    const watchId = this.#allocateWatchId(client, responder);
-    if (watchId === undefined) return;
-    responder.reply({ ok: true, rev: store.rev, watch: watchId }, () => {
-      const clientWatches = this.#watchesByClient.get(client);
-      if (clientWatches === undefined) return;
-      const watcher: ClusterWatcher = { client, id: watchId, login, notifiedAt: clock.now() };
-      this.#add(clientWatches, watcher);
-      this.#clusterWatchers.add(watcher);
-      client.push(new Notification({ events: this.#cluster.events }), watchId);
-    });
-  }
-
-  /** If the user's quota is exhausted, replies with the error and returns undefined. */
-  #allocateWatchId(client: Client, responder: Responder): number | undefined {
-    const { access } = this.#context.store;
-    const { login } = responder;
-    const user = access.idOf(login);
-    const { most: maxWatches = Number.POSITIVE_INFINITY } = access.limitsOf(login)?.watches ?? {};
-    const userWatchCount = user === undefined ? 0 : (this.#countByUser.get(user) ?? 0);
-    if (userWatchCount >= maxWatches) {
-      responder.reply(failed(limitReached(access, login, 'watches')));
-      return undefined;
-    }
-    let clientWatches = this.#watchesByClient.get(client);
-    if (clientWatches === undefined) {
-      clientWatches = {
-        watchers: new Map(),
-        userByWatchId: new Map(),
-        lastWatchId: 0,
-        onDrain: () => this.#wake(),
-        onClose: () => this.#removeClient(client),
-        onShutDown: () =>
-          this.#closeAllOf(
-            client,
-            failure('SHUTTING_DOWN', 'this node is shutting down; resume the watch at another node'),
-          ),
-      };
-      this.#watchesByClient.set(client, clientWatches);
-      client.setListener(clientWatches);
-    }
-    clientWatches.lastWatchId += 1;
-    // `setListener` may have removed a client that has already disconnected.
-    if (user !== undefined && this.#watchesByClient.has(client)) {
-      clientWatches.userByWatchId.set(clientWatches.lastWatchId, user);
-      this.#countByUser.set(user, userWatchCount + 1);
-    }
-    return clientWatches.lastWatchId;
-  }
-
-  #releaseQuota({ userByWatchId }: ClientWatches, watchId: number): void {
-    const user = userByWatchId.get(watchId);
-    if (user === undefined) return;
-    userByWatchId.delete(watchId);
-    const remaining = (this.#countByUser.get(user) ?? 0) - 1;
-    if (remaining > 0) this.#countByUser.set(user, remaining);
-    else this.#countByUser.delete(user);
-  }
-
-  #add({ watchers }: ClientWatches, watcher: Watcher | ClusterWatcher): void {
-    watchers.set(watcher.id, watcher);
-    this.#count += 1;
-  }
-
-  #remove(watcher: Watcher | ClusterWatcher): void {
-    const clientWatches = this.#watchesByClient.get(watcher.client);
-    if (!clientWatches?.watchers.delete(watcher.id)) return;
-    this.#releaseQuota(clientWatches, watcher.id);
-    this.#count -= 1;
-    if (!(watcher instanceof Watcher)) {
-      this.#clusterWatchers.delete(watcher);
-      return;
-    }
-    this.#laggingWatchers.delete(watcher);
-    if (this.#preparing?.watcher === watcher) this.#endPreparation();
-    watcher.group.watchers.delete(watcher);
-    this.#groups.release(watcher.group);
-  }
-
-  #removeClient(client: Client): void {
-    const clientWatches = this.#watchesByClient.get(client);
-    if (clientWatches === undefined) return;
-    for (const watcher of [...clientWatches.watchers.values()]) this.#remove(watcher);
-    for (const watchId of [...clientWatches.userByWatchId.keys()]) this.#releaseQuota(clientWatches, watchId);
-    this.#watchesByClient.delete(client);
+  onClusterChange(events: readonly object[]): void {
+    this.#registry.onClusterChange(events);
   }
 
   afterReadyCycle(): void {
     const { store } = this.#context;
     this.#dispatchDeadline = undefined;
-    if (this.#count === 0) this.#skipToLatest();
+    if (this.#registry.count === 0) this.#skipToLatest();
     else if (this.#dispatchedRev < store.rev) this.#wake();
   }
 
   /** Without watches there is nothing to dispatch or retain. */
   #skipToLatest(): void {
     const { store } = this.#context;
-    this.#access = store.access;
+    this.#registry.checkPermissions();
     this.#dispatchedRev = store.rev;
     this.#currentDispatch = undefined;
     store.history.setWatchProgress(store.rev);
@@ -318,7 +149,7 @@ export class Watches {
   dispatchBeforeApply(): boolean {
     const { store, clock, scheduleReadyCycle } = this.#context;
     if (this.#pacing.isPaused) this.#pacing.resume(clock.now());
-    if (this.#count === 0) {
+    if (this.#registry.count === 0) {
       this.#skipToLatest();
       return true;
     }
@@ -384,17 +215,6 @@ export class Watches {
     return now - Math.max(behindSince, this.#pacing.lastReadAt(client)) > STALL_TIMEOUT_MS && client.isFull;
   }
 
-  /** Sends events to all watches of the cluster. */
-  onClusterChange(events: readonly object[]): void {
-    if (this.#clusterWatchers.size === 0) return;
-    const notification = new Notification({ events });
-    for (const watcher of this.#clusterWatchers) {
-      watcher.notifiedAt = this.#context.clock.now();
-      if (watcher.client.isFull) this.#close(watcher, slowConsumerFailure());
-      else watcher.client.push(notification, watcher.id);
-    }
-  }
-
   /** Called when there is something to send, or a lagging watcher may have capacity. */
   #wake(): void {
     this.#mayCatchUp = true;
@@ -421,25 +241,10 @@ export class Watches {
 
   /** Repeats a step until it returns false. Returns false if the time slice ran out first. */
   #withinTimeSlice(step: () => boolean, deadline = this.#context.clock.now() + TIME_SLICE_MS): boolean {
-    this.#checkPermissions();
+    this.#registry.checkPermissions();
     const { clock } = this.#context;
     while (step()) if (clock.now() >= deadline) return false;
     return true;
-  }
-
-  /** Closes the watches whose users have lost permission. Runs before any later revision is sent. */
-  #checkPermissions(): void {
-    const { access } = this.#context.store;
-    if (access === this.#access) return;
-    this.#access = access;
-    for (const { watchers } of [...this.#watchesByClient.values()]) {
-      for (const watcher of [...watchers.values()]) {
-        const isKeyWatch = watcher instanceof Watcher;
-        const request = isKeyWatch ? toWatchRequest(watcher.group.selection) : CLUSTER_WATCH;
-        const denial = access.checkPermission(watcher.login, request);
-        if (denial !== undefined) this.#close(watcher, denial);
-      }
-    }
   }
 
   /** One step of sending the next revision to the watchers that are up to date; false when nothing is left to send. */
@@ -463,7 +268,7 @@ export class Watches {
       this.#closeCompacted(rev);
       return;
     }
-    for (const [group, events] of yield* this.#groups.matchRevision(revision)) {
+    for (const [group, events] of yield* this.#registry.groups.matchRevision(revision)) {
       const characters = charactersOf(events, group.selection.prev);
       const notification = new SharedNotification(rev, this.#notificationFor(group, rev, events));
       for (const watcher of group.watchers) {
@@ -478,7 +283,7 @@ export class Watches {
             this.#markLagging(watcher);
             this.#wake();
           } else if (result instanceof Notification) watcher.notify(result, this.#context.clock.now());
-          else this.#close(watcher, result);
+          else this.#registry.close(watcher, result);
         } else if (watcher.nextRev <= rev && !watcher.isReplaying) watcher.backlogCharacters += characters;
         yield;
       }
@@ -527,7 +332,7 @@ export class Watches {
       if (watcher.notification === undefined) {
         const revision = store.history.at(watcher.nextRev);
         if (revision === undefined) {
-          this.#close(watcher, slowConsumerFailure(watcher.nextRev));
+          this.#registry.close(watcher, slowConsumerFailure(watcher.nextRev));
           return true;
         }
         watcher.notification = this.#sharedNotificationFor(watcher.group, watcher.nextRev, revision);
@@ -555,7 +360,7 @@ export class Watches {
         watcher.notify(result, now);
         this.#pacing.recordRead(watcher.client, result.size, now);
       } else {
-        this.#close(watcher, result);
+        this.#registry.close(watcher, result);
         return true;
       }
     }
@@ -628,33 +433,11 @@ export class Watches {
   /** A revision was compacted before the up-to-date watchers were sent it. */
   #closeCompacted(rev: number): void {
     const { history } = this.#context.store;
-    for (const { watchers } of [...this.#watchesByClient.values()]) {
-      for (const watcher of [...watchers.values()]) {
-        const missedRevision = watcher instanceof Watcher && !watcher.isBehind && watcher.nextRev <= rev;
-        if (missedRevision) this.#close(watcher, compactedFailure(history.compacted));
-      }
+    for (const watcher of [...this.#registry.allWatchers()]) {
+      const missedRevision = watcher instanceof Watcher && !watcher.isBehind && watcher.nextRev <= rev;
+      if (missedRevision) this.#registry.close(watcher, compactedFailure(history.compacted));
     }
     this.#dispatchedRev = Math.max(this.#dispatchedRev, history.compacted);
-  }
-
-  #close(watcher: Watcher | ClusterWatcher, reason: Failure): void {
-    this.#remove(watcher);
-    const { definite, retry, ...closed } = reason;
-    watcher.client.push(new Notification({ closed }), watcher.id);
-  }
-
-  /** Closes all watches of a client, each with the revision to resume from. */
-  #closeAllOf(client: Client, reason: Failure): void {
-    while (this.#currentDispatch !== undefined) this.#dispatchStep();
-    for (const watcher of [...(this.#watchesByClient.get(client)?.watchers.values() ?? [])]) {
-      const resume = watcher instanceof Watcher ? { resume: this.#resumeRevOf(watcher) } : {};
-      this.#close(watcher, { ...reason, ...resume });
-    }
-  }
-
-  /** The first revision that has not been delivered to a watcher. */
-  #resumeRevOf({ isBehind, nextRev }: Watcher): number {
-    return isBehind ? nextRev : Math.max(nextRev, this.#dispatchedRev + 1);
   }
 
   #progressNotification(): Notification {
@@ -676,7 +459,7 @@ export class Watches {
   }
 
   #hasLaggingWatcher(client: Client): boolean {
-    for (const watcher of this.#watchesByClient.get(client)?.watchers.values() ?? [])
+    for (const watcher of this.#registry.watchersOf(client).values())
       if (watcher instanceof Watcher && watcher.isBehind) return true;
     return false;
   }
@@ -684,42 +467,26 @@ export class Watches {
   /** Closes stalled watchers, and sends progress notifications to idle ones. Called periodically. */
   sweep(): void {
     this.#replyToProgressRequests();
-    const removalFailure = this.#removalFailure;
-    if (removalFailure !== undefined)
-      for (const client of [...this.#watchesByClient.keys()]) this.#closeAllOf(client, removalFailure);
+    this.#registry.closeAllIfRemoved();
     const now = this.#context.clock.now();
     for (const watcher of this.#laggingWatchers) {
       if (watcher.backlogCharacters > MAX_BACKLOG_CHARACTERS && this.#isStalled(watcher, now))
-        this.#close(watcher, slowConsumerFailure(watcher.nextRev));
+        this.#registry.close(watcher, slowConsumerFailure(watcher.nextRev));
     }
-    if (this.#count > 0) this.#updateWatchProgress();
+    if (this.#registry.count > 0) this.#updateWatchProgress();
     for (const [group, { lastUsedAt }] of this.#sharedNotifications)
       if (now - lastUsedAt > NOTIFICATION_CACHE_TTL_MS) this.#sharedNotifications.delete(group);
     if (now - this.#progressCheckedAt < PROGRESS_CHECK_INTERVAL_MS || this.#currentDispatch !== undefined)
       return;
     this.#progressCheckedAt = now;
     const notification = this.#progressNotification();
-    for (const { watchers } of this.#watchesByClient.values()) {
-      for (const watcher of watchers.values()) {
-        if (now - watcher.notifiedAt < PROGRESS_INTERVAL_MS || watcher.client.isFull) continue;
-        if (watcher instanceof Watcher && watcher.isBehind) continue;
-        watcher.notifiedAt = now;
-        watcher.client.push(notification, watcher.id);
-      }
+    for (const watcher of this.#registry.allWatchers()) {
+      if (now - watcher.notifiedAt < PROGRESS_INTERVAL_MS || watcher.client.isFull) continue;
+      if (watcher instanceof Watcher && watcher.isBehind) continue;
+      watcher.notifiedAt = now;
+      watcher.client.push(notification, watcher.id);
     }
   }
-}
-
-const CLUSTER_WATCH: RequestOf<'watch'> = { op: 'watch', cluster: true };
-
-/** The part of a watch request that names the keys. */
-function toWatchRequest({ key, prefix }: Pick<WatchSelection, 'key' | 'prefix'>): RequestOf<'watch'> {
-  return key === undefined ? { op: 'watch', prefix } : { op: 'watch', key };
-}
-
-function compactedFailure(rev: number): Failure {
-  const message = `revisions up to ${rev} are compacted; list again, then watch from its rev + 1`;
-  return failure('COMPACTED', message, { compacted: rev });
 }
 
 /** Whether a watcher's client must encode a notification in steps before it can be pushed. */
@@ -742,17 +509,4 @@ function charactersOf(events: readonly KeyEvent[], withPrev: boolean): number {
 function tooLargeFailure(rev: number): Failure {
   const message = `revision ${rev} exceeds ${MAX_NOTIFICATION_CHARACTERS} characters, too many to send; list again, then watch from its rev + 1`;
   return failure('COMPACTED', message, { compacted: rev, limit: MAX_NOTIFICATION_CHARACTERS });
-}
-
-/** `isRetryable`: this node may be behind, so the revision may exist at the next attempt. */
-function futureRevisionFailure(rev: number, isRetryable: boolean): Failure {
-  const message = `the store is at revision ${rev}; watch from ${rev + 1} at most`;
-  if (!isRetryable) return failure('FUTURE_REV', message, { rev });
-  return failure('FUTURE_REV', `${message}, or try again: this node may be behind`, { rev, retry: true });
-}
-
-function slowConsumerFailure(resume?: number): Failure {
-  const message = 'this watch was cancelled because it was not read fast enough';
-  if (resume === undefined) return failure('SLOW_CONSUMER', `${message}; watch again`);
-  return failure('SLOW_CONSUMER', `${message}; read faster, and watch from ${resume}`, { resume });
 }
