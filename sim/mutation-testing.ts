@@ -13,8 +13,8 @@ const COPIED_DIRECTORIES = ['src', 'stages', 'sim', 'tools/shared', 'test/shared
 export interface MutantResult {
   readonly mutant: Mutant;
   /** Undefined if nothing caught it. */
-  readonly killedBy: Task | undefined;
-  readonly finding: Finding | undefined;
+  readonly killedBy?: Task;
+  readonly finding?: Finding | undefined;
   /** Real time, and the number of scenarios and seeds that were run. */
   readonly elapsedMs: number;
   readonly runs: number;
@@ -102,13 +102,7 @@ function testMutant(
         if (skipsBaseline !== true) await baseline.assertPasses(task);
         return { mutant, killedBy: task, finding: result.finding, elapsedMs, runs };
       }
-      return {
-        mutant,
-        killedBy: undefined,
-        finding: undefined,
-        elapsedMs: performance.now() - startedAt,
-        runs,
-      };
+      return { mutant, elapsedMs: performance.now() - startedAt, runs };
     } finally {
       await worker.terminate();
     }

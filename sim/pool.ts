@@ -1,3 +1,4 @@
+import { once } from 'node:events';
 import { availableParallelism } from 'node:os';
 import { Worker, type WorkerOptions } from 'node:worker_threads';
 import { onDeadline } from './deadline.ts';
@@ -20,25 +21,18 @@ export class TaskWorker {
     this.#worker = new Worker(worker, options);
   }
 
-  run(task: Task): Promise<TaskResult> {
-    return new Promise((resolve, reject) => {
-      const worker = this.#worker;
-      const settle = (finish: () => void) => {
-        cancel();
-        worker.off('message', onMessage);
-        worker.off('error', onError);
-        finish();
-      };
-      const onMessage = (result: TaskResult) => settle(() => resolve(result));
-      const onError = (error: Error) =>
-        settle(() => reject(new Error(`${JSON.stringify(task)}: ${error.message}`, { cause: error })));
-      const cancel = onDeadline(TASK_TIMEOUT_MS, elapsedText =>
-        onError(new Error(`timed out after ${elapsedText}`)),
-      );
-      worker.on('message', onMessage);
-      worker.on('error', onError);
-      worker.postMessage(task);
-    });
+  async run(task: Task): Promise<TaskResult> {
+    const timeout = new AbortController();
+    const cancel = onDeadline(TASK_TIMEOUT_MS, elapsed => timeout.abort(new Error(`timed out after ${elapsed}`)));
+    try {
+      this.#worker.postMessage(task);
+      return (await once(this.#worker, 'message', { signal: timeout.signal }))[0];
+    } catch (error) {
+      const cause = timeout.signal.reason ?? error;
+      throw new Error(`${JSON.stringify(task)}: ${cause.message}`, { cause });
+    } finally {
+      cancel();
+    }
   }
 
   async terminate(): Promise<void> {
@@ -66,27 +60,23 @@ export async function forEachConcurrently<T>(
   await Promise.all(Array.from({ length: concurrency }, runLane));
 }
 
-/** Runs seeds on all cores, for as long as `onResult` returns true. `duration`: milliseconds of faults in each seed. */
+/** Runs seeds on all cores, until `onResult` stops it. `duration`: milliseconds of faults in each seed. */
 export async function runSeeds(
   seeds: Iterable<number>,
   onResult: (result: TaskResult) => 'go on' | 'stop',
-  { concurrency = CORES, duration }: { readonly concurrency?: number; readonly duration?: number } = {},
+  options: { readonly duration?: number } = {},
 ): Promise<void> {
-  const workers: TaskWorker[] = [];
+  const workers = new Set<TaskWorker>();
   const idle: TaskWorker[] = [];
   try {
-    await forEachConcurrently(seeds, concurrency, async seed => {
+    await forEachConcurrently(seeds, CORES, async seed => {
       const taskWorker = idle.pop() ?? new TaskWorker(WORKER_URL, SEED_WORKER_OPTIONS);
-      if (!workers.includes(taskWorker)) workers.push(taskWorker);
-      const result = await taskWorker.run({
-        kind: 'seed',
-        seed,
-        ...(duration !== undefined && { duration }),
-      });
+      workers.add(taskWorker);
+      const result = await taskWorker.run({ kind: 'seed', seed, ...options });
       idle.push(taskWorker);
       return onResult(result);
     });
   } finally {
-    await Promise.all(workers.map(taskWorker => taskWorker.terminate()));
+    await Promise.all([...workers].map(taskWorker => taskWorker.terminate()));
   }
 }

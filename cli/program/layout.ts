@@ -17,7 +17,7 @@ export function hangingIndent(head: string, text: string): string {
   return `${head}${wrap(text, LINE_WIDTH - head.length).join(`\n${' '.repeat(head.length)}`)}`;
 }
 
-function wrap(text: string, width: number): string[] {
+export function wrap(text: string, width: number): string[] {
   const lines: string[] = [];
   let line = '';
   for (const word of text.split(/\s+/)) {

@@ -1,3 +1,4 @@
+import { wrap } from '../../cli/program/layout.ts';
 import { readFileSync } from 'node:fs';
 import { dirname, join, posix } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -87,7 +88,7 @@ function withoutRule(source: string, { file, code, stub, rule }: RuleExercise): 
   const offset = source.indexOf(code) + code.search(/\S/);
   const line = source.lastIndexOf('\n', offset) + 1;
   const indent = /^ */.exec(source.slice(line))?.[0] ?? '';
-  const comment = wrapText(`${RULE_MARKER}: ${rule}`, MAX_LINE_CHARS - indent.length - 3);
+  const comment = wrap(`${RULE_MARKER}: ${rule}`, MAX_LINE_CHARS - indent.length - 3);
   const before = source.slice(0, line).replace(/(?<=\n)(?: *\/\/.*\n)+$/, '');
   // A rule without a replacement leaves an empty line.
   const after = broken.slice(line).replace(/^ *\n/, '');
@@ -107,18 +108,6 @@ function withBug(source: string, exercise: BugExercise): string {
   return applyPatch(source, { file, find: found, replace: replace.trim() });
 }
 
-/** The text in lines of at most `width` characters. */
-export function wrapText(text: string, width: number): string[] {
-  const lines: string[] = [];
-  let line = '';
-  for (const word of text.split(/\s+/)) {
-    if (line !== '' && line.length + 1 + word.length > width) {
-      lines.push(line);
-      line = word;
-    } else line = line === '' ? word : `${line} ${word}`;
-  }
-  return [...lines, line];
-}
 
 /** The relative imports of a module, as they have to be when it moves from one directory of the project to another. */
 export function rebaseImports(text: string, from: string, to: string): string {

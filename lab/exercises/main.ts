@@ -1,3 +1,4 @@
+import { wrap } from '../../cli/program/layout.ts';
 import { rmSync, unwatchFile, watchFile } from 'node:fs';
 import { constants } from 'node:os';
 import { createInterface } from 'node:readline';
@@ -5,7 +6,7 @@ import { alignColumns, colourise } from '../../cli/program/output.ts';
 import { messageOf } from '../../sim/violation.ts';
 import { truncateText } from '../../src/wire/text.ts';
 import { EXERCISES } from './catalog.ts';
-import { type Exercise, fileOf, scenarioOf, wrapText } from './exercise.ts';
+import { type Exercise, fileOf, scenarioOf } from './exercise.ts';
 import { BUILD_COPIES_DIR, isPassed, judge, type Verdict } from './judge.ts';
 import { type ReplayServer, serveReplay } from './replay.ts';
 import { mostInformative, ruleOf } from './rules.ts';
@@ -31,7 +32,7 @@ const MAX_MESSAGE_CHARS = 300;
 const workspace = new Workspace(process.env.RAFTLINE_EXERCISES);
 const print = (text = '') => console.log(text);
 const printParagraph = (text: string, indent = '') => {
-  for (const line of wrapText(text, MAX_LINE_CHARS - indent.length)) print(`${indent}${line}`);
+  for (const line of wrap(text, MAX_LINE_CHARS - indent.length)) print(`${indent}${line}`);
 };
 
 function listExercises(): void {
@@ -71,7 +72,7 @@ function printIntroduction(exercise: Exercise): void {
 }
 
 function printVerdict(exercise: Exercise, verdict: Verdict): void {
-  const { tests, failures, error: errorMessage } = verdict;
+  const { tests, failures, error } = verdict;
   print();
   if (isPassed(verdict)) {
     print(colourise('good', tests === 1 ? 'Done: the test passes.' : `Done: all ${tests} tests pass.`));
@@ -80,8 +81,8 @@ function printVerdict(exercise: Exercise, verdict: Verdict): void {
     printParagraph(exercise.production, '  ');
     return;
   }
-  if (errorMessage !== undefined) {
-    print(colourise('bad', errorMessage));
+  if (error !== undefined) {
+    print(colourise('bad', error));
     return;
   }
   print(colourise('bad', tests === 1 ? 'The test fails.' : `${failures.length} of ${tests} tests fail.`));

@@ -31,12 +31,12 @@ export interface CoreClusterOptions {
 interface Node {
   readonly id: string;
   disk: ModelDisk;
-  core: Core | undefined;
+  core?: Core | undefined;
   /** Whether writes are synced at once. A test can turn this off. */
   isSyncing: boolean;
   applied: Entry[];
   /** The snapshot that the node is receiving, and the number of chunks that have arrived. */
-  incoming: { readonly index: number; readonly term: number; chunks: number } | undefined;
+  incoming?: { readonly index: number; readonly term: number; chunks: number } | undefined;
   grantedReads: ReadGrant[];
 }
 
@@ -53,7 +53,7 @@ export class CoreCluster {
   readonly timing: Timing;
   readonly invariants = new CoreInvariants();
   readonly #options: CoreClusterOptions;
-  readonly #ids: readonly string[];
+  readonly ids: readonly string[];
   readonly #nodes = new Map<string, Node>();
   readonly #queues = new Map<string, Message[]>();
   readonly #cutLinks = new Set<string>();
@@ -72,26 +72,15 @@ export class CoreCluster {
   constructor(options: CoreClusterOptions) {
     this.#options = options;
     this.timing = options.timing ?? DEFAULT_TIMING;
-    this.#ids = options.nodes;
-    for (const id of options.nodes) this.#addNode(id, options.disks?.[id] ?? EMPTY_DISK);
+    this.ids = options.nodes;
+    for (const id of options.nodes) {
+      const disk = new ModelDisk(options.disks?.[id] ?? EMPTY_DISK);
+      this.#nodes.set(id, { id, disk, isSyncing: true, applied: [], grantedReads: [] });
+    }
     for (const id of options.nodes) this.restart(id);
   }
 
-  #addNode(id: string, disk: DurableState): void {
-    this.#nodes.set(id, {
-      id,
-      disk: new ModelDisk(disk),
-      core: undefined,
-      isSyncing: true,
-      applied: [],
-      incoming: undefined,
-      grantedReads: [],
-    });
-  }
 
-  get ids(): readonly string[] {
-    return this.#ids;
-  }
 
   isRunning(id: string): boolean {
     return this.#node(id).core !== undefined;
@@ -269,16 +258,10 @@ export class CoreCluster {
   restart(id: string): void {
     const node = this.#node(id);
     const { nodes, members = nodes, make } = this.#options;
-    const base = { index: 0, term: 0 };
-    const configuration = members.includes(id) ? configurationWithVoters(members) : NO_CONFIGURATION;
     const { snapshot, ...durable } = node.disk.durable;
-    const initialState = {
-      id,
-      configuration,
-      base,
-      ...durable,
-      ...(snapshot && { ...snapshotFields(snapshot), snapshot }),
-    };
+    const founding = members.includes(id) ? configurationWithVoters(members) : NO_CONFIGURATION;
+    const { configuration = founding, base = { index: 0, term: 0 } } = snapshot ?? {};
+    const initialState = { id, configuration, base, ...durable, ...(snapshot && { snapshot }) };
     node.applied = this.#history.slice(0, snapshot?.index ?? 0);
     // Each node has a fixed election timeout, which grows with its position. So nothing is random.
     const fraction = (nodes.indexOf(id) + 1) / (nodes.length + 1);
@@ -474,11 +457,8 @@ export class CoreCluster {
     const message = withChunkData(envelope.message);
     if (message.type === 'install') {
       const end = message.offset + message.piece.length;
-      this.core(from).snapshots?.onChunksSent(
-        envelope.to,
-        message.lastIndex,
-        end < CHUNKS_PER_SNAPSHOT ? end : undefined,
-      );
+const nextOffset = end < CHUNKS_PER_SNAPSHOT ? end : undefined;
+this.core(from).snapshots?.onChunksSent(envelope.to, message.lastIndex, nextOffset);
     }
     if (this.#cutLinks.has(key)) return;
     const queue = this.#queues.get(key);
@@ -495,9 +475,3 @@ function withChunkData(message: Message): Message {
   return { ...message, piece: chunk, bytes: CHUNKS_PER_SNAPSHOT, hash: `${message.lastIndex}` };
 }
 
-function snapshotFields({
-  configuration,
-  base,
-}: ModelSnapshot): Pick<ModelSnapshot, 'configuration' | 'base'> {
-  return { configuration, base };
-}

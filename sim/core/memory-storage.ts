@@ -119,7 +119,6 @@ export class MemoryStorage implements Storage<Store> {
     this.listener = undefined;
     this.#unsyncedBatches = [];
     this.#isSyncing = false;
-    this.snapshots.discard();
   }
 
   /** What a node reads on startup. `store` is the state in its newest snapshot. */
@@ -176,7 +175,6 @@ class MemorySnapshots implements SnapshotStorage<Store> {
   latest: SnapshotInfo | undefined;
   readonly #schedule: Schedule;
   readonly #files = new Map<string, SnapshotFile>();
-  #incoming: MemoryIncoming | undefined;
   #writeGeneration = 0;
 
   constructor(schedule: Schedule) {
@@ -261,23 +259,17 @@ class MemorySnapshots implements SnapshotStorage<Store> {
   }
 
   receive(position: Position, hash: string): MemoryIncoming {
-    this.#incoming = new MemoryIncoming(position, hash);
-    return this.#incoming;
+    return new MemoryIncoming(position, hash);
   }
 
   save(incoming: MemoryIncoming, done: (snapshotInfo: SnapshotInfo) => void): void {
     const { loaded, lines } = incoming;
     if (loaded === undefined) throw new Error('broken invariant: an incomplete snapshot is saved');
     incoming.isSaving = true;
-    this.#schedule(SYNC_LATENCY_MS, () => {
-      this.#incoming = undefined;
-      done(this.#storeFile(loaded.head, lines));
-    });
+    this.#schedule(SYNC_LATENCY_MS, () => done(this.#storeFile(loaded.head, lines)));
   }
 
-  discard(): void {
-    this.#incoming = undefined;
-  }
+  discard(): void {}
 }
 
 /** A snapshot that is being received. */

@@ -1,3 +1,4 @@
+import { getOwn } from '../../src/wire/get-own.ts';
 import type { Configuration } from '../../src/raft/configuration.ts';
 import type { Message } from '../../src/raft/messages.ts';
 import { CoreCluster, type MakeCore } from './core-cluster.ts';
@@ -15,6 +16,33 @@ interface NodeSummary {
 }
 
 type Arguments = readonly string[];
+
+/** The commands that print nothing but the changes that they cause. */
+const SILENT_COMMANDS: Readonly<Record<string, (cluster: CoreCluster, ...args: string[]) => unknown>> = {
+  tick: (cluster, id, count = '1') => (id === 'all' ? cluster.tickAll(Number(count)) : cluster.tick(id, Number(count))),
+  'time-out': (cluster, id) => cluster.timeOut(id),
+  elect(cluster, candidate, _with, ...voters) {
+    for (const voter of voters) cluster.tick(voter, cluster.timing.electionTicks);
+    cluster.timeOut(candidate);
+    cluster.deliverAll();
+  },
+  propose: (cluster, id, ...commands) => cluster.propose(id, ...commands),
+  compact: (cluster, id, keep = '0') => cluster.compact(id, Number(keep)),
+  read: (cluster, id, number) => cluster.read(id, Number(number)),
+  transfer: (cluster, id, to) => cluster.transfer(id, to),
+  round: cluster => cluster.deliverRound(),
+  duplicate: (cluster, from, to) => cluster.duplicate(from, to),
+  reverse: (cluster, from, to) => cluster.reverse(from, to),
+  cut: (cluster, a, b) => cluster.cut(a, b),
+  'cut-one-way': (cluster, from, to) => cluster.cutOneWay(from, to),
+  isolate: (cluster, id) => cluster.isolate(id),
+  partition: (cluster, ...groups) => cluster.partition(...groups.map(group => group.split(','))),
+  heal: cluster => cluster.heal(),
+  'hold-disk': (cluster, id) => cluster.holdDisk(id),
+  sync: (cluster, id, batches?: string) => cluster.sync(id, batches === undefined ? undefined : Number(batches)),
+  'release-disk': (cluster, id) => cluster.releaseDisk(id),
+  restart: (cluster, id) => cluster.restart(id),
+};
 
 /**
  * A scenario: a text with one command in each line. Lines that begin with `#` are for the reader. The trace repeats each
@@ -71,109 +99,35 @@ export class Scenario {
   }
 
   #runCommand(command: string, args: Arguments): readonly string[] {
+    if (command === 'cluster') return this.#start(args);
     const [a = '', b = '', c] = args;
-    const count = c === undefined ? undefined : Number(c);
+    if (command === 'disk') {
+      this.#disks[a] = parseDisk(args.slice(1));
+      return [];
+    }
+    const cluster = this.#cluster;
+    const format = (label: string, messages: readonly Message[]) =>
+      messages.map(message => `${label}: ${this.#formatMessage(a, b, message)}`);
     switch (command) {
-      case 'disk':
-        this.#disks[a] = parseDisk(args.slice(1));
-        return [];
-      case 'cluster':
-        return this.#start(args);
-      case 'tick':
-        if (a === 'all') this.#cluster.tickAll(Number(b || 1));
-        else this.#cluster.tick(a, Number(b || 1));
-        return [];
-      case 'time-out':
-        this.#cluster.timeOut(a);
-        return [];
-      case 'elect':
-        this.#elect(a, args.slice(2));
-        return [];
-      case 'propose':
-        this.#cluster.propose(a, ...args.slice(1));
-        return [];
-      case 'compact':
-        this.#cluster.compact(a, Number(b || 0));
-        return [];
-      case 'read':
-        this.#cluster.read(a, Number(b));
-        return [];
-      case 'transfer':
-        this.#cluster.transfer(a, b);
-        return [];
       case 'learn':
       case 'vote':
       case 'force':
         return this.#changeMembership(command, a, args.slice(1));
       case 'deliver':
-        return this.#deliver(a, b, count);
-      case 'round':
-        this.#cluster.deliverRound();
-        return [];
-      default:
-        return this.#runLinkCommand(command, args);
-    }
-  }
-
-  #runLinkCommand(command: string, args: Arguments): readonly string[] {
-    const [a = '', b = ''] = args;
-    const cluster = this.#cluster;
-    switch (command) {
+        return this.#deliver(a, b, c === undefined ? undefined : Number(c));
       case 'drop':
-        return cluster.drop(a, b).map(message => `lost: ${this.#formatMessage(a, b, message)}`);
-      case 'duplicate':
-        cluster.duplicate(a, b);
-        return [];
-      case 'reverse':
-        cluster.reverse(a, b);
-        return [];
+        return format('lost', cluster.drop(a, b));
       case 'keep':
         this.#savedMessages.set(`${a} ${b}`, cluster.queue(a, b));
-        return cluster.queue(a, b).map(message => `kept: ${this.#formatMessage(a, b, message)}`);
+        return format('kept', cluster.queue(a, b));
       case 'replay': {
-        const saved = this.#savedMessages.get(`${a} ${b}`) ?? [];
-        for (const message of saved) cluster.step(a, b, message);
-        return saved.map(message => `again: ${this.#formatMessage(a, b, message)}`);
+        const kept = this.#savedMessages.get(`${a} ${b}`) ?? [];
+        for (const message of kept) cluster.step(a, b, message);
+        return format('again', kept);
       }
-      case 'cut':
-        cluster.cut(a, b);
-        return [];
-      case 'cut-one-way':
-        cluster.cutOneWay(a, b);
-        return [];
-      case 'isolate':
-        cluster.isolate(a);
-        return [];
-      case 'partition':
-        cluster.partition(...args.map(group => group.split(',')));
-        return [];
-      case 'heal':
-        cluster.heal();
-        return [];
-      default:
-        return this.#runDiskCommand(command, args);
-    }
-  }
-
-  #runDiskCommand(command: string, args: Arguments): readonly string[] {
-    const [a = '', b] = args;
-    const cluster = this.#cluster;
-    switch (command) {
-      case 'hold-disk':
-        cluster.holdDisk(a);
-        return [];
-      case 'sync':
-        cluster.sync(a, b === undefined ? undefined : Number(b));
-        return [];
-      case 'release-disk':
-        cluster.releaseDisk(a);
-        return [];
       case 'crash':
         cluster.crash(a);
         for (const byNode of [this.#summaries, this.#appliedCounts, this.#grantedCounts]) byNode.delete(a);
-        return [];
-      case 'restart':
-        cluster.restart(a);
         return [];
       case 'state':
         return cluster.ids.map(id =>
@@ -190,10 +144,14 @@ export class Scenario {
         this.#counts.clear();
         return [counts];
       }
-      default:
-        throw new Error(`unknown scenario command ${command}`);
     }
+    const run = getOwn(SILENT_COMMANDS, command);
+    if (run === undefined) throw new Error(`unknown scenario command ${command}`);
+    run(cluster, ...args);
+    return [];
   }
+
+
 
   #start(args: readonly string[]): readonly string[] {
     const nodes = args.filter(word => word !== '+');
@@ -221,12 +179,6 @@ export class Scenario {
       : [`waits for ${laggingVoters.join(', ')}`];
   }
 
-  #elect(candidate: string, voters: readonly string[]): void {
-    const cluster = this.#cluster;
-    for (const voter of voters) cluster.tick(voter, cluster.timing.electionTicks);
-    cluster.timeOut(candidate);
-    cluster.deliverAll();
-  }
 
   #deliver(from: string, to: string, count: number | undefined): readonly string[] {
     if (from === '') {
@@ -247,10 +199,7 @@ export class Scenario {
 
   /** What has changed since the last line. */
   #describeChanges(): string[] {
-    if (this.#startedCluster === undefined) return [];
-    return this.#startedCluster.ids.flatMap(id =>
-      this.#cluster.isRunning(id) ? this.#describeNodeChanges(id) : [],
-    );
+    return this.#cluster.ids.flatMap(id => (this.#cluster.isRunning(id) ? this.#describeNodeChanges(id) : []));
   }
 
   #describeNodeChanges(id: string): string[] {

@@ -138,13 +138,9 @@ export class TimedCluster {
     this.advance(to);
     this.#isReplaying = false;
     this.#tracer.isDisabled = false;
-    this.scene.events.length = 0;
     for (const id of this.ids) this.#updateScene(id);
-    this.scene.events.splice(
-      0,
-      Number.POSITIVE_INFINITY,
-      ...previousScene.events.filter(({ at }) => at <= to),
-    );
+    this.scene.events.length = 0;
+    this.scene.events.push(...previousScene.events.filter(({ at }) => at <= to));
   }
 
   /** Advances until the scene changes, or by `maxMs`. */
@@ -249,14 +245,12 @@ export class TimedCluster {
   /** Connects two nodes again. Both notice it. */
   #connect(a: string, b: string): void {
     if (this.#isCut(a, b) || this.#isCut(b, a) || !this.#nodes.isRunning(b)) return;
-    for (const [id, peer] of [
-      [a, b],
-      [b, a],
-    ] as const) {
+    const notify = (id: string, peer: string) =>
       this.#after(id, this.#delay(peer, id), () => {
         if (this.#nodes.isRunning(peer)) this.#nodes.linkUp(id, peer);
       });
-    }
+    notify(a, b);
+    notify(b, a);
   }
 
   #send(from: string, to: string, message: AnyMessage): boolean {
@@ -286,10 +280,7 @@ export class TimedCluster {
     switch (action.do) {
       case 'kill':
       case 'stop':
-        this.scene.addEvent(
-          'fault',
-          action.do === 'kill' ? `${action.node} is killed` : `${action.node} is stopped`,
-        );
+this.scene.addEvent('fault', `${action.node} is ${action.do === 'kill' ? 'killed' : 'stopped'}`);
         this.#stopNode(action.node, action.do === 'kill' ? 'killed' : 'stopped');
         return;
       case 'start':
@@ -436,13 +427,8 @@ export class TimedCluster {
       if (id === undefined) return;
       this.#writeCount += 1;
       const key = `/load/${1 + (this.#writeCount % LOAD_KEY_COUNT)}`;
-      const onOutcome: ReplyCallback = () => {};
-      const parsed = parseRequestLine(
-        JSON.stringify({ op: 'set', key, value: String(this.#writeCount) }),
-        this.scene.stage,
-      );
-      if ('request' in parsed)
-        this.#after(id, 0, () => this.#nodes.sendRequest(id, parsed.request, onOutcome));
+      const request = { op: 'set', key, value: String(this.#writeCount) } as const;
+      this.#after(id, 0, () => this.#nodes.sendRequest(id, request, () => {}));
     };
     write();
   }

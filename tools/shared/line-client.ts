@@ -1,3 +1,4 @@
+import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { onDeadline } from '../../sim/deadline.ts';
 import { parseAddress } from '../../src/wire/address.ts';
@@ -17,10 +18,6 @@ export type CloseReason = 'closed' | 'reset';
 /** Milliseconds on an idle machine. All deadlines here are longer on a busy one. */
 const DEFAULT_TIMEOUT_MS = 5_000;
 
-interface Waiter {
-  readonly resolve: (line: string) => void;
-  readonly reject: (error: Error) => void;
-}
 
 /**
  * A client of the line protocol for tests. It sends exactly the given bytes, and returns the received lines one by one, each
@@ -29,7 +26,7 @@ interface Waiter {
 export class LineClient {
   readonly socket: Socket;
   readonly #lines: string[] = [];
-  readonly #waiters: Waiter[] = [];
+  readonly #waiters: ((line: string | Error) => void)[] = [];
   readonly #closed: Promise<CloseReason>;
   #partialLine: Buffer[] = [];
   #closeReason: CloseReason | undefined;
@@ -45,23 +42,17 @@ export class LineClient {
       });
       socket.on('close', () => {
         this.#closeReason = reason;
-        for (const waiter of this.#waiters.splice(0)) waiter.reject(this.#closedError());
+        for (const waiter of this.#waiters.splice(0)) waiter(this.#closedError());
         resolve(reason);
       });
     });
   }
 
   /** Connects. A half-open client keeps sending after the server has closed its side. */
-  static connect(address: string, options: { readonly halfOpen?: boolean } = {}): Promise<LineClient> {
-    const { host, port } = parseAddress(address);
-    return new Promise((resolve, reject) => {
-      const socket = connect({ host, port, allowHalfOpen: options.halfOpen ?? false });
-      socket.once('error', reject);
-      socket.once('connect', () => {
-        socket.off('error', reject);
-        resolve(new LineClient(socket));
-      });
-    });
+  static async connect(address: string, { halfOpen = false } = {}): Promise<LineClient> {
+    const socket = connect({ ...parseAddress(address), allowHalfOpen: halfOpen });
+    await once(socket, 'connect');
+    return new LineClient(socket);
   }
 
   /** Sends one request over a connection of its own, and resolves with the reply. */
@@ -91,15 +82,10 @@ export class LineClient {
     if (line !== undefined) return Promise.resolve(line);
     if (this.#closeReason !== undefined) return Promise.reject(this.#closedError());
     return new Promise((resolve, reject) => {
-      const waiter: Waiter = {
-        resolve: received => {
-          cancel();
-          resolve(received);
-        },
-        reject: error => {
-          cancel();
-          reject(error);
-        },
+      const waiter = (received: string | Error) => {
+        cancel();
+        if (typeof received === 'string') resolve(received);
+        else reject(received);
       };
       const cancel = onDeadline(timeoutMs, elapsed => {
         this.#waiters.splice(this.#waiters.indexOf(waiter), 1);
@@ -169,7 +155,7 @@ export class LineClient {
       this.#partialLine = [];
       start = newline + 1;
       const waiter = this.#waiters.shift();
-      if (waiter) waiter.resolve(line);
+      if (waiter) waiter(line);
       else this.#lines.push(line);
     }
   }
