@@ -1,4 +1,5 @@
 import type { NodeMessage } from '../src/peers/codec.ts';
+import { MAX_FEATURE_LEVEL } from '../src/state/command-levels.ts';
 import type { KeyOp } from '../src/wire/key-ops.ts';
 import type { KeyWrite, Request } from '../src/wire/ops.ts';
 import type { Outcome } from '../src/wire/reply.ts';
@@ -21,6 +22,18 @@ export interface Scenario extends Omit<ScenarioDriverOptions, 'trace'> {
   /** The rule that the scenario proves, as a sentence. */
   readonly name: string;
   readonly play: (driver: ScenarioDriver) => void;
+  /** Otherwise all faults are repaired after `play`, and the cluster must converge. */
+  readonly isUnrecoverable?: boolean;
+}
+
+type ScenarioOptions = Partial<Omit<Scenario, 'name' | 'play'>>;
+
+/** Returns a function that declares a scenario, as mocha's `it` declares a test. The default is three nodes. */
+export function scenarioDeclarer(scenarios: Scenario[], defaults: ScenarioOptions = {}) {
+  return (name: string, ...rest: [Scenario['play']] | [ScenarioOptions, Scenario['play']]): void => {
+    const [options, play] = rest.length === 1 ? [{}, ...rest] : rest;
+    scenarios.push({ size: 3, ...defaults, ...options, name, play });
+  };
 }
 
 /** A request of a scenario, and its reply once there is one. */
@@ -64,6 +77,18 @@ export class ScenarioDriver {
     for (const node of this.nodes) this.world.start(node);
   }
 
+  /** Starts all nodes, and makes the first one the leader. */
+  startWithLeader(): readonly [SimNode, SimNode, SimNode] {
+    this.start();
+    this.establishLeader(this.node(1));
+    return [...this.nodes] as [SimNode, SimNode, SimNode];
+  }
+
+  restart(node: SimNode): void {
+    this.world.kill(node);
+    this.world.start(node);
+  }
+
   /** Adds a machine as a learner, and waits until it has caught up. */
   joinLearner(leader: SimNode): SimNode {
     const node = this.world.machines.join();
@@ -74,10 +99,7 @@ export class ScenarioDriver {
 
   /** Makes a node a learner, and waits until it has caught up. */
   addLearner(leader: SimNode, { id, address }: SimNode): void {
-    this.expectOk(
-      this.request(leader, { op: 'add-learner', node: { id, address } }),
-      `${id} becomes a learner, which`,
-    );
+    this.requestOk(leader, { op: 'add-learner', node: { id, address } }, `adding ${id} as a learner`);
     this.waitForConvergence();
   }
 
@@ -113,12 +135,12 @@ export class ScenarioDriver {
   }
 
   /** From now on, drops the messages for which this returns true. */
-  dropMessages(isLost: (from: string, to: string, message: NodeMessage) => boolean): void {
+  dropMessages(isLost: MessageFilter): void {
     this.#filters.push((from, to, message) => !isLost(from, to, message));
   }
 
   /** From now on, delays the messages for which this returns true. */
-  holdMessages(isHeld: (from: string, to: string, message: NodeMessage) => boolean): HeldMessages {
+  holdMessages(isHeld: MessageFilter): HeldMessages {
     const heldMessages: { readonly from: string; readonly to: string; readonly message: NodeMessage }[] = [];
     const filter: MessageFilter = (from, to, message) => {
       if (!isHeld(from, to, message)) return true;
@@ -257,6 +279,10 @@ export class ScenarioDriver {
     );
   }
 
+  requestOk(node: SimNode, request: Request, description: string): void {
+    this.expectOk(this.request(node, request), description);
+  }
+
   cut(from: SimNode, to: SimNode): void {
     this.world.path(from.id, to.id).cut(false);
   }
@@ -273,6 +299,10 @@ export class ScenarioDriver {
   healNetwork(): void {
     this.clearFilters();
     for (const path of this.world.machines.network.paths) path.heal();
+  }
+
+  waitForLevel(node: SimNode, level = MAX_FEATURE_LEVEL): void {
+    this.waitUntil(() => node.replica?.store.level === level, `${node.id} is at level ${level}`);
   }
 
   waitForConvergence(): void {

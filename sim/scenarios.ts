@@ -21,7 +21,7 @@ export const SCENARIOS: readonly Scenario[] = [
   ...VERSION_SCENARIOS,
 ];
 
-/** `watch` gets the world before the scenario begins. */
+/** `onWorld` gets the world before the scenario begins. */
 export function playScenario(
   name: string,
   trace?: (line: string) => void,
@@ -31,5 +31,8 @@ export function playScenario(
   if (scenario === undefined) throw new Error(`unknown scenario "${name}"`);
   const driver = new ScenarioDriver({ ...scenario, trace });
   onWorld?.(driver.world);
-  return runScenario(driver, scenario.play);
+  return runScenario(driver, () => {
+    scenario.play(driver);
+    if (!scenario.isUnrecoverable) driver.recover();
+  });
 }

@@ -7,7 +7,7 @@ import { parseRequestLine } from '../../src/wire/request.ts';
 import { truncateText } from '../../src/wire/text.ts';
 import { DecisionTracer } from './decision-tracer.ts';
 import { NaiveNodes } from './naive-nodes.ts';
-import type { AnyMessage, Nodes, ReplyCallback } from './nodes.ts';
+import type { AnyMessage, Nodes } from './nodes.ts';
 import { RaftNodes } from './raft-nodes.ts';
 import { Rng } from './rng.ts';
 import { type ProcessState, Scene } from './scene.ts';

@@ -161,7 +161,7 @@ export const APPLICATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a watch that resumes at another node misses what happened meanwhile',
-    file: 'src/replica/watches.js',
+    file: 'src/replica/watch-registry.js',
     find: 'Math.max(1, from ?? rev + 1)',
     replace: 'Math.max(1, from ?? 0, rev + 1)',
     caughtBy: 'a watch resumes at another node without a gap',

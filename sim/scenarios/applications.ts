@@ -1,300 +1,20 @@
-import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
 import type { KeyOp } from '../../src/wire/key-ops.ts';
 import { PASSWORD_HASH } from '../revoked-user-client.ts';
-import type { RequestHandle, Scenario, ScenarioDriver } from '../scenario-driver.ts';
+import {
+  type RequestHandle,
+  type Scenario,
+  type ScenarioDriver,
+  scenarioDeclarer,
+} from '../scenario-driver.ts';
 import type { SimNode } from '../sim-node.ts';
-import { hasEntriesAfter, isAppend, lastIndexOf } from './entries.ts';
+import { hasEntriesAfter, isAppend, lastIndexOf, sentBy, sentTo } from './entries.ts';
 
 /** The lease TTL, and how late the lease may expire. */
 const LEASE_TTL_SECONDS = 5;
 const EXPIRY_SLACK_MS = 2_000;
 
-/** A transaction fails after two of its writes. Neither takes effect. */
-function atomicTransaction(driver: ScenarioDriver): void {
-  const leader = driver.node(1);
-  driver.start();
-  driver.establishLeader(leader);
-  driver.expectOk(driver.set(leader, '/b', 'there'), 'a write');
-  const handle = driver.transact(leader, [
-    { op: 'set', key: '/a', value: 'half' },
-    { op: 'set', key: '/b', value: 'never', if: [{ absent: true }] },
-  ]);
-  driver.expectRejected(handle, 'CONFLICT', 'a transaction that fails halfway');
-  for (const node of driver.nodes) driver.expectOk(driver.request(node, { op: 'get', key: '/a' }), 'a read');
-  driver.recover();
-}
-
-/** A session write is sent three times: its reply is lost, and then its leader. */
-function sessionDeduplicatesRetries(driver: ScenarioDriver): void {
-  const [leader, other] = [driver.node(1), driver.node(2)];
-  driver.start();
-  driver.establishLeader(leader);
-  const session = driver.openSession(leader, 3_600);
-  const request = { op: 'set', key: '/a', value: 'once', session, seq: 1 } as const;
-  driver.expectOk(driver.request(leader, request), 'a write');
-  driver.expectOk(driver.set(leader, '/a', 'later'), 'a write by another client');
-  driver.expectOk(driver.request(other, request), 'a retry of the first write');
-  driver.establishLeader(other);
-  driver.expectOk(driver.request(other, request), 'a retry at the next leader');
-  driver.recover();
-}
-
-/** A client acknowledges some replies. The session evicts those, and retains the one that was lost. */
-function sessionKeepsUnackedReplies(driver: ScenarioDriver): void {
-  const [leader, other] = [driver.node(1), driver.node(2)];
-  driver.start();
-  driver.establishLeader(leader);
-  const session = driver.openSession(leader, 3_600);
-  driver.waitUntil(
-    () => leader.replica?.store.level === MAX_FEATURE_LEVEL,
-    'the cluster reaches the required feature level',
-  );
-  const writeRequest = (seq: number, answered = {}) =>
-    ({ op: 'set', key: '/a', value: `${seq}`, session, seq, ...answered }) as const;
-  driver.expectOk(driver.request(leader, writeRequest(1)), 'a write');
-  driver.expectOk(driver.request(leader, writeRequest(2)), 'a write whose reply is lost');
-  driver.expectOk(
-    driver.request(other, writeRequest(3, { answered: 1 })),
-    'a write that acknowledges the first reply',
-  );
-  driver.expectOk(driver.request(other, writeRequest(2)), 'a retry of the write whose reply was lost');
-  driver.establishLeader(other);
-  driver.expectOk(driver.request(leader, writeRequest(2)), 'a retry at the next leader');
-  driver.expectOk(
-    driver.request(other, writeRequest(4, { answered: 3 })),
-    'a write that acknowledges all replies',
-  );
-  driver.expectRejected(
-    driver.request(leader, writeRequest(2)),
-    'SESSION_EXPIRED',
-    'a late copy of an acknowledged write',
-  );
-  driver.recover();
-}
-
-/** A session is renewed by use more often than its expiry is checked. It must stay alive on every node. */
-function sessionInUse(driver: ScenarioDriver): void {
-  const leader = driver.node(1);
-  driver.start();
-  driver.establishLeader(leader);
-  const session = driver.openSession(leader, 2);
-  for (let seq = 1; seq <= 12; seq += 1) {
-    driver.elapse(1_500);
-    driver.expectOk(
-      driver.request(leader, { op: 'set', key: '/a', value: `${seq}`, session, seq }),
-      'a write',
-    );
-  }
-  driver.elapse(4_000);
-  const late = driver.request(leader, { op: 'set', key: '/a', value: 'late', session, seq: 13 });
-  driver.expectRejected(late, 'SESSION_EXPIRED', 'a write in an expired session');
-  driver.recover();
-}
-
-/** A lease is renewed at one leader, and expires on time at the next, whose process has been up much longer. */
-function leaseAcrossLeaders(driver: ScenarioDriver): void {
-  const [leader, other] = [driver.node(1), driver.node(2)];
-  const { world } = driver;
-  driver.start();
-  driver.elapse(20_000);
-  world.kill(leader);
-  world.start(leader);
-  driver.establishLeader(leader);
-  const lease = driver.grantLease(leader, LEASE_TTL_SECONDS);
-  driver.expectOk(
-    driver.request(leader, { op: 'set', key: '/l', value: 'held', lease }),
-    'a key of the lease',
-  );
-  driver.elapse(1_000);
-  driver.expectOk(driver.request(leader, { op: 'renew', lease }), 'its renewal');
-  const renewedAt = world.seconds;
-  driver.establishLeader(other);
-  driver.waitUntil(
-    () => !hasKey(other, '/l'),
-    'the lease expires',
-    LEASE_TTL_SECONDS * 1_000 + EXPIRY_SLACK_MS,
-  );
-  driver.expect(world.seconds - renewedAt >= LEASE_TTL_SECONDS, 'the lease does not expire early');
-  driver.expect(
-    world.seconds - renewedAt <= LEASE_TTL_SECONDS + EXPIRY_SLACK_MS / 1_000,
-    'the lease does not expire late',
-  );
-  driver.recover();
-}
-
-/** A user's write is appended after the entry that removes the user, before any node has applied the removal. */
-function removedUser(driver: ScenarioDriver): void {
-  const [leader, follower] = [driver.node(1), driver.node(2)];
-  driver.start();
-  driver.establishLeader(leader);
-  driver.waitUntil(() => leader.replica?.store.level === MAX_FEATURE_LEVEL, 'every member supports users');
-  for (const user of ['root', 'leaver'])
-    driver.expectOk(
-      driver.request(leader, { op: 'set-user', user, hash: PASSWORD_HASH, all: true }),
-      'a user',
-    );
-  driver.expectOk(driver.request(leader, { op: 'access', on: true }), 'access control');
-  const { login } = leader.replica?.store.access.user('leaver') ?? {};
-  const write = (node: SimNode, value: string) => driver.write(node, { op: 'set', key: '/a', value }, login);
-  driver.expectOk(write(follower, 'before'), 'a change of the user');
-  const heldAcks = driver.holdMessages(
-    (_from, to, message) => to === leader.id && message.type === 'appended',
-  );
-  const removal = driver.request(leader, { op: 'remove-user', user: 'leaver' });
-  driver.elapse(10);
-  const lateWrites = [write(leader, 'late'), write(follower, 'late')];
-  driver.elapse(10);
-  heldAcks.release();
-  driver.expectOk(removal, 'the removal');
-  for (const handle of lateWrites) driver.expectRejected(handle, 'UNAUTHENTICATED', 'a later write');
-  driver.establishLeader(follower);
-  for (const node of driver.nodes)
-    driver.expectRejected(write(node, 'later'), 'UNAUTHENTICATED', `a write through ${node.id}`);
-  driver.recover();
-}
-
-/**
- * The next leader has entries that create users and enable access control, but has not applied them. It must not
- * authorize requests with its stale permissions.
- */
-function permissionsAtNewLeader(driver: ScenarioDriver): void {
-  const [leader, next, other] = [driver.node(1), driver.node(2), driver.node(3)];
-  driver.start();
-  driver.establishLeader(leader);
-  driver.waitUntil(() => leader.replica?.store.level === MAX_FEATURE_LEVEL, 'every member supports users');
-  driver.waitForConvergence();
-  const last = lastIndexOf(leader);
-  const heldAcks = driver.holdMessages(
-    (_from, to, message) => to === leader.id && message.type === 'appended',
-  );
-  const writes = [
-    driver.request(leader, { op: 'set-user', user: 'root', hash: PASSWORD_HASH, all: true }),
-    driver.request(leader, { op: 'set-user', user: 'guest', hash: PASSWORD_HASH }),
-    driver.request(leader, { op: 'access', on: true }),
-  ];
-  driver.waitUntil(() => lastIndexOf(next) === last + writes.length, 'the next leader has them');
-  driver.dropMessages((from, to) => from === leader.id && to === next.id);
-  heldAcks.release();
-  for (const writeRequest of writes) driver.expectOk(writeRequest, 'a user, or access control');
-  const logins = ['root', 'guest'].map(user => leader.replica?.store.access.user(user)?.login);
-  const heldNoOpAcks = driver.holdMessages(
-    (_from, to, message) => to === next.id && message.type === 'appended',
-  );
-  driver.elect(next);
-  driver.expect(next.replica?.store.access.isOn === false, 'the new leader does not know of access control');
-  const [root, guest] = logins;
-  const transfer = driver.request(next, { op: 'transfer-leader', to: other.id }, guest);
-  const learner = { id: 'n9', address: 'n9:1' };
-  const addition = driver.request(next, { op: 'add-learner', node: learner }, guest);
-  const writeRequest = driver.write(next, { op: 'set', key: '/a', value: 'mine' }, root);
-  driver.elapse(10);
-  heldNoOpAcks.release();
-  driver.expectRejected(transfer, 'DENIED', 'a transfer of leadership');
-  driver.expectRejected(addition, 'CHANGE_IN_PROGRESS', 'a new member');
-  driver.expectOk(writeRequest, 'a write of a user whom the new leader did not know');
-  driver.recover();
-}
-
-/** A node gets a request immediately after a restart. It enforces the permissions that it had applied before. */
-function permissionsAfterRestart(driver: ScenarioDriver): void {
-  const [leader, follower] = [driver.node(1), driver.node(2)];
-  driver.start();
-  driver.establishLeader(leader);
-  driver.waitUntil(() => leader.replica?.store.level === MAX_FEATURE_LEVEL, 'every member supports users');
-  driver.expectOk(driver.set(leader, '/secret', 'x'), 'a write');
-  for (const user of ['root', 'guest'])
-    driver.expectOk(
-      driver.request(leader, { op: 'set-user', user, hash: PASSWORD_HASH, all: user === 'root' }),
-      'a user',
-    );
-  driver.expectOk(driver.request(leader, { op: 'access', on: true }), 'access control');
-  const { login } = leader.replica?.store.access.user('guest') ?? {};
-  driver.waitForConvergence();
-  driver.elapse(1_000);
-  driver.world.kill(follower);
-  driver.world.start(follower);
-  const read = driver.request(follower, { op: 'get', key: '/secret', read: 'stale' }, login);
-  driver.expectRejected(read, 'DENIED', 'a read');
-  driver.recover();
-}
-
 function hasKey({ replica }: SimNode, key: string): boolean {
   return [...(replica?.store.entries(key) ?? [])].length > 0;
-}
-
-/** A watcher's leader dies, and the watcher resumes at another node several writes later, without a gap. */
-function watchAcrossFailover(driver: ScenarioDriver): void {
-  const [leader, other] = [driver.node(1), driver.node(2)];
-  driver.start();
-  driver.establishLeader(leader);
-  let watchedNode = leader;
-  const watcher = driver.watch('/', () => [watchedNode]);
-  for (let count = 1; count <= 3; count += 1) {
-    driver.expectOk(driver.set(leader, '/a', `${count}`), 'a write');
-    driver.elapse(300);
-  }
-  driver.waitUntil(() => watcher.isCaughtUp, 'the watcher receives all events');
-  driver.world.kill(leader);
-  driver.establishLeader(other);
-  for (let count = 4; count <= 6; count += 1)
-    driver.expectOk(driver.set(other, '/a', `${count}`), 'a write that nobody watches');
-  watchedNode = other;
-  driver.elapse(1_500);
-  driver.expectOk(driver.set(other, '/a', '7'), 'a write that is watched again');
-  driver.waitUntil(() => watcher.isCaughtUp, 'the watcher receives the events that it missed');
-  driver.recover();
-}
-
-/** A follower has an uncommitted write. Its watchers must not see it. */
-function watchAtFollower(driver: ScenarioDriver): void {
-  const [leader, follower] = [driver.node(1), driver.node(2)];
-  driver.start();
-  driver.establishLeader(leader);
-  driver.elapse(300);
-  const watcher = driver.watch('/', () => [follower]);
-  driver.expectOk(driver.set(leader, '/a', 'before'), 'a write');
-  driver.waitUntil(() => watcher.isCaughtUp, 'the watcher receives the event');
-  const index = lastIndexOf(leader);
-  driver.dropMessages((_from, to, message) => to !== follower.id && hasEntriesAfter(message, index));
-  driver.dropMessages((from, _to, message) => from === follower.id && message.type === 'appended');
-  const waiting = driver.set(leader, '/a', 'not committed');
-  driver.waitUntil(() => follower.durable.last > index, 'the follower has the write');
-  driver.elapse(300);
-  driver.expect(waiting.outcome === undefined, 'the write is not acknowledged');
-  driver.clearFilters();
-  driver.expectOk(waiting, 'the write');
-  driver.waitUntil(() => watcher.isCaughtUp, 'the watcher receives the event after the commit');
-  driver.recover();
-}
-
-/** A leader acknowledges a write, and dies before any follower learns the commit index. No read returns the older value. */
-function readAtNewLeader(driver: ScenarioDriver): void {
-  const [oldLeader, newLeader] = [driver.node(1), driver.node(2)];
-  driver.start();
-  driver.establishLeader(oldLeader);
-  driver.expectOk(driver.set(oldLeader, '/a', 'old'), 'a write');
-  driver.elapse(300);
-  const index = lastIndexOf(oldLeader) + 1;
-  driver.dropMessages(
-    (_from, to, message) =>
-      to === newLeader.id && (isAppend(message) || message.type === 'heartbeat') && message.commit >= index,
-  );
-  driver.expectOk(
-    driver.set(oldLeader, '/a', 'new'),
-    'a write that a follower does not know to be committed',
-  );
-  driver.waitUntil(() => newLeader.durable.last >= index, 'the follower has it');
-  driver.world.kill(oldLeader);
-  driver.elapse(20);
-  driver.clearFilters();
-  driver.dropMessages((from, _to, message) => from === newLeader.id && isAppend(message));
-  driver.elect(newLeader);
-  const read = driver.request(newLeader, { op: 'get', key: '/a' });
-  driver.elapse(300);
-  driver.expect(read.outcome === undefined, 'a read waits for the no-op');
-  driver.clearFilters();
-  driver.expectOk(read, 'the read');
-  driver.recover();
 }
 
 /** Creates 8,960 keys below `/big/`. Removing them takes several Ready cycles. */
@@ -312,11 +32,305 @@ function createManyKeys(driver: ScenarioDriver, leader: SimNode): void {
   for (const txn of txns) driver.expectOk(txn, 'a transaction');
 }
 
-/** Thousands of keys are removed over several Ready cycles. A watcher and a reader must see one atomic step. */
-function massRemoval(driver: ScenarioDriver): void {
-  const [leader, follower, third] = [driver.node(1), driver.node(2), driver.node(3)];
+export const APPLICATION_SCENARIOS: Scenario[] = [];
+const scenario = scenarioDeclarer(APPLICATION_SCENARIOS);
+
+/** A transaction fails after two of its writes. Neither takes effect. */
+scenario('a transaction is applied completely or not at all', driver => {
+  const [leader] = driver.startWithLeader();
+  driver.expectOk(driver.set(leader, '/b', 'there'), 'a write');
+  const handle = driver.transact(leader, [
+    { op: 'set', key: '/a', value: 'half' },
+    { op: 'set', key: '/b', value: 'never', if: [{ absent: true }] },
+  ]);
+  driver.expectRejected(handle, 'CONFLICT', 'a transaction that fails halfway');
+  for (const node of driver.nodes) driver.requestOk(node, { op: 'get', key: '/a' }, 'a read');
+});
+
+/** A session write is sent three times: its reply is lost, and then its leader. */
+scenario('a write in a session is applied once, however often it is sent', driver => {
+  const [leader, other] = driver.startWithLeader();
+  const session = driver.openSession(leader, 3_600);
+  const request = { op: 'set', key: '/a', value: 'once', session, seq: 1 } as const;
+  driver.requestOk(leader, request, 'a write');
+  driver.expectOk(driver.set(leader, '/a', 'later'), 'a write by another client');
+  driver.requestOk(other, request, 'a retry of the first write');
+  driver.establishLeader(other);
+  driver.requestOk(other, request, 'a retry at the next leader');
+});
+
+/** A client acknowledges some replies. The session evicts those, and retains the one that was lost. */
+scenario('a session evicts only the results that its client has received', driver => {
+  const [leader, other] = driver.startWithLeader();
+  const session = driver.openSession(leader, 3_600);
+  driver.waitForLevel(leader);
+  const writeRequest = (seq: number, answered = {}) =>
+    ({ op: 'set', key: '/a', value: `${seq}`, session, seq, ...answered }) as const;
+  driver.requestOk(leader, writeRequest(1), 'a write');
+  driver.requestOk(leader, writeRequest(2), 'a write whose reply is lost');
+  driver.requestOk(other, writeRequest(3, { answered: 1 }), 'a write that acknowledges the first reply');
+  driver.requestOk(other, writeRequest(2), 'a retry of the write whose reply was lost');
+  driver.establishLeader(other);
+  driver.requestOk(leader, writeRequest(2), 'a retry at the next leader');
+  driver.requestOk(other, writeRequest(4, { answered: 3 }), 'a write that acknowledges all replies');
+  driver.expectRejected(
+    driver.request(leader, writeRequest(2)),
+    'SESSION_EXPIRED',
+    'a late copy of an acknowledged write',
+  );
+});
+
+/** A session is renewed by use more often than its expiry is checked. It must stay alive on every node. */
+scenario('a session that is in use expires at no node', driver => {
+  const [leader] = driver.startWithLeader();
+  const session = driver.openSession(leader, 2);
+  for (let seq = 1; seq <= 12; seq += 1) {
+    driver.elapse(1_500);
+    driver.requestOk(leader, { op: 'set', key: '/a', value: `${seq}`, session, seq }, 'a write');
+  }
+  driver.elapse(4_000);
+  const late = driver.request(leader, { op: 'set', key: '/a', value: 'late', session, seq: 13 });
+  driver.expectRejected(late, 'SESSION_EXPIRED', 'a write in an expired session');
+});
+
+/** A node receives a newer snapshot in the middle of a mass removal. The rest of the removal is dropped. */
+scenario(
+  'an installed snapshot cancels the application of entries that it covers',
+  { limits: { entries: 100_000, bytes: 67_108_864, tail: 0, catchUp: 0 }, segmentBytes: 500 },
+  driver => {
+    const [leader, , node] = driver.startWithLeader();
+    createManyKeys(driver, leader);
+    driver.waitForConvergence();
+    const appends = driver.holdMessages(sentTo(node, 'append'));
+    const heldAcks = driver.holdMessages(from => from === node.id);
+    node.disk.stalls = path => path.includes('/snapshots');
+    driver.expectOk(driver.write(leader, { op: 'remove', prefix: '/big/' }), 'the removal');
+    const removal = lastIndexOf(leader);
+    for (const value of ['1', '2', '3']) driver.expectOk(driver.set(leader, '/after', value), 'a write');
+    driver.elapse(3_000);
+    driver.requestOk(leader, { op: 'snapshot' }, 'a snapshot');
+    heldAcks.release();
+    driver.elapse(1_000); // the node gets all of the snapshot, and its disk is slow to store it
+    const { state } = node.raft ?? {};
+    for (let count = 1; count <= appends.count() && state?.commitIndex !== removal; count += 1)
+      appends.deliverCopies(count);
+    driver.waitUntil(() => state?.isApplying === true, 'the node starts the removal');
+    node.disk.syncLatencyUs = 1;
+    node.disk.unstall();
+    driver.waitUntil(() => (state?.snapshot.index ?? 0) > removal, 'the snapshot is installed');
+  },
+);
+
+/** A lease is renewed at one leader, and expires on time at the next, whose process has been up much longer. */
+scenario('a lease expires on time under a new leader', driver => {
+  const [leader, other] = [driver.node(1), driver.node(2)];
+  const { world } = driver;
   driver.start();
+  driver.elapse(20_000);
+  driver.restart(leader);
   driver.establishLeader(leader);
+  const lease = driver.grantLease(leader, LEASE_TTL_SECONDS);
+  driver.requestOk(leader, { op: 'set', key: '/l', value: 'held', lease }, 'a key of the lease');
+  driver.elapse(1_000);
+  driver.requestOk(leader, { op: 'renew', lease }, 'its renewal');
+  const renewedAt = world.seconds;
+  driver.establishLeader(other);
+  driver.waitUntil(
+    () => !hasKey(other, '/l'),
+    'the lease expires',
+    LEASE_TTL_SECONDS * 1_000 + EXPIRY_SLACK_MS,
+  );
+  driver.expect(world.seconds - renewedAt >= LEASE_TTL_SECONDS, 'the lease does not expire early');
+  driver.expect(
+    world.seconds - renewedAt <= LEASE_TTL_SECONDS + EXPIRY_SLACK_MS / 1_000,
+    'the lease does not expire late',
+  );
+});
+
+/** A user's write is appended after the entry that removes the user, before any node has applied the removal. */
+scenario('a removed user changes nothing after the removal', driver => {
+  const [leader, follower] = driver.startWithLeader();
+  driver.waitForLevel(leader);
+  for (const user of ['root', 'leaver'])
+    driver.requestOk(leader, { op: 'set-user', user, hash: PASSWORD_HASH, all: true }, 'a user');
+  driver.requestOk(leader, { op: 'access', on: true }, 'access control');
+  const { login } = leader.replica?.store.access.user('leaver') ?? {};
+  const write = (node: SimNode, value: string) => driver.write(node, { op: 'set', key: '/a', value }, login);
+  driver.expectOk(write(follower, 'before'), 'a change of the user');
+  const heldAcks = driver.holdMessages(sentTo(leader, 'appended'));
+  const removal = driver.request(leader, { op: 'remove-user', user: 'leaver' });
+  driver.elapse(10);
+  const lateWrites = [write(leader, 'late'), write(follower, 'late')];
+  driver.elapse(10);
+  heldAcks.release();
+  driver.expectOk(removal, 'the removal');
+  for (const handle of lateWrites) driver.expectRejected(handle, 'UNAUTHENTICATED', 'a later write');
+  driver.establishLeader(follower);
+  for (const node of driver.nodes)
+    driver.expectRejected(write(node, 'later'), 'UNAUTHENTICATED', `a write through ${node.id}`);
+});
+
+/**
+ * The next leader has entries that create users and enable access control, but has not applied them. It must not
+ * authorize requests with its stale permissions.
+ */
+scenario('a new leader does not use outdated permissions', driver => {
+  const [leader, next, other] = driver.startWithLeader();
+  driver.waitForLevel(leader);
+  driver.waitForConvergence();
+  const last = lastIndexOf(leader);
+  const heldAcks = driver.holdMessages(sentTo(leader, 'appended'));
+  const writes = [
+    driver.request(leader, { op: 'set-user', user: 'root', hash: PASSWORD_HASH, all: true }),
+    driver.request(leader, { op: 'set-user', user: 'guest', hash: PASSWORD_HASH }),
+    driver.request(leader, { op: 'access', on: true }),
+  ];
+  driver.waitUntil(() => lastIndexOf(next) === last + writes.length, 'the next leader has them');
+  driver.dropMessages((from, to) => from === leader.id && to === next.id);
+  heldAcks.release();
+  for (const writeRequest of writes) driver.expectOk(writeRequest, 'a user, or access control');
+  const logins = ['root', 'guest'].map(user => leader.replica?.store.access.user(user)?.login);
+  const heldNoOpAcks = driver.holdMessages(sentTo(next, 'appended'));
+  driver.elect(next);
+  driver.expect(next.replica?.store.access.isOn === false, 'the new leader does not know of access control');
+  const [root, guest] = logins;
+  const transfer = driver.request(next, { op: 'transfer-leader', to: other.id }, guest);
+  const learner = { id: 'n9', address: 'n9:1' };
+  const addition = driver.request(next, { op: 'add-learner', node: learner }, guest);
+  const writeRequest = driver.write(next, { op: 'set', key: '/a', value: 'mine' }, root);
+  driver.elapse(10);
+  heldNoOpAcks.release();
+  driver.expectRejected(transfer, 'DENIED', 'a transfer of leadership');
+  driver.expectRejected(addition, 'CHANGE_IN_PROGRESS', 'a new member');
+  driver.expectOk(writeRequest, 'a write of a user whom the new leader did not know');
+});
+
+/** A node gets a request immediately after a restart. It enforces the permissions that it had applied before. */
+scenario('a restarted node keeps all permissions that it knew before', driver => {
+  const [leader, follower] = driver.startWithLeader();
+  driver.waitForLevel(leader);
+  driver.expectOk(driver.set(leader, '/secret', 'x'), 'a write');
+  for (const user of ['root', 'guest'])
+    driver.requestOk(leader, { op: 'set-user', user, hash: PASSWORD_HASH, all: user === 'root' }, 'a user');
+  driver.requestOk(leader, { op: 'access', on: true }, 'access control');
+  const { login } = leader.replica?.store.access.user('guest') ?? {};
+  driver.waitForConvergence();
+  driver.elapse(1_000);
+  driver.restart(follower);
+  const read = driver.request(follower, { op: 'get', key: '/secret', read: 'stale' }, login);
+  driver.expectRejected(read, 'DENIED', 'a read');
+});
+
+/** A watcher's leader dies, and the watcher resumes at another node several writes later, without a gap. */
+scenario('a watch resumes at another node without a gap', driver => {
+  const [leader, other] = driver.startWithLeader();
+  let watchedNode = leader;
+  const watcher = driver.watch('/', () => [watchedNode]);
+  for (let count = 1; count <= 3; count += 1) {
+    driver.expectOk(driver.set(leader, '/a', `${count}`), 'a write');
+    driver.elapse(300);
+  }
+  driver.waitUntil(() => watcher.isCaughtUp, 'the watcher receives all events');
+  driver.world.kill(leader);
+  driver.establishLeader(other);
+  for (let count = 4; count <= 6; count += 1)
+    driver.expectOk(driver.set(other, '/a', `${count}`), 'a write that nobody watches');
+  watchedNode = other;
+  driver.elapse(1_500);
+  driver.expectOk(driver.set(other, '/a', '7'), 'a write that is watched again');
+  driver.waitUntil(() => watcher.isCaughtUp, 'the watcher receives the events that it missed');
+});
+
+/** A follower has an uncommitted write. Its watchers must not see it. */
+scenario('a watch at a follower receives only committed changes', driver => {
+  const [leader, follower] = driver.startWithLeader();
+  driver.elapse(300);
+  const watcher = driver.watch('/', () => [follower]);
+  driver.expectOk(driver.set(leader, '/a', 'before'), 'a write');
+  driver.waitUntil(() => watcher.isCaughtUp, 'the watcher receives the event');
+  const index = lastIndexOf(leader);
+  driver.dropMessages((_from, to, message) => to !== follower.id && hasEntriesAfter(message, index));
+  driver.dropMessages(sentBy(follower, 'appended'));
+  const waiting = driver.set(leader, '/a', 'not committed');
+  driver.waitUntil(() => follower.durable.last > index, 'the follower has the write');
+  driver.elapse(300);
+  driver.expect(waiting.outcome === undefined, 'the write is not acknowledged');
+  driver.clearFilters();
+  driver.expectOk(waiting, 'the write');
+  driver.waitUntil(() => watcher.isCaughtUp, 'the watcher receives the event after the commit');
+});
+
+/** A leader acknowledges a write, and dies before any follower learns the commit index. No read returns the older value. */
+scenario('a read at a new leader waits for its no-op', driver => {
+  const [oldLeader, newLeader] = driver.startWithLeader();
+  driver.expectOk(driver.set(oldLeader, '/a', 'old'), 'a write');
+  driver.elapse(300);
+  const index = lastIndexOf(oldLeader) + 1;
+  driver.dropMessages(
+    (_from, to, message) =>
+      to === newLeader.id && (isAppend(message) || message.type === 'heartbeat') && message.commit >= index,
+  );
+  driver.expectOk(
+    driver.set(oldLeader, '/a', 'new'),
+    'a write that a follower does not know to be committed',
+  );
+  driver.waitUntil(() => newLeader.durable.last >= index, 'the follower has it');
+  driver.world.kill(oldLeader);
+  driver.elapse(20);
+  driver.clearFilters();
+  driver.dropMessages(sentBy(newLeader, 'append'));
+  driver.elect(newLeader);
+  const read = driver.request(newLeader, { op: 'get', key: '/a' });
+  driver.elapse(300);
+  driver.expect(read.outcome === undefined, 'a read waits for the no-op');
+  driver.clearFilters();
+  driver.expectOk(read, 'the read');
+});
+
+/** While no majority has free memory, only writes that remove keys are accepted. */
+scenario('with full memory, a cluster rejects new data and still accepts removals', driver => {
+  const [leader, n2, n3] = driver.startWithLeader();
+  driver.expectOk(driver.set(leader, '/a', 'there'), 'a write');
+  n2.memory.isFull = true;
+  driver.elapse(500);
+  driver.expectOk(driver.set(n2, '/b', 'there'), 'a write while one of three is full');
+  n3.memory.isFull = true;
+  driver.elapse(500);
+  const rejected = [
+    driver.set(n2, '/c', 'never'),
+    driver.transact(leader, [{ op: 'set', key: '/c', value: 'never' }]),
+    driver.request(leader, { op: 'grant', ttl: 10 }),
+  ];
+  for (const handle of rejected) driver.expectRejected(handle, 'NO_SPACE', 'what adds');
+  driver.requestOk(leader, { op: 'get', key: '/a' }, 'a read');
+  driver.expectOk(driver.write(n3, { op: 'remove', key: '/a' }), 'a removal');
+  // The client library opens a session before its first write, whatever that is.
+  const session = driver.openSession(n3, 60);
+  const removal = { op: 'remove', key: '/b', session, seq: 1 } as const;
+  driver.requestOk(n3, removal, 'a removal under a new session');
+  n3.memory.isFull = false;
+  driver.elapse(500);
+  driver.expectOk(driver.set(n3, '/c', 'there'), 'a write when memory is free again');
+});
+
+/** A node with less memory than the others falls behind but keeps running, and catches up when it gets more. */
+scenario('a node without free memory accepts no entries, and keeps running', driver => {
+  const [leader, , small] = driver.startWithLeader();
+  driver.expectOk(driver.set(leader, '/a', 'there'), 'a write');
+  driver.elapse(500);
+  const before = small.replica?.store.rev;
+  Object.assign(small.memory, { isFull: true, isExhausted: true });
+  for (let count = 0; count < 20; count += 1)
+    driver.expectOk(driver.set(leader, '/b', `${count}`), 'a write');
+  driver.elapse(3_000);
+  driver.expect(small.replica?.store.rev === before, 'the node accepts no more entries');
+  driver.expect(small.replica?.core.state.leader === leader.id, 'the node still follows its leader');
+  Object.assign(small.memory, { isFull: false, isExhausted: false });
+});
+
+/** Thousands of keys are removed over several Ready cycles. A watcher and a reader must see one atomic step. */
+scenario('reads and watches see the removal of many keys as one step', driver => {
+  const [leader, follower, third] = driver.startWithLeader();
   createManyKeys(driver, leader);
   const watcher = driver.watch('/', () => [follower]);
   driver.elapse(300);
@@ -341,123 +355,4 @@ function massRemoval(driver: ScenarioDriver): void {
   // A node restarts from the snapshot that was requested during the removal.
   if (snapshot !== undefined) driver.expectOk(snapshot, 'a snapshot');
   driver.world.kill(third);
-  driver.recover();
-}
-
-/** A node receives a newer snapshot in the middle of a mass removal. The rest of the removal is dropped. */
-function snapshotDuringRemoval(driver: ScenarioDriver): void {
-  const [leader, node] = [driver.node(1), driver.node(3)];
-  driver.start();
-  driver.establishLeader(leader);
-  createManyKeys(driver, leader);
-  driver.waitForConvergence();
-  const appends = driver.holdMessages((_from, to, message) => to === node.id && isAppend(message));
-  const heldAcks = driver.holdMessages(from => from === node.id);
-  node.disk.stalls = path => path.includes('/snapshots');
-  driver.expectOk(driver.write(leader, { op: 'remove', prefix: '/big/' }), 'the removal');
-  const removal = lastIndexOf(leader);
-  for (const value of ['1', '2', '3']) driver.expectOk(driver.set(leader, '/after', value), 'a write');
-  driver.elapse(3_000);
-  driver.expectOk(driver.request(leader, { op: 'snapshot' }), 'a snapshot');
-  heldAcks.release();
-  driver.elapse(1_000); // the node gets all of the snapshot, and its disk is slow to store it
-  const { state } = node.raft ?? {};
-  for (let count = 1; count <= appends.count() && state?.commitIndex !== removal; count += 1)
-    appends.deliverCopies(count);
-  driver.waitUntil(() => state?.isApplying === true, 'the node starts the removal');
-  node.disk.syncLatencyUs = 1;
-  node.disk.unstall();
-  driver.waitUntil(() => (state?.snapshot.index ?? 0) > removal, 'the snapshot is installed');
-  driver.recover();
-}
-
-/** While no majority has free memory, only writes that remove keys are accepted. */
-function fullMemory(driver: ScenarioDriver): void {
-  const [leader, n2, n3] = [driver.node(1), driver.node(2), driver.node(3)];
-  driver.start();
-  driver.establishLeader(leader);
-  driver.expectOk(driver.set(leader, '/a', 'there'), 'a write');
-  n2.memory.isFull = true;
-  driver.elapse(500);
-  driver.expectOk(driver.set(n2, '/b', 'there'), 'a write while one of three is full');
-  n3.memory.isFull = true;
-  driver.elapse(500);
-  const rejected = [
-    driver.set(n2, '/c', 'never'),
-    driver.transact(leader, [{ op: 'set', key: '/c', value: 'never' }]),
-    driver.request(leader, { op: 'grant', ttl: 10 }),
-  ];
-  for (const handle of rejected) driver.expectRejected(handle, 'NO_SPACE', 'what adds');
-  driver.expectOk(driver.request(leader, { op: 'get', key: '/a' }), 'a read');
-  driver.expectOk(driver.write(n3, { op: 'remove', key: '/a' }), 'a removal');
-  // The client library opens a session before its first write, whatever that is.
-  const session = driver.openSession(n3, 60);
-  const removal = { op: 'remove', key: '/b', session, seq: 1 } as const;
-  driver.expectOk(driver.request(n3, removal), 'a removal under a new session');
-  n3.memory.isFull = false;
-  driver.elapse(500);
-  driver.expectOk(driver.set(n3, '/c', 'there'), 'a write when memory is free again');
-  driver.recover();
-}
-
-/** A node with less memory than the others falls behind but keeps running, and catches up when it gets more. */
-function exhaustedMemory(driver: ScenarioDriver): void {
-  const [leader, , small] = [driver.node(1), driver.node(2), driver.node(3)];
-  driver.start();
-  driver.establishLeader(leader);
-  driver.expectOk(driver.set(leader, '/a', 'there'), 'a write');
-  driver.elapse(500);
-  const before = small.replica?.store.rev;
-  Object.assign(small.memory, { isFull: true, isExhausted: true });
-  for (let count = 0; count < 20; count += 1)
-    driver.expectOk(driver.set(leader, '/b', `${count}`), 'a write');
-  driver.elapse(3_000);
-  driver.expect(small.replica?.store.rev === before, 'the node accepts no more entries');
-  driver.expect(small.replica?.core.state.leader === leader.id, 'the node still follows its leader');
-  Object.assign(small.memory, { isFull: false, isExhausted: false });
-  driver.recover();
-}
-
-export const APPLICATION_SCENARIOS: readonly Scenario[] = [
-  { name: 'a transaction is applied completely or not at all', size: 3, play: atomicTransaction },
-  {
-    name: 'a write in a session is applied once, however often it is sent',
-    size: 3,
-    play: sessionDeduplicatesRetries,
-  },
-  {
-    name: 'a session evicts only the results that its client has received',
-    size: 3,
-    play: sessionKeepsUnackedReplies,
-  },
-  { name: 'a session that is in use expires at no node', size: 3, play: sessionInUse },
-  {
-    name: 'an installed snapshot cancels the application of entries that it covers',
-    size: 3,
-    limits: { entries: 100_000, bytes: 67_108_864, tail: 0, catchUp: 0 },
-    segmentBytes: 500,
-    play: snapshotDuringRemoval,
-  },
-  { name: 'a lease expires on time under a new leader', size: 3, play: leaseAcrossLeaders },
-  { name: 'a removed user changes nothing after the removal', size: 3, play: removedUser },
-  { name: 'a new leader does not use outdated permissions', size: 3, play: permissionsAtNewLeader },
-  {
-    name: 'a restarted node keeps all permissions that it knew before',
-    size: 3,
-    play: permissionsAfterRestart,
-  },
-  { name: 'a watch resumes at another node without a gap', size: 3, play: watchAcrossFailover },
-  { name: 'a watch at a follower receives only committed changes', size: 3, play: watchAtFollower },
-  { name: 'a read at a new leader waits for its no-op', size: 3, play: readAtNewLeader },
-  {
-    name: 'with full memory, a cluster rejects new data and still accepts removals',
-    size: 3,
-    play: fullMemory,
-  },
-  {
-    name: 'a node without free memory accepts no entries, and keeps running',
-    size: 3,
-    play: exhaustedMemory,
-  },
-  { name: 'reads and watches see the removal of many keys as one step', size: 3, play: massRemoval },
-];
+});

@@ -1,13 +1,16 @@
 import type { NodeMessage } from '../../src/peers/codec.ts';
-import type { Scenario, ScenarioDriver } from '../scenario-driver.ts';
+import { type Scenario, scenarioDeclarer } from '../scenario-driver.ts';
 import type { SimNode } from '../sim-node.ts';
-import { hasEntriesAfter, isAppend, lastIndexOf } from './entries.ts';
+import { hasEntriesAfter, isAppend, lastIndexOf, sentBy } from './entries.ts';
 
 /** Fills a probe message by itself, so that the next entry is sent separately. */
 const LARGE_VALUE = 'x'.repeat(5_000);
 
+export const CORE_SCENARIOS: Scenario[] = [];
+const scenario = scenarioDeclarer(CORE_SCENARIOS);
+
 /** Figure 8 of the paper, (a) to (d): an entry of an old term reaches a majority, which does not commit it. */
-function figure8(driver: ScenarioDriver): void {
+scenario('an entry of an earlier term is not committed by counting (Figure 8)', { size: 5 }, driver => {
   const [s1, s2, s3, s5] = [driver.node(1), driver.node(2), driver.node(3), driver.node(5)];
   const { world } = driver;
   driver.start();
@@ -22,7 +25,7 @@ function figure8(driver: ScenarioDriver): void {
   world.kill(s1);
   driver.elapse(20);
   driver.clearFilters();
-  driver.dropMessages((from, _to, message) => from === s5.id && isAppend(message));
+  driver.dropMessages(sentBy(s5, 'append'));
   driver.elect(s5);
   driver.waitUntil(() => s5.durable.last === index, 'S5 has written its no-op');
   world.kill(s5);
@@ -44,11 +47,10 @@ function figure8(driver: ScenarioDriver): void {
   driver.clearFilters();
   world.start(s5);
   driver.establishLeader(s5);
-  driver.recover();
-}
+});
 
 /** Two candidates of one term request the same node's vote, one before and one after it restarts. */
-function voteAcrossRestart(driver: ScenarioDriver): void {
+scenario('no node votes twice in a term, even after a restart', driver => {
   const [n1, voter, other] = [driver.node(1), driver.node(2), driver.node(3)];
   driver.dropMessages(
     (from, to) => (from === n1.id && to === other.id) || (from === other.id && to === n1.id),
@@ -60,7 +62,7 @@ function voteAcrossRestart(driver: ScenarioDriver): void {
   const second = driver.holdMessages(
     (from, to, message) => from === other.id && to === voter.id && isVoteRequest(message),
   );
-  driver.dropMessages((from, _to, message) => from === voter.id && message.type === 'request-vote');
+  driver.dropMessages(sentBy(voter, 'request-vote'));
   driver.start();
   const termOf = ({ raft }: SimNode) => raft?.state.term ?? 0;
   const areBothCandidates = () =>
@@ -79,19 +81,15 @@ function voteAcrossRestart(driver: ScenarioDriver): void {
   driver.waitUntil(() => voter.durable.voteIn(term) === n1.id, 'the voter has voted');
   second.deliverCopies();
   driver.elapse(20);
-  driver.world.kill(voter);
-  driver.world.start(voter);
+  driver.restart(voter);
   driver.elapse(20);
   second.deliverCopies();
   driver.elapse(20);
-  driver.recover();
-}
+});
 
 /** A node with a longer log of an older term must not be elected: it lacks committed entries. */
-function longerOlderLog(driver: ScenarioDriver): void {
-  const [oldLeader, newLeader, third] = [driver.node(1), driver.node(2), driver.node(3)];
-  driver.start();
-  driver.establishLeader(oldLeader);
+scenario('a longer log of an older term does not lead', driver => {
+  const [oldLeader, newLeader, third] = driver.startWithLeader();
   driver.elapse(300);
   driver.isolate(oldLeader);
   for (let count = 0; count < 20; count += 1) driver.set(oldLeader, '/a', `lost ${count}`);
@@ -101,20 +99,17 @@ function longerOlderLog(driver: ScenarioDriver): void {
   driver.elapse(300);
   driver.world.kill(newLeader);
   driver.healNetwork();
-  driver.dropMessages((from, _to, message) => from === third.id && message.type === 'request-vote');
+  driver.dropMessages(sentBy(third, 'request-vote'));
   driver.elapse(4_000);
   driver.expect(oldLeader.raft?.state.role !== 'leader', 'the longer log does not lead');
-  driver.recover();
-}
+});
 
 /** A new leader must commit the entries that it inherits, even without a client request. */
-function commitsInheritedEntries(driver: ScenarioDriver): void {
-  const [first, second] = [driver.node(1), driver.node(2)];
-  driver.start();
-  driver.establishLeader(first);
+scenario('a new leader commits the entries that it has, without any request', driver => {
+  const [first, second] = driver.startWithLeader();
   driver.elapse(300);
   const index = lastIndexOf(first) + 1;
-  driver.dropMessages((from, _to, message) => from === second.id && message.type === 'appended');
+  driver.dropMessages(sentBy(second, 'appended'));
   driver.dropMessages((_from, to, message) => to !== second.id && hasEntriesAfter(message, index - 1));
   driver.set(first, '/a', 'found');
   driver.waitUntil(() => second.durable.last === index, 'one follower gets the entry');
@@ -123,14 +118,11 @@ function commitsInheritedEntries(driver: ScenarioDriver): void {
   driver.clearFilters();
   driver.elect(second);
   driver.waitUntil(() => driver.world.ledger.lastIndex >= index, 'the entry is committed');
-  driver.recover();
-}
+});
 
 /** A node rejoins after a long isolation without changing the term or the leader. */
-function isolatedRejoins(driver: ScenarioDriver): void {
-  const [leader, isolated] = [driver.node(1), driver.node(3)];
-  driver.start();
-  driver.establishLeader(leader);
+scenario('a node that was isolated returns without an election', driver => {
+  const [leader, , isolated] = driver.startWithLeader();
   const term = leader.raft?.state.term;
   driver.isolate(isolated);
   driver.elapse(10_000);
@@ -138,11 +130,10 @@ function isolatedRejoins(driver: ScenarioDriver): void {
   driver.elapse(3_000);
   driver.expect(leader.raft?.state.role === 'leader', 'the leader still leads');
   driver.expect(leader.raft?.state.term === term, 'the term is the same');
-  driver.recover();
-}
+});
 
 /** A leader that cannot receive steps down, and one that cannot send is replaced. */
-function asymmetricPartition(driver: ScenarioDriver): void {
+scenario('a leader that cannot receive or cannot send is replaced', driver => {
   const leader = driver.node(1);
   for (const cannotReceive of [true, false]) {
     driver.start();
@@ -160,13 +151,11 @@ function asymmetricPartition(driver: ScenarioDriver): void {
     );
     driver.recover();
   }
-}
+});
 
 /** A leader steps down after losing its majority. When it is re-elected, it must not step down again. */
-function leadsAgain(driver: ScenarioDriver): void {
-  const leader = driver.node(1);
-  driver.start();
-  driver.establishLeader(leader);
+scenario('a leader that had lost its majority can lead again', driver => {
+  const [leader] = driver.startWithLeader();
   driver.isolate(leader);
   driver.waitUntil(() => leader.raft?.state.role !== 'leader', 'the leader steps down', 2_000);
   driver.healNetwork();
@@ -176,14 +165,11 @@ function leadsAgain(driver: ScenarioDriver): void {
   driver.elapse(3_000);
   driver.expect(leader.raft?.state.role === 'leader', 'the leader is unchanged');
   driver.expect(leader.raft?.state.term === term, 'the term is the same');
-  driver.recover();
-}
+});
 
 /** A leadership transfer to an unreachable node is aborted, and writes resume. */
-function transferToLaggard(driver: ScenarioDriver): void {
-  const [leader, laggard] = [driver.node(1), driver.node(2)];
-  driver.start();
-  driver.establishLeader(leader);
+scenario('a transfer to an unreachable node is cancelled, and writes continue', driver => {
+  const [leader, laggard] = driver.startWithLeader();
   driver.isolate(laggard);
   driver.elapse(200);
   driver.expectOk(driver.set(leader, '/a', 'before'), 'a write before the transfer');
@@ -193,36 +179,10 @@ function transferToLaggard(driver: ScenarioDriver): void {
   driver.waitUntil(() => transfer.outcome !== undefined, 'the transfer is answered', 2_000);
   driver.expectOk(write, 'a write during the transfer');
   driver.expect(leader.raft?.state.role === 'leader', 'the old leader still leads');
-  driver.recover();
-}
-
-/** Every message that a follower ever received is replayed, in order, much later. */
-function oldMessages(driver: ScenarioDriver): void {
-  const [leader, follower] = [driver.node(1), driver.node(2)];
-  driver.start();
-  driver.establishLeader(leader);
-  const recorded: NodeMessage[] = [];
-  driver.dropMessages((from, to, message) => {
-    if (from === leader.id && to === follower.id) recorded.push(message);
-    return false;
-  });
-  for (let count = 0; count < 10; count += 1) {
-    driver.expectOk(driver.set(leader, '/a', `${count}`), 'a write');
-    driver.elapse(100);
-  }
-  const applied = follower.raft?.state.applyingIndex;
-  for (const message of recorded.splice(0))
-    follower.runIoCallback(() => follower.onMessage(leader.id, message));
-  driver.elapse(100);
-  driver.expect(
-    (follower.raft?.state.applyingIndex ?? 0) >= (applied ?? 0),
-    'what was applied stays applied',
-  );
-  driver.recover();
-}
+});
 
 /** A valid AppendEntries verifies only a prefix of the follower's log. The rest came from another leader. */
-function unverifiedSuffix(driver: ScenarioDriver): void {
+scenario('a follower commits no more than a message has verified', driver => {
   const [leader, follower] = [driver.node(1), driver.node(3)];
   driver.start();
   driver.establishLeader(follower);
@@ -241,55 +201,43 @@ function unverifiedSuffix(driver: ScenarioDriver): void {
   const message = { type: 'append', term, prevIndex: commonIndex - 1, prevTerm, entries, commit } as const;
   follower.runIoCallback(() => follower.onMessage(leader.id, message));
   driver.elapse(50);
-  driver.recover();
-}
+});
+
+/** Every message that a follower ever received is replayed, in order, much later. */
+scenario('old messages change nothing', driver => {
+  const [leader, follower] = driver.startWithLeader();
+  const recorded: NodeMessage[] = [];
+  driver.dropMessages((from, to, message) => {
+    if (from === leader.id && to === follower.id) recorded.push(message);
+    return false;
+  });
+  for (let count = 0; count < 10; count += 1) {
+    driver.expectOk(driver.set(leader, '/a', `${count}`), 'a write');
+    driver.elapse(100);
+  }
+  const applied = follower.raft?.state.applyingIndex;
+  for (const message of recorded.splice(0))
+    follower.runIoCallback(() => follower.onMessage(leader.id, message));
+  driver.elapse(100);
+  driver.expect(
+    (follower.raft?.state.applyingIndex ?? 0) >= (applied ?? 0),
+    'what was applied stays applied',
+  );
+});
 
 /** A follower's responses are lost while the others keep up. The leader must bound what it has in flight to it. */
-function unacknowledgedEntries(driver: ScenarioDriver): void {
-  const [leader, silent] = [driver.node(1), driver.node(3)];
-  driver.start();
-  driver.establishLeader(leader);
+scenario('a leader sends only a limited amount to a node that does not respond', driver => {
+  const [leader, , silent] = driver.startWithLeader();
   for (const { value, count } of [
     { value: 'small', count: 150 },
     { value: 'x'.repeat(400_000), count: 15 },
   ]) {
     driver.waitForConvergence();
-    driver.dropMessages((from, _to, { type }) => from === silent.id && type === 'appended');
+    driver.dropMessages(sentBy(silent, 'appended'));
     for (let round = 0; round < count; round += 1)
       driver.expectOk(driver.set(leader, '/a', value), 'a write');
     const { nextIndex: next = 0 } = leader.raft?.state.progress.get(silent.id) ?? {};
     driver.expect(next <= lastIndexOf(leader), 'the leader keeps some entries back');
     driver.clearFilters();
   }
-  driver.recover();
-}
-
-export const CORE_SCENARIOS: readonly Scenario[] = [
-  {
-    name: 'an entry of an earlier term is not committed by counting (Figure 8)',
-    size: 5,
-    play: figure8,
-  },
-  { name: 'no node votes twice in a term, even after a restart', size: 3, play: voteAcrossRestart },
-  { name: 'a longer log of an older term does not lead', size: 3, play: longerOlderLog },
-  {
-    name: 'a new leader commits the entries that it has, without any request',
-    size: 3,
-    play: commitsInheritedEntries,
-  },
-  { name: 'a node that was isolated returns without an election', size: 3, play: isolatedRejoins },
-  { name: 'a leader that cannot receive or cannot send is replaced', size: 3, play: asymmetricPartition },
-  { name: 'a leader that had lost its majority can lead again', size: 3, play: leadsAgain },
-  {
-    name: 'a transfer to an unreachable node is cancelled, and writes continue',
-    size: 3,
-    play: transferToLaggard,
-  },
-  { name: 'a follower commits no more than a message has verified', size: 3, play: unverifiedSuffix },
-  { name: 'old messages change nothing', size: 3, play: oldMessages },
-  {
-    name: 'a leader sends only a limited amount to a node that does not respond',
-    size: 3,
-    play: unacknowledgedEntries,
-  },
-];
+});

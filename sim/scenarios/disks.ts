@@ -1,56 +1,56 @@
 import type { Failure } from '../../src/wire/errors.ts';
-import { isEstablished, type Scenario, type ScenarioDriver } from '../scenario-driver.ts';
-import { hasEntriesAfter, isLogFile, lastIndexOf } from './entries.ts';
+import { isEstablished, type Scenario, scenarioDeclarer } from '../scenario-driver.ts';
+import { commitIndexOf, hasEntriesAfter, isLogFile, lastIndexOf, sentBy } from './entries.ts';
+
+export const DISK_SCENARIOS: Scenario[] = [];
+const scenario = scenarioDeclarer(DISK_SCENARIOS);
 
 /** The leader's disk hangs. The followers are a majority, so writes continue. */
-function hangingDisk(driver: ScenarioDriver): void {
-  const leader = driver.node(1);
-  driver.start();
-  driver.establishLeader(leader);
+scenario("the cluster keeps working while the leader's disk hangs", driver => {
+  const [leader] = driver.startWithLeader();
   driver.elapse(300);
   leader.disk.stalls = () => true;
   driver.expectOk(driver.set(driver.node(2), '/a', 'on two disks'), 'a write while the disk hangs');
-  driver.expectOk(driver.request(driver.node(3), { op: 'get', key: '/a' }), 'a read while the disk hangs');
+  driver.requestOk(driver.node(3), { op: 'get', key: '/a' }, 'a read while the disk hangs');
   driver.world.losePower(leader);
   driver.waitUntil(
     () => driver.world.leader !== undefined && driver.world.leader !== leader,
     'another leads',
   );
-  driver.recover();
-}
+});
 
 /** With full disks no write is acknowledged, and writes resume when space is freed. */
-function fullDisk(driver: ScenarioDriver): void {
-  const { world } = driver;
-  driver.start();
-  driver.establishLeader(driver.node(1));
-  driver.expectOk(driver.set(driver.node(1), '/a', 'before'), 'a write before the disk is full');
-  for (const node of driver.nodes) node.disk.freeBytes = 30; // a part of a record: the write is short
-  const stuck = driver.set(driver.node(1), '/a', 'does not fit');
-  driver.waitUntil(() => stuck.outcome !== undefined, 'the write that fills the disk gets a reply', 3_000);
-  const { error } = (stuck.outcome ?? {}) as { error?: Failure };
-  driver.expect(error?.code === 'NO_SPACE', `the error is NO_SPACE, not ${error?.code}`);
-  driver.expect(error?.definite === false, 'the error is not definite');
-  const rejected = driver.set(driver.node(1), '/a', 'refused');
-  driver.waitUntil(() => rejected.outcome !== undefined, 'a write is rejected while the disk is full');
-  const code = rejected.outcome?.ok === false ? rejected.outcome.error.code : 'no error';
-  driver.expect(code === 'NO_SPACE', `a write is rejected with NO_SPACE, not with ${code}`);
-  const read = driver.request(driver.node(1), { op: 'get', key: '/a', read: 'stale' });
-  driver.expectOk(read, 'a read while the disk is full');
-  for (const node of driver.nodes) node.disk.freeBytes = Number.POSITIVE_INFINITY;
-  driver.waitUntil(() => world.leader?.replica !== undefined, 'somebody leads', 10_000);
-  driver.elapse(3_000);
-  const laterWrite = driver.set(driver.node(2), '/a', 'after');
-  driver.expectOk(laterWrite, 'a write when space is free again');
-  driver.recover();
-}
+scenario(
+  'a node with a full disk loses nothing, acknowledges nothing, and continues when space is freed',
+  driver => {
+    const { world } = driver;
+    driver.start();
+    driver.establishLeader(driver.node(1));
+    driver.expectOk(driver.set(driver.node(1), '/a', 'before'), 'a write before the disk is full');
+    for (const node of driver.nodes) node.disk.freeBytes = 30; // a part of a record: the write is short
+    const stuck = driver.set(driver.node(1), '/a', 'does not fit');
+    driver.waitUntil(() => stuck.outcome !== undefined, 'the write that fills the disk gets a reply', 3_000);
+    const { error } = (stuck.outcome ?? {}) as { error?: Failure };
+    driver.expect(error?.code === 'NO_SPACE', `the error is NO_SPACE, not ${error?.code}`);
+    driver.expect(error?.definite === false, 'the error is not definite');
+    const rejected = driver.set(driver.node(1), '/a', 'refused');
+    driver.waitUntil(() => rejected.outcome !== undefined, 'a write is rejected while the disk is full');
+    const code = rejected.outcome?.ok === false ? rejected.outcome.error.code : 'no error';
+    driver.expect(code === 'NO_SPACE', `a write is rejected with NO_SPACE, not with ${code}`);
+    const read = driver.request(driver.node(1), { op: 'get', key: '/a', read: 'stale' });
+    driver.expectOk(read, 'a read while the disk is full');
+    for (const node of driver.nodes) node.disk.freeBytes = Number.POSITIVE_INFINITY;
+    driver.waitUntil(() => world.leader?.replica !== undefined, 'somebody leads', 10_000);
+    driver.elapse(3_000);
+    const laterWrite = driver.set(driver.node(2), '/a', 'after');
+    driver.expectOk(laterWrite, 'a write when space is free again');
+  },
+);
 
 /** Only the leader's disk is full. Another node takes over, and writes continue. */
-function fullDiskOfTheLeader(driver: ScenarioDriver): void {
+scenario('a leader whose disk is full lets another lead', driver => {
   const { world } = driver;
-  const leader = driver.node(1);
-  driver.start();
-  driver.establishLeader(leader);
+  const [leader] = driver.startWithLeader();
   leader.disk.freeBytes = 30;
   const last = driver.set(leader, '/a', 'on two disks');
   driver.expectOk(last, 'a write that only the others have space for');
@@ -58,11 +58,10 @@ function fullDiskOfTheLeader(driver: ScenarioDriver): void {
   driver.expectOk(driver.set(leader, '/a', 'after'), 'a write sent to the node whose disk is full');
   driver.expect(leader.isRunning, 'the node whose disk is full keeps running');
   leader.disk.freeBytes = Number.POSITIVE_INFINITY;
-  driver.recover();
-}
+});
 
 /** A node's disk is full when it must record its peers for the first time. They wait, and it keeps running. */
-function fullAtFirstContact(driver: ScenarioDriver): void {
+scenario('a node with a full disk does not stop when other nodes connect to it', driver => {
   driver.start();
   for (const node of driver.nodes) node.disk.freeBytes = 20;
   driver.elapse(2_000);
@@ -71,15 +70,12 @@ function fullAtFirstContact(driver: ScenarioDriver): void {
     'every node keeps running',
   );
   for (const node of driver.nodes) node.disk.freeBytes = Number.POSITIVE_INFINITY;
-  driver.recover();
-}
+});
 
 /** A failed fsync stops the process, and is never retried. */
-function failingSync(driver: ScenarioDriver): void {
+scenario('a node stops when a sync fails', driver => {
   const { world } = driver;
-  const [leader, follower] = [driver.node(1), driver.node(2)];
-  driver.start();
-  driver.establishLeader(leader);
+  const [leader, follower] = driver.startWithLeader();
   driver.elapse(300);
   let fatalCount = 0;
   world.onFatal = node => {
@@ -90,29 +86,27 @@ function failingSync(driver: ScenarioDriver): void {
   driver.expectOk(driver.set(leader, '/a', 'on two disks'), 'a write that one disk fails to sync');
   driver.waitUntil(() => fatalCount === 1, 'the process with the failing disk exits');
   driver.elapse(1_000);
-  driver.recover();
-}
+});
 
 /** Power fails at every moment of a cluster's bootstrap. */
-function powerLossAtBootstrap(driver: ScenarioDriver): void {
+scenario('a new cluster survives a loss of power at any moment', driver => {
   const { world } = driver;
   for (let time = 0; time < 120; time += 1) {
     driver.start();
     driver.elapse(time % 40 === 0 ? 1_500 : (time % 40) / 4);
     for (const node of driver.nodes) world.losePower(node);
   }
-  driver.recover();
-}
+});
 
 /** If the log file stalls and the vote file does not, a vote survives a crash that loses the first entry. */
-function voteBeforeTheFirstEntry(driver: ScenarioDriver): void {
+scenario('a vote may reach the disk before the first entry does', { size: 5 }, driver => {
   const { world } = driver;
   const [candidate, ...voters] = driver.nodes;
   if (candidate === undefined) return;
   world.start(candidate);
   for (const voter of voters) {
     voter.disk.stalls = path => path.includes('/log/');
-    driver.dropMessages((from, _to, message) => from === voter.id && message.type === 'request-vote');
+    driver.dropMessages(sentBy(voter, 'request-vote'));
     world.start(voter);
   }
   driver.waitUntil(
@@ -129,15 +123,13 @@ function voteBeforeTheFirstEntry(driver: ScenarioDriver): void {
     driver.elapse(100);
     for (const voter of voters) {
       voter.disk.unstall();
-      world.kill(voter);
-      world.start(voter);
+      driver.restart(voter);
     }
   }
-  driver.recover();
-}
+});
 
 /** All nodes repeatedly lose power in the middle of writes. */
-function repeatedPowerLoss(driver: ScenarioDriver): void {
+scenario('nothing is lost when all nodes lose power, again and again', { segmentBytes: 500 }, driver => {
   const { world } = driver;
   for (let round = 0; round < 100; round += 1) {
     driver.start();
@@ -151,14 +143,11 @@ function repeatedPowerLoss(driver: ScenarioDriver): void {
     driver.elapse(round % 10);
     for (const node of driver.nodes) world.losePower(node);
   }
-  driver.recover();
-}
+});
 
 /** Unreplicated entries are overwritten by the next leader, on disk too: no restart brings them back. */
-function replacedEntries(driver: ScenarioDriver): void {
-  const [oldLeader, newLeader] = [driver.node(1), driver.node(2)];
-  driver.start();
-  driver.establishLeader(oldLeader);
+scenario('replaced entries do not come back after a restart', driver => {
+  const [oldLeader, newLeader] = driver.startWithLeader();
   driver.elapse(300);
   const last = lastIndexOf(oldLeader);
   driver.isolate(oldLeader);
@@ -168,13 +157,11 @@ function replacedEntries(driver: ScenarioDriver): void {
   driver.expectOk(driver.set(newLeader, '/a', 'kept'), 'a write at the new leader');
   driver.healNetwork();
   driver.waitForConvergence();
-  driver.world.kill(oldLeader);
-  driver.world.start(oldLeader);
-  driver.recover();
-}
+  driver.restart(oldLeader);
+});
 
 /** Another leader replaces entries of a leader, which then leads again. Its next entry has an old index, and is not durable. */
-function newEntryAtReplacedIndex(driver: ScenarioDriver): void {
+scenario('a new entry in the place of a replaced one is not durable before it is written', driver => {
   const [leader, other, follower] = [driver.node(1), driver.node(2), driver.node(3)];
   for (const isWritten of [true, false]) {
     driver.start();
@@ -196,45 +183,41 @@ function newEntryAtReplacedIndex(driver: ScenarioDriver): void {
     leader.disk.stalls = isLogFile;
     driver.waitUntil(() => follower.durable.last === lastIndexOf(leader), 'the follower has the next entry');
     driver.elapse(100);
-    driver.expect(
-      (leader.raft?.state.commitIndex ?? 0) < lastIndexOf(leader),
-      'one disk of three is no majority',
-    );
+    driver.expect(commitIndexOf(leader) < lastIndexOf(leader), 'one disk of three is no majority');
     driver.recover();
   }
-}
+});
 
 /** The last voter campaigns while its disk is busy. An older write completes first, and its vote is not durable yet. */
-function voteBehindAnotherWrite(driver: ScenarioDriver): void {
-  const [leader, last] = [driver.node(1), driver.node(2)];
-  driver.start();
-  driver.establishLeader(leader);
-  driver.waitForConvergence();
-  const joint = lastIndexOf(leader) + 1;
-  const appends = driver.holdMessages((_from, _to, message) => hasEntriesAfter(message, joint));
-  driver.changeVoters(leader, [last]);
-  driver.waitUntil(() => appends.count() > 0, 'the leader removes itself');
-  last.disk.stalls = () => true;
-  appends.release();
-  driver.waitUntil(() => lastIndexOf(last) > joint, 'the other is the only voter now');
-  driver.world.kill(leader);
-  driver.waitUntil(() => last.raft?.state.role === 'candidate', 'it votes for itself');
-  last.disk.unstall(isLogFile);
-  driver.waitUntil(() => last.durable.last > joint, 'the older write completes');
-  driver.elapse(100);
-  driver.expect(last.raft?.state.role === 'candidate', 'it waits for its vote');
-  driver.recover();
-}
+scenario(
+  "a candidate's own vote counts when it is durable, not when an earlier write is",
+  { size: 2 },
+  driver => {
+    const [leader, last] = driver.startWithLeader();
+    driver.waitForConvergence();
+    const joint = lastIndexOf(leader) + 1;
+    const appends = driver.holdMessages((_from, _to, message) => hasEntriesAfter(message, joint));
+    driver.changeVoters(leader, [last]);
+    driver.waitUntil(() => appends.count() > 0, 'the leader removes itself');
+    last.disk.stalls = () => true;
+    appends.release();
+    driver.waitUntil(() => lastIndexOf(last) > joint, 'the other is the only voter now');
+    driver.world.kill(leader);
+    driver.waitUntil(() => last.raft?.state.role === 'candidate', 'it votes for itself');
+    last.disk.unstall(isLogFile);
+    driver.waitUntil(() => last.durable.last > joint, 'the older write completes');
+    driver.elapse(100);
+    driver.expect(last.raft?.state.role === 'candidate', 'it waits for its vote');
+  },
+);
 
 /**
  * A process is killed while it creates a log segment, and the next process writes to that segment. Power fails before
  * anything else has synced the directory.
  */
-function segmentOfAKilledProcess(driver: ScenarioDriver): void {
+scenario('nothing is lost in a segment that a killed process created', { segmentBytes: 500 }, driver => {
   const { world } = driver;
-  const [leader, node] = [driver.node(1), driver.node(3)];
-  driver.start();
-  driver.establishLeader(leader);
+  const [leader, , node] = driver.startWithLeader();
   for (let round = 0; round < 5; round += 1) {
     driver.waitForConvergence();
     node.disk.stalls = path => path.endsWith('/log');
@@ -242,27 +225,25 @@ function segmentOfAKilledProcess(driver: ScenarioDriver): void {
       driver.expectOk(driver.set(leader, '/a', 'x'.repeat(50)), 'a write');
       driver.elapse(10);
     }
-    world.kill(node);
-    world.start(node);
+    driver.restart(node);
     const isAcknowledged = () => leader.raft?.state.progress.get(node.id)?.matchIndex === lastIndexOf(leader);
     driver.waitUntil(isAcknowledged, 'the node acknowledges what it writes to the segment');
     world.losePower(node);
     node.disk.unstall();
     world.start(node);
   }
-  driver.recover();
-}
+});
 
 /**
  * A process is killed while it replaces its vote file, and the next process votes in the new file. Power fails before
  * anything else has synced the directory.
  */
-function voteFileOfAKilledProcess(driver: ScenarioDriver): void {
+scenario('no vote is lost in a file that a killed process created', driver => {
   const { world } = driver;
   const node = driver.node(3);
   let [leader, next] = [driver.node(1), driver.node(2)];
   const transferLeadership = () => {
-    driver.expectOk(driver.request(leader, { op: 'transfer-leader', to: next.id }), 'a new term');
+    driver.requestOk(leader, { op: 'transfer-leader', to: next.id }, 'a new term');
     [leader, next] = [next, leader];
     driver.elapse(10);
   };
@@ -272,19 +253,17 @@ function voteFileOfAKilledProcess(driver: ScenarioDriver): void {
     driver.waitForConvergence();
     node.disk.stalls = path => path === '/data';
     while (node.durable.term === leader.raft?.state.term) transferLeadership();
-    world.kill(node);
-    world.start(node);
+    driver.restart(node);
     driver.waitForConvergence();
     transferLeadership();
     world.losePower(node);
     node.disk.unstall();
     world.start(node);
   }
-  driver.recover();
-}
+});
 
 /** A power loss tears a large record, and smaller ones overwrite it. No remnant may be left after them. */
-function tornTail(driver: ScenarioDriver): void {
+scenario('nothing remains of a record that was torn by a power loss', { segmentBytes: 500 }, driver => {
   const { world } = driver;
   const [leader, torn] = [driver.node(1), driver.node(3)];
   driver.start();
@@ -303,102 +282,44 @@ function tornTail(driver: ScenarioDriver): void {
     for (let count = 0; count < 4; count += 1)
       driver.expectOk(driver.set(leader, `/${count}`, 'x'.repeat(100)), 'a small change');
     driver.waitForConvergence();
-    world.kill(torn);
-    world.start(torn);
+    driver.restart(torn);
     driver.waitForConvergence();
   }
-  driver.recover();
-}
+});
 
 /** A follower needs entries that are no longer cached, so they come from the leader's disk. */
-function catchUpFromDisk(driver: ScenarioDriver): void {
-  const [leader, follower] = [driver.node(1), driver.node(3)];
-  driver.start();
-  driver.establishLeader(leader);
-  driver.world.kill(follower);
-  for (let count = 0; count < 30; count += 1) {
-    driver.expectOk(driver.set(leader, '/large', `${count} ${'x'.repeat(400_000)}`), 'a large write');
-  }
-  const first = leader.raft?.state.log.firstCachedIndex ?? 0;
-  driver.expect(first > 3, 'the leader no longer has the first writes in memory');
-  driver.world.start(follower);
-  driver.recover();
-}
+scenario(
+  'entries that are no longer in memory are sent from the disk',
+  { segmentBytes: 1_000_000 },
+  driver => {
+    const [leader, , follower] = driver.startWithLeader();
+    driver.world.kill(follower);
+    for (let count = 0; count < 30; count += 1) {
+      driver.expectOk(driver.set(leader, '/large', `${count} ${'x'.repeat(400_000)}`), 'a large write');
+    }
+    const first = leader.raft?.state.log.firstCachedIndex ?? 0;
+    driver.expect(first > 3, 'the leader no longer has the first writes in memory');
+    driver.world.start(follower);
+  },
+);
 
 /** Two of three nodes lose their disks while the third, which has the data, is down. */
-function lastCopy(driver: ScenarioDriver): void {
-  const [survivor, ...wiped] = [driver.node(1), driver.node(2), driver.node(3)];
-  driver.start();
-  driver.establishLeader(survivor);
-  driver.expectOk(driver.set(survivor, '/a', 'in the last copy'), 'a write');
-  driver.waitForConvergence();
-  const last = lastIndexOf(survivor);
-  driver.world.kill(survivor);
-  for (const node of wiped) driver.world.wipe(node);
-  driver.elapse(5_000);
-  const haveNoVote = () => wiped.every(({ raft }) => raft === undefined);
-  driver.expect(haveNoVote(), 'the empty nodes wait for the node with the data');
-  driver.world.start(survivor);
-  driver.elapse(5_000);
-  driver.expect(haveNoVote(), 'the empty nodes have no vote when it is back');
-  driver.expect(survivor.durable.last === last, 'the last copy is intact');
-}
-
-export const DISK_SCENARIOS: readonly Scenario[] = [
-  { name: "the cluster keeps working while the leader's disk hangs", size: 3, play: hangingDisk },
-  {
-    name: 'a node with a full disk loses nothing, acknowledges nothing, and continues when space is freed',
-    size: 3,
-    play: fullDisk,
+scenario(
+  'nodes that have lost their data do not outvote the last copy',
+  { isUnrecoverable: true },
+  driver => {
+    const [survivor, ...wiped] = driver.startWithLeader();
+    driver.expectOk(driver.set(survivor, '/a', 'in the last copy'), 'a write');
+    driver.waitForConvergence();
+    const last = lastIndexOf(survivor);
+    driver.world.kill(survivor);
+    for (const node of wiped) driver.world.wipe(node);
+    driver.elapse(5_000);
+    const haveNoVote = () => wiped.every(({ raft }) => raft === undefined);
+    driver.expect(haveNoVote(), 'the empty nodes wait for the node with the data');
+    driver.world.start(survivor);
+    driver.elapse(5_000);
+    driver.expect(haveNoVote(), 'the empty nodes have no vote when it is back');
+    driver.expect(survivor.durable.last === last, 'the last copy is intact');
   },
-  { name: 'a leader whose disk is full lets another lead', size: 3, play: fullDiskOfTheLeader },
-  {
-    name: 'a node with a full disk does not stop when other nodes connect to it',
-    size: 3,
-    play: fullAtFirstContact,
-  },
-  { name: 'a node stops when a sync fails', size: 3, play: failingSync },
-  { name: 'a new cluster survives a loss of power at any moment', size: 3, play: powerLossAtBootstrap },
-  { name: 'a vote may reach the disk before the first entry does', size: 5, play: voteBeforeTheFirstEntry },
-  {
-    name: 'nothing is lost when all nodes lose power, again and again',
-    size: 3,
-    segmentBytes: 500,
-    play: repeatedPowerLoss,
-  },
-  { name: 'replaced entries do not come back after a restart', size: 3, play: replacedEntries },
-  {
-    name: 'a new entry in the place of a replaced one is not durable before it is written',
-    size: 3,
-    play: newEntryAtReplacedIndex,
-  },
-  {
-    name: "a candidate's own vote counts when it is durable, not when an earlier write is",
-    size: 2,
-    play: voteBehindAnotherWrite,
-  },
-  {
-    name: 'nothing is lost in a segment that a killed process created',
-    size: 3,
-    segmentBytes: 500,
-    play: segmentOfAKilledProcess,
-  },
-  {
-    name: 'no vote is lost in a file that a killed process created',
-    size: 3,
-    play: voteFileOfAKilledProcess,
-  },
-  {
-    name: 'nothing remains of a record that was torn by a power loss',
-    size: 3,
-    segmentBytes: 500,
-    play: tornTail,
-  },
-  {
-    name: 'entries that are no longer in memory are sent from the disk',
-    size: 3,
-    segmentBytes: 1_000_000,
-    play: catchUpFromDisk,
-  },
-  { name: 'nodes that have lost their data do not outvote the last copy', size: 3, play: lastCopy },
-];
+);

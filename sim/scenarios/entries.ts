@@ -1,8 +1,20 @@
 import type { NodeMessage } from '../../src/peers/codec.ts';
 import type { SimNode } from '../sim-node.ts';
+import type { MessageFilter } from '../world.ts';
 
 export function lastIndexOf({ raft }: SimNode): number {
   return raft?.state.log.last.index ?? 0;
+}
+
+export const commitIndexOf = ({ raft }: SimNode): number => raft?.state.commitIndex ?? 0;
+export const snapshotIndexOf = ({ raft }: SimNode): number => raft?.state.snapshot.index ?? 0;
+
+export function sentBy({ id }: SimNode, type: NodeMessage['type']): MessageFilter {
+  return (from, _to, message) => from === id && message.type === type;
+}
+
+export function sentTo({ id }: SimNode, type: NodeMessage['type']): MessageFilter {
+  return (_from, to, message) => to === id && message.type === type;
 }
 
 export function isAppend(message: NodeMessage): message is NodeMessage & { type: 'append' } {

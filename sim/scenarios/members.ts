@@ -1,6 +1,6 @@
-import { isEstablished, type Scenario, type ScenarioDriver } from '../scenario-driver.ts';
+import { isEstablished, type Scenario, scenarioDeclarer } from '../scenario-driver.ts';
 import type { SimNode } from '../sim-node.ts';
-import { hasEntriesAfter, isAppend, lastIndexOf } from './entries.ts';
+import { commitIndexOf, hasEntriesAfter, isAppend, lastIndexOf, sentBy, sentTo } from './entries.ts';
 
 /** Long enough for a leader to commit what it can, and to notify a removed node. */
 const COMMIT_WAIT_MS = 500;
@@ -10,82 +10,65 @@ function isMember(node: SimNode, observer: SimNode): boolean {
   return Object.hasOwn(observer.raft?.state.configuration.nodes ?? {}, node.id);
 }
 
+export const MEMBER_SCENARIOS: Scenario[] = [];
+const scenario = scenarioDeclarer(MEMBER_SCENARIOS);
+
 /** A learner has every entry and the other voter does not. That is not a majority of two voters. */
-function learnerDoesNotCount(driver: ScenarioDriver): void {
-  const [leader, other] = [driver.node(1), driver.node(2)];
-  driver.start();
-  driver.establishLeader(leader);
+scenario('a learner does not count for a majority', { size: 2 }, driver => {
+  const [leader, other] = driver.startWithLeader();
   driver.joinLearner(leader);
-  driver.dropMessages((_from, to, message) => to === other.id && isAppend(message));
+  driver.dropMessages(sentTo(other, 'append'));
   const change = driver.set(leader, '/a', 'on one disk that counts');
   driver.elapse(COMMIT_WAIT_MS);
   driver.expect(change.outcome === undefined, 'the write waits for the other voter');
   driver.clearFilters();
   driver.expectOk(change, 'the change');
-  driver.recover();
-}
+});
 
 /** A learner with an up-to-date log is isolated for a long time. */
-function isolatedLearner(driver: ScenarioDriver): void {
-  const leader = driver.node(1);
-  driver.start();
-  driver.establishLeader(leader);
+scenario('a learner without a leader does not ask for votes', driver => {
+  const [leader] = driver.startWithLeader();
   const node = driver.joinLearner(leader);
   driver.isolate(node);
   for (let check = 0; check < 50; check += 1) {
     driver.elapse(100);
     driver.expect(node.raft?.state.role === 'follower', 'it does not ask for votes');
   }
-  driver.recover();
-}
+});
 
 /** All old voters have the joint configuration, but none of the new ones. */
-function oldVotersAlone(driver: ScenarioDriver): void {
-  const [leader, ...oldVoters] = [driver.node(1), driver.node(2), driver.node(3)];
-  driver.start();
-  driver.establishLeader(leader);
+scenario('the old voters alone cannot commit a joint configuration', driver => {
+  const [leader, ...oldVoters] = driver.startWithLeader();
   const newVoters = [driver.joinLearner(leader), driver.joinLearner(leader)];
   driver.dropMessages((_from, to, message) => newVoters.some(({ id }) => id === to) && isAppend(message));
   const last = lastIndexOf(leader);
   const change = driver.changeVoters(leader, newVoters);
   driver.waitUntil(() => oldVoters.every(({ durable }) => durable.last > last), 'the old voters have it');
   driver.elapse(COMMIT_WAIT_MS);
-  driver.expect(
-    (leader.raft?.state.commitIndex ?? 0) <= last,
-    'the joint configuration waits for the new voters',
-  );
+  driver.expect(commitIndexOf(leader) <= last, 'the joint configuration waits for the new voters');
   driver.clearFilters();
   driver.expectOk(change, 'the change');
-  driver.recover();
-}
+});
 
 /** All new voters have the joint configuration, but only one of the old ones. */
-function newVotersAlone(driver: ScenarioDriver): void {
-  const [leader, ...oldVoters] = [driver.node(1), driver.node(2), driver.node(3)];
-  driver.start();
-  driver.establishLeader(leader);
+scenario('the new voters alone cannot commit a joint configuration', driver => {
+  const [leader, ...oldVoters] = driver.startWithLeader();
   const newVoters = [driver.joinLearner(leader), driver.joinLearner(leader)];
   driver.dropMessages((_from, to, message) => oldVoters.some(({ id }) => id === to) && isAppend(message));
   const last = lastIndexOf(leader);
   const change = driver.changeVoters(leader, newVoters);
   driver.waitUntil(() => newVoters.every(({ durable }) => durable.last > last), 'the new voters have it');
   driver.elapse(COMMIT_WAIT_MS);
-  driver.expect(
-    (leader.raft?.state.commitIndex ?? 0) <= last,
-    'the joint configuration waits for the old voters',
-  );
+  driver.expect(commitIndexOf(leader) <= last, 'the joint configuration waits for the old voters');
   driver.clearFilters();
   driver.expectOk(change, 'the change');
-  driver.recover();
-}
+});
 
 /** Before its no-op commits, a new leader cannot know whether its latest configuration is committed. */
-function changeBeforeNoOp(driver: ScenarioDriver): void {
-  const [first, second, third] = [driver.node(1), driver.node(2), driver.node(3)];
-  driver.start();
-  driver.establishLeader(first);
+scenario("no membership change starts before the leader's no-op is committed", driver => {
+  const [, second, third] = driver.startWithLeader();
   driver.elapse(300);
-  driver.dropMessages((from, _to, message) => from === second.id && isAppend(message));
+  driver.dropMessages(sentBy(second, 'append'));
   driver.elect(second);
   driver.expectRejected(
     driver.changeVoters(second, [second, third]),
@@ -95,16 +78,13 @@ function changeBeforeNoOp(driver: ScenarioDriver): void {
   driver.clearFilters();
   driver.establishLeader(second);
   driver.expectOk(driver.changeVoters(second, [second, third]), 'a change after the no-op');
-  driver.recover();
-}
+});
 
 /** A second membership change must wait while the first is only in the leader's log. */
-function secondChange(driver: ScenarioDriver): void {
-  const [leader, second, third] = [driver.node(1), driver.node(2), driver.node(3)];
-  driver.start();
-  driver.establishLeader(leader);
+scenario('a membership change waits for the previous one', driver => {
+  const [leader, second, third] = driver.startWithLeader();
   driver.elapse(300);
-  driver.dropMessages((from, _to, message) => from === leader.id && isAppend(message));
+  driver.dropMessages(sentBy(leader, 'append'));
   const change = driver.changeVoters(leader, [leader, second]);
   driver.elapse(100);
   driver.expectRejected(
@@ -119,15 +99,12 @@ function secondChange(driver: ScenarioDriver): void {
   );
   driver.clearFilters();
   driver.expectOk(change, 'the first change');
-  driver.expectOk(driver.request(leader, { op: 'remove-node', node: second.id }), 'a change after it');
-  driver.recover();
-}
+  driver.requestOk(leader, { op: 'remove-node', node: second.id }, 'a change after it');
+});
 
 /** An isolated leader appends a configuration. Once the entry is truncated, the configuration no longer applies. */
-function truncatedConfiguration(driver: ScenarioDriver): void {
-  const [old, newLeader, third] = [driver.node(1), driver.node(2), driver.node(3)];
-  driver.start();
-  driver.establishLeader(old);
+scenario('a configuration that is truncated no longer counts', driver => {
+  const [old, newLeader, third] = driver.startWithLeader();
   driver.elapse(300);
   driver.isolate(old);
   driver.changeVoters(old, [third]);
@@ -140,17 +117,14 @@ function truncatedConfiguration(driver: ScenarioDriver): void {
   driver.isolate(third); // under the truncated configuration, nothing would commit without this node
   driver.expectOk(driver.set(old, '/a', 'by a majority of three'), 'a write at the old leader');
   driver.expect(old.raft?.state.role === 'leader', 'the leader is unchanged');
-  driver.recover();
-}
+});
 
 /**
  * A leader removes itself. One of the two remaining voters has the entry, which is a majority only if the leader counts
  * itself.
  */
-function removedLeader(driver: ScenarioDriver): void {
-  const [leader, second, third] = [driver.node(1), driver.node(2), driver.node(3)];
-  driver.start();
-  driver.establishLeader(leader);
+scenario('a removed leader does not count itself, and steps down', driver => {
+  const [leader, second, third] = driver.startWithLeader();
   driver.elapse(300);
   const jointIndex = lastIndexOf(leader) + 1;
   driver.dropMessages((_from, to, message) => to === third.id && hasEntriesAfter(message, jointIndex));
@@ -172,14 +146,11 @@ function removedLeader(driver: ScenarioDriver): void {
   const term = second.raft?.state.term;
   driver.elapse(10_000);
   driver.expect(second.raft?.state.term === term, 'the removed node causes no election');
-  driver.recover();
-}
+});
 
 /** A node is removed while it is isolated. When it returns, it changes neither the term nor the leader. */
-function removedWhileIsolated(driver: ScenarioDriver): void {
-  const [leader, second, third] = [driver.node(1), driver.node(2), driver.node(3)];
-  driver.start();
-  driver.establishLeader(leader);
+scenario('a node that was removed while it was down disturbs nobody', driver => {
+  const [leader, second, third] = driver.startWithLeader();
   driver.elapse(300);
   driver.isolate(third);
   driver.expectOk(driver.changeVoters(leader, [leader, second]), 'the removal');
@@ -190,14 +161,11 @@ function removedWhileIsolated(driver: ScenarioDriver): void {
   driver.expect(leader.raft?.state.role === 'leader', 'the leader still leads');
   driver.expect(leader.raft?.state.term === term, 'the term is the same');
   driver.expect(third.raft?.membership.isRemoved === true, 'the node knows that it was removed');
-  driver.recover();
-}
+});
 
 /** A candidate with an up-to-date log requests votes while every node hears the leader. No node helps to depose it. */
-function disruptiveCandidate(driver: ScenarioDriver): void {
-  const [leader, second, third] = [driver.node(1), driver.node(2), driver.node(3)];
-  driver.start();
-  driver.establishLeader(leader);
+scenario('no node votes against a leader that it still hears', driver => {
+  const [leader, second, third] = driver.startWithLeader();
   driver.elapse(300);
   const term = leader.raft?.state.term ?? 0;
   const { index: lastIndex, term: lastTerm } = third.raft?.state.log.last ?? { index: 0, term: 0 };
@@ -209,14 +177,11 @@ function disruptiveCandidate(driver: ScenarioDriver): void {
     driver.expect(leader.raft?.state.role === 'leader', 'the leader still leads');
     driver.expect(second.raft?.state.term === term, 'the term is the same');
   }
-  driver.recover();
-}
+});
 
 /** The leader dies during a joint configuration. The next leader completes the change. */
-function jointFinishedByNewLeader(driver: ScenarioDriver): void {
-  const [leader, second, third] = [driver.node(1), driver.node(2), driver.node(3)];
-  driver.start();
-  driver.establishLeader(leader);
+scenario('a new leader completes the joint configuration of its predecessor', driver => {
+  const [leader, second, third] = driver.startWithLeader();
   const newNode = driver.joinLearner(leader);
   const jointIndex = lastIndexOf(leader) + 1;
   driver.dropMessages((from, to, message) => from === leader.id && to === third.id && isAppend(message));
@@ -235,26 +200,23 @@ function jointFinishedByNewLeader(driver: ScenarioDriver): void {
     'the change is finished',
   );
   driver.expect(!isMember(leader, second), 'the leader that died is no longer a member');
-  driver.recover();
-}
+});
 
 /** A new leader knows that the joint configuration is committed, but still waits for its no-op before it leaves it. */
-function jointFinishedAfterNoOp(driver: ScenarioDriver): void {
-  const [leader, second, third] = [driver.node(1), driver.node(2), driver.node(3)];
-  driver.start();
-  driver.establishLeader(leader);
+scenario('a new leader commits its no-op before it completes a joint configuration', driver => {
+  const [leader, second, third] = driver.startWithLeader();
   const newNode = driver.joinLearner(leader);
   const jointIndex = lastIndexOf(leader) + 1;
   driver.dropMessages((from, _to, message) => from === leader.id && hasEntriesAfter(message, jointIndex));
   driver.changeVoters(leader, [second, third, newNode]);
   driver.waitUntil(
-    () => (second.raft?.state.commitIndex ?? 0) === jointIndex,
+    () => commitIndexOf(second) === jointIndex,
     'the joint configuration is known to be committed',
   );
   driver.world.kill(leader);
   driver.elapse(20);
   driver.clearFilters();
-  driver.dropMessages((from, _to, message) => from === second.id && isAppend(message));
+  driver.dropMessages(sentBy(second, 'append'));
   driver.elect(second);
   driver.elapse(100);
   driver.expect(lastIndexOf(second) === jointIndex + 1, 'a new leader appends its no-op, and nothing else');
@@ -263,25 +225,22 @@ function jointFinishedAfterNoOp(driver: ScenarioDriver): void {
     () => second.raft?.state.committedConfiguration.old === undefined,
     'the change is finished',
   );
-  driver.recover();
-}
+});
 
 /**
  * A node is removed, loses its disk, and is re-added while the leader still tracks it. Its old progress must be
  * discarded.
  */
-function readdedWithoutData(driver: ScenarioDriver): void {
-  const leader = driver.node(1);
-  driver.start();
-  driver.establishLeader(leader);
+scenario('a node that is added again without its data gets everything', driver => {
+  const [leader] = driver.startWithLeader();
   const node = driver.joinLearner(leader);
   driver.expectOk(driver.set(leader, '/a', 'before'), 'a write that the learner gets');
   driver.waitForConvergence();
-  driver.expectOk(driver.request(leader, { op: 'remove-node', node: node.id }), 'the removal');
+  driver.requestOk(leader, { op: 'remove-node', node: node.id }, 'the removal');
   driver.world.wipe(node);
-  driver.dropMessages((_from, to, message) => to === node.id && isAppend(message));
+  driver.dropMessages(sentTo(node, 'append'));
   const { id, address } = node;
-  driver.expectOk(driver.request(leader, { op: 'add-learner', node: { id, address } }), 'its return');
+  driver.requestOk(leader, { op: 'add-learner', node: { id, address } }, 'its return');
   driver.elapse(COMMIT_WAIT_MS);
   driver.expect(
     (leader.raft?.state.progress.get(id)?.matchIndex ?? 0) === 0,
@@ -292,54 +251,45 @@ function readdedWithoutData(driver: ScenarioDriver): void {
     () => node.raft?.state.applyingIndex === driver.world.ledger.lastIndex,
     'it is sent every entry again',
   );
-  driver.recover();
-}
+});
 
 /** A change waits for a new voter that is down, and leadership is transferred. The change fails with a definite error. */
-function changeAbortedOnTransfer(driver: ScenarioDriver): void {
-  const [first, second] = [driver.node(1), driver.node(2)];
-  driver.start();
-  driver.establishLeader(first);
+scenario('a pending membership change is dropped when the term of its leader ends', driver => {
+  const [first, second] = driver.startWithLeader();
   const newNode = driver.joinLearner(first);
   driver.world.kill(newNode);
   const members = driver.nodes.map(({ id }) => id);
   const change = driver.request(first, { op: 'change-membership', members });
   driver.elapse(100);
   driver.expect(change.outcome === undefined, 'the change waits for the new voter');
-  driver.expectOk(driver.request(first, { op: 'transfer-leader', to: second.id }), 'the transfer');
+  driver.requestOk(first, { op: 'transfer-leader', to: second.id }, 'the transfer');
   driver.expectRejected(change, 'NOT_LEADER', 'the change');
-  driver.expectOk(driver.request(second, { op: 'transfer-leader', to: first.id }), 'the transfer back');
+  driver.requestOk(second, { op: 'transfer-leader', to: first.id }, 'the transfer back');
   driver.world.start(newNode);
   driver.elapse(2_000);
   driver.expect(first.raft?.state.quorum.has(newNode.id) === false, 'the node is not a voter');
-  driver.recover();
-}
+});
 
 /** A leader removes a node, and another leader re-adds it. When the first is re-elected, it treats the node as a member. */
-function readdedByAnotherLeader(driver: ScenarioDriver): void {
-  const [first, second] = [driver.node(1), driver.node(2)];
-  driver.start();
-  driver.establishLeader(first);
+scenario('a node that another leader has added again gets every entry', driver => {
+  const [first, second] = driver.startWithLeader();
   const node = driver.joinLearner(first);
-  driver.expectOk(driver.request(first, { op: 'remove-node', node: node.id }), 'the removal');
-  driver.expectOk(driver.request(first, { op: 'transfer-leader', to: second.id }), 'the transfer');
+  driver.requestOk(first, { op: 'remove-node', node: node.id }, 'the removal');
+  driver.requestOk(first, { op: 'transfer-leader', to: second.id }, 'the transfer');
   driver.world.wipe(node);
   driver.addLearner(second, node);
-  driver.expectOk(driver.request(second, { op: 'transfer-leader', to: first.id }), 'the transfer back');
+  driver.requestOk(second, { op: 'transfer-leader', to: first.id }, 'the transfer back');
   driver.elapse(REMOVAL_GRACE_MS);
   driver.expectOk(driver.set(first, '/a', 'for all members'), 'a write');
   driver.waitUntil(
     () => node.raft?.state.applyingIndex === driver.world.ledger.lastIndex,
     'the node gets the write',
   );
-  driver.recover();
-}
+});
 
 /** A leader is removed and steps down. After it is re-added and re-elected, it must not step down again. */
-function removedLeaderReadded(driver: ScenarioDriver): void {
-  const [leader, second, third] = [driver.node(1), driver.node(2), driver.node(3)];
-  driver.start();
-  driver.establishLeader(leader);
+scenario('a leader that was removed can lead when it is a member again', driver => {
+  const [leader, second, third] = driver.startWithLeader();
   driver.expectOk(driver.changeVoters(leader, [second, third]), 'the removal of the leader');
   const successor = () => [second, third].find(isEstablished);
   driver.waitUntil(() => successor() !== undefined, 'one of the others leads');
@@ -350,48 +300,4 @@ function removedLeaderReadded(driver: ScenarioDriver): void {
   driver.establishLeader(leader);
   driver.elapse(COMMIT_WAIT_MS);
   driver.expect(leader.raft?.state.role === 'leader', 'the leader is unchanged');
-  driver.recover();
-}
-
-export const MEMBER_SCENARIOS: readonly Scenario[] = [
-  { name: 'a learner does not count for a majority', size: 2, play: learnerDoesNotCount },
-  { name: 'a learner without a leader does not ask for votes', size: 3, play: isolatedLearner },
-  { name: 'the old voters alone cannot commit a joint configuration', size: 3, play: oldVotersAlone },
-  { name: 'the new voters alone cannot commit a joint configuration', size: 3, play: newVotersAlone },
-  {
-    name: "no membership change starts before the leader's no-op is committed",
-    size: 3,
-    play: changeBeforeNoOp,
-  },
-  { name: 'a membership change waits for the previous one', size: 3, play: secondChange },
-  { name: 'a configuration that is truncated no longer counts', size: 3, play: truncatedConfiguration },
-  { name: 'a removed leader does not count itself, and steps down', size: 3, play: removedLeader },
-  { name: 'a node that was removed while it was down disturbs nobody', size: 3, play: removedWhileIsolated },
-  { name: 'no node votes against a leader that it still hears', size: 3, play: disruptiveCandidate },
-  {
-    name: 'a new leader completes the joint configuration of its predecessor',
-    size: 3,
-    play: jointFinishedByNewLeader,
-  },
-  {
-    name: 'a new leader commits its no-op before it completes a joint configuration',
-    size: 3,
-    play: jointFinishedAfterNoOp,
-  },
-  { name: 'a node that is added again without its data gets everything', size: 3, play: readdedWithoutData },
-  {
-    name: 'a pending membership change is dropped when the term of its leader ends',
-    size: 3,
-    play: changeAbortedOnTransfer,
-  },
-  {
-    name: 'a node that another leader has added again gets every entry',
-    size: 3,
-    play: readdedByAnotherLeader,
-  },
-  {
-    name: 'a leader that was removed can lead when it is a member again',
-    size: 3,
-    play: removedLeaderReadded,
-  },
-];
+});

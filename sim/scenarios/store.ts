@@ -1,67 +1,61 @@
-import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
 import { PASSWORD_HASH } from '../revoked-user-client.ts';
-import type { Scenario, ScenarioDriver } from '../scenario-driver.ts';
+import { type Scenario, type ScenarioDriver, scenarioDeclarer } from '../scenario-driver.ts';
 import type { SimNode } from '../sim-node.ts';
+import { snapshotIndexOf } from './entries.ts';
 
 /** Starts a cluster that accepts every operation, and returns its leader. */
 function startAtLatestLevel(driver: ScenarioDriver): SimNode {
-  const leader = driver.node(1);
-  driver.start();
-  driver.establishLeader(leader);
-  driver.waitUntil(
-    () => leader.replica?.store.level === MAX_FEATURE_LEVEL,
-    'the cluster reaches the latest feature level',
-  );
+  const [leader] = driver.startWithLeader();
+  driver.waitForLevel(leader);
   return leader;
 }
 
-function batchedRenewal(driver: ScenarioDriver): void {
+export const STORE_SCENARIOS: Scenario[] = [];
+const scenario = scenarioDeclarer(STORE_SCENARIOS);
+
+scenario('a batched renewal extends each of its leases', driver => {
   const leader = startAtLatestLevel(driver);
   const leases = [driver.grantLease(leader, 2), driver.grantLease(leader, 3)];
   for (const lease of leases)
-    driver.expectOk(
-      driver.request(leader, { op: 'set', key: `/${lease}`, value: '', lease }),
-      'a leased key',
-    );
+    driver.requestOk(leader, { op: 'set', key: `/${lease}`, value: '', lease }, 'a leased key');
   for (let round = 0; round < 5; round += 1) {
     driver.elapse(1_000);
-    driver.expectOk(driver.request(driver.node(2), { op: 'renew', leases: [...leases, 99] }), 'a renewal');
+    driver.requestOk(driver.node(2), { op: 'renew', leases: [...leases, 99] }, 'a renewal');
   }
-  driver.expectOk(driver.request(leader, { op: 'list' }), 'a read');
-  driver.recover();
-}
+  driver.requestOk(leader, { op: 'list' }, 'a read');
+});
 
 /** A user fills a quota while a follower is down. The follower learns of it only from a snapshot. */
-function quotaInSnapshot(driver: ScenarioDriver): void {
-  const leader = startAtLatestLevel(driver);
-  const follower = driver.node(3);
-  driver.world.kill(follower);
-  for (const request of [
-    { op: 'set-user', user: 'root', hash: PASSWORD_HASH, all: true },
-    { op: 'set-role', role: 'app', write: ['/'], limits: { keys: 1 } },
-    { op: 'set-user', user: 'ann', hash: PASSWORD_HASH, roles: ['app'] },
-    { op: 'access', on: true },
-  ] as const)
-    driver.expectOk(driver.request(leader, request), request.op);
-  const login = leader.replica?.store.access.user('ann')?.login;
-  driver.expectOk(
-    driver.request(leader, { op: 'set', key: '/a', value: '1' }, login),
-    'a key within the quota',
-  );
-  driver.elapse(3_000);
-  driver.expectOk(driver.request(leader, { op: 'snapshot' }), 'a snapshot');
-  driver.world.start(follower);
-  driver.waitUntil(
-    () => (follower.raft?.state.snapshot.index ?? 0) > 0,
-    'the follower installs the snapshot',
-  );
-  const excess = driver.request(follower, { op: 'set', key: '/b', value: '2' }, login);
-  driver.expectRejected(excess, 'LIMIT_REACHED', 'a key beyond the quota');
-  driver.recover();
-}
+scenario(
+  'a follower enforces quotas after it installs a snapshot',
+  { segmentBytes: 500, limits: { entries: 100_000, bytes: 67_108_864, tail: 0, catchUp: 0 } },
+  driver => {
+    const leader = startAtLatestLevel(driver);
+    const follower = driver.node(3);
+    driver.world.kill(follower);
+    for (const request of [
+      { op: 'set-user', user: 'root', hash: PASSWORD_HASH, all: true },
+      { op: 'set-role', role: 'app', write: ['/'], limits: { keys: 1 } },
+      { op: 'set-user', user: 'ann', hash: PASSWORD_HASH, roles: ['app'] },
+      { op: 'access', on: true },
+    ] as const)
+      driver.requestOk(leader, request, request.op);
+    const login = leader.replica?.store.access.user('ann')?.login;
+    driver.expectOk(
+      driver.request(leader, { op: 'set', key: '/a', value: '1' }, login),
+      'a key within the quota',
+    );
+    driver.elapse(3_000);
+    driver.requestOk(leader, { op: 'snapshot' }, 'a snapshot');
+    driver.world.start(follower);
+    driver.waitUntil(() => snapshotIndexOf(follower) > 0, 'the follower installs the snapshot');
+    const excess = driver.request(follower, { op: 'set', key: '/b', value: '2' }, login);
+    driver.expectRejected(excess, 'LIMIT_REACHED', 'a key beyond the quota');
+  },
+);
 
 /** The writes are small, but their conditions exceed a frame together. */
-function largeConditions(driver: ScenarioDriver): void {
+scenario('a follower catches up on entries with large conditions', { segmentBytes: 67_108_864 }, driver => {
   const leader = startAtLatestLevel(driver);
   driver.world.kill(driver.node(3));
   const condition = { key: '/config', value: 'x'.repeat(900_000) };
@@ -69,22 +63,4 @@ function largeConditions(driver: ScenarioDriver): void {
     const write = driver.write(leader, { op: 'set', key: '/a', value: `${count}`, if: [condition] });
     driver.expectRejected(write, 'CONFLICT', 'a write with a large condition');
   }
-  driver.recover();
-}
-
-export const STORE_SCENARIOS: readonly Scenario[] = [
-  { name: 'a batched renewal extends each of its leases', size: 3, play: batchedRenewal },
-  {
-    name: 'a follower enforces quotas after it installs a snapshot',
-    size: 3,
-    segmentBytes: 500,
-    limits: { entries: 100_000, bytes: 67_108_864, tail: 0, catchUp: 0 },
-    play: quotaInSnapshot,
-  },
-  {
-    name: 'a follower catches up on entries with large conditions',
-    size: 3,
-    segmentBytes: 67_108_864,
-    play: largeConditions,
-  },
-];
+});

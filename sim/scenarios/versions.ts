@@ -2,7 +2,12 @@ import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
 import type { Request } from '../../src/wire/ops.ts';
 import { type Build, CURRENT_BUILD, nextBuild } from '../builds.ts';
 import { markCondition } from '../ledger.ts';
-import type { RequestHandle, Scenario, ScenarioDriver } from '../scenario-driver.ts';
+import {
+  type RequestHandle,
+  type Scenario,
+  type ScenarioDriver,
+  scenarioDeclarer,
+} from '../scenario-driver.ts';
 import type { SimNode } from '../sim-node.ts';
 import { hasEntriesAfter, lastIndexOf } from './entries.ts';
 
@@ -19,16 +24,13 @@ function put(driver: ScenarioDriver, node: SimNode, mark: string): RequestHandle
   return driver.request(node, request as unknown as Request);
 }
 
-function waitForLevel(driver: ScenarioDriver, node: SimNode, level: number): void {
-  driver.waitUntil(() => node.replica?.store.level === level, `${node.id} is at feature level ${level}`);
-}
+export const VERSION_SCENARIOS: Scenario[] = [];
+const scenario = scenarioDeclarer(VERSION_SCENARIOS);
 
 /** Whichever node leads, a new operation is rejected until the last member is upgraded. */
-function rollingUpgrade(driver: ScenarioDriver): void {
-  const [first, second, third] = [driver.node(1), driver.node(2), driver.node(3)];
-  driver.start();
-  driver.establishLeader(first);
-  waitForLevel(driver, first, MAX_FEATURE_LEVEL);
+scenario('a new operation is rejected until every member supports it', driver => {
+  const [first, second, third] = driver.startWithLeader();
+  driver.waitForLevel(first);
   for (const node of [first, second]) {
     restartWith(driver, node, nextBuild());
     driver.establishLeader(node);
@@ -36,15 +38,44 @@ function rollingUpgrade(driver: ScenarioDriver): void {
     driver.expectOk(driver.set(node, '/old', node.id), 'an old operation');
   }
   restartWith(driver, third, nextBuild());
-  waitForLevel(driver, third, MAX_FEATURE_LEVEL + 1);
+  driver.waitForLevel(third, MAX_FEATURE_LEVEL + 1);
   driver.expectOk(put(driver, third, 'done'), 'the new operation');
   driver.waitForConvergence();
   driver.establishLeader(third);
-  driver.recover();
-}
+});
+
+/** An operator holds the feature level at one node. No leader raises it, and every node can be downgraded. */
+scenario('a held feature level stays until it is released', driver => {
+  const [first, second, third] = [driver.node(1), driver.node(2), driver.node(3)];
+  driver.start();
+  driver.establishLeader(second);
+  driver.waitForLevel(second);
+  restartWith(driver, first, nextBuild());
+  driver.requestOk(first, { op: 'hold-level', on: true }, 'the hold');
+  for (const node of [second, third]) restartWith(driver, node, nextBuild());
+  for (const node of [third, first, second]) {
+    driver.establishLeader(node);
+    driver.elapse(2_000);
+    driver.expectRejected(put(driver, node, `${node.id} leads`), 'CHANGE_IN_PROGRESS', 'the new operation');
+  }
+  for (const node of [first, second, third]) restartWith(driver, node, CURRENT_BUILD);
+  driver.establishLeader(first);
+  driver.expectOk(driver.set(first, '/old', 'back'), 'an old operation');
+  for (const node of [first, second, third]) restartWith(driver, node, nextBuild());
+  driver.establishLeader(third);
+  driver.elapse(2_000);
+  driver.expectRejected(
+    put(driver, third, 'held'),
+    'CHANGE_IN_PROGRESS',
+    'the new operation, after the downgrade',
+  );
+  driver.requestOk(first, { op: 'hold-level', on: false }, 'the release');
+  driver.waitForLevel(third, MAX_FEATURE_LEVEL + 1);
+  driver.expectOk(put(driver, first, 'done'), 'the new operation');
+});
 
 /** A node is downgraded just as the others move to a feature level that it does not support. */
-function downgradedPastLevel(driver: ScenarioDriver): void {
+scenario('a node that does not support the feature level of its cluster stops', driver => {
   const [leader, second, third] = [driver.node(1), driver.node(2), driver.node(3)];
   let stopped: SimNode | undefined;
   driver.world.onOutdated = node => {
@@ -53,7 +84,7 @@ function downgradedPastLevel(driver: ScenarioDriver): void {
   };
   driver.start();
   driver.establishLeader(leader);
-  waitForLevel(driver, leader, MAX_FEATURE_LEVEL);
+  driver.waitForLevel(leader);
   for (const node of [second, leader]) restartWith(driver, node, nextBuild());
   driver.establishLeader(leader);
   driver.waitForConvergence();
@@ -76,46 +107,4 @@ function downgradedPastLevel(driver: ScenarioDriver): void {
   driver.waitUntil(() => stopped === third, 'the node that does not support the feature level stops');
   restartWith(driver, third, nextBuild());
   driver.expectOk(put(driver, third, 'done'), 'the new operation');
-  driver.recover();
-}
-
-/** An operator holds the feature level at one node. No leader raises it, and every node can be downgraded. */
-function heldLevel(driver: ScenarioDriver): void {
-  const [first, second, third] = [driver.node(1), driver.node(2), driver.node(3)];
-  driver.start();
-  driver.establishLeader(second);
-  waitForLevel(driver, second, MAX_FEATURE_LEVEL);
-  restartWith(driver, first, nextBuild());
-  driver.expectOk(driver.request(first, { op: 'hold-level', on: true }), 'the hold');
-  for (const node of [second, third]) restartWith(driver, node, nextBuild());
-  for (const node of [third, first, second]) {
-    driver.establishLeader(node);
-    driver.elapse(2_000);
-    driver.expectRejected(put(driver, node, `${node.id} leads`), 'CHANGE_IN_PROGRESS', 'the new operation');
-  }
-  for (const node of [first, second, third]) restartWith(driver, node, CURRENT_BUILD);
-  driver.establishLeader(first);
-  driver.expectOk(driver.set(first, '/old', 'back'), 'an old operation');
-  for (const node of [first, second, third]) restartWith(driver, node, nextBuild());
-  driver.establishLeader(third);
-  driver.elapse(2_000);
-  driver.expectRejected(
-    put(driver, third, 'held'),
-    'CHANGE_IN_PROGRESS',
-    'the new operation, after the downgrade',
-  );
-  driver.expectOk(driver.request(first, { op: 'hold-level', on: false }), 'the release');
-  waitForLevel(driver, third, MAX_FEATURE_LEVEL + 1);
-  driver.expectOk(put(driver, first, 'done'), 'the new operation');
-  driver.recover();
-}
-
-export const VERSION_SCENARIOS: readonly Scenario[] = [
-  { name: 'a new operation is rejected until every member supports it', size: 3, play: rollingUpgrade },
-  { name: 'a held feature level stays until it is released', size: 3, play: heldLevel },
-  {
-    name: 'a node that does not support the feature level of its cluster stops',
-    size: 3,
-    play: downgradedPastLevel,
-  },
-];
+});
