@@ -21,7 +21,6 @@ export interface Targets {
   readonly addresses: readonly Address[];
   readonly isGrpc: boolean;
   readonly dial: Dial;
-  /** The user, if there is one. */
   readonly login: Login | undefined;
   readonly tls: ClientTls | undefined;
 }
@@ -103,7 +102,6 @@ function toDialTarget(address: Address, configured = address): DialTarget {
   return { address: dialled, name: formatAddress(address), configuredName: formatAddress(configured) };
 }
 
-/** How an address list finds and orders its addresses. */
 export interface AddressListOptions {
   /** Looks up names; by default the system does. */
   readonly find?: Lookup | undefined;
@@ -188,7 +186,6 @@ export class AddressList {
     return this.#targets.length === 1;
   }
 
-  /** The addresses that have none of these names. */
   except(names: readonly string[]): DialledAddress[] {
     const others = this.#targets.filter(({ name }) => !names.includes(name));
     return others.map(({ address }) => address);

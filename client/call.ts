@@ -13,7 +13,6 @@ const MAX_ENVELOPE_BYTES = 128;
 
 /** The properties of an operation that decide how it may be sent. */
 interface OpTraits {
-  /** The name as JSON. */
   readonly quotedName: string;
   /** Whether it is idempotent. */
   readonly isSafe: boolean;

@@ -36,7 +36,6 @@ export class ClusterIdentity {
   #featureLevel = 0;
   #clusterReplaced = newReplacementController();
 
-  /** Whether a node has named the cluster yet. */
   get isKnown(): boolean {
     return this.#identity !== undefined;
   }

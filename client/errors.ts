@@ -98,7 +98,6 @@ interface PendingRequest {
   readonly timeout: number;
   /** Whether it is idempotent. */
   readonly isSafe: boolean;
-  /** The last retryable error. */
   readonly lastError: ClientError | undefined;
   /** The last node that was sent the request and did not reply. */
   readonly unansweredBy: string | undefined;
@@ -197,7 +196,6 @@ export function clientClosedError(call: PendingRequest, sentTo: string | undefin
   );
 }
 
-/** The signal of the caller was aborted. */
 export function abortError(
   call: PendingRequest,
   signal: AbortSignal,

@@ -46,13 +46,11 @@ export type Request = Fields & { readonly op: string; readonly timeout?: number 
 
 /** Handles the events of the connection. */
 export interface CallsOwner {
-  /** The connection is open. */
   opened(): void;
   /** The connection is lost, or could not be opened. */
   lost(error: Error): void;
 }
 
-/** Handles the events of a stream. */
 export interface StreamEvents {
   /** The first reply, or the error. */
   onReply(outcome: Outcome): void;

@@ -22,7 +22,6 @@ export interface Link {
   readonly wasOpen: boolean;
   /** Bytes that can be written before backpressure applies. */
   readonly writeCapacity: number;
-  /** When the node last sent anything. */
   readonly lastReceivedAt: number;
   write(text: string): void;
   /** Closes the connection. `reason` is a predicate that follows the address in messages. */
@@ -43,7 +42,6 @@ export interface DialledAddress extends Address {
   readonly name?: string;
 }
 
-/** Opens a connection to a node. */
 export type Dial = (address: DialledAddress, owner: LinkOwner) => Link;
 
 /** A stream on a connection. The node closes it with a push that says why. */

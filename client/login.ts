@@ -22,7 +22,6 @@ export function parseAddressUser(address: string): string | undefined {
   return user;
 }
 
-/** The address without the user. */
 export function withoutUser(address: string): string {
   return address.replace(/^(\s*(?:[a-z]+:\/\/)?).*@/i, '$1');
 }

@@ -108,7 +108,6 @@ export class Outbox {
     return this.#queue.filter(call => !call.isSettled && call.deadline <= now);
   }
 
-  /** Removes the settled calls. */
   dropSettled(): void {
     this.#queue = this.#queue.filter(call => !call.isSettled);
   }
@@ -120,7 +119,6 @@ export class Outbox {
     return queue;
   }
 
-  /** Removes and returns all calls. */
   takeAll(): Call[] {
     const calls = [...this.takeQueue(), ...this.#paused];
     this.#paused.clear();

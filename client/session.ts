@@ -178,7 +178,6 @@ export class Session {
     if (this.#id === session) this.#id = undefined;
   }
 
-  /** The cluster was replaced. */
   invalidate(): void {
     this.#id = undefined;
   }

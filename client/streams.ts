@@ -8,7 +8,6 @@ const LEADER_CHECK_INTERVAL_MS = 2_000;
 /** One reply without a leader may just be an election. This many in a row mean that the node is partitioned. */
 const MAX_LEADERLESS_CHECKS = 2;
 
-/** Owns the connections. */
 export interface StreamsOwner {
   submit(call: Call, signal: undefined): void;
   /** Asks the node to end a stream that is no longer needed. */
@@ -80,7 +79,6 @@ export class Streams {
     }
   }
 
-  /** The client is closed. */
   shutDown(): void {
     for (const stream of [...this.#attachments.keys()]) {
       stream.end(localError('SHUTTING_DOWN', 'this client is closed', { op: stream.op }, { retry: false }));

@@ -64,7 +64,6 @@ function childEnvironment(): NodeJS.ProcessEnv {
   );
 }
 
-/** Reads the address from what the node prints. */
 function waitForAddress(child: ChildProcess): Promise<string> {
   const { stdout, stderr } = child;
   return new Promise((resolve, reject) => {

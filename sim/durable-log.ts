@@ -25,7 +25,6 @@ export class DurableLog {
   #base = 0;
   #entries: DurableEntry[] = [];
   #segments: FileCursor[] = [];
-  /** The position of the next segment to read. */
   #nextSegment = 0;
   #log: SimDirectory | undefined;
   #logVersion = 0;
@@ -137,7 +136,6 @@ export class DurableLog {
     }
   }
 
-  /** Updates the list of segments. */
   #listSegments(log: SimDirectory): void {
     this.#log = log;
     this.#logVersion = log.version;

@@ -50,7 +50,6 @@ export class EventLoop {
     return this.#isPaused;
   }
 
-  /** Runs a callback for an event from a socket or the disk. */
   runIoCallback(run: () => void): void {
     if (this.#isStopped) return;
     if (this.#isPaused) this.#deferredIo.push(run);

@@ -4,7 +4,6 @@ import { HEALTHY_NETWORK, type NetworkConditions, type NetworkPath } from './net
 import type { SimNode } from './sim-node.ts';
 import type { World } from './world.ts';
 
-/** All faults, with their relative frequencies. */
 const FAULT_WEIGHTS = {
   kill: 4,
   'lose power': 4,

@@ -3,7 +3,6 @@ import { checkLinearizable } from './linearizability.ts';
 import type { Operation } from './register.ts';
 import { violated } from './violation.ts';
 
-/** The number of operations with each outcome. */
 export interface OutcomeCounts {
   done: number;
   conflict: number;

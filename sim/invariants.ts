@@ -45,7 +45,6 @@ export class Invariants {
   readonly #nodes: readonly SimNode[];
   readonly #messageChecker: MessageChecker;
   readonly #tracked = new Map<string, TrackedNode>();
-  /** The leader of each term. */
   readonly #leaders = new Map<number, string>();
   readonly #fingerprints = new Map<number, EntryFingerprint>();
   /** The indexes at which there is a configuration in some log, in order. */
@@ -54,7 +53,6 @@ export class Invariants {
   #committed = { last: 0, configuration: NO_CONFIGURATION };
   /** Entries with a configuration that are new since the last callback. */
   readonly #newConfigEntries: Entry[] = [];
-  /** The hash of the state at each index. */
   readonly #hashes = new Map<number, string>();
 
   constructor(ledger: Ledger, nodes: readonly SimNode[], messageChecker: MessageChecker) {
@@ -63,7 +61,6 @@ export class Invariants {
     this.#messageChecker = messageChecker;
   }
 
-  /** Checks a node after a callback. */
   check(node: SimNode): void {
     const { raft, replica } = node;
     if (raft === undefined || replica === undefined) return;
@@ -321,7 +318,6 @@ export class Invariants {
     );
   }
 
-  /** The latest committed configuration. */
   get configuration(): Configuration {
     const { lastIndex: last } = this.#ledger;
     if (this.#committed.last !== last) {

@@ -91,7 +91,6 @@ export class Ledger {
     for (const { effect } of this.commitsOf(mark)) checkDenied(mark, effect);
   }
 
-  /** Records the time when a leader appends an entry. */
   recordAppend({ index, term }: Entry): void {
     this.#appendedAt.set(entryKey(index, term), this.#options.now());
   }

@@ -51,7 +51,6 @@ function report(label: string, violation: Violation | undefined): number {
   return violation === undefined ? 0 : 1;
 }
 
-/** Runs all scenarios. Returns the exit status. */
 function runScenarios(): number {
   return Math.max(...SCENARIOS.map(({ name }) => report(name, playScenario(name))));
 }

@@ -11,7 +11,6 @@ import { atIndex, type ExpectedReply, type Fields, Rejection, replyOf } from './
 import { type Expiring, ReplyCache } from './model/sessions.ts';
 import { WorkBudget } from './model/work.ts';
 
-/** The effect of a command. */
 export interface Effect {
   readonly reply: ExpectedReply;
   /** The revision afterwards. */

@@ -117,7 +117,6 @@ function* tasksFor({ caughtBy }: Mutant, seeds: number | undefined): Generator<T
   for (let seed = 1; seed <= seeds; seed += 1) yield { kind: 'seed', seed };
 }
 
-/** Tests mutants on all cores. */
 export async function testMutants(
   mutants: readonly Mutant[],
   options: MutationOptions,

@@ -23,7 +23,9 @@ export class TaskWorker {
 
   async run(task: Task): Promise<TaskResult> {
     const timeout = new AbortController();
-    const cancel = onDeadline(TASK_TIMEOUT_MS, elapsed => timeout.abort(new Error(`timed out after ${elapsed}`)));
+    const cancel = onDeadline(TASK_TIMEOUT_MS, elapsed =>
+      timeout.abort(new Error(`timed out after ${elapsed}`)),
+    );
     try {
       this.#worker.postMessage(task);
       return (await once(this.#worker, 'message', { signal: timeout.signal }))[0];

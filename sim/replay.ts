@@ -36,7 +36,6 @@ interface SentMessage extends MessageView {
 export class Replay implements SceneSource, TimeControl {
   pace = 0.1;
   readonly end: number;
-  /** The message of the violation, if there is one. */
   readonly violation: string | undefined;
   /** What is shown, and how it ends. */
   readonly description: string;

@@ -25,7 +25,6 @@ const STORE_ERROR_CODES: ReadonlySet<string> = new Set([
  */
 export class ReplyChecker {
   readonly #ledger: Ledger;
-  /** The highest revision that any client has seen. */
   #highestSeenRev = 0;
   /** Leases and sessions that were granted to a client. */
   readonly #assignedIds = new Set<string>();

@@ -41,7 +41,6 @@ export interface RequestHandle {
   outcome: Outcome | undefined;
 }
 
-/** Messages that a scenario delays. */
 export interface HeldMessages {
   readonly count: () => number;
   readonly some: (test: (message: NodeMessage) => boolean) => boolean;
@@ -134,7 +133,6 @@ export class ScenarioDriver {
     if (this.world.violation !== undefined) throw new ScenarioAborted();
   }
 
-  /** From now on, drops the messages for which this returns true. */
   dropMessages(isLost: MessageFilter): void {
     this.#filters.push((from, to, message) => !isLost(from, to, message));
   }
@@ -205,12 +203,10 @@ export class ScenarioDriver {
     return this.request(node, { op: 'txn', if: [markCondition(`s${this.#markCount}`)], then: steps });
   }
 
-  /** Returns the session id. */
   openSession(node: SimNode, ttl: number): number {
     return this.#requestId(node, { op: 'session', ttl }, 'session');
   }
 
-  /** Returns the lease id. */
   grantLease(node: SimNode, ttl: number): number {
     return this.#requestId(node, { op: 'grant', ttl }, 'lease');
   }

@@ -4,7 +4,6 @@ import { SimDirectory } from './sim-directory.ts';
 import { SimFile } from './sim-file.ts';
 import { withWindowsRules } from './windows-rules.ts';
 
-/** What a disk needs from the simulated world. */
 export interface DiskWorld {
   readonly rng: Rng;
   readonly after: (delayUs: number, run: () => void) => void;
@@ -191,7 +190,6 @@ export class SimDisk {
     throw systemError(found === undefined ? 'ENOENT' : 'ENOTDIR', path);
   }
 
-  /** The file or directory at a path. */
   find(path: string): SimFile | SimDirectory | undefined {
     let item: SimFile | SimDirectory | undefined = this.root;
     for (const name of path.split('/')) {

@@ -1,6 +1,5 @@
 import type { Rng } from './core/rng.ts';
 
-/** A pending sync, and the length of the file that it covers. */
 export interface PendingSync {
   size: number;
 }

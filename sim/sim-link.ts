@@ -32,7 +32,6 @@ export interface LinkOptions {
   readonly timeline: Timeline;
   readonly path: NetworkPath;
   readonly from: LinkEnd;
-  /** The node at the address, if there is one. */
   readonly to: LinkEnd | undefined;
   readonly handshake: Handshake;
   readonly events: LinkEvents;

@@ -8,7 +8,6 @@ import { type LinkEnd, SimLink } from './sim-link.ts';
 export interface NetworkOptions {
   readonly timeline: Timeline;
   readonly rng: Rng;
-  /** The node that listens at an address. */
   readonly nodeAt: (address: string) => LinkEnd | undefined;
   readonly onSend: (from: string, to: string, message: NodeMessage) => void;
   readonly onArrival: (from: string, to: string, message: NodeMessage) => boolean;

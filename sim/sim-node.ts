@@ -35,12 +35,9 @@ const SWEEP_INTERVAL_MS = 50;
 /** The part of the server that `status` needs. */
 const STUB_SERVER = { connections: 0, uptime: 0, security: NO_SECURITY } as LineServer;
 
-/** Events of a node. */
 export interface NodeEvents {
   onStart(node: SimNode): void;
-  /** Called after each callback of its event loop. */
   afterCallback(node: SimNode): void;
-  /** Called when the code of the node throws. */
   onThrow(node: SimNode, error: unknown): void;
   /** Called when the node reports that it must stop. */
   onFatal(node: SimNode, error: Error): void;
@@ -64,7 +61,6 @@ export interface SimNodeOptions extends NodeAddress {
   readonly events: NodeEvents;
 }
 
-/** A pending request at the server of a node. */
 interface PendingRequest extends Responder {
   readonly request: Request;
 }

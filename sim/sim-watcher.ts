@@ -16,7 +16,6 @@ export interface SimWatcherOptions extends ClientContext {
   readonly ledger: Ledger;
 }
 
-/** A message of a watch. */
 interface WatchMessage {
   readonly rev?: number;
   readonly events?: readonly { readonly key: string }[];
@@ -197,7 +196,6 @@ interface ConnectionEvents {
   readonly onOutcome: (outcome: Outcome) => void;
 }
 
-/** The connection of a client to one process of a node. */
 class Connection implements Client {
   readonly node: SimNode;
   lastReceivedAt: number;

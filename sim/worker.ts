@@ -4,7 +4,6 @@ import { playScenario } from './scenarios.ts';
 import { type SeedResult, simulate } from './simulate.ts';
 import { runUnitTest, type UnitTest } from './unit-test.ts';
 
-/** A task for a worker thread. */
 export type Task =
   | { readonly kind: 'seed'; readonly seed: number; readonly duration?: number }
   | { readonly kind: 'scenario'; readonly name: string }

@@ -41,14 +41,12 @@ export interface WorldOptions {
   readonly history?: HistoryBounds | undefined;
   /** The times for heartbeats and elections; those of production by default. */
   readonly timing?: Timing | undefined;
-  /** Receives every line of the trace. */
   readonly trace?: ((line: string) => void) | undefined;
 }
 
 /** For all nodes in one run. The busiest runs need a tenth of this. */
 const MAX_CALLBACKS = 2_000_000;
 
-/** Decides whether a message arrives. */
 export type MessageFilter = (from: string, to: string, message: NodeMessage) => boolean;
 
 /**
@@ -84,7 +82,6 @@ export class World {
   onReport: (text: string) => void = () => {};
   /** Called for every message when it leaves. */
   onSent: (from: string, to: string, message: NodeMessage) => void = () => {};
-  /** Called for each node before it starts. */
   beforeStart: (node: SimNode) => void = () => {};
   /** Rewrites a client's request before it is sent. */
   rewriteRequest: (request: Request) => Request = request => request;
@@ -356,7 +353,6 @@ export class World {
     node.request(request, checkAndReply, undefined, login);
   }
 
-  /** The checks at the end of a run. */
   runFinalChecks(): void {
     this.#guard(() => {
       this.invariants.checkAllDurable();

@@ -133,7 +133,6 @@ function assertNameAvailable(directory: string, { name, names }: Subject): void 
   );
 }
 
-/** The subjects of the certificates in a directory. */
 function readSubjects(directory: string): Subject[] {
   const problem = 'is not a certificate: remove it, and create it again with --nodes or --user';
   return readdirSync(directory)

@@ -74,7 +74,6 @@ async function fetchClientsAt(
   }
 }
 
-/** All clients of the node that a client is connected to. */
 async function fetchClients(invocation: Invocation, context: CommandContext) {
   const connected: (ConnectedClient & { readonly node: string })[] = [];
   let from: number | undefined;

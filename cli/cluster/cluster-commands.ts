@@ -178,7 +178,6 @@ const FORCE_FLAG: Flag = {
   about: 'proceed even if a majority of the new voters is down, which stops the cluster until they return',
 };
 
-/** Requests a change of the members, and prints the new members. */
 async function requestMembershipChange(
   op: string,
   fields: Readonly<Record<string, unknown>>,

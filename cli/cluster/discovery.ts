@@ -61,7 +61,6 @@ export interface DiscoveryOptions {
   /** Reports progress. The text follows the name of the node. */
   readonly log: (text: string) => void;
   readonly signal: AbortSignal;
-  /** The certificates and the secret of this node. */
   readonly security?: Security | undefined;
   /** The HTTP proxy for connections to other nodes, if there is one. */
   readonly proxy?: string | undefined;

@@ -33,9 +33,7 @@ export interface JoinOptions {
   readonly wantsVote: boolean;
   /** Reports progress. The text follows the name of the node. */
   readonly log: (text: string) => void;
-  /** Stops the attempts. */
   readonly signal: AbortSignal;
-  /** The certificates and the secret of this node. */
   readonly security?: Security | undefined;
   /** The HTTP proxy for connections to other nodes, if there is one. */
   readonly proxy?: string | undefined;
@@ -258,7 +256,6 @@ async function rejectWipedMember(other: StatusReply, options: JoinOptions): Prom
   throw new RaftlineError(failure('CLUSTER_MISMATCH', message, { retry: true }));
 }
 
-/** Throws when this node was removed from the cluster. */
 async function assertNotRemoved(send: SendRequest, options: JoinOptions): Promise<void> {
   const { self, cluster } = options;
   if (cluster == null) return;

@@ -155,7 +155,6 @@ interface RespondingMember extends MemberProbe {
 const LAG_WARNING_ENTRIES = 1_000;
 const EMPTY_CELL = '–';
 
-/** The whole output of `status`. */
 export function formatStatus(seedStatus: StatusReply, probes: readonly MemberProbe[]): string {
   const [head = '', ...rows] = formatTable(seedStatus, probes).map(escapeInvisible);
   const findingLines = collectFindings(seedStatus, probes).map(escapeInvisible);

@@ -234,7 +234,6 @@ async function readValueArg(
 
 const STDIN_FD = 0;
 
-/** Whether an input is a pipe or a socket. */
 function isPipe(descriptor: number): boolean {
   // `isFIFO` of Node.js is always false on Windows, although the mode bits are right.
   const type = fstatSync(descriptor).mode & 0o170000;

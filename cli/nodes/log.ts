@@ -65,7 +65,6 @@ class LogPrinter {
     this.#isJson = isJson;
   }
 
-  /** One line about the node. */
   printNode({ node, cluster }: DirectoryIdentity, vote: Vote | undefined): void {
     if (this.#isJson) return;
     const nodeLabel = `node ${node}, ${cluster === null ? 'no cluster' : `cluster ${cluster}`}`;
@@ -243,7 +242,6 @@ function catchCorruption(read: () => void): DataDirectoryError | undefined {
   }
 }
 
-/** The header of the newest snapshot that is intact. */
 async function newestSnapshotHeader({
   snapshots: directory,
 }: DataDirectory): Promise<SnapshotHeader | undefined> {

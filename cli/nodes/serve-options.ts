@@ -50,7 +50,6 @@ const TIMING_FLAGS: Readonly<Record<string, Flag>> = {
   },
 };
 
-/** The timing from the flags; undefined without any. */
 export function readTiming({ flags }: Invocation): Timing | undefined {
   const names = Object.keys(TIMING_FLAGS).filter(name => flags[name] !== undefined);
   if (names.length === 0) return undefined;
@@ -85,7 +84,6 @@ function assertDistinctAddresses(addresses: Readonly<Record<string, Address | un
   }
 }
 
-/** The limits at which a node compacts its log. */
 const COMPACTION_FLAGS: Readonly<Record<string, Flag>> = {
   'compact-entries': {
     type: 'integer',
@@ -107,7 +105,6 @@ const COMPACTION_FLAGS: Readonly<Record<string, Flag>> = {
   },
 };
 
-/** The limits from the flags; undefined without any. */
 function readLimits({ flags }: Invocation): CompactionLimits | undefined {
   const { 'compact-entries': entries, 'compact-bytes': bytes, 'catch-up-bytes': catchUp } = flags;
   if (entries === undefined && bytes === undefined && catchUp === undefined) return undefined;
@@ -141,7 +138,6 @@ const HISTORY_FLAGS: Readonly<Record<string, Flag>> = {
   },
 };
 
-/** The bounds from the flags; undefined without any. */
 export function readHistory({ flags }: Invocation): HistoryBounds | undefined {
   const { 'history-revisions': maxRevisions, 'history-time': time, 'history-size': size } = flags;
   if (maxRevisions === undefined && size === undefined && time === undefined) return undefined;

@@ -15,7 +15,6 @@ interface Setting {
   readonly name: string;
 }
 
-/** The flags of one source. */
 type SettingSource = ReadonlyMap<string, Setting>;
 
 /** The flags from all sources. */
@@ -29,7 +28,6 @@ const BOOTSTRAP_FLAGS: readonly string[] = ['nodes', 'join', 'discovery', 'size'
 /** RAFTLINE_TRANSPORT is not read here, since it is only a default, which stage 3 ignores. */
 const FLAGS_WITHOUT_ENV: ReadonlySet<string> = new Set(['transport']);
 
-/** The environment variable for a flag. */
 export function envVariableFor(flag: string): string {
   return `RAFTLINE_${flag.toUpperCase().replaceAll('-', '_')}`;
 }

@@ -16,7 +16,6 @@ export interface Flag {
   readonly min?: number;
 }
 
-/** A parsed command line. */
 export interface Invocation {
   readonly args: readonly string[];
   readonly flags: Readonly<Record<string, string | number | boolean | undefined>>;

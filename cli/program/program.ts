@@ -15,7 +15,6 @@ import { commandHelp, programHelp } from './help.ts';
 import { errorPrefixOf, exitOnOutputError, print, printError, quoteIfNeeded, reportError } from './output.ts';
 import { findGitBashMangledArg } from './windows.ts';
 
-/** Lazy loaders by command name. */
 export type CommandLoaders = Readonly<Record<string, () => Promise<Command>>>;
 
 /** `completion` is built here because it needs the list of all commands. */

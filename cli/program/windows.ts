@@ -73,7 +73,6 @@ function quoteBatchArgument(text: string): string {
   return `"${escaped}"`;
 }
 
-/** Forcibly kills a process and its descendants. */
 export function killProcessTree(child: ChildProcess): void {
   const taskkill = join(process.env.SystemRoot ?? 'C:\\Windows', 'System32', 'taskkill.exe');
   const args = ['/pid', String(child.pid), '/t', '/f'];

@@ -1,6 +1,5 @@
 import { createInterface, type Interface } from 'node:readline';
 
-/** The completions of the last word of a line, and that word. */
 export type Completion = [candidates: string[], word: string];
 
 export interface LineHandler {

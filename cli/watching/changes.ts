@@ -6,7 +6,6 @@ import { UsageError } from '../program/command-spec.ts';
 import { formatCount, print, printError, printTable, quoteIfNeeded } from '../program/output.ts';
 import { formatLocalTime } from '../program/times.ts';
 
-/** Values are truncated to this width at a terminal. */
 const MAX_VALUE_WIDTH = 40;
 
 export const changes = clientCommand({

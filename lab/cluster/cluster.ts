@@ -42,7 +42,6 @@ export interface ClusterOptions extends Pick<ProcessOptions, 'program' | 'onEnd'
   readonly firstPort?: number;
   /** Whether each node opens an etcd port, if its stage supports one. */
   readonly hasEtcd?: boolean;
-  /** Further flags for every node. */
   readonly flags?: readonly string[];
   /** Further flags for one node, such as those that name its certificate. */
   readonly flagsOf?: (id: string) => readonly string[];
@@ -268,12 +267,10 @@ export class Cluster implements LabCluster {
     return delay + slowMotionDelay;
   }
 
-  /** The directions that are cut now. */
   get cuts(): readonly (readonly [from: string, to: string])[] {
     return this.#switchboard.cuts;
   }
 
-  /** The nodes that are delayed now, with their milliseconds. */
   get delays(): readonly (readonly [id: string, milliseconds: number])[] {
     return this.#switchboard.delays;
   }
@@ -318,7 +315,6 @@ export class Cluster implements LabCluster {
     this.#switchboard.unregister(id);
   }
 
-  /** The id with the next number that no node has had. */
   #nextId(): string {
     const numbers = [...this.#nodes.keys(), ...this.#removed].map(id =>
       Number(/^n(\d+)$/.exec(id)?.[1] ?? 0),
@@ -395,7 +391,6 @@ function createNodeProcess(
   return new NodeProcess({ id, address }, { ...others, flags: allFlags, nodeFlags: nodeFlags?.(id) ?? [] });
 }
 
-/** Whether a node leads, and all other members are connected to it. */
 async function isConnectedLeader(node: NodeProcess): Promise<boolean> {
   try {
     const { role, members } = JSON.parse(await requestOnce(node.address, '{"op":"status"}', POLL_TIMEOUT_MS));

@@ -286,7 +286,6 @@ async function formatStatus(cluster: LabCluster): Promise<string> {
   return [nodes, ...loginHints, ...cuts(cluster), ...delays, ...describePaceAndLoad(cluster)].join('\n');
 }
 
-/** The status of a node, in the order of the columns. */
 async function fetchStatusCells(node: LabNode): Promise<string[]> {
   if (node.state !== 'running') return COLUMNS.map(() => '-');
   try {

@@ -22,7 +22,6 @@ export class LiveCluster implements LiveFeed {
   #timer: NodeJS.Timeout | undefined;
   #lastStateJson = '';
 
-  /** `onCommand` is called with each command from a page. */
   constructor(cluster: Cluster, onCommand: (line: string, reply: string) => void) {
     this.#cluster = cluster;
     this.#session = new Session(cluster, (line, reply) => {

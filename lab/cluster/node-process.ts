@@ -38,7 +38,6 @@ export class StartFailure extends Error {
 export interface ProcessOptions {
   /** The program that the node runs; by default that of this package. */
   readonly program?: string;
-  /** The flags for `raftline serve`. */
   readonly flags: readonly string[];
   /** Flags for Node.js itself. */
   readonly nodeFlags?: readonly string[];
@@ -88,7 +87,6 @@ export class NodeProcess implements LabNode {
     return this.#exit;
   }
 
-  /** The address of its etcd port, if it has one. */
   get etcdAddress(): string | undefined {
     return this.#etcdAddress;
   }

@@ -42,7 +42,6 @@ export async function etcdPortFor(port: number): Promise<number> {
   return (await arePortsFree([preferredPort])) ? preferredPort : 0;
 }
 
-/** Whether all of these ports are free now. */
 export async function arePortsFree(ports: readonly number[]): Promise<boolean> {
   for (const port of ports) if (!(await isPortFree(port))) return false;
   return true;

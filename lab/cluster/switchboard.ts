@@ -167,12 +167,10 @@ export class Switchboard {
     }
   }
 
-  /** The links that are cut. */
   get cuts(): [from: string, to: string][] {
     return [...this.#links.values()].filter(link => link.isCut).map(link => [link.from, link.to]);
   }
 
-  /** The nodes that are delayed, with their milliseconds. */
   get delays(): [id: string, milliseconds: number][] {
     return [...this.#delays].filter(([, milliseconds]) => milliseconds > 0);
   }

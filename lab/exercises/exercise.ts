@@ -1,7 +1,7 @@
-import { wrap } from '../../cli/program/layout.ts';
 import { readFileSync } from 'node:fs';
 import { dirname, join, posix } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { wrap } from '../../cli/program/layout.ts';
 import type { Mutant } from '../../sim/mutants/mutant.ts';
 import { MUTANTS } from '../../sim/mutants.ts';
 import { applyPatch } from '../../sim/variants.ts';
@@ -51,7 +51,6 @@ export interface RuleExercise extends BaseExercise {
 /** A mutant from sim/mutants has to be found. */
 export interface BugExercise extends BaseExercise {
   readonly kind: 'find the bug';
-  /** The name of the mutant. */
   readonly mutant: string;
 }
 
@@ -61,7 +60,6 @@ export type Exercise = RuleExercise | BugExercise;
 export const RULE_MARKER = 'YOUR RULE';
 const MAX_LINE_CHARS = 110;
 
-/** The file of the project that the exercise is about. */
 export function fileOf(exercise: Exercise): string {
   return exercise.kind === 'write the rule' ? exercise.file : mutantOf(exercise).file.replace(/\.js$/, '.ts');
 }
@@ -108,7 +106,6 @@ function withBug(source: string, exercise: BugExercise): string {
   return applyPatch(source, { file, find: found, replace: replace.trim() });
 }
 
-
 /** The relative imports of a module, as they have to be when it moves from one directory of the project to another. */
 export function rebaseImports(text: string, from: string, to: string): string {
   return text.replace(
@@ -120,7 +117,6 @@ export function rebaseImports(text: string, from: string, to: string): string {
   );
 }
 
-/** All tests that judge an exercise. */
 export function testsOf(exercise: Exercise): readonly TestSelection[] {
   const scenario = exercise.kind === 'find the bug' ? mutantOf(exercise).caughtBy : undefined;
   return typeof scenario === 'string' ? [{ scenario }, ...exercise.tests] : exercise.tests;

@@ -1,7 +1,7 @@
-import { wrap } from '../../cli/program/layout.ts';
 import { rmSync, unwatchFile, watchFile } from 'node:fs';
 import { constants } from 'node:os';
 import { createInterface } from 'node:readline';
+import { wrap } from '../../cli/program/layout.ts';
 import { alignColumns, colourise } from '../../cli/program/output.ts';
 import { messageOf } from '../../sim/violation.ts';
 import { truncateText } from '../../src/wire/text.ts';

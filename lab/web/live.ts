@@ -27,7 +27,6 @@ type LabEvent =
     }
   | { readonly type: 'told'; readonly number: number; readonly text: string };
 
-/** The connection to the lab. */
 export interface Connection {
   /** Runs a command, and resolves with the text to print. */
   execute(line: string): Promise<string>;
@@ -38,7 +37,6 @@ export class LiveLab implements SceneSource {
   readonly scene: Scene;
   readonly #connection: Connection;
   #pace = 1;
-  /** The number of the last command that was shown. */
   #lastCommandNumber = 0;
   readonly #processes = new Map<string, ProcessState>();
 

@@ -140,7 +140,6 @@ export class ScenarioPlayer implements SceneSource, TimeControl {
     return waiting.some(({ arrives }) => arrives !== Number.POSITIVE_INFINITY);
   }
 
-  /** A message in flight. */
   #flightOf(from: string, to: string, message: Message): InFlightMessage {
     const rule = this.#rules.stackOfMessage(message);
     return { ...messageViewOf(message), from, to, sent: 0, arrives: Number.POSITIVE_INFINITY, rule };

@@ -11,7 +11,6 @@ import {
   valueAt,
 } from './tour.ts';
 
-/** The tours of the stages. */
 export const TOURS: readonly Tour[] = [
   {
     stage: 2,

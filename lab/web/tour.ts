@@ -28,7 +28,6 @@ export type Table = 'keys' | 'logs' | 'changes' | 'terms' | 'truth';
 export interface Question {
   readonly text: string;
   readonly answers: readonly string[];
-  /** The index of the right answer. */
   readonly correctIndex: number;
 }
 
@@ -40,7 +39,6 @@ export interface TourStep {
   readonly tables?: readonly Table[];
   /** The speed at which the step can be followed. */
   readonly pace?: number;
-  /** The commands of the button. */
   readonly commands: (roles: NodeRoles) => readonly string[];
   /** Whether the result that `seen` describes has occurred. */
   readonly until: Condition;
@@ -99,7 +97,6 @@ export function captureBaseline(scene: Scene): Baseline {
 
 export const valueAt = ({ view }: SceneNode, key: string) => new Map(view?.keys).get(key);
 
-/** Whether every node runs and has this value. */
 export const allHave = (scene: Scene, key: string, value: string) =>
   runningNodes(scene).length === scene.nodes.size &&
   runningNodes(scene).every(node => valueAt(node, key) === value);

@@ -23,7 +23,6 @@ export function clusterFor(
   return cluster;
 }
 
-/** The progress of a person in a tour. */
 export class TourProgress {
   readonly tour: Tour;
   /** Whether the steps run by themselves at the next stage, to show that nothing breaks there. */
@@ -72,7 +71,6 @@ export class TourProgress {
     for (const line of commands) this.#run(line);
   }
 
-  /** Begins the next step. */
   nextStep(): void {
     this.stepIndex += 1;
     this.phase = 'to do';

@@ -80,8 +80,6 @@ export class CoreCluster {
     for (const id of options.nodes) this.restart(id);
   }
 
-
-
   isRunning(id: string): boolean {
     return this.#node(id).core !== undefined;
   }
@@ -96,7 +94,6 @@ export class CoreCluster {
     return entriesOf(this.core(id).state);
   }
 
-  /** The terms of a log, in order. */
   terms(id: string): readonly number[] {
     return this.entries(id).map(({ term }) => term);
   }
@@ -307,7 +304,6 @@ export class CoreCluster {
     }
   }
 
-  /** Drops the messages of a link, and returns them. */
   drop(from: string, to: string): readonly Message[] {
     const messages = this.queue(from, to);
     this.#queues.delete(`${from} ${to}`);
@@ -457,8 +453,8 @@ export class CoreCluster {
     const message = withChunkData(envelope.message);
     if (message.type === 'install') {
       const end = message.offset + message.piece.length;
-const nextOffset = end < CHUNKS_PER_SNAPSHOT ? end : undefined;
-this.core(from).snapshots?.onChunksSent(envelope.to, message.lastIndex, nextOffset);
+      const nextOffset = end < CHUNKS_PER_SNAPSHOT ? end : undefined;
+      this.core(from).snapshots?.onChunksSent(envelope.to, message.lastIndex, nextOffset);
     }
     if (this.#cutLinks.has(key)) return;
     const queue = this.#queues.get(key);
@@ -474,4 +470,3 @@ function withChunkData(message: Message): Message {
     message.offset < CHUNKS_PER_SNAPSHOT ? [`piece ${message.offset + 1} of ${CHUNKS_PER_SNAPSHOT}`] : [];
   return { ...message, piece: chunk, bytes: CHUNKS_PER_SNAPSHOT, hash: `${message.lastIndex}` };
 }
-

@@ -3,7 +3,6 @@ import type { Envelope, Message } from '../../src/raft/messages.ts';
 import type { State } from '../../src/raft/state.ts';
 import { type DurableState, hasEntry, lastIndexOf } from './model-disk.ts';
 
-/** The state of a node at the last check. */
 interface LastChecked {
   readonly term: number;
   readonly role: string;
@@ -38,7 +37,6 @@ export class CoreInvariants {
   readonly #applied = new Map<number, string>();
   readonly #lastChecked = new Map<string, LastChecked>();
 
-  /** The highest commit index of any node. */
   get highestCommit(): number {
     return this.#committed.size;
   }
@@ -61,7 +59,6 @@ export class CoreInvariants {
     return isSameLog && checked.term === term && checked.role === role && checked.commit === commit;
   }
 
-  /** Checks a node after it has changed. */
   check(state: State, running: Iterable<State>, disks: ReadonlyMap<string, DurableState>): void {
     const { id, term, role, commitIndex: commit } = state;
     const before = this.#lastChecked.get(id);

@@ -3,7 +3,6 @@ import type { DecisionStack } from './scene.ts';
 
 /** The methods of `State` with which a chapter makes a decision for its own node. */
 const DECISION_METHODS = ['setTermAndVote', 'truncate', 'commitTo', 'compact', 'restore'] as const;
-/** The methods with which it sends a message. */
 const SEND_METHODS = ['send', 'sendWhenDurable'] as const;
 
 /**

@@ -272,7 +272,6 @@ class MemorySnapshots implements SnapshotStorage<Store> {
   discard(): void {}
 }
 
-/** A snapshot that is being received. */
 class MemoryIncoming implements SnapshotReceiver<Store> {
   readonly position: Position;
   readonly hash: string;

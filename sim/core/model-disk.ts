@@ -24,7 +24,6 @@ export function hasEntry({ entries, snapshot }: DurableState, index: number, ter
   return entries[index - (entries[0]?.index ?? 0)]?.term === term;
 }
 
-/** The last index on a disk. */
 export function lastIndexOf({ entries, snapshot }: DurableState): number {
   return Math.max(entries.at(-1)?.index ?? 0, snapshot?.index ?? 0);
 }

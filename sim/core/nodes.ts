@@ -5,7 +5,6 @@ import type { Outcome } from '../../src/wire/reply.ts';
 /** Receives the outcome of a request; undefined if the node stopped before it answered. */
 export type ReplyCallback = (outcome: Outcome | undefined) => void;
 
-/** Any message between nodes. */
 export interface AnyMessage {
   readonly type: string;
 }

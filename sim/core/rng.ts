@@ -37,7 +37,6 @@ export class Rng {
     return Math.floor(-Math.log(1 - this.next()) * mean);
   }
 
-  /** True with this probability. */
   chance(probability: number): boolean {
     return this.next() < probability;
   }

@@ -1,6 +1,6 @@
-import { getOwn } from '../../src/wire/get-own.ts';
 import type { Configuration } from '../../src/raft/configuration.ts';
 import type { Message } from '../../src/raft/messages.ts';
+import { getOwn } from '../../src/wire/get-own.ts';
 import { CoreCluster, type MakeCore } from './core-cluster.ts';
 import { type DurableState, diskWith } from './model-disk.ts';
 
@@ -19,7 +19,8 @@ type Arguments = readonly string[];
 
 /** The commands that print nothing but the changes that they cause. */
 const SILENT_COMMANDS: Readonly<Record<string, (cluster: CoreCluster, ...args: string[]) => unknown>> = {
-  tick: (cluster, id, count = '1') => (id === 'all' ? cluster.tickAll(Number(count)) : cluster.tick(id, Number(count))),
+  tick: (cluster, id, count = '1') =>
+    id === 'all' ? cluster.tickAll(Number(count)) : cluster.tick(id, Number(count)),
   'time-out': (cluster, id) => cluster.timeOut(id),
   elect(cluster, candidate, _with, ...voters) {
     for (const voter of voters) cluster.tick(voter, cluster.timing.electionTicks);
@@ -39,7 +40,8 @@ const SILENT_COMMANDS: Readonly<Record<string, (cluster: CoreCluster, ...args: s
   partition: (cluster, ...groups) => cluster.partition(...groups.map(group => group.split(','))),
   heal: cluster => cluster.heal(),
   'hold-disk': (cluster, id) => cluster.holdDisk(id),
-  sync: (cluster, id, batches?: string) => cluster.sync(id, batches === undefined ? undefined : Number(batches)),
+  sync: (cluster, id, batches?: string) =>
+    cluster.sync(id, batches === undefined ? undefined : Number(batches)),
   'release-disk': (cluster, id) => cluster.releaseDisk(id),
   restart: (cluster, id) => cluster.restart(id),
 };
@@ -151,8 +153,6 @@ export class Scenario {
     return [];
   }
 
-
-
   #start(args: readonly string[]): readonly string[] {
     const nodes = args.filter(word => word !== '+');
     const members = args.slice(0, args.includes('+') ? args.indexOf('+') : undefined);
@@ -179,7 +179,6 @@ export class Scenario {
       : [`waits for ${laggingVoters.join(', ')}`];
   }
 
-
   #deliver(from: string, to: string, count: number | undefined): readonly string[] {
     if (from === '') {
       this.#cluster.deliverAll();
@@ -199,7 +198,9 @@ export class Scenario {
 
   /** What has changed since the last line. */
   #describeChanges(): string[] {
-    return this.#cluster.ids.flatMap(id => (this.#cluster.isRunning(id) ? this.#describeNodeChanges(id) : []));
+    return this.#cluster.ids.flatMap(id =>
+      this.#cluster.isRunning(id) ? this.#describeNodeChanges(id) : [],
+    );
   }
 
   #describeNodeChanges(id: string): string[] {
@@ -276,7 +277,6 @@ function abbreviateCommands(commands: readonly unknown[]): string {
   return `${commands[0]} … ${commands.at(-1)}, ${commands.length} in all`;
 }
 
-/** Parses the arguments of a `disk` line. */
 function parseDisk(args: Arguments): DurableState {
   const value = (name: string) => {
     const position = args.indexOf(name);

@@ -3,7 +3,6 @@ import type { LogView, MessageView, NodeView } from '../../src/replica/view.ts';
 /** As the lab's `status` prints it. */
 export type ProcessState = 'starting' | 'running' | 'paused' | 'stopping' | 'stopped' | 'killed' | 'ended';
 
-/** One node of the picture. */
 export interface SceneNode {
   readonly id: string;
   readonly process: ProcessState;
@@ -13,7 +12,6 @@ export interface SceneNode {
   readonly seenAt: number;
 }
 
-/** A message in flight. */
 export interface InFlightMessage extends MessageView {
   readonly from: string;
   readonly to: string;
@@ -110,7 +108,6 @@ export class Scene {
   noReportsReason: string | undefined;
   /** Labels that replace a node's role. */
   remarks: ReadonlyMap<string, string> = new Map();
-  /** The maximum milliseconds between an event and its report. */
   maxReportLagMs = 0;
   readonly events: SceneEvent[] = [];
   /** Incremented on every visible change, so that unchanged frames are not redrawn. */

@@ -1,7 +1,6 @@
 import type { RaftStage } from '../../src/replica/replica.ts';
 import { RAFT_STAGES } from '../../stages/raft-stages.ts';
 
-/** A stage that runs in a browser. */
 interface WebStage {
   readonly number: number;
   readonly title: string;

@@ -33,7 +33,6 @@ export type ClusterAction =
   | { readonly do: 'load'; readonly rate: number }
   | { readonly do: 'ask'; readonly node: string; readonly line: string };
 
-/** An action with its time and its reply callback. */
 export interface RecordedAction {
   readonly at: number;
   readonly action: ClusterAction;
@@ -280,7 +279,7 @@ export class TimedCluster {
     switch (action.do) {
       case 'kill':
       case 'stop':
-this.scene.addEvent('fault', `${action.node} is ${action.do === 'kill' ? 'killed' : 'stopped'}`);
+        this.scene.addEvent('fault', `${action.node} is ${action.do === 'kill' ? 'killed' : 'stopped'}`);
         this.#stopNode(action.node, action.do === 'kill' ? 'killed' : 'stopped');
         return;
       case 'start':

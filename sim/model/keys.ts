@@ -15,7 +15,6 @@ export interface KeyEntry extends KeyState {
 
 export const ABSENT: KeyState = { value: null, create: 0, mod: 0, version: 0 };
 
-/** The change of one key in a revision. */
 export interface KeyChange {
   readonly key: string;
   readonly after: KeyState;
@@ -103,7 +102,6 @@ export class VersionedKeys {
     return usage;
   }
 
-  /** The changes of a revision, in the order of the keys. */
   changesOf(rev: number): readonly KeyChange[] {
     return this.#revisions[rev - 1] ?? [];
   }

@@ -5,7 +5,6 @@ const STATE_FILE = 'src/raft/state.js';
 const COMPACTION_FILE = 'src/replica/compaction.js';
 const INSTALLED_TEST_FILE = 'test/stages/7-compaction/follower-install.test.js';
 
-/** Bugs in snapshots and compaction. */
 export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
   {
     name: 'a snapshot claims entries that are not applied',

@@ -21,7 +21,6 @@ export function isAppend(message: NodeMessage): message is NodeMessage & { type:
   return message.type === 'append';
 }
 
-/** Whether a message brings an entry beyond an index. */
 export function hasEntriesAfter(message: NodeMessage, index: number): boolean {
   return isAppend(message) && message.entries.some(entry => entry.index > index);
 }

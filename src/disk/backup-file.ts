@@ -11,7 +11,6 @@ import { type LoadedSnapshot, readSnapshot } from './snapshot-format.ts';
 const EXPORT_LINE_PREFIX = '{"key":"';
 /** The checksum at the start of a backup. */
 const CHECKSUM_PATTERN = /^[0-9a-f]{8}/;
-/** The first bytes of a gzip file. */
 const GZIP_MAGIC = Buffer.from([0x1f, 0x8b]);
 
 /** A backup that was read to its end, and is valid. */

@@ -61,7 +61,6 @@ export function diskFull(disk: string): Failure {
   return failure('NO_SPACE', `${disk} is full; free some space there, and writes resume automatically`);
 }
 
-/** The notice of a node whose disk is full. */
 export function diskFullNotice(node: string): string {
   return `${node} accepts no writes, since its disk is full: free some space there, and writes resume automatically`;
 }

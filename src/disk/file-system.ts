@@ -109,7 +109,6 @@ export function retryBlocking<T>(call: () => T, codes: readonly string[], timeou
 
 /** The pause between freeing two files, so that log syncs are not starved. */
 const FREE_INTERVAL_MS = 10;
-/** Descriptors of removed files. */
 const unlinkedFds: number[] = [];
 
 /**
@@ -262,7 +261,6 @@ export class AppendFile {
     return this.#size;
   }
 
-  /** The length of the durable prefix of the file. */
   get durableBytes(): number {
     return this.#durableBytes;
   }

@@ -113,7 +113,6 @@ function hasLongValue({
   return value === undefined ? then?.some(hasLongValue) === true : value.length >= LONG_STRING_LENGTH;
 }
 
-/** The records of consecutive entries. */
 export interface EncodedRecords {
   readonly lines: readonly string[];
   /** All lines in one string, without the last newline. */
@@ -181,7 +180,6 @@ function decodeLong(bytes: Buffer): unknown {
   }
 }
 
-/** Undefined if the record is not an entry. */
 export function entryFromRecord(content: unknown, size: number): Entry | undefined {
   if (!Array.isArray(content) || content.length !== 3) return undefined;
   const [index, term, command] = content as [unknown, unknown, unknown];
@@ -189,7 +187,6 @@ export function entryFromRecord(content: unknown, size: number): Entry | undefin
   return { index, term, command, size, line: undefined, bytes: undefined };
 }
 
-/** Undefined if the record is not a commit index. */
 export function commitFromRecord(content: unknown): number | undefined {
   if (typeof content !== 'object' || content === null || Array.isArray(content)) return undefined;
   const { commit, ...otherFields } = content as Record<string, unknown>;
@@ -201,7 +198,6 @@ export function encodeResetRecord({ index, term }: Position): string {
   return encodeRecord({ begin: [index, term] });
 }
 
-/** Undefined if the record is not a reset. */
 export function resetFromRecord(content: unknown): Position | undefined {
   const { begin, ...otherFields } = (content ?? {}) as Record<string, unknown>;
   if (!Array.isArray(begin) || begin.length !== 2 || Object.keys(otherFields).length > 0) return undefined;

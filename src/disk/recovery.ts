@@ -188,7 +188,6 @@ export class LogReplay {
   readonly #until: LogLocation | undefined;
   #decodedBytesLeft: number;
   #base: Position;
-  /** The term of the entry at the base, if the log has it. */
   #termAtBase: number | undefined;
   #commitIndex: number;
   /** The index after the last entry. The next entry has this index, unless it replaces others. */

@@ -15,7 +15,6 @@ export interface SalvageResult extends RecoveredLog {
   readonly term: number;
   /** No entry that can be read has a higher index. Every segment starts at this index + 1 or before. */
   readonly end: number;
-  /** What is wrong with the vote file. */
   readonly voteFault: DataDirectoryError | undefined;
   readonly loss: LogLoss | undefined;
 }

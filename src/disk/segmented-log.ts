@@ -33,7 +33,6 @@ export interface Segment {
 const SEGMENT_NAME_DIGITS = String(Number.MAX_SAFE_INTEGER).length;
 const SEGMENT_NAME_PATTERN = /^(\d+)\.ndjson$/;
 
-/** The path of the segment that starts at an index. */
 export function segmentPath(directory: string, first: number): string {
   return join(directory, `${String(first).padStart(SEGMENT_NAME_DIGITS, '0')}.ndjson`);
 }
@@ -378,13 +377,11 @@ export class LogIndex {
     return { segment: point.segment, offset: point.offset, index: point.index, until };
   }
 
-  /** Removes every entry. */
   clear(): void {
     this.#points = [];
     this.#lastIndex = 0;
   }
 
-  /** Removes the entries of the segments before one. */
   dropBefore(segment: number): void {
     this.#points = this.#points.filter(point => point.segment >= segment);
   }

@@ -425,7 +425,6 @@ class IncomingSnapshot {
   }
 }
 
-/** A snapshot file, and the position in its name. */
 export interface NamedSnapshot extends Position {
   readonly path: string;
 }

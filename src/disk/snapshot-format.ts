@@ -182,7 +182,6 @@ function offsetOfLine(lines: Buffer, lineIndex: number): number {
   return offset;
 }
 
-/** The last record of a snapshot. */
 interface SnapshotFooter {
   readonly lines: number;
   readonly sha256: string;

@@ -19,7 +19,6 @@ export interface MemoryHolder {
   readonly heldBytes: number;
   /** From the client certificate. Absent during the TLS handshake. */
   readonly identity?: Identity;
-  /** Closes the connection. */
   evict(): void;
 }
 

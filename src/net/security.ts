@@ -185,7 +185,6 @@ export class HandshakeInitiator {
   }
 }
 
-/** An inbound peer connection. */
 export interface PeerConnection {
   /** True if the peer uses the line transport while this node uses gRPC, and so could not reply. */
   readonly hasWrongTransport?: boolean;

@@ -10,7 +10,6 @@ const SILENT_MEMBER_WARNING_MS = 5_000;
 /** A problem counts as solved only after it has been absent this long, which suppresses flapping. */
 const PROBLEM_SOLVED_AFTER_MS = 10_000;
 
-/** The connections of a node to the other members. */
 interface Connections {
   isUp(id: string): boolean;
   /** The member responds, but one of the two nodes rejects the other. */

@@ -45,14 +45,11 @@ export interface NodeOptions extends ServerOptions {
   readonly bootstrapDelayMs?: number;
 }
 
-/** The addresses of a running node. */
 export interface ListenAddresses {
   readonly address: string;
   /** The separate address for gRPC clients, if there is one. */
   readonly grpcAddress?: string;
-  /** The address for HTTP, if there is one. */
   readonly httpAddress?: string;
-  /** The address of the etcd API, if there is one. */
   readonly etcdAddress?: string;
 }
 
@@ -73,7 +70,6 @@ export interface NodeInspector {
   setPace(pace: number): void;
 }
 
-/** A node that runs in this process. */
 export interface RunningNode extends ListenAddresses {
   /** From stage 6: calls the listener with the current state, and after each change. */
   onMemberState?(listener: (state: MemberState) => void): void;

@@ -11,7 +11,6 @@ const CLAIM_TTL_MS = 5_000;
 /** Bounds the status requests in flight, and the length of the notice. */
 const MAX_CLAIMS = 8;
 
-/** The cluster that this node serves. */
 export interface LocalCluster {
   readonly cluster: string;
   /** Undefined until it is committed. */

@@ -27,7 +27,6 @@ export interface ReceivedFrame extends Pick<Frame, 'header' | 'lines'> {
   readonly received?: readonly (Buffer | undefined)[];
 }
 
-/** Reads frames from lines. */
 export class FrameReader {
   #header: Frame['header'] | undefined;
   #expectedLines = 0;

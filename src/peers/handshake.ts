@@ -107,7 +107,6 @@ export function memberHandshake(
   };
 }
 
-/** The node that receives a handshake. */
 export interface LocalNode {
   readonly id: string;
   readonly cluster: string;
@@ -242,7 +241,6 @@ export function otherOriginMessage(node: string): string {
   return `${node} has the data of another cluster, which was bootstrapped with the same list of nodes: keep its data directory, and choose one of the two clusters as raftline recover --help says`;
 }
 
-/** The error that a removed node returns to clients. */
 export function removedNodeMessage(node: string): string {
   return `${node} was removed from its cluster, and has no current data: use another node, and stop this one or add it again with add-learner`;
 }

@@ -22,7 +22,6 @@ export function sendReceipts(socket: Socket): void {
   socket.once('close', () => clearTimeout(receiptTimer));
 }
 
-/** Returns undefined if the line is not a peer handshake. */
 export function parseHandshake(line: string): Readonly<Record<string, unknown>> | undefined {
   if (!line.startsWith('{"op":"peer",')) return undefined;
   try {

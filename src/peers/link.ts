@@ -224,7 +224,6 @@ export class Link<Encoded> implements PeerLink {
     this.#events.onUp();
   }
 
-  /** Ends the connection or the attempt. */
   #destroyConnection(): void {
     this.#attempt += 1;
     clearTimeout(this.#timer);

@@ -72,7 +72,6 @@ export interface PeersOptions {
   readonly onRemoved?: () => void;
 }
 
-/** A connection that another node has opened to this one. */
 interface InboundConnection {
   readonly connection: PeerConnection;
   /** The log index of the configuration that made it a member, from its handshake; 0 if it is missing there. */
@@ -81,7 +80,6 @@ interface InboundConnection {
   readonly instance: () => string | undefined;
 }
 
-/** A link, and the address that it dials. */
 interface DialledLink {
   readonly address: string;
   readonly link: PeerLink;

@@ -20,7 +20,6 @@ export function timeoutOutcome(request: Pick<Request, 'op' | 'timeout'>, hasStar
   );
 }
 
-/** Collects the metrics of a node. */
 export interface MetricsRecorder {
   recordReply(op: string, outcome: Outcome, elapsedMs: number): void;
   /** Records the duration of a log fsync. */
@@ -151,7 +150,6 @@ export interface Client {
 export interface ClientListener {
   /** `isFull` has become false. */
   onDrain(): void;
-  /** The connection is closed. */
   onClose(): void;
   /** This node is shutting down. A last notification can still be sent before the connection closes. */
   onShutDown(): void;
@@ -176,7 +174,6 @@ type Fields = Readonly<Record<string, unknown>>;
 /** A revision with more events is too large to encode in one go. */
 const MAX_EVENTS_PER_TURN = 20_000;
 
-/** The events of a notification. */
 export interface NotifiedRevision {
   readonly rev: number;
   readonly events: number;

@@ -14,7 +14,6 @@ export interface Batch {
   readonly commit: number | undefined;
 }
 
-/** The state recovered from disk at startup. */
 export interface RecoveredState {
   readonly vote: Vote;
   /** The index and term just before the first entry. Both are 0 as long as the log was never compacted. */
@@ -118,7 +117,6 @@ export interface SnapshotStream {
 
 /** The snapshots of one node. Any failure except a full disk stops the node, as with the log. */
 export interface SnapshotStorage<State = unknown> {
-  /** The newest snapshot. */
   readonly latest: SnapshotInfo | undefined;
   /** The last entry of the snapshot before the newest. The log files keep the entries after it. */
   readonly logRetentionIndex: number;

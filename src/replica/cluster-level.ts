@@ -51,7 +51,6 @@ export class ClusterFeatureLevel {
     );
   }
 
-  /** The hold that is in effect, if any. */
   get hold(): LevelHold | undefined {
     const { store, holds } = this.#context;
     const hold = holds.latest();

@@ -47,7 +47,6 @@ export class ClusterTime {
   /** Cluster time minus this node's clock, as of the latest time entry. */
   #offsetMs: number;
   #checkedAt = Number.NEGATIVE_INFINITY;
-  /** The time of the last expiry entry. */
   #lastExpiryTime = Number.NEGATIVE_INFINITY;
   /** The revision up to which the history has times. */
   #timestampedRev = 0;

@@ -22,7 +22,6 @@ export interface LevelHoldStore {
  */
 export interface ReplicaContext {
   readonly core: Core;
-  /** The state of the core. */
   readonly state: State;
   readonly store: Store;
   readonly storage: Storage<Store>;
@@ -38,6 +37,5 @@ export interface ReplicaContext {
   /** Whether `init --force` created the cluster without a node, and that node has not appeared since. */
   readonly isAbsent?: ((node: string) => boolean) | undefined;
   readonly holds: LevelHoldStore;
-  /** Schedules another Ready cycle. */
   readonly scheduleReadyCycle: () => void;
 }

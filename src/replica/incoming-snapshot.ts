@@ -29,7 +29,6 @@ export class IncomingSnapshot {
   readonly #compaction: Pick<Compaction, 'install'>;
   #incoming: SnapshotReceiver<Store> | undefined;
   #lastChunkAt = 0;
-  /** Buffered chunks by offset. */
   readonly #chunks = new Map<number, readonly string[]>();
   #bufferedBytes = 0;
 

@@ -61,7 +61,6 @@ export function roleOf({ state: { role }, membership }: Core): Role {
   return role === 'pre-candidate' ? 'candidate' : role;
 }
 
-/** The leader as this node knows it. */
 export function leaderOf({ leader: id, configuration }: State): NodeAddress | null {
   return id === null ? null : { id, address: getOwn(configuration.nodes, id) ?? '' };
 }

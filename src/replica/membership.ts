@@ -27,7 +27,6 @@ export type StatusQuery = (node: NodeAddress, timeout: number, done: (status: Ou
 
 /** What is needed to validate a node that joins the cluster or changes its address. */
 export interface AdmissionOptions {
-  /** The id of this cluster. */
   readonly cluster: string;
   readonly ask: StatusQuery;
   /** The data-directory id that the node had when this node first met it. */

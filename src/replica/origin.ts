@@ -19,7 +19,6 @@ export class ClusterOrigin {
     this.#random = random;
   }
 
-  /** The origin, once it is committed. */
   get committed(): string | undefined {
     return this.#context.core.state.committedConfiguration.origin;
   }
@@ -47,7 +46,6 @@ export class ClusterOrigin {
     scheduleReadyCycle();
   }
 
-  /** The origin in the latest configuration that has one. */
   get #latestOrigin(): string | undefined {
     const { configurations } = this.#context.core.state;
     return configurations.findLast(({ configuration }) => configuration.origin !== undefined)?.configuration

@@ -42,7 +42,6 @@ const SWEEP_INTERVAL_MS = 100;
 
 const FIRST_STAGE_WITH_HEARTBEATS = 5;
 
-/** A stage: its number, and how to make its core. */
 export interface RaftStage {
   readonly number: number;
   /** The leader, in stages 4 and 5, where it never changes. */
@@ -519,7 +518,6 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     return isMemoryFull(this.#state) ? describeMemoryUse(this.store, this.#memory) : undefined;
   }
 
-  /** The number of watches of a client. */
   watchCountOf(client: Client): number {
     return this.#watches.countOf(client);
   }
@@ -547,7 +545,6 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     };
   }
 
-  /** Fails all pending requests. */
   abortPendingRequests(): void {
     this.#writes.shutDown();
     this.#reads.shutDown();

@@ -83,7 +83,6 @@ function logView({ log, commitIndex, snapshot }: State): LogView {
   return { base: log.base.index, snapshot: snapshot.index, commit: commitIndex, last, entries };
 }
 
-/** A short description of a command. */
 function describeCommand(command: unknown): string {
   if (command === null) return 'no-op';
   if (isConfiguration(command)) {

@@ -41,12 +41,10 @@ interface ReaderCredit {
  */
 export class WatchPacing {
   readonly #readers = new WeakMap<Client, ReaderCredit>();
-  /** The total duration of all pauses. */
   #pausedMs = 0;
   /** The pause that all clients together can still get, and the characters that were applied when it was updated. */
   #budgetMs = MAX_PAUSE_MS;
   #appliedCharacters = 0;
-  /** When the current pause started. */
   #pausedAt: number | undefined;
   /** The commit index up to which pauses hold entries back, since when, and the backlog if the hold was extended. */
   #hold = { commit: 0, since: 0, entries: 0 };

@@ -43,7 +43,6 @@ export class Watcher {
   /** The login of the client that started it. */
   readonly login: number | undefined;
   readonly group: WatchGroup;
-  /** The next revision to deliver. */
   nextRev: number;
   /** A lagging watcher reads the history on its own, at its client's pace, until it has caught up. */
   isBehind = true;
@@ -53,7 +52,6 @@ export class Watcher {
   notification: SharedNotification | undefined;
   /** The size of the events that have accumulated for it since its last delivery while lagging. */
   backlogCharacters = 0;
-  /** When it last fell behind. */
   behindSince = 0;
   notifiedAt: number;
   /** For a watch from a past revision: the store's revision when it started. The client is notified on reaching it. */
@@ -131,10 +129,8 @@ const KEY_CHARACTERS_PER_STEP = 16_384;
  */
 export class WatchGroups {
   readonly #byName = new Map<string, WatchGroup>();
-  /** The groups by the hash of their key or prefix. */
   readonly #byHash = new Map<number, WatchGroup[]>();
 
-  /** The group for these keys, which is created if there is none. */
   getOrCreate(selection: WatchSelection): WatchGroup {
     const name = groupNameOf(selection);
     let group = this.#byName.get(name);
@@ -187,12 +183,10 @@ export class WatchGroups {
   }
 }
 
-/** Whether a watch with this selection gets the events of a key. */
 function isSelected({ key: exactKey, prefix }: WatchSelection, key: string): boolean {
   return exactKey === undefined ? key.startsWith(prefix) : key === exactKey;
 }
 
-/** The key or the prefix that is watched. */
 function keyOrPrefixOf({ key, prefix }: WatchSelection): string {
   return key ?? prefix;
 }

@@ -12,7 +12,6 @@ export interface AuditRecord extends Attribution {
   readonly name: string | undefined;
   /** A description of the permissions that were granted. */
   readonly about?: string | undefined;
-  /** The number of failed logins. */
   readonly count?: number;
   /** The source address of the last failed login. */
   readonly address?: string;

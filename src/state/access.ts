@@ -118,7 +118,6 @@ export class Access {
     this.#lastId = source === undefined ? 0 : source.#lastId;
   }
 
-  /** Whether access control is on. */
   get isOn(): boolean {
     return this.#isOn;
   }

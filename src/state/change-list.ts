@@ -94,7 +94,6 @@ function canReadAuditLog({ access }: Store, login: number | undefined): boolean 
 
 type CursorItem = readonly [cursor: Cursor, item: object | undefined];
 
-/** The audit records from a revision and a time on. */
 function auditRecordsFrom({ accessLog }: Store, from: number, sinceMs: number): CursorItem[] {
   const auditRecords: CursorItem[] = [];
   let lastRev = 0;

@@ -22,7 +22,6 @@ export interface Attribution {
 
 export const UNATTRIBUTED: Attribution = { date: undefined, user: undefined };
 
-/** How much history to retain. */
 export interface HistoryBounds {
   readonly revisions: number;
   readonly characters: number;
@@ -86,7 +85,6 @@ export class History {
   /** The time of the last revision. */
   #time = 0;
   #attribution = UNATTRIBUTED;
-  /** The attribution of the last compacted revision. */
   #compactedAttribution = UNATTRIBUTED;
 
   /** Creates an empty history, or a copy of `source` that shares its full chunks. */

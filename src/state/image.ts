@@ -122,7 +122,6 @@ export class ImageReader {
   /** The revision that is being read. */
   #revision: KeyEvent[] | undefined;
   #attribution = UNATTRIBUTED;
-  /** Interns user names. */
   readonly #internedNames = new Map<string | undefined, string>();
   /** The strings of retained results, which keys and the history then share. */
   readonly #strings = new StringPool();
@@ -264,7 +263,6 @@ export class ImageReader {
     } else throw new Error('unknown record type');
   }
 
-  /** The key and the entry of a `set` record. */
   #parseSetRecord(content: unknown): readonly [key: string, entry: Entry] {
     if (typeof content === 'string') {
       const current = this.#store.get(content);

@@ -40,7 +40,6 @@ export class LazyDigest {
     else item.isRemoved = true;
   }
 
-  /** The digest of all items. */
   get value(): Digest {
     this.#flush();
     return this.#digest;

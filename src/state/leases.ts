@@ -128,7 +128,6 @@ export class Leases {
     return this.#lastId;
   }
 
-  /** Renews a lease; undefined if there is no such lease. */
   renew(id: LeaseId, now: number): Lease | undefined {
     const lease = this.#leases.get(id);
     if (lease === undefined) return undefined;

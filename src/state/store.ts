@@ -140,7 +140,6 @@ export class Store {
     return keys + history + leases + sessions;
   }
 
-  /** The number of keys. */
   get size(): number {
     return this.#keys.tree.size;
   }

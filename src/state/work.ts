@@ -1,7 +1,6 @@
 import { type Rejection, rejection } from '../wire/rejection.ts';
 import type { Work } from './store.ts';
 
-/** Runs all steps at once. */
 export function runToCompletion<Result>(work: Work<Result>): Result {
   for (;;) {
     const { done, value } = work.next();

@@ -7,7 +7,6 @@ export interface Address {
   readonly port: number;
 }
 
-/** The id and the address of a node. */
 export interface NodeAddress {
   readonly id: string;
   readonly address: string;

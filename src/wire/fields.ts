@@ -39,7 +39,6 @@ export type CheckedFields<Spec extends { readonly required: Fields; readonly opt
   readonly [K in keyof Spec['required']]: FieldValue<Spec['required'][K]>;
 } & { readonly [K in keyof Spec['optional']]?: FieldValue<Spec['optional'][K]> };
 
-/** Rejects a field that has the wrong type. */
 export function rejectFieldType(name: string, type: string, input: unknown): never {
   rejectRequest('BAD_REQUEST', `"${name}" must be ${type}, not ${describeValue(input)}`, { field: name });
 }
@@ -141,7 +140,6 @@ export const accountName: Field<string> = {
       : rejectFieldType(name, accountName.type, input),
 };
 
-/** A list of fields of one kind. */
 function listOf<T>(item: Field<T>, type: string, maxItems: number = LIMITS.conditions): Field<readonly T[]> {
   const list: Field<readonly T[]> = {
     type,
@@ -289,7 +287,6 @@ export const time: Field<string> = {
       : rejectFieldType(name, time.type, input),
 };
 
-/** A pagination cursor for `changes`. */
 export const changesCursor: Field<string> = {
   type: 'the "next" cursor of the previous page',
   check: (input, name) =>
@@ -392,7 +389,6 @@ export const literalTrue: Field<true> = {
   check: (input, name) => (input === true ? input : rejectFieldType(name, 'true', input)),
 };
 
-/** The same field, available from a stage on. */
 export function fromStage<F extends Field<unknown>>(stage: number, field: F): F {
   return { ...field, stage };
 }
@@ -402,7 +398,6 @@ export function fromLevel<T>(featureLevel: number, field: Field<T>): LoggedField
   return { ...field, level: featureLevel };
 }
 
-/** Rejects a field that a later stage adds. */
 export function rejectWrongStage(name: string, firstStage: number, stage: number): never {
   rejectRequest('WRONG_STAGE', `"${name}" requires stage ${firstStage}; this node runs stage ${stage}`, {
     stage: firstStage,

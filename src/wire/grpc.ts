@@ -32,7 +32,6 @@ interface SchemaField {
   readonly isOptional: boolean;
   /** For an enum: the prefix of its value names, such as `READ_`. */
   readonly enumPrefix: string;
-  /** For a message: its type. */
   readonly messageType: MessageType | undefined;
 }
 
@@ -74,7 +73,6 @@ const FIELD_TYPES: Readonly<Record<string, SchemaField['type']>> = {
 
 const messageTypes = new Map<string, MessageType>();
 
-/** The message type with this short name. */
 export function messageTypeOf(name: string): MessageType {
   const cached = messageTypes.get(name);
   if (cached !== undefined) return cached;

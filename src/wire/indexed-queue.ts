@@ -20,7 +20,6 @@ export class IndexedQueue<Item> {
     return this.#items[this.#head];
   }
 
-  /** The lowest index that has an item, if there is one. */
   get firstIndex(): number {
     return this.#baseIndex + this.#head;
   }
@@ -74,7 +73,6 @@ export class IndexedQueue<Item> {
     this.#head = 0;
   }
 
-  /** Removes and returns the first item. */
   shift(): Item | undefined {
     const item = this.first;
     this.delete(this.firstIndex);

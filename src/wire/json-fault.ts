@@ -85,7 +85,6 @@ export function describePosition(text: string, position: number): string {
   return isMultiline ? `line ${lineAt(text, position)}, character ${character}` : `character ${character}`;
 }
 
-/** The number of the line that has this index. */
 export function lineAt(text: string, index: number): number {
   let line = 1;
   for (

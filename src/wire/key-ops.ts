@@ -50,7 +50,6 @@ export interface Condition {
   readonly exists?: true;
 }
 
-/** The fields of a condition. */
 export const CONDITION_FIELDS: Readonly<Record<keyof Condition, LoggedField<unknown>>> = {
   key: fromLevel(1, key),
   mod: fromLevel(1, revision),
@@ -63,7 +62,6 @@ export const CONDITION_FIELDS: Readonly<Record<keyof Condition, LoggedField<unkn
   is: fromLevel(5, oneOf('=', '!=', '<', '>')),
   lease: fromLevel(5, leaseOrNone),
 };
-/** The fields of a condition that are not tests. */
 const NON_TEST_FIELDS: ReadonlySet<string> = new Set(['key', 'to', 'is']);
 
 function condition(input: unknown, name: string, stage: number): Condition {
@@ -221,10 +219,8 @@ export interface NestedTxn extends TxnBranches {
   readonly op: 'txn';
 }
 
-/** An operation of a transaction. */
 export type KeyOp = SingleOp | NestedTxn;
 
-/** The operations of a transaction, in their order. */
 export const keyOps: Field<readonly KeyOp[]> = {
   type: 'a list of operations, such as [{"op":"set","key":"/a","value":"1"}]',
   check: (input, name, stage) => {

@@ -600,7 +600,6 @@ export function isMutating(op: OpName): boolean {
   return kind === 'change' || kind === 'cluster';
 }
 
-/** The operations that a node of this stage supports. */
 export function opsOfStage(stage: number): OpName[] {
   return (Object.keys(OPS) as OpName[]).filter(name => OPS[name].stage <= stage);
 }

@@ -126,7 +126,6 @@ export function secureContext(options: SecureContextOptions, certName: string): 
   }
 }
 
-/** Whether the key of `issuer` has signed a certificate. */
 export function isSignedBy(certificate: X509Certificate, issuer: X509Certificate): boolean {
   return certificate.checkIssued(issuer) && certificate.verify(issuer.publicKey);
 }

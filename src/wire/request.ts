@@ -219,7 +219,6 @@ function rejectUnknownField(op: string, spec: Op, name: string): never {
   });
 }
 
-/** Checks of several fields together. */
 const CROSS_FIELD_CHECKS: { readonly [Name in Request['op']]?: (request: Request) => void } = {
   set: request => checkSet(request as RequestOf<'set'>, 'set'),
   add: request => checkAdd(request as RequestOf<'add'>, 'add'),

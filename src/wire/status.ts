@@ -94,7 +94,6 @@ export type LogStatus = Pick<
   'term' | 'commit' | 'applied' | 'log' | 'silence' | 'hash' | 'snapshot'
 >;
 
-/** The status of an empty log. */
 export const EMPTY_LOG: LogStatus = {
   term: 0,
   commit: 0,

@@ -30,7 +30,6 @@ const server = createServer({ noDelay: true }, socket => {
   });
 });
 
-/** The value that every `get` returns. */
 const VALUE = valueOfSize(Number(process.argv[2]));
 
 interface Request {

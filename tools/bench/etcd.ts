@@ -6,7 +6,6 @@ import { until } from '../../lab/cluster/poll.ts';
 import { freePorts } from '../shared/free-ports.ts';
 import { Daemon, type RunningSubject } from './processes.ts';
 
-/** An etcd binary and its version. */
 export interface Etcd {
   readonly program: string;
   readonly version: string;

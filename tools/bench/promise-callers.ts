@@ -4,7 +4,6 @@ import { connect } from '../../client/client.ts';
 import type { Histogram } from './histogram.ts';
 import { CA_PATH_ENV, type Callers, type ClientKind, keysOf, type Task, valueOfSize } from './requests.ts';
 
-/** The same interface for all clients. */
 interface PromiseClient {
   /** Reads the value of a key. The read is linearizable. */
   get(key: string): Promise<string | null>;

@@ -44,7 +44,6 @@ function describeLoad({ callers, depth, share }: Load): string {
   return `${callers} caller${callers === 1 ? '' : 's'}`;
 }
 
-/** Prints the results under one load. */
 export function printLoad(load: Load, measurements: readonly Measurement[]): void {
   console.log(`\n${formatLine([describeLoad(load), ...COLUMNS.slice(1).map(([title]) => title)])}`);
   for (const measurement of measurements) console.log(formatLine(cells(measurement)));
@@ -80,7 +79,6 @@ export function printRemarks(tables: readonly MeasuredTable[]): void {
   }
 }
 
-/** Prints one line of a figure. */
 export function printFigure(measured: FigureLine): void {
   const value = figure(measured, measured.value.median).padStart(14);
   console.log(`${measured.name.padEnd(30)}${value}  ${figureRange(measured)}`);
@@ -96,7 +94,6 @@ function figureRange(measured: FigureLine): string {
   return goal === undefined ? rangeText : `${rangeText}, goal ${goal}`;
 }
 
-/** All tables and figures as Markdown. */
 export function toMarkdown(
   tables: readonly MeasuredTable[],
   figures: readonly MeasuredFigure[],

@@ -59,7 +59,6 @@ const CONCURRENT_LOAD: Load = { callers: 64, depth: 1 };
 
 const OP_LABELS = { set: 'write', get: 'read' } as const;
 
-/** A row for each operation on a subject. */
 function rowsOf(subject: Subject, clientKind: ClientKind, size = DEFAULT_VALUE_CHARS): Row[] {
   return (['set', 'get'] as const).map(op => ({
     name: `${OP_LABELS[op]}, ${subject.name}`,
@@ -79,7 +78,6 @@ function withLabel(label: string, rows: readonly Row[]): Row[] {
   return rows.map(row => ({ ...row, name: `${row.name}, ${label}` }));
 }
 
-/** The same rows, with goals for each operation. */
 function withGoals(goals: Readonly<Record<Operation, readonly number[]>>, rows: readonly Row[]): Row[] {
   return rows.map(row => ({ ...row, goals: goals[row.op] }));
 }

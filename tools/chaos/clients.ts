@@ -8,7 +8,6 @@ import type { ContendedKeys } from './keys.ts';
 import { isOk } from './node-connection.ts';
 import type { Verdicts } from './verdicts.ts';
 
-/** What all clients of a run have in common. */
 export interface ClientOptions {
   readonly name: string;
   readonly addresses: () => readonly string[];
@@ -19,12 +18,10 @@ export interface ClientOptions {
   readonly verdicts: Verdicts;
 }
 
-/** Timeouts of requests, in milliseconds. */
 const REQUEST_TIMEOUTS_MS = [500, 1_000, 2_000, 3_000];
 /** The number of concurrent writes of each inserting client. */
 const INSERT_CONCURRENCY = 4;
 const MAX_THINK_TIME_MS = 12;
-/** The prefix of all inserted keys. */
 export const INSERTED_PREFIX = '/inserted/';
 
 /** Reads and writes keys that other clients use concurrently, one operation at a time. */

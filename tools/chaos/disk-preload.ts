@@ -103,7 +103,6 @@ fs.ftruncateSync = (file, length = 0) => {
   });
 };
 
-/** Replaces an asynchronous sync. */
 function asyncSync(name: 'fsync' | 'fdatasync') {
   return (file: number, done: (error: NodeJS.ErrnoException | null) => void): void => {
     const path = paths.get(file);

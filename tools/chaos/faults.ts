@@ -17,7 +17,6 @@ const ALL_FAULTS = {
 
 export type FaultKind = keyof typeof ALL_FAULTS;
 
-/** All faults, by their kind. */
 export const FAULTS: Readonly<Record<FaultKind, Fault>> = ALL_FAULTS;
 
 /** The kinds of faults that are possible at a stage, with this number of nodes. */

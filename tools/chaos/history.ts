@@ -35,7 +35,6 @@ export class History {
     return Math.round(performance.now() * 1_000);
   }
 
-  /** The number of requests with each outcome. */
   get outcomes(): Readonly<Record<string, number>> {
     return Object.fromEntries([...this.#outcomes].sort(([a], [b]) => a.localeCompare(b)));
   }
@@ -69,7 +68,6 @@ export function saveLines(path: string, items: readonly unknown[]): void {
   writeFileSync(path, items.map(item => `${JSON.stringify(item)}\n`).join(''));
 }
 
-/** The outcome of a request, in a word. */
 function outcomeOf(reply: RequestOutcome): string {
   if (typeof reply === 'string') return reply;
   return reply.ok ? 'ok' : (reply.error?.code ?? 'no code');

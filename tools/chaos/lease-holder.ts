@@ -4,7 +4,6 @@ import { FailoverConnection, runInLoop, type WorkloadClient } from './failover-c
 import { isOk, type LineRequest } from './node-connection.ts';
 
 const REQUEST_TIMEOUT_MS = 1_000;
-/** Leases count in seconds, and this client in milliseconds. */
 const SECOND_MS = 1_000;
 const POLL_INTERVAL_MS = 40;
 /** How late a lease may expire, and when this client stops waiting for it. */

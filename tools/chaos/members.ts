@@ -66,7 +66,6 @@ export class MembershipDriver {
     return (reply?.members ?? []).map((member: { id: string }) => member.id);
   }
 
-  /** Sends a request to the leader, if there is one. */
   async #requestAtLeader(request: LineRequest): Promise<Reply | undefined> {
     const leader = await this.#cluster.findLeader();
     if (leader === undefined) {

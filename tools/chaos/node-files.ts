@@ -2,19 +2,16 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { TraceEvent } from './disk-faults.ts';
 
-/** The last segment of a node's log. */
 export function lastSegment(data: string): string {
   const log = join(data, 'log');
   const names = readdirSync(log).filter(name => name.endsWith('.ndjson'));
   return join(log, names.sort().at(-1) ?? '');
 }
 
-/** The file with a node's term and vote. */
 export function voteFile(data: string): string {
   return join(data, 'vote.ndjson');
 }
 
-/** The newest snapshot of a node, if there is one. */
 export function lastSnapshot(data: string): string | undefined {
   const snapshots = join(data, 'snapshots');
   if (!existsSync(snapshots)) return undefined;

@@ -112,7 +112,6 @@ async function runWithWorkload<T>(
   }
 }
 
-/** Injects faults of these kinds. */
 export function runFaults(
   options: RunOptions,
   kinds: readonly FaultKind[],

@@ -9,7 +9,6 @@ const MOUNT_NAMESPACE_ENV = 'RAFTLINE_CHAOS_MOUNTS';
 const isRoot = process.getuid?.() === 0;
 const UNSHARE_FLAGS = isRoot ? ['--mount'] : ['--user', '--map-root-user', '--mount'];
 
-/** Whether this process can mount disks. */
 export const CAN_MOUNT = process.env[MOUNT_NAMESPACE_ENV] === '1';
 
 /**

@@ -5,7 +5,6 @@ import type { TraceEvent } from './disk-faults.ts';
 
 const SYSCALL_FILTER = 'trace=write,writev,pwrite64,pwritev,sendto,sendmsg,fdatasync,fsync';
 
-/** Whether strace can trace processes on this machine. */
 export function canTrace(): boolean {
   const probe = spawnSync('strace', ['-f', '-e', 'trace=none', 'true']);
   return probe.status === 0;
@@ -21,7 +20,6 @@ export class Strace {
     this.#path = path;
   }
 
-  /** Resolves when strace is attached to the process. */
   static async attach(pid: number, path: string): Promise<Strace> {
     const format = ['-f', '-yy', '-ttt', '-T', '-s', '1000000'];
     const args = [...format, '-e', SYSCALL_FILTER, '-o', path, '-p', String(pid)];
@@ -31,7 +29,6 @@ export class Strace {
     return new Strace(child, path);
   }
 
-  /** Detaches from the process, and resolves with its events. */
   async detach(): Promise<TraceEvent[]> {
     if (this.#child.exitCode === null && this.#child.signalCode === null) {
       this.#child.kill('SIGINT');
@@ -78,7 +75,6 @@ export function readStrace(text: string): TraceEvent[] {
   return events;
 }
 
-/** Decodes a string literal of C. */
 function decodeCString(text: string): string {
   const escapes: Readonly<Record<string, string>> = { n: '\n', t: '\t', r: '\r', v: '\v', f: '\f' };
   return text.replace(/\\([0-7]{1,3}|.)/gs, (_, code: string) =>

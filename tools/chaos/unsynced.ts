@@ -66,7 +66,6 @@ export class UnsyncedTracker {
     this.#pendingRenames = this.#pendingRenames.filter(({ to }) => dirname(to) !== path);
   }
 
-  /** Called before the rename. */
   beforeRename(from: string, to: string): void {
     const replaced = existsSync(to) ? readFileSync(to) : undefined;
     this.#pendingRenames.push({ from, to, replaced });

@@ -127,7 +127,6 @@ export class Workload {
     return checkFaultIsReported(this.#world, cause, () => this.#availability.msSinceLastWrite);
   }
 
-  /** Called before an episode of faults. */
   beginEpisode(): void {
     this.#availability.setDisturbed(true);
   }

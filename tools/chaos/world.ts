@@ -59,7 +59,6 @@ export class World {
   readonly founders: readonly string[];
   readonly #directory: string;
   readonly #members = new MembershipDriver(this);
-  /** Whether a fault has changed the members. */
   #isMembershipChanged: boolean;
   /** Nodes that a fault is using. No other fault may affect them. */
   readonly #reserved = new Set<string>();

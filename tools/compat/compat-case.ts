@@ -29,10 +29,8 @@ export interface PreparedCase {
 /** The message names the dependency, and where to get it. */
 export class MissingDependencyError extends Error {}
 
-/** The Go module with the clients that are written in Go. */
 const GO_MODULE = 'tools/compat/clients';
 
-/** Builds a Go program, and returns its path. */
 export function buildGoProgram(source: string, name: string): string {
   const program = buildWithGo(GO_MODULE, source, name);
   if (program === undefined)

@@ -54,7 +54,6 @@ export const patroni: CompatCase = {
           const response = await fetch(`http://127.0.0.1:${api}/cluster`);
           return (await response.json()) as Cluster;
         };
-        /** Waits until this node leads, and the other one follows it. */
         const waitUntilLeads = (leader: Node, replicas: number) =>
           until(
             `${leader.name} leads with ${replicas} replicas`,
@@ -148,7 +147,6 @@ interface NodeSettings {
   readonly endpoints: readonly string[];
 }
 
-/** The configuration of Patroni for one node. */
 function settingsOf({ name, nodeDir, api, database, binaries, endpoints }: NodeSettings): object {
   const password = { password: PASSWORD };
   return {

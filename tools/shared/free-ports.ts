@@ -18,7 +18,6 @@ export async function freePort(): Promise<number> {
   return port;
 }
 
-/** Free addresses on this machine. */
 export async function freeAddresses(count: number): Promise<readonly string[]> {
   return (await freePorts(count)).map(port => `127.0.0.1:${port}`);
 }

@@ -18,7 +18,6 @@ export type CloseReason = 'closed' | 'reset';
 /** Milliseconds on an idle machine. All deadlines here are longer on a busy one. */
 const DEFAULT_TIMEOUT_MS = 5_000;
 
-
 /**
  * A client of the line protocol for tests. It sends exactly the given bytes, and returns the received lines one by one, each
  * within a deadline.
@@ -71,7 +70,6 @@ export class LineClient {
     this.socket.write(`${texts.join('\n')}\n`);
   }
 
-  /** Sends bytes as they are. */
   sendBytes(bytes: string | Uint8Array): void {
     this.socket.write(bytes);
   }
@@ -133,7 +131,6 @@ export class LineClient {
     });
   }
 
-  /** Breaks the connection with a reset. */
   reset(): void {
     this.socket.resetAndDestroy();
   }

@@ -1,6 +1,5 @@
 import type { Exercise } from '../exercise.ts';
 
-/** The rules of the paper, one by one. */
 const PAPER_TESTS = { file: 'stages/6-election/paper' };
 const ELECTION_SOURCE = 'stages/6-election/election.ts';
 /** Clusters under random faults. The properties of Figure 3 are checked after every step. */

@@ -1,6 +1,5 @@
 import type { Exercise } from '../exercise.ts';
 
-/** The rules of the paper, one by one. */
 const PAPER_TESTS = { file: 'stages/8-membership/paper' };
 /** Clusters under random faults, which compact their logs, and then also change their members. */
 const SNAPSHOT_SCHEDULE_TESTS = { file: 'stages/7-compaction/schedules' };

@@ -1,7 +1,6 @@
 import type { Exercise } from '../exercise.ts';
 
 const REPLICATION_SOURCE = 'stages/4-log-replication/replication.ts';
-/** The rules of the paper, one by one. */
 const PAPER_TESTS = { file: 'stages/4-log-replication/paper' };
 const HEARTBEAT_TESTS = { file: 'stages/5-heartbeats/paper' };
 /** Clusters under random faults, with elections. The properties of Figure 3 are checked after every step. */

@@ -69,7 +69,6 @@ export class TimeBar {
     this.#source().pace = 1 / slowdown;
   }
 
-  /** Changes the speed by one step. */
   changeSpeed(steps: number): void {
     this.#setPace(Number(this.#pace.value) + steps);
   }
@@ -186,7 +185,6 @@ export class ActionBar {
     );
   }
 
-  /** Presses the button that has this key. */
   pressShortcut(key: string): boolean {
     const pressedButton = [...this.#bar.querySelectorAll('button')].find(
       candidate => candidate.querySelector('kbd')?.textContent === key,

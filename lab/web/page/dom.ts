@@ -42,7 +42,6 @@ export function setText(element: Element, text: string): void {
   else element.textContent = text;
 }
 
-/** The element of the page with this id. */
 export function elementById<Type extends Element = HTMLElement>(id: string): Type {
   const element = document.getElementById(id);
   if (element === null) throw new Error(`missing element #${id}`);

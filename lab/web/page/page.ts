@@ -25,7 +25,6 @@ const picture = new Picture(createSandbox(LAST_STAGE));
 const stageSelect = elementById<HTMLSelectElement>('stage');
 let lab: LiveLab | undefined;
 
-/** Connects to the lab that serves this page. */
 async function connect(secret: string): Promise<void> {
   const { LiveLab } = await import('../live.ts');
   const query = `?token=${encodeURIComponent(secret)}`;

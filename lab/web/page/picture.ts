@@ -54,7 +54,6 @@ export class Picture {
   #rulePane: Promise<RulePane> | undefined;
   #lastFrameAt = performance.now();
   #lastInputAt = performance.now();
-  /** When the panes were drawn. */
   #drawnAt = 0;
   #version = -1;
   #scene: Scene | undefined;

@@ -21,7 +21,6 @@ interface Point {
   readonly y: number;
 }
 
-/** What the ring can do. */
 interface RingActions {
   run(line: string): void;
   choose(id: string | undefined): void;
@@ -29,7 +28,6 @@ interface RingActions {
   explain(flight: InFlightMessage): void;
 }
 
-/** A node as it is drawn. */
 interface NodeElements {
   readonly group: SVGGElement;
   readonly timer: SVGCircleElement;
@@ -482,7 +480,6 @@ const LEGEND: readonly (readonly [
   [2, 8, { type: 'forward' }, 'request'],
 ];
 
-/** Draws the legend below the ring. */
 export function drawLegend(stage: number): void {
   const items = LEGEND.filter(([first, last]) => first <= stage && stage <= last);
   const unsent = { from: '', to: '', sent: 0, arrives: 0, type: 'heartbeat', term: 1 } as const;

@@ -297,7 +297,6 @@ function withoutPrefix(prefix: string, { limits, ...role }: Role): Omit<Role, 'l
   return { ...role, read: role.read.filter(isOther), write: role.write.filter(isOther) };
 }
 
-/** The end of the range of all keys. */
 const ALL_KEYS_END = Buffer.alloc(1);
 
 /**

@@ -21,7 +21,6 @@ export class CallDispatcher {
 
   readonly #streams = new Set<ServerCall>();
   #leaderCheckedAt = 0;
-  /** When this node was last seen to have a leader. */
   #leaderSeenAt: number;
 
   constructor(node: EtcdNode) {

@@ -24,7 +24,6 @@ export interface Call {
   onCancelled(listener: () => void): () => void;
 }
 
-/** A call with one reply. */
 export interface UnaryCall extends Call {
   /**
    * Backpressure: resolves once memory is reserved for the results of these requests. Returns undefined if the reply
@@ -57,7 +56,6 @@ export interface StreamCall<Request, Reply> extends Call {
 
 /** Whatever it throws is sent to the client as an error. */
 export type UnaryMethod<Request, Reply> = (request: Request, call: UnaryCall) => Promise<Reply>;
-/** A method whose request or reply is a stream. */
 export type StreamingMethod<Request, Reply> = (call: StreamCall<Request, Reply>) => void;
 
 /** The methods of a service by their names, such as `Range`. */
@@ -79,7 +77,6 @@ export interface EtcdNode {
    * has reported, and no permissions need checking.
    */
   readonly nextRevision: number | undefined;
-  /** The header of a reply at this revision. */
   header(revision: number): ResponseHeader;
 }
 

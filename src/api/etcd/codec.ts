@@ -14,7 +14,6 @@ export interface Field {
   readonly name: string;
   readonly kind: 'int64' | 'number' | 'boolean' | 'string' | 'bytes' | 'enum' | 'message';
   readonly isRepeated: boolean;
-  /** For a message: its type. */
   readonly messageType: MessageType | undefined;
   /** For an enum: the mappings from name to number, and from number to name. */
   readonly values: Readonly<Record<string, number>>;

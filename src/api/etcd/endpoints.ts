@@ -1,7 +1,6 @@
 import type { Service } from './call.ts';
 import { type Method, methodsOf } from './codec.ts';
 
-/** A method with its handler. */
 export interface Endpoint extends Method {
   readonly run: Service[string];
 }

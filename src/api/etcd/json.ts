@@ -248,7 +248,6 @@ class JsonCall extends ServerCall {
     this.#writeText(`${text.slice(end)}\n`);
   }
 
-  /** Writes a line of a stream. */
   #writeLine(line: object): void {
     this.#writeText(`${JSON.stringify(line)}\n`);
   }

@@ -80,7 +80,6 @@ export class KeyEvents implements Client {
     else this.#listener = listener;
   }
 
-  /** Ends the watches. */
   end(): void {
     this.#isClosed = true;
     this.#listener?.onClose();

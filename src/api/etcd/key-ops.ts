@@ -57,7 +57,6 @@ export function toRemoveOp({ key, rangeEnd, prevKv }: DeleteRangeRequest): Op<'r
   return op;
 }
 
-/** The reply to a `range`. */
 export interface RangeResult {
   readonly entries: readonly Entry[];
   readonly count: number;

@@ -32,7 +32,6 @@ interface Lease {
   readonly left: number;
 }
 
-/** etcd's Lease service. */
 export function createLeaseService(node: EtcdNode) {
   const renewals = new RenewalBatcher(node);
 

@@ -25,7 +25,6 @@ const unimplementedMethod = (method: string, hint: string) => async () => {
   throw unimplemented(method, hint);
 };
 
-/** etcd's Cluster service. */
 export function createClusterService(node: EtcdNode) {
   const MemberList: UnaryMethod<MemberListRequest, MemberListResponse> = async ({ linearizable }, call) => {
     const catchUpFailure = linearizable ? await node.server.service.catchUp?.() : undefined;
@@ -73,7 +72,6 @@ function membersForAnonymous(node: EtcdNode, error: unknown): Member[] {
   return node.status.members.map(member => ({ ...toEtcdMember(member), name: '', peerURLs: [] }));
 }
 
-/** etcd's Maintenance service. */
 export function createMaintenanceService(node: EtcdNode) {
   const fetchStatus = async (call: Call) =>
     (await node.send({ op: 'status' }, call)) as unknown as Status & Success;

@@ -36,7 +36,6 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   /** Set once the caller is authenticated. */
   protected endpoint: Endpoint | undefined;
   #isFinished = false;
-  /** The bytes that this call has reserved in the request budget. */
   #reservedBytes = 0;
   #hasReplyReservation = false;
   #onMessage: ((message: object) => void) | undefined;

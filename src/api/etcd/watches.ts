@@ -349,7 +349,6 @@ class WatchStream implements Client {
     }
   }
 
-  /** The node has ended a watch. */
   #onWatchClosed(watch: Watch, { code, message, compacted }: NonNullable<WatchNotification['closed']>): void {
     this.#removeWatch(watch);
     if (ERRORS[code].retry) {

@@ -50,7 +50,6 @@ const CONNECTION_LIMITED_PATHS: ReadonlySet<string> = new Set(
 );
 const HEALTH_CHECK_INTERVAL_MS = 500;
 
-/** A pending call, which ends at its deadline. */
 interface PendingCall {
   readonly deadline: number;
   readonly hasReplied: boolean;

@@ -4,14 +4,12 @@ import { failure } from '../../wire/errors.ts';
 import { isMutating, type Request } from '../../wire/ops.ts';
 import { encodeReply, failed, type Outcome } from '../../wire/reply.ts';
 
-/** The connection that a request came from. */
 interface RequestSource extends Client {
   identity?: Identity;
   readonly pipeline: Pipeline;
   onReplied(pending: LineRequest, outcome: Outcome): void;
 }
 
-/** A pending request of a connection. */
 export class LineRequest implements Responder {
   readonly client: RequestSource;
   /** Set if the request has no id. */

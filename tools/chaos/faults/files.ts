@@ -2,7 +2,7 @@ import { appendFileSync, copyFileSync, readFileSync, renameSync, rmSync, writeFi
 import { encodeRecord } from '../../../src/disk/record.ts';
 import { Random } from '../../shared/random.ts';
 import { lastSegment, lastSnapshot, voteFile } from '../node-files.ts';
-import { type Fault, randomSeed } from './fault.ts';
+import { type Fault, onOneNode, randomSeed } from './fault.ts';
 
 /** Flips one bit in the first half of a file. Near the end, it could look like an interrupted write. */
 function flipRandomBit(bytes: Buffer, rng: Random): number {
@@ -19,9 +19,7 @@ export const fileFaults = {
     leavesMajority: true,
     description: 'the last record of a log is incomplete: the node drops it with a warning',
     draw: drawFile,
-    async begin(world, { on = [], amount = 0 }) {
-      const [id] = world.reserve(on);
-      if (id === undefined) return undefined;
+    begin: onOneNode(async (world, id, { amount = 0 }) => {
       await world.node(id).kill();
       const rng = new Random(amount);
       const path = lastSegment(world.disks.pathOf(id));
@@ -38,15 +36,13 @@ export const fileFaults = {
           `${id} did not mention the torn record in ${path}`,
         );
       };
-    },
+    }),
   },
   'flipped-bit': {
     leavesMajority: true,
     description: 'one bit of the log or the vote is wrong: the node does not start with this file',
     draw: drawFile,
-    async begin(world, { on = [], amount = 0 }) {
-      const [id] = world.reserve(on);
-      if (id === undefined) return undefined;
+    begin: onOneNode(async (world, id, { amount = 0 }) => {
       await world.node(id).kill();
       const rng = new Random(amount);
       const isVote = rng.chance(0.3);
@@ -70,16 +66,14 @@ export const fileFaults = {
         renameSync(intactCopy, path);
       }
       return () => world.restartNodes([id]);
-    },
+    }),
   },
   'flipped-snapshot': {
     leavesMajority: true,
     description: 'one bit of the newest snapshot is wrong: the node reports it, and uses the older one',
     stage: 7,
     draw: drawFile,
-    async begin(world, { on = [], amount = 0 }) {
-      const [id] = world.reserve(on);
-      if (id === undefined) return undefined;
+    begin: onOneNode(async (world, id, { amount = 0 }) => {
       await world.node(id).kill();
       const path = lastSnapshot(world.disks.pathOf(id));
       if (path !== undefined) {
@@ -98,6 +92,6 @@ export const fileFaults = {
         renameSync(intactCopy, path);
       }
       return () => world.restartNodes([id]);
-    },
+    }),
   },
 } satisfies Record<string, Fault>;

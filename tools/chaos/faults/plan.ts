@@ -14,5 +14,4 @@ export interface FaultPlan {
   readonly amount?: number;
 }
 
-/** A link, in one direction. */
 export type DirectedLink = readonly [from: string, to: string];
