@@ -78,11 +78,14 @@ export class SplitBrainGuard {
     this.#pending.add(peer.id);
     ask(peer, STATUS_TIMEOUT_MS, status => {
       this.#pending.delete(peer.id);
-      this.#judge({ peer, cluster, expects: typeof expects === 'string' ? expects : undefined }, status);
+      this.#evaluateClaim(
+        { peer, cluster, expects: typeof expects === 'string' ? expects : undefined },
+        status,
+      );
     });
   }
 
-  #judge(claim: Claim, status: Outcome): void {
+  #evaluateClaim(claim: Claim, status: Outcome): void {
     const { id, instance, clock, fence } = this.#options;
     const { peer, cluster, expects } = claim;
     const local = this.#options.local();

@@ -8,7 +8,7 @@ import { PACKAGE } from './version.ts';
 
 const PROTO_PACKAGE = 'raftline.v1';
 
-const protoPath = join(PACKAGE.folder, 'proto', 'raftline.proto');
+const protoPath = join(PACKAGE.directory, 'proto', 'raftline.proto');
 
 /**
  * The definitions in `proto/raftline.proto`. The file is read on import, so only code that uses gRPC imports this

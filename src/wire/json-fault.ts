@@ -2,7 +2,7 @@
 export interface JsonFault {
   /** The index of the first character that is wrong. */
   readonly at: number;
-  readonly why: string;
+  readonly reason: string;
 }
 
 /** What may come next. `first` follows an opening bracket, where the closing one is possible, too. */
@@ -31,15 +31,15 @@ export function findJsonFault(text: string): JsonFault | undefined {
     if (unit === undefined) return faultAtEnd(text, openBrackets, expected);
     if (isClosing && openBrackets.length > 0 && expected !== 'colon') {
       if (expected === 'name' || (expected === 'value' && openBrackets.at(-1) === '['))
-        return { at: lastCommaIndex, why: 'trailing comma; remove it' };
-      if (expected === 'value') return { at: position, why: 'the value before it is missing' };
+        return { at: lastCommaIndex, reason: 'trailing comma; remove it' };
+      if (expected === 'value') return { at: position, reason: 'the value before it is missing' };
       if (openBrackets.pop() !== (unit === '}' ? '{' : '['))
-        return { at: position, why: 'this bracket does not match the opening one' };
+        return { at: position, reason: 'this bracket does not match the opening one' };
       expected = 'comma';
       position += 1;
     } else if (expected === 'comma') {
       if (unit !== ',' || openBrackets.length === 0)
-        return { at: position, why: describeMissingComma(text, position, openBrackets.length === 0) };
+        return { at: position, reason: describeMissingComma(text, position, openBrackets.length === 0) };
       expected = openBrackets.at(-1) === '{' ? 'name' : 'value';
       lastCommaIndex = position;
       position += 1;
@@ -47,7 +47,7 @@ export function findJsonFault(text: string): JsonFault | undefined {
       if (unit !== ':')
         return {
           at: position,
-          why: describeOddCharacter(text, position) ?? 'a colon is missing after the name',
+          reason: describeOddCharacter(text, position) ?? 'a colon is missing after the name',
         };
       expected = 'value';
       position += 1;
@@ -59,7 +59,7 @@ export function findJsonFault(text: string): JsonFault | undefined {
     } else if (expected.endsWith('name')) {
       return {
         at: position,
-        why: describeOddCharacter(text, position) ?? 'a name in "double quotes" belongs here',
+        reason: describeOddCharacter(text, position) ?? 'a name in "double quotes" belongs here',
       };
     } else if (unit === '{' || unit === '[') {
       openBrackets.push(unit);
@@ -69,7 +69,7 @@ export function findJsonFault(text: string): JsonFault | undefined {
       const length = matchLengthAt(NUMBER, text, position) || matchLengthAt(LITERAL, text, position);
       // After the 0 of 007 comes no comma, but the fault is in the number.
       if (length === 0 || /[\w.+-]/.test(text[position + length] ?? ''))
-        return { at: position, why: describeOddCharacter(text, position) ?? describeBadValue(unit) };
+        return { at: position, reason: describeOddCharacter(text, position) ?? describeBadValue(unit) };
       expected = 'comma';
       position += length;
     }
@@ -101,7 +101,7 @@ export function describeJsonFault(text: string): string {
   const fault = findJsonFault(text);
   return fault === undefined
     ? ': it is too long or too deep'
-    : ` at ${describePosition(text, fault.at)}: ${fault.why}`;
+    : ` at ${describePosition(text, fault.at)}: ${fault.reason}`;
 }
 
 function isSpace(unit: number): boolean {
@@ -121,7 +121,7 @@ function faultAtEnd(
   if (openBrackets.length === 0 && expected === 'comma') return undefined;
   const closing = openBrackets.at(-1) === '{' ? '}' : ']';
   const missing = openBrackets.length === 0 ? 'a value' : `the closing ${closing}`;
-  return { at: text.length, why: `the text ends here, and ${missing} is missing` };
+  return { at: text.length, reason: `the text ends here, and ${missing} is missing` };
 }
 
 /** The index after a string, or its fault. */
@@ -132,12 +132,12 @@ function endOfString(text: string, start: number): number | JsonFault {
     const position = found.index;
     if (found[0] === '"') return position + 1;
     if (found[0] !== '\\')
-      return { at: position, why: 'a line break or a tab in a string must be written as \\n or \\t' };
+      return { at: position, reason: 'a line break or a tab in a string must be written as \\n or \\t' };
     const length = matchLengthAt(ESCAPE, text, position);
-    if (length === 0) return { at: position, why: 'a backslash in a string must be escaped: \\\\' };
+    if (length === 0) return { at: position, reason: 'a backslash in a string must be escaped: \\\\' };
     needsEscape.lastIndex = position + length;
   }
-  return { at: start, why: 'the string that starts here has no closing quote' };
+  return { at: start, reason: 'the string that starts here has no closing quote' };
 }
 
 /** Describes the first invisible character other than a space, tab or line break, with its line. */

@@ -7,7 +7,7 @@ export const PACKAGE = findPackage();
 
 export const VERSION: string = PACKAGE.version;
 
-function findPackage(): { readonly folder: string; readonly version: string } {
+function findPackage(): { readonly directory: string; readonly version: string } {
   let directory = dirname(fileURLToPath(import.meta.url));
   for (
     let parent = dirname(directory);
@@ -16,7 +16,7 @@ function findPackage(): { readonly folder: string; readonly version: string } {
   ) {
     try {
       const { name, version } = JSON.parse(readFileSync(join(directory, 'package.json'), 'utf8'));
-      if (name === 'raftline' || name === 'raftline-client') return { folder: directory, version };
+      if (name === 'raftline' || name === 'raftline-client') return { directory, version };
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error;
     }

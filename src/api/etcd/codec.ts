@@ -86,7 +86,7 @@ function camelCaseFields(namespace: protobuf.NamespaceBase): void {
 
 const root = new protobuf.Root();
 for (const file of ['kv', 'auth', 'rpc', 'lock', 'election']) {
-  const text = readFileSync(join(PACKAGE.folder, 'proto', 'etcd', `${file}.proto`), 'utf8');
+  const text = readFileSync(join(PACKAGE.directory, 'proto', 'etcd', `${file}.proto`), 'utf8');
   protobuf.parse(text, root, { keepCase: true });
 }
 camelCaseFields(root);
