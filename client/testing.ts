@@ -24,7 +24,7 @@ export interface TestStore {
  * An unclosed store does not keep this process alive, and exits with it, even after a crash.
  */
 export async function startStore(): Promise<TestStore> {
-  const binaryPath = join(PACKAGE.folder, 'dist', 'raftline.cjs');
+  const binaryPath = join(PACKAGE.directory, 'dist', 'raftline.cjs');
   const flags = ['--temporary', '--listen', '127.0.0.1:0', '--stop-with-stdin'];
   // Windows kills attached children along with their parent, before the store could remove its data (see uv_spawn).
   const detached = process.platform === 'win32';
