@@ -87,12 +87,12 @@ async function probeMember(member: MemberStatus, signal: AbortSignal | undefined
     if (!(error instanceof Error)) throw error;
     const reason = error.message.replace(/^no node is reachable: /, '');
     const { code = '' } = error instanceof ClientError ? error : {};
-    if (code === 'NODE_UNREACHABLE') return { member, why: reason };
+    if (code === 'NODE_UNREACHABLE') return { member, problem: reason };
     // A node that has lost its data has no users, so every login fails there. Retry without one.
     const status = await fetchStatus(member, signal, { user: '' }).catch(() => undefined);
     if (status !== undefined) return { member, status };
-    if (code === 'NOT_INITIALISED') return { member, why: reason, isOutside: true };
-    return { member, why: reason, ...(AUTH_ERROR_CODES.has(code) && { isUp: true }) };
+    if (code === 'NOT_INITIALISED') return { member, problem: reason, isOutside: true };
+    return { member, problem: reason, ...(AUTH_ERROR_CODES.has(code) && { isUp: true }) };
   }
 }
 
@@ -116,7 +116,7 @@ const AUTH_ERROR_CODES: ReadonlySet<string> = new Set(['UNAUTHENTICATED', 'DENIE
 export interface MemberProbe {
   readonly member: MemberStatus;
   readonly status?: StatusReply;
-  readonly why?: string;
+  readonly problem?: string;
   /** It responds, but denies this client its status. */
   readonly isUp?: true;
   /** It responds only that it belongs to no cluster. */
@@ -337,7 +337,7 @@ function uninitialisedFindings(
   const members = probes.flatMap(({ member, status }) =>
     status === undefined || status.cluster === null ? [] : [{ ...status, address: member.address }],
   );
-  const unreachableIds = probes.flatMap(({ member, why }) => (why === undefined ? [] : [member.id]));
+  const unreachableIds = probes.flatMap(({ member, problem }) => (problem === undefined ? [] : [member.id]));
   const dataHints = members.map(
     status => `${describeData(status)}: see raftline status --address ${status.address}`,
   );
@@ -367,7 +367,7 @@ function splitClusterFindings(seedStatus: StatusReply, probes: readonly MemberPr
 function hiddenStatusFindings(probes: readonly MemberProbe[]): string[] {
   const ids = probes.flatMap(({ member, isUp }) => (isUp === true ? [member.id] : []));
   if (ids.length === 0) return [];
-  const reason = probes.find(({ isUp }) => isUp === true)?.why;
+  const reason = probes.find(({ isUp }) => isUp === true)?.problem;
   return [`${ids.join(', ')} ${ids.length === 1 ? 'shows' : 'show'} no more from here: ${reason}.`];
 }
 
@@ -391,9 +391,9 @@ function faultToleranceFindings(voters: number): string[] {
 }
 
 function unreachableFindings(probes: readonly MemberProbe[]): string[] {
-  return probes.flatMap(({ member, why, isUp, isOutside }) => {
-    if (why === undefined || isUp === true) return [];
-    return [isOutside === true ? `${why}.` : `${member.id} does not answer: ${why}.`];
+  return probes.flatMap(({ member, problem, isUp, isOutside }) => {
+    if (problem === undefined || isUp === true) return [];
+    return [isOutside === true ? `${problem}.` : `${member.id} does not answer: ${problem}.`];
   });
 }
 
@@ -485,7 +485,7 @@ function quorumFindings(
 /** How to recover when too few voters still have data to elect a leader. */
 function recoveryAdvice({ node }: StatusReply, probes: readonly MemberProbe[]): string {
   const lost = votersWithLostData(probes);
-  const others = probes.flatMap(({ member, why }) => (why === undefined ? [] : [member.id]));
+  const others = probes.flatMap(({ member, problem }) => (problem === undefined ? [] : [member.id]));
   const startOthersHint =
     others.length === 0 ? '' : ` First start ${others.join(', ')}, which may have more.`;
   return (
@@ -503,7 +503,7 @@ const NO_SPARE_VOTER_NOTE = ': one more failure, and writes stop';
  */
 function leaderHearsMajority({ node, members }: StatusReply, probes: readonly MemberProbe[]): boolean {
   const stoppedIds = new Set(
-    probes.flatMap(({ member, why }) => (why?.includes('ECONNREFUSED') ? member.id : [])),
+    probes.flatMap(({ member, problem }) => (problem?.includes('ECONNREFUSED') ? member.id : [])),
   );
   const voters = members.filter(({ role }) => role === 'voter');
   const activeVoters = voters.filter(

@@ -97,6 +97,6 @@ function throwSyntaxError(before: string, part: string, after: string, line: num
   const reason =
     problem === undefined
       ? 'does not fit: only objects with "key" and "value" belong here'
-      : `is not JSON: ${problem.why}`;
+      : `is not JSON: ${problem.reason}`;
   throw new UsageError(`import: line ${line + lineAt(part, index) - 1} ${reason}`);
 }
