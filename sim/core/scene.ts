@@ -68,14 +68,14 @@ export interface SceneSource {
   /** Present if time can be stopped and turned back. */
   readonly history?: TimeControl;
   /** Whether single messages can be seen at any speed, as in a scenario. */
-  readonly isStory?: boolean;
+  readonly isScenario?: boolean;
 }
 
 /** A history that can be shown forwards and backwards. */
 export interface TimeControl {
   /** The latest time that was shown. */
   readonly end: number;
-  goTo(at: number): void;
+  goTo(time: number): void;
   /** Goes to the next event, and to the previous one. */
   stepForward(): void;
   stepBack(): void;

@@ -64,8 +64,8 @@ scenario('a session evicts only the results that its client has received', drive
   const [leader, other] = driver.startWithLeader();
   const session = driver.openSession(leader, 3_600);
   driver.waitForLevel(leader);
-  const writeRequest = (seq: number, answered = {}) =>
-    ({ op: 'set', key: '/a', value: `${seq}`, session, seq, ...answered }) as const;
+  const writeRequest = (seq: number, ackField = {}) =>
+    ({ op: 'set', key: '/a', value: `${seq}`, session, seq, ...ackField }) as const;
   driver.requestOk(leader, writeRequest(1), 'a write');
   driver.requestOk(leader, writeRequest(2), 'a write whose reply is lost');
   driver.requestOk(other, writeRequest(3, { answered: 1 }), 'a write that acknowledges the first reply');
