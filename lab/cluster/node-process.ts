@@ -17,7 +17,7 @@ const STOP_TIMEOUT_MS = 12_000;
 const STDERR_TAIL_LINES = 20;
 
 /** `raftline` as it is installed. */
-export const PROGRAM = join(PACKAGE.folder, 'dist', 'raftline.cjs');
+export const PROGRAM = join(PACKAGE.directory, 'dist', 'raftline.cjs');
 
 /** `stopped` and `killed`: by the lab. `ended`: the process exited by itself, or was killed from outside. */
 export type ProcessState = 'starting' | 'running' | 'paused' | 'stopping' | 'stopped' | 'killed' | 'ended';

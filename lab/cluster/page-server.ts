@@ -9,7 +9,7 @@ import { brotliCompress, constants, gzip } from 'node:zlib';
 import { PACKAGE } from '../../src/wire/version.ts';
 
 /** The directory of the page, with its files and compiled modules. */
-const PAGE_ROOT = join(PACKAGE.folder, 'dist', 'page');
+const PAGE_ROOT = join(PACKAGE.directory, 'dist', 'page');
 const CONTENT_TYPES: Readonly<Record<string, string>> = {
   '.html': 'text/html; charset=utf-8',
   '.css': 'text/css; charset=utf-8',

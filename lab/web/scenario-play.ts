@@ -27,7 +27,7 @@ export class ScenarioPlayer implements SceneSource, TimeControl {
   readonly lines: readonly StoryLine[];
   readonly end: number;
   pace = 1;
-  readonly isStory = true;
+  readonly isScenario = true;
   readonly #stage: number;
   readonly #rules = new DecisionTracer();
   readonly #store = new Store();

@@ -156,14 +156,14 @@ export class Picture {
   readonly #draw = (now: number): void => {
     const elapsedMs = now - this.#lastFrameAt;
     this.#lastFrameAt = now;
-    const { history, isStory = false } = this.#source;
+    const { history, isScenario = false } = this.#source;
     if (history !== undefined && now - this.#lastInputAt > AUTO_PAUSE_AFTER_MS)
       this.#timeBar.isStopped = true;
     if (!this.#timeBar.isStopped) this.#source.advance(elapsedMs);
     const { scene, pace } = this.#source;
-    this.#ring.draw(scene, this.#timeBar.isStopped || isStory ? 0 : pace);
+    this.#ring.draw(scene, this.#timeBar.isStopped || isScenario ? 0 : pace);
     const isNew = scene !== this.#scene || scene.version !== this.#version;
-    const isMoving = !this.#timeBar.isStopped && (isStory || pace < MIN_PACE_FOR_RATES);
+    const isMoving = !this.#timeBar.isStopped && (isScenario || pace < MIN_PACE_FOR_RATES);
     if (this.#timeBar.isStopped || now - this.#drawnAt > PANE_REDRAW_INTERVAL_MS) {
       this.#drawnAt = now;
       if (isNew) this.#drawPanes(scene);
@@ -187,11 +187,11 @@ export class Picture {
     document.body.classList.toggle('keyless', !hasKeys);
     this.#keys.draw(scene);
     this.#events.draw(scene, {
-      goTo: history && (at => this.#goTo(at)),
+      goTo: history && (time => this.#goTo(time)),
       show: event => void this.#showRule(event),
     });
     const latest = scene.events.findLast(
-      ({ rule, kind: news }) => rule !== undefined || news in DEFAULT_RULE_LOCATIONS,
+      ({ rule, kind }) => rule !== undefined || kind in DEFAULT_RULE_LOCATIONS,
     );
     elementById('rule-card').hidden = latest === undefined;
     if (latest !== undefined && !this.#isBeginnerMode) void this.#showRule(latest);
@@ -204,9 +204,9 @@ export class Picture {
     await (await this.#rulePane).show(event);
   }
 
-  #goTo(at: number): void {
+  #goTo(time: number): void {
     this.#timeBar.isStopped = true;
-    this.#source.history?.goTo(at);
+    this.#source.history?.goTo(time);
   }
 
   #addListeners(): void {
