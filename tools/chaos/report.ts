@@ -52,7 +52,7 @@ function checkRow({ name, times, failures }: Verdict): string[] {
   return [name, String(times), failures.length === 0 ? '' : 'FAILED'];
 }
 
-function debuggingHints({ folder: directory }: RunResult, flags: string): string {
+function debuggingHints({ directory }: RunResult, flags: string): string {
   const lines = [`${directory} has the data directory of each node.`];
   if (existsSync(join(directory, 'history.ndjson'))) {
     lines.push(

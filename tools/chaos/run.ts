@@ -30,7 +30,7 @@ export interface RunResult {
   readonly nodes: number;
   readonly milliseconds: number;
   readonly verdicts: Verdicts;
-  readonly folder: string;
+  readonly directory: string;
   /** What could not be tested on this machine, and other remarks for the report. */
   readonly notes: readonly string[];
   readonly schedule?: readonly Episode[];
@@ -65,7 +65,7 @@ async function runWithReport(
     nodes,
     milliseconds: performance.now() - startedAt,
     verdicts,
-    folder: directory,
+    directory,
     notes: [],
     ...findings,
   };
