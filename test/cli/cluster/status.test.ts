@@ -44,7 +44,7 @@ function statusOf(id: string, changes: Partial<StatusReply> = {}): StatusReply {
 function probesOf(statuses: Readonly<Record<string, StatusReply | string>>): MemberProbe[] {
   return Object.entries(statuses).map(([id, status]) => {
     const member: MemberStatus = { id, address: address(id), role: 'voter' };
-    return typeof status === 'string' ? { member, why: status } : { member, status };
+    return typeof status === 'string' ? { member, problem: status } : { member, status };
   });
 }
 
@@ -288,7 +288,7 @@ describe('the output of raftline status', () => {
   it('a member that hides its status from remote clients still counts as available', () => {
     const reason = 'without access control, this node serves only clients on its own machine';
     const deniedProbe = (id: string): MemberProbe => {
-      return { member: { id, address: address(id), role: 'voter' }, why: reason, isUp: true };
+      return { member: { id, address: address(id), role: 'voter' }, problem: reason, isUp: true };
     };
     const statuses = [deniedProbe('n1'), ...probesOf({ n2 }), deniedProbe('n3')];
     expect(isClusterAvailable(n2, statuses)).to.equal(true);
