@@ -4,7 +4,7 @@ import { parseRequestLine } from '../../../src/wire/request.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
 
 describe('explaining invalid JSON', () => {
-  const faults: [title: string, text: string, at: number, why: string][] = [
+  const faults: [title: string, text: string, at: number, reason: string][] = [
     ['a comma at the end of an object', '{"op":"get","key":"/a",}', 22, 'trailing comma'],
     ['a comma at the end of a list', '[1, 2 , ]', 6, 'trailing comma'],
     ['a curly quote', '{“op”:1}', 1, 'this quote is “ (U+201C), but JSON accepts only "'],
@@ -34,7 +34,7 @@ describe('explaining invalid JSON', () => {
       expect(() => JSON.parse(text)).to.throw();
       const fault = findJsonFault(text);
       expect(fault).to.include({ at: position });
-      expect(fault?.why).to.include(reason);
+      expect(fault?.reason).to.include(reason);
     });
 
   it('a fault is found exactly where JSON.parse fails', () =>

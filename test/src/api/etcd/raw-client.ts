@@ -23,7 +23,7 @@ interface ServiceClient {
 
 const files = ['rpc.proto', 'lock.proto', 'election.proto'];
 const definition = loadSync(files, {
-  includeDirs: [join(PACKAGE.folder, 'proto', 'etcd')],
+  includeDirs: [join(PACKAGE.directory, 'proto', 'etcd')],
   longs: Number,
   defaults: true,
 });
