@@ -29,7 +29,7 @@ const nodes = addresses.map((address, index) => `n${index + 1}=${address}`).join
 
 /** Runs `raftline`. What it prints is our output. */
 function run(...args: readonly string[]): ChildProcess {
-  const child = spawn(process.execPath, [join(PACKAGE.folder, 'dist', 'raftline.cjs'), ...args]);
+  const child = spawn(process.execPath, [join(PACKAGE.directory, 'dist', 'raftline.cjs'), ...args]);
   child.stdout.on('data', text => process.stdout.write(text));
   child.stderr.on('data', text => process.stdout.write(text));
   return child;
