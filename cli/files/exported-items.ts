@@ -99,8 +99,8 @@ function parseObject(text: string, line: number): JsonRecord {
     return JSON.parse(text);
   } catch {
     if (!text.includes('\n')) throw lineError(line, `is not JSON${describeJsonFault(text)}`);
-    const { at: offset = 0, why = 'it is nested too deeply' } = findJsonFault(text) ?? {};
-    throw lineError(line + lineAt(text, offset) - 1, `is not JSON: ${why}`);
+    const { at: offset = 0, reason = 'it is nested too deeply' } = findJsonFault(text) ?? {};
+    throw lineError(line + lineAt(text, offset) - 1, `is not JSON: ${reason}`);
   }
 }
 
