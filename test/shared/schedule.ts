@@ -113,7 +113,7 @@ class Schedule {
       cluster.ids.length === 1 ? [id] : cluster.ids.filter(node => node !== id),
     );
     const roll = this.#random.next();
-    const { deliver, round, tick, request: ask, disk } = this.#thresholds;
+    const { deliver, round, tick, request: requestThreshold, disk } = this.#thresholds;
     if (!cluster.isRunning(id)) {
       if (roll < 0.3) cluster.restart(id);
     } else if (roll < deliver) {
@@ -122,7 +122,7 @@ class Schedule {
       cluster.deliverRound();
     } else if (roll < tick) {
       cluster.tick(id, 1 + this.#random.below(3));
-    } else if (roll < ask) {
+    } else if (roll < requestThreshold) {
       this.#sendRequest(id, other);
     } else if (roll < disk) {
       this.#disturbDisk(id);
