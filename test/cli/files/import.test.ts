@@ -252,7 +252,7 @@ describe('raftline import', function () {
     }
 
     for (const release of ['0.2.0', '0.3.0']) {
-      const recording = join(PACKAGE.folder, 'test', 'released', release);
+      const recording = join(PACKAGE.directory, 'test', 'released', release);
 
       long.it(`import works after restoring a backup of ${release}`, async () => {
         const backup = join(recording, 'backup.ndjson');

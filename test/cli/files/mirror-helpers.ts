@@ -127,7 +127,7 @@ export class SingleNode {
   static async startHeld(): Promise<SingleNode> {
     const node = new SingleNode({ holdsLevel: true });
     await node.#cluster.start('n1');
-    await node.restore(join(PACKAGE.folder, 'test', 'released', '0.2.0', 'backup.ndjson'));
+    await node.restore(join(PACKAGE.directory, 'test', 'released', '0.2.0', 'backup.ndjson'));
     await node.client.remove({ prefix: '' });
     expect(await node.client.status()).to.include({ level: 3 });
     return node;
