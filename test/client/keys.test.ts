@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { type ClientError, connect } from '../../client/client.ts';
-import { eventually, timeoutFactor } from '../shared/cluster.ts';
+import { eventually } from '../shared/cluster.ts';
 import { long } from '../shared/long.ts';
 import { collect, failureOf } from '../shared/scripted-server.ts';
 import { SINGLE_NODE_IF_QUICK, TestCluster } from '../shared/test-cluster.ts';
@@ -9,11 +9,11 @@ describe('convenience methods for keys', function () {
   this.timeout(90_000).slow(20_000);
   const real = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
 
-  long.it('a key can be written with a TTL, and a rejected write leaves no lease behind', async () => {
+  it('a key can be written with a TTL, and a rejected write leaves no lease behind', async () => {
     const client = real.client();
-    await client.set('/short/ttl', '1', { ttl: Math.ceil(timeoutFactor()) });
-    expect((await client.get('/short/ttl')).lease).to.be.a('number');
-    await eventually('it is gone', async () => (await client.get('/short/ttl')).value === null);
+    await client.set('/short/ttl', '1', { ttl: 600 });
+    const { lease = 0 } = await client.get('/short/ttl');
+    expect(await client.revoke(lease)).to.include({ ttl: 600, removed: 1 });
     const rejected = client.set('/short/ttl', '1', { ttl: 60, if: { exists: true } });
     expect(await failureOf<ClientError>(rejected)).to.include({ code: 'CONFLICT' });
     await eventually('its lease is gone', async () => (await collect(client.leases())).length === 0);

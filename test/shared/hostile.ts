@@ -4,6 +4,7 @@ import { loadTests } from './hostile/load.ts';
 import { mutatedLineTests } from './hostile/mutations.ts';
 import { MID_LINE_IDLE_TIMEOUT_MS, type Target } from './hostile/target.ts';
 import { wrongTypeTests } from './hostile/wrong-types.ts';
+import { RUNS_LONG_TESTS } from './long.ts';
 import type { ForkedNode, TestOptions } from './nodes.ts';
 
 /** A node for hostile input, in its own process. `start` resolves when the node accepts writes. */
@@ -38,7 +39,8 @@ export function hostileInputSuite({ name, start }: HostileInputTarget): void {
     });
     after(() => node.kill());
 
-    wrongTypeTests(target);
+    // `npm test` runs these against stage 6, which has more operations.
+    if (RUNS_LONG_TESTS) wrongTypeTests(target);
     mutatedLineTests(target);
     byteLevelTests(target);
     loadTests(target);

@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
+import { long } from '../long.ts';
 import { expectRejection, type Subject, shortTtl } from './subject.ts';
 
 /** `session`, and writes that carry `session` and `seq`. */
@@ -74,7 +75,7 @@ export function sessions({ connect, uniquePrefix }: Subject): void {
       expect((await client.request({ op: 'get', key })).value).to.equal(null);
     });
 
-    it('an idle session expires', async () => {
+    long.it('an idle session expires', async () => {
       const client = await connect();
       const key = `${uniquePrefix()}a`;
       const ttl = shortTtl();

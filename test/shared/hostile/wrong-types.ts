@@ -102,14 +102,17 @@ export function wrongTypeTests({ connect }: Pick<Target, 'connect'>): void {
         ...[spec.required, spec.optional, COMMON_FIELDS].flatMap(Object.keys),
       ]) {
         const isValid = IS_VALID_BY_FIELD[field];
-        if (isValid === undefined) throw new Error(`say in RIGHT what "${field}" may hold`);
+        if (isValid === undefined) throw new Error(`say in IS_VALID_BY_FIELD what "${field}" may hold`);
         const others = Object.keys(spec.required).filter(
           name => name !== field && requiredValues[name] !== undefined,
         );
         const rest = others.map(name => `,"${name}":${requiredValues[name]}`).join('');
-        for (const sample of SAMPLES.filter(candidate => !isValid(candidate))) {
-          const line = `{"${field}":${sample}${field === 'op' ? '' : `,"op":"${op}"`}${rest}}`;
-          const reply = await client.request(line);
+        const lines = SAMPLES.filter(sample => !isValid(sample)).map(
+          sample => `{"${field}":${sample}${field === 'op' ? '' : `,"op":"${op}"`}${rest}}`,
+        );
+        client.send(...lines);
+        for (const line of lines) {
+          const reply = await client.readReply();
           expect(reply.ok, line).to.equal(false);
           expect(reply.error?.code, line).to.be.oneOf(REJECTION_CODES);
           expect(reply.error, line).to.include({ definite: true, retry: false });

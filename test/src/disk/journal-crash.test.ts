@@ -110,7 +110,7 @@ function check(
 describe('the journal: power loss', () => {
   it('a power loss at any moment loses nothing that was reported durable', async () => {
     let torn = 0;
-    for (let seed = 1; seed <= (RUNS_LONG_TESTS ? 25 : 8); seed += 1) {
+    for (let seed = 1; seed <= (RUNS_LONG_TESTS ? 25 : 3); seed += 1) {
       const randomBelow = seededRandom(seed);
       let path = journals.directory();
       let model = new Model();

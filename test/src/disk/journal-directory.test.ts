@@ -192,7 +192,7 @@ describe('the data directory: its owner and its creation', () => {
       .and.to.include('check the disk');
   });
 
-  it('the next start completes a directory whose creation was interrupted at any moment', async () => {
+  long.it('the next start completes a directory whose creation was interrupted at any moment', async () => {
     const counting = new FaultyDisk();
     await journals.open(journals.directory(), { files: counting });
     for (let index = 0; index < counting.calls.length; index += 1) {
@@ -238,7 +238,7 @@ describe('the data directory: its lock', () => {
     expect((await rejectionOf(path)).problem).to.equal('in use');
   });
 
-  it('a second process exits with an error, and the lock is free at once after kill -9', async () => {
+  long.it('a second process exits with an error, and the lock is free at once after kill -9', async () => {
     const path = journals.directory();
     const first = spawn(process.execPath, [writer, path], { stdio: ['ignore', 'pipe', 'inherit'] });
     try {

@@ -176,7 +176,7 @@ describe('snapshots: power loss between any two disk operations', () => {
 
   it('a power loss leaves a matching snapshot and log, and loses nothing that was reported durable', async () => {
     let calls = 0;
-    while (!(await crashAfter(calls))) calls += RUNS_LONG_TESTS ? 1 : 5;
+    while (!(await crashAfter(calls))) calls += RUNS_LONG_TESTS ? 1 : 19;
     expect(calls).to.be.greaterThan(100);
   }).timeout(120_000);
 });

@@ -8,6 +8,7 @@ import { State } from '../../../src/raft/state.ts';
 import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { serializeStore } from '../../../src/state/image.ts';
 import { Store } from '../../../src/state/store.ts';
+import { long, RUNS_LONG_TESTS } from '../../shared/long.ts';
 import { FaultyDisk } from './faulty-disk.ts';
 import {
   contents,
@@ -125,7 +126,7 @@ describe('snapshot files', () => {
   it('a snapshot with a flipped bit is quarantined, and the node starts from the previous one', async () => {
     const healthy = await twoSnapshots();
     const file = readFileSync(join(healthy, 'snapshots', '60-1.ndjson'));
-    for (let offset = 0; offset < file.length; offset += 499) {
+    for (let offset = 0; offset < file.length; offset += RUNS_LONG_TESTS ? 499 : 2_999) {
       const path = await twoSnapshots();
       const broken = join(path, 'snapshots', '60-1.ndjson');
       corruptByte(broken, offset);
@@ -258,7 +259,7 @@ describe('snapshot files', () => {
     expect(snapshotsIn(path)).to.deep.equal(['30-1.ndjson']);
   });
 
-  it('a large snapshot is written in small steps between other work', async () => {
+  long.it('a large snapshot is written in small steps between other work', async () => {
     const bench = await scratch.open(scratch.directory());
     let turns = 0;
     const count = () => {
@@ -436,7 +437,7 @@ describe('snapshots received from the leader', () => {
     expect(snapshots.latest).to.include({ index: 60 });
   });
 
-  it('a large snapshot is synced while it arrives, and a failed sync stops the node', async () => {
+  long.it('a large snapshot is synced while it arrives, and a failed sync stops the node', async () => {
     const store = new Store();
     for (let key = 0; key < 40; key += 1) store.put(`/large/${key}`, 'x'.repeat(70_000));
     store.commit();

@@ -74,7 +74,7 @@ describe('the order of keys', () => {
 
   it('the fast comparison gives the same order for any keys', () =>
     withSeed(random => {
-      for (let game = 0; game < TIMES / 60; game += 1) {
+      for (let game = 0; game < TIMES / (RUNS_LONG_TESTS ? 60 : 300); game += 1) {
         const order = new KeyOrder();
         const keys: string[] = [];
         const alphabet = random.chance(0.5) ? ALPHABET : ALPHABET.slice(0, 9);

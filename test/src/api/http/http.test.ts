@@ -14,6 +14,7 @@ import { LineClient } from '../../../../tools/shared/line-client.ts';
 import { TestCertificates } from '../../../shared/certificates.ts';
 import { eventually } from '../../../shared/cluster.ts';
 import { startNode } from '../../../shared/nodes.ts';
+import { cheapHash } from '../../../shared/passwords.ts';
 
 interface Reply {
   readonly status: number | undefined;
@@ -280,8 +281,8 @@ describe('the HTTP port', () => {
     });
     const ok = async (fields: object) => expect(await client.request(fields)).to.include({ ok: true });
     await ok({ op: 'set-role', role: 'app', read: ['/app/'] });
-    await ok({ op: 'set-user', user: 'root', password: 'secret of root', all: true });
-    await ok({ op: 'set-user', user: 'app', password: 'secret of app', roles: ['app'] });
+    await ok({ op: 'set-user', user: 'root', hash: cheapHash('secret of root'), all: true });
+    await ok({ op: 'set-user', user: 'app', hash: cheapHash('secret of app'), roles: ['app'] });
     await ok({ op: 'access', on: true });
     try {
       const anonymous = await get('/keys/app/db');
