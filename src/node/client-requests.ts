@@ -76,6 +76,10 @@ export class ClientRequests implements Service {
     this.#clock = clock;
   }
 
+  stop(): void {
+    this.#logins.dropQueuedAttempts();
+  }
+
   get isAccessControlOn(): boolean {
     return this.#access.isOn;
   }

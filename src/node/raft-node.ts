@@ -280,6 +280,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     this.#joined?.replica.stop();
     this.#joined?.peers.close();
     this.#fencedReplica?.stop();
+    this.requests.stop();
   }
 
   /** Whether this node is about to become a member, so that requests should wait for that. */

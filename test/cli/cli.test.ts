@@ -262,7 +262,7 @@ describe('the command line', () => {
     });
   });
 
-  it('set KEY - reads the value from standard input to the last byte', async () => {
+  long.it('set KEY - reads the value from standard input to the last byte', async () => {
     for (const input of ['two\nlines\n', '語'.repeat(150_000)]) {
       expect((await run(['set', '/in', '-'], { input })).status).to.equal(0);
       expect((await run(['get', '/in'])).out).to.equal(`${input}\n`);

@@ -1,7 +1,6 @@
 import { expect } from 'chai';
 import { type ClientError, connect } from '../../client/client.ts';
 import { eventually } from '../shared/cluster.ts';
-import { long } from '../shared/long.ts';
 import { collect, failureOf } from '../shared/scripted-server.ts';
 import { SINGLE_NODE_IF_QUICK, TestCluster } from '../shared/test-cluster.ts';
 

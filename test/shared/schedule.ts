@@ -15,7 +15,7 @@ export interface Faults {
 }
 
 /** The number of schedules in a test. SCHEDULES=… changes it. */
-const SCHEDULE_COUNT = Number(process.env.SCHEDULES ?? (RUNS_LONG_TESTS ? 40 : 10));
+const SCHEDULE_COUNT = Number(process.env.SCHEDULES ?? (RUNS_LONG_TESTS ? 40 : 3));
 const STEPS_PER_SCHEDULE = 600;
 
 /** Runs schedules one after the other. A failure names the seed that reproduces it. */

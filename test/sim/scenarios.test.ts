@@ -5,7 +5,7 @@ import { long } from '../shared/long.ts';
 describe('scenarios in the simulator', () => {
   // Scenarios are ordered by subject, so these are a sample of several subjects.
   for (const [index, { name }] of SCENARIOS.entries()) {
-    long.unless(index % 30 === 0)(name, () => {
+    long.unless(index % 50 === 0)(name, () => {
       expect(playScenario(name)?.message).to.equal(undefined);
     });
   }

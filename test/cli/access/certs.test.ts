@@ -91,7 +91,7 @@ describe('raftline certs', () => {
       }
     });
 
-    it('a copy of the previous CA is left unchanged', async () => {
+    long.it('a copy of the previous CA is left unchanged', async () => {
       writeFileSync(join(dir, 'old-ca.crt'), readFileSync(join(directory, 'ca.crt')));
       expect(await generate()).to.have.members(['n1', 'n2', 'admin']);
       expect(files('old-ca.crt')).to.deep.equal(readFileSync(join(directory, 'ca.crt')));
@@ -129,7 +129,7 @@ describe('raftline certs', () => {
     expect(error).to.include('ENOENT');
   });
 
-  it('--user names the owner of a new certificate, and certs asks for no password', async () => {
+  long.it('--user names the owner of a new certificate, and certs asks for no password', async () => {
     const dir = join(directory, '..', 'user');
     const variables = { RAFTLINE_USER: 'me', RAFTLINE_PASSWORD: '', RAFTLINE_PASSWORD_FILE: '' };
     for (const args of [

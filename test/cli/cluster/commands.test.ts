@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import type { RunningNode } from '../../../src/node/options.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import { startNode } from '../../shared/nodes.ts';
 import { raftline as run } from '../../shared/program.ts';
 
@@ -44,7 +45,7 @@ describe('managing a cluster from the command line', function () {
     expect(retried.err).to.contain('ALREADY_INITIALISED');
   });
 
-  it('init rejects an invalid list of nodes, and says why', async () => {
+  long.it('init rejects an invalid list of nodes, and says why', async () => {
     for (const [list, message] of [
       ['a', 'is not id=host:port'],
       [`a=${address(0)},a=${address(1)}`, 'a is listed twice'],

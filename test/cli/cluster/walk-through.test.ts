@@ -76,32 +76,35 @@ describe('managing a cluster with processes and the command line', function () {
     );
   }
 
-  it('init bootstraps a cluster of two waiting nodes, and a third node becomes a learner and then a voter', async () => {
-    const nodes = await Promise.all(['1', '2', '3'].map((id, index) => serve(id, index)));
-    await Promise.all(nodes.map(node => node.waitForOutput(/ waits for a cluster: add it to one/)));
-    await raftline(
-      'init',
-      '--address',
-      addressAt(0),
-      '--nodes',
-      `1=http://${addressAt(0)},2=http://${addressAt(1)}`,
-    );
-    await eventually('the cluster accepts writes', async () => {
-      return (await run(['set', '/app/name', 'confer', '--address', addressAt(0)])).status === 0;
-    });
-    await raftline('add-learner', '--address', addressAt(0), '--node', `3=http://${addressAt(2)}`);
-    await hasRoles(0, { 1: 'voter', 2: 'voter', 3: 'learner' });
-    await raftline('change-membership', '--address', addressAt(1), '--members', '1,2,3');
-    await hasRoles(0, { 1: 'voter', 2: 'voter', 3: 'voter' });
-    expect(await raftline('get', '/app/name', '--address', addressAt(2))).to.equal('confer\n');
-    // Three voters: any one of them may be lost.
-    await programs[0]?.end();
-    await eventually('the other nodes accept writes', async () => {
-      return (await run(['set', '/app/name', 'raftline', '--address', addressAt(1)])).status === 0;
-    });
-    await raftline('remove-node', '1', '--address', addressAt(1));
-    await hasRoles(1, { 2: 'voter', 3: 'voter' });
-  });
+  long.it(
+    'init bootstraps a cluster of two waiting nodes, and a third node becomes a learner and then a voter',
+    async () => {
+      const nodes = await Promise.all(['1', '2', '3'].map((id, index) => serve(id, index)));
+      await Promise.all(nodes.map(node => node.waitForOutput(/ waits for a cluster: add it to one/)));
+      await raftline(
+        'init',
+        '--address',
+        addressAt(0),
+        '--nodes',
+        `1=http://${addressAt(0)},2=http://${addressAt(1)}`,
+      );
+      await eventually('the cluster accepts writes', async () => {
+        return (await run(['set', '/app/name', 'confer', '--address', addressAt(0)])).status === 0;
+      });
+      await raftline('add-learner', '--address', addressAt(0), '--node', `3=http://${addressAt(2)}`);
+      await hasRoles(0, { 1: 'voter', 2: 'voter', 3: 'learner' });
+      await raftline('change-membership', '--address', addressAt(1), '--members', '1,2,3');
+      await hasRoles(0, { 1: 'voter', 2: 'voter', 3: 'voter' });
+      expect(await raftline('get', '/app/name', '--address', addressAt(2))).to.equal('confer\n');
+      // Three voters: any one of them may be lost.
+      await programs[0]?.end();
+      await eventually('the other nodes accept writes', async () => {
+        return (await run(['set', '/app/name', 'raftline', '--address', addressAt(1)])).status === 0;
+      });
+      await raftline('remove-node', '1', '--address', addressAt(1));
+      await hasRoles(1, { 2: 'voter', 3: 'voter' });
+    },
+  );
 
   long.it(
     'a node that listens on another address than its cluster expects is told how to change that address',

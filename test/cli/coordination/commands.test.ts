@@ -17,7 +17,7 @@ import {
 } from '../../shared/program.ts';
 import { collect } from '../../shared/scripted-server.ts';
 import { skip } from '../../shared/skip.ts';
-import { TestCluster } from '../../shared/test-cluster.ts';
+import { SINGLE_NODE_IF_QUICK, TestCluster } from '../../shared/test-cluster.ts';
 
 /** A long-running program, with its output so far. */
 interface RunningCommand {
@@ -29,7 +29,7 @@ interface RunningCommand {
 
 describe('the command line of transactions, watches, leases, locks, elections and services', function () {
   this.timeout(90_000).slow(15_000);
-  const fixture = TestCluster.forSuite();
+  const fixture = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
   const programs: ChildProcessWithoutNullStreams[] = [];
 
   afterEach(() => {
@@ -112,7 +112,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       expect(line).to.include({ ok: true, succeeded: false });
     });
 
-    it('txn reads UTF-8 and UTF-16 files with Windows line ends', async () => {
+    long.it('txn reads UTF-8 and UTF-16 files with Windows line ends', async () => {
       const text = '\ufeff{\r\n"then":[{"op":"set","key":"/txn/saved","value":"ä"}]\r\n}';
       for (const input of [Buffer.from(text), Buffer.from(text, 'utf16le')])
         expect((await run(['txn'], { input })).status).to.equal(0);
@@ -327,7 +327,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       expect(await queue()).to.deep.equal([]);
     });
 
-    it('lock --wait 0 fails at once if another client holds the lock', async () => {
+    long.it('lock --wait 0 fails at once if another client holds the lock', async () => {
       const args = ['lock', 'once', '--wait', '0', '--json', '--', 'echo', 'mine'];
       expect(await run(args)).to.deep.equal({ status: 0, out: 'mine\n', err: '' });
       const lock = await fixture.client().lock('once');
@@ -409,7 +409,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
   });
 
   describe('export and import', () => {
-    it('export leaves out keys with a lease, and reports how many', async () => {
+    long.it('export leaves out keys with a lease, and reports how many', async () => {
       const client = fixture.client();
       await client.set('/copy/config', '1');
       await client.set('/copy/alive', '2', { lease: (await client.grant(60)).lease });
@@ -542,18 +542,21 @@ describe('the command line of transactions, watches, leases, locks, elections an
   });
 
   describe('the prompt', () => {
-    it('the prompt offers the commands of the recipes, except those that need the terminal', async () => {
-      const input = [
-        `txn '{"then":[{"op":"set","key":"/prompt/a","value":"1"}]}'`,
-        'txn',
-        'lock a -- ls',
-        'get /prompt/a',
-        '',
-      ].join('\n');
-      const { status, out, err } = await run(['repl'], { input });
-      expect(status).to.equal(0);
-      expect(out.split('\n').at(-2)).to.equal('1');
-      expect(err).to.include('txn: at the prompt, pass the transaction').and.include('run it from a shell');
-    });
+    long.it(
+      'the prompt offers the commands of the recipes, except those that need the terminal',
+      async () => {
+        const input = [
+          `txn '{"then":[{"op":"set","key":"/prompt/a","value":"1"}]}'`,
+          'txn',
+          'lock a -- ls',
+          'get /prompt/a',
+          '',
+        ].join('\n');
+        const { status, out, err } = await run(['repl'], { input });
+        expect(status).to.equal(0);
+        expect(out.split('\n').at(-2)).to.equal('1');
+        expect(err).to.include('txn: at the prompt, pass the transaction').and.include('run it from a shell');
+      },
+    );
   });
 });

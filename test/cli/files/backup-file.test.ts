@@ -126,7 +126,7 @@ describe('the file that raftline backup writes', function () {
       .and.include('/full cannot be written, because the disk is full (ENOSPC)');
   });
 
-  it('a backup to standard output prints nothing else there', async () => {
+  long.it('a backup to standard output prints nothing else there', async () => {
     for (const name of ['-', '/dev/stdout']) {
       const { status, out, err } = await backUp(name);
       expect(status, err).to.equal(0);
@@ -229,7 +229,7 @@ describe('the file that raftline backup writes', function () {
     expect(existsSync(`${file}.tmp`)).to.equal(false);
   });
 
-  it('a backup uses the next node when the first one does not respond', async () => {
+  long.it('a backup uses the next node when the first one does not respond', async () => {
     const silentServer = await scriptedNode(null);
     const result = await backUp(file, `${silentServer.address},${node.address}`);
     expect(result, result.err).to.include({ status: 0, err: '' });
@@ -267,18 +267,21 @@ describe('the file that raftline backup writes', function () {
     expect(isLost).to.equal(true);
   });
 
-  it('an interrupted backup starts again at the next node, unless output has already been written', async () => {
-    const failingServer = await scriptedNode(({ op, id }, socket) => {
-      if (op === 'backup') socket.end(CHUNK);
-      else reply(socket, id, OK);
-    });
-    const addresses = `${failingServer.address},${node.address}`;
-    expect(await backUp(file, addresses)).to.include({ status: 0, err: '' });
-    expect(readFileSync(file, 'utf8')).to.equal(TEXT);
-    const { status, out, err } = await backUp('/dev/stdout', addresses);
-    expect({ status, out }).to.deep.equal({ status: 3, out: TEXT });
-    expect(err).to.include('interrupted the backup');
-  });
+  long.it(
+    'an interrupted backup starts again at the next node, unless output has already been written',
+    async () => {
+      const failingServer = await scriptedNode(({ op, id }, socket) => {
+        if (op === 'backup') socket.end(CHUNK);
+        else reply(socket, id, OK);
+      });
+      const addresses = `${failingServer.address},${node.address}`;
+      expect(await backUp(file, addresses)).to.include({ status: 0, err: '' });
+      expect(readFileSync(file, 'utf8')).to.equal(TEXT);
+      const { status, out, err } = await backUp('/dev/stdout', addresses);
+      expect({ status, out }).to.deep.equal({ status: 3, out: TEXT });
+      expect(err).to.include('interrupted the backup');
+    },
+  );
 });
 
 /** The lines of a backup with these keys. */

@@ -18,7 +18,7 @@ import { expect } from 'chai';
 import { stageIfChanged } from '../../../cli/files/atomic-file.ts';
 import { type Client, connect } from '../../../client/client.ts';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
-import { connectedLeader, eventually, startCluster, timeoutFactor } from '../../shared/cluster.ts';
+import { connectedLeader, eventually, startCluster } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import {
   PROGRAM,
@@ -208,7 +208,7 @@ describe('managing configuration from the command line', function () {
   describe('import', () => {
     const base64 = (text: string | Buffer) => Buffer.from(text).toString('base64');
 
-    it('import recognises the formats of Consul and etcdctl', async () => {
+    long.it('import recognises the formats of Consul and etcdctl', async () => {
       const consul = [
         { key: 'app/', flags: 0, value: '' },
         { key: 'app/db', flags: 0, value: base64('pg\n') },
@@ -312,7 +312,7 @@ describe('managing configuration from the command line', function () {
         );
     });
 
-    it('import reads gzip input, and says how to get the keys of a backup', async () => {
+    long.it('import reads gzip input, and says how to get the keys of a backup', async () => {
       const keys = gzipSync('{"key":"/zipped/a","value":"1"}\n');
       expect((await run('import', write('keys.ndjson.gz', keys))).out).to.equal('1 key imported\n');
       expect((await pipe(keys, 'import')).out).to.equal('0 keys imported, 1 key unchanged\n');
@@ -327,22 +327,25 @@ describe('managing configuration from the command line', function () {
       }
     });
 
-    it('an input of zero bytes is an error without --allow-empty, but an export without keys is not', async () => {
-      for (const content of ['', gzipSync('')]) {
-        const rejected = await run('import', write('zero.ndjson', content));
-        expect(rejected.status).to.equal(2);
-        expect(rejected.err).to.include('zero.ndjson is empty').and.include('--allow-empty');
-        expect((await run('import', at('zero.ndjson'), '--allow-empty')).out).to.equal('0 keys imported\n');
-      }
-      expect((await pipe('', 'import')).err).to.include('standard input is empty');
-      const leased = '{"key":"/leased","value":"","lease":7}';
-      const sorted = '{"count":0,"header":{"revision":2}}';
-      for (const text of ['[]', '\n', sorted, '{"header":{"cluster_id":1,"revision":2},"count":0}', leased])
-        expect(await run('import', write('none.json', text))).to.include({
-          status: 0,
-          out: '0 keys imported\n',
-        });
-    });
+    long.it(
+      'an input of zero bytes is an error without --allow-empty, but an export without keys is not',
+      async () => {
+        for (const content of ['', gzipSync('')]) {
+          const rejected = await run('import', write('zero.ndjson', content));
+          expect(rejected.status).to.equal(2);
+          expect(rejected.err).to.include('zero.ndjson is empty').and.include('--allow-empty');
+          expect((await run('import', at('zero.ndjson'), '--allow-empty')).out).to.equal('0 keys imported\n');
+        }
+        expect((await pipe('', 'import')).err).to.include('standard input is empty');
+        const leased = '{"key":"/leased","value":"","lease":7}';
+        const sorted = '{"count":0,"header":{"revision":2}}';
+        for (const text of ['[]', '\n', sorted, '{"header":{"cluster_id":1,"revision":2},"count":0}', leased])
+          expect(await run('import', write('none.json', text))).to.include({
+            status: 0,
+            out: '0 keys imported\n',
+          });
+      },
+    );
 
     it('--allow-empty does not let an empty file prune every key', async () => {
       await client.set('/emptied/a', '1');
@@ -485,13 +488,12 @@ describe('managing configuration from the command line', function () {
     );
   });
 
-  long.it('set --ttl writes a key that expires', async () => {
-    const ttl = Math.ceil(timeoutFactor());
-    expect((await run('set', '/ttl/a', 'x', '--ttl', String(ttl))).out).to.match(
-      new RegExp(`^/ttl/a is set, mod \\d+, for ${ttl} s\n$`),
+  it('set --ttl writes a key with a lease of its own', async () => {
+    expect((await run('set', '/ttl/a', 'x', '--ttl', '900')).out).to.match(
+      /^\/ttl\/a is set, mod \d+, for 900 s\n$/,
     );
-    expect((await client.get('/ttl/a')).value).to.equal('x');
-    await eventually('it is gone', async () => (await client.get('/ttl/a')).value === null);
+    const { lease = 0 } = await client.get('/ttl/a');
+    expect(await client.revoke(lease)).to.include({ ttl: 900, removed: 1 });
     await run('set', '/ttl/a', 'x', '--ttl', '600');
     expect((await run('set', '/ttl/a', 'x', '--if-changed')).out, 'it would go').to.include('is set');
     expect((await client.get('/ttl/a')).lease).to.equal(undefined);

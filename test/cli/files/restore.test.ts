@@ -24,6 +24,7 @@ import { long } from '../../shared/long.ts';
 import { startNode } from '../../shared/nodes.ts';
 import { type RunResult, raftline, runInProcess } from '../../shared/program.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
+import { skip } from '../../shared/skip.ts';
 import { corruptByte } from '../../src/disk/snapshot-helpers.ts';
 
 /** A new cluster from a snapshot or backup file. */
@@ -113,7 +114,7 @@ describe('raftline restore', function () {
   });
 
   it('files restored by root belong to the owner of the directory or of its parent', async function () {
-    if (process.getuid?.() !== 0) this.skip();
+    if (process.getuid?.() !== 0) skip(this, 'needs root');
     const owned = join(directory, 'owned');
     mkdirSync(join(owned, 'empty'), { recursive: true });
     chownSync(owned, 12_345, 12_345);

@@ -156,22 +156,25 @@ describe('raftline log', () => {
     ['the vote file is missing', (path: string) => rmSync(`${path}/vote.ndjson`), 'the vote of this node'],
     ['no vote is saved', (path: string) => writeFileSync(`${path}/vote.ndjson`, ''), 'an entry of term 1'],
   ] as const) {
-    it(`when ${description}, raftline log prints the rest and the error that serve would give`, async () => {
-      const path = journals.directory();
-      const journal = await journals.open(path);
-      journal.write({ vote: { term: 1, votedFor: null } });
-      await journal.durable(journal.write({ entries: entries(1, 5, 1), commit: 2 }));
-      await journal.close();
-      corrupt(path);
-      const before = contents(path);
-      const { message } = await failureOf(journals.open(path));
-      expect(message).to.include(expected);
-      const { status, out, err } = await run({ data: path });
-      expect({ status, err }).to.deep.equal({ status: 1, err: `raftline: log: ${message}\n` });
-      expect(out).to.match(/^node n1, no cluster: /);
-      expect(out.includes('       5  term 1')).to.equal(segments(path).length > 0);
-      expect(contents(path)).to.deep.equal(before);
-    });
+    long.it(
+      `when ${description}, raftline log prints the rest and the error that serve would give`,
+      async () => {
+        const path = journals.directory();
+        const journal = await journals.open(path);
+        journal.write({ vote: { term: 1, votedFor: null } });
+        await journal.durable(journal.write({ entries: entries(1, 5, 1), commit: 2 }));
+        await journal.close();
+        corrupt(path);
+        const before = contents(path);
+        const { message } = await failureOf(journals.open(path));
+        expect(message).to.include(expected);
+        const { status, out, err } = await run({ data: path });
+        expect({ status, err }).to.deep.equal({ status: 1, err: `raftline: log: ${message}\n` });
+        expect(out).to.match(/^node n1, no cluster: /);
+        expect(out.includes('       5  term 1')).to.equal(segments(path).length > 0);
+        expect(contents(path)).to.deep.equal(before);
+      },
+    );
   }
 
   it('a missing --data and a directory of another kind are rejected', async () => {

@@ -55,7 +55,7 @@ describe('the prompt', () => {
     expect((await pipe('lock x -- ls')).err).to.include('run it from a shell');
   });
 
-  it('a JSON line is sent unchanged, and its reply is printed unchanged', async () => {
+  long.it('a JSON line is sent unchanged, and its reply is printed unchanged', async () => {
     const { status, out } = await pipe(
       '{"op":"set","key":"/a","value":"1"}',
       '  {"id":"mine","op":"get","key":"/a"}',
@@ -118,7 +118,7 @@ describe('the prompt', () => {
     await client.close();
   });
 
-  it('lines share one connection, except those with an --address of their own', async () => {
+  long.it('lines share one connection, except those with an --address of their own', async () => {
     const other = await startNode(0);
     const { out } = await pipe(
       'set /a 1',

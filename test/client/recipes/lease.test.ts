@@ -24,7 +24,7 @@ describe('leases in the client', function () {
     expect(await failureOf<ClientError>(client.renew(lease))).to.include({ code: 'LEASE_NOT_FOUND' });
   });
 
-  it('leases() returns the leases of all pages', async () => {
+  long.it('leases() returns the leases of all pages', async () => {
     const client = fixture.client();
     const granted = await Promise.all(Array.from({ length: 1_100 }, () => client.grant(60)));
     const found = new Set((await collect<LeaseStatus>(client.leases())).map(({ lease }) => lease));

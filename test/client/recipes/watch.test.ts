@@ -2,6 +2,7 @@ import type { Socket } from 'node:net';
 import { expect } from 'chai';
 import { type Client, type ClientError, connect, type WatchUpdate } from '../../../client/client.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
 import {
   failureOf,
   type ReceivedRequest,
@@ -318,30 +319,33 @@ describe('watches in the client', () => {
     expect(await lastUpdate).to.deep.equal({ value: undefined, done: true });
   });
 
-  it('a watch with a slow reader buffers little, delays no other request, and loses nothing', async () => {
-    const COUNT = 200;
-    const value = 'x'.repeat(100_000);
-    let max = 0;
-    const node = await server((request, socket) => {
-      if (request.op === 'watch') {
-        acceptWatch(socket, request, 0);
-        let rev = Number(request.from ?? 1);
-        const first = rev;
-        for (; rev <= COUNT; rev += 1) {
-          const events = [{ type: 'set', key: '/a/k', value, mod: rev, version: rev }];
-          socket.write(`${JSON.stringify({ watch: 1, rev, events })}\n`);
-        }
-        max = Math.max(max, rev - first);
-      } else if (request.op === 'get') reply(socket, request.id);
-    });
-    const client = newClient(node.address);
-    const updates = client.watch('/a/');
-    expect(revs(await take(updates, 1))).to.deep.equal([1]);
-    expect((await client.get('/k')).ok, 'while the rest is there and nobody takes it').to.equal(true);
-    const others = await take(updates, COUNT - 1);
-    expect(revs(others)).to.deep.equal(Array.from({ length: COUNT - 1 }, (_, n) => n + 2));
-    const watches = node.received.filter(({ op }) => op === 'watch');
-    expect(watches.length, 'it was given up and taken up again').to.be.within(2, 20);
-    expect(max).to.equal(COUNT);
-  });
+  long.it(
+    'a watch with a slow reader buffers little, delays no other request, and loses nothing',
+    async () => {
+      const COUNT = 200;
+      const value = 'x'.repeat(100_000);
+      let max = 0;
+      const node = await server((request, socket) => {
+        if (request.op === 'watch') {
+          acceptWatch(socket, request, 0);
+          let rev = Number(request.from ?? 1);
+          const first = rev;
+          for (; rev <= COUNT; rev += 1) {
+            const events = [{ type: 'set', key: '/a/k', value, mod: rev, version: rev }];
+            socket.write(`${JSON.stringify({ watch: 1, rev, events })}\n`);
+          }
+          max = Math.max(max, rev - first);
+        } else if (request.op === 'get') reply(socket, request.id);
+      });
+      const client = newClient(node.address);
+      const updates = client.watch('/a/');
+      expect(revs(await take(updates, 1))).to.deep.equal([1]);
+      expect((await client.get('/k')).ok, 'while the rest is there and nobody takes it').to.equal(true);
+      const others = await take(updates, COUNT - 1);
+      expect(revs(others)).to.deep.equal(Array.from({ length: COUNT - 1 }, (_, n) => n + 2));
+      const watches = node.received.filter(({ op }) => op === 'watch');
+      expect(watches.length, 'it was given up and taken up again').to.be.within(2, 20);
+      expect(max).to.equal(COUNT);
+    },
+  );
 });

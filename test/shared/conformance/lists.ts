@@ -192,7 +192,7 @@ export function lists({ connect, uniquePrefix, exceptions }: Subject): void {
       expect((await client.request({ op: 'list', prefix: keyPrefix, limit: 10_001 })).ok).to.equal(false);
     });
 
-    it('a page has at most 1 MiB, and all pages together have every key', async () => {
+    long.it('a page has at most 1 MiB, and all pages together have every key', async () => {
       const client = await connect();
       const keyPrefix = uniquePrefix();
       const value = '"'.repeat(200_000); // two bytes each, once it is written as JSON

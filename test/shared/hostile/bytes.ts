@@ -1,6 +1,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { expect } from 'chai';
 import { Deadline } from '../../../sim/deadline.ts';
+import { long } from '../long.ts';
 import { MEBIBYTE, MID_LINE_IDLE_TIMEOUT_MS, type Target } from './target.ts';
 
 const NOT_UTF8: readonly (readonly [string, readonly number[]])[] = [
@@ -98,7 +99,7 @@ export function byteLevelTests({ node, connect }: Target): void {
     expect((await node().usage()).rss - before.rss).to.be.lessThan(64 * MEBIBYTE);
   });
 
-  it('ten lines of 10 MB on ten connections each get LINE_TOO_LONG', async () => {
+  long.it('ten lines of 10 MB on ten connections each get LINE_TOO_LONG', async () => {
     for (let round = 0; round < 10; round += 1) {
       const client = await connect();
       client.sendBytes(`{"op":"set","key":"/long","value":"${'x'.repeat(10_000_000)}"}\n`);

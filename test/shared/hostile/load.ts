@@ -2,6 +2,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { expect } from 'chai';
 import type { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../cluster.ts';
+import { long } from '../long.ts';
 import { MEBIBYTE, type Target } from './target.ts';
 
 const IDLE_CONNECTIONS = 2_000;
@@ -50,7 +51,7 @@ export function loadTests({ node, connect }: Target): void {
     expect((await node().usage()).cpu - cpu, 'milliseconds of work').to.be.lessThan(150);
   });
 
-  it('a connection that is reset during a reply is removed', async () => {
+  long.it('a connection that is reset during a reply is removed', async () => {
     const bystander = await connect();
     await fillPage(bystander);
     const { connections } = await bystander.request('status');
@@ -64,7 +65,7 @@ export function loadTests({ node, connect }: Target): void {
     await eventually('every broken connection is released', isCleanedUp);
   });
 
-  it(`a node serves other clients alongside ${IDLE_CONNECTIONS} idle connections`, async () => {
+  long.it(`a node serves other clients alongside ${IDLE_CONNECTIONS} idle connections`, async () => {
     const bystander = await connect();
     const { connections } = await bystander.request('status');
     const before = await node().usage();
@@ -83,7 +84,7 @@ export function loadTests({ node, connect }: Target): void {
     await eventually('all connections are released', isCleanedUp);
   });
 
-  it('a client that sends requests without a pause does not delay others', async () => {
+  long.it('a client that sends requests without a pause does not delay others', async () => {
     const bystander = await connect();
     const nonReader = await connect();
     nonReader.socket.resume();

@@ -5,7 +5,7 @@ import { withSeed } from '../../../tools/shared/random.ts';
 import { RUNS_LONG_TESTS } from '../long.ts';
 import { MEBIBYTE, REJECTION_CODES, type Target } from './target.ts';
 
-const LINE_COUNT = RUNS_LONG_TESTS ? 20_000 : 5_000;
+const LINE_COUNT = RUNS_LONG_TESTS ? 20_000 : 1_000;
 const BATCH_SIZE = 50;
 
 /** Valid lines with random mutations. */

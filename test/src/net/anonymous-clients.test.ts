@@ -210,31 +210,34 @@ describe('a client certificate', () => {
 });
 
 describe('the connection limit with access control on', () => {
-  it('an idle unauthenticated client loses its slot to a new one, and a certificate counts as a login', async () => {
-    const certificates = await TestCertificates.make();
-    const cluster = new InProcessCluster();
-    cluster.connect = address => certificates.connect(address, 'n1');
-    const clients: LineClient[] = [];
-    try {
-      await cluster.start('n1', { security: certificates.security('n1'), maxConnections: 6 });
-      await cluster.initialise('n1');
-      const connect = async (name?: string) => {
-        const client = await certificates.connect(cluster.address('n1'), name);
-        clients.push(client);
-        return client;
-      };
-      const withCertificate = await connect('n1');
-      const root = { op: 'set-user', user: 'root', hash: cheapHash('root'), all: true };
-      await eventually('the node accepts a user', async () => (await withCertificate.request(root)).ok);
-      expect((await withCertificate.request({ op: 'access', on: true })).ok).to.equal(true);
-      for (let n = 0; n < 6; n += 1) await (await connect()).request('ping');
-      const auth = { op: 'auth', user: 'root', password: 'root' };
-      await eventually('a user gets a slot', async () => (await (await connect()).request(auth)).ok);
-      expect((await withCertificate.request({ op: 'get', key: '/a' })).ok).to.equal(true);
-    } finally {
-      await Promise.all(clients.map(client => client.close()));
-      await cluster.close();
-      certificates.remove();
-    }
-  });
+  long.it(
+    'an idle unauthenticated client loses its slot to a new one, and a certificate counts as a login',
+    async () => {
+      const certificates = await TestCertificates.make();
+      const cluster = new InProcessCluster();
+      cluster.connect = address => certificates.connect(address, 'n1');
+      const clients: LineClient[] = [];
+      try {
+        await cluster.start('n1', { security: certificates.security('n1'), maxConnections: 6 });
+        await cluster.initialise('n1');
+        const connect = async (name?: string) => {
+          const client = await certificates.connect(cluster.address('n1'), name);
+          clients.push(client);
+          return client;
+        };
+        const withCertificate = await connect('n1');
+        const root = { op: 'set-user', user: 'root', hash: cheapHash('root'), all: true };
+        await eventually('the node accepts a user', async () => (await withCertificate.request(root)).ok);
+        expect((await withCertificate.request({ op: 'access', on: true })).ok).to.equal(true);
+        for (let n = 0; n < 6; n += 1) await (await connect()).request('ping');
+        const auth = { op: 'auth', user: 'root', password: 'root' };
+        await eventually('a user gets a slot', async () => (await (await connect()).request(auth)).ok);
+        expect((await withCertificate.request({ op: 'get', key: '/a' })).ok).to.equal(true);
+      } finally {
+        await Promise.all(clients.map(client => client.close()));
+        await cluster.close();
+        certificates.remove();
+      }
+    },
+  );
 });

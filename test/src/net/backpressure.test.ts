@@ -109,19 +109,16 @@ describe('backpressure for large replies', function () {
   };
 
   for (const [protocol, send] of Object.entries(PROTOCOLS)) {
-    long.unless(protocol === 'lines')(
-      `replies are built only as fast as their client reads them: ${protocol}`,
-      async () => {
-        const readLater = send();
-        await eventually('replies wait', async () => (await node.metric(UNREAD_METRIC)) > 0);
-        const other = await node.lines();
-        for (let n = 0; n < 5; n += 1) {
-          expect((await other.request({ op: 'get', key: '/big/1' })).value).to.have.length(VALUE.length);
-          expect(await node.metric(UNREAD_METRIC)).to.be.below(BUDGET_BYTES / 4);
-        }
-        expect(await readLater()).to.be.at.least(DEFERRED_READ_COUNT);
-      },
-    );
+    long.it(`replies are built only as fast as their client reads them: ${protocol}`, async () => {
+      const readLater = send();
+      await eventually('replies wait', async () => (await node.metric(UNREAD_METRIC)) > 0);
+      const other = await node.lines();
+      for (let n = 0; n < 5; n += 1) {
+        expect((await other.request({ op: 'get', key: '/big/1' })).value).to.have.length(VALUE.length);
+        expect(await node.metric(UNREAD_METRIC)).to.be.below(BUDGET_BYTES / 4);
+      }
+      expect(await readLater()).to.be.at.least(DEFERRED_READ_COUNT);
+    });
   }
 
   long.it('a client that reads is served while hundreds of connections do not read', async () => {

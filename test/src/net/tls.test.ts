@@ -10,6 +10,7 @@ import { LineClient } from '../../../tools/shared/line-client.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
 import { eventually, timeoutFactor } from '../../shared/cluster.ts';
 import { issueCertificate } from '../../shared/issue-certificate.ts';
+import { long } from '../../shared/long.ts';
 import { startNode } from '../../shared/nodes.ts';
 
 describe('TLS', () => {
@@ -128,27 +129,30 @@ describe('TLS', () => {
     }
   });
 
-  it('a CA file may hold several authorities, so that one can be replaced without downtime', async () => {
-    const next = await TestCertificates.make();
-    try {
-      const bundle = certificates.path('both.crt');
-      writeFileSync(
-        bundle,
-        [certificates, next].map(authority => readFileSync(authority.path('ca.crt'))).join(''),
-      );
-      const address = await start({ ca: bundle, clientAuth: true });
-      const { cert, key } = next.files('app');
-      const options = { cert: readFileSync(cert), key: readFileSync(key) };
-      expect((await (await connectSecurely(address, undefined, options)).request('ping')).pong).to.equal(
-        true,
-      );
-      expect((await (await connectSecurely(address, 'app')).request('ping')).pong).to.equal(true);
-    } finally {
-      next.remove();
-    }
-  });
+  long.it(
+    'a CA file may hold several authorities, so that one can be replaced without downtime',
+    async () => {
+      const next = await TestCertificates.make();
+      try {
+        const bundle = certificates.path('both.crt');
+        writeFileSync(
+          bundle,
+          [certificates, next].map(authority => readFileSync(authority.path('ca.crt'))).join(''),
+        );
+        const address = await start({ ca: bundle, clientAuth: true });
+        const { cert, key } = next.files('app');
+        const options = { cert: readFileSync(cert), key: readFileSync(key) };
+        expect((await (await connectSecurely(address, undefined, options)).request('ping')).pong).to.equal(
+          true,
+        );
+        expect((await (await connectSecurely(address, 'app')).request('ping')).pong).to.equal(true);
+      } finally {
+        next.remove();
+      }
+    },
+  );
 
-  it('certificates may come from an intermediate authority, in any order in their files', async () => {
+  long.it('certificates may come from an intermediate authority, in any order in their files', async () => {
     const ownCertificates = await TestCertificates.make();
     try {
       const root = await issueCertificate('root', { isAuthority: true });
@@ -208,38 +212,41 @@ describe('TLS', () => {
     }
   });
 
-  it('a changed CA file that does not match the certificate of the node is not used, and status names it', async () => {
-    const ownCertificates = await TestCertificates.make();
-    const authority = readFileSync(ownCertificates.path('ca.crt'));
-    try {
-      const node = await startNode(0, { security: ownCertificates.security('n1') });
-      nodes.push(node);
-      const notice = async () => {
-        // A client of the same authority, which the node would not know with the new file.
-        const client = await connectWithCertificate(node.address);
-        const status = await client.request('status');
-        await client.close();
-        return String(status.notice);
-      };
-      const connectWithCertificate = (address: string) =>
-        ownCertificates.connect(address, 'app', { ca: authority });
-      for (const [content, reason] of [
-        [readFileSync(certificates.path('ca.crt')), 'it lacks the CA of '],
-        [authority.subarray(0, 300), 'its certificate at line 1 is truncated'],
-        ['', 'it is empty'],
-      ] as const) {
-        writeFileSync(ownCertificates.path('ca.crt'), content);
-        await eventually(reason, async () =>
-          (await notice()).startsWith(`${ownCertificates.path('ca.crt')} cannot be used: ${reason}`),
-        );
-        expect(await notice()).to.match(/\. The earlier content stays in use at n1$/);
+  long.it(
+    'a changed CA file that does not match the certificate of the node is not used, and status names it',
+    async () => {
+      const ownCertificates = await TestCertificates.make();
+      const authority = readFileSync(ownCertificates.path('ca.crt'));
+      try {
+        const node = await startNode(0, { security: ownCertificates.security('n1') });
+        nodes.push(node);
+        const notice = async () => {
+          // A client of the same authority, which the node would not know with the new file.
+          const client = await connectWithCertificate(node.address);
+          const status = await client.request('status');
+          await client.close();
+          return String(status.notice);
+        };
+        const connectWithCertificate = (address: string) =>
+          ownCertificates.connect(address, 'app', { ca: authority });
+        for (const [content, reason] of [
+          [readFileSync(certificates.path('ca.crt')), 'it lacks the CA of '],
+          [authority.subarray(0, 300), 'its certificate at line 1 is truncated'],
+          ['', 'it is empty'],
+        ] as const) {
+          writeFileSync(ownCertificates.path('ca.crt'), content);
+          await eventually(reason, async () =>
+            (await notice()).startsWith(`${ownCertificates.path('ca.crt')} cannot be used: ${reason}`),
+          );
+          expect(await notice()).to.match(/\. The earlier content stays in use at n1$/);
+        }
+        writeFileSync(ownCertificates.path('ca.crt'), authority);
+        await eventually('the right file is in use', async () => (await notice()) === 'undefined');
+      } finally {
+        ownCertificates.remove();
       }
-      writeFileSync(ownCertificates.path('ca.crt'), authority);
-      await eventually('the right file is in use', async () => (await notice()) === 'undefined');
-    } finally {
-      ownCertificates.remove();
-    }
-  });
+    },
+  );
 
   it('a node refuses to start with an invalid TLS file, and names the file', async () => {
     const next = await TestCertificates.make();
@@ -296,7 +303,7 @@ describe('TLS', () => {
     }
   });
 
-  it('a valid certificate is not replaced by one that has expired', async () => {
+  long.it('a valid certificate is not replaced by one that has expired', async () => {
     const ownCertificates = await TestCertificates.make();
     try {
       const authority = await issueCertificate('authority', { isAuthority: true });

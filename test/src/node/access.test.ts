@@ -8,7 +8,7 @@ import { TestCertificates } from '../../shared/certificates.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { GrpcClient } from '../../shared/grpc-client.ts';
 import { InProcessCluster } from '../../shared/in-process-cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, RUNS_LONG_TESTS } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 
 /** One role for each permission. */
@@ -312,6 +312,7 @@ describe('access control on every interface', function () {
     ['HTTP', (...login) => overHttp(cluster.httpAddress(follower), ...login)],
   ];
   for (const [transport, open] of transports) {
+    if (!RUNS_LONG_TESTS && ['the leader', 'TLS'].includes(transport)) continue;
     const ops = (Object.keys(OPS) as OpName[]).filter(
       op =>
         op !== 'quit' &&

@@ -56,20 +56,27 @@ describe('watches of real nodes', function () {
   afterEach(() => Promise.all(clients.splice(0).map(client => client.close())));
   after(() => cluster.stop());
 
-  it('watches at all nodes show the same revisions, even from one that a follower does not have yet', async () => {
-    const watchers = await Promise.all(cluster.ids.map(connect));
-    const first = await set([leader], '/a', '0');
-    for (const watcher of watchers) {
-      expect(await watcher.request({ op: 'watch', prefix: '/a', from: first + 1 })).to.include({ ok: true });
-    }
-    let last = first;
-    for (let n = 1; n <= 50; n += 1) last = await set(cluster.ids, '/a', String(n));
-    const received = await Promise.all(watchers.map(watcher => eventsUpTo(watcher, last)));
-    for (const pushes of received) {
-      expect(pushes.map(({ rev }) => rev)).to.deep.equal(Array.from({ length: 50 }, (_, n) => first + 1 + n));
-      expect(pushes).to.deep.equal(received[0]);
-    }
-  });
+  long.it(
+    'watches at all nodes show the same revisions, even from one that a follower does not have yet',
+    async () => {
+      const watchers = await Promise.all(cluster.ids.map(connect));
+      const first = await set([leader], '/a', '0');
+      for (const watcher of watchers) {
+        expect(await watcher.request({ op: 'watch', prefix: '/a', from: first + 1 })).to.include({
+          ok: true,
+        });
+      }
+      let last = first;
+      for (let n = 1; n <= 50; n += 1) last = await set(cluster.ids, '/a', String(n));
+      const received = await Promise.all(watchers.map(watcher => eventsUpTo(watcher, last)));
+      for (const pushes of received) {
+        expect(pushes.map(({ rev }) => rev)).to.deep.equal(
+          Array.from({ length: 50 }, (_, n) => first + 1 + n),
+        );
+        expect(pushes).to.deep.equal(received[0]);
+      }
+    },
+  );
 
   long.it(
     'a watch resumes at another node without a gap or a repetition when the leader is killed',
@@ -130,7 +137,7 @@ describe('watches of real nodes', function () {
     expect(event.term).to.be.greaterThan(now.term);
   });
 
-  it(`a node serves ${WATCHERS} watches of one prefix, and accepts writes meanwhile`, async () => {
+  long.it(`a node serves ${WATCHERS} watches of one prefix, and accepts writes meanwhile`, async () => {
     const [id = ''] = others();
     const watchers: LineClient[] = [];
     while (watchers.length < WATCHERS) {
@@ -183,7 +190,7 @@ describe('watches of real nodes', function () {
     },
   );
 
-  it('a node that stops cancels its watches with the revision at which to resume', async () => {
+  long.it('a node that stops cancels its watches with the revision at which to resume', async () => {
     const [id = ''] = others();
     const watcher = await connect(id);
     await watcher.request({ op: 'watch', prefix: '/a' });

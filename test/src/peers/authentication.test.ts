@@ -221,10 +221,13 @@ describe('peer authentication', () => {
         });
         after(() => cluster.close());
 
-        it('nodes with certificates form a cluster, and forward requests', async () => {
-          for (const id of IDS) expect(await cluster.set(id, `/${id}`, '1')).to.include({ ok: true });
-          await cluster.waitForEqualState(...IDS);
-        });
+        long.unless(transport === 'lines')(
+          'nodes with certificates form a cluster, and forward requests',
+          async () => {
+            for (const id of IDS) expect(await cluster.set(id, `/${id}`, '1')).to.include({ ok: true });
+            await cluster.waitForEqualState(...IDS);
+          },
+        );
 
         if (transport === 'grpc') return;
 

@@ -87,7 +87,7 @@ describe('backups of a real cluster', function () {
     rmSync(directory, { recursive: true, force: true });
   });
 
-  it('a backup shows the store as of one revision, from any node, while others write', async () => {
+  long.it('a backup shows the store as of one revision, from any node, while others write', async () => {
     const client = connectWithLongTimeout(cluster.addresses);
     let isDone = false;
     const writeLoop = (async () => {
@@ -114,7 +114,7 @@ describe('backups of a real cluster', function () {
     expect(readdirSync(directory).filter(name => name.endsWith('.tmp'))).to.deep.equal([]);
   });
 
-  it('a backup is sent as chunks, followed by a reply with the hash of the store', async () => {
+  long.it('a backup is sent as chunks, followed by a reply with the hash of the store', async () => {
     await eventually('all nodes have the same hash', async () => {
       const hashes = await Promise.all(cluster.ids.map(id => request(id, { op: 'hash' })));
       return hashes.every(({ applied }) => applied === hashes[0]?.applied);

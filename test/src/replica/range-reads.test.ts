@@ -8,6 +8,7 @@ import { readStore } from '../../../src/state/queries.ts';
 import { Store } from '../../../src/state/store.ts';
 import type { ReadRequest } from '../../../src/wire/ops.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
+import { IS_MUTATION_RUN, long } from '../../shared/long.ts';
 
 const ALL = { op: 'range', key: '/k', to: '/l', read: 'stale' } as const;
 
@@ -98,17 +99,20 @@ describe('expensive reads', () => {
     expect(node.results).to.deep.equal([1, 4, 2, 5, 3]);
   });
 
-  it('a full queue rejects long ranges with BUSY, and drops those of a client that has disconnected', () => {
-    const node = new Node(0);
-    const [closedConnection, openConnection] = [{ isClosed: false }, { isClosed: false }];
-    for (let count = 0; count < MAX_QUEUED_READS; count += 1) node.sort(closedConnection, 1);
-    node.sort(openConnection, 2);
-    closedConnection.isClosed = true;
-    node.runLoop();
-    node.sort(openConnection, 3);
-    node.runLoop();
-    expect(node.results).to.deep.equal(['BUSY', 3]);
-  }).timeout(30_000);
+  long.unless(IS_MUTATION_RUN)(
+    'a full queue rejects long ranges with BUSY, and drops those of a client that has disconnected',
+    () => {
+      const node = new Node(0);
+      const [closedConnection, openConnection] = [{ isClosed: false }, { isClosed: false }];
+      for (let count = 0; count < MAX_QUEUED_READS; count += 1) node.sort(closedConnection, 1);
+      node.sort(openConnection, 2);
+      closedConnection.isClosed = true;
+      node.runLoop();
+      node.sort(openConnection, 3);
+      node.runLoop();
+      expect(node.results).to.deep.equal(['BUSY', 3]);
+    },
+  );
 
   it('a burst of stale reads is answered in order, over several iterations of the event loop', () => {
     const node = new Node();

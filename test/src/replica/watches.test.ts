@@ -12,6 +12,7 @@ import { Store } from '../../../src/state/store.ts';
 import type { WatchRequest } from '../../../src/wire/ops.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
+import { IS_MUTATION_RUN, long } from '../../shared/long.ts';
 
 // biome-ignore lint/suspicious/noExplicitAny: a test says what it expects of each field
 type Line = Readonly<Record<string, any>>;
@@ -154,49 +155,52 @@ describe('watches', () => {
     expect(reader.revs).to.deep.equal([1]);
   });
 
-  it('a watch gets every revision of its keys once and in order, however slowly its client reads', () =>
-    withSeed(random => {
-      for (let game = 0; game < 30; game += 1) {
-        const fixture = new WatchFixture({ revisions: 100_000, characters: 100_000_000 });
-        fixture.manualClock.cost = random.pick([0, 1, 4, 20]); // 20: one step takes longer than a turn
-        const watches: { reader: Reader; key?: string; prefix?: string; from: number }[] = [];
-        for (let step = 0; step < 400; step += 1) {
-          const key = random.pick(['/a', '/a/b', '/a/b/c', '/b', '/\u{1f600}']);
-          if (random.chance(0.1) && watches.length < 12) {
-            const selection = random.chance(0.5)
-              ? { key }
-              : { prefix: random.pick(['', '/', '/a', '/a/', key]) };
-            const from = 1 + random.below(fixture.store.rev + 1);
-            const reader = new Reader(random.chance(0.5) ? random.below(5) : Number.POSITIVE_INFINITY);
-            expect(
-              fixture.request(reader, { op: 'watch', ...selection, from, prev: random.chance(0.5) }).ok,
-            ).to.equal(true);
-            watches.push({ reader, from, ...selection });
-          } else if (random.chance(0.1)) fixture.do({ op: 'remove', prefix: key });
-          else fixture.set(key, String(step));
-          if (random.chance(0.3)) fixture.manualClock.due.shift()?.();
-          if (random.chance(0.2) && watches.length > 0) random.pick(watches).reader.read(random.below(20));
-        }
-        for (const { reader } of watches) reader.read(Number.POSITIVE_INFINITY);
-        fixture.manualClock.run();
-        for (const { reader, key, prefix = '', from } of watches) {
-          const expected: object[] = [];
-          for (let rev = from; rev <= fixture.store.rev; rev += 1) {
-            const keys = (fixture.store.history.at(rev) ?? []).map(event => event.key);
-            const matchingKeys = keys.filter(name =>
-              key === undefined ? name.startsWith(prefix) : name === key,
-            );
-            if (matchingKeys.length > 0) expected.push({ rev, keys: matchingKeys });
+  long.unless(IS_MUTATION_RUN)(
+    'a watch gets every revision of its keys once and in order, however slowly its client reads',
+    () =>
+      withSeed(random => {
+        for (let game = 0; game < 30; game += 1) {
+          const fixture = new WatchFixture({ revisions: 100_000, characters: 100_000_000 });
+          fixture.manualClock.cost = random.pick([0, 1, 4, 20]); // 20: one step takes longer than a turn
+          const watches: { reader: Reader; key?: string; prefix?: string; from: number }[] = [];
+          for (let step = 0; step < 400; step += 1) {
+            const key = random.pick(['/a', '/a/b', '/a/b/c', '/b', '/\u{1f600}']);
+            if (random.chance(0.1) && watches.length < 12) {
+              const selection = random.chance(0.5)
+                ? { key }
+                : { prefix: random.pick(['', '/', '/a', '/a/', key]) };
+              const from = 1 + random.below(fixture.store.rev + 1);
+              const reader = new Reader(random.chance(0.5) ? random.below(5) : Number.POSITIVE_INFINITY);
+              expect(
+                fixture.request(reader, { op: 'watch', ...selection, from, prev: random.chance(0.5) }).ok,
+              ).to.equal(true);
+              watches.push({ reader, from, ...selection });
+            } else if (random.chance(0.1)) fixture.do({ op: 'remove', prefix: key });
+            else fixture.set(key, String(step));
+            if (random.chance(0.3)) fixture.manualClock.due.shift()?.();
+            if (random.chance(0.2) && watches.length > 0) random.pick(watches).reader.read(random.below(20));
           }
-          const notifications = reader.lines.filter(({ progress }) => progress !== true);
-          const received = notifications.map(({ rev, events }) => ({
-            rev,
-            keys: events.map((event: Line) => event.key),
-          }));
-          expect(received).to.deep.equal(expected);
+          for (const { reader } of watches) reader.read(Number.POSITIVE_INFINITY);
+          fixture.manualClock.run();
+          for (const { reader, key, prefix = '', from } of watches) {
+            const expected: object[] = [];
+            for (let rev = from; rev <= fixture.store.rev; rev += 1) {
+              const keys = (fixture.store.history.at(rev) ?? []).map(event => event.key);
+              const matchingKeys = keys.filter(name =>
+                key === undefined ? name.startsWith(prefix) : name === key,
+              );
+              if (matchingKeys.length > 0) expected.push({ rev, keys: matchingKeys });
+            }
+            const notifications = reader.lines.filter(({ progress }) => progress !== true);
+            const received = notifications.map(({ rev, events }) => ({
+              rev,
+              keys: events.map((event: Line) => event.key),
+            }));
+            expect(received).to.deep.equal(expected);
+          }
         }
-      }
-    }));
+      }),
+  );
 
   it('the JSON text of an event is created once for all watches', () => {
     const fixture = new WatchFixture();
@@ -293,25 +297,28 @@ describe('watches', () => {
     expect([...received], 'it is not kept for ever').to.not.include(text);
   });
 
-  it('a watch whose revision exceeds the line limit ends with COMPACTED, and other watches continue', () => {
-    const fixture = new WatchFixture();
-    const [allKeys, part, fromHistory] = [new Reader(), new Reader(), new Reader()];
-    // Each of these characters takes six in a line.
-    const value = '\u0001'.repeat(500_000);
-    for (let n = 0; n < 30; n += 1) fixture.set(`/big/${n}`, value);
-    fixture.request(allKeys, { ...watchAll, prev: true });
-    fixture.request(part, { op: 'watch', prefix: '/big/1' });
-    fixture.manualClock.run();
-    fixture.do({ op: 'remove', prefix: '/big/' });
-    fixture.manualClock.run();
-    expect(allKeys.revs).to.deep.equal([]);
-    expect(allKeys.closed).to.include({ code: 'COMPACTED', compacted: 31 });
-    expect(part.revs).to.deep.equal([31]);
-    fixture.request(fromHistory, { ...watchAll, prev: true, from: 31 });
-    fixture.manualClock.run();
-    expect(fromHistory.closed).to.include({ code: 'COMPACTED', compacted: 31 });
-    expect(fixture.watches.count).to.equal(1);
-  });
+  long.unless(IS_MUTATION_RUN)(
+    'a watch whose revision exceeds the line limit ends with COMPACTED, and other watches continue',
+    () => {
+      const fixture = new WatchFixture();
+      const [allKeys, part, fromHistory] = [new Reader(), new Reader(), new Reader()];
+      // Each of these characters takes six in a line.
+      const value = '\u0001'.repeat(500_000);
+      for (let n = 0; n < 30; n += 1) fixture.set(`/big/${n}`, value);
+      fixture.request(allKeys, { ...watchAll, prev: true });
+      fixture.request(part, { op: 'watch', prefix: '/big/1' });
+      fixture.manualClock.run();
+      fixture.do({ op: 'remove', prefix: '/big/' });
+      fixture.manualClock.run();
+      expect(allKeys.revs).to.deep.equal([]);
+      expect(allKeys.closed).to.include({ code: 'COMPACTED', compacted: 31 });
+      expect(part.revs).to.deep.equal([31]);
+      fixture.request(fromHistory, { ...watchAll, prev: true, from: 31 });
+      fixture.manualClock.run();
+      expect(fromHistory.closed).to.include({ code: 'COMPACTED', compacted: 31 });
+      expect(fixture.watches.count).to.equal(1);
+    },
+  );
 
   it('a slow client delays no other watch, and gets every event later', () => {
     const fixture = new WatchFixture();
@@ -375,7 +382,7 @@ describe('watches', () => {
     expect(received('/a', 5)).to.deep.equal([]);
   });
 
-  it('a watch that starts far in the past does not count as slow', () => {
+  long.unless(IS_MUTATION_RUN)('a watch that starts far in the past does not count as slow', () => {
     const fixture = new WatchFixture();
     for (let rev = 1; rev <= 50; rev += 1) fixture.set('/a', 'x'.repeat(500_000));
     const reader = new Reader(1);

@@ -9,6 +9,7 @@ import { LIMITS } from '../../../src/wire/limits.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
 import { InProcessCluster } from '../../shared/in-process-cluster.ts';
+import { IS_MUTATION_RUN, long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { raftline } from '../../shared/program.ts';
 
@@ -88,22 +89,27 @@ describe('the time and author of a revision', () => {
     expect(read(serializeStore(store, false)).history.compacted).to.equal(rev);
   });
 
-  it('however many permissions were changed, each record of a snapshot fits in one peer message line', () => {
-    const store = storeWithHistory();
-    const prefixes = Array.from({ length: 128 }, (_, index) => `/\u0001${index}/`.padEnd(1_000, '\u0001'));
-    for (let change = 0; change < 300; change += 1)
-      apply(store, { op: 'set-role', role: `r${change % 2}`, read: prefixes, write: prefixes });
-    const logins = Array.from(
-      { length: 2_000 },
-      (_, index) => [`user-${index}`.padEnd(64, 'x'), 1, '::1'] as const,
-    );
-    apply(store, { op: 'refused', logins, at: 3_000 });
-    expect(store.accessLog.rights.at(-1)).to.include({ op: 'set-role', name: 'r1', rev: store.rev });
-    expect(store.accessLog.logins).to.have.length(1_000);
-    // A record of the history, and not of a role itself, whose request was as long.
-    const [record] = [...serializeStore(store)].filter(record => Object.hasOwn(record as object, 'history'));
-    expect(Buffer.byteLength(JSON.stringify(record))).to.be.within(100_000, LIMITS.line);
-  });
+  long.unless(IS_MUTATION_RUN)(
+    'however many permissions were changed, each record of a snapshot fits in one peer message line',
+    () => {
+      const store = storeWithHistory();
+      const prefixes = Array.from({ length: 128 }, (_, index) => `/\u0001${index}/`.padEnd(1_000, '\u0001'));
+      for (let change = 0; change < 300; change += 1)
+        apply(store, { op: 'set-role', role: `r${change % 2}`, read: prefixes, write: prefixes });
+      const logins = Array.from(
+        { length: 2_000 },
+        (_, index) => [`user-${index}`.padEnd(64, 'x'), 1, '::1'] as const,
+      );
+      apply(store, { op: 'refused', logins, at: 3_000 });
+      expect(store.accessLog.rights.at(-1)).to.include({ op: 'set-role', name: 'r1', rev: store.rev });
+      expect(store.accessLog.logins).to.have.length(1_000);
+      // A record of the history, and not of a role itself, whose request was as long.
+      const [record] = [...serializeStore(store)].filter(record =>
+        Object.hasOwn(record as object, 'history'),
+      );
+      expect(Buffer.byteLength(JSON.stringify(record))).to.be.within(100_000, LIMITS.line);
+    },
+  );
 
   it('the time and the user of a write have no effect on the hash of the state, or on a repeated write', () => {
     const [first, other] = [new Store(), new Store()];

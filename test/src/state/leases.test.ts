@@ -9,6 +9,7 @@ import type { LeaseId } from '../../../src/wire/fields.ts';
 import type { KeyOp } from '../../../src/wire/key-ops.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
+import { IS_MUTATION_RUN, long } from '../../shared/long.ts';
 
 const SECOND = 1_000;
 
@@ -206,7 +207,7 @@ describe('leases', () => {
       .length(3);
   });
 
-  it('a node restored from a snapshot has the same leases, after any history', () =>
+  long.unless(IS_MUTATION_RUN)('a node restored from a snapshot has the same leases, after any history', () =>
     withSeed(random => {
       for (let game = 0; game < 40; game += 1) {
         let [first, other] = [new Store(), new Store()];
@@ -241,5 +242,6 @@ describe('leases', () => {
         const counts = [...first.leases.entries(0)].reduce((sum, { keys }) => sum + keys, 0);
         expect(counts).to.equal(attached.length);
       }
-    }));
+    }),
+  );
 });

@@ -9,6 +9,7 @@ import { ImageReader, serializeStore } from '../../../src/state/image.ts';
 import { Store } from '../../../src/state/store.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
+import { IS_MUTATION_RUN, long } from '../../shared/long.ts';
 
 const SECOND = 1_000;
 const TTL = 60;
@@ -51,22 +52,25 @@ describe('sessions', () => {
     });
   });
 
-  it('a temporary rejection is not cached, so a retry of the write can succeed', () => {
-    const store = populatedStore();
-    while (apply(store, { op: 'session', ttl: 1, at: 0 }).ok) {
-      // until the store reaches its session limit
-    }
-    const another: Command = { op: 'session', session: 1, seq: 1, at: 0 };
-    const rejected = apply(store, another);
-    expect(rejected)
-      .to.have.property('error')
-      .that.includes({ code: 'BUSY', definite: true, limit: 100_000 });
-    expect(codeOf(apply(store, another))).to.equal('BUSY');
-    apply(store, { op: 'time', at: 30 * SECOND });
-    const done = apply(store, another);
-    expect(done.ok).to.equal(true);
-    expect(apply(store, another)).to.deep.equal(done);
-  });
+  long.unless(IS_MUTATION_RUN)(
+    'a temporary rejection is not cached, so a retry of the write can succeed',
+    () => {
+      const store = populatedStore();
+      while (apply(store, { op: 'session', ttl: 1, at: 0 }).ok) {
+        // until the store reaches its session limit
+      }
+      const another: Command = { op: 'session', session: 1, seq: 1, at: 0 };
+      const rejected = apply(store, another);
+      expect(rejected)
+        .to.have.property('error')
+        .that.includes({ code: 'BUSY', definite: true, limit: 100_000 });
+      expect(codeOf(apply(store, another))).to.equal('BUSY');
+      apply(store, { op: 'time', at: 30 * SECOND });
+      const done = apply(store, another);
+      expect(done.ok).to.equal(true);
+      expect(apply(store, another)).to.deep.equal(done);
+    },
+  );
 
   it('a retried write is applied once, and gets the first result again', () => {
     const store = populatedStore();
@@ -154,31 +158,34 @@ describe('sessions', () => {
     expect(store.rev).to.equal(rev + 2);
   });
 
-  it('large results are evicted, but their writes are still not applied again', () => {
-    const store = populatedStore();
-    apply(store, { op: 'set', key: '/a', value: 'x'.repeat(500_000) });
-    const largeWrite = (seq: number) => set(seq, { value: 'x'.repeat(500_000), prev: true });
-    for (let seq = 2; seq <= 40; seq += 1) expect(codeOf(apply(store, largeWrite(seq)))).to.equal('ok');
-    expect(store.sessions.get(1)?.characters).to.be.lessThan(9_000_000);
-    expect(codeOf(apply(store, largeWrite(40)))).to.equal('ok');
-    for (const target of [store, restored(store)]) {
-      const retried = apply(target, largeWrite(2));
-      expect(retried.ok ? undefined : retried.error).to.include({
-        ...{ code: 'SESSION_EXPIRED', definite: false, retry: false, done: true, rev: 2 },
-      });
-      expect(target.rev).to.equal(40);
-    }
-    // A late write with a lower sequence number is still a first attempt.
-    expect(codeOf(apply(store, largeWrite(1)))).to.equal('ok');
-    expect(store.rev).to.equal(41);
-    expect(store.sessions.get(1)?.floor).to.equal(0);
-    // A copy retains the same results, whatever their sizes and order of arrival.
-    for (const seq of [60, 50, 70, 45, 65]) {
-      apply(store, { op: 'set', key: '/a', value: 'y'.repeat(seq * 7_001) });
-      apply(store, largeWrite(seq));
-    }
-    expect(restored(store).hash).to.equal(store.hash);
-  });
+  long.unless(IS_MUTATION_RUN)(
+    'large results are evicted, but their writes are still not applied again',
+    () => {
+      const store = populatedStore();
+      apply(store, { op: 'set', key: '/a', value: 'x'.repeat(500_000) });
+      const largeWrite = (seq: number) => set(seq, { value: 'x'.repeat(500_000), prev: true });
+      for (let seq = 2; seq <= 40; seq += 1) expect(codeOf(apply(store, largeWrite(seq)))).to.equal('ok');
+      expect(store.sessions.get(1)?.characters).to.be.lessThan(9_000_000);
+      expect(codeOf(apply(store, largeWrite(40)))).to.equal('ok');
+      for (const target of [store, restored(store)]) {
+        const retried = apply(target, largeWrite(2));
+        expect(retried.ok ? undefined : retried.error).to.include({
+          ...{ code: 'SESSION_EXPIRED', definite: false, retry: false, done: true, rev: 2 },
+        });
+        expect(target.rev).to.equal(40);
+      }
+      // A late write with a lower sequence number is still a first attempt.
+      expect(codeOf(apply(store, largeWrite(1)))).to.equal('ok');
+      expect(store.rev).to.equal(41);
+      expect(store.sessions.get(1)?.floor).to.equal(0);
+      // A copy retains the same results, whatever their sizes and order of arrival.
+      for (const seq of [60, 50, 70, 45, 65]) {
+        apply(store, { op: 'set', key: '/a', value: 'y'.repeat(seq * 7_001) });
+        apply(store, largeWrite(seq));
+      }
+      expect(restored(store).hash).to.equal(store.hash);
+    },
+  );
 
   it('a session evicts the results that its client has acknowledged, and still rejects retries of those writes', () => {
     const store = populatedStore();
@@ -238,7 +245,7 @@ describe('sessions', () => {
     expect(restored(store).hash).to.equal(store.hash);
   });
 
-  it('copies of a store have independent sessions', () =>
+  long.unless(IS_MUTATION_RUN)('copies of a store have independent sessions', () =>
     withSeed(random => {
       const stores = [populatedStore()];
       for (let game = 0; game < 200; game += 1) {
@@ -251,7 +258,8 @@ describe('sessions', () => {
           if (index !== storeIndex) expect([...serializeStore(stores[index] as Store)]).to.deep.equal(image);
         if (random.chance(0.1) && stores.length < 6) stores.push(new Store(store));
       }
-    }));
+    }),
+  );
 
   it('the state hash does not depend on how often it was read, or on copies', () =>
     withSeed(random => {
@@ -271,46 +279,52 @@ describe('sessions', () => {
       for (const store of stores) expect(store.hash).to.equal(restored(store).hash);
     }));
 
-  it('an acknowledged write retains no memory for its long strings, even if the state hash is never read', () => {
-    setFlagsFromString('--expose-gc');
-    const heap = () => {
-      (runInNewContext('gc') as () => void)();
-      return process.memoryUsage().heapUsed;
-    };
-    const store = new Store(undefined, { ...DEFAULT_HISTORY, characters: 0 });
-    apply(store, { op: 'session', ttl: TTL, at: 0 });
-    const before = heap();
-    for (let seq = 1; seq <= 200; seq += 1) {
-      const value = Buffer.alloc(400_000, `${seq} `).toString('latin1');
-      const extraFields = seq % 2 === 0 ? { if: [{ value }] } : { value, prev: true };
-      apply(store, set(seq, { ...extraFields, answered: seq - 1 }));
-    }
-    expect(heap() - before).to.be.below(20_000_000);
-  });
-
-  it('a node restored from a snapshot has the same sessions, after any history', () =>
-    withSeed(random => {
-      for (let game = 0; game < 40; game += 1) {
-        let [first, other] = [new Store(), new Store()];
-        let index = 0;
-        for (let step = 0; step < 120; step += 1) {
-          index += random.below(3 * SECOND);
-          const session = 1 + random.below(4);
-          const seq = 1 + random.below(20);
-          const ackField = seq > 1 && random.chance(0.2) ? { answered: 1 + random.below(seq - 1) } : {};
-          const command = random.pick<Command>([
-            { op: 'session', ttl: 1 + random.below(20), at: index },
-            { op: 'time', at: index },
-            { op: 'set', key: '/a', value: String(random.below(2)), session, seq, ...ackField, at: index },
-            { op: 'remove', key: '/a', session, seq, at: index },
-          ]);
-          expect(apply(first, command)).to.deep.equal(apply(other, structuredClone(command)));
-          expect(first.hash).to.equal(other.hash);
-          expect(first.bytes).to.equal(other.bytes);
-          if (random.chance(0.1)) other = restored(other);
-          if (random.chance(0.05)) first = new Store(first);
-        }
-        expect([...serializeStore(first)]).to.deep.equal([...serializeStore(other)]);
+  long.unless(IS_MUTATION_RUN)(
+    'an acknowledged write retains no memory for its long strings, even if the state hash is never read',
+    () => {
+      setFlagsFromString('--expose-gc');
+      const heap = () => {
+        (runInNewContext('gc') as () => void)();
+        return process.memoryUsage().heapUsed;
+      };
+      const store = new Store(undefined, { ...DEFAULT_HISTORY, characters: 0 });
+      apply(store, { op: 'session', ttl: TTL, at: 0 });
+      const before = heap();
+      for (let seq = 1; seq <= 200; seq += 1) {
+        const value = Buffer.alloc(400_000, `${seq} `).toString('latin1');
+        const extraFields = seq % 2 === 0 ? { if: [{ value }] } : { value, prev: true };
+        apply(store, set(seq, { ...extraFields, answered: seq - 1 }));
       }
-    }));
+      expect(heap() - before).to.be.below(20_000_000);
+    },
+  );
+
+  long.unless(IS_MUTATION_RUN)(
+    'a node restored from a snapshot has the same sessions, after any history',
+    () =>
+      withSeed(random => {
+        for (let game = 0; game < 40; game += 1) {
+          let [first, other] = [new Store(), new Store()];
+          let index = 0;
+          for (let step = 0; step < 120; step += 1) {
+            index += random.below(3 * SECOND);
+            const session = 1 + random.below(4);
+            const seq = 1 + random.below(20);
+            const ackField = seq > 1 && random.chance(0.2) ? { answered: 1 + random.below(seq - 1) } : {};
+            const command = random.pick<Command>([
+              { op: 'session', ttl: 1 + random.below(20), at: index },
+              { op: 'time', at: index },
+              { op: 'set', key: '/a', value: String(random.below(2)), session, seq, ...ackField, at: index },
+              { op: 'remove', key: '/a', session, seq, at: index },
+            ]);
+            expect(apply(first, command)).to.deep.equal(apply(other, structuredClone(command)));
+            expect(first.hash).to.equal(other.hash);
+            expect(first.bytes).to.equal(other.bytes);
+            if (random.chance(0.1)) other = restored(other);
+            if (random.chance(0.05)) first = new Store(first);
+          }
+          expect([...serializeStore(first)]).to.deep.equal([...serializeStore(other)]);
+        }
+      }),
+  );
 });

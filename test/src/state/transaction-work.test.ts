@@ -8,7 +8,7 @@ import type { KeyOp, NestedTxn } from '../../../src/wire/key-ops.ts';
 import { byCodePoint } from '../../../src/wire/key-order.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
-import { long } from '../../shared/long.ts';
+import { IS_MUTATION_RUN, long } from '../../shared/long.ts';
 
 const ALL = { key: '/k', to: '/l' } as const;
 
@@ -51,7 +51,7 @@ describe('the work of a transaction', function () {
   this.timeout(120_000);
   const sortByValue = { op: 'range', ...ALL, by: 'value', limit: 1, only: 'keys' } as const;
 
-  it('sorts over large similar values are accepted, and run in many steps', () => {
+  long.unless(IS_MUTATION_RUN)('sorts over large similar values are accepted, and run in many steps', () => {
     const store = storeWith(times(15, index => `${'x'.repeat(999_000)}${99 - index}`));
     const { reply, steps } = inSteps(store, txn(times(128, () => sortByValue)));
     expect(reply).to.have.nested.property('results[127].entries[0].key', '/k14');

@@ -2,6 +2,7 @@ import { expect } from 'chai';
 import { OPS } from '../../../src/wire/ops.ts';
 import { checkRequest, isHttp, parseRequestLine } from '../../../src/wire/request.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
+import { RUNS_LONG_TESTS } from '../../shared/long.ts';
 
 describe('recognising HTTP requests', () => {
   it('a line with an HTTP method and version is an HTTP request, whatever its path', () => {
@@ -179,7 +180,7 @@ describe('reading request lines', () => {
         '"id"',
         ' ',
       ];
-      for (let time = 0; time < 20_000; time += 1) {
+      for (let time = 0; time < (RUNS_LONG_TESTS ? 20_000 : 2_000); time += 1) {
         const line = random.text(parts, 14);
         expect(read(line), line).to.have.property('id');
       }

@@ -8,7 +8,7 @@ import { TreeBuilder } from '../../../src/state/tree-builder.ts';
 import type { Condition } from '../../../src/wire/key-ops.ts';
 import type { KeyWrite, RequestOf } from '../../../src/wire/ops.ts';
 import { type Random, withSeed } from '../../../tools/shared/random.ts';
-import { long, RUNS_LONG_TESTS } from '../../shared/long.ts';
+import { IS_MUTATION_RUN, long, RUNS_LONG_TESTS } from '../../shared/long.ts';
 
 interface Entry {
   readonly value: string;
@@ -339,7 +339,7 @@ describe('the store', () => {
       }),
   );
 
-  it('a transaction that removes 10,000 keys is committed in several steps', () => {
+  long.unless(IS_MUTATION_RUN)('a transaction that removes 10,000 keys is committed in several steps', () => {
     const store = new Store();
     for (let n = 0; n < 10_000; n += 1) {
       store.put(`/k/${n}`, '');

@@ -11,6 +11,7 @@ import { conditions } from '../../shared/conformance/conditions.ts';
 import { keys } from '../../shared/conformance/keys.ts';
 import { lists } from '../../shared/conformance/lists.ts';
 import { kvConformance, type Listening, listenOnLoopback, portOf } from '../../shared/kv-conformance.ts';
+import { long } from '../../shared/long.ts';
 import { startNode } from '../../shared/nodes.ts';
 
 /** Gives the small client the part of `LineClient`'s interface that the key-value cases use. */
@@ -30,7 +31,7 @@ describe('the small client follows the protocol with the small server', () => {
   kvConformance(() => listenOnLoopback(createKvServer()), connectSmallClient, [keys, conditions, lists]);
 });
 
-describe('the small client follows the protocol with the production server', () => {
+long.describe('the small client follows the protocol with the production server', () => {
   kvConformance(() => startNode(1), connectSmallClient, [keys, conditions, lists]);
 });
 

@@ -20,6 +20,7 @@ import { STAGES } from '../../../stages/stages.ts';
 import { freePort } from '../../../tools/shared/free-ports.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { GrpcClient } from '../../shared/grpc-client.ts';
+import { long } from '../../shared/long.ts';
 import { startNode } from '../../shared/nodes.ts';
 
 const LAST_STAGE = STAGES.at(-1)?.number ?? 0;
@@ -286,7 +287,7 @@ describe('the same requests over gRPC and the line protocol', function () {
 });
 
 describe('a client over gRPC', () => {
-  it('a client reaches a distant node whose HTTP/2 handshake takes more than a second', async () => {
+  long.it('a client reaches a distant node whose HTTP/2 handshake takes more than a second', async () => {
     const node = await startNode(0, { grpcListen: { host: '127.0.0.1', port: 0 } });
     const [outbound, inbound] = [new Link('client', 'node'), new Link('node', 'client')];
     inbound.delay = 1_200;

@@ -5,7 +5,7 @@ import { expect } from 'chai';
 import type { Client } from '../../../client/client.ts';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { eventually, healCluster, leaderOf, requesterFor, startCluster } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, RUNS_LONG_TESTS } from '../../shared/long.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 
 /** What still breaks at stage 6, fixed: real nodes on a real disk. */
@@ -25,7 +25,13 @@ describe('compaction by real nodes', function () {
       await stop();
       data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
       output = [];
-      cluster = await startCluster({ stage, nodes: 3, data, flags, onLine: (_, line) => output.push(line) });
+      cluster = await startCluster({
+        stage,
+        nodes: RUNS_LONG_TESTS ? 3 : 1,
+        data,
+        flags,
+        onLine: (_, line) => output.push(line),
+      });
       settings = expected;
     }
     await healCluster(cluster);
@@ -99,7 +105,7 @@ describe('compaction by real nodes', function () {
     expect((await client.get('/k/49')).value).to.equal('2399');
   });
 
-  it('a follower that lacks compacted entries catches up while others write', async () => {
+  long.it('a follower that lacks compacted entries catches up while others write', async () => {
     await start(7);
     await write(200);
     const follower = await findFollower();

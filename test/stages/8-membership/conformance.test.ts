@@ -1,5 +1,18 @@
 import { clusterConformance } from '../../shared/cluster-conformance.ts';
-import { RUNS_LONG_TESTS } from '../../shared/long.ts';
+import { conformance } from '../../shared/conformance.ts';
+import { InProcessCluster } from '../../shared/in-process-cluster.ts';
+import { long } from '../../shared/long.ts';
 
-clusterConformance({ stage: 8, roles: RUNS_LONG_TESTS ? ['the leader', 'a follower'] : ['a follower'] });
-if (RUNS_LONG_TESTS) clusterConformance({ stage: 8, roles: ['a follower'], flags: ['--transport', 'grpc'] });
+conformance({
+  name: 'a single node of stage 8',
+  stage: 8,
+  start: async () => {
+    const cluster = await InProcessCluster.of('n1');
+    return { address: cluster.address('n1'), close: () => cluster.close() };
+  },
+});
+
+long.describe('the line protocol:', () => {
+  clusterConformance({ stage: 8, roles: ['the leader', 'a follower'] });
+  clusterConformance({ stage: 8, roles: ['a follower'], flags: ['--transport', 'grpc'] });
+});

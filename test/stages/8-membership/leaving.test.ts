@@ -2,6 +2,7 @@ import { expect } from 'chai';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { InProcessCluster } from '../../shared/in-process-cluster.ts';
+import { long } from '../../shared/long.ts';
 import { allowWarnings } from '../../shared/warnings.ts';
 
 describe('stage 8: removing a node', function () {
@@ -63,7 +64,7 @@ describe('stage 8: removing a node', function () {
     for (const error of errors) expect(error).to.include({ definite: true, retry: true, leader: null });
   });
 
-  it('a removed node cancels its watches with the revision at which to resume', async () => {
+  long.it('a removed node cancels its watches with the revision at which to resume', async () => {
     const leader = await cluster.leader();
     const [removed = ''] = others(leader);
     const watcher = await LineClient.connect(cluster.address(removed));
@@ -76,7 +77,7 @@ describe('stage 8: removing a node', function () {
     await watcher.close();
   });
 
-  it('a removed node that is added again can keep its data', async () => {
+  long.it('a removed node that is added again can keep its data', async () => {
     const leader = await cluster.leader();
     const [removed = ''] = others(leader);
     await cluster.remove(removed, leader);
@@ -102,7 +103,7 @@ describe('stage 8: removing a node', function () {
     expect(await cluster.status(removed)).to.not.have.property('removed');
   });
 
-  it('a removed node that is added again with an empty directory gets all data', async () => {
+  long.it('a removed node that is added again with an empty directory gets all data', async () => {
     const leader = await cluster.leader();
     const [removed = ''] = others(leader);
     await cluster.set(leader, '/a', '1');
@@ -164,14 +165,14 @@ describe('stage 8: changing the voters', function () {
     ['n1', 'list'],
     [[1], 'node id'],
   ] as const) {
-    it(`a change to the voters ${JSON.stringify(members)} is rejected`, async () => {
+    long.it(`a change to the voters ${JSON.stringify(members)} is rejected`, async () => {
       const { error } = await cluster.request('n1', { op: 'change-membership', members });
       expect(error).to.include({ code: 'BAD_REQUEST', definite: true });
       expect(error?.message).to.contain(message);
     });
   }
 
-  it('a change to the current voters succeeds at once, without a log entry', async () => {
+  long.it('a change to the current voters succeeds at once, without a log entry', async () => {
     // Entries from the bootstrap or an election may intervene once, but not every time.
     await eventually('the change appends no entry', async () => {
       const { last } = (await cluster.status(await cluster.leader())).log;
@@ -180,7 +181,7 @@ describe('stage 8: changing the voters', function () {
     });
   });
 
-  it('a change that leaves no reachable majority is rejected, unless it is forced', async () => {
+  long.it('a change that leaves no reachable majority is rejected, unless it is forced', async () => {
     const leader = await cluster.leader();
     const [removed = '', other = ''] = ['n1', 'n2', 'n3'].filter(id => id !== leader);
     await cluster.stop(removed);
@@ -207,7 +208,7 @@ describe('stage 8: changing the voters', function () {
     expect((await cluster.set(removed, '/a', '2')).ok).to.equal(true);
   });
 
-  it('a change waits until a new voter has caught up, and changes nothing if it times out', async () => {
+  long.it('a change waits until a new voter has caught up, and changes nothing if it times out', async () => {
     await cluster.start('n4');
     await cluster.addLearner('n4');
     await cluster.stop('n4');
@@ -227,7 +228,7 @@ describe('stage 8: changing the voters', function () {
     expect((await pending).ok).to.equal(true);
   });
 
-  it('a learner cannot become the leader', async () => {
+  long.it('a learner cannot become the leader', async () => {
     await cluster.start('n4');
     await cluster.addLearner('n4');
     const { error } = await cluster.request('n1', { op: 'transfer-leader', to: 'n4' });

@@ -61,7 +61,7 @@ describe('stage 8: replacing nodes during writes', function () {
     expect(removed).to.be.within(written, written + open);
   };
 
-  it('all three nodes of a cluster can be replaced in one change while a client writes', async () => {
+  long.it('all three nodes of a cluster can be replaced in one change while a client writes', async () => {
     for (const id of ['n4', 'n5', 'n6']) {
       await cluster.start(id);
       expect((await cluster.addLearner(id)).ok).to.equal(true);

@@ -2,6 +2,7 @@ import type { MethodDefinition } from '@grpc/grpc-js';
 import { expect } from 'chai';
 import { methodsOf } from '../../../../src/api/etcd/codec.ts';
 import { messageFromJson, messageToJson, stringifyInSteps } from '../../../../src/api/etcd/json-messages.ts';
+import { long } from '../../../shared/long.ts';
 import { EtcdNode } from './etcd-node.ts';
 import { kv } from './key-client.ts';
 
@@ -101,7 +102,7 @@ describe('the etcd JSON gateway', () => {
     });
   });
 
-  it('a large reply is encoded incrementally, with the same result as in one step', () => {
+  long.it('a large reply is encoded incrementally, with the same result as in one step', () => {
     const kvs = Array.from({ length: 10_000 }, (_, index) => ({
       key: `k${index}`,
       value: 'v',

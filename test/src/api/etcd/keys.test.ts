@@ -2,6 +2,7 @@ import { expect } from 'chai';
 import { methodsOf } from '../../../../src/api/etcd/codec.ts';
 import { createKvService } from '../../../../src/api/etcd/keys.ts';
 import { withSeed } from '../../../../tools/shared/random.ts';
+import { long } from '../../../shared/long.ts';
 import { EtcdNode } from './etcd-node.ts';
 import { KeyClient, type KeyMethod } from './key-client.ts';
 import { compareWithModel } from './key-comparison.ts';
@@ -74,7 +75,7 @@ describe('the etcd KV service', () => {
     }
   });
 
-  it('a large range is one reply at one revision, and does not block other requests', async () => {
+  long.it('a large range is one reply at one revision, and does not block other requests', async () => {
     const keys = Array.from({ length: 10_000 }, (_, index) => `long/${String(index).padStart(5, '0')}`);
     for (let index = 0; index < keys.length; index += 100) {
       const success = keys.slice(index, index + 100).map(key => put(key));

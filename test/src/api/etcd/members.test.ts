@@ -2,6 +2,7 @@ import { expect } from 'chai';
 import { Etcd3 } from 'etcd3';
 import { eventually } from '../../../shared/cluster.ts';
 import { InProcessCluster } from '../../../shared/in-process-cluster.ts';
+import { long } from '../../../shared/long.ts';
 import { startNode } from '../../../shared/nodes.ts';
 
 const IDS = ['n1', 'n2', 'n3'];
@@ -78,7 +79,7 @@ describe('the etcd Cluster and Maintenance services', () => {
     await maintenance.defragment();
   });
 
-  it('members report their status without a leader, even before the first write', async () => {
+  long.it('members report their status without a leader, even before the first write', async () => {
     const pair = new InProcessCluster();
     try {
       await pair.start('a', { etcd: { host: '127.0.0.1', port: 0 } });

@@ -4,6 +4,7 @@ import { loadSync } from '@grpc/proto-loader';
 import { expect } from 'chai';
 import { eventually } from '../../../shared/cluster.ts';
 import { long } from '../../../shared/long.ts';
+import { cheapHash } from '../../../shared/passwords.ts';
 import { EtcdNode } from './etcd-node.ts';
 
 // biome-ignore lint/suspicious/noExplicitAny: the schema makes these types
@@ -346,7 +347,7 @@ describe('watches of etcd clients', () => {
     ]);
   });
 
-  it('a slow reader is disconnected, and misses nothing when it resumes', async () => {
+  long.it('a slow reader is disconnected, and misses nothing when it resumes', async () => {
     const slowStream = open();
     const range = prefixRange('/slow/');
     slowStream.create(range);
@@ -374,11 +375,11 @@ describe('watches of etcd clients', () => {
     const secured = await EtcdNode.start();
     const clients: Stream[] = [];
     try {
-      const login = { user: 'ann', password: 'secret' };
+      const hash = cheapHash('secret');
       const steps = [
         { op: 'set-role', role: 'web', read: ['/app/'] },
-        { op: 'set-user', ...login, roles: ['web'] },
-        { op: 'set-user', user: 'root', password: 'secret', all: true },
+        { op: 'set-user', user: 'ann', hash, roles: ['web'] },
+        { op: 'set-user', user: 'root', hash, all: true },
         { op: 'auth', user: 'root', password: 'secret' },
         { op: 'access', on: true },
       ];
