@@ -7,7 +7,7 @@ import { clearTimeout, performance, setTimeout } from './timers.ts';
 /** How long requests wait for addresses that do not reply. */
 export const SURVEY_TIMEOUT_MS = 500;
 
-/** The cluster that answers at an address. */
+/** The cluster that responds at an address. */
 export interface Sighting extends ClusterId {
   readonly address: string;
   readonly hasLeader: boolean;
@@ -20,7 +20,7 @@ export function sightingOf(address: string, status: Reply): Sighting | undefined
 }
 
 /**
- * The addresses at which another cluster may answer, given the status of one node. The node vouches for its members
+ * The addresses at which another cluster may respond, given the status of one node. The node vouches for its members
  * unless it has a notice, which it does if one of them rejects it. So a client of one healthy cluster opens no extra
  * connection.
  */
@@ -38,9 +38,9 @@ export function unvouchedAddresses(
 
 /** What a client does after it has compared the node that it is connected to with its other addresses. */
 export type Verdict =
-  /** No other cluster answers. */
+  /** No other cluster responds. */
   | { readonly kind: 'proceed' }
-  /** Another cluster answers, but at most one has a leader. That is normal after `restore` and `recover`. */
+  /** Another cluster responds, but at most one has a leader. That is normal after `restore` and `recover`. */
   | { readonly kind: 'warn'; readonly other: Sighting }
   /** The cluster that the client has used so far still works at another address. */
   | { readonly kind: 'return'; readonly other: Sighting }
@@ -120,7 +120,7 @@ export class ClusterSurvey implements LinkOwner {
     this.#onDone(this.#sightings);
   }
 
-  /** Closes the connections, without a call of `onDone`. */
+  /** Closes the connections without calling `onDone`. */
   cancel(): void {
     clearTimeout(this.#timer);
     const links = [...this.#links];

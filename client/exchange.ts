@@ -233,7 +233,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   }
 
   #sendStatusProbe(link: Link): void {
-    // The requests that wait for the reply leave a silent node as early as they would on their own.
+    // Requests that wait for the probe fail over from a silent node as early as they would without it.
     const waiting = this.#check.isPending ? this.#outbox.calls : [];
     const timeout = waiting.reduce((min, call) => Math.min(min, call.timeout), SILENCE_TIMEOUT_MS);
     this.#statusProbe = new Call(
@@ -245,7 +245,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   }
 
   /**
-   * A client that started together with its cluster, or before an upgrade, would otherwise never learn the new level.
+   * A client that started together with its cluster, or before an upgrade, would otherwise never learn the new feature level.
    */
   #pollFeatureLevel(now: number): void {
     const link = this.#link;
@@ -551,7 +551,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
       link.destroy(`did not respond within ${connectTimeoutMs} ms`);
     for (const [id, call] of link.inFlight) {
       const isOverdue = call.deadline + DEADLINE_GRACE_MS <= now;
-      // The node may have answered other requests after this one was sent.
+      // The node may have replied to other requests after this one was sent.
       const silentMs = now - Math.max(call.sentAt, link.lastReceivedAt);
       const silenceTimeoutMs = this.#silenceTimeoutFor(call);
       const shouldResend = call.isRepeatable && silentMs > silenceTimeoutMs && now < call.deadline;

@@ -158,7 +158,7 @@ function readPemFile<Content>(path: string, parse: (file: NamedFile) => Content,
   }
 }
 
-/** The same certificate for the package that signs others. */
+/** Converts a certificate to the type that the signing library expects. */
 function toSignableCertificate(certificate: CheckedCertificate): X509Certificate {
   return new X509Certificate(certificate.raw);
 }

@@ -133,7 +133,7 @@ async function waitForTurn(
   const onWait = (first: Leader) => {
     holder = first.value;
     options.onWait?.(first);
-    // Without time to wait, the first answer decides.
+    // Without time to wait, the first reply decides.
     if (wait === 0) waitController.abort();
   };
   const { signal } = options;

@@ -44,7 +44,7 @@ interface WatchHooks {
  * leader is lost, a new stream continues after the last revision.
  *
  * If the cluster no longer has the next revision, a `reset` with all current entries comes instead. The same happens
- * when another cluster answers, since the earlier revisions are invalid there.
+ * when another cluster responds, since the earlier revisions are invalid there.
  */
 export async function* watch(
   context: ClientContext,
@@ -181,7 +181,7 @@ export async function* streamWatch(
 }
 
 /**
- * Decides whether a watch continues after an error. It survives all temporary errors, also before it has begun, unless
+ * Decides whether a watch continues after an error. It survives all temporary errors, also before it has started, unless
  * the client fails fast or the start times out.
  */
 class WatchRetries {

@@ -21,21 +21,21 @@ export type TestSelection =
 interface BaseExercise {
   /** The stage, and a word for the rule: `6/up-to-date`. */
   readonly name: string;
-  /** What is to be done, in one line. */
+  /** The task, in one line. */
   readonly title: string;
-  /** The paragraph that has the rule. */
+  /** The section of the paper that states the rule. */
   readonly paper: string;
   /** The situation, in a few sentences. */
   readonly story: string;
   /** A bug is also judged by the scenario that catches it. */
   readonly tests: readonly TestSelection[];
-  /** They open one by one, and the last one nearly gives the answer. */
+  /** Hints, revealed one at a time. The last one nearly gives the answer. */
   readonly hints: readonly string[];
   /** What production does, and why. Shown when the exercise is done. */
   readonly production: string;
 }
 
-/** A rule is taken out of its chapter, and has to be written again. */
+/** An exercise in which a rule is removed from the source, and the learner rewrites it. */
 export interface RuleExercise extends BaseExercise {
   readonly kind: 'write the rule';
   /** The source with the rule. */
@@ -44,11 +44,11 @@ export interface RuleExercise extends BaseExercise {
   readonly rule: string;
   /** The code of the rule. It occurs once in the file. */
   readonly code: string;
-  /** The code that stands in its place. It compiles, and breaks the rule. */
+  /** The replacement code. It compiles, but breaks the rule. */
   readonly stub: string;
 }
 
-/** A mutant from sim/mutants has to be found. */
+/** An exercise in which the learner finds a mutant from sim/mutants. */
 export interface BugExercise extends BaseExercise {
   readonly kind: 'find the bug';
   readonly mutant: string;
@@ -80,7 +80,7 @@ export function brokenSourceOf(exercise: Exercise): string {
   return exercise.kind === 'write the rule' ? withoutRule(source, exercise) : withBug(source, exercise);
 }
 
-/** The rule in words takes the place of its code, and of the comment above it. */
+/** Replaces the code of the rule, and the comment above it, with a description of the rule. */
 function withoutRule(source: string, { file, code, stub, rule }: RuleExercise): string {
   const broken = applyPatch(source, { file, find: code, replace: stub });
   const offset = source.indexOf(code) + code.search(/\S/);

@@ -143,7 +143,7 @@ async function judgeOnce(exercise: Exercise): Promise<boolean> {
   return isPassed(verdict);
 }
 
-/** Names the next open exercise of the course, and after the last one the first that was left out. */
+/** Prints the next unsolved exercise, wrapping around to any that were skipped. */
 function completeExercise(exercise: Exercise): void {
   workspace.markDone(exercise);
   const index = EXERCISES.indexOf(exercise);

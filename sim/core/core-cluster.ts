@@ -108,7 +108,7 @@ export class CoreCluster {
     return this.#node(id).applied.map(({ command }) => command);
   }
 
-  /** The reads that a node may answer. */
+  /** The reads that a node has confirmed. */
   grantedReads(id: string): readonly ReadGrant[] {
     return this.#node(id).grantedReads;
   }

@@ -274,7 +274,7 @@ export class TimedCluster {
 
   // User actions.
 
-  /** Carries out an action now. For a request, calls back with the reply line. */
+  /** Executes an action now. For a request, calls back with the reply line. */
   perform(action: ClusterAction, reply: (line: string | undefined) => void = () => {}): void {
     switch (action.do) {
       case 'kill':

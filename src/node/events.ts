@@ -130,7 +130,7 @@ export class EventDetector {
     this.#lastCheckAt = now;
   }
 
-  /** The members that have not answered this leader for a while, as problems. */
+  /** The members that have not responded to this leader for a while, as problems. */
   #silentMembers({ node, role, members }: NodeStatus, now: number, connections: Connections): string[] {
     const silent = members.filter(({ active }) => role === 'leader' && active === false);
     for (const id of this.#silentSince.keys())

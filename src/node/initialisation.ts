@@ -16,7 +16,7 @@ const PEER_TIMEOUT_MS = 1_500;
 export interface NewCluster {
   readonly id: string;
   readonly nodes: readonly NodeAddress[];
-  /** Start even if some nodes do not answer, or have lost their data. */
+  /** Start even if some nodes do not respond, or have lost their data. */
   readonly force: boolean;
   /** The data-directory ids that are known without asking, by node. */
   readonly instances: Instances;

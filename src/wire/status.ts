@@ -28,7 +28,7 @@ export interface MemberStatus extends NodeAddress {
 }
 
 /**
- * What `status` says, for the nodes that answer it and for the client library. Indexes count log entries, sizes are bytes.
+ * The reply to `status`, shared by the nodes and the client library. Indexes count log entries, sizes are bytes.
  *
  * To add a field, name it here: then `src/api/lines/status.ts` and `src/node/node-status.ts` do not compile until they give it,
  * and `npm run check` fails until `StatusReply` of `proto/raftline.proto` has it.

@@ -45,7 +45,7 @@ describe('the client during failures', () => {
     await first.close();
     const pendingGet = client.get('/k');
     const second = closeLater(await startNode(0, { listen: parseAddress(first.address) }));
-    expect((await pendingGet).value, 'what stage 0 holds is gone with it').to.equal(null);
+    expect((await pendingGet).value, 'stage 0 loses its data on restart').to.equal(null);
     await client.set('/k', 'after');
     expect((await client.get('/k')).value).to.equal('after');
     expect(second.address).to.equal(first.address);
@@ -120,7 +120,7 @@ describe('the client during failures', () => {
     expect(change).to.include({ code: 'TIMEOUT', definite: false, retry: true });
     expect(change.message).to.include(`within ${timeout} ms`).and.include('check before you retry');
     expect(performance.now() - startedAt).to.be.at.least(timeout - 5);
-    expect(silentServer.received[0]?.timeout, 'the node is told the time that is left').to.be.within(
+    expect(silentServer.received[0]?.timeout, 'the request carries the remaining timeout').to.be.within(
       1,
       timeout,
     );
@@ -214,7 +214,7 @@ describe('the client during failures', () => {
     expect(await client.get('/k', { timeout: 4_000 })).to.include({ ok: true });
     expect(
       second.received.filter(({ op }) => op === 'get'),
-      'another was asked',
+      'another node was tried',
     ).to.have.length(1);
   });
 

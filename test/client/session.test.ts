@@ -148,7 +148,7 @@ describe('the session of a client', () => {
       else reply(socket, request.id, rejection('BUSY', true, true));
     });
     const rejected = await failureOf<ClientError>(newClient(busyServer.address).set('/k', 'v', { timeout }));
-    expect(rejected, 'the refusal is of the last attempt alone').to.include({
+    expect(rejected, 'the rejection covers only the last attempt').to.include({
       code: 'BUSY',
       definite: false,
     });
@@ -268,7 +268,7 @@ describe('the session of a client', () => {
     expect(lastAcknowledged()).to.be.within(10, 18);
     const pending = client.set('/k', 'late');
     for (let seq = 21; seq < 60; seq += 1) await client.set('/k', `${seq}`);
-    expect(lastAcknowledged(), 'below the number without an answer').to.be.within(10, 19);
+    expect(lastAcknowledged(), 'below the unanswered sequence number').to.be.within(10, 19);
     delayedReplies[0]?.();
     await pending;
     for (let seq = 60; seq < 70; seq += 1) await client.set('/k', `${seq}`);

@@ -59,7 +59,7 @@ describe('a client that starts before its cluster', function () {
       void update.then(() => {
         hasUpdate = true;
       });
-      await eventually('the watch has begun', async () => {
+      await eventually('the watch has started', async () => {
         await writer.set('/early/w', '1');
         return hasUpdate;
       });

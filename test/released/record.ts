@@ -15,7 +15,7 @@ import { contentOf, fill, ReleasedNode, run, withClient, withTempDirectory } fro
 
 const [directory, name, ...added] = process.argv.slice(2);
 if (directory === undefined || name === undefined) {
-  console.error('record: give the clone of the release, and the name of its folder in test/released');
+  console.error('record: give the clone of the release, and the name of its directory in test/released');
   process.exit(2);
 }
 const clone = resolve(directory);

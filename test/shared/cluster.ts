@@ -100,7 +100,7 @@ export async function retryUntilFinal(
 ): Promise<Reply> {
   let reply: Reply | undefined;
   await eventually(
-    () => `${id} has a final answer to ${JSON.stringify(request)}, not ${JSON.stringify(reply)}`,
+    () => `${id} sends a final reply to ${JSON.stringify(request)}, not ${JSON.stringify(reply)}`,
     async () => {
       reply = await sendRequest(id, request).catch(() => undefined);
       return reply !== undefined && (reply.ok || reply.error?.retry === false);

@@ -39,7 +39,7 @@ describe('a leader that cannot commit', () => {
         const small = driver.set(leader, '/small', 'x'.repeat(1_000));
         driver.elapse(1);
         expect(errorOf(rejected)).to.include({ code: 'BUSY', definite: true, retry: true });
-        expect(small.outcome, 'what still finds room is taken on').to.equal(undefined);
+        expect(small.outcome, 'a write that still fits is accepted').to.equal(undefined);
         for (const follower of driver.nodes.slice(1)) follower.disk.unstall();
         for (const change of [...pending, small]) driver.expectOk(change, 'an accepted write');
         driver.expectOk(driver.set(leader, '/more', VALUE), 'a write that was rejected before');

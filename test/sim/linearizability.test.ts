@@ -102,12 +102,12 @@ describe('the linearizability checker', () => {
       op(3, 4, ...setIf('b', 7, { kind: 'ok', mod: 9 })),
       op(5, 6, ...get('b', 9)),
     ],
-    'two conditional writes at the same time, of which one is refused': [
+    'two conditional writes at the same time, of which one is rejected': [
       op(1, 2, ...set('a', 7)),
       op(3, 6, ...setIf('b', 7, { kind: 'ok', mod: 8 })),
       op(3, 6, ...setIf('c', 7, { kind: 'conflict', mod: 8 })),
     ],
-    'a conditional write refused by one that is unknown': [
+    'a conditional write that conflicts with a write of unknown outcome': [
       op(1, 2, ...set('a', 7)),
       op(3, 4, ...setIf('b', 7, { kind: 'unknown' })),
       op(5, 6, ...setIf('c', 7, { kind: 'conflict', mod: 8 })),
@@ -149,7 +149,7 @@ describe('the linearizability checker', () => {
       op(5, 6, ...get('b')),
       op(7, 8, ...get('a')),
     ],
-    'an unknown write that is seen before it was asked for': [
+    'an unknown write that is seen before it was invoked': [
       op(1, 2, ...get('b')),
       op(3, 4, ...unknownSet('b')),
     ],
@@ -159,7 +159,7 @@ describe('the linearizability checker', () => {
       op(3, 6, ...setIf('b', 7, { kind: 'ok', mod: 8 })),
       op(3, 6, ...setIf('c', 7, { kind: 'ok', mod: 9 })),
     ],
-    'a conditional write refused though nothing has changed': [
+    'a conditional write rejected although nothing has changed': [
       op(1, 2, ...set('a', 7)),
       op(3, 4, ...setIf('b', 7, { kind: 'conflict' })),
     ],

@@ -46,7 +46,7 @@ Each of these flags runs another test instead:
   --lines N          sends N corrupt lines to a cluster while clients use it
   --successors N     replaces the cluster N times while applications use it. Each new cluster has the same addresses.
                      It is restored from a backup, recovered without a majority, or started empty
-  --durability       checks that each reply leaves after the fsync that it depends on
+  --durability       checks that each reply is sent after the fsync that it depends on
   --crash-points     crashes a node before and after each write, fsync, rename and removal of a file. If many writes
                      to one file follow each other, it tries the first, the last, and some between
   --most N           with --crash-points: tries at most N points of each kind, chosen by the seed

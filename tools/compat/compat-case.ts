@@ -34,7 +34,9 @@ const GO_MODULE = 'tools/compat/clients';
 export function buildGoProgram(source: string, name: string): string {
   const program = buildWithGo(GO_MODULE, source, name);
   if (program === undefined)
-    throw new MissingDependencyError(`Go 1.26 or later, and once the network, to build ${name}`);
+    throw new MissingDependencyError(
+      `Go 1.26 or later to build ${name} (the first build needs network access)`,
+    );
   return program;
 }
 

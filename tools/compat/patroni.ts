@@ -205,7 +205,7 @@ function installPatroni(): string {
     const { status, stderr, error } = spawnSync(command, args, { encoding: 'utf8' });
     if (status !== 0)
       throw new MissingDependencyError(
-        `Python 3 with venv, and once the network, to install Patroni: ${error?.message ?? stderr}`,
+        `Python 3 with venv and network access to install Patroni: ${error?.message ?? stderr}`,
       );
   }
   return binDir;

@@ -64,7 +64,7 @@ export class LineClient {
     }
   }
 
-  /** Sends lines, each with its newline, in one piece; an object as its JSON. */
+  /** Sends lines in a single write, each with its newline. Objects are sent as JSON. */
   send(...lines: readonly (string | object)[]): void {
     const texts = lines.map(line => (typeof line === 'string' ? line : JSON.stringify(line)));
     this.socket.write(`${texts.join('\n')}\n`);
@@ -120,7 +120,7 @@ export class LineClient {
     return this.#lines.splice(0);
   }
 
-  /** How the connection ends, once it has. */
+  /** Resolves with how the connection was closed. */
   waitForClose(timeoutMs = DEFAULT_TIMEOUT_MS): Promise<CloseReason> {
     return new Promise((resolve, reject) => {
       const cancel = onDeadline(timeoutMs, elapsed => reject(new Error(`still open after ${elapsed}`)));
@@ -135,7 +135,7 @@ export class LineClient {
     this.socket.resetAndDestroy();
   }
 
-  /** Closes the connection and waits until it is. */
+  /** Closes the connection, and waits for the close event. */
   async close(): Promise<void> {
     this.socket.destroy();
     await this.#closed;

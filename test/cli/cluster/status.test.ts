@@ -197,7 +197,7 @@ describe('the output of raftline status', () => {
       ],
     ],
     [
-      'a majority works, although it does not answer from here',
+      'a majority works, although it is unreachable from here',
       {
         n1: statusOf('n1', { members: n1.members.map(member => ({ ...member, active: true })) }),
         n2: 'it did not answer',
@@ -222,7 +222,7 @@ describe('the output of raftline status', () => {
     ],
     ['a member is far behind', { n1: withLaggard, n2, n3 }, ['n3 is 5,210 entries behind the leader.']],
     [
-      'another node answers at the address of a member',
+      'another node responds at the address of a member',
       { n1, n2: n3, n3 },
       [
         'At 10.0.0.2:7001, where n2 should be, is n3.',
@@ -358,7 +358,7 @@ describe('the output of raftline status', () => {
     expect(out).to.match(/^n2 .* 3 {2}yes$/m);
     expect(out).to.match(/^n3 .* 9 {2}NO$/m);
     expect(out).to.include(`n3 does not answer: ${deadAddress} refused the connection (ECONNREFUSED).`);
-    expect(first.received, 'the node that was asked is not asked twice').to.have.length(1);
+    expect(first.received, 'the seed node is queried only once').to.have.length(1);
     await second.close();
     // Only a minority is left, and the exit status reports that.
     expect((await raftline(['status', '--address', first.address])).status).to.equal(1);

@@ -268,7 +268,7 @@ describe('raftline mirror', function () {
       expect(await runInProcess([...args, '--compare'], env)).to.include({ status: 0 });
       const denied = await runInProcess([...args, '--compare'], { ...env, RAFTLINE_TO_PASSWORD: 'secret-0' });
       expect(denied.status).to.equal(4);
-      expect(denied.err, 'names the cluster that refuses').to.include(`--to ${other.address}: `);
+      expect(denied.err, 'names the cluster that denies access').to.include(`--to ${other.address}: `);
     } finally {
       await program?.end();
       await Promise.all(ownStores.map(store => store.close()));
@@ -305,7 +305,7 @@ describe('raftline mirror', function () {
           void program.exit.then(() => {
             hasEnded = true;
           });
-          await eventually('it is refused', () => hasEnded || program?.output !== '');
+          await eventually('the mirror is rejected', () => hasEnded || program?.output !== '');
           return `${program.output}${program.errors}`;
         };
         expect(await rejection()).to.include('overlaps /copy/, the target of another mirror');
@@ -356,7 +356,7 @@ describe('raftline mirror', function () {
       const hasAdvanced = async () => {
         const { mod } = await other.client.get('/mirrors/app/position');
         const started = count;
-        await eventually('it goes on', async () => {
+        await eventually('the mirror continues', async () => {
           const now = await other.client.get('/mirrors/app/position');
           return now.mod > mod + 5 && count > started;
         });

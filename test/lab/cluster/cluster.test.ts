@@ -173,7 +173,7 @@ describe('a test cluster of real processes', () => {
     });
   });
 
-  describe('with data', () => {
+  describe('with a data directory', () => {
     let data: string;
 
     beforeEach(() => {

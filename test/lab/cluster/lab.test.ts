@@ -298,7 +298,7 @@ describe('raftline lab', () => {
     });
   });
 
-  describe('with data', () => {
+  describe('with a data directory', () => {
     long.it('the lab deletes its temporary data directory, and keeps one given with --data', async () => {
       const ownLab = await lab(['--nodes', '1']);
       const [, directory = ''] = /^data: (.*) \(removed at the end\)$/m.exec(ownLab.output) ?? [];

@@ -376,7 +376,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       await page.locator('#guide option:checked:has-text("Figure 8")').waitFor({ state: 'attached' });
       await page.keyboard.press('Space');
       await page.locator('#time button[aria-label=Go]').waitFor();
-      await until('somebody has begun to lead', async () => {
+      await until('a leader is elected', async () => {
         const before = await page.content();
         await page.keyboard.press('ArrowRight');
         const hasRedrawn = async () => (await page.content()) !== before;

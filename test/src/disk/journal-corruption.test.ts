@@ -155,7 +155,7 @@ describe('the journal: corrupt files', () => {
   for (const [description, record] of [
     ['a gap in the indexes', [11, 1, null]],
     ['an entry of an earlier term than the one before', [10, 0, null]],
-    ['an entry in the place of a committed one', [7, 1, null]],
+    ['an entry that replaces a committed one', [7, 1, null]],
     ['a commit point beyond the log', { commit: 10 }],
     ['an entry with a later term than the last vote', [10, 2, null]],
     ['a record of an unknown kind', { checkpoint: 9 }],

@@ -39,7 +39,7 @@ describe('a node without access control', () => {
     expect(outcomeFor(remote, {}, 'ping')).to.equal('ok');
     expect(outcomeFor(remote, {}, 'auth')).to.equal('UNAUTHENTICATED');
     expect(outcomeFor(remote, { isInsecure: true })).to.equal('ok');
-    expect(outcomeFor(remote, { isAccessControlOn: true }), 'then the rights decide').to.equal('ok');
+    expect(outcomeFor(remote, { isAccessControlOn: true }), 'then the permissions decide').to.equal('ok');
     expect(outcomeFor({ ...remote, node: 'n2' }, {}), 'another node').to.equal('ok');
     expect(outcomeFor({ address: '127.0.0.1', isRemote: false }, {})).to.equal('ok');
   });

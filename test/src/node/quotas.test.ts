@@ -109,7 +109,7 @@ describe('a user with quotas alongside one without', function () {
     const startedAt = performance.now();
     noisy.send(...requests('noisy').slice(0, 20));
     expect(codesIn(await noisy.readReplies(20))).to.include.keys('LIMIT_REACHED');
-    expect(performance.now() - startedAt, 'a refusal comes after a pause').to.be.above(90);
+    expect(performance.now() - startedAt, 'a rejection is delayed').to.be.above(90);
     expect(await noisy.request('status'), 'questions about the node do not count').to.include({ ok: true });
   });
 

@@ -74,7 +74,7 @@ long.describe(
       const nodeFlags = ['--id', `n${node}`, '--listen', addressOf(node), '--data', join(home, `n${node}`)];
       nodes.set(node, start(MACHINES, [PROGRAM, 'serve', ...nodeFlags, '--nodes', NODES, ...flags]));
       if (nodes.size < IDS.length) return;
-      await eventually(`all members answer after the start of n${node}`, () =>
+      await eventually(`all members respond after the start of n${node}`, () =>
         IDS.some(id => {
           const reply = run(['status', '--json', '--address', addressOf(id)]) || '{}';
           const { role, members = [] } = JSON.parse(reply);

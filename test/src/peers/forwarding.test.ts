@@ -89,7 +89,7 @@ describe('requests that this node forwarded to the leader', () => {
     expect([change, other]).to.deep.equal([[], []]);
     pass(500, null);
     pass(2_000, 'n2');
-    expect(change, 'it leads again, and may yet answer').to.deep.equal([]);
+    expect(change, 'the node was re-elected, and may still reply').to.deep.equal([]);
     pass(500, null);
     pass(700, 'n3');
     for (const [reply] of [change, other]) {
@@ -126,7 +126,7 @@ describe('requests that this node forwarded to the leader', () => {
     pass(2_000, 'n3');
     deliverReply(1);
     expect(change).to.deep.equal([{ ok: true, rev: 1, mod: 1 }]);
-    expect(lateWrite, 'one answer each').to.have.length(1);
+    expect(lateWrite, 'one reply each').to.have.length(1);
     expect(lateWrite[0]).to.have.property('ok', false);
   });
 

@@ -132,12 +132,14 @@ describe('users, roles and permissions', () => {
     expect(fixture.asApp(write)).to.equal('ok');
     fixture.asRoot({ op: 'remove-role', role: 'web' });
     fixture.asRoot({ op: 'set-role', role: 'web', all: true });
-    expect(fixture.asApp(write), 'a role made anew is not theirs').to.equal('DENIED write /app/web/a');
+    expect(fixture.asApp(write), 'a recreated role is not granted to its former users').to.equal(
+      'DENIED write /app/web/a',
+    );
     fixture.asRoot({ op: 'set-user', user: 'app', roles: ['web'] });
     expect(fixture.asApp(write)).to.equal('ok');
     fixture.asRoot({ op: 'remove-user', user: 'app' });
     fixture.asRoot({ op: 'set-user', user: 'app', hash: HASH, all: true });
-    expect(fixture.asApp(write), 'a user made anew is another').to.equal('UNAUTHENTICATED');
+    expect(fixture.asApp(write), 'a recreated user has a new identity').to.equal('UNAUTHENTICATED');
   });
 
   it('a lease or session belongs to its user, even after a change of the password', () => {
@@ -167,7 +169,7 @@ describe('users, roles and permissions', () => {
     expect(summarize(apply(store, { ...write, by: other }))).to.equal('SESSION_EXPIRED');
     expect(fixture.asApp(write)).to.equal('ok');
     fixture.asRoot({ op: 'set-role', role: 'web' });
-    expect(fixture.asApp(write), 'an answer that was lost is given again').to.equal('ok');
+    expect(fixture.asApp(write), 'a retry gets the cached reply').to.equal('ok');
     expect(fixture.asApp({ ...write, seq: 2 })).to.equal('DENIED write /app/web/a');
     fixture.asRoot({ op: 'revoke', lease: 1 });
   });
@@ -209,7 +211,7 @@ describe('users, roles and permissions', () => {
     const emptyStore = new Store();
     expect(summarize(apply(emptyStore, { op: 'access', on: true }))).to.equal('BAD_REQUEST');
     apply(emptyStore, { op: 'set-user', user: 'root', all: true });
-    expect(summarize(apply(emptyStore, { op: 'access', on: true })), 'nobody knows a password').to.equal(
+    expect(summarize(apply(emptyStore, { op: 'access', on: true })), 'no user has a password').to.equal(
       'BAD_REQUEST',
     );
   });

@@ -195,7 +195,7 @@ describe('the quotas of a role', () => {
     const rejected = fixture.as('root', { op: 'set', key: '/c', value: 'x' });
     expect(rejected).to.have.property('error').that.includes({ role: 'generous', limit: 2 });
     fixture.as('root', { op: 'set-user', user: 'root', all: true });
-    expect(fixture.set('root', '/c'), 'all rights, and no role').to.equal('ok');
+    expect(fixture.set('root', '/c'), 'all permissions, and no role').to.equal('ok');
   });
 
   it('the keys of a removed user stay, and are charged to nobody', () => {

@@ -165,8 +165,8 @@ describe('stage 6: votes (§5.2, §5.4.1)', () => {
   });
 
   for (const [description, last, granted] of [
-    ['a log that ends in an earlier term is refused, however long', [9, 2], false],
-    ['a log that ends in the same term and is shorter is refused', [2, 3], false],
+    ['a log that ends in an earlier term is rejected, however long', [9, 2], false],
+    ['a log that ends in the same term and is shorter is rejected', [2, 3], false],
     ['a log that is equal gets the vote', [3, 3], true],
     ['a log that ends in the same term and is longer gets the vote', [4, 3], true],
     ['a log that ends in a later term gets the vote, however short', [1, 4], true],
