@@ -83,6 +83,16 @@ export async function detectLayout(
   return format === undefined ? detectObjectLayout(from, start, kind) : { kind };
 }
 
+/** Whether JSON settings come from an export that was not detected because it has comments or trailing commas. */
+export function isEditedExport(text: string, settings: ReadonlyMap<string, string>): boolean {
+  const isRecord =
+    settings.has('key') &&
+    settings.has('value') &&
+    [...settings.keys()].every(name => RECORD_FIELDS.includes(name));
+  const isEtcd = settings.has('kvs') && ETCD_HEADER_FIELDS.some(name => settings.has(`header/${name}`));
+  return (isRecord || isEtcd) && tryParseObject(text) === undefined;
+}
+
 /** The first object of an input. */
 interface FirstObject {
   /** Empty if the object is not strict JSON. */
@@ -98,8 +108,7 @@ async function readFirstObject(text: AsyncIterable<string>): Promise<FirstObject
     for await (const object of jsonObjects(text)) {
       count += 1;
       if (count > 1) return { ...first, isFollowedByObject: true };
-      // A record with a trailing comma is an invalid export, not two settings named "key" and "value".
-      const fields = tryParseObject(object.text.replace(/,\s*\}$/, '}')) ?? {};
+      const fields = tryParseObject(object.text) ?? {};
       first = { ...first, fields, isOneLine: !object.text.includes('\n') };
     }
   } catch (error) {
@@ -127,7 +136,7 @@ function detectObjectLayout(from: string, start: FirstObject, kind: 'lines' | 'o
   if (typeof key !== 'string' || typeof value !== 'string') return JSON_SETTINGS;
   if (key.startsWith('/') || /\.(?:ndjson|jsonl)(?:\.gz)?$/i.test(from)) return { kind, ignoredFields };
   throw new UsageError(
-    'import: this object has "key", "value" and other fields: specify --format json to import each field, or --format raftline to import one key',
+    `import: ${from === '-' ? 'standard input' : from} has "key", "value" and other fields: specify --format json to import each field, or --format raftline to import one key`,
   );
 }
 

@@ -9,7 +9,7 @@ import { UsageError } from '../program/command-spec.ts';
 import { quoteIfNeeded } from '../program/output.ts';
 import { consulItems, type ExportedItem, etcdItems, lineItems, objectItems } from './exported-items.ts';
 import { SettingsError } from './formats/tree.ts';
-import { detectLayout, type Format } from './input-layout.ts';
+import { detectLayout, type Format, isEditedExport } from './input-layout.ts';
 import { readKeyFiles } from './key-directory.ts';
 import { RepeatableInput } from './repeatable-input.ts';
 import { MAX_SETTINGS_CHARS, parseSettings, type SettingFormat } from './settings.ts';
@@ -119,7 +119,7 @@ async function readSettings(
   chunks: AsyncIterable<string>,
   name: string,
   formats: readonly SettingFormat[],
-  { documents }: SourceOptions,
+  { documents, format: chosenFormat }: SourceOptions,
   warnings: Set<string>,
 ): Promise<Map<string, string>> {
   let text = '';
@@ -133,7 +133,14 @@ async function readSettings(
   let firstError: UsageError | undefined;
   for (const format of formats) {
     try {
-      return await parseSettings(text, format, { documents, warn: message => warnings.add(message) });
+      const settings = await parseSettings(text, format, {
+        documents,
+        warn: message => warnings.add(message),
+      });
+      if (format !== 'json' || chosenFormat !== undefined || !isEditedExport(text, settings)) return settings;
+      throw new UsageError(
+        `import: ${name} looks like an export, which cannot have comments or trailing commas; remove them, or specify --format json`,
+      );
     } catch (error) {
       if (!(error instanceof SettingsError)) throw error;
       firstError ??= new UsageError(`import: ${name} cannot be read as ${format}: ${error.message}`);

@@ -74,7 +74,8 @@ export async function parseSettings(
     documents = parse(normalised, options);
   } catch (error) {
     // The parsers do not point out invisible characters.
-    const cause = error instanceof SettingsError ? findInvisibleCharacter(normalised) : undefined;
+    const needsHint = error instanceof SettingsError && !error.message.includes('invisible');
+    const cause = needsHint ? findInvisibleCharacter(normalised) : undefined;
     throw cause === undefined ? error : new SettingsError(`${(error as Error).message}; ${cause}`);
   }
   const flattener = new Flattener();

@@ -64,5 +64,5 @@ export function rejectDuplicate(line: number, name: string): never {
 }
 
 export function rejectInvisibleSpace(line: number): never {
-  rejectLine(line, 'has an invisible character in place of a space or next to a name; retype the line');
+  rejectLine(line, 'has an invisible character in place of a space or next to a name; retype it');
 }

@@ -33,8 +33,15 @@ describe('detecting and reading the input of import', () => {
       expect(await keysOf('appsettings.json', text), text).to.deep.equal({ a: '1' });
   });
 
-  it('a record with a trailing comma is an invalid export, not a configuration file', async () => {
-    expect(await rejectionOf('keys.json', '{"key":"/a","value":"1",}')).to.include('line 1 is not JSON');
+  it('an export with a comment or a trailing comma is not taken for a configuration file', async () => {
+    for (const text of [
+      '{"key":"/a","value":"1",}',
+      '// old\n{"key":"/a","value":"1"}',
+      '// old\n{"header":{"revision":2},"kvs":[]}',
+    ]) {
+      expect(await rejectionOf('keys.json', text), text).to.include('looks like an export');
+      expect(Object.keys(await keysOf('keys.json', text, 'json'))).to.have.length(2);
+    }
   });
 
   it('a file name with several extensions is read in the format that fits', async () => {
