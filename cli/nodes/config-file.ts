@@ -12,6 +12,8 @@ export interface ConfigLine {
   readonly location: string;
 }
 
+/** Each continuation rescans the line, so an unlimited one would take quadratic time. */
+const MAX_LINE_CHARS = 16_384;
 const IGNORED_LINE = /^\s*(?:[#;].*|\[[^\]]*\]\s*(?:[#;].*)?)?$/;
 const SETTING_LINE = /^\s*(?:export\s+)?([\w-]+)\s*=(.*)$/;
 /** An odd number of backslashes at the end: the last one is not escaped. */
@@ -50,6 +52,10 @@ export function readConfig(bytes: Uint8Array, path: string): ConfigLine[] {
       !ENDS_IN_COMMENT.test(line) &&
       !WINDOWS_PATH.test(rawValueOf(line))
     ) {
+      if (line.length > MAX_LINE_CHARS)
+        throw new UsageError(
+          `${location}: a continued line exceeds the limit of ${MAX_LINE_CHARS} characters`,
+        );
       index += 1;
       line = line.slice(0, -1) + (lines[index] ?? '');
     }

@@ -9,6 +9,8 @@ const BYTE_ORDER_MARKS: readonly (readonly [encoding: string, ...mark: readonly 
 
 /** How many bytes are looked at to recognise UTF-16 without a byte-order mark. */
 const SAMPLE_BYTES = 512;
+/** Longer than any command with the largest value, however it is escaped. */
+const DEFAULT_MAX_LINE_CHARS = 16 * 1_048_576;
 
 /** How a string was saved, and its bytes without the byte-order mark. */
 interface EncodedText {
@@ -59,7 +61,7 @@ export async function* decodeText(input: AsyncIterable<Uint8Array>, name: string
 export async function* textLines(
   input: AsyncIterable<Uint8Array>,
   name: string,
-  maxLength = Number.POSITIVE_INFINITY,
+  maxLength = DEFAULT_MAX_LINE_CHARS,
 ): AsyncGenerator<string> {
   let rest = '';
   let lineNumber = 1;

@@ -111,4 +111,12 @@ describe('decoding text that arrives in chunks', () => {
     }
     expect((await textLines(open(), 'it').next()).value).to.equal('pw');
   });
+
+  it('a line without an end is rejected before it fills the memory', async () => {
+    async function* endless() {
+      for (;;) yield Buffer.alloc(1_048_576, 'x');
+    }
+    const message = await collectChunks(textLines(endless(), 'it')).catch(error => error.message);
+    expect(message).to.include('it, line 1,').and.include('16777216 characters');
+  });
 });
