@@ -38,7 +38,7 @@ export async function loadBackup(backup: string, hint: string): Promise<LoadedBa
     }
     const file = await readSnapshot(stream, name);
     if ('loaded' in file) return { ...file.loaded, bytes: file.bytes };
-    const { offset, what: reason } = file.fault;
+    const { offset, reason } = file.fault;
     if (!CHECKSUM_PATTERN.test(head.toString('latin1'))) {
       const message = `${name} does not look like a backup: is it the right file? ${hint}`;
       throw new DataDirectoryError('damaged', message, backup, offset);

@@ -319,7 +319,7 @@ class JournalOpener {
       const quarantinePath = `${fault.path}.damaged`;
       files.rename(fault.path, quarantinePath);
       this.#warn(
-        `${fault.path} is corrupt at byte ${fault.offset}: ${fault.what}; it is not needed, and was renamed to ${quarantinePath}`,
+        `${fault.path} is corrupt at byte ${fault.offset}: ${fault.reason}; it is not needed, and was renamed to ${quarantinePath}`,
       );
     }
     // After `kill -9` the name of the newest snapshot may be only in the page cache, and the log is about to rely on it.

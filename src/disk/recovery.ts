@@ -117,7 +117,7 @@ function loadNamedSnapshot(
     fault: {
       path,
       offset: 0,
-      what: `its header names entry ${head.index} of term ${head.term}, unlike its file name`,
+      reason: `its header names entry ${head.index} of term ${head.term}, unlike its file name`,
     },
   };
 }
@@ -141,7 +141,7 @@ function replayLog(
     throwCorruption(
       fault.path,
       fault.offset,
-      `${fault.what}, and the log does not reach back to ${fallback}`,
+      `${fault.reason}, and the log does not reach back to ${fallback}`,
     );
   }
 }

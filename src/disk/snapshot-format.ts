@@ -226,7 +226,7 @@ function isPosition(value: unknown): value is Position {
 export interface SnapshotFault {
   readonly path: string;
   readonly offset: number;
-  readonly what: string;
+  readonly reason: string;
 }
 
 export type SnapshotLoadResult =
@@ -324,8 +324,8 @@ function finishLoad(
   offset: number,
   trailingBytes: number,
 ): SnapshotLoadResult {
-  if (loaded === undefined) return { fault: { path, offset, what: 'it ends before its last record' } };
-  if (trailingBytes > 0) return { fault: { path, offset, what: 'there is data after its last record' } };
+  if (loaded === undefined) return { fault: { path, offset, reason: 'it ends before its last record' } };
+  if (trailingBytes > 0) return { fault: { path, offset, reason: 'there is data after its last record' } };
   return { loaded, bytes: offset };
 }
 
@@ -355,6 +355,6 @@ function addLines(
       throw new DataDirectoryError('future', message, path, offset);
     }
     if (!(error instanceof CorruptLineError)) throw error;
-    return { path, offset: offset + error.offset, what: reason };
+    return { path, offset: offset + error.offset, reason };
   }
 }
