@@ -53,15 +53,15 @@ export function byteLevelTests({ node, connect }: Target): void {
     ['HTTP/2', 'PRI * HTTP/2.0'],
   ] as const) {
     it(`an HTTP request (${name}) closes the connection, and nothing after it is executed`, async () => {
-      const witness = await connect();
-      await witness.request({ op: 'set', key: '/witness', value: 'here' });
+      const otherClient = await connect();
+      await otherClient.request({ op: 'set', key: '/witness', value: 'here' });
       for (const lineEnding of ['\r\n', '\n']) {
         const client = await connect();
         client.sendBytes([request, 'Host: localhost:7001', '', REMOVE_ALL, REMOVE_ALL, ''].join(lineEnding));
         await client.waitForClose();
         await expectFails(client.readLine());
       }
-      expect((await witness.request({ op: 'get', key: '/witness' })).value).to.equal('here');
+      expect((await otherClient.request({ op: 'get', key: '/witness' })).value).to.equal('here');
     });
   }
 
