@@ -6,39 +6,41 @@ import { SINGLE_NODE_IF_QUICK, TestCluster } from '../shared/test-cluster.ts';
 
 describe('convenience methods for keys', function () {
   this.timeout(90_000).slow(20_000);
-  const real = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
+  const fixture = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
 
   it('a key can be written with a TTL, and a rejected write leaves no lease behind', async () => {
-    const client = real.client();
+    const client = fixture.client();
     await client.set('/short/ttl', '1', { ttl: 600 });
     const { lease = 0 } = await client.get('/short/ttl');
     expect(await client.revoke(lease)).to.include({ ttl: 600, removed: 1 });
     const rejected = client.set('/short/ttl', '1', { ttl: 60, if: { exists: true } });
     expect(await failureOf<ClientError>(rejected)).to.include({ code: 'CONFLICT' });
     await eventually('its lease is gone', async () => (await collect(client.leases())).length === 0);
-    const both = client.set('/short/ttl', '1', { ttl: 60, lease: 1 });
-    expect(await failureOf<ClientError>(both)).to.include({ code: 'BAD_REQUEST' });
+    const withTtlAndLease = client.set('/short/ttl', '1', { ttl: 60, lease: 1 });
+    expect(await failureOf<ClientError>(withTtlAndLease)).to.include({ code: 'BAD_REQUEST' });
   });
 
   it('only one of several concurrent creates of a key succeeds', async () => {
-    const users = Array.from({ length: 5 }, () => real.client());
-    const made = await Promise.all(users.map((user, at) => user.create('/short/new', String(at))));
-    expect(made.filter(Boolean)).to.have.length(1);
-    const [user] = users as [(typeof users)[0]];
-    expect((await user.get('/short/new')).value).to.equal(String(made.indexOf(true)));
-    const withCondition = user.create('/short/new', '1', { if: { exists: true } } as object);
+    const clients = Array.from({ length: 5 }, () => fixture.client());
+    const created = await Promise.all(
+      clients.map((client, index) => client.create('/short/new', String(index))),
+    );
+    expect(created.filter(Boolean)).to.have.length(1);
+    const [client] = clients as [(typeof clients)[0]];
+    expect((await client.get('/short/new')).value).to.equal(String(created.indexOf(true)));
+    const withCondition = client.create('/short/new', '1', { if: { exists: true } } as object);
     expect(await failureOf<ClientError>(withCondition)).to.include({ code: 'BAD_REQUEST' });
   });
 
   it('many keys are read in one request, and come back in the order requested', async () => {
-    const client = real.client();
+    const client = fixture.client();
     await client.set('/short/a', '1');
     const [missing, a] = await client.getMany(['/short/missing', '/short/a']);
     expect([missing.value, a.value]).to.deep.equal([null, '1']);
   });
 
   it('each result of a txn has the type of its operation', async () => {
-    const client = real.client();
+    const client = fixture.client();
     await client.set('/short/t', '1');
     const reply = await client.txn({
       if: { key: '/short/t', value: '1' },
@@ -64,10 +66,10 @@ describe('convenience methods for keys', function () {
 
 describe('a namespace of the client', function () {
   this.timeout(90_000).slow(20_000);
-  const real = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
+  const fixture = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
 
   it('a namespace has the keys below its prefix, whether they begin with a slash or not', async () => {
-    const client = real.client();
+    const client = fixture.client();
     const app = client.namespace('/app/');
     await client.set('/other', '1');
     await app.set('a', '1');
@@ -85,17 +87,19 @@ describe('a namespace of the client', function () {
   });
 
   it('a name that a namespace lists can be read, even if it begins with a slash', async () => {
-    const client = real.client();
+    const client = fixture.client();
     const names = ['/odd//a', '/odd//b', '/odd/a', '/odd/b'];
     for (const name of names) await client.set(name, name);
-    const odd = client.namespace('/odd');
-    const listed = await collect(odd.list('', { limit: 1 }));
+    const oddNamespace = client.namespace('/odd');
+    const listed = await collect(oddNamespace.list('', { limit: 1 }));
     expect(listed).to.have.length(names.length);
-    expect(await Promise.all(listed.map(async name => (await odd.get(name)).value))).to.deep.equal(names);
+    expect(await Promise.all(listed.map(async name => (await oddNamespace.get(name)).value))).to.deep.equal(
+      names,
+    );
   });
 
   it('a namespace has conditions, transactions, watches, caches and settings of its own', async () => {
-    const client = real.client();
+    const client = fixture.client();
     const app = client.namespace('/full/');
     const cache = app.cached('');
     const settings = app.settings('', { size: 1 });
@@ -124,7 +128,7 @@ describe('a namespace of the client', function () {
   });
 
   it('a transaction in a namespace reads what it has written, with or without a slash before the key', async () => {
-    const app = real.client().namespace('/spelt/');
+    const app = fixture.client().namespace('/spelt/');
     await app.set('a', '1');
     const read = await app.transaction(async tx => {
       const before = await tx.get('/a');
@@ -138,16 +142,16 @@ describe('a namespace of the client', function () {
   });
 
   it('a namespace has locks, elections and services apart from those of the store', async () => {
-    const client = real.client();
+    const client = fixture.client();
     const app = client.namespace('/apart/');
     const outer = await client.lock('job');
-    const inner = await app.lock('job', { wait: 0 });
-    await app.set('job', 'done', { if: inner.guard });
+    const namespacedLock = await app.lock('job', { wait: 0 });
+    await app.set('job', 'done', { if: namespacedLock.guard });
     expect(await collect(client.list('/apart/locks/job/'))).to.have.length(1);
     await app.register('web', { id: 'a', address: '10.0.0.1:80' });
     expect([...(await app.serviceCounts())]).to.deep.equal([['web', 1]]);
     expect([...(await client.serviceCounts())]).to.deep.equal([]);
-    await inner.release();
+    await namespacedLock.release();
     await outer.release();
     await app.close();
     expect(await failureOf<ClientError>(client.get('/a'))).to.include({ code: 'SHUTTING_DOWN' });
