@@ -59,7 +59,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
     const exited = once(child, 'close').then(([status, signal]) => ({ status, signal }));
     return {
       child,
-      exited: exited,
+      exited,
       get out() {
         return lines(out);
       },

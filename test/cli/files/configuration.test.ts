@@ -59,11 +59,11 @@ describe('managing configuration from the command line', function () {
   const pipe = (input: string | Buffer, ...args: string[]): Promise<RunResult> =>
     raftline(args, { input, env });
   const revision = async () => (await client.get('/none')).rev;
-  const at = (...names: string[]) => join(directory, ...names);
+  const pathOf = (...names: string[]) => join(directory, ...names);
   function write(path: string, content: string | Buffer): string {
-    mkdirSync(dirname(at(path)), { recursive: true });
-    writeFileSync(at(path), content);
-    return at(path);
+    mkdirSync(dirname(pathOf(path)), { recursive: true });
+    writeFileSync(pathOf(path), content);
+    return pathOf(path);
   }
   const contentOf = (prefix: string) => collect(client.list(prefix, { values: true }));
 
@@ -79,27 +79,27 @@ describe('managing configuration from the command line', function () {
       for (const [path, text] of Object.entries(FILES)) write(`one/${path}`, text);
       write('one/.git/config', 'not for anybody');
       write('one/..data/db.yaml', 'where Kubernetes keeps it');
-      const first = await run('import', at('one'), '--prefix', '/one');
+      const first = await run('import', pathOf('one'), '--prefix', '/one');
       expect(first).to.deep.equal({ status: 0, out: '4 keys imported\n', err: '' });
       for (const [path, text] of Object.entries(FILES))
         expect((await client.get(`/one/${path}`)).value).to.equal(text);
 
       const rev = await revision();
-      expect((await run('import', at('one'), '--prefix', '/one')).out).to.equal(
+      expect((await run('import', pathOf('one'), '--prefix', '/one')).out).to.equal(
         '0 keys imported, 4 keys unchanged\n',
       );
       expect(await revision()).to.equal(rev);
 
-      const out = await run('export', '/one/', '--to', at('two'));
+      const out = await run('export', '/one/', '--to', pathOf('two'));
       expect(out).to.deep.equal({ status: 0, out: '4 files written\n', err: '' });
       for (const [path, text] of Object.entries(FILES))
-        expect(readFileSync(at('two', path), 'utf8')).to.equal(text);
-      const { mtimeNs } = statSync(at('two', 'db.yaml'), { bigint: true });
+        expect(readFileSync(pathOf('two', path), 'utf8')).to.equal(text);
+      const { mtimeNs } = statSync(pathOf('two', 'db.yaml'), { bigint: true });
       await client.set('/one/empty', 'no more');
-      expect((await run('export', '/one', '--to', at('two'))).out).to.equal(
+      expect((await run('export', '/one', '--to', pathOf('two'))).out).to.equal(
         '1 file written, 3 files unchanged\n',
       );
-      expect(statSync(at('two', 'db.yaml'), { bigint: true }).mtimeNs).to.equal(mtimeNs);
+      expect(statSync(pathOf('two', 'db.yaml'), { bigint: true }).mtimeNs).to.equal(mtimeNs);
     });
 
     it('a file in UTF-8 keeps its byte-order mark, one in UTF-16 is converted, and export rewrites neither', async () => {
@@ -107,61 +107,63 @@ describe('managing configuration from the command line', function () {
       write('saved/b', Buffer.from('\ufeffgrün', 'utf16le'));
       write('saved/.DS_Store', Buffer.from([0, 0, 0, 1, 0xff]));
       write('saved/._a', Buffer.from([0, 5, 0x16, 7, 0xff]));
-      expect((await run('import', at('saved'), '--prefix', '/saved/')).out).to.equal('2 keys imported\n');
+      expect((await run('import', pathOf('saved'), '--prefix', '/saved/')).out).to.equal('2 keys imported\n');
       expect((await contentOf('/saved/')).map(({ value }) => value)).to.deep.equal([
         '\ufeffgrün\r\n',
         'grün',
       ]);
-      const out = await run('export', '/saved/', '--to', at('saved'), '--prune');
+      const out = await run('export', '/saved/', '--to', pathOf('saved'), '--prune');
       expect(out).to.deep.equal({ status: 0, out: '0 files written, 2 files unchanged\n', err: '' });
-      expect(readdirSync(at('saved'))).to.have.length(4);
+      expect(readdirSync(pathOf('saved'))).to.have.length(4);
     });
 
     it('--prune removes keys and files without a source, but never keys with a lease', async () => {
       write('sync/a', '1');
       await client.set('/sync/old', '');
       await client.set('/sync/alive', '', { lease: (await client.grant(600)).lease });
-      await run('import', at('sync'), '--prefix', '/sync/');
+      await run('import', pathOf('sync'), '--prefix', '/sync/');
       expect(await collect(client.list('/sync/'))).to.have.length(3);
-      const pruned = await run('import', at('sync'), '--prefix', '/sync/', '--prune');
+      const pruned = await run('import', pathOf('sync'), '--prefix', '/sync/', '--prune');
       expect(pruned.out).to.equal('0 keys imported, 1 key unchanged, 1 key removed\n');
       expect(await collect(client.list('/sync/'))).to.deep.equal(['/sync/a', '/sync/alive']);
 
       write('sync/deep/stale', '');
-      const kept = await run('export', '/sync/', '--to', at('sync'));
-      expect(kept.err)
+      const exported = await run('export', '/sync/', '--to', pathOf('sync'));
+      expect(exported.err)
         .to.include('1 key left out')
         .and.include('1 file in')
         .and.include('--prune removes them');
-      expect((await run('export', '/sync/', '--to', at('sync'), '--prune')).out).to.include('1 file removed');
-      expect(readdirSync(at('sync'))).to.deep.equal(['a']);
+      expect((await run('export', '/sync/', '--to', pathOf('sync'), '--prune')).out).to.include(
+        '1 file removed',
+      );
+      expect(readdirSync(pathOf('sync'))).to.deep.equal(['a']);
     });
 
     it('--prune is rejected if it would delete a whole store or directory', async () => {
-      mkdirSync(at('nothing'));
+      mkdirSync(pathOf('nothing'));
       const before = await contentOf('');
       for (const [args, message] of [
         [['--prune'], 'the whole store'],
         [['--prune', '--prefix', '/'], 'the whole store'],
         [['--prune', '--prefix', '/one/'], 'has no files'],
       ] as const) {
-        const { status, err } = await run('import', at('nothing'), ...args);
+        const { status, err } = await run('import', pathOf('nothing'), ...args);
         expect(status, err).to.equal(2);
         expect(err).to.include(message);
       }
       expect(await contentOf('')).to.deep.equal(before);
       write('mine/file', 'mine');
-      const { err } = await run('export', '/typo/', '--to', at('mine'), '--prune');
+      const { err } = await run('export', '/typo/', '--to', pathOf('mine'), '--prune');
       expect(err).to.include('would remove all files');
-      expect(readdirSync(at('mine'))).to.deep.equal(['file']);
+      expect(readdirSync(pathOf('mine'))).to.deep.equal(['file']);
     });
 
     it('a binary file is rejected by its name, and nothing is imported', async () => {
       write('pictures/a.txt', 'text');
       write('pictures/logo.png', Buffer.from([0x89, 0x50, 0xff]));
-      symlinkSync('nowhere', at('pictures', 'broken'));
-      symlinkSync('/', at('pictures', 'disk'));
-      const { status, err } = await run('import', at('pictures'), '--prefix', '/pictures/');
+      symlinkSync('nowhere', pathOf('pictures', 'broken'));
+      symlinkSync('/', pathOf('pictures', 'disk'));
+      const { status, err } = await run('import', pathOf('pictures'), '--prefix', '/pictures/');
       expect(status).to.equal(2);
       expect(err)
         .to.include('logo.png, line 1, has bytes that are not UTF-8')
@@ -182,26 +184,26 @@ describe('managing configuration from the command line', function () {
       ] as const) {
         await client.remove({ prefix: '/odd/' });
         for (const key of keys) await client.set(`/odd/${key}`, '');
-        const { status, err } = await run('export', '/odd/', '--to', at('odd'));
+        const { status, err } = await run('export', '/odd/', '--to', pathOf('odd'));
         expect(status).to.equal(2);
         expect(err).to.include(message);
-        expect(existsSync(at('odd'))).to.equal(false);
+        expect(existsSync(pathOf('odd'))).to.equal(false);
       }
     });
 
     it('export does not follow symbolic links out of its directory', async () => {
-      mkdirSync(at('outside'));
-      mkdirSync(at('linked'));
+      mkdirSync(pathOf('outside'));
+      mkdirSync(pathOf('linked'));
       write('outside/file', 'mine');
-      symlinkSync(at('outside'), at('linked', 'deep'));
-      symlinkSync(at('outside', 'file'), at('linked', 'file'));
+      symlinkSync(pathOf('outside'), pathOf('linked', 'deep'));
+      symlinkSync(pathOf('outside', 'file'), pathOf('linked', 'file'));
       for (const key of ['deep/a', 'file']) {
         await client.remove({ prefix: '/linked/' });
         await client.set(`/linked/${key}`, 'theirs');
-        expect((await run('export', '/linked/', '--to', at('linked'))).status, key).to.equal(2);
+        expect((await run('export', '/linked/', '--to', pathOf('linked'))).status, key).to.equal(2);
       }
-      expect(readdirSync(at('outside'))).to.deep.equal(['file']);
-      expect(readFileSync(at('outside', 'file'), 'utf8')).to.equal('mine');
+      expect(readdirSync(pathOf('outside'))).to.deep.equal(['file']);
+      expect(readFileSync(pathOf('outside', 'file'), 'utf8')).to.equal('mine');
     });
   });
 
@@ -257,15 +259,15 @@ describe('managing configuration from the command line', function () {
         expect((await client.get('/list/replicas')).value).to.equal('3');
         expect((await client.get('/list/country')).value).to.equal('US');
       }
-      const either = write('either.json', JSON.stringify([{ key: '/list/a', value: '8080' }]));
-      const rejected = await run('import', either);
+      const listFile = write('either.json', JSON.stringify([{ key: '/list/a', value: '8080' }]));
+      const rejected = await run('import', listFile);
       expect(rejected).to.include({ status: 2, out: '' });
       expect(rejected.err).to.include('specify --format raftline or --format consul; nothing was written');
       for (const [format, value] of [
         ['raftline', '8080'],
         ['consul', 'data:application/octet-stream;base64,8080'],
       ] as const) {
-        await run('import', either, '--format', format);
+        await run('import', listFile, '--format', format);
         expect((await client.get('/list/a')).value).to.equal(value);
       }
     });
@@ -316,14 +318,14 @@ describe('managing configuration from the command line', function () {
       const keys = gzipSync('{"key":"/zipped/a","value":"1"}\n');
       expect((await run('import', write('keys.ndjson.gz', keys))).out).to.equal('1 key imported\n');
       expect((await pipe(keys, 'import')).out).to.equal('0 keys imported, 1 key unchanged\n');
-      const cut = await run('import', write('cut.gz', keys.subarray(0, -9)));
-      expect(cut.status).to.equal(2);
-      expect(cut.err).to.include('cut.gz is a damaged gzip file').and.include('nothing was written');
+      const truncated = await run('import', write('cut.gz', keys.subarray(0, -9)));
+      expect(truncated.status).to.equal(2);
+      expect(truncated.err).to.include('cut.gz is a damaged gzip file').and.include('nothing was written');
       for (const name of ['saved.ndjson', 'saved.ndjson.gz']) {
-        expect((await run('backup', at(name))).status).to.equal(0);
-        const { status, err } = await run('import', at(name));
+        expect((await run('backup', pathOf(name))).status).to.equal(0);
+        const { status, err } = await run('import', pathOf(name));
         expect(status).to.equal(2);
-        expect(err).to.include(`raftline export --from ${at(name)} | raftline import`);
+        expect(err).to.include(`raftline export --from ${pathOf(name)} | raftline import`);
       }
     });
 
@@ -334,7 +336,9 @@ describe('managing configuration from the command line', function () {
           const rejected = await run('import', write('zero.ndjson', content));
           expect(rejected.status).to.equal(2);
           expect(rejected.err).to.include('zero.ndjson is empty').and.include('--allow-empty');
-          expect((await run('import', at('zero.ndjson'), '--allow-empty')).out).to.equal('0 keys imported\n');
+          expect((await run('import', pathOf('zero.ndjson'), '--allow-empty')).out).to.equal(
+            '0 keys imported\n',
+          );
         }
         expect((await pipe('', 'import')).err).to.include('standard input is empty');
         const leased = '{"key":"/leased","value":"","lease":7}';
@@ -349,7 +353,7 @@ describe('managing configuration from the command line', function () {
 
     it('--allow-empty does not let an empty file prune every key', async () => {
       await client.set('/emptied/a', '1');
-      const ran = await run(
+      const result = await run(
         'import',
         write('zero.env', ''),
         '--prefix',
@@ -357,12 +361,12 @@ describe('managing configuration from the command line', function () {
         '--prune',
         '--allow-empty',
       );
-      expect(ran.status).to.equal(2);
+      expect(result.status).to.equal(2);
       expect(await collect(client.list('/emptied/'))).to.deep.equal(['/emptied/a']);
     });
 
     it('import puts one slash between a prefix and a key, unless the prefix ends in the middle of a name', async () => {
-      for (const [key, prefix, wanted] of [
+      for (const [key, prefix, expected] of [
         ['app/db', '/copy', '/copy/app/db'],
         ['/app/db', '/copy', '/copy/app/db'],
         ['/app/db', '/copy/', '/copy/app/db'],
@@ -371,7 +375,7 @@ describe('managing configuration from the command line', function () {
       ] as const) {
         await client.remove({ prefix: '/copy' });
         await run('import', write('keys.ndjson', JSON.stringify({ key, value: '' })), '--prefix', prefix);
-        expect(await collect(client.list('/copy'))).to.deep.equal([wanted]);
+        expect(await collect(client.list('/copy'))).to.deep.equal([expected]);
       }
     });
 
@@ -409,8 +413,8 @@ describe('managing configuration from the command line', function () {
         value: 'b',
       });
       expect(await run(...args, '--prune', '--quiet')).to.deep.equal({ status: 1, out: '', err: '' });
-      const all = await run('import', yaml, '--compare', '--prune');
-      expect(all.out, 'nothing would be lost, so the whole store needs no --yes').to.include(
+      const compared = await run('import', yaml, '--compare', '--prune');
+      expect(compared.out, 'nothing would be lost, so the whole store needs no --yes').to.include(
         'extra\t/compared/old',
       );
       expect(await revision()).to.equal(rev);
@@ -429,8 +433,8 @@ describe('managing configuration from the command line', function () {
           JSON.stringify({ key: `/pipe/${n % 79}`, value: `${n}${value}` }),
         );
         const heap = { ...env, NODE_OPTIONS: '--max-old-space-size=40' };
-        const ran = await raftline(['import'], { input: `[${lines.join(',\n')}]`, env: heap });
-        expect(ran).to.deep.equal({ status: 0, out: '79 keys imported\n', err: '' });
+        const result = await raftline(['import'], { input: `[${lines.join(',\n')}]`, env: heap });
+        expect(result).to.deep.equal({ status: 0, out: '79 keys imported\n', err: '' });
         expect((await client.get('/pipe/0')).value?.slice(0, 3)).to.equal('79x');
         await client.remove({ prefix: '/pipe/' });
       },
@@ -444,10 +448,10 @@ describe('managing configuration from the command line', function () {
       expect((await pipe(lines.join('\n'), 'import')).out).to.equal('999 keys imported\n');
       expect((await revision()) - before).to.equal(8);
       expect((await client.get('/batch/0')).value).to.equal('999');
-      const large = Array.from({ length: 4 }, (_, n) =>
+      const largeLines = Array.from({ length: 4 }, (_, n) =>
         JSON.stringify({ key: `/large/${n}`, value: 'x'.repeat(500_000) }),
       );
-      expect((await pipe(large.join('\n'), 'import')).out).to.equal('4 keys imported\n');
+      expect((await pipe(largeLines.join('\n'), 'import')).out).to.equal('4 keys imported\n');
     });
   });
 
@@ -475,9 +479,9 @@ describe('managing configuration from the command line', function () {
 
     for (let n = 0; n < HISTORY_REVISIONS + 50; n += 50)
       await Promise.all(Array.from({ length: 50 }, () => client.set('/past/noise', '')));
-    const late = await run('get', '/past/a', '--rev', String(first));
-    expect(late.status).to.equal(1);
-    expect(late.err).to.match(
+    const compactedRead = await run('get', '/past/a', '--rev', String(first));
+    expect(compactedRead.status).to.equal(1);
+    expect(compactedRead.err).to.match(
       /the value of \/past\/a at revision \d+ has been compacted; history starts at revision \d+/,
     );
     // One that has not changed since is still known.
@@ -505,7 +509,7 @@ describe('managing configuration from the command line', function () {
     chmodSync(editor, 0o755);
     const edit = (script: string) => {
       chmodSync(write('do', `#!/bin/sh\n${script}\n`), 0o755);
-      return runInProcess(['edit', '/edit/site.conf'], { ...env, VISUAL: editor, DO: at('do') });
+      return runInProcess(['edit', '/edit/site.conf'], { ...env, VISUAL: editor, DO: pathOf('do') });
     };
     expect((await edit('echo "port 80" > "$1"')).out).to.equal('/edit/site.conf is set\n');
     expect((await client.get('/edit/site.conf')).value).to.equal('port 80');
@@ -516,9 +520,9 @@ describe('managing configuration from the command line', function () {
     expect((await edit('true')).out).to.equal('/edit/site.conf is unchanged\n');
     expect(await edit('echo no > "$1"; exit 1')).to.include({ status: 2, out: '' });
     const other = `"${process.execPath}" "${PROGRAM}" set /edit/site.conf theirs --quiet; echo mine > "$1"`;
-    const late = await edit(other);
-    expect(late.status).to.equal(1);
-    const [, file = ''] = /your edits are saved in (\S+)/.exec(late.err) ?? [];
+    const staleEdit = await edit(other);
+    expect(staleEdit.status).to.equal(1);
+    const [, file = ''] = /your edits are saved in (\S+)/.exec(staleEdit.err) ?? [];
     expect(readFileSync(file, 'utf8')).to.equal('mine\n');
     rmSync(dirname(file), { recursive: true });
     expect((await client.get('/edit/site.conf')).value).to.equal('theirs');
@@ -527,9 +531,9 @@ describe('managing configuration from the command line', function () {
   it('env passes keys as environment variables to a command, and rejects names that collide', async () => {
     await client.set('/env/db/host', 'pg');
     await client.set('/env/GREETING', "it's\nme");
-    const printed = await run('env', '/env/');
-    expect(printed.out).to.equal('GREETING="it\'s\nme"\nDB_HOST=pg\n');
-    const script = `${printed.out}printf %s "$GREETING"`;
+    const output = await run('env', '/env/');
+    expect(output.out).to.equal('GREETING="it\'s\nme"\nDB_HOST=pg\n');
+    const script = `${output.out}printf %s "$GREETING"`;
     expect(String(spawnSync('sh', ['-c', script]).stdout)).to.equal("it's\nme");
     const command = ['sh', '-c', 'echo "$DB_HOST $GREETING"; exit 7'];
     expect(await pipe('', 'env', '/env/', '--', ...command)).to.deep.equal({
@@ -558,14 +562,14 @@ describe('managing configuration from the command line', function () {
     await client.set('/early/port', '80');
     const command = ['sh', '-c', 'kill $PPID; exec sleep 60'];
     // Several at once keep the machine busy, so that a command may be faster than the program that runs it.
-    const all = Array.from(
+    const programs = Array.from(
       { length: 6 },
       () => new Program(['env', '/early', '--', ...command], 'ignore', env),
     );
     try {
-      for (const { exit } of all) expect(await exit).to.deep.equal({ status: 143, signal: null });
+      for (const { exit } of programs) expect(await exit).to.deep.equal({ status: 143, signal: null });
     } finally {
-      await Promise.all(all.map(running => running.end()));
+      await Promise.all(programs.map(running => running.end()));
     }
   });
 
@@ -582,9 +586,9 @@ describe('managing configuration from the command line', function () {
 
   it('env rejects a key that would replace PATH by accident', async () => {
     await client.set('/accident/path', '/data');
-    const ran = await run('env', '/accident/', '--', 'true');
-    expect(ran).to.include({ status: 2, out: '' });
-    expect(ran.err).to.include('/accident/path would replace PATH');
+    const result = await run('env', '/accident/', '--', 'true');
+    expect(result).to.include({ status: 2, out: '' });
+    expect(result.err).to.include('/accident/path would replace PATH');
     expect((await run('env', '/accident/')).status).to.equal(2);
     expect((await run('env', '/accident/', '--json', '--', 'true')).status).to.equal(2);
     expect((await run('env', '/accident/', '--json')).out).to.equal('{"PATH":"/data"}\n');
@@ -640,14 +644,14 @@ describe('managing configuration from the command line', function () {
         running.child.kill('SIGHUP');
         return running;
       };
-      const ended = await restarted(81, '');
+      const restart = await restarted(81, '');
       try {
-        const isOver = () => ended.child.exitCode !== null || ended.output.includes('port 81');
-        await eventually('it has ended or restarted', isOver);
-        expect(ended.output).to.equal('port 80\nends\n');
-        expect(await ended.exit).to.deep.equal({ status: 129, signal: null });
+        const hasExited = () => restart.child.exitCode !== null || restart.output.includes('port 81');
+        await eventually('it has ended or restarted', hasExited);
+        expect(restart.output).to.equal('port 80\nends\n');
+        expect(await restart.exit).to.deep.equal({ status: 129, signal: null });
       } finally {
-        await ended.end();
+        await restart.end();
       }
       // A server that reads its settings again at SIGHUP has the latest ones after the restart.
       const reloaded = await restarted(82, "process.on('SIGHUP', () => process.exit());");
@@ -686,7 +690,7 @@ describe('managing configuration from the command line', function () {
       expect(await run('render', template)).to.deep.equal({ status: 0, out: text, err: '' });
       const out = write('site.conf', 'old');
       chmodSync(out, 0o640);
-      const count = at('reloads');
+      const count = pathOf('reloads');
       const args = ['render', template, '--out', out, '--then', `echo x >> ${count}; exit 3`];
       const first = await run(...args);
       expect(first.status).to.equal(3);
@@ -706,7 +710,7 @@ describe('managing configuration from the command line', function () {
       expect((await run(...args, ...check)).out).to.equal(`${out} is written\n`);
       expect(readFileSync(out, 'utf8')).to.include('port 81;');
       expect(readdirSync(directory).filter(name => name.startsWith('.'))).to.deep.equal([]);
-      const device = at('device');
+      const device = pathOf('device');
       symlinkSync('/dev/null', device);
       expect((await run('render', template, '--out', device)).status).to.equal(0);
       expect(statSync('/dev/null').isFile()).to.equal(false);
@@ -788,9 +792,9 @@ describe('managing configuration from the command line', function () {
         ],
         ['{{ “/app/db” | key }}', 2, /write a key in plain quotes/],
       ] as const) {
-        const ran = await run('render', write('wrong.liquid', template), '--out', out);
-        expect(ran, template).to.include({ status, out: '' });
-        expect(ran.err).to.match(message);
+        const result = await run('render', write('wrong.liquid', template), '--out', out);
+        expect(result, template).to.include({ status, out: '' });
+        expect(result.err).to.match(message);
       }
       expect(readFileSync(out, 'utf8')).to.equal('old');
     });
@@ -807,14 +811,14 @@ describe('managing configuration from the command line', function () {
       const out = write('encoded.conf', 'old');
       write('part.liquid', Buffer.from('\ufeff ß', 'utf16le'));
       const text = '\ufeffname = Größe{% include "part.liquid" %}\r\n';
-      for (const saved of [Buffer.from(text), Buffer.from(text, 'utf16le')]) {
-        const ran = await run('render', write('saved.liquid', saved));
-        expect(ran).to.deep.equal({ status: 0, out: 'name = Größe ß\r\n', err: '' });
+      for (const content of [Buffer.from(text), Buffer.from(text, 'utf16le')]) {
+        const result = await run('render', write('saved.liquid', content));
+        expect(result).to.deep.equal({ status: 0, out: 'name = Größe ß\r\n', err: '' });
       }
       write('latin.liquid', Buffer.from('a\nGröße', 'latin1'));
       write('whole.liquid', '{% include "latin.liquid" %}');
       for (const template of ['latin.liquid', 'whole.liquid']) {
-        const rejected = await run('render', at(template), '--out', out);
+        const rejected = await run('render', pathOf(template), '--out', out);
         expect(rejected).to.include({ status: 2, out: '' });
         expect(rejected.err).to.include('latin.liquid, line 2, has bytes that are not UTF-8');
         expect(rejected.err).not.to.include('\ufffd');
@@ -851,16 +855,16 @@ describe('managing configuration from the command line', function () {
 
     long.it('render --watch continues after a key was missing', async () => {
       const template = write('watched.liquid', '{{ "/watched/a" | key }}{{ "/watched/b" | key }}');
-      const out = at('watched.conf');
+      const out = pathOf('watched.conf');
       await client.set('/watched/a', '1');
       const child = startProgram(
         ['render', template, '--out', out, '--watch', '--then', `cat ${out}; echo`],
         env,
       );
-      let shown = '';
+      let screen = '';
       let err = '';
       child.stdout.on('data', text => {
-        shown += text;
+        screen += text;
       });
       child.stderr.on('data', text => {
         err += text;
@@ -868,7 +872,7 @@ describe('managing configuration from the command line', function () {
       await eventually('it says what is missing', () => err.includes('there is no key /watched/b'));
       expect(existsSync(out)).to.equal(false);
       await client.set('/watched/b', '2');
-      await eventually('it is written', () => shown.includes('12\n'));
+      await eventually('it is written', () => screen.includes('12\n'));
       await client.txn({
         // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
         then: [
@@ -876,12 +880,12 @@ describe('managing configuration from the command line', function () {
           { op: 'set', key: '/watched/b', value: '4' },
         ],
       });
-      await eventually('it is written again', () => shown.includes('34\n'));
+      await eventually('it is written again', () => screen.includes('34\n'));
       child.kill('SIGTERM');
       const status = await new Promise(resolve => child.on('close', resolve));
       expect(status).to.equal(0);
       expect(
-        shown
+        screen
           .split('\n')
           .filter(line => /^\d+$/.test(line))
           .at(-1),
@@ -893,8 +897,8 @@ describe('managing configuration from the command line', function () {
     'watch with a command never overlaps its runs, always runs it for the last change, and reports its failures',
     async () => {
       await client.set('/run/n', '0');
-      const log = at('runs');
-      const wait = `while [ ! -e ${at('go')} ]; do sleep 0.05; done`;
+      const log = pathOf('runs');
+      const wait = `while [ ! -e ${pathOf('go')} ]; do sleep 0.05; done`;
       const script = `echo "begin $RAFTLINE_REV" >> ${log}; cat >> ${log}; ${wait}; echo end >> ${log}; exit 5`;
       const child = startProgram(['watch', '/run/', '--', 'sh', '-c', script], env);
       let err = '';

@@ -122,12 +122,12 @@ describe('raftline log', () => {
     const path = await running();
     const [first = ''] = segments(path);
     const bytes = readFileSync(first);
-    const at = bytes.indexOf('"/3"');
-    bytes[at + 2] = 0x34;
+    const corruptOffset = bytes.indexOf('"/3"');
+    bytes[corruptOffset + 2] = 0x34;
     writeFileSync(first, bytes);
     const { status, out, err } = await run({ data: path });
     expect(status).to.equal(1);
-    const offset = bytes.lastIndexOf('\n', at) + 1;
+    const offset = bytes.lastIndexOf('\n', corruptOffset) + 1;
     const lines = out.trimEnd().split('\n').slice(2);
     expect(lines.map(line => line.trim().split(/ {2}|: /)[0])).to.deep.equal([
       '2',
