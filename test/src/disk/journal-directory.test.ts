@@ -129,20 +129,20 @@ describe('the data directory: its owner and its creation', () => {
 
   it('two nodes can create the same parent directory at the same moment', async () => {
     const path = join(journals.directory(), 'n1');
-    const { mkdirSync: make } = fs;
+    const { mkdirSync: realMkdirSync } = fs;
     fs.mkdirSync = ((directory: string, mode: number) => {
       try {
-        return make(directory, mode);
+        return realMkdirSync(directory, mode);
       } catch (error) {
-        if (directory === path) make(dirname(path), 0o700);
+        if (directory === path) realMkdirSync(dirname(path), 0o700);
         throw error;
       }
-    }) as typeof make;
+    }) as typeof realMkdirSync;
     syncBuiltinESMExports();
     try {
       await (await journals.open(path)).close();
     } finally {
-      fs.mkdirSync = make;
+      fs.mkdirSync = realMkdirSync;
       syncBuiltinESMExports();
     }
   });
@@ -150,9 +150,9 @@ describe('the data directory: its owner and its creation', () => {
   it('the names of new parent directories are synced', async () => {
     const path = journals.directory();
     const { open } = REAL_FILE_SYSTEM;
-    const opened: string[] = [];
+    const openedPaths: string[] = [];
     REAL_FILE_SYSTEM.open = (file, flags, mode) => {
-      opened.push(file);
+      openedPaths.push(file);
       return open(file, flags, mode);
     };
     try {
@@ -160,7 +160,7 @@ describe('the data directory: its owner and its creation', () => {
     } finally {
       REAL_FILE_SYSTEM.open = open;
     }
-    expect(opened).to.include.members([dirname(path), path, join(path, 'x'), join(path, 'x', 'y')]);
+    expect(openedPaths).to.include.members([dirname(path), path, join(path, 'x'), join(path, 'x', 'y')]);
   });
 
   it('a data directory may be below a directory that its user cannot list', async () => {
@@ -193,9 +193,9 @@ describe('the data directory: its owner and its creation', () => {
   });
 
   long.it('the next start completes a directory whose creation was interrupted at any moment', async () => {
-    const counting = new FaultyDisk();
-    await journals.open(journals.directory(), { files: counting });
-    for (let index = 0; index < counting.calls.length; index += 1) {
+    const countingDisk = new FaultyDisk();
+    await journals.open(journals.directory(), { files: countingDisk });
+    for (let index = 0; index < countingDisk.calls.length; index += 1) {
       const path = journals.directory();
       const disk = new FaultyDisk();
       disk.callsLeft = index;
@@ -270,13 +270,13 @@ describe('the data directory: its lock', () => {
       const started = Array.from({ length: 5 }, () => {
         const args = [...UNSHARE, process.execPath, writer, path];
         const child = spawn('unshare', args, { stdio: ['ignore', 'pipe', 'pipe'] });
-        const holds = once(child.stdout, 'data').then(() => true);
+        const hasLock = once(child.stdout, 'data').then(() => true);
         const isRejected = once(child.stderr, 'data').then(([output]) => {
           expect(String(output)).to.include('in use by another process');
           return false;
         });
         // Once its pipes are closed, all its child processes have exited.
-        return { child, isHolder: Promise.race([holds, isRejected]), ended: once(child, 'close') };
+        return { child, isHolder: Promise.race([hasLock, isRejected]), ended: once(child, 'close') };
       });
       try {
         const holders = await Promise.all(started.map(({ isHolder }) => isHolder));

@@ -30,28 +30,28 @@ import {
   writeSnapshot,
 } from './snapshot-helpers.ts';
 
-const scratch = new TempJournals();
-afterEach(() => scratch.clean());
+const journals = new TempJournals();
+afterEach(() => journals.clean());
 
 const vote = { term: 1, votedFor: 'n1' };
 
 /** Writes and commits entries one by one, which produces small segments. */
-async function fill(bench: TestJournal, from: number, to: number): Promise<void> {
-  for (const entry of keyedEntries(from, to)) bench.write({ entries: [entry] });
-  await bench.durable(bench.write({ commit: to }));
+async function fill(journal: TestJournal, from: number, to: number): Promise<void> {
+  for (const entry of keyedEntries(from, to)) journal.write({ entries: [entry] });
+  await journal.durable(journal.write({ commit: to }));
 }
 
 /** A directory with snapshots of 30 and of 60, and a log up to 70. */
 async function twoSnapshots(options: TestJournalOptions = {}): Promise<string> {
-  const path = scratch.directory();
-  const bench = await scratch.open(path, { segmentBytes: 400, ...options });
-  await bench.durable(bench.write({ vote }));
-  await fill(bench, 1, 30);
-  await compact(bench, { index: 30, term: 1 });
-  await fill(bench, 31, 60);
-  await compact(bench, { index: 60, term: 1 });
-  await fill(bench, 61, 70);
-  await bench.close();
+  const path = journals.directory();
+  const journal = await journals.open(path, { segmentBytes: 400, ...options });
+  await journal.durable(journal.write({ vote }));
+  await fill(journal, 1, 30);
+  await compact(journal, { index: 30, term: 1 });
+  await fill(journal, 31, 60);
+  await compact(journal, { index: 60, term: 1 });
+  await fill(journal, 61, 70);
+  await journal.close();
   return path;
 }
 
@@ -66,7 +66,7 @@ async function failure(opening: Promise<unknown>): Promise<DataDirectoryError> {
 
 describe('snapshot files', () => {
   it('a starting node syncs the snapshot directory, since kill -9 may leave a name only in the page cache', async () => {
-    const path = scratch.directory();
+    const path = journals.directory();
     const pathOf = new Map<number, string>();
     const synced: (string | undefined)[] = [];
     const files: typeof REAL_FILE_SYSTEM = {
@@ -81,22 +81,22 @@ describe('snapshot files', () => {
         synced.push(pathOf.get(fd));
       },
     };
-    await scratch.open(path, { files });
+    await journals.open(path, { files });
     expect(synced).to.include(join(path, 'snapshots'));
   });
 
   it('a node starts from its latest snapshot and the log after it', async () => {
     const path = await twoSnapshots();
-    const bench = await scratch.open(path);
-    const { recovered, state } = bench.opened;
+    const journal = await journals.open(path);
+    const { recovered, state } = journal.opened;
     expect(state.hash).to.equal(stateAt(60).hash);
     expect(recovered.snapshot).to.deep.equal({ index: 60, term: 1 });
     expect(recovered.base).to.deep.equal({ index: 58, term: 1 });
     expect(summarize(recovered.entries)).to.deep.equal(summarize(keyedEntries(59, 70)));
-    expect(bench.storage.extent).to.include({ first: 59, last: 70 });
-    expect(stateOf(bench).hash).to.equal(stateAt(70).hash);
-    expect(bench.storage.snapshots.latest).to.include({ index: 60, term: 1 });
-    expect(bench.warnings).to.deep.equal([]);
+    expect(journal.storage.extent).to.include({ first: 59, last: 70 });
+    expect(stateOf(journal).hash).to.equal(stateAt(70).hash);
+    expect(journal.storage.snapshots.latest).to.include({ index: 60, term: 1 });
+    expect(journal.warnings).to.deep.equal([]);
   });
 
   it('two snapshots are kept, and the log reaches back to the older one', async () => {
@@ -104,8 +104,8 @@ describe('snapshot files', () => {
     expect(snapshotsIn(path)).to.deep.equal(['30-1.ndjson', '60-1.ndjson']);
     const [first = ''] = segments(path);
     expect(Number.parseInt(first.slice(-23), 10), 'the log goes back to 31').to.be.within(2, 31);
-    const bench = await scratch.open(path, { segmentBytes: 400 });
-    await compact(bench, { index: 70, term: 1 });
+    const journal = await journals.open(path, { segmentBytes: 400 });
+    await compact(journal, { index: 70, term: 1 });
     expect(snapshotsIn(path)).to.deep.equal(['60-1.ndjson', '70-1.ndjson']);
     expect(existsSync(first)).to.equal(false);
   });
@@ -128,23 +128,23 @@ describe('snapshot files', () => {
     const file = readFileSync(join(healthy, 'snapshots', '60-1.ndjson'));
     for (let offset = 0; offset < file.length; offset += RUNS_LONG_TESTS ? 499 : 2_999) {
       const path = await twoSnapshots();
-      const broken = join(path, 'snapshots', '60-1.ndjson');
-      corruptByte(broken, offset);
-      const corrupt = readFileSync(broken);
-      const bench = await scratch.open(path, { segmentBytes: 400 });
-      expect(bench.opened.recovered.snapshot, `byte ${offset}`).to.deep.equal({ index: 30, term: 1 });
-      expect(stateOf(bench).hash).to.equal(stateAt(70).hash);
-      expect(bench.warnings).to.have.length(1);
-      expect(bench.warnings[0])
-        .to.include(broken)
+      const corruptSnapshot = join(path, 'snapshots', '60-1.ndjson');
+      corruptByte(corruptSnapshot, offset);
+      const corrupt = readFileSync(corruptSnapshot);
+      const journal = await journals.open(path, { segmentBytes: 400 });
+      expect(journal.opened.recovered.snapshot, `byte ${offset}`).to.deep.equal({ index: 30, term: 1 });
+      expect(stateOf(journal).hash).to.equal(stateAt(70).hash);
+      expect(journal.warnings).to.have.length(1);
+      expect(journal.warnings[0])
+        .to.include(corruptSnapshot)
         .and.to.match(/corrupt at byte \d+/);
-      expect(readFileSync(`${broken}.damaged`), 'it is kept, out of the way').to.deep.equal(corrupt);
-      await fill(bench, 71, 80);
-      await compact(bench, { index: 80, term: 1 });
-      await bench.close();
-      const again = await scratch.open(path);
-      expect(stateOf(again).hash).to.equal(stateAt(80).hash);
-      await again.close();
+      expect(readFileSync(`${corruptSnapshot}.damaged`), 'it is kept, out of the way').to.deep.equal(corrupt);
+      await fill(journal, 71, 80);
+      await compact(journal, { index: 80, term: 1 });
+      await journal.close();
+      const reopened = await journals.open(path);
+      expect(stateOf(reopened).hash).to.equal(stateAt(80).hash);
+      await reopened.close();
     }
   }).timeout(60_000);
 
@@ -159,9 +159,9 @@ describe('snapshot files', () => {
     for (const corrupt of corruptions) {
       const path = await twoSnapshots();
       corrupt(join(path, 'snapshots', '60-1.ndjson'));
-      const bench = await scratch.open(path);
-      expect(bench.opened.recovered.snapshot).to.deep.equal({ index: 30, term: 1 });
-      expect(stateOf(bench).hash).to.equal(stateAt(70).hash);
+      const journal = await journals.open(path);
+      expect(journal.opened.recovered.snapshot).to.deep.equal({ index: 30, term: 1 });
+      expect(stateOf(journal).hash).to.equal(stateAt(70).hash);
     }
   });
 
@@ -171,7 +171,7 @@ describe('snapshot files', () => {
     corruptByte(newest, 300);
     corruptByte(join(path, 'snapshots', '30-1.ndjson'), 300);
     const before = contents(path);
-    const error = await failure(scratch.open(path));
+    const error = await failure(journals.open(path));
     expect(error.file).to.equal(newest);
     expect(error.message)
       .to.match(/corrupt at byte \d+/)
@@ -182,7 +182,7 @@ describe('snapshot files', () => {
   it('a node does not start if all snapshots are empty and the log starts after them', async () => {
     const path = await twoSnapshots();
     for (const name of snapshotsIn(path)) writeFileSync(join(path, 'snapshots', name), '');
-    expect((await failure(scratch.open(path))).message).to.include('60-1.ndjson');
+    expect((await failure(journals.open(path))).message).to.include('60-1.ndjson');
   });
 
   it('a node does not start with a snapshot of a newer version, and leaves the file unchanged', async () => {
@@ -191,7 +191,7 @@ describe('snapshot files', () => {
     const { encodeRecord } = await import('../../../src/disk/record.ts');
     writeFileSync(file, `${encodeRecord({ format: MAX_FEATURE_LEVEL + 1, index: 60, term: 1 })}\n`);
     const before = contents(path);
-    const error = await failure(scratch.open(path));
+    const error = await failure(journals.open(path));
     expect(error.problem).to.equal('future');
     expect(contents(path)).to.deep.equal(before);
   });
@@ -199,42 +199,42 @@ describe('snapshot files', () => {
   it('an unfinished snapshot is deleted at the next start', async () => {
     const path = await twoSnapshots();
     writeFileSync(join(path, 'snapshots', '65-1.ndjson.tmp'), 'half of it');
-    const bench = await scratch.open(path);
+    const journal = await journals.open(path);
     expect(snapshotsIn(path)).to.deep.equal(['30-1.ndjson', '60-1.ndjson']);
-    expect(bench.opened.recovered.snapshot).to.deep.equal({ index: 60, term: 1 });
+    expect(journal.opened.recovered.snapshot).to.deep.equal({ index: 60, term: 1 });
   });
 
   it('a snapshot is skipped when the disk is full, and the log continues', async () => {
-    const path = scratch.directory();
+    const path = journals.directory();
     const disk = new FaultyDisk();
-    const bench = await scratch.open(path, { files: disk });
-    bench.write({ vote });
-    await fill(bench, 1, 30);
+    const journal = await journals.open(path, { files: disk });
+    journal.write({ vote });
+    await fill(journal, 1, 30);
     disk.freeBytes = 300;
-    expect(await writeSnapshot(bench, { index: 30, term: 1 })).to.equal(undefined);
+    expect(await writeSnapshot(journal, { index: 30, term: 1 })).to.equal(undefined);
     expect(snapshotsIn(path)).to.deep.equal([]);
-    expect(bench.warnings).to.have.length(1);
+    expect(journal.warnings).to.have.length(1);
     disk.freeBytes = Number.POSITIVE_INFINITY;
-    await fill(bench, 31, 40);
-    await compact(bench, { index: 40, term: 1 });
+    await fill(journal, 31, 40);
+    await compact(journal, { index: 40, term: 1 });
     expect(snapshotsIn(path)).to.deep.equal(['40-1.ndjson']);
-    expect(bench.fatal).to.deep.equal([]);
+    expect(journal.fatal).to.deep.equal([]);
   });
 
   it('a failed sync or rename of a snapshot stops the node', async () => {
     for (const call of ['fdatasync 30-1.ndjson.tmp', 'rename 30-1.ndjson', 'fsync snapshots']) {
-      const path = scratch.directory();
+      const path = journals.directory();
       const disk = new FaultyDisk();
-      const bench = await scratch.open(path, { files: disk });
-      bench.write({ vote });
-      await fill(bench, 1, 30);
+      const journal = await journals.open(path, { files: disk });
+      journal.write({ vote });
+      await fill(journal, 1, 30);
       disk.failures.set(call, 'EIO');
       let isDone = false;
-      void compact(bench, { index: 30, term: 1 }).then(() => {
+      void compact(journal, { index: 30, term: 1 }).then(() => {
         isDone = true;
       });
-      while (bench.fatal.length === 0) await flushCallbacks();
-      expect(bench.fatal[0]?.message, call).to.include('EIO');
+      while (journal.fatal.length === 0) await flushCallbacks();
+      expect(journal.fatal[0]?.message, call).to.include('EIO');
       await flushCallbacks();
       expect(isDone, call).to.equal(false);
       expect(segments(path)).to.have.length(1);
@@ -242,41 +242,41 @@ describe('snapshot files', () => {
   });
 
   it('an unfinished snapshot is discarded when the node stops', async () => {
-    const path = scratch.directory();
-    const bench = await scratch.open(path);
-    bench.write({ vote });
-    await fill(bench, 1, 30);
+    const path = journals.directory();
+    const journal = await journals.open(path);
+    journal.write({ vote });
+    await fill(journal, 1, 30);
     let isReported = false;
-    void writeSnapshot(bench, { index: 30, term: 1 }).then(written => {
+    void writeSnapshot(journal, { index: 30, term: 1 }).then(written => {
       isReported = written === undefined;
     });
-    await bench.close();
+    await journal.close();
     expect(snapshotsIn(path)).to.deep.equal([]);
     await flushCallbacks();
     expect(isReported).to.equal(true);
-    const again = await scratch.open(path);
-    await compact(again, { index: 30, term: 1 });
+    const reopened = await journals.open(path);
+    await compact(reopened, { index: 30, term: 1 });
     expect(snapshotsIn(path)).to.deep.equal(['30-1.ndjson']);
   });
 
   long.it('a large snapshot is written in small steps between other work', async () => {
-    const bench = await scratch.open(scratch.directory());
-    let turns = 0;
+    const journal = await journals.open(journals.directory());
+    let iterations = 0;
     const count = () => {
-      turns += 1;
-      ticking = setImmediate(count);
+      iterations += 1;
+      immediate = setImmediate(count);
     };
-    let ticking = setImmediate(count);
+    let immediate = setImmediate(count);
     const store = stateAt(40);
     for (let key = 0; key < 60_000; key += 1) store.put(`/many/${key}`, 'x'.repeat(50));
     store.commit();
     const head = { index: 40, term: 1, configuration: MEMBERS, base: { index: 40, term: 1 } };
-    const extent = await new Promise(resolve =>
-      bench.storage.snapshots.write(head, serializeStore(store), resolve),
+    const snapshotInfo = await new Promise(resolve =>
+      journal.storage.snapshots.write(head, serializeStore(store), resolve),
     );
-    clearImmediate(ticking);
-    expect(extent).to.include({ index: 40 });
-    expect(turns, 'others had their turns').to.be.greaterThan(5);
+    clearImmediate(immediate);
+    expect(snapshotInfo).to.include({ index: 40 });
+    expect(iterations, 'others had their turns').to.be.greaterThan(5);
   });
 });
 
@@ -296,13 +296,13 @@ describe('a snapshot that is written while requests are served', () => {
         return systemClock.after(0, run);
       },
     };
-    const bench = await scratch.open(scratch.directory(), { clock });
+    const journal = await journals.open(journals.directory(), { clock });
     const store = new Store();
     // Few enough that no sync of the file takes the place of a pause.
     for (let key = 0; key < 20; key += 1) store.put(`/large/${key}`, 'x'.repeat(70_000));
     store.commit();
     const head = { index: 40, term: 1, configuration: MEMBERS, base: { index: 40, term: 1 } };
-    const { snapshots } = bench.storage;
+    const { snapshots } = journal.storage;
     await new Promise(resolve => snapshots.write(head, serializeStore(store), resolve, () => true));
     expect(pauses.length, 'one pause after each value').to.be.at.least(20);
     expect(Math.min(...pauses), 'twice as long as the slice').to.be.at.least(2);
@@ -315,48 +315,48 @@ describe('snapshots received from the leader', () => {
     index: number,
     term = 1,
   ): Promise<{ readonly lines: string[]; readonly hash: string }> {
-    const path = scratch.directory();
-    const bench = await scratch.open(path);
-    const extent = await writeSnapshot(bench, { index, term });
-    if (extent === undefined) throw new Error('not written');
+    const path = journals.directory();
+    const journal = await journals.open(path);
+    const snapshotInfo = await writeSnapshot(journal, { index, term });
+    if (snapshotInfo === undefined) throw new Error('not written');
     const text = readFileSync(join(path, 'snapshots', `${index}-${term}.ndjson`), 'utf8');
-    return { lines: text.trimEnd().split('\n'), hash: extent.hash };
+    return { lines: text.trimEnd().split('\n'), hash: snapshotInfo.hash };
   }
 
-  async function receive(bench: TestJournal, index: number, term = 1): Promise<void> {
+  async function receive(journal: TestJournal, index: number, term = 1): Promise<void> {
     const { lines, hash } = await linesOf(index, term);
-    const { snapshots } = bench.storage;
+    const { snapshots } = journal.storage;
     const incoming = snapshots.receive({ index, term }, hash);
     if (incoming === undefined) throw new Error('no room');
     for (const line of lines) incoming.append([line]);
     expect(incoming.loaded?.state.hash).to.equal(stateAt(index).hash);
-    const extent = await new Promise<Parameters<typeof snapshots.promote>[0]>(resolve =>
+    const snapshotInfo = await new Promise<Parameters<typeof snapshots.promote>[0]>(resolve =>
       snapshots.save(incoming, resolve),
     );
-    snapshots.promote(extent, false);
+    snapshots.promote(snapshotInfo, false);
   }
 
   it('an installed snapshot replaces a log that does not match, and the log restarts after it', async () => {
-    const path = scratch.directory();
-    const bench = await scratch.open(path, { segmentBytes: 400 });
-    await bench.durable(bench.write({ vote }));
-    await fill(bench, 1, 20);
-    await receive(bench, 50);
-    await bench.durable(bench.write({ resetTo: { index: 50, term: 1 }, commit: 50 }));
-    await fill(bench, 51, 60);
-    expect(bench.storage.extent).to.include({ first: 51, last: 60 });
-    await bench.close();
-    const again = await scratch.open(path);
-    expect(again.opened.recovered.base).to.deep.equal({ index: 50, term: 1 });
-    expect(stateOf(again).hash).to.equal(stateAt(60).hash);
+    const path = journals.directory();
+    const journal = await journals.open(path, { segmentBytes: 400 });
+    await journal.durable(journal.write({ vote }));
+    await fill(journal, 1, 20);
+    await receive(journal, 50);
+    await journal.durable(journal.write({ resetTo: { index: 50, term: 1 }, commit: 50 }));
+    await fill(journal, 51, 60);
+    expect(journal.storage.extent).to.include({ first: 51, last: 60 });
+    await journal.close();
+    const reopened = await journals.open(path);
+    expect(reopened.opened.recovered.base).to.deep.equal({ index: 50, term: 1 });
+    expect(stateOf(reopened).hash).to.equal(stateAt(60).hash);
   });
 
   it('an installed snapshot replaces entries that are not on disk yet, and later entries stay', async () => {
-    const path = scratch.directory();
-    const bench = await scratch.open(path);
+    const path = journals.directory();
+    const journal = await journals.open(path);
     const votes = { term: 2, votedFor: null };
     const old = keyedEntries(1, 20);
-    await bench.durable(bench.write({ vote: votes, entries: old, commit: 10 }));
+    await journal.durable(journal.write({ vote: votes, entries: old, commit: 10 }));
     const base = { index: 0, term: 0 };
     const state = new State({
       id: 'n1',
@@ -371,44 +371,45 @@ describe('snapshots received from the leader', () => {
     state.truncate(16);
     state.append(keyedEntries(16, 40, 2));
     const snapshot = { index: 30, term: 2 };
-    await receive(bench, snapshot.index, snapshot.term);
-    if (state.restore(snapshot, MEMBERS)) bench.storage.compact(snapshot);
+    await receive(journal, snapshot.index, snapshot.term);
+    if (state.restore(snapshot, MEMBERS)) journal.storage.compact(snapshot);
     const { resetTo, entries, commit = 0 } = state.ready();
-    await bench.durable(bench.write({ ...(resetTo && { resetTo }), entries, commit }));
-    expect(bench.storage.extent).to.include({ first: 31, last: 40 });
-    await bench.close();
-    const again = await scratch.open(path);
-    const { recovered } = again.opened;
-    expect(again.warnings).to.deep.equal([]);
+    await journal.durable(journal.write({ ...(resetTo && { resetTo }), entries, commit }));
+    expect(journal.storage.extent).to.include({ first: 31, last: 40 });
+    await journal.close();
+    const reopened = await journals.open(path);
+    const { recovered } = reopened.opened;
+    expect(reopened.warnings).to.deep.equal([]);
     expect(recovered).to.deep.include({ base: snapshot, snapshot, commit: 30 });
     expect(recovered.entries.map(({ index, term }) => [index, term])).to.deep.equal(
-      Array.from({ length: 10 }, (_, at) => [31 + at, 2]),
+      Array.from({ length: 10 }, (_, index) => [31 + index, 2]),
     );
   });
 
   it('an installed snapshot counts after a crash, even if the log had not restarted after it yet', async () => {
     for (const last of [20, 70]) {
-      const path = scratch.directory();
-      const bench = await scratch.open(path, { segmentBytes: 400 });
+      const path = journals.directory();
+      const journal = await journals.open(path, { segmentBytes: 400 });
       // What follows 20 was never committed, and is of an earlier leader than the snapshot.
-      await bench.durable(bench.write({ vote: { term: 1, votedFor: null } }));
-      await fill(bench, 1, 20);
+      await journal.durable(journal.write({ vote: { term: 1, votedFor: null } }));
+      await fill(journal, 1, 20);
       const old = keyedEntries(21, last, 1).map(entry => ({ ...entry, term: 1 }));
-      await bench.durable(bench.write({ entries: old }));
-      await receive(bench, 50);
-      await bench.close();
-      const again = await scratch.open(path, { segmentBytes: 400 });
-      const { recovered } = again.opened;
+      await journal.durable(journal.write({ entries: old }));
+      await receive(journal, 50);
+      await journal.close();
+      const reopened = await journals.open(path, { segmentBytes: 400 });
+      const { recovered } = reopened.opened;
       const isCut = last === 20;
-      expect(again.warnings).to.have.length(isCut ? 1 : 0);
-      if (isCut) expect(again.warnings[0]).to.include('the log lacks entry 50 of term 1').and.include(path);
+      expect(reopened.warnings).to.have.length(isCut ? 1 : 0);
+      if (isCut)
+        expect(reopened.warnings[0]).to.include('the log lacks entry 50 of term 1').and.include(path);
       expect(recovered.snapshot).to.deep.equal({ index: 50, term: 1 });
       expect(recovered.entries.map(({ index }) => index)).to.deep.equal(
-        isCut ? [] : Array.from({ length: 22 }, (_, at) => 49 + at),
+        isCut ? [] : Array.from({ length: 22 }, (_, index) => 49 + index),
       );
-      await fill(again, Math.max(51, last + 1), 80);
-      await again.close();
-      const third = await scratch.open(path);
+      await fill(reopened, Math.max(51, last + 1), 80);
+      await reopened.close();
+      const third = await journals.open(path);
       expect(third.warnings).to.deep.equal([]);
       expect(stateOf(third).hash).to.equal(stateAt(80).hash);
     }
@@ -416,19 +417,19 @@ describe('snapshots received from the leader', () => {
 
   it('a received snapshot with a corrupt, missing or misplaced line is rejected', async () => {
     const path = await twoSnapshots();
-    const bench = await scratch.open(path);
+    const journal = await journals.open(path);
     const { lines, hash } = await linesOf(90);
-    const { snapshots } = bench.storage;
+    const { snapshots } = journal.storage;
     const corrupted: (readonly string[])[] = [
-      lines.map((line, at) => (at === 9 ? line.replace('in 1', 'in 2') : line)),
-      lines.filter((_, at) => at !== 9),
+      lines.map((line, index) => (index === 9 ? line.replace('in 1', 'in 2') : line)),
+      lines.filter((_, index) => index !== 9),
       lines.slice(1),
       [...lines, lines[9] ?? ''],
       [...lines.slice(0, 9), lines[10] ?? '', lines[9] ?? '', ...lines.slice(11)],
     ];
-    for (const bad of corrupted) {
+    for (const corruptContent of corrupted) {
       const incoming = snapshots.receive({ index: 90, term: 1 }, hash);
-      expect(() => incoming?.append(bad)).to.throw();
+      expect(() => incoming?.append(corruptContent)).to.throw();
     }
     const other = snapshots.receive({ index: 91, term: 1 }, hash);
     expect(() => other?.append(lines)).to.throw('not the one announced');
@@ -445,8 +446,8 @@ describe('snapshots received from the leader', () => {
     for (const failures of [[], [['fdatasync 90-1.ndjson.incoming.tmp', 'EIO']]] as const) {
       const disk = new FaultyDisk();
       for (const [call, code] of failures) disk.failures.set(call, code);
-      const bench = await scratch.open(scratch.directory(), { files: disk });
-      const { snapshots } = bench.storage;
+      const journal = await journals.open(journals.directory(), { files: disk });
+      const { snapshots } = journal.storage;
       const source = snapshots.openStream(
         { ...position, configuration: MEMBERS, base: position },
         serializeStore(store),
@@ -460,14 +461,14 @@ describe('snapshots received from the leader', () => {
       expect(incoming?.loaded?.state.size).to.equal(40);
       const isSynced = () =>
         disk.calls.some(call => call.startsWith('fdatasync') && call.includes('incoming'));
-      while (failures.length === 0 ? !isSynced() : bench.fatal.length === 0) await flushCallbacks();
+      while (failures.length === 0 ? !isSynced() : journal.fatal.length === 0) await flushCallbacks();
     }
   });
 });
 
 describe('removed files', () => {
   it('a removed file is gone at once, and a missing one is an error', () => {
-    const path = `${scratch.directory()}-file`;
+    const path = `${journals.directory()}-file`;
     writeFileSync(path, 'x'.repeat(1_000_000));
     REAL_FILE_SYSTEM.remove(path);
     expect(existsSync(path)).to.equal(false);

@@ -152,7 +152,7 @@ describe('backpressure for large replies', function () {
       expect(await follower.metric(UNREAD_METRIC)).to.be.below(BUDGET_BYTES / 4);
       unread.destroy();
     } finally {
-      for (const each of nodes) each.closeConnections();
+      for (const member of nodes) member.closeConnections();
       await nodes[0]?.stop();
     }
   });

@@ -99,7 +99,7 @@ describe('backups of a real cluster', function () {
       const result = await raftline(['backup', file, '--address', cluster.node(id).address]);
       expect(result, result.err).to.include({ status: 0, err: '' });
       const read = loadSnapshot(REAL_FILE_SYSTEM, file);
-      if ('fault' in read) throw new Error(read.fault.what);
+      if ('fault' in read) throw new Error(read.fault.reason);
       const { state } = read.loaded;
       expect(state.rev).to.be.at.least(rev);
       expect(state.get('/acknowledged')?.value).to.equal(id);

@@ -56,7 +56,7 @@ describe('peer calls over gRPC', () => {
       stream.on('error', resolve).on('end', () => resolve(null));
     });
     for (const message of first) stream.write({ messages: [message as Record<string, unknown>] });
-    return { stream, received: received, closed: closed };
+    return { stream, received, closed };
   }
 
   async function expectHealthy(): Promise<void> {
