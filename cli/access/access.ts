@@ -7,6 +7,7 @@ import {
   type CommandContext,
   clientCommand,
   commandGroup,
+  pagesOf,
   printConfirmation,
   sendRequest,
   targetsOf,
@@ -47,12 +48,7 @@ revokes access immediately, and changing a password does so for clients that log
       const shouldPrompt = !invocation.flags['no-password'] && !context.isPrompt;
       const password = shouldPrompt ? await readNewPassword(name, '(Enter: none, or unchanged)') : '';
       const fields = { user: name, ...(password !== '' && { password }), ...permissions };
-      const reply = await sendRequest<{ readonly password: boolean }>(
-        'set-user',
-        fields,
-        invocation,
-        context,
-      );
+      const reply = await sendRequest<{ readonly password: boolean }>(context, 'set-user', fields);
       const passwordNote = reply.password
         ? ''
         : ', without a password: only a certificate can name this user';
@@ -61,7 +57,7 @@ revokes access immediately, and changing a password does so for clients that log
     },
     async remove(invocation, context) {
       const [, name = ''] = invocation.args;
-      await sendRequest('remove-user', { user: name }, invocation, context);
+      await sendRequest(context, 'remove-user', { user: name });
       await printConfirmation(invocation, `user ${quoteIfNeeded(name)} is removed`);
       return 0;
     },
@@ -128,7 +124,7 @@ it last. Watches and requests are counted per node. If a user has several roles,
         all,
       };
       const fields = { ...((hasPermissions || !isLimited) && permissions), ...(isLimited && { limits }) };
-      await sendRequest('set-role', { role: name, ...fields }, invocation, context);
+      await sendRequest(context, 'set-role', { role: name, ...fields });
       const permissionText =
         'read' in fields ? [`may ${describePermissions(permissions as Omit<RoleStatus, 'role'>)}`] : [];
       const limitText = isLimited ? [`gives each of its users ${describeLimits(limits)}`] : [];
@@ -140,7 +136,7 @@ it last. Watches and requests are counted per node. If a user has several roles,
     },
     async remove(invocation, context) {
       const [, name = ''] = invocation.args;
-      await sendRequest('remove-role', { role: name }, invocation, context);
+      await sendRequest(context, 'remove-role', { role: name });
       await printConfirmation(invocation, `role ${quoteIfNeeded(name)} is removed`);
       return 0;
     },
@@ -155,6 +151,7 @@ const LIMIT_FORMATTERS: Readonly<Record<keyof RoleLimits, (max: number) => strin
   watches: max => `${formatCount(max, 'watch', 'watches')} at each node`,
   rate: max => `${formatCount(max, 'request')} a second at each node`,
 };
+const USAGE_NAMES = ['keys', 'bytes', 'leases', 'sessions'] as const;
 const LIMIT_NAMES = Object.keys(LIMIT_FORMATTERS) as (keyof RoleLimits)[];
 
 function describeLimits(limits: RoleLimits): string {
@@ -208,7 +205,6 @@ export const access = commandGroup(
   raftline user set me --all
   raftline access on
   raftline --user me status`,
-    flags: {},
     arity: [1, 1],
   },
   {
@@ -222,7 +218,7 @@ async function setAccessControl(
   invocation: Invocation,
   context: CommandContext,
 ): Promise<number> {
-  await sendRequest('access', { on: isOn }, invocation, context);
+  await sendRequest(context, 'access', { on: isOn });
   const description = isOn
     ? 'on: every request needs a user'
     : 'off: anyone who can reach a node may do everything';
@@ -237,27 +233,22 @@ export const users = clientCommand({
   details: `With --usage, also shows each user's quota usage: the keys that the user wrote last, their size in bytes, and the user's leases
 and sessions.`,
   flags: { usage: { type: 'boolean', about: 'also show the keys, bytes, leases and sessions of each user' } },
-  arity: [0, 0],
   async perform(invocation, context) {
     const fields = invocation.flags.usage ? { usage: true } : {};
-    await printAllPages<UserStatus>(
-      'users',
-      fields,
-      invocation,
+    for await (const page of pagesOf<{ users: UserStatus[]; next: unknown }>(
       context,
-      ({ user: name, roles, all, password, ...usage }) => {
-        const permissionText = all ? 'all' : roles.join(',') || 'no role';
-        const usageCells = (['keys', 'bytes', 'leases', 'sessions'] as const).map(label =>
-          LIMIT_FORMATTERS[label](usage[label] ?? 0),
-        );
-        return [
-          name,
-          permissionText,
-          ...(invocation.flags.usage ? usageCells : []),
-          ...(password ? [] : ['no password']),
-        ];
-      },
-    );
+      'users',
+      'after',
+      fields,
+    )) {
+      for (const { user: name, roles, all, password, ...usage } of context.isJson ? [] : page.users) {
+        const cells = [name, all ? 'all' : roles.join(',') || 'no role'];
+        if (invocation.flags.usage)
+          cells.push(...USAGE_NAMES.map(label => LIMIT_FORMATTERS[label](usage[label] ?? 0)));
+        if (!password) cells.push('no password');
+        await print(cells.join('\t'));
+      }
+    }
     return 0;
   },
 });
@@ -266,47 +257,23 @@ export const roles = clientCommand({
   name: 'roles',
   about: 'lists the roles and what they allow',
   usage: 'roles',
-  flags: {},
-  arity: [0, 0],
-  async perform(invocation, context) {
-    await printAllPages<RoleStatus>('roles', {}, invocation, context, ({ limits, ...permissions }) => [
-      permissions.role,
-      describePermissions(permissions),
-      ...(limits === undefined ? [] : [describeLimits(limits)]),
-    ]);
+  async perform(_invocation, context) {
+    for await (const page of pagesOf<{ roles: RoleStatus[]; next: unknown }>(context, 'roles', 'after')) {
+      for (const { limits, ...permissions } of context.isJson ? [] : page.roles) {
+        const limitCells = limits === undefined ? [] : [describeLimits(limits)];
+        await print([permissions.role, describePermissions(permissions), ...limitCells].join('\t'));
+      }
+    }
     return 0;
   },
 });
-
-/** Prints a line for each user or role, page by page. */
-async function printAllPages<Item>(
-  op: 'users' | 'roles',
-  fields: object,
-  invocation: Invocation,
-  context: CommandContext,
-  columnsOf: (item: Item) => readonly string[],
-): Promise<void> {
-  let after: string | undefined;
-  do {
-    const page = await sendRequest<{ readonly next: string | null } & Record<typeof op, readonly Item[]>>(
-      op,
-      { ...fields, after },
-      invocation,
-      context,
-    );
-    if (!invocation.flags.json) for (const item of page[op]) await print(columnsOf(item).join('\t'));
-    after = page.next ?? undefined;
-  } while (after !== undefined && !context.signal?.aborted);
-}
 
 export const whoami = clientCommand({
   name: 'whoami',
   about: 'shows the current user and its permissions',
   usage: 'whoami',
-  flags: {},
-  arity: [0, 0],
   async perform(invocation, context) {
-    const reply = await sendRequest<WhoamiReply>('whoami', {}, invocation, context);
+    const reply = await sendRequest<WhoamiReply>(context, 'whoami', {});
     if (invocation.flags.json) return 0;
     if (reply.user !== null) await print(`${reply.user} may ${describePermissions(reply)}`);
     else {

@@ -1,7 +1,7 @@
 import { ClientError, connect } from '../../client/client.ts';
 import type { ConnectedClient, MemberStatus } from '../../client/results.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
-import { type CommandContext, clientCommand, sendRequest } from '../program/command-context.ts';
+import { type CommandContext, clientCommand, pagesOf } from '../program/command-context.ts';
 import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { printError, printTable } from '../program/output.ts';
 import { formatLocalTime } from '../program/times.ts';
@@ -23,7 +23,6 @@ With access control, this needs a role with --cluster. Exits with 3 if a member 
 
   raftline clients
   raftline clients n2`,
-  flags: {},
   arity: [0, 1],
   async perform(invocation, context) {
     const [nodeId] = invocation.args;
@@ -42,9 +41,7 @@ With access control, this needs a role with --cluster. Exits with 3 if a member 
       try {
         // The address that the user has given may be the only way to this node.
         const fetched =
-          member.id === node
-            ? fetchClients(invocation, context)
-            : fetchClientsAt(member, invocation, context);
+          member.id === node ? fetchClients(context) : fetchClientsAt(member, invocation, context);
         for (const client of await fetched) rows.push(client);
       } catch (error) {
         if (!(error instanceof ClientError) || error.code === 'DENIED') throw error;
@@ -68,20 +65,16 @@ async function fetchClientsAt(
     timeout: Number(invocation.flags.timeout ?? MEMBER_TIMEOUT_MS),
   });
   try {
-    return await fetchClients(invocation, { ...context, client });
+    return await fetchClients({ ...context, client });
   } finally {
     await client.close();
   }
 }
 
-async function fetchClients(invocation: Invocation, context: CommandContext) {
+async function fetchClients(context: CommandContext) {
   const connected: (ConnectedClient & { readonly node: string })[] = [];
-  let from: number | undefined;
-  do {
-    const page = await sendRequest<ClientsPage>('clients', { from }, invocation, context);
-    connected.push(...page.clients.map(client => ({ ...client, node: page.node })));
-    from = page.next ?? undefined;
-  } while (from !== undefined && !context.signal?.aborted);
+  for await (const { node, clients } of pagesOf<ClientsPage>(context, 'clients', 'from'))
+    connected.push(...clients.map(client => ({ ...client, node })));
   return connected;
 }
 

@@ -1,5 +1,5 @@
 import { ADDRESS_SEPARATORS } from '../../client/addresses.ts';
-import { ClientError } from '../../client/client.ts';
+import { ClientError, type Fields } from '../../client/client.ts';
 import type {
   HelloReply,
   HoldLevelReply,
@@ -25,13 +25,7 @@ export const members = clientCommand({
   about: 'lists the nodes of the cluster',
   usage: 'members',
   details: 'One line for each node: its id, its address, and whether it votes.',
-  flags: {},
-  arity: [0, 0],
-  async perform(invocation, context) {
-    const reply = await sendRequest<MembersReply>('members', {}, invocation, context);
-    if (!invocation.flags.json) await printMembers(reply);
-    return 0;
-  },
+  perform: (_invocation, context) => requestMembers(context, 'members', {}),
 });
 
 export const init = clientCommand({
@@ -55,21 +49,13 @@ that you want to keep.`,
       about: 'bootstrap even if some nodes do not respond or have lost their data',
     },
   },
-  arity: [0, 0],
   async perform(invocation, context) {
     if (invocation.flags.nodes === undefined)
       throw new UsageError('init: missing option --nodes: list all nodes of the cluster');
     const nodes = Object.fromEntries(
       parseNodeList('init: --nodes', String(invocation.flags.nodes)).map(({ id, address }) => [id, address]),
     );
-    const reply = await sendRequest<MembersReply>(
-      'init',
-      { nodes, ...forceField(invocation) },
-      invocation,
-      context,
-    );
-    if (!invocation.flags.json) await printMembers(reply);
-    return 0;
+    return requestMembers(context, 'init', { nodes, ...forceField(invocation) });
   },
 });
 
@@ -82,13 +68,6 @@ function parseNodeList(label: string, text: string): NodeAddress[] {
   }
 }
 
-async function printMembers({ members: memberList }: MembersReply): Promise<void> {
-  await printTable(
-    ['MEMBER', 'ADDRESS', 'ROLE'],
-    memberList.map(({ id, address, role }) => [id, address, role]),
-  );
-}
-
 export const snapshot = clientCommand({
   name: 'snapshot',
   about: 'takes a snapshot on one node and compacts its log',
@@ -97,10 +76,8 @@ export const snapshot = clientCommand({
 grows. A large store may need a longer timeout:
 
   raftline snapshot --address 10.0.0.1:7001 --timeout 60000`,
-  flags: {},
-  arity: [0, 0],
   async perform(invocation, context) {
-    const { index, term } = await sendRequest<SnapshotReply>('snapshot', {}, invocation, context);
+    const { index, term } = await sendRequest<SnapshotReply>(context, 'snapshot', {});
     if (!invocation.flags.json) {
       await print(
         `${context.client.address}: a snapshot replaces the log up to entry ${index} of term ${term}`,
@@ -118,15 +95,13 @@ export const transferLeader = clientCommand({
 over. If that takes longer than an election timeout, the transfer is aborted and the exit status is 3.
 
   raftline transfer-leader n2`,
-  flags: {},
   arity: [0, 1],
   async perform(invocation, context) {
     const [to] = invocation.args;
     const { leader } = await sendRequest<TransferReply>(
+      context,
       'transfer-leader',
       to === undefined ? {} : { to },
-      invocation,
-      context,
     );
     if (!invocation.flags.json) await print(`${leader.id} at ${leader.address} leads`);
     return 0;
@@ -146,7 +121,6 @@ released, any node can be downgraded, and raftline status lists the features tha
   raftline hold-level off            finalises the upgrade; this cannot be undone
 
 A single node is upgraded in one step, so start it with RAFTLINE_HOLD_LEVEL=yes.`,
-    flags: {},
     arity: [1, 1],
   },
   {
@@ -156,7 +130,7 @@ A single node is upgraded in one step, so start it with RAFTLINE_HOLD_LEVEL=yes.
 );
 
 async function setLevelHold(isOn: boolean, invocation: Invocation, context: CommandContext): Promise<number> {
-  const { level } = await sendRequest<HoldLevelReply>('hold-level', { on: isOn }, invocation, context).catch(
+  const { level } = await sendRequest<HoldLevelReply>(context, 'hold-level', { on: isOn }).catch(
     (error: unknown) => {
       if (!(error instanceof ClientError) || error.code !== 'UNKNOWN_OP') throw error;
       const message = `${context.client.address} runs an earlier version`;
@@ -178,22 +152,16 @@ const FORCE_FLAG: Flag = {
   about: 'proceed even if a majority of the new voters is down, which stops the cluster until they return',
 };
 
-async function requestMembershipChange(
-  op: string,
-  fields: Readonly<Record<string, unknown>>,
-  invocation: Invocation,
+/** Sends a request whose reply has the members, and prints them. */
+async function requestMembers(
   context: CommandContext,
+  op: string,
+  fields: Fields,
+  timeout?: number,
 ): Promise<number> {
-  // Only new voters that must catch up need the longer timeout.
-  const waitsForCatchUp = op === 'change-membership' && invocation.flags.timeout === undefined;
-  const reply = await sendRequest<MembersReply>(
-    op,
-    fields,
-    invocation,
-    context,
-    waitsForCatchUp ? MEMBERSHIP_CHANGE_TIMEOUT_MS : undefined,
-  );
-  if (!invocation.flags.json) await printMembers(reply);
+  const reply = await sendRequest<MembersReply>(context, op, fields, timeout);
+  const rows = reply.members.map(({ id, address, role }) => [id, address, role]);
+  if (!context.isJson) await printTable(['MEMBER', 'ADDRESS', 'ROLE'], rows);
   return 0;
 }
 
@@ -207,14 +175,13 @@ export const addLearner = clientCommand({
   raftline add-learner --node n4=10.0.0.4:7001
   raftline change-membership --members n1,n2,n3,n4`,
   flags: { node: { type: 'string', value: 'n4=HOST:PORT', about: 'the id and address of the node' } },
-  arity: [0, 0],
   async perform(invocation, context) {
     if (invocation.flags.node === undefined)
       throw new UsageError('add-learner: missing option --node, such as --node n4=HOST:PORT');
     const [node, ...extra] = parseNodeList('add-learner: --node', String(invocation.flags.node));
     if (node === undefined || extra.length > 0)
       throw new UsageError('add-learner: --node takes exactly one node, such as n4=HOST:PORT');
-    return requestMembershipChange('add-learner', { node }, invocation, context);
+    return requestMembers(context, 'add-learner', { node });
   },
 });
 
@@ -241,7 +208,6 @@ not listed remain learners.
       about: `milliseconds to wait for new voters to catch up (default: ${MEMBERSHIP_CHANGE_TIMEOUT_MS})`,
     },
   },
-  arity: [0, 0],
   async perform(invocation, context) {
     const { members: membersFlag, expect } = invocation.flags;
     const members = parseIds(membersFlag);
@@ -252,7 +218,8 @@ not listed remain learners.
       ...(expect !== undefined && { expect: parseIds(expect) }),
       ...forceField(invocation),
     };
-    return requestMembershipChange('change-membership', fields, invocation, context);
+    const timeout = invocation.flags.timeout === undefined ? MEMBERSHIP_CHANGE_TIMEOUT_MS : undefined;
+    return requestMembers(context, 'change-membership', fields, timeout);
   },
 });
 
@@ -277,12 +244,7 @@ automatically.
   flags: { force: FORCE_FLAG },
   arity: [1, 1],
   perform: (invocation, context) =>
-    requestMembershipChange(
-      'remove-node',
-      { node: invocation.args[0], ...forceField(invocation) },
-      invocation,
-      context,
-    ),
+    requestMembers(context, 'remove-node', { node: invocation.args[0], ...forceField(invocation) }),
 });
 
 export const ping = clientCommand({
@@ -290,11 +252,9 @@ export const ping = clientCommand({
   about: 'checks that a node responds, and prints the latency',
   usage: 'ping',
   details: `  raftline ping --address 127.0.0.1:7001`,
-  flags: {},
-  arity: [0, 0],
   async perform(invocation, context) {
     const startedAt = performance.now();
-    await sendRequest<PingReply>('ping', {}, invocation, context);
+    await sendRequest<PingReply>(context, 'ping', {});
     const elapsedMs = (performance.now() - startedAt).toFixed(1);
     if (!invocation.flags.json) await print(`pong from ${context.client.address} after ${elapsedMs} ms`);
     return 0;
@@ -305,10 +265,8 @@ export const hello = clientCommand({
   name: 'hello',
   about: 'prints the identity, version and operations of a node',
   usage: 'hello',
-  flags: {},
-  arity: [0, 0],
   async perform(invocation, context) {
-    const node = await sendRequest<HelloReply>('hello', {}, invocation, context);
+    const node = await sendRequest<HelloReply>(context, 'hello', {});
     if (invocation.flags.json) return 0;
     const { client } = context;
     if (node.node === undefined) {

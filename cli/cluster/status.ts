@@ -4,7 +4,6 @@ import type { MemberStatus, StatusReply } from '../../client/results.ts';
 import { tolerableFailures } from '../../src/wire/status.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 import { type CommandContext, clientCommand, sendRequest } from '../program/command-context.ts';
-import type { Invocation } from '../program/command-spec.ts';
 import { alignColumns, colourise, formatCount, print, reportError } from '../program/output.ts';
 
 const MEMBER_TIMEOUT_MS = 1_500;
@@ -23,28 +22,26 @@ With --json, prints only the first node's reply, and exits with 0 if there is on
   raftline status
   raftline status --watch            every second, until Ctrl-C`,
   flags: { watch: { type: 'boolean', about: 'refresh every second, until Ctrl-C' } },
-  arity: [0, 0],
-  perform: (invocation, context) =>
-    invocation.flags.watch ? watchStatus(invocation, context) : printStatus(invocation, context, ''),
+  perform: ({ flags }, context) => (flags.watch ? watchStatus(context) : printStatus(context, '')),
 });
 
-async function printStatus(invocation: Invocation, context: CommandContext, prefix: string): Promise<number> {
+async function printStatus(context: CommandContext, prefix: string): Promise<number> {
   let seedStatus: StatusReply;
   try {
-    seedStatus = await sendRequest<StatusReply>('status', {}, invocation, context);
+    seedStatus = await sendRequest<StatusReply>(context, 'status', {});
   } catch (error) {
     if (!(error instanceof ClientError) || error.code !== 'CLUSTER_MISMATCH') throw error;
     // The addresses lead to two clusters, which is a finding and not a usage error.
     reportError(error, 'status');
     return 1;
   }
-  if (invocation.flags.json) return 0;
+  if (context.isJson) return 0;
   const probes = await probeMembers(seedStatus, context);
   await print(prefix + formatStatus(seedStatus, probes));
   return isClusterAvailable(seedStatus, probes) ? 0 : 1;
 }
 
-async function watchStatus(invocation: Invocation, context: CommandContext): Promise<number> {
+async function watchStatus(context: CommandContext): Promise<number> {
   const stopController = new AbortController();
   const stopNow = () => stopController.abort();
   if (!context.isPrompt) process.once('SIGINT', stopNow);
@@ -55,10 +52,10 @@ async function watchStatus(invocation: Invocation, context: CommandContext): Pro
   let exitCode = 0;
   while (!signal.aborted) {
     try {
-      exitCode = await printStatus(invocation, { ...context, signal }, clearScreen);
+      exitCode = await printStatus({ ...context, signal }, clearScreen);
     } catch (error) {
       if (signal.aborted) break;
-      if (clearScreen !== '' && !invocation.flags.json) process.stdout.write(clearScreen);
+      if (clearScreen !== '' && !context.isJson) process.stdout.write(clearScreen);
       exitCode = reportError(error, 'status');
       if (exitCode === 2) break;
     }

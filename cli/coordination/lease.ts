@@ -2,45 +2,33 @@ import type { LeaseReply, LeasesReply } from '../../client/results.ts';
 import { type LeaseId, parseLeaseId } from '../../src/wire/fields.ts';
 import { closestMatch } from '../../src/wire/suggestions.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
-import { type CommandContext, clientCommand, sendRequest } from '../program/command-context.ts';
+import { clientCommand, pagesOf, type Subcommands, sendRequest } from '../program/command-context.ts';
 import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { formatCount, print, printTable } from '../program/output.ts';
 import { parseSeconds } from '../program/times.ts';
 
-const SUBCOMMANDS: Readonly<
-  Record<string, (invocation: Invocation, context: CommandContext) => Promise<number>>
-> = {
+const SUBCOMMANDS: Subcommands = {
   async grant(invocation, context) {
-    const { lease, ttl } = await sendRequest<LeaseReply>(
-      'grant',
-      { ttl: parseTtlArg(invocation) },
-      invocation,
-      context,
-    );
+    const { lease, ttl } = await sendRequest<LeaseReply>(context, 'grant', { ttl: parseTtlArg(invocation) });
     if (!invocation.flags.json) await print(`lease ${lease}, ${ttl} s`);
     return 0;
   },
   async renew(invocation, context) {
-    const { lease, ttl } = await sendRequest<LeaseReply>(
-      'renew',
-      { lease: parseLeaseIdArg(invocation) },
-      invocation,
-      context,
-    );
+    const { lease, ttl } = await sendRequest<LeaseReply>(context, 'renew', {
+      lease: parseLeaseIdArg(invocation),
+    });
     if (!invocation.flags.json) await print(`lease ${lease} is renewed, ${ttl} s`);
     return 0;
   },
   async revoke(invocation, context) {
     const lease = parseLeaseIdArg(invocation);
-    await sendRequest('revoke', { lease }, invocation, context);
+    await sendRequest(context, 'revoke', { lease });
     if (!invocation.flags.json) await print(`lease ${lease} is revoked`);
     return 0;
   },
   async list(invocation, context) {
     if (invocation.args.length > 1) throw new UsageError('lease list: takes no arguments');
-    let from: LeaseId | undefined;
-    do {
-      const page = await sendRequest<LeasesReply>('leases', { from }, invocation, context);
+    for await (const page of pagesOf<LeasesReply>(context, 'leases', 'from')) {
       const rows = page.leases.map(({ lease, ttl, left, keys }) => [
         String(lease),
         `${ttl} s`,
@@ -48,8 +36,7 @@ const SUBCOMMANDS: Readonly<
         formatCount(keys, 'key'),
       ]);
       if (!invocation.flags.json) await printTable(['LEASE', 'TTL', 'LEFT', 'KEYS'], rows);
-      from = page.next ?? undefined;
-    } while (from !== undefined && !context.signal?.aborted);
+    }
     return 0;
   },
 };
@@ -68,7 +55,6 @@ removed. Exits with 1 if the lease does not exist.
   raftline set /status/me up --lease 7
   raftline lease renew 7
   raftline lease revoke 7`,
-  flags: {},
   arity: [1, 2],
   perform(invocation, context) {
     const [action = ''] = invocation.args;

@@ -13,6 +13,7 @@ import { decodeTextFile } from '../../src/wire/text-file.ts';
 import {
   type CommandContext,
   clientCommand,
+  pagesOf,
   printConfirmation,
   reportNoResult,
   sendRequest,
@@ -77,7 +78,7 @@ A binary value is printed as a data URL. --bytes writes the original bytes that 
     if (typeof rev === 'number') {
       entry = await client.getAt(key, rev, signal && { signal });
       if (json) await print(JSON.stringify(entry));
-    } else entry = await sendRequest<GetReply>('get', { key, read: readMode(stale) }, invocation, context);
+    } else entry = await sendRequest<GetReply>(context, 'get', { key, read: readMode(stale) });
     const value = entry.value ?? fallback;
     if (value === undefined) {
       const notFoundMessage =
@@ -171,7 +172,7 @@ With --ttl, the key expires after that time unless it is set again.
     }
     const condition = mod !== undefined ? { mod } : absent ? { absent: true } : undefined;
     const write = (expiry: Fields) =>
-      sendRequest<SetReply>('set', { key, value, if: condition, ...expiry }, invocation, context);
+      sendRequest<SetReply>(context, 'set', { key, value, if: condition, ...expiry });
     const written = await (typeof ttl === 'number'
       ? writeWithTtl(context.client, ttl, write)
       : write({ lease }));
@@ -267,12 +268,12 @@ or stays without one. --window also makes an existing key expire, which is what 
     const delta = /^[+-]?\d+$/.test(arg) ? Number(arg) : Number.NaN;
     if (!Number.isSafeInteger(delta))
       throw new UsageError(`add: BY must be an integer within ±(2^53-1), not ${quoteIfNeeded(arg)}`);
-    const { value } = await sendRequest<Entry>(
-      'add',
-      { key, by: delta, ttl: invocation.flags.ttl, window: invocation.flags.window },
-      invocation,
-      context,
-    );
+    const { value } = await sendRequest<Entry>(context, 'add', {
+      key,
+      by: delta,
+      ttl: invocation.flags.ttl,
+      window: invocation.flags.window,
+    });
     if (!invocation.flags.json) await print(String(value));
     return 0;
   },
@@ -299,12 +300,7 @@ such as "" or "/" requires --yes, because it may come from an unset variable.
     const { prefix, yes } = invocation.flags;
     if (prefix && !yes && !(await confirmPrefixRemoval(key, context)))
       return reportNoResult(invocation, 'remove: nothing was removed');
-    const reply = await sendRequest<RemoveReply>(
-      'remove',
-      prefix ? { prefix: key } : { key },
-      invocation,
-      context,
-    );
+    const reply = await sendRequest<RemoveReply>(context, 'remove', prefix ? { prefix: key } : { key });
     if (reply.removed === 0) {
       const { client } = context;
       const notFoundMessage = prefix
@@ -373,19 +369,12 @@ verbatim. With --depth, deeper keys are collapsed into their directory, which en
   async perform(invocation, context) {
     const [prefix = ''] = invocation.args;
     const { depth, values, stale, json } = invocation.flags;
-    let after: string | undefined;
+    const fields = { depth, values, read: readMode(stale) };
     let isEmpty = true;
-    do {
-      const page = await sendRequest<PageReply>(
-        'list',
-        { prefix, depth, values, after, read: readMode(stale) },
-        invocation,
-        context,
-      );
+    for await (const page of pagesOf<PageReply>(context, 'list', 'after', { prefix, ...fields })) {
       if (!json) await printPage(page);
       isEmpty &&= (page.entries ?? page.keys ?? []).length === 0;
-      after = page.next ?? undefined;
-    } while (after !== undefined && !context.signal?.aborted);
+    }
     const fallback = toggleLeadingSlash(prefix);
     if (
       isEmpty &&
@@ -436,7 +425,6 @@ in one revision; otherwise the "else" operations do. Prints each result as a lin
     "then": [{"op":"set","key":"/stock","value":"0"}, {"op":"set","key":"/orders/17","value":"me"}],
     "else": [{"op":"get","key":"/stock"}] }
   END`,
-  flags: {},
   arity: [0, 1],
   async perform(invocation, context) {
     const [jsonArg] = invocation.args;
@@ -447,7 +435,7 @@ in one revision; otherwise the "else" operations do. Prints each result as a lin
       );
     }
     const fields = parseTxn(arg ?? decodeTextFile(await readStdin('txn', LIMITS.line), 'standard input'));
-    const reply = await sendRequest<TxnReply>('txn', fields, invocation, context);
+    const reply = await sendRequest<TxnReply>(context, 'txn', fields);
     if (!invocation.flags.json) {
       for (const result of reply.results) await print(JSON.stringify(result));
       if (!reply.succeeded)

@@ -55,7 +55,6 @@ class LogPrinter {
   readonly #output = new BufferedOutput();
   readonly #from: number;
   readonly #isJson: boolean;
-  /** The index of the last entry so far. */
   #lastIndex = 0;
   /** The first corruption found. */
   corruption: DataDirectoryError | undefined;
@@ -242,10 +241,8 @@ function catchCorruption(read: () => void): DataDirectoryError | undefined {
   }
 }
 
-async function newestSnapshotHeader({
-  snapshots: directory,
-}: DataDirectory): Promise<SnapshotHeader | undefined> {
-  for (const { path } of listSnapshots(REAL_FILE_SYSTEM, directory).snapshots) {
+async function newestSnapshotHeader({ snapshots }: DataDirectory): Promise<SnapshotHeader | undefined> {
+  for (const { path } of listSnapshots(REAL_FILE_SYSTEM, snapshots).snapshots) {
     const head = await withOpenFile(path, fd => readSnapshotHeader(REAL_FILE_SYSTEM, fd));
     if (head !== undefined) return head;
     printError(`log: ${path} has no valid snapshot header; the node starts without this file, if possible`);

@@ -1,6 +1,7 @@
 import { parseTargets, type Targets } from '../../client/addresses.ts';
 import { type Client, ClientError, connect } from '../../client/client.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
+import { getOwn } from '../../src/wire/get-own.ts';
 import { closestMatch } from '../../src/wire/suggestions.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 import { CLIENT_FLAGS, type Command, type Invocation, UsageError } from './command-spec.ts';
@@ -16,6 +17,8 @@ export interface CommandContext {
   readonly signal: AbortSignal | undefined;
   /** True at the prompt, where stdin carries the following commands. */
   readonly isPrompt: boolean;
+  /** With `--json`, every reply is printed as it came. */
+  readonly isJson: boolean;
 }
 
 /** A command that sends requests to a node. At the prompt, all commands share one client. */
@@ -33,8 +36,12 @@ export interface ClientCommand extends Command {
   perform(invocation: Invocation, context: CommandContext): Promise<number>;
 }
 
-export function clientCommand(command: Omit<ClientCommand, 'run'>): ClientCommand {
+/** By default, a command takes no arguments and only the common options. */
+type CommandSpec = Omit<ClientCommand, 'run' | 'flags' | 'arity'> & Partial<Pick<Command, 'flags' | 'arity'>>;
+
+export function clientCommand(command: CommandSpec): ClientCommand {
   return {
+    arity: [0, 0],
     ...command,
     // The command's own flags come first in help, and take precedence over common flags of the same name.
     flags: { ...command.flags, ...CLIENT_FLAGS, ...command.flags },
@@ -43,7 +50,8 @@ export function clientCommand(command: Omit<ClientCommand, 'run'>): ClientComman
       endWithNpm();
       const client = clientFor(invocation, command);
       try {
-        return await command.perform(invocation, { client, signal: undefined, isPrompt: false });
+        const isJson = invocation.flags.json === true;
+        return await command.perform(invocation, { client, signal: undefined, isPrompt: false, isJson });
       } finally {
         await closeClient(client, command.name);
       }
@@ -89,10 +97,9 @@ function withAddresses<T>({ flags: { address } }: Invocation, use: (addresses: s
  * `defaultTimeout` is in milliseconds.
  */
 export async function sendRequest<Reply>(
+  { client, signal, isJson }: CommandContext,
   op: string,
   fields: Readonly<Record<string, unknown>>,
-  invocation: Invocation,
-  { client, signal }: CommandContext,
   defaultTimeout?: number,
 ): Promise<Reply> {
   const options = {
@@ -101,13 +108,27 @@ export async function sendRequest<Reply>(
   };
   try {
     const line = await client.requestLine(op, fields, options);
-    if (invocation.flags.json) await print(line);
+    if (isJson) await print(line);
     return JSON.parse(line) as Reply;
   } catch (error) {
-    if (invocation.flags.json && error instanceof ClientError && error.line !== undefined)
-      await print(error.line);
+    if (isJson && error instanceof ClientError && error.line !== undefined) await print(error.line);
     throw error;
   }
+}
+
+/** The pages of a list. `cursor` is the field of the request that takes the `next` of the previous page. */
+export async function* pagesOf<Page extends { readonly next: unknown }>(
+  context: CommandContext,
+  op: string,
+  cursor: 'after' | 'from',
+  fields: object = {},
+): AsyncGenerator<Page> {
+  let next: unknown;
+  do {
+    const page = await sendRequest<Page>(context, op, { ...fields, [cursor]: next });
+    yield page;
+    next = page.next ?? undefined;
+  } while (next !== undefined && !context.signal?.aborted);
 }
 
 /** Prints what was done, unless `--json` or `--quiet` is set. */
@@ -149,20 +170,17 @@ export function whenAborted(signal: AbortSignal): Promise<void> {
 }
 
 /** Handlers by subcommand name, such as `set` in `user set`. */
-type Subcommands = Readonly<
+export type Subcommands = Readonly<
   Record<string, (invocation: Invocation, context: CommandContext) => Promise<number>>
 >;
 
 /** A command that dispatches on its first argument. */
-export function commandGroup(
-  command: Omit<ClientCommand, 'run' | 'perform'>,
-  subcommands: Subcommands,
-): ClientCommand {
+export function commandGroup(command: Omit<CommandSpec, 'perform'>, subcommands: Subcommands): ClientCommand {
   return clientCommand({
     ...command,
     perform(invocation, context) {
       const [subcommand = ''] = invocation.args;
-      const perform = Object.hasOwn(subcommands, subcommand) ? subcommands[subcommand] : undefined;
+      const perform = getOwn(subcommands, subcommand);
       if (perform !== undefined) return perform(invocation, context);
       const suggestion = closestMatch(subcommand, Object.keys(subcommands));
       const hint = suggestion === undefined ? `usage: ${command.usage}` : `did you mean ${suggestion}?`;

@@ -7,7 +7,6 @@ interface CompletionSpec {
   readonly about: string;
   readonly flags: readonly (readonly [name: string, Flag])[];
   readonly subcommands: readonly string[];
-  /** Whether its first argument is a key or a prefix. */
   readonly takesKey: boolean;
 }
 

@@ -21,7 +21,6 @@ function escapeTroff(text: string): string {
     .replace(/^([.'])/gm, '\\&$1');
 }
 
-/** Formats paragraphs. Examples stay as they are. */
 function formatParagraphs(text: string): string[] {
   return text.split('\n\n').flatMap(paragraph => {
     const lines = paragraph.split('\n');

@@ -204,7 +204,6 @@ export class ProgressReporter {
     this.#isEnabled = isRequested || this.#isTerminal;
   }
 
-  /** Prints the progress, throttled. */
   update(getMessage: () => string): void {
     const now = performance.now();
     if (!this.#isEnabled || now - this.#lastPrintedAt < PROGRESS_INTERVAL_MS) return;

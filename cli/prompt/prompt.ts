@@ -69,7 +69,8 @@ export class Prompt {
       const { address, timeout, user } = invocation.flags;
       const needsOwnClient = address !== undefined || timeout !== undefined || user !== undefined;
       if (needsOwnClient) return await command.run(invocation);
-      return await command.perform(invocation, { client: this.client, signal, isPrompt: true });
+      const isJson = invocation.flags.json === true;
+      return await command.perform(invocation, { client: this.client, signal, isPrompt: true, isJson });
     } catch (error) {
       return reportError(error, errorPrefix);
     }
