@@ -7,7 +7,6 @@ import { markOf } from './ledger.ts';
 import type { ReplyChecker } from './reply-checker.ts';
 import type { SimNode } from './sim-node.ts';
 
-/** What a client needs from the simulated world. */
 export interface ClientContext {
   readonly timeline: Timeline;
   readonly rng: Rng;
@@ -30,7 +29,6 @@ export class Attempt {
   readonly #context: ClientContext;
   readonly #request: Request;
   readonly #node: SimNode;
-  /** The lowest revision that the reply may have. */
   readonly #minRev: number;
   readonly #onResult: (result: AttemptResult) => void;
   readonly #login: number | undefined;
@@ -137,11 +135,9 @@ export class RequestSender {
   send(
     request: Request,
     onResult: (result: AttemptResult) => void,
-    {
-      minRev = this.#context.replyChecker.minRev,
-      login,
-    }: { minRev?: number; login?: number | undefined } = {},
+    options: { readonly minRev?: number; readonly login?: number | undefined } = {},
   ): void {
+    const { minRev = this.#context.replyChecker.minRev, login } = options;
     const node = this.#context.rng.pick(this.#context.nodes);
     const onFinished = (result: AttemptResult) => {
       this.#pending.delete(attempt);

@@ -51,7 +51,6 @@ export class Invariants {
   #configIndexes: readonly number[] = [];
   /** The committed configuration up to an index. */
   #committed = { last: 0, configuration: NO_CONFIGURATION };
-  /** Entries with a configuration that are new since the last callback. */
   readonly #newConfigEntries: Entry[] = [];
   readonly #hashes = new Map<number, string>();
 

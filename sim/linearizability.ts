@@ -230,7 +230,6 @@ function isRequired({ result }: Operation): boolean {
   return result.kind !== 'unknown';
 }
 
-/** Whether an operation never changes anything. */
 function isReadOnly({ action, result }: Operation): boolean {
   if (result.kind === 'conflict') return true;
   return result.kind === 'ok' && (action.op === 'get' || result.removed === 0);

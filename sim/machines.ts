@@ -1,26 +1,19 @@
 import { handleNodeRequest } from '../src/api/lines/status.ts';
-import type { Timing } from '../src/raft/core.ts';
-import type { CompactionLimits } from '../src/replica/compaction.ts';
 import type { StatusQuery } from '../src/replica/membership.ts';
-import type { HistoryBounds } from '../src/state/history.ts';
 import type { NodeAddress } from '../src/wire/address.ts';
 import { failure } from '../src/wire/errors.ts';
 import { failed } from '../src/wire/reply.ts';
 import type { Rng } from './core/rng.ts';
 import { MS } from './event-loop.ts';
 import { type NetworkOptions, SimNetwork } from './sim-network.ts';
-import { type NodeEvents, SimNode } from './sim-node.ts';
+import { type NodeEvents, type NodeSettings, SimNode } from './sim-node.ts';
 
 export interface MachinesOptions
   extends Pick<NetworkOptions, 'timeline' | 'onSend' | 'onArrival' | 'deliversStaleMessages'> {
   readonly rng: Rng;
   /** The maximum clock drift, as a fraction. */
   readonly drift: number;
-  readonly segmentBytes: number;
-  readonly voteFileBytes: number;
-  readonly limits: CompactionLimits | undefined;
-  readonly history: HistoryBounds | undefined;
-  readonly timing: Timing | undefined;
+  readonly settings: NodeSettings;
   readonly events: NodeEvents;
 }
 
@@ -54,19 +47,15 @@ export class Machines {
   }
 
   #add(self: NodeAddress, nodes: readonly NodeAddress[] | undefined): SimNode {
-    const { timeline, drift, segmentBytes, voteFileBytes, limits, history, timing, events } = this.#options;
+    const { timeline, drift, settings, events } = this.#options;
     const rng = this.#options.rng.fork();
     const node = new SimNode({
+      ...settings,
       ...self,
       nodes,
       timeline,
       rng,
       clockRate: 1 + (rng.next() * 2 - 1) * drift,
-      segmentBytes,
-      voteFileBytes,
-      limits,
-      history,
-      timing,
       dial: from => this.network.dialFrom(from),
       queryStatus: from => this.#statusQueryFrom(from),
       events,

@@ -137,7 +137,6 @@ export class ScenarioDriver {
     this.#filters.push((from, to, message) => !isLost(from, to, message));
   }
 
-  /** From now on, delays the messages for which this returns true. */
   holdMessages(isHeld: MessageFilter): HeldMessages {
     const heldMessages: { readonly from: string; readonly to: string; readonly message: NodeMessage }[] = [];
     const filter: MessageFilter = (from, to, message) => {
@@ -283,7 +282,6 @@ export class ScenarioDriver {
     this.world.path(from.id, to.id).cut(false);
   }
 
-  /** Cuts a node off from all others. */
   isolate(node: SimNode): void {
     for (const other of this.nodes) {
       if (other === node) continue;

@@ -6,7 +6,6 @@ import type { History, OutcomeCounts } from './history.ts';
 import { markCondition, markOf } from './ledger.ts';
 import type { Action, Condition, Result } from './register.ts';
 
-/** How much load a client makes. */
 export interface Workload {
   readonly keys: readonly string[];
   /** The maximum pending operations, and the microseconds between two operations. */

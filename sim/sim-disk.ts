@@ -33,7 +33,6 @@ export class SimDisk {
   stalls: (path: string) => boolean = () => false;
   /** The next sync fails, and its data never becomes durable. */
   failsNextSync = false;
-  /** Bytes that may still be written. */
   freeBytes = Number.POSITIVE_INFINITY;
   readonly #world: DiskWorld;
   #stalled: { readonly path: string; readonly start: () => void }[] = [];

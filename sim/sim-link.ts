@@ -173,7 +173,6 @@ export class SimLink implements PeerLink {
     this.#options.events.onRejected?.(outcome.error);
   }
 
-  /** Called when the other end has closed the connection. */
   #onRemoteClose(epoch: number): void {
     if (epoch !== this.#epoch) return;
     this.#session = undefined;

@@ -44,18 +44,25 @@ export interface NodeEvents {
   onDurable(node: SimNode): void;
 }
 
-export interface SimNodeOptions extends NodeAddress {
+/** The settings that all nodes of a run share. */
+export interface NodeSettings {
+  /** The size of a segment of the log and of the vote file, in bytes. */
+  readonly segmentBytes?: number;
+  readonly voteFileBytes?: number;
+  /** When logs are compacted; almost never by default. */
+  readonly limits?: CompactionLimits | undefined;
+  /** The history that nodes keep for watches; everything by default. */
+  readonly history?: HistoryBounds | undefined;
+  /** The times for heartbeats and elections; those of production by default. */
+  readonly timing?: Timing | undefined;
+}
+
+export interface SimNodeOptions extends NodeAddress, NodeSettings {
   /** The first members of the cluster, including this node. Without them, the node waits until it is added. */
   readonly nodes: readonly NodeAddress[] | undefined;
   readonly timeline: Timeline;
   readonly rng: Rng;
   readonly clockRate: number;
-  /** The size of a segment of the log and of the vote file, in bytes. */
-  readonly segmentBytes: number;
-  readonly voteFileBytes: number;
-  readonly limits: CompactionLimits | undefined;
-  readonly history: HistoryBounds | undefined;
-  readonly timing: Timing | undefined;
   readonly dial: (node: SimNode) => Dial;
   readonly queryStatus: (node: SimNode) => StatusQuery;
   readonly events: NodeEvents;
@@ -90,7 +97,6 @@ export class SimNode implements LinkEnd {
   lostDisk: DurableLog | undefined;
   process: SimProcess | undefined;
   incarnation = 0;
-  /** The machine was removed permanently. */
   isDecommissioned = false;
   /** The disk was lost, and the node has a new, empty one. */
   isWiped = false;
@@ -158,7 +164,8 @@ export class SimNode implements LinkEnd {
 
   /** Starts the process as `serve` does, but with simulated disk, network and clock. */
   start(): void {
-    const { id, nodes, timeline, rng, clockRate, events, segmentBytes, voteFileBytes } = this.#options;
+    const { id, nodes, timeline, rng, clockRate, events } = this.#options;
+    const { segmentBytes = 16_384, voteFileBytes = 512 } = this.#options;
     const { build } = this;
     const { openLocked, RaftNode, Raft } = build;
     this.incarnation += 1;

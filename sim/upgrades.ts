@@ -32,7 +32,6 @@ export class RollingUpgrades {
     world.rewriteRequest = useNewOperation;
   }
 
-  /** Upgrades all nodes to the next version. */
   finishUpgrade(): void {
     this.#isFinishing = true;
     for (const node of this.#world.nodes) if (node.build === CURRENT_BUILD) this.#upgrade(node);

@@ -1,8 +1,5 @@
 import { type DataDirectoryError, errorCodeOf } from '../src/disk/disk-errors.ts';
 import type { NodeMessage } from '../src/peers/codec.ts';
-import type { Timing } from '../src/raft/core.ts';
-import type { CompactionLimits } from '../src/replica/compaction.ts';
-import type { HistoryBounds } from '../src/state/history.ts';
 import type { Request } from '../src/wire/ops.ts';
 import type { Outcome } from '../src/wire/reply.ts';
 import { AppClient } from './app-client.ts';
@@ -23,24 +20,16 @@ import { RandomClient, type RandomClientOptions } from './random-client.ts';
 import { ReplyChecker } from './reply-checker.ts';
 import { RevokedUserClient } from './revoked-user-client.ts';
 import { SimClient, type SimClientOptions, type Workload } from './sim-client.ts';
-import type { NodeEvents, SimNode } from './sim-node.ts';
+import type { NodeEvents, NodeSettings, SimNode } from './sim-node.ts';
 import { SimWatcher } from './sim-watcher.ts';
 import { messageOf, Violation, violationFromError } from './violation.ts';
 
-export interface WorldOptions {
+export interface WorldOptions extends NodeSettings {
   readonly seed: number;
   readonly size: number;
   /** The maximum clock drift, as a fraction. */
   readonly drift?: number;
   readonly deliversStaleMessages?: boolean;
-  readonly segmentBytes?: number;
-  readonly voteFileBytes?: number;
-  /** When logs are compacted; almost never by default. */
-  readonly limits?: CompactionLimits | undefined;
-  /** The history that nodes keep for watches; everything by default. */
-  readonly history?: HistoryBounds | undefined;
-  /** The times for heartbeats and elections; those of production by default. */
-  readonly timing?: Timing | undefined;
   readonly trace?: ((line: string) => void) | undefined;
 }
 
@@ -92,18 +81,7 @@ export class World {
   readonly #orderedClients: (OrderedClient | OrderedConnection)[] = [];
   readonly #trace: ((line: string) => void) | undefined;
 
-  constructor({
-    seed,
-    size,
-    drift = 0,
-    deliversStaleMessages = false,
-    segmentBytes,
-    voteFileBytes,
-    limits,
-    history,
-    timing,
-    trace,
-  }: WorldOptions) {
+  constructor({ seed, size, drift = 0, deliversStaleMessages = false, trace, ...settings }: WorldOptions) {
     this.rng = new Rng(seed);
     this.ledger = new Ledger({ now: () => this.timeline.now, maxClockRate: 1 + drift });
     this.replyChecker = new ReplyChecker(this.ledger);
@@ -113,11 +91,7 @@ export class World {
       rng: this.rng.fork(),
       drift,
       deliversStaleMessages,
-      segmentBytes: segmentBytes ?? 16_384,
-      voteFileBytes: voteFileBytes ?? 512,
-      limits,
-      history,
-      timing,
+      settings,
       onSend: (from, to, message) => this.#onSend(from, to, message),
       onArrival: (from, to, message) => this.#onArrival(from, to, message),
       events: this.#events,

@@ -106,7 +106,6 @@ export class Switchboard {
     this.link(from, to).isCut = true;
   }
 
-  /** Ends a cut of one direction. */
   mend(from: string, to: string): void {
     this.link(from, to).isCut = false;
     this.#connectPending();

@@ -11,7 +11,6 @@ import { Session } from '../cluster/session.ts';
 
 /** Caps the time that passes in one frame, so that a page that was in the background does not catch up. */
 const MAX_FRAME_MS = 100;
-/** Caps a step to the next event. */
 const MAX_STEP_MS = 2_000;
 /** For stepping back. */
 const MAX_CHECKPOINTS = 5_000;

@@ -31,7 +31,6 @@ export interface Question {
   readonly correctIndex: number;
 }
 
-/** One step of a tour: an action and its expected result. */
 export interface TourStep {
   readonly text: string;
   readonly question: Question;
@@ -117,7 +116,6 @@ export const isCaughtUp = (scene: Scene, id: string) => {
 
 const votersOf = (scene: Scene) => scene.nodes.get(leaderOf(scene)?.id ?? '')?.view?.voters ?? [];
 
-/** Whether there are this many voters, all of them running. */
 export const hasVoters = (scene: Scene, count: number) =>
   votersOf(scene).length === count &&
   scene.nodes.size === count &&

@@ -20,7 +20,6 @@ const SYNC_LATENCY_MS = 4;
 /** Runs a callback after a delay, unless the node has stopped by then. */
 type Schedule = (delayMs: number, run: () => void) => void;
 
-/** The vote and the log, as a disk has them. */
 interface LogContents {
   vote: Vote;
   base: Position;

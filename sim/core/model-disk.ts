@@ -30,7 +30,6 @@ export function lastIndexOf({ entries, snapshot }: DurableState): number {
 
 export const EMPTY_DISK: DurableState = { vote: { term: 0, votedFor: null }, entries: [], commit: 0 };
 
-/** The configuration in which these nodes, and no others, are the voters. */
 export function configurationWithVoters(ids: readonly string[]): Configuration {
   return initialConfiguration(ids.map(id => ({ id, address: `${id}:7001` })));
 }

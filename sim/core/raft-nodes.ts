@@ -308,7 +308,6 @@ class PageClient implements Client {
   setListener(): void {}
 }
 
-/** A node's clock in simulated time. */
 class WorldClock implements Clock {
   readonly #id: string;
   readonly #world: NodeEnvironment;

@@ -4,7 +4,6 @@ import { getOwn } from '../../src/wire/get-own.ts';
 import { CoreCluster, type MakeCore } from './core-cluster.ts';
 import { type DurableState, diskWith } from './model-disk.ts';
 
-/** The facts about a node in a trace. */
 interface NodeSummary {
   readonly role: string;
   readonly term: number;
@@ -196,7 +195,6 @@ export class Scenario {
     return `${from} -> ${to}: ${type} ${parts.join(', ')}`;
   }
 
-  /** What has changed since the last line. */
   #describeChanges(): string[] {
     return this.#cluster.ids.flatMap(id =>
       this.#cluster.isRunning(id) ? this.#describeNodeChanges(id) : [],

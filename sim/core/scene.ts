@@ -217,7 +217,6 @@ export function describeLeadership({ noReportsReason, stage, leaders }: Scene): 
   return `${first.id} leads term ${first.term}${staleLeaders.length > 0 ? `; ${staleLeaders.join(', ')}` : ''}.`;
 }
 
-/** A difference between two states of a node. */
 type StateChange = Pick<SceneEvent, 'kind' | 'text' | 'election'>;
 
 /** The events between two states of a node. */

@@ -13,7 +13,6 @@ const KEPT_VALUE_COST = 8;
 /** The work of a key in a range that neither filters nor sorts. */
 const COUNTED_KEY_COST = 1 / 16;
 
-/** What the operations of one command work on. */
 export interface WriteContext {
   readonly keys: VersionedKeys;
   /** The id of the user who will own the written keys. */

@@ -3,7 +3,6 @@ import type { Patch } from '../variants.ts';
 
 /** A bug that is put into the compiled production code on purpose. */
 export interface Mutant extends Patch {
-  /** The bug, in a few words. */
   readonly name: string;
   /** The scenario that must catch the bug, or the unit test if no scenario can. */
   readonly caughtBy: string | UnitTest;

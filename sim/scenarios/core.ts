@@ -167,7 +167,6 @@ scenario('a leader that had lost its majority can lead again', driver => {
   driver.expect(leader.raft?.state.term === term, 'the term is the same');
 });
 
-/** A leadership transfer to an unreachable node is aborted, and writes resume. */
 scenario('a transfer to an unreachable node is cancelled, and writes continue', driver => {
   const [leader, laggard] = driver.startWithLeader();
   driver.isolate(laggard);

@@ -88,7 +88,6 @@ scenario('a node stops when a sync fails', driver => {
   driver.elapse(1_000);
 });
 
-/** Power fails at every moment of a cluster's bootstrap. */
 scenario('a new cluster survives a loss of power at any moment', driver => {
   const { world } = driver;
   for (let time = 0; time < 120; time += 1) {
@@ -128,7 +127,6 @@ scenario('a vote may reach the disk before the first entry does', { size: 5 }, d
   }
 });
 
-/** All nodes repeatedly lose power in the middle of writes. */
 scenario('nothing is lost when all nodes lose power, again and again', { segmentBytes: 500 }, driver => {
   const { world } = driver;
   for (let round = 0; round < 100; round += 1) {

@@ -103,13 +103,7 @@ export function encodeProposal(index: number, term: number, command: object): Pr
 }
 
 /** Only selects the faster of two encoders, which produce the same record. */
-function hasLongValue({
-  value,
-  then,
-}: {
-  readonly value?: string;
-  readonly then?: readonly object[];
-}): boolean {
+function hasLongValue({ value, then }: { value?: string; then?: readonly object[] }): boolean {
   return value === undefined ? then?.some(hasLongValue) === true : value.length >= LONG_STRING_LENGTH;
 }
 

@@ -102,10 +102,8 @@ class ClusterSecret {
   }
 
   /** The content of a signed statement; undefined if the signature is not valid. */
-  verify({
-    statement,
-    mac,
-  }: Readonly<Record<string, unknown>>): Readonly<Record<string, unknown>> | undefined {
+  verify(signed: Readonly<Record<string, unknown>>): Readonly<Record<string, unknown>> | undefined {
+    const { statement, mac } = signed;
     if (typeof statement !== 'string' || typeof mac !== 'string') return undefined;
     const actual = Buffer.from(mac, 'base64url');
     const isValid = this.#secrets.some(secret => {

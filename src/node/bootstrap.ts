@@ -243,15 +243,8 @@ export class Bootstrap {
    * Handles the handshake of a cluster member. `expectedInstance` is the data-directory id that it has stored for this
    * node, if any.
    */
-  onHandshake({
-    cluster,
-    from,
-    expectedInstance,
-  }: {
-    cluster: string;
-    from: string;
-    expectedInstance: string | undefined;
-  }): void {
+  onHandshake(handshake: { cluster: string; from: string; expectedInstance: string | undefined }): void {
+    const { cluster, from, expectedInstance } = handshake;
     const { instance, comparesDirectories } = this.#options;
     const isFounder = this.#peers.some(({ id }) => id === from);
     const isOtherCluster = isFounder && expectedInstance === undefined && cluster !== this.#cluster;

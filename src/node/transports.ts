@@ -6,11 +6,8 @@ import { formatAddress } from '../wire/address.ts';
 import type { ListenAddresses, NodeOptions } from './options.ts';
 
 /** gRPC is loaded only when it is used, since loading it is slow. */
-export async function createDialer({
-  transport,
-  peerProxy,
-  security = NO_SECURITY,
-}: NodeOptions): Promise<Dial> {
+export async function createDialer(options: NodeOptions): Promise<Dial> {
+  const { transport, peerProxy, security = NO_SECURITY } = options;
   if (transport !== 'grpc') return dialLines(peerProxy, security);
   const { dialGrpc } = await import('../api/grpc/outgoing-call.ts');
   return dialGrpc(peerProxy, security);

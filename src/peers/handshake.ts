@@ -181,10 +181,8 @@ export function membershipMismatch(
 }
 
 /** The id and the address of the caller; undefined unless the handshake has valid ones. */
-export function dialableCaller({
-  from,
-  address,
-}: Readonly<Record<string, unknown>>): NodeAddress | undefined {
+export function dialableCaller(handshake: Readonly<Record<string, unknown>>): NodeAddress | undefined {
+  const { from, address } = handshake;
   if (typeof from !== 'string' || !isNodeId(from) || typeof address !== 'string') return undefined;
   try {
     return parseAddress(address).port > 0 ? { id: from, address } : undefined;

@@ -42,13 +42,8 @@ export function jointConfiguration(from: Configuration, to: Configuration): Conf
 }
 
 /** The configuration C_new that follows a joint one. Nodes that voted only in C_old leave the cluster. */
-export function finalConfiguration({
-  nodes,
-  voters,
-  old = [],
-  instances = {},
-  origin,
-}: Configuration): Configuration {
+export function finalConfiguration(joint: Configuration): Configuration {
+  const { nodes, voters, old = [], instances = {}, origin } = joint;
   const remainsMember = ([id]: readonly [string, string]) => voters.includes(id) || !old.includes(id);
   return configurationOf({
     nodes: Object.fromEntries(Object.entries(nodes).filter(remainsMember)),
@@ -61,13 +56,8 @@ export function finalConfiguration({
 type ConfigurationFields = Omit<Configuration, 'op' | 'origin'> & { readonly origin?: string | undefined };
 
 /** Builds a configuration entry, omitting empty fields. */
-export function configurationOf({
-  nodes,
-  voters,
-  old,
-  instances = {},
-  origin,
-}: ConfigurationFields): Configuration {
+export function configurationOf(fields: ConfigurationFields): Configuration {
+  const { nodes, voters, old, instances = {}, origin } = fields;
   return {
     op: 'configure',
     nodes,

@@ -84,12 +84,8 @@ export const REJECTION_MESSAGES: RejectionMessages = {
 };
 
 /** The `error` of the reply for a rejection. */
-export function failureOf<R extends RejectionReason>({
-  code,
-  reason,
-  facts,
-  details,
-}: Rejection<R>): Failure {
+export function failureOf<R extends RejectionReason>(rejection: Rejection<R>): Failure {
+  const { code, reason, facts, details } = rejection;
   return failure(code, REJECTION_MESSAGES[reason](facts), details);
 }
 

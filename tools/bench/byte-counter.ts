@@ -1,63 +1,50 @@
-import { createServer, type IncomingMessage, type Server } from 'node:http';
-import { type AddressInfo, connect, createServer as createWay, type Socket } from 'node:net';
-import { formatAddress, parseAddress } from '../../src/wire/address.ts';
+import { once } from 'node:events';
+import { createServer as createHttpServer } from 'node:http';
+import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
+import { parseAddress } from '../../src/wire/address.ts';
 
-/**
- * A proxy that counts the bytes of its connections, without the headers of TCP and IP. Nodes reach each other through it
- * with HTTP CONNECT, as in the lab. Connections without HTTP go to one fixed server.
- */
+/** Proxies that count the bytes of their connections, without the headers of TCP and IP. */
 export class ByteCounter {
   bytes = 0;
-  readonly #server: Server;
-  readonly #sockets = new Set<Socket>();
+  readonly #servers: Server[] = [];
 
-  constructor() {
-    this.#server = createServer();
-    this.#server.on('connect', (request: IncomingMessage, socket: Socket, head: Buffer) => {
+  /** Resolves with the address of an HTTP CONNECT proxy, through which nodes reach each other as in the lab. */
+  peerProxy(): Promise<string> {
+    const server = createHttpServer().on('connect', ({ url = '' }, socket: Socket, head: Buffer) => {
       socket.write('HTTP/1.1 200 Connected\r\n\r\n');
-      this.#relay(socket, request.url ?? '', head);
+      socket.unshift(head);
+      this.#relay(socket, url);
     });
+    return this.#listen(server);
   }
 
-  /** Resolves with the port on which the proxy listens. */
-  listen(): Promise<number> {
-    return new Promise(resolve => {
-      this.#server.listen(0, '127.0.0.1', () => resolve((this.#server.address() as AddressInfo).port));
-    });
+  /** Resolves with an address that leads to `target`. */
+  proxyTo(target: string): Promise<string> {
+    return this.#listen(createServer(socket => this.#relay(socket, target)));
   }
 
-  /** Opens a port that leads to a server through the proxy. */
-  async proxyTo(target: string): Promise<{ readonly address: string; close(): void }> {
-    const proxy = createWay(socket => this.#relay(socket, target, Buffer.alloc(0)));
-    await new Promise<void>(resolve => proxy.listen(0, '127.0.0.1', resolve));
-    const { port } = proxy.address() as AddressInfo;
-    return { address: formatAddress({ host: '127.0.0.1', port }), close: () => proxy.close() };
-  }
-
+  /** Open connections end with their nodes. */
   close(): void {
-    this.#server.close();
-    for (const socket of this.#sockets) socket.destroy();
+    for (const server of this.#servers) server.close();
   }
 
-  #relay(downstream: Socket, target: string, head: Buffer): void {
+  async #listen(server: Server): Promise<string> {
+    this.#servers.push(server);
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+    return `127.0.0.1:${(server.address() as AddressInfo).port}`;
+  }
+
+  #relay(downstream: Socket, target: string): void {
     const upstream = connect({ ...parseAddress(target), noDelay: true });
-    downstream.setNoDelay(true);
-    this.bytes += head.length;
-    upstream.write(head);
-    for (const [from, to] of [
-      [downstream, upstream],
-      [upstream, downstream],
-    ] as const) {
-      this.#sockets.add(from);
-      from.on('data', chunk => {
-        this.bytes += chunk.length;
-      });
-      from.on('error', () => to.destroy());
-      from.on('close', () => {
-        this.#sockets.delete(from);
-        to.destroy();
-      });
-      from.pipe(to);
-    }
+    this.#forward(downstream.setNoDelay(true), upstream);
+    this.#forward(upstream, downstream);
+  }
+
+  #forward(from: Socket, to: Socket): void {
+    from.on('data', chunk => {
+      this.bytes += chunk.length;
+    });
+    for (const event of ['error', 'close']) from.on(event, () => to.destroy());
+    from.pipe(to);
   }
 }

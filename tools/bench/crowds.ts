@@ -79,8 +79,7 @@ export function measureLeases(directory: string, count: number): Promise<number>
 export function measureHandover(directory: string, waiterCount: number): Promise<number> {
   return withNode(directory, [], async (client, address) => {
     const counter = new ByteCounter();
-    const proxy = await counter.proxyTo(address);
-    const next = connect(proxy.address);
+    const next = connect(await counter.proxyTo(address));
     try {
       const lock = await client.lock('bench', { ttl: 600 });
       const queue = new EventEmitter();
@@ -97,7 +96,6 @@ export function measureHandover(directory: string, waiterCount: number): Promise
       return counter.bytes - before;
     } finally {
       await next.close();
-      proxy.close();
       counter.close();
     }
   });

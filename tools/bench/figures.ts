@@ -3,7 +3,6 @@ import { type Spread, spread } from './measure.ts';
 import { measureSnapshots } from './snapshots.ts';
 import { cluster, echo } from './subjects.ts';
 
-/** One measured number, with a description of its goal. */
 export interface FigureLine {
   readonly name: string;
   readonly value: Spread;

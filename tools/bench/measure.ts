@@ -18,7 +18,6 @@ export interface Spread {
   readonly max: number;
 }
 
-/** The results of one row under one load. */
 export interface Measurement extends Load {
   readonly row: string;
   readonly opsPerSecond: Spread;

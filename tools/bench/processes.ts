@@ -2,7 +2,6 @@ import { type ChildProcess, type SpawnOptions, spawn } from 'node:child_process'
 import { once } from 'node:events';
 import { closeSync, openSync, readFileSync } from 'node:fs';
 
-/** A running server or cluster that is measured. */
 export interface RunningSubject {
   /** The address for requests: that of the leader in a cluster. */
   readonly address: string;

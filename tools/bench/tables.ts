@@ -23,7 +23,6 @@ export interface Load {
   readonly share?: number;
 }
 
-/** One row of a table: one kind of request to one subject. */
 export interface Row {
   readonly name: string;
   readonly subject: Subject;

@@ -25,14 +25,12 @@ export const transportBytes: Figure = {
 
 async function countBytes(transport: 'lines' | 'grpc', directory: string): Promise<FigureLine[]> {
   const [peerCounter, clientCounter] = [new ByteCounter(), new ByteCounter()];
-  const proxy = `127.0.0.1:${await peerCounter.listen()}`;
+  const proxy = await peerCounter.peerProxy();
   const flagsOf = (id: string) => ['--transport', transport, '--peer-proxy', `http://${id}@${proxy}`];
   const cluster = await startNodes(3, join(directory, transport), flagsOf);
-  const clientProxy = await clientCounter.proxyTo(cluster.address);
+  const address = await clientCounter.proxyTo(cluster.address);
   // Without a session, which would add a request at the beginning, and two fields to each write.
-  const client = connect(`${transport === 'grpc' ? 'grpc://' : ''}${clientProxy.address}`, {
-    session: false,
-  });
+  const client = connect(`${transport === 'grpc' ? 'grpc://' : ''}${address}`, { session: false });
   /** The average bytes of one operation, without the idle traffic of the nodes. */
   const bytesPerOperation = async (operation: (key: string) => Promise<unknown>) => {
     await client.set('/first', '');
@@ -60,6 +58,6 @@ async function countBytes(transport: 'lines' | 'grpc', directory: string): Promi
   } finally {
     await client.close();
     await cluster.stop();
-    for (const counter of [clientProxy, peerCounter, clientCounter]) counter.close();
+    for (const counter of [peerCounter, clientCounter]) counter.close();
   }
 }

@@ -35,7 +35,6 @@ export function checkOutcomes({ outcomes }: History, verdicts: Verdicts): void {
   }
 }
 
-/** Checks that the operations on each key are linearizable. */
 export function checkHistory(history: History, verdicts: Verdicts): void {
   const keys = new Map<string, typeof history.operations>();
   for (const operation of history.operations) {

@@ -37,7 +37,6 @@ function shouldChangeNode(reply: RequestOutcome): boolean {
   return typeof reply === 'string' || (!reply.ok && reply.error?.code !== 'CONFLICT');
 }
 
-/** A client that works until it is stopped. */
 export interface WorkloadClient {
   stop(): Promise<void>;
 }

@@ -79,7 +79,6 @@ function isHarmful(line: string): boolean {
   );
 }
 
-/** A connection that sends mostly corrupt lines. */
 class FuzzConnection {
   readonly #socket: Socket;
   readonly #counts: Map<string, number>;

@@ -64,13 +64,8 @@ function isLasting(kind: FaultKind): boolean {
 const MAX_LINKS_NAMED = 4;
 
 /** A fault in a few words. */
-export function describePlan({
-  kind,
-  on = [],
-  links = [],
-  swapLeaderWith,
-  sparesLeader,
-}: ScheduledFault): string {
+export function describePlan(fault: ScheduledFault): string {
+  const { kind, on = [], links = [], swapLeaderWith, sparesLeader } = fault;
   const names = links.map(link => link.join('→')).join(' ');
   const linkSummary = links.length > MAX_LINKS_NAMED ? `(${links.length} links)` : names;
   const part = swapLeaderWith === undefined ? '' : `with the leader in place of ${swapLeaderWith}`;

@@ -8,7 +8,6 @@ export interface Verdict {
 /** The failures kept for each check. The first ones are the most informative. */
 const MAX_REPORTED_FAILURES = 5;
 
-/** The results of all checks of a run. */
 export class Verdicts {
   readonly #checks = new Map<string, { times: number; failed: number; failures: string[] }>();
   readonly #print: ((line: string) => void) | undefined;

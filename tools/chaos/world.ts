@@ -152,7 +152,6 @@ export class World {
     return reply;
   }
 
-  /** Waits until another node leads, or the timeout expires. */
   async waitForOtherLeader(id: string, timeoutMs: number): Promise<void> {
     await poll(async () => {
       const leader = await this.findLeader();
@@ -210,7 +209,6 @@ export class World {
     this.#allowedToExit.add(id);
   }
 
-  /** Checks that a node whose disk has failed stops with an error. */
   async checkStopsWithError(id: string): Promise<void> {
     const node = this.node(id);
     const hasEnded = await poll(() => node.pid === undefined, EXIT_TIMEOUT_MS);

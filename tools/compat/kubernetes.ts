@@ -8,7 +8,6 @@ import { freePorts } from '../shared/free-ports.ts';
 import { type CompatCase, findPrograms, runForLines } from './compat-case.ts';
 
 const PROGRAMS = ['kube-apiserver', 'kube-controller-manager', 'kube-scheduler', 'kubectl'];
-/** The conda-forge packages with the Kubernetes binaries. */
 const PACKAGES = ['kubernetes-server=1.34.3', 'kubernetes-client=1.34.3'];
 /** Milliseconds for one command of kubectl, and for what the control plane does by itself. */
 const KUBECTL_TIMEOUT_MS = 30_000;

@@ -9,7 +9,6 @@ import { freeAddress, freeAddresses } from '../shared/free-ports.ts';
 /** Milliseconds that a cluster has to elect a leader, to answer a request, and to bring all nodes to the same state. */
 const TIMEOUT_MS = 30_000;
 
-/** What a test case needs from its server. */
 export interface ServerRequirements {
   /** The number of nodes; by default 1. */
   readonly nodes?: number;

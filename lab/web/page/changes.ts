@@ -4,7 +4,6 @@ import { elementById, html } from './dom.ts';
 
 const SET_COMMAND_PATTERN = /^set \S+ (.*)$/;
 
-/** A new value in a log. */
 interface Change {
   readonly value: string;
   readonly isCommitted: boolean;

@@ -123,7 +123,6 @@ export class Picture {
     this.#actions.draw(scene, this.#ring.selectedId, execute !== undefined);
   }
 
-  /** Runs a command, and shows the reply. */
   async run(line: string): Promise<void> {
     const command =
       line === SET_KEY_COMMAND

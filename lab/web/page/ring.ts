@@ -44,7 +44,6 @@ interface Lane {
   readonly rate: SVGTextElement;
 }
 
-/** The nodes in a ring, with their links and messages. */
 export class Ring {
   readonly #svg = svg('svg', { id: 'ring', viewBox: '0 0 520 448', 'aria-label': 'Nodes and their links' });
   readonly #actions: RingActions;
@@ -77,7 +76,6 @@ export class Ring {
     this.#version = -1;
   }
 
-  /** Moves the keyboard's focus to a node. */
   focus(id: string): void {
     this.#nodeElements.get(id)?.group.focus();
   }

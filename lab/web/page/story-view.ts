@@ -12,7 +12,6 @@ interface Story {
 
 let stories: readonly Story[] = [];
 
-/** Opens a scenario of the tests by its name. */
 export async function startStory(picture: Picture, name: string): Promise<void> {
   if (stories.length === 0) stories = await (await fetch('lab/web/scenarios/index.json')).json();
   const story = stories.find(candidate => candidate.name === name);

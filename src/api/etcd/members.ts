@@ -77,17 +77,8 @@ export function createMaintenanceService(node: EtcdNode) {
     (await node.send({ op: 'status' }, call)) as unknown as Status & Success;
 
   const Status: UnaryMethod<Empty, StatusResponse> = async (_request, call) => {
-    const {
-      rev,
-      bytes = 0,
-      leader,
-      term,
-      commit,
-      applied,
-      members,
-      node: id,
-      notice,
-    } = await fetchStatus(call);
+    const status = await fetchStatus(call);
+    const { rev, bytes = 0, leader, term, commit, applied, members, notice } = status;
     const errors = [leader === null && 'etcdserver: no leader', notice].filter(Boolean) as string[];
     return {
       header: node.header(rev),
@@ -99,7 +90,7 @@ export function createMaintenanceService(node: EtcdNode) {
       raftAppliedIndex: applied,
       errors,
       dbSizeInUse: bytes,
-      isLearner: members.find(member => member.id === id)?.role === 'learner',
+      isLearner: members.find(({ id }) => id === status.node)?.role === 'learner',
       storageVersion: ETCD_VERSION,
     };
   };

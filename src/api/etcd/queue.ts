@@ -79,13 +79,8 @@ export class WaitQueue {
           { op: 'range', ...this.#keys, by: 'create', limit: 1, only: 'keys' },
         ],
       });
-      const [
-        existing,
-        ,
-        {
-          entries: [first],
-        },
-      ] = results as [Entry, object, { entries: [Entry] }];
+      const [existing, , { entries }] = results as [Entry, object, { entries: [Entry] }];
+      const [first] = entries;
       const isFirst = first.key === key;
       // A client that was already at the front stays there, even if this call fails.
       if (!isFirst || existing.create === 0) leaveRequest ??= { op: 'remove', key, if: [{ mod: rev }] };

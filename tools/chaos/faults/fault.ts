@@ -6,7 +6,6 @@ import { type DirectedLink, type FaultPlan, LEADER } from './plan.ts';
 export type Heal = () => Promise<void> | void;
 
 export interface Fault {
-  /** What happens, in a few words. */
   readonly description: string;
   readonly draw: (rng: Random, ids: readonly string[]) => FaultPlan;
   /** Injects the fault. Returns nothing if that is impossible, for example because the node is already down. */

@@ -15,7 +15,6 @@ function maybeSwapWithLeader(rng: Random, id: string): FaultPlan {
   return rng.chance(0.5) ? { swapLeaderWith: id } : {};
 }
 
-/** Repeats something until the fault ends. */
 function repeatedly(step: (world: World, links: readonly DirectedLink[]) => Promise<void>): Fault['begin'] {
   return (world, { links = [] }) =>
     inBackground(async isHealed => {
