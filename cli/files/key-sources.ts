@@ -161,7 +161,7 @@ async function* decompress(input: RepeatableInput, name: string): AsyncGenerator
   } catch (error) {
     const { code = '', message } = error as NodeJS.ErrnoException;
     throw code.startsWith('Z_')
-      ? new UsageError(`import: ${name} is a damaged gzip file: ${message}; copy it again`)
+      ? new UsageError(`import: ${name} is a corrupt gzip file: ${message}; copy it again`)
       : error;
   }
 }

@@ -82,7 +82,7 @@ export class Bootstrap {
   readonly #observations = new Map<string, PeerObservation>();
   /** Members that have dialled this node and had never met it before. */
   readonly #firstContactMembers = new Set<string>();
-  /** Nodes that had data when they answered. If one of them is empty later, it has lost that data. */
+  /** Nodes that had data when they responded. If one of them is empty later, it has lost that data. */
   readonly #hadData = new Set<string>();
   #isLost: boolean;
   #isLossSaved: boolean;

@@ -501,7 +501,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
         allInstances === undefined
           ? {}
           : foundingOf(id, { nodes, force, instances: allInstances }, directoryIds);
-      // This node may be a member already: another founder has called it, or all nodes of `--nodes` have answered.
+      // This node may be a member already: another founder has called it, or all nodes of `--nodes` have responded.
       if (this.#joined === undefined) this.startCluster(nodes, founding);
       else if (this.#joined.cluster === cluster) this.#metadata.joinCluster(cluster, undefined, founding);
     };

@@ -165,7 +165,7 @@ describe('the command line', () => {
         let screen = '';
         child.stdout.on('data', text => {
           screen += text;
-          // The terminal shows the answer, too, so there is more to come.
+          // The terminal echoes the answer, so more output follows.
           if (input !== '' && screen.includes('[y/N]') && !child.stdin.writableEnded)
             child.stdin.end(`${input}\n`);
         });
@@ -380,7 +380,7 @@ describe('the command line', () => {
     const commands = await loadAllCommands(STANDALONE_COMMANDS);
     const { out, status } = await raftline(['--help']);
     expect(status).to.equal(0);
-    expect(out, 'each verb has its place').not.to.include('\nOther commands\n');
+    expect(out, 'each command is in a group').not.to.include('\nOther commands\n');
     for (const command of commands) {
       expect(out).to.match(new RegExp(`^  ${command.name}\\b`, 'm'));
       expect(commandHelp(command)).to.match(new RegExp(`^usage: raftline ${command.name}\\b`));

@@ -15,7 +15,7 @@ describe('convenience methods for keys', function () {
     expect(await client.revoke(lease)).to.include({ ttl: 600, removed: 1 });
     const rejected = client.set('/short/ttl', '1', { ttl: 60, if: { exists: true } });
     expect(await failureOf<ClientError>(rejected)).to.include({ code: 'CONFLICT' });
-    await eventually('its lease is gone', async () => (await collect(client.leases())).length === 0);
+    await eventually('the lease has expired', async () => (await collect(client.leases())).length === 0);
     const withTtlAndLease = client.set('/short/ttl', '1', { ttl: 60, lease: 1 });
     expect(await failureOf<ClientError>(withTtlAndLease)).to.include({ code: 'BAD_REQUEST' });
   });
@@ -112,7 +112,10 @@ describe('a namespace of the client', function () {
     const { value } = await updates.next();
     expect(value?.type === 'events' && value.events[0]).to.include({ key: '/size', value: '5' });
     await updates.return();
-    await eventually('both have it', () => cache.get('size') === '5' && settings.size === 5);
+    await eventually(
+      'the cache and the settings have the value',
+      () => cache.get('size') === '5' && settings.size === 5,
+    );
     const condition = { key: 'size', value: '5' };
     const { results } = await app.txn({
       if: condition,

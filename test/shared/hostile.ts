@@ -32,9 +32,9 @@ export function hostileInputSuite({ name, start }: HostileInputTarget): void {
       node = await start({ partialLineTimeoutMs: MID_LINE_IDLE_TIMEOUT_MS });
     });
     afterEach('is alive, and serves a new client', async () => {
-      if (!node.isAlive) throw new Error('the node is gone');
+      if (!node.isAlive) throw new Error('the node has exited');
       const client = await LineClient.connect(node.address);
-      if (!(await client.request('ping')).ok) throw new Error('the node does not answer a ping');
+      if (!(await client.request('ping')).ok) throw new Error('the node does not respond to a ping');
       await Promise.all([client, ...clients.splice(0)].map(connection => connection.close()));
     });
     after(() => node.kill());

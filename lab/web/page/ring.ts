@@ -168,7 +168,7 @@ export class Ring {
       transform: `translate(${x} ${y}) scale(${this.#scale})`,
       'aria-pressed': id === this.#selectedId ? 'true' : 'false',
     });
-    // These texts are the name of the button, too: the space divides its words.
+    // These labels are also the accessible name of the button, so they need a space between them.
     setText(elements.id, `${id} `);
     setText(elements.term, `${term} `);
     setText(elements.caption, caption);
@@ -269,7 +269,7 @@ export class Ring {
     return { ...lane, group };
   }
 
-  /** Cuts both directions of a link, or mends both. */
+  /** Cuts or heals both directions of a link. */
   #toggleLink(from: string, to: string): void {
     const isCut = this.#scene?.cuts.has(`${from} ${to}`) || this.#scene?.cuts.has(`${to} ${from}`);
     const command = isCut ? 'mend' : 'cut';

@@ -27,7 +27,7 @@ describe('managing a cluster from the command line', function () {
     const list = `a=${address(0)},b=http://${address(1)}`;
     const init = () => run(['init', '--address', address(1), '--nodes', list]);
     let result = await init();
-    // On a busy machine, a node may answer too late. Then the same command can be repeated.
+    // On a busy machine a node may time out. The command is idempotent, so retry it.
     await eventually('init reaches all nodes', async () => {
       if (result.err.includes('NODE_UNREACHABLE')) result = await init();
       return !result.err.includes('NODE_UNREACHABLE');

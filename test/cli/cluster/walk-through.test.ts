@@ -64,7 +64,7 @@ describe('managing a cluster with processes and the command line', function () {
     );
   }
 
-  /** Waits until a node knows that these are the members. It may learn it later than the node that was asked for the change. */
+  /** Waits until a node reports these members. It may learn of a change later than the node that received the request. */
   function hasRoles(index: number, expected: Record<string, string>): Promise<void> {
     let addressById: Record<string, string> = {};
     return eventually(
@@ -106,28 +106,23 @@ describe('managing a cluster with processes and the command line', function () {
     },
   );
 
-  long.it(
-    'a node that listens on another address than its cluster expects is told how to change that address',
-    async () => {
-      const nodes = `n1=${addressAt(0)},n2=${addressAt(1)}`;
-      await serve('n1', 0, '--nodes', nodes);
-      const moved = await serve('n2', 1, '--nodes', nodes);
-      await eventually(
-        'the cluster accepts writes',
-        async () => (await run(['set', '/a', '1', '--address', addressAt(0)])).status === 0,
-      );
-      await eventually('n2 logs the leader', () =>
-        / n2 (leads|follows n1) \(term \d+\)\n/.test(moved.errors),
-      );
-      expect(moved.errors).to.not.contain('looks for it');
-      await moved.end();
-      const misplaced = await serve('n2', 2, '--nodes', nodes);
-      const message = `n2 listens on ${addressAt(2)}, but its cluster knows it at ${addressAt(1)}`;
-      await eventually(`the log contains: ${message}`, () => misplaced.errors.includes(message));
-      const { out } = await run(['status', '--address', addressAt(2)]);
-      expect(out).to.contain(`raftline add-learner --node n2=${addressAt(2)}`);
-    },
-  );
+  long.it('a node that listens on an address unknown to its cluster logs how to update it', async () => {
+    const nodes = `n1=${addressAt(0)},n2=${addressAt(1)}`;
+    await serve('n1', 0, '--nodes', nodes);
+    const moved = await serve('n2', 1, '--nodes', nodes);
+    await eventually(
+      'the cluster accepts writes',
+      async () => (await run(['set', '/a', '1', '--address', addressAt(0)])).status === 0,
+    );
+    await eventually('n2 logs the leader', () => / n2 (leads|follows n1) \(term \d+\)\n/.test(moved.errors));
+    expect(moved.errors).to.not.contain('looks for it');
+    await moved.end();
+    const misplaced = await serve('n2', 2, '--nodes', nodes);
+    const message = `n2 listens on ${addressAt(2)}, but its cluster knows it at ${addressAt(1)}`;
+    await eventually(`the log contains: ${message}`, () => misplaced.errors.includes(message));
+    const { out } = await run(['status', '--address', addressAt(2)]);
+    expect(out).to.contain(`raftline add-learner --node n2=${addressAt(2)}`);
+  });
 
   long.it('add-learner with a wrong address changes nothing', async () => {
     await serve('1', 0, '--nodes', `1=${addressAt(0)}`);

@@ -37,7 +37,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
   });
 
   const env = () => ({ RAFTLINE_ADDRESS: fixture.cluster.addresses.join(',') });
-  /** In its own process if it needs standard input, or runs a command that prints. */
+  /** Runs a command, in a separate process if it needs standard input or starts a child that prints. */
   const run = (args: readonly string[], options: RunOptions = {}): Promise<RunResult> =>
     options.input === undefined && !args.includes('--')
       ? runInProcess(args, env())
@@ -165,7 +165,10 @@ describe('the command line of transactions, watches, leases, locks, elections an
       await eventually('the watch has started', () => watch.out.length === 1);
       expect(JSON.parse(watch.out[0] ?? '')).to.include({ rev: mod, type: 'set', key: '/wj/a', value: '1' });
       await fixture.cluster.node(leader).kill();
-      await eventually('it takes changes', async () => (await run(['set', '/wj/b', '2'])).status === 0);
+      await eventually(
+        'the cluster accepts writes',
+        async () => (await run(['set', '/wj/b', '2'])).status === 0,
+      );
       await eventually('the event is printed', () => watch.out.length >= 2);
       expect(JSON.parse(watch.out[1] ?? '')).to.include({ key: '/wj/b' });
     });
@@ -525,7 +528,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       }
       instance.child.kill('SIGTERM');
       await eventually('the command has received the signal', () => instance.out.includes('told'));
-      expect(await services(), 'nobody is sent there any more').to.equal('');
+      expect(await services(), 'the instance is deregistered').to.equal('');
       instance.child.stdin.end('\n');
       expect(await instance.exited).to.deep.equal({ status: 4, signal: null });
       rmSync(directory, { recursive: true });

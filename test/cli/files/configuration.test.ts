@@ -320,7 +320,7 @@ describe('managing configuration from the command line', function () {
       expect((await pipe(keys, 'import')).out).to.equal('0 keys imported, 1 key unchanged\n');
       const truncated = await run('import', write('cut.gz', keys.subarray(0, -9)));
       expect(truncated.status).to.equal(2);
-      expect(truncated.err).to.include('cut.gz is a damaged gzip file').and.include('nothing was written');
+      expect(truncated.err).to.include('cut.gz is a corrupt gzip file').and.include('nothing was written');
       for (const name of ['saved.ndjson', 'saved.ndjson.gz']) {
         expect((await run('backup', pathOf(name))).status).to.equal(0);
         const { status, err } = await run('import', pathOf(name));
@@ -484,7 +484,7 @@ describe('managing configuration from the command line', function () {
     expect(compactedRead.err).to.match(
       /the value of \/past\/a at revision \d+ has been compacted; history starts at revision \d+/,
     );
-    // One that has not changed since is still known.
+    // A key that has not changed since can still be read.
     const { mod } = await client.get('/past/other');
     expect((await run('get', '/past/other', '--rev', String(mod))).status).to.equal(0);
     expect((await run('history', '/past/noise')).err).to.match(

@@ -72,7 +72,7 @@ describe('raftline restore', function () {
       );
     const REVISION_JUMP = 1_000_000_000_000;
     for (const [index, key] of ['/first', '/second'].entries()) {
-      // With its list, as at any start: the directory knows that it was restored for it.
+      // The node starts with the same --nodes as given to restore.
       const running = await start();
       const [{ address = '' } = {}] = nodes;
       await eventually(

@@ -13,7 +13,7 @@ afterEach(() => journals.clean());
 const PROGRAM = `
   const { log } = await import(${JSON.stringify(new URL('../../../cli/nodes/log.js', import.meta.url))});
   const flags = JSON.parse(process.argv[1]);
-  // Not the maximum that the system counts: a new process inherits that of the process which started it.
+  // The system's peak RSS is useless here, because a new process inherits that of its parent.
   let most = 0;
   const look = () => { most = Math.max(most, process.memoryUsage.rss()); };
   setInterval(look, 10).unref();

@@ -34,7 +34,7 @@ describe('raftline serve', () => {
     return program;
   }
 
-  /** The address that the one line names. */
+  /** The address in the "listens on" line. */
   async function listening(program: Program): Promise<string> {
     return (await program.waitForOutput(/^raftline n1 listens on (\S+) \(stage 0, 1 node\)\n/))[1] ?? '';
   }
@@ -72,7 +72,7 @@ describe('raftline serve', () => {
       const address = / listens on (\S+)/.exec(String(line))?.[1] ?? '';
       child.send({ raftline: 'look', every: 1, isDetailed: true, pace: 0.1 });
       await once(child, 'message');
-      // Its view changes from now on, and so there is something to report.
+      // The state of the node changes from now on, so it has events to log.
       child.disconnect();
       expect(
         await requestOnce(address, JSON.stringify({ op: 'init', nodes: { n1: address } }), 30_000),
@@ -142,7 +142,7 @@ describe('raftline serve', () => {
   long.it('a second signal terminates a node at once', async () => {
     const node = serve();
     const address = await listening(node);
-    // A client that stays makes the shutdown wait for a while.
+    // An open client connection delays the shutdown.
     const port = Number(address.split(':')[1]);
     const client = connect({ port, host: '127.0.0.1', allowHalfOpen: true }).resume();
     client.on('error', () => {});
@@ -270,7 +270,7 @@ describe('raftline serve', () => {
     ],
     ['TLS with a file missing', ['--tls-cert', 'n1.crt', '--tls-key', 'n1.key'], /--tls-ca missing/],
     ['a node id with a slash', ['--id', '../n1'], /--id/],
-    ['a node id that names a folder', ['--id', '..'], /--id "\.\.": .*but neither \. nor \.\. alone/],
+    ['a node id that names a directory', ['--id', '..'], /--id "\.\.": .*but neither \. nor \.\. alone/],
     [
       'an id that is not in the list',
       ['--id', 'n3', '--nodes', cluster],

@@ -176,7 +176,7 @@ describe('watches in the client', () => {
 
   const ENTRY = { key: '/a/k', value: 'now', create: 3, mod: 60, version: 4 };
 
-  for (const delivery of ['as a refusal', 'as a push'] as const) {
+  for (const delivery of ['as a rejection', 'as a push'] as const) {
     it(`a watch whose revision was compacted resets to the current keys, reported ${delivery}`, async () => {
       let isLost = false;
       const node = await server((request, socket) => {
@@ -188,7 +188,7 @@ describe('watches in the client', () => {
           push(socket, 61);
         } else {
           isLost = true;
-          if (delivery === 'as a refusal') reply(socket, request.id, { ok: false, error });
+          if (delivery === 'as a rejection') reply(socket, request.id, { ok: false, error });
           else {
             acceptWatch(socket, request, 40);
             const { definite, retry, ...closed } = error;
@@ -340,7 +340,7 @@ describe('watches in the client', () => {
       const client = newClient(node.address);
       const updates = client.watch('/a/');
       expect(revs(await take(updates, 1))).to.deep.equal([1]);
-      expect((await client.get('/k')).ok, 'while the rest is there and nobody takes it').to.equal(true);
+      expect((await client.get('/k')).ok, 'while unread events are pending').to.equal(true);
       const others = await take(updates, COUNT - 1);
       expect(revs(others)).to.deep.equal(Array.from({ length: COUNT - 1 }, (_, n) => n + 2));
       const watches = node.received.filter(({ op }) => op === 'watch');

@@ -48,7 +48,7 @@ export function byteLevelTests({ node, connect }: Target): void {
     ['GET', 'GET / HTTP/1.1'],
     ['POST', 'POST /v1/kv HTTP/1.1'],
     ['POST with a path of 100,000 characters', `POST /${'x'.repeat(100_000)} HTTP/1.1`],
-    ['POST of a page that was told to', 'post / HTTP/1.0'],
+    ['cross-site POST from a web page', 'post / HTTP/1.0'],
     ['M-SEARCH, a method with a hyphen', 'M-SEARCH * HTTP/1.1'],
     ['HTTP/2', 'PRI * HTTP/2.0'],
   ] as const) {

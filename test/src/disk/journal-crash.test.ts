@@ -100,7 +100,7 @@ function check(
   const vote = model.votes.findLastIndex(
     ({ term, votedFor }) => term === recovered.vote.term && votedFor === recovered.vote.votedFor,
   );
-  expect(vote, `${context}: a promised vote is gone`).to.be.at.least(durableState?.vote ?? 0);
+  expect(vote, `${context}: a durable vote was lost`).to.be.at.least(durableState?.vote ?? 0);
   expect(recovered.vote.term, `${context}: entries before their vote`).to.be.at.least(
     recovered.entries.at(-1)?.term ?? 0,
   );
@@ -153,7 +153,7 @@ describe('the journal: real processes and system calls', () => {
 
   long.it('a write is reported durable only after an fdatasync that started after it', function () {
     if (spawnSync('strace', ['-V']).error !== undefined) {
-      skip(this, 'strace is not installed, and shows what a process asks of its disk');
+      skip(this, 'needs strace');
     }
     const path = journals.directory();
     const trace = join(dirname(path), 'trace');

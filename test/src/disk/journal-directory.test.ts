@@ -57,7 +57,7 @@ describe('the data directory: its owner and its creation', () => {
     const other = journals.directory();
     await (await journals.open(other)).close();
     const fresh = await journals.open(other, { cluster: 'c3' });
-    expect(fresh.opened.cluster, 'a node without data has not begun a cluster').to.equal(null);
+    expect(fresh.opened.cluster, 'a node without data has not bootstrapped a cluster').to.equal(null);
     await fresh.close();
   });
 
@@ -70,9 +70,7 @@ describe('the data directory: its owner and its creation', () => {
     chmodSync(join(path, 'snapshots'), 0o500);
     const error = await rejectionOf(path);
     expect(error.problem).to.equal('unusable');
-    expect(error.message).to.match(
-      /permission denied.*snapshots.*make the user that runs this node the owner/,
-    );
+    expect(error.message).to.match(/permission denied.*snapshots.*change the owner of the directory/);
   });
 
   it('a data directory of a newer format is rejected and left unchanged', async () => {
@@ -200,7 +198,7 @@ describe('the data directory: its owner and its creation', () => {
       const disk = new FaultyDisk();
       disk.callsLeft = index;
       const error = await journals.open(path, { files: disk }).catch((problem: Error) => problem);
-      expect(error).to.be.instanceOf(Error).and.to.have.property('message', 'the power is gone');
+      expect(error).to.be.instanceOf(Error).and.to.have.property('message', 'simulated power loss');
       const journal = await journals.open(path);
       expect(journal.opened.recovered.entries).to.deep.equal([]);
       await journal.close();

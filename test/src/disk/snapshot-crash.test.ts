@@ -140,7 +140,7 @@ describe('snapshots: power loss between any two disk operations', () => {
     try {
       await runIncarnation(incarnation);
     } catch (error) {
-      if (error !== POWER_LOST && !/the power is gone/.test(String(error))) throw error;
+      if (error !== POWER_LOST && !/simulated power loss/.test(String(error))) throw error;
       isDone = false;
     }
     for (const [index, random] of [new Random(calls), undefined, new Random(calls + 1)].entries()) {

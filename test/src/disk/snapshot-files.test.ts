@@ -298,7 +298,7 @@ describe('a snapshot that is written while requests are served', () => {
     };
     const journal = await journals.open(journals.directory(), { clock });
     const store = new Store();
-    // Few enough that no sync of the file takes the place of a pause.
+    // Few enough records that no fsync replaces a pause.
     for (let key = 0; key < 20; key += 1) store.put(`/large/${key}`, 'x'.repeat(70_000));
     store.commit();
     const head = { index: 40, term: 1, configuration: MEMBERS, base: { index: 40, term: 1 } };

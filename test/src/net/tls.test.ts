@@ -85,7 +85,7 @@ describe('TLS', () => {
   });
 
   it('an unfinished TLS handshake times out, and delays no other client', async () => {
-    // Longer than the handshake of a prompt client.
+    // Longer than a normal handshake.
     const address = await start({}, { partialLineTimeoutMs: 400 * timeoutFactor() });
     // One byte, and the start of a 512-byte TLS handshake.
     const prefixes = [[0x16], [0x16, 0x03, 0x01, 0x02, 0x00, 0x01]];
@@ -97,7 +97,7 @@ describe('TLS', () => {
       return client;
     });
     expect((await (await connectSecurely(address)).request('ping')).pong).to.equal(true);
-    // One that has closed its side as well, and one that has done so after the handshake.
+    // One client that half-closes during the handshake, and one that does so afterwards.
     stuck[0]?.end();
     const halfOpen = await connectSecurely(address, undefined, { allowHalfOpen: true });
     halfOpen.end();

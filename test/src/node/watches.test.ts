@@ -201,7 +201,7 @@ describe('watches of real nodes', function () {
     expect(lines.at(-1)?.closed).to.include({ code: 'SHUTTING_DOWN', resume: rev + 1 });
   });
 
-  // The last one, since it has a cluster of its own.
+  // This test runs last, because it starts its own cluster.
   long.it('a watch before the oldest revision of --history-revisions gets COMPACTED', async () => {
     await cluster.stop();
     cluster = await startCluster({

@@ -161,7 +161,7 @@ describe('watches', () => {
       withSeed(random => {
         for (let game = 0; game < 30; game += 1) {
           const fixture = new WatchFixture({ revisions: 100_000, characters: 100_000_000 });
-          fixture.manualClock.cost = random.pick([0, 1, 4, 20]); // 20: one step takes longer than a turn
+          fixture.manualClock.cost = random.pick([0, 1, 4, 20]); // 20: one step exceeds the time budget of an iteration
           const watches: { reader: Reader; key?: string; prefix?: string; from: number }[] = [];
           for (let step = 0; step < 400; step += 1) {
             const key = random.pick(['/a', '/a/b', '/a/b/c', '/b', '/\u{1f600}']);
@@ -294,7 +294,7 @@ describe('watches', () => {
     received.clear();
     addReader();
     fixture.manualClock.run();
-    expect([...received], 'it is not kept for ever').to.not.include(text);
+    expect([...received], 'the text is not retained forever').to.not.include(text);
   });
 
   long.unless(IS_MUTATION_RUN)(

@@ -103,7 +103,7 @@ describe('the time and author of a revision', () => {
       apply(store, { op: 'refused', logins, at: 3_000 });
       expect(store.accessLog.rights.at(-1)).to.include({ op: 'set-role', name: 'r1', rev: store.rev });
       expect(store.accessLog.logins).to.have.length(1_000);
-      // A record of the history, and not of a role itself, whose request was as long.
+      // This must be a record of the audit log, not the role's own record, which is about as long.
       const [record] = [...serializeStore(store)].filter(record =>
         Object.hasOwn(record as object, 'history'),
       );

@@ -45,8 +45,8 @@ describe('decoding text files', () => {
       Buffer.from('name', 'utf16le'),
       'a.conf is UTF-16 without a byte-order mark',
     ],
-    ['a file in UTF-16 with a lone surrogate is refused', utf16('a\ud800b'), 'a.conf is invalid UTF-16'],
-    ['a file in UTF-32 is refused', Buffer.from([0xff, 0xfe, 0, 0, 0x61, 0, 0, 0]), 'a.conf is UTF-32'],
+    ['a file in UTF-16 with a lone surrogate is rejected', utf16('a\ud800b'), 'a.conf is invalid UTF-16'],
+    ['a file in UTF-32 is rejected', Buffer.from([0xff, 0xfe, 0, 0, 0x61, 0, 0, 0]), 'a.conf is UTF-32'],
   ];
   for (const [title, bytes, message] of rejected)
     it(title, () => {

@@ -203,7 +203,7 @@ describe('the client', () => {
     expect(() => connect('127.0.0.1')).to.throw(RaftlineError, 'it has no port');
     expect(() => connect('')).to.throw(RaftlineError, 'no address');
     expect(() => connect(['127.0.0.1:0'])).to.throw(RaftlineError, 'port 0');
-    expect(await client.get('/k'), 'and goes on').to.include({ value: null });
+    expect(await client.get('/k'), 'the client still works').to.include({ value: null });
   });
 
   it('a client accepts addresses in every notation, and tries them in turn', async () => {

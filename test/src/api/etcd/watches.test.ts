@@ -14,7 +14,7 @@ const directory = fileURLToPath(new URL('../../../../../proto/etcd', import.meta
 const definition = loadSync('rpc.proto', { includeDirs: [directory], longs: Number, enums: String });
 const { Watch } = loadPackageDefinition(definition).etcdserverpb as Any;
 
-/** The call of a client, message by message. */
+/** A client's watch stream, read one message at a time. */
 class Stream {
   readonly #client: Any;
   readonly call: ClientDuplexStream<object, Any>;

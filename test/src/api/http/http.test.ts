@@ -39,7 +39,7 @@ describe('the HTTP port', () => {
       http,
     });
     client = await LineClient.connect(node.address);
-    await eventually('it leads', async () => (await get('/readyz')).status === 200);
+    await eventually('the node is the leader', async () => (await get('/readyz')).status === 200);
   });
 
   after(async () => {
@@ -211,7 +211,10 @@ describe('the HTTP port', () => {
     const first = await set('/wait/a', '1');
     const lateWait = get(`/keys/wait/a?wait=${first}`);
     const prefixWait = get(`/keys/wait/?wait=${first}`);
-    await eventually('both watch', async () => (await client.request('status')).watches === 2);
+    await eventually(
+      'both long polls are waiting',
+      async () => (await client.request('status')).watches === 2,
+    );
     await set('/other', '1');
     await set('/wait/a', '2');
     expect((await lateWait).text).to.equal('2');
@@ -222,7 +225,7 @@ describe('the HTTP port', () => {
     const removed = get(`/keys/wait/a?wait=${headers['raftline-rev']}`);
     await client.request({ op: 'remove', key: '/wait/a' });
     expect((await removed).status).to.equal(404);
-    await eventually('nobody watches any more', async () => (await client.request('status')).watches === 0);
+    await eventually('no long poll is waiting', async () => (await client.request('status')).watches === 0);
   });
 
   it('/changes lists the history of a key or of the keys below a path', async () => {
@@ -313,9 +316,12 @@ describe('the HTTP port', () => {
       expect((await get('/keys/a', {}, 'GET', other)).status).to.equal(503);
       const line = await LineClient.connect(other.address);
       await line.request({ op: 'init', nodes: { n1: other.address } });
-      await eventually('it leads', async () => (await get('/readyz', {}, 'GET', other)).status === 200);
+      await eventually(
+        'the node is the leader',
+        async () => (await get('/readyz', {}, 'GET', other)).status === 200,
+      );
       const waiting = get('/keys/a?wait=0', {}, 'GET', other);
-      await eventually('it waits', async () => (await line.request('status')).watches === 1);
+      await eventually('the long poll is waiting', async () => (await line.request('status')).watches === 1);
       await line.close();
       await other.close();
       expect((await waiting).status).to.equal(503);
