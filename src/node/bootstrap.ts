@@ -46,7 +46,7 @@ export interface BootstrapOptions {
   readonly comparesDirectories: boolean;
   /** How long to listen for members that are not in `nodes` before bootstrapping. */
   readonly delayMs: number;
-  readonly ask: StatusQuery;
+  readonly queryStatus: StatusQuery;
   readonly clock: Clock;
   /** Starts the cluster of `--nodes`. `peers`: the data-directory ids of the other nodes, as far as they are known. */
   readonly startCluster: (peers: Readonly<Record<string, string>>) => void;
@@ -154,7 +154,7 @@ export class Bootstrap {
     let pendingCount = this.#peers.length;
     if (pendingCount === 0) this.#onPollDone();
     for (const node of this.#peers) {
-      this.#options.ask(node, STATUS_TIMEOUT_MS, status => {
+      this.#options.queryStatus(node, STATUS_TIMEOUT_MS, status => {
         if (this.#isStopped) return;
         const observation = this.#classifyPeer(node, status);
         this.#observations.set(node.id, observation);

@@ -62,7 +62,7 @@ export interface RaftNodeOptions {
   readonly dial: Dial;
   readonly codec: Codec<NodeMessage>;
   /** Asks a node that should be added for its status. */
-  readonly ask: StatusQuery;
+  readonly queryStatus: StatusQuery;
   /** The certificates and the secret, which `init` needs to reach the other nodes. */
   readonly security?: Security;
   /** The HTTP proxy for connections to other nodes, which `init` uses too. */
@@ -146,7 +146,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     this.#guard = new SplitBrainGuard({
       id: options.id,
       instance: options.journal.instance,
-      ask: options.ask,
+      queryStatus: options.queryStatus,
       clock: options.clock,
       local: () => this.#localCluster,
       fence: peer => this.#fence(peer),
@@ -184,7 +184,15 @@ export class RaftNode implements ServedNode, PeerAcceptor {
 
   /** Waits until this empty node may bootstrap the cluster of `nodes`, or is added to another. */
   #startBootstrap(nodes: readonly NodeAddress[] | undefined): void {
-    const { id, stage, journal, ask, clock, timing = DEFAULT_TIMING, bootstrapDelayMs = 0 } = this.#options;
+    const {
+      id,
+      stage,
+      journal,
+      queryStatus,
+      clock,
+      timing = DEFAULT_TIMING,
+      bootstrapDelayMs = 0,
+    } = this.#options;
     const soleFounder = nodes?.length === 1;
     this.#bootstrap = new Bootstrap({
       id,
@@ -194,7 +202,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
       comparesDirectories: supportsMembershipChanges(stage),
       // Requests must outlast the delay, and they wait only as long as for a leader.
       delayMs: supportsMembershipChanges(stage) ? Math.min(bootstrapDelayMs, leaderTimeoutOf(timing) / 2) : 0,
-      ask,
+      queryStatus,
       clock,
       startCluster: peers => this.#startCluster(nodes ?? [], { peers, soleFounder }),
       saveDataLoss: () => this.#metadata.tryWrite(() => journal.directory.setLost()),

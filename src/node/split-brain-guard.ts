@@ -25,7 +25,7 @@ export interface SplitBrainGuardOptions {
   readonly id: string;
   /** The data-directory id of this node. */
   readonly instance: string;
-  readonly ask: StatusQuery;
+  readonly queryStatus: StatusQuery;
   readonly clock: Clock;
   /** Undefined while this node serves no cluster. */
   readonly local: () => LocalCluster | undefined;
@@ -67,7 +67,7 @@ export class SplitBrainGuard {
 
   /** Examines a handshake that this node has rejected. */
   inspect(handshake: Readonly<Record<string, unknown>>): void {
-    const { id, ask } = this.#options;
+    const { id, queryStatus } = this.#options;
     const { cluster, origin, to, expects } = handshake;
     const local = this.#options.local();
     const peer = dialableCaller(handshake);
@@ -76,7 +76,7 @@ export class SplitBrainGuard {
     if (cluster === local.cluster && !isOtherOrigin) return;
     if (this.#pending.has(peer.id) || this.#pending.size >= MAX_CLAIMS) return;
     this.#pending.add(peer.id);
-    ask(peer, STATUS_TIMEOUT_MS, status => {
+    queryStatus(peer, STATUS_TIMEOUT_MS, status => {
       this.#pending.delete(peer.id);
       this.#evaluateClaim(
         { peer, cluster, expects: typeof expects === 'string' ? expects : undefined },

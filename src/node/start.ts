@@ -172,7 +172,13 @@ export async function startRaftNode(options: NodeOptions, stage: RaftStage): Pro
     const dial = await createDialer(options);
     const clock = new PacedClock(systemClock);
     const { security = NO_SECURITY, peerProxy } = options;
-    const ports = { dial, codec: raftCodec, ask: createStatusQuery(options), clock, random: Math.random };
+    const ports = {
+      dial,
+      codec: raftCodec,
+      queryStatus: createStatusQuery(options),
+      clock,
+      random: Math.random,
+    };
     const address = formatAddress(options.listen);
     const node = new RaftNode(
       {

@@ -28,7 +28,7 @@ export type StatusQuery = (node: NodeAddress, timeout: number, done: (status: Ou
 /** What is needed to validate a node that joins the cluster or changes its address. */
 export interface AdmissionOptions {
   readonly cluster: string;
-  readonly ask: StatusQuery;
+  readonly queryStatus: StatusQuery;
   /** The data-directory id that the node had when this node first met it. */
   readonly directoryIdOf: (id: string) => string | undefined;
 }
@@ -142,7 +142,7 @@ export class MembershipChanges {
       );
     const remainingMs = responder.deadline - this.#context.clock.now();
     const timeout = Math.min(STATUS_TIMEOUT_MS, Math.max(1, remainingMs / 2));
-    this.#admission.ask(node, timeout, status => {
+    this.#admission.queryStatus(node, timeout, status => {
       this.#replyOnError(responder, () => {
         const instance = this.#validateJoiningNode(node, status);
         // Another change may have started meanwhile, or this node may no longer lead.

@@ -153,7 +153,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     isAbsent,
     holds = NO_HOLDS,
     cluster = '',
-    ask = unsupportedStatusQuery,
+    queryStatus = unsupportedStatusQuery,
     directoryIdOf = () => undefined,
     onOutvoted = () => {},
     onSweep = () => {},
@@ -209,7 +209,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     this.#origin = new ClusterOrigin(context, random);
     this.#membership = new MembershipChanges(context, this.#origin, this.#cluster, {
       cluster,
-      ask,
+      queryStatus,
       directoryIdOf,
     });
     this.#compaction = new Compaction(context, limits, (loaded, index) =>
