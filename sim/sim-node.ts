@@ -201,7 +201,7 @@ export class SimNode implements LinkEnd {
         journal,
         dial,
         codec: simCodec,
-        ask: this.#options.queryStatus(this),
+        queryStatus: this.#options.queryStatus(this),
         clock: loop.clock,
         random: () => random.next(),
         limits: this.#options.limits,

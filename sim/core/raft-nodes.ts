@@ -105,7 +105,7 @@ export class RaftNodes implements Nodes {
       random: () => world.random(),
       limits: this.#stage.number < OPS.snapshot.stage ? NO_COMPACTION : COMPACTION_LIMITS,
       cluster: CLUSTER_ID,
-      ask: this.#statusQueryFrom(id),
+      queryStatus: this.#statusQueryFrom(id),
     });
     const client = new PageClient(push => world.onWatchEvent(id, push));
     node.process = { replica, startedAt: world.now, links, pending: new Set(), client };
