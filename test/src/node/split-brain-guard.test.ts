@@ -25,7 +25,7 @@ function outcomeIn({ local, handshake, status }: GuardInputs): 'fenced' | 'repor
     id: 'n1',
     instance: OWN_INSTANCE,
     clock: systemClock,
-    ask: (_node, _timeout, done) => done(reply),
+    queryStatus: (_node, _timeout, done) => done(reply),
     local: () => ({ cluster: 'c', origin: 'second', isSuccessor: false, isUnconfirmed: false, ...local }),
     fence: () => {
       isFenced = true;

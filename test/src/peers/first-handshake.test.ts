@@ -30,7 +30,7 @@ describe('stage 8: the first handshake between two nodes', () => {
         journal: journal.opened,
         dial: () => ({ isUp: false, send: () => false, redial: () => {}, reset: () => {}, close: () => {} }),
         codec: raftCodec,
-        ask: () => {},
+        queryStatus: () => {},
         clock: systemClock,
         random: () => 0.5,
         server: () => ({ connections: 0, uptime: 0 }) as LineServer,

@@ -54,7 +54,7 @@ class SingleNode {
         },
       },
       random: () => 0.5,
-      ask: ({ id }, _timeout, done) =>
+      queryStatus: ({ id }, _timeout, done) =>
         done({ ok: true, rev: 0, node: id, stage: 8, instance: id, role: 'uninitialised', level: 99 }),
     });
   }
