@@ -95,8 +95,6 @@ function throwSyntaxError(before: string, part: string, after: string, line: num
   const errorOffset = problem === undefined ? part.search(/[^\s,[]/) : problem.at - before.length;
   const index = Math.max(0, errorOffset);
   const reason =
-    problem === undefined
-      ? 'does not fit: only objects with "key" and "value" belong here'
-      : `is not JSON: ${problem.reason}`;
+    problem === undefined ? 'is not an object with "key" and "value"' : `is not JSON: ${problem.reason}`;
   throw new UsageError(`import: line ${line + lineAt(part, index) - 1} ${reason}`);
 }

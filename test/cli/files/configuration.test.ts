@@ -295,7 +295,7 @@ describe('managing configuration from the command line', function () {
         [`[${item}\n${item}]`, 'line 2 is not JSON: a comma is missing'],
         [`[\n${item}`, 'line 2 is not JSON: the text ends here, and the closing ] is missing'],
         [`[\n${item.slice(0, -1)}`, 'line 2 is not JSON: the text ends here, and the closing } is missing'],
-        [`[${item},\n 7]`, 'line 2 does not fit: only objects with "key" and "value" belong here'],
+        [`[${item},\n 7]`, 'line 2 is not an object with "key" and "value"'],
         ['[{\n"key":"/wrong/a",\n"value":NaN}]', 'line 3 is not JSON: a string needs "double quotes"'],
         [`[${item},\n{"key":"/wrong/b"}]`, 'line 2 is not an object with "key" and "value"'],
         ['hello', 'name its format with --format'],
