@@ -145,7 +145,7 @@ describe('the page for users of other stores', function () {
     expect(Object.fromEntries(found.map(({ key, value }) => [key, value]))).to.deep.equal(UNUSUAL_ENTRIES);
   }
 
-  it('the commands for users of etcd work, and all keys can be moved there and back', async function () {
+  long.it('the commands for users of etcd work, and all keys can be moved there and back', async function () {
     const isInstalled = hasPrograms('etcd', 'etcdctl', 'jq');
     if (isInstalled) {
       const [clients = '', peers = ''] = (await freeAddresses(2)).map(address => `http://${address}`);

@@ -8,7 +8,7 @@ import { expect } from 'chai';
 import type { Cluster } from '../../lab/cluster/cluster.ts';
 import { slowdownFactor } from '../../sim/deadline.ts';
 import { startCluster } from '../shared/cluster.ts';
-import { long } from '../shared/long.ts';
+import { long, RUNS_LONG_TESTS } from '../shared/long.ts';
 import { skip } from '../shared/skip.ts';
 
 const directory = fileURLToPath(new URL('../../../examples/', import.meta.url));
@@ -89,7 +89,7 @@ describe('the examples', function () {
 
   before(async () => {
     data = mkdtempSync(join(tmpdir(), 'raftline-examples-'));
-    cluster = await startCluster({ nodes: 3, data });
+    cluster = await startCluster({ nodes: RUNS_LONG_TESTS ? 3 : 1, data });
     await cluster.waitForLeader();
   });
 

@@ -83,7 +83,7 @@ describe('the files of the package', function () {
 
   it('git ignores the credentials and backups that the manual creates', function () {
     cpSync(join(root, '.gitignore'), join(directory, '.gitignore'));
-    if (run('git', ['init', '-q'], directory).status !== 0) this.skip();
+    if (run('git', ['init', '-q'], directory).status !== 0) skip(this, 'needs git');
     const files = [
       'certs/ca.key',
       'secret',
@@ -110,11 +110,11 @@ describe('the files of the package', function () {
         ['add', '-A'],
         [...author, 'commit', '-q', '-m', 'all'],
       ])
-        if (run('git', args, directory).status !== 0) this.skip();
+        if (run('git', args, directory).status !== 0) skip(this, 'needs git');
       const url = `git+file://${directory}`;
       const flags = ['--global', '--install-links', '--prefix', join(directory, 'prefix'), '--offline'];
       const { status, stderr, error } = run('npm', ['install', ...flags, url], directory);
-      if (error !== undefined) this.skip();
+      if (error !== undefined) skip(this, 'needs npm');
       expect(status).to.not.equal(0);
       expect(stderr)
         .to.include(`npm pack "${url}`)
@@ -477,7 +477,7 @@ describe('the package with the client alone', function () {
     }
   });
 
-  it('require loads the client where it cannot load ES modules, as in Jest', async () => {
+  long.it('require loads the client where it cannot load ES modules, as in Jest', async () => {
     const store = await startStore();
     try {
       const program = `const { connect } = require('raftline');
@@ -491,7 +491,7 @@ describe('the package with the client alone', function () {
     }
   });
 
-  it('a bundler makes a single file of a program and the client, also without gRPC', async () => {
+  long.it('a bundler makes a single file of a program and the client, also without gRPC', async () => {
     installAlone();
     const { build } = await import('esbuild');
     const store = await startStore();
