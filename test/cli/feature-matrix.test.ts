@@ -18,6 +18,7 @@ import { startNode, type TestOptions } from '../shared/nodes.ts';
 import { cheapHash } from '../shared/passwords.ts';
 import { connectWithLongTimeout } from '../shared/patient-client.ts';
 import { Program, type RunResult, raftline, runInProcess } from '../shared/program.ts';
+import { allowWarnings } from '../shared/warnings.ts';
 
 /*
  * Runs every client command against every feature of the store. COMMANDS has the usual result of each command line,
@@ -104,8 +105,10 @@ const COMMANDS = {
 } as const satisfies Record<string, Outcome>;
 type Line = keyof typeof COMMANDS;
 
-/** Commands that have their own tests of these features, or that send no client requests. */
-const OTHER_COMMANDS = 'import mirror serve lab restore discover recover reset-user certs log'.split(' ');
+/** `checkRecovery` runs these, which need a data directory. */
+const OFFLINE_COMMANDS = ['log', 'recover', 'reset-user', 'restore'];
+/** These have their own tests of the features, or do not depend on the content of a store. */
+const OTHER_COMMANDS = ['import', 'mirror', 'serve', 'lab', 'discover', 'certs'];
 
 const FILES = {
   'both.liquid': '{{ "{p}a" | key }} {{ "{p}b" | key }}',
@@ -120,6 +123,7 @@ class Fixture {
   readonly directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
   env: Record<string, string> = {};
   address = '';
+  data = '';
   admin!: Client;
   readonly #clients: Client[] = [];
   #node: RunningNode | undefined;
@@ -127,11 +131,12 @@ class Fixture {
 
   /** Starts a new cluster, with the keys of a backup if one is given. */
   async start(backup?: string, options: TestOptions = {}): Promise<void> {
-    await this.#stop();
-    this.address = await freeAddress();
+    await this.stop();
+    this.address ||= await freeAddress();
     this.env = { RAFTLINE_ADDRESS: this.address };
     this.#starts += 1;
     const data = join(this.directory, `data-${this.#starts}`);
+    this.data = data;
     const listen = parseAddress(this.address);
     if (backup !== undefined) {
       const restored = await runInProcess([
@@ -193,13 +198,19 @@ class Fixture {
     return path;
   }
 
-  async #stop(): Promise<void> {
+  /** Starts the stopped node again with its data. */
+  async resume(): Promise<void> {
+    this.#node = await startNode(8, { listen: parseAddress(this.address), data: this.data });
+  }
+
+  async stop(): Promise<void> {
     await Promise.all(this.#clients.splice(0).map(client => client.close()));
     await this.#node?.close();
+    this.#node = undefined;
   }
 
   async close(): Promise<void> {
-    await this.#stop();
+    await this.stop();
     rmSync(this.directory, { recursive: true, force: true });
   }
 }
@@ -271,7 +282,19 @@ const auth: Feature = {
       );
     });
 
+    long.it('the prompt continues after a denied command', async () => {
+      const input = 'get /other/a\nset /app/prompt 1\n';
+      const { status, out, err } = await raftline(['repl', '--timeout', '60s'], {
+        input,
+        env: fixture().env,
+      });
+      expect(err).to.include('DENIED');
+      expect(out).to.include('/app/prompt is set');
+      expect(status).to.equal(0);
+    });
+
     it('env and export --as accept the permitted prefix without its slash', async () => {
+      await fixture().admin.set('/app/slash', '1');
       expect(await fixture().run('env', '/app')).to.include({ status: 0 });
       expect(await fixture().run('export', '/app', '--as', '/copy')).to.include({ status: 0 });
     });
@@ -307,7 +330,7 @@ const auth: Feature = {
           await eventually('env reports it', () => server.errors.includes('keeps its current variables'));
           expect(server.child.exitCode).to.equal(null);
         } finally {
-          await Promise.all([server, ...watchers].map(program => program.end()));
+          await Promise.all([server, ...watchers].map(program => program.terminate()));
           await registration.withdraw();
         }
       },
@@ -334,6 +357,8 @@ function quotas(): Feature {
     outcomes: {
       ...ADMIN_OUTCOMES,
       ...outcomesOf(/--ttl|^lease grant|^set \{p\}c/, OVER_QUOTA),
+      // The TTL of an existing key takes no lease of the quota.
+      'set {p}b 3 --ttl 600': [0, 'for 600 s'],
     },
     tests(fixture) {
       long.it(
@@ -366,7 +391,7 @@ function quotas(): Feature {
             await admin.set('/watched/b', '4');
             await program.waitForOutput(/^34$/m);
           } finally {
-            await program.end();
+            await program.terminate();
             await admin.request('set-role', { role: 'app', limits: { watches: 1 } });
           }
         },
@@ -408,6 +433,30 @@ const binaryValues: Feature = {
       const asBytes = await fixture().run('export', '/files/', '--to', out, '--bytes');
       expect(asBytes).to.deep.equal({ status: 0, out: '1 file written, 1 file unchanged\n', err: '' });
       expect(readFileSync(join(out, 'a'))).to.deep.equal(BYTES);
+    });
+
+    it('with --bytes, a directory survives an import and an export byte for byte', async () => {
+      const files = {
+        keystore: BYTES,
+        empty: Buffer.alloc(0),
+        text: Buffer.from('\ufeffgrün\r\n'),
+        utf16: Buffer.from('\ufeffgrün', 'utf16le'),
+        latin1: Buffer.from('grün', 'latin1'),
+        zeros: Buffer.alloc(300_000),
+        'data-url': Buffer.from(BINARY_VALUE),
+      };
+      const [source, copy] = [join(fixture().directory, 'source'), join(fixture().directory, 'copy')];
+      mkdirSync(source);
+      for (const [name, bytes] of Object.entries(files)) writeFileSync(join(source, name), bytes);
+      expect(await fixture().run('import', source, '--prefix', '/trip/', '--bytes')).to.include({
+        status: 0,
+      });
+      expect(await fixture().run('export', '/trip/', '--to', copy, '--bytes')).to.include({
+        status: 0,
+        err: '',
+      });
+      for (const [name, bytes] of Object.entries(files))
+        expect(readFileSync(join(copy, name)).equals(bytes), name).to.equal(true);
     });
 
     it('render --bytes writes the bytes of each binary value, even if one starts with another', async () => {
@@ -547,12 +596,44 @@ async function checkLine(fixture: Fixture, feature: Feature, line: Line, index: 
   expect(out + err).to.include(fill(text));
 }
 
+/** Runs the commands that work on files, and checks that the keys and the feature level survive them. */
+async function checkRecovery(fixture: Fixture): Promise<void> {
+  const { data, address, directory } = fixture;
+  const login = { RAFTLINE_USER: 'root', RAFTLINE_PASSWORD: PASSWORD };
+  if (fixture.env.RAFTLINE_USER !== undefined) Object.assign(fixture.env, login);
+  const exportAll = (...flags: string[]) => fixture.run('export', '/app/', '--leased', ...flags);
+  const exported = await exportAll();
+  expect(exported.out).to.include('/app/0/a');
+  const { level } = await fixture.admin.status();
+  const backup = join(directory, 'last.ndjson.gz');
+  expect(await fixture.run('backup', backup)).to.include({ status: 0, err: '' });
+  expect(await exportAll('--from', backup)).to.deep.equal(exported);
+  await fixture.stop();
+  for (const args of [
+    ['restore', backup, '--data', join(directory, 'restored'), '--nodes', `n1=${address}`],
+    ['log', '--data', data],
+    ['recover', '--data', data, '--survivor', '--yes'],
+  ]) {
+    const { status, err } = await runInProcess(args);
+    expect(status, err).to.equal(0);
+  }
+  const reset = await raftline(['reset-user', 'rescue', '--data', data], { input: `${PASSWORD}\n` });
+  expect(reset.status, reset.err).to.equal(0);
+  await fixture.resume();
+  fixture.env.RAFTLINE_USER = 'rescue';
+  fixture.env.RAFTLINE_PASSWORD = PASSWORD;
+  await eventually('the user can log in', async () => (await fixture.run('whoami')).status === 0);
+  expect(await exportAll()).to.deep.equal(exported);
+  expect(JSON.parse((await fixture.run('status', '--json')).out)).to.include({ level });
+}
+
 describe('commands and features together', function () {
   this.timeout(120_000).slow(5_000);
+  allowWarnings();
 
   it('the table has every command', () => {
     const names = new Set(Object.keys(COMMANDS).map(line => line.split(' ')[0]));
-    expect([...names, ...OTHER_COMMANDS]).to.have.members(
+    expect([...names, ...OFFLINE_COMMANDS, ...OTHER_COMMANDS]).to.have.members(
       Object.keys({ ...CLIENT_COMMANDS, ...STANDALONE_COMMANDS }),
     );
   });
@@ -569,7 +650,38 @@ describe('commands and features together', function () {
       feature.tests?.(() => fixture);
       for (const [index, line] of (Object.keys(COMMANDS) as Line[]).entries())
         long.unless(feature.isQuick === true)(line, () => checkLine(fixture, feature, line, index));
+      long.it('the commands that work on backups and data directories keep the keys', () =>
+        checkRecovery(fixture),
+      );
     });
+
+  long.it(
+    'env --watch and render --watch follow a cluster that is restored at the same address',
+    async () => {
+      const fixture = new Fixture();
+      const programs: Program[] = [];
+      try {
+        await fixture.start();
+        await fixture.admin.set('/app/a', 'saved');
+        const backup = join(fixture.directory, 'all.ndjson');
+        await fixture.run('backup', backup);
+        await fixture.admin.set('/app/a', 'lost');
+        const template = fixture.write('a.liquid', '{{ "/app/a" | key }}');
+        const out = join(fixture.directory, 'a');
+        for (const args of [
+          ['env', '/app/', '--watch', '--', 'sh', '-c', 'echo $A; exec sleep 600'],
+          ['render', template, '--out', out, '--watch', '--then', `cat ${out}`],
+        ])
+          programs.push(new Program(['--timeout', '60s', ...args], 'ignore', fixture.env));
+        for (const program of programs) await program.waitForOutput(/lost/);
+        await fixture.start(backup);
+        for (const program of programs) await program.waitForOutput(/saved/);
+      } finally {
+        await Promise.all(programs.map(program => program.terminate()));
+        await fixture.close();
+      }
+    },
+  );
 
   it('after an upgrade from a level without timestamps, export --at gives the right keys or an error', async () => {
     const fixture = new Fixture();

@@ -174,6 +174,12 @@ export class Program {
     return this.waitForOutput(pattern);
   }
 
+  /** Stops the process with SIGTERM. Unlike `end`, this also reaches a command that it has only just started. */
+  async terminate(): Promise<void> {
+    this.child.kill('SIGTERM');
+    await this.exit;
+  }
+
   /** Kills the process. */
   async end(): Promise<void> {
     if (this.child.exitCode === null && this.child.signalCode === null) this.child.kill('SIGKILL');

@@ -24,7 +24,7 @@ describe('the commands that act on keys', function () {
     env = { RAFTLINE_ADDRESS: cluster.address('n1') };
     client = connectWithLongTimeout(cluster.address('n1'));
   });
-  afterEach(() => Promise.all(programs.splice(0).map(program => program.end())));
+  afterEach(() => Promise.all(programs.splice(0).map(program => program.terminate())));
   after(async () => {
     await client.close();
     await cluster.close();
