@@ -51,8 +51,12 @@ interface Flags {
   readonly only: readonly string[] | undefined;
 }
 
-function selectTables(allTables: readonly Table[], { tables, only }: Flags): Table[] {
-  const names = [...allTables, ...FIGURES].map(({ name }) => name);
+function selectTables(
+  allTables: readonly Table[],
+  figures: readonly Figure[],
+  { tables, only }: Flags,
+): Table[] {
+  const names = [...allTables, ...figures].map(({ name }) => name);
   for (const name of tables ?? []) {
     if (!names.includes(name))
       throw new Error(`unknown table "${name}"; expected one of ${names.join(', ')}`);
@@ -119,7 +123,7 @@ async function main(): Promise<void> {
       : values.transports
         ? [[transportsTable()], [transportBytes]]
         : [allTables(etcd), FIGURES];
-  const tables = selectTables(suiteTables, flags);
+  const tables = selectTables(suiteTables, suiteFigures, flags);
   // `--only` selects table rows, so it excludes the standalone measurements.
   const figures = flags.only ? [] : suiteFigures.filter(({ name }) => flags.tables?.includes(name) ?? true);
   const plan = values.quick ? QUICK_PLAN : FULL_PLAN;
