@@ -353,8 +353,7 @@ describe('raftline lab', () => {
     });
 
     for (const signal of ['SIGTERM', 'SIGKILL'] as const) {
-      const test = signal === 'SIGTERM' ? it : long.it;
-      test(`no process remains when npm gets ${signal}`, async () => {
+      long.it(`no process remains when npm gets ${signal}`, async () => {
         const npm = spawn('npm', ['start', '--', '0'], { cwd: root, stdio: ['ignore', 'pipe', 'ignore'] });
         let output = '';
         npm.stdout.on('data', chunk => {
