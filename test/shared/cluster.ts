@@ -17,14 +17,16 @@ export function timeoutFactor(): number {
 
 /**
  * Starts a cluster of node processes. Election timeouts are longer on a busy machine, so that a leader that waits for a
- * CPU does not count as dead. Without `data`, the nodes use a temporary directory, which `stop()` removes.
+ * CPU does not count as dead, unless `flags` sets one. Without `data`, the nodes use a temporary directory, which `stop()`
+ * removes.
  */
 export async function startCluster(options: ClusterOptions): Promise<Cluster> {
   const { tick, heartbeatTicks, electionTicks } = DEFAULT_TIMING;
   const factor = timeoutFactor();
   const flagOf = (ticks: number) => String(Math.round(factor * ticks * tick));
   const timing = ['--heartbeat', flagOf(heartbeatTicks), '--election-timeout', flagOf(electionTicks)];
-  const flags = [...timing, ...(options.flags ?? [])];
+  const { flags: ownFlags = [] } = options;
+  const flags = ownFlags.includes('--election-timeout') ? ownFlags : [...timing, ...ownFlags];
   if (options.data !== undefined) return Cluster.start({ ...options, flags });
   const data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
   const cluster = await Cluster.start({ ...options, flags, data });
