@@ -2,10 +2,12 @@ import type { AddressList } from './addresses.ts';
 import { Call } from './call.ts';
 import { type ClusterId, clusterIdOf, isSameCluster } from './cluster-identity.ts';
 import type { Dial, DialledAddress, Link, LinkOwner, Reply } from './link.ts';
-import { clearTimeout, performance, setTimeout } from './timers.ts';
+import { clearInterval, performance, setInterval } from './timers.ts';
 
 /** How long requests wait for addresses that do not reply. */
 export const SURVEY_TIMEOUT_MS = 500;
+/** The timeout is counted in ticks, so that a stall of this process does not use it up before the replies are read. */
+const SURVEY_TICKS = 20;
 
 /** The cluster that responds at an address. */
 export interface Sighting extends ClusterId {
@@ -88,7 +90,11 @@ export class ClusterSurvey implements LinkOwner {
     this.#timeoutMs = timeoutMs;
     this.#onDone = onDone;
     this.#links = new Set(addresses.map(address => dial(address, this)));
-    this.#timer = setTimeout(() => this.#finish(), timeoutMs);
+    let ticksLeft = SURVEY_TICKS;
+    this.#timer = setInterval(() => {
+      ticksLeft -= 1;
+      if (ticksLeft === 0) this.#finish();
+    }, timeoutMs / SURVEY_TICKS);
   }
 
   onOpen(link: Link): void {
@@ -122,7 +128,7 @@ export class ClusterSurvey implements LinkOwner {
 
   /** Closes the connections without calling `onDone`. */
   cancel(): void {
-    clearTimeout(this.#timer);
+    clearInterval(this.#timer);
     const links = [...this.#links];
     this.#links.clear();
     for (const link of links) link.destroy('was surveyed');

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { joinCluster } from '../../cli/cluster/join.ts';
 import { type ClientError, connect } from '../../client/client.ts';
+import { SURVEY_TIMEOUT_MS } from '../../client/cluster-survey.ts';
 import { Security } from '../../src/net/security.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';
 import { eventually } from '../shared/cluster.ts';
@@ -60,6 +61,19 @@ describe('a client whose addresses lead to two clusters', function () {
       await client.set('/name', 'x');
     });
   }
+
+  long.it('a client that stalls during the comparison still notices the other cluster', async () => {
+    const client = closeLater(connect(addresses(['a', 'b']), { shuffle: false }));
+    // Every iteration of the event loop then takes longer than the comparison may.
+    const stall = setInterval(
+      () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, SURVEY_TIMEOUT_MS),
+      1,
+    );
+    const error = await failureOf<ClientError>(client.get('/name', { timeout: 60_000 })).finally(() =>
+      clearInterval(stall),
+    );
+    expect(error).to.include({ code: 'CLUSTER_MISMATCH' });
+  });
 
   long.it('commands fail and name both clusters', async () => {
     const file = join(directory, 'backup');
