@@ -602,8 +602,9 @@ async function checkRecovery(fixture: Fixture): Promise<void> {
   const login = { RAFTLINE_USER: 'root', RAFTLINE_PASSWORD: PASSWORD };
   if (fixture.env.RAFTLINE_USER !== undefined) Object.assign(fixture.env, login);
   const exportAll = (...flags: string[]) => fixture.run('export', '/app/', '--leased', ...flags);
+  await seed(fixture.admin, '/app/last/', BINARY_VALUE);
   const exported = await exportAll();
-  expect(exported.out).to.include('/app/0/a');
+  expect(exported.out).to.include('/app/last/a');
   const { level } = await fixture.admin.status();
   const backup = join(directory, 'last.ndjson.gz');
   expect(await fixture.run('backup', backup)).to.include({ status: 0, err: '' });
@@ -629,7 +630,7 @@ async function checkRecovery(fixture: Fixture): Promise<void> {
 
 describe('commands and features together', function () {
   this.timeout(120_000).slow(5_000);
-  allowWarnings();
+  allowWarnings('user-reset');
 
   it('the table has every command', () => {
     const names = new Set(Object.keys(COMMANDS).map(line => line.split(' ')[0]));

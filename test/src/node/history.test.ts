@@ -130,7 +130,9 @@ describe('point-in-time reads and the audit log', function () {
       ]) {
         const { status, out, err } = await raftline(['export', ...flags, ...address]);
         expect([status, out]).to.deep.equal([1, '']);
-        expect(err).to.match(/oldest .* revision \d+, of 20\d\d-\d\d-\d\d \d\d:\d\d:\d\d; .*--history-time/);
+        expect(err).to.match(
+          /oldest available revision is \d+, of 20\d\d-\d\d-\d\d \d\d:\d\d:\d\d; .*--history-time/,
+        );
       }
       const { err } = await raftline(['changes', '/', '--since', 'yesterday', ...address]);
       expect(err).to.match(/up to revision \d+, of .* has been compacted .*--history-time/);
