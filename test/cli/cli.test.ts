@@ -286,7 +286,7 @@ describe('the command line', () => {
     expect(invalidUtf8.err).to.include('not UTF-8').and.include('add --bytes');
   });
 
-  it('a file of any bytes comes back with get --bytes', async () => {
+  long.it('a file of any bytes comes back with get --bytes', async () => {
     for (const file of [Buffer.from([0x61, 0, 0xff, 0x0a]), Buffer.from('text\n')]) {
       expect((await run(['set', '/file', '-', '--bytes'], { input: file })).status).to.equal(0);
       const args = [PROGRAM, 'get', '/file', '--bytes', '--address', node.address];

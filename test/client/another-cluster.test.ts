@@ -50,46 +50,49 @@ describe('a client whose node now belongs to another cluster', function () {
   const reasonOf = (signal: AbortSignal) => (signal.reason as ClientError | undefined)?.code;
 
   for (const scheme of ['', 'grpc://']) {
-    it(`locks, leases and caches of the old cluster are reported as lost${scheme && ', over gRPC as well'}`, async () => {
-      const client = closeLater(connect(`${scheme}${address}`));
-      await client.set('/app/db', 'old');
-      const lock = await client.lock('job');
-      const lease = await client.lease(60);
-      const cached = client.cached('/app/');
-      const updates = collectUpdates(client);
-      await cached.ready;
-      await eventually('the watch has started', () => updates.length === 1);
-      await node.close();
-      const waiting = failureOf<ClientError>(client.set('/app/late', 'rests on the old cluster'));
-      await startCluster('second');
+    long.it(
+      `locks, leases and caches of the old cluster are reported as lost${scheme && ', over gRPC as well'}`,
+      async () => {
+        const client = closeLater(connect(`${scheme}${address}`));
+        await client.set('/app/db', 'old');
+        const lock = await client.lock('job');
+        const lease = await client.lease(60);
+        const cached = client.cached('/app/');
+        const updates = collectUpdates(client);
+        await cached.ready;
+        await eventually('the watch has started', () => updates.length === 1);
+        await node.close();
+        const waiting = failureOf<ClientError>(client.set('/app/late', 'rests on the old cluster'));
+        await startCluster('second');
 
-      // Another client of the new cluster gets the same revisions, lease id and session id.
-      const other = closeLater(connect(`${scheme}${address}`));
-      await other.set('/app/db', 'new');
-      const otherLock = await other.lock('job');
-      expect(otherLock.fence).to.equal(lock.fence);
+        // Another client of the new cluster gets the same revisions, lease id and session id.
+        const other = closeLater(connect(`${scheme}${address}`));
+        await other.set('/app/db', 'new');
+        const otherLock = await other.lock('job');
+        expect(otherLock.fence).to.equal(lock.fence);
 
-      expect(await waiting).to.include({ code: 'CLUSTER_MISMATCH', definite: true });
-      expect([lock.isHeld, lease.isHeld]).to.deep.equal([false, false]);
-      expect([reasonOf(lock.lost), reasonOf(lease.lost)]).to.deep.equal([
-        'CLUSTER_MISMATCH',
-        'CLUSTER_MISMATCH',
-      ]);
-      const guardError = await failureOf<ClientError>(client.set('/app/db', 'both', { if: lock.guard }));
-      expect(guardError.code).to.equal('CONFLICT');
-      await Promise.all([lock.release(), lease.revoke()]);
-      expect(
-        otherLock.isHeld && (await other.renew(1)).ok,
-        'the lease of the same number is another',
-      ).to.equal(true);
+        expect(await waiting).to.include({ code: 'CLUSTER_MISMATCH', definite: true });
+        expect([lock.isHeld, lease.isHeld]).to.deep.equal([false, false]);
+        expect([reasonOf(lock.lost), reasonOf(lease.lost)]).to.deep.equal([
+          'CLUSTER_MISMATCH',
+          'CLUSTER_MISMATCH',
+        ]);
+        const guardError = await failureOf<ClientError>(client.set('/app/db', 'both', { if: lock.guard }));
+        expect(guardError.code).to.equal('CONFLICT');
+        await Promise.all([lock.release(), lease.revoke()]);
+        expect(
+          otherLock.isHeld && (await other.renew(1)).ok,
+          'the lease of the same number is another',
+        ).to.equal(true);
 
-      await eventually('the cache has the keys of the new cluster', () => cached.get('/app/db') === 'new');
-      await eventually('the watch has reset', () => updates.length > 1);
-      expect(updates.slice(0, 2).map(({ type }) => type)).to.deep.equal(['reset', 'reset']);
-      const { mod } = await client.set('/app/on', 'done');
-      expect(await client.get('/app/on')).to.include({ value: 'done', mod });
-      await eventually('the watch receives the write', () => updates.at(-1)?.rev === mod);
-    });
+        await eventually('the cache has the keys of the new cluster', () => cached.get('/app/db') === 'new');
+        await eventually('the watch has reset', () => updates.length > 1);
+        expect(updates.slice(0, 2).map(({ type }) => type)).to.deep.equal(['reset', 'reset']);
+        const { mod } = await client.set('/app/on', 'done');
+        expect(await client.get('/app/on')).to.include({ value: 'done', mod });
+        await eventually('the watch receives the write', () => updates.at(-1)?.rev === mod);
+      },
+    );
   }
 
   long.it(

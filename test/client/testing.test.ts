@@ -63,7 +63,7 @@ describe('startStore: a store for application tests', function () {
     expect(await Promise.all(values)).to.deep.equal(['0', '1']);
   });
 
-  it('a client and its store work while a test has replaced the timers', async () => {
+  long.it('a client and its store work while a test has replaced the timers', async () => {
     mock.timers.enable({ apis: ['setTimeout', 'setInterval', 'setImmediate', 'Date'] });
     try {
       const client = clientOf(await start());
@@ -75,7 +75,7 @@ describe('startStore: a store for application tests', function () {
     }
   });
 
-  it('a closed store leaves neither a file nor a process', async () => {
+  long.it('a closed store leaves neither a file nor a process', async () => {
     const store = await start();
     await clientOf(store).set('/a', '1');
     expect(readdirSync(directory)).to.have.length(1);

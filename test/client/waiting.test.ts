@@ -130,7 +130,7 @@ describe('a client that starts before its cluster', function () {
     },
   );
 
-  it('with failFast, no call waits for the cluster', async () => {
+  long.it('with failFast, no call waits for the cluster', async () => {
     await Promise.all(fixture.cluster.nodes.map(node => node.kill()));
     const client = fixture.client(undefined, { failFast: true });
     const calls = [

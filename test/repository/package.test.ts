@@ -460,7 +460,7 @@ describe('the package with the client alone', function () {
     return packageDirectory;
   }
 
-  it('the client package runs without any other package, and is smaller than 1 MB', async () => {
+  long.it('the client package runs without any other package, and is smaller than 1 MB', async () => {
     const installed = installAlone();
     const { dependencies } = JSON.parse(readFileSync(join(installed, 'package.json'), 'utf8'));
     expect(dependencies).to.deep.equal({});

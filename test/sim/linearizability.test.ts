@@ -9,6 +9,7 @@ import {
   type Result,
 } from '../../sim/register.ts';
 import { Random } from '../../tools/shared/random.ts';
+import { long } from '../shared/long.ts';
 
 let clients = 0;
 
@@ -250,7 +251,7 @@ describe('the linearizability checker', () => {
     expect(Math.min(found.good, found.bad), 'histories of the rarer kind').to.be.above(500);
   });
 
-  it('histories of eight simultaneous clients are checked quickly', () => {
+  long.it('histories of eight simultaneous clients are checked quickly', () => {
     const history = longHistory(new Random(11), 8, 4_000);
     const verdict = checkLinearizable(history);
     expect(verdict).to.include({ ok: true });

@@ -80,16 +80,19 @@ describe('raftline certs', () => {
     });
     afterEach(() => rmSync(dir, { recursive: true }));
 
-    it('new certificates are signed by the CA whose key is present, wherever it is in ca.crt', async () => {
-      const ownCa = files('ca.crt');
-      const previousCa = readFileSync(join(directory, 'ca.crt'));
-      for (const bundle of [`${previousCa}${ownCa}`, `${ownCa}${previousCa}`]) {
-        writeFileSync(join(dir, 'ca.crt'), bundle);
-        await generate();
-        const certificate = new X509Certificate(files('n1.crt'));
-        expect(certificate.verify(new X509Certificate(ownCa).publicKey)).to.equal(true);
-      }
-    });
+    long.it(
+      'new certificates are signed by the CA whose key is present, wherever it is in ca.crt',
+      async () => {
+        const ownCa = files('ca.crt');
+        const previousCa = readFileSync(join(directory, 'ca.crt'));
+        for (const bundle of [`${previousCa}${ownCa}`, `${ownCa}${previousCa}`]) {
+          writeFileSync(join(dir, 'ca.crt'), bundle);
+          await generate();
+          const certificate = new X509Certificate(files('n1.crt'));
+          expect(certificate.verify(new X509Certificate(ownCa).publicKey)).to.equal(true);
+        }
+      },
+    );
 
     long.it('a copy of the previous CA is left unchanged', async () => {
       writeFileSync(join(dir, 'old-ca.crt'), readFileSync(join(directory, 'ca.crt')));

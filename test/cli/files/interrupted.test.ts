@@ -82,16 +82,19 @@ describe('a command that is interrupted between its renames', function () {
   const restore = (data: string, nodes = 'n1=127.0.0.1:1') =>
     runInProcess(['restore', backup, '--data', data, '--id', 'n1', '--nodes', nodes]);
 
-  it('restore succeeds when it is run again, and until then no node starts on a part of the data', async () => {
-    let step = 1;
-    for (let data = newPath(); await interruptAt(step, () => restore(data)); data = newPath(), step += 1) {
-      if (fs.existsSync(join(data, 'restoring')) && !fs.existsSync(join(data, 'node.json')))
-        expect(await openAsNode(data), `step ${step}`).to.include('run raftline restore again');
-      expect(await restore(data), `step ${step}`).to.include({ status: 0, err: '' });
-      expect(await openAsNode(data), `step ${step}`).to.equal(NEW_CLUSTER_OFFSET + 3);
-    }
-    expect(step).to.be.above(8);
-  });
+  long.it(
+    'restore succeeds when it is run again, and until then no node starts on a part of the data',
+    async () => {
+      let step = 1;
+      for (let data = newPath(); await interruptAt(step, () => restore(data)); data = newPath(), step += 1) {
+        if (fs.existsSync(join(data, 'restoring')) && !fs.existsSync(join(data, 'node.json')))
+          expect(await openAsNode(data), `step ${step}`).to.include('run raftline restore again');
+        expect(await restore(data), `step ${step}`).to.include({ status: 0, err: '' });
+        expect(await openAsNode(data), `step ${step}`).to.equal(NEW_CLUSTER_OFFSET + 3);
+      }
+      expect(step).to.be.above(8);
+    },
+  );
 
   /** A directory in which a restore has done everything but remove its staging directory. */
   async function almostRestored(): Promise<string> {

@@ -165,7 +165,7 @@ describe('a test cluster of real processes', () => {
       await eventually('n2 has the new value', async () => (await value(n2)) === 'new');
     });
 
-    it('an invalid partition is rejected, and cuts no link', async () => {
+    long.it('an invalid partition is rejected, and cuts no link', async () => {
       const cluster = await start({ stage: 2, nodes: 3 });
       expect(() => cluster.partition([['n1'], ['n4']])).to.throw('unknown node "n4"');
       expect(() => cluster.partition([['n1'], ['n1', 'n2']])).to.throw('n1 cannot be on two sides');

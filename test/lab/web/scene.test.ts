@@ -4,11 +4,12 @@ import { expect } from 'chai';
 import { Sandbox } from '../../../lab/web/sandbox.ts';
 import { DEFAULT_RULE_LOCATIONS } from '../../../lab/web/usual-rules.ts';
 import { type Clock, PacedClock } from '../../../src/ports/clock.ts';
+import { long } from '../../shared/long.ts';
 
 const root = fileURLToPath(new URL('../../../../', import.meta.url));
 
 describe('the simulated cluster in the browser', () => {
-  it('rewinding time replays the same history until a new command is given', async () => {
+  long.it('rewinding time replays the same history until a new command is given', async () => {
     const sandbox = new Sandbox({ stage: 8, size: 5, seed: 4 });
     sandbox.goTo(1_500);
     void sandbox.execute('set /a 1');
@@ -68,7 +69,7 @@ describe('the simulated cluster in the browser', () => {
     expect(await sandbox.execute('status')).to.match(/n2 .*killed[\s\S]*slow motion, 1\/20/);
   });
 
-  it('leases and watches survive the death of the leader', async () => {
+  long.it('leases and watches survive the death of the leader', async () => {
     const sandbox = new Sandbox({ stage: 8, size: 5, seed: 1 });
     const execute = async (line: string) => {
       const reply = sandbox.execute(line);

@@ -312,7 +312,7 @@ describe('access control on every interface', function () {
     ['HTTP', (...login) => overHttp(cluster.httpAddress(follower), ...login)],
   ];
   for (const [transport, open] of transports) {
-    if (!RUNS_LONG_TESTS && ['the leader', 'TLS'].includes(transport)) continue;
+    if (!RUNS_LONG_TESTS && ['the leader', 'TLS', 'gRPC'].includes(transport)) continue;
     const ops = (Object.keys(OPS) as OpName[]).filter(
       op =>
         op !== 'quit' &&
@@ -350,7 +350,7 @@ describe('access control on every interface', function () {
         for (const requester of requesters.values()) (await requester).close();
       });
 
-      it('without a login, only requests that need no user are answered', async () => {
+      long.it('without a login, only requests that need no user are answered', async () => {
         const anonymous = await open();
         expect(await findMismatches(protectedOps, 'UNAUTHENTICATED', () => anonymous)).to.deep.equal([]);
         const free = ops.filter(op => !protectedOps.includes(op));
@@ -380,7 +380,7 @@ describe('access control on every interface', function () {
         ).to.deep.equal([]);
       });
 
-      it('a removed user can do nothing more on an open connection', async () => {
+      long.it('a removed user can do nothing more on an open connection', async () => {
         const removedUser = await open('leaver');
         expect((await removedUser.send({ op: transport === 'HTTP' ? 'list' : 'users' })).ok).to.equal(true);
         await root.send({ op: 'remove-user', user: 'leaver' });

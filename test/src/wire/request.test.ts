@@ -2,7 +2,7 @@ import { expect } from 'chai';
 import { OPS } from '../../../src/wire/ops.ts';
 import { checkRequest, isHttp, parseRequestLine } from '../../../src/wire/request.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
-import { RUNS_LONG_TESTS } from '../../shared/long.ts';
+import { IS_MUTATION_RUN, long, RUNS_LONG_TESTS } from '../../shared/long.ts';
 
 describe('recognising HTTP requests', () => {
   it('a line with an HTTP method and version is an HTTP request, whatever its path', () => {
@@ -87,7 +87,7 @@ describe('reading request lines', () => {
       );
   });
 
-  it('a line with any white space is read in linear time', () => {
+  long.unless(IS_MUTATION_RUN)('a line with any white space is read in linear time', () => {
     for (const space of [' ', '\t', '\r', ' \t\r']) {
       const run = space.repeat(1_000_000 / space.length);
       for (const line of [`x${run}x`, `{${run}x`, `${run}x${run}`, `${run}x${run}x`]) {

@@ -161,20 +161,23 @@ function hashOf({ map, rev }: Model): string {
 }
 
 describe('B-trees bulk-loaded from sorted keys', () => {
-  it('a bulk-loaded tree has all its keys in valid nodes, and accepts writes like any other', () => {
-    for (const size of [0, 1, 31, 32, 33, 64, 1_023, 1_024, 1_025, 40_000]) {
-      const builder = new TreeBuilder<number, string>((a, b) => a - b);
-      for (let key = 0; key < size; key += 1) expect(builder.add(2 * key, `${key}`)).to.equal(true);
-      const tree = builder.finish();
-      expect(tree.size).to.equal(size);
-      tree.checkValid(true);
-      const copy = tree.clone();
-      for (let key = 1; key < 2 * size; key += 74) tree.set(key, 'between');
-      for (let key = 0; key < 2 * size; key += 6) tree.delete(key);
-      tree.checkValid(true);
-      expect(copy.keysArray()).to.deep.equal(Array.from({ length: size }, (_, key) => 2 * key));
-    }
-  });
+  long.unless(IS_MUTATION_RUN)(
+    'a bulk-loaded tree has all its keys in valid nodes, and accepts writes like any other',
+    () => {
+      for (const size of [0, 1, 31, 32, 33, 64, 1_023, 1_024, 1_025, 40_000]) {
+        const builder = new TreeBuilder<number, string>((a, b) => a - b);
+        for (let key = 0; key < size; key += 1) expect(builder.add(2 * key, `${key}`)).to.equal(true);
+        const tree = builder.finish();
+        expect(tree.size).to.equal(size);
+        tree.checkValid(true);
+        const copy = tree.clone();
+        for (let key = 1; key < 2 * size; key += 74) tree.set(key, 'between');
+        for (let key = 0; key < 2 * size; key += 6) tree.delete(key);
+        tree.checkValid(true);
+        expect(copy.keysArray()).to.deep.equal(Array.from({ length: size }, (_, key) => 2 * key));
+      }
+    },
+  );
 
   it('bulk loading rejects a key that is out of order', () => {
     const builder = new TreeBuilder<number, undefined>((a, b) => a - b);

@@ -68,7 +68,7 @@ describe('the memory and connection limits of a server', function () {
     expect((await lateClient.readReply()).id).to.equal(1);
   });
 
-  it('a connection that closes in the middle of a line frees its share of the budget', async () => {
+  long.it('a connection that closes in the middle of a line frees its share of the budget', async () => {
     await start({ maxReceivedBytes: 2 * MEBIBYTE });
     for (let n = 0; n < 10; n += 1) {
       const client = await connect();
