@@ -39,6 +39,7 @@ const ETCD_HEADER_FIELDS = ['cluster_id', 'member_id', 'revision', 'raft_term'];
 const RECORD_FIELDS = 'key value lease create mod version rev ok id type time prev'.split(' ');
 /** An empty list, or the start of a list of objects. */
 const JSON_LIST = /^\[\s*(?:\]\s*$|\{\s*")/;
+const JSON_OBJECT = /^\{\s*["}]/;
 /** Base64 that a tool has broken into lines, usually of 60, 64 or 76 characters. */
 const WRAPPED_BASE64 = /^[^\r\n]{60,}\r?\n./;
 const JSON_SETTINGS: InputLayout = { kind: 'settings', formats: ['json'] };
@@ -66,8 +67,9 @@ export async function detectLayout(
   // A file that is named like a configuration file may hold an export, as after `raftline export > prod.env`.
   const formats = format === undefined ? settingFormatsOf(from) : [];
   const start = head.startsWith('{') ? await readFirstObject(text()) : undefined;
-  if (formats.length > 0 && !JSON_LIST.test(head) && !isExport(start, formats))
-    return { kind: 'settings', formats };
+  // Content outranks a name that is only a hint: the properties parser would accept JSON in `app.properties.out`.
+  const isJson = JSON_LIST.test(head) || (formats.at(-1) === 'json' && JSON_OBJECT.test(head));
+  if (formats.length > 0 && !isJson && !isExport(start, formats)) return { kind: 'settings', formats };
   if (head === '') return { kind: 'lines' };
   // A list of keys starts with an object. Other text after the bracket is a section of an INI or TOML file.
   if (/^\[\s*(?:[{\]]|$)/.test(head))

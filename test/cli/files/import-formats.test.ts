@@ -53,6 +53,9 @@ describe('detecting and reading the input of import', () => {
       ['.env.ini', '[db]\nhost=a', { 'db/host': 'a' }],
       ['web.env.sample', 'A=1', { A: '1' }],
       ['web.toml.converted', '{"a":1}', { a: '1' }],
+      ['web.properties.converted', '{"a":1}', { a: '1' }],
+      ['web.yaml.ndjson', '{"key":"/a","value":"1","mod":3}', { '/a': '1' }],
+      ['web.yaml.example', '{a: 1}', { a: '1' }],
     ] as const)
       expect(await keysOf(name, text), name).to.deep.equal(keys);
   });
