@@ -130,8 +130,10 @@ class Flattener {
     for (const map of maps)
       for (const [name, node] of map) {
         const layers = layersByName.get(name);
-        if (node instanceof Map && layers?.[0] instanceof Map) layers.push(node);
-        else layersByName.set(name, [node]);
+        // A YAML section whose settings are all commented out has no value, and overrides nothing.
+        const isEmpty = node instanceof Literal && node.text === '';
+        if (!(layers?.[0] instanceof Map && (node instanceof Map || isEmpty))) layersByName.set(name, [node]);
+        else if (!isEmpty) layers.push(node);
       }
     for (const [name, layers] of layersByName) {
       this.#count(NAME_OVERHEAD_CHARS + prefix.length + name.length);

@@ -160,6 +160,11 @@ describe('reading settings from configuration files', () => {
     expect(await rejectionOf(text, 'yaml', [3])).to.equal('it has 2 documents, so there is no document 3');
   });
 
+  it('an empty section in a later document keeps the settings of an earlier one', async () => {
+    const text = 'db: {host: a}\nname: shop\n---\ndb:\n  # host: b\nname:';
+    expect(await read(text, 'yaml', [1, 2])).to.deep.equal({ 'db/host': 'a', name: '' });
+  });
+
   it('#--- separates the documents of a properties file only if they are alternatives', async () => {
     expect(await read('a=1\n#---\nb=2', 'properties')).to.deep.equal({ a: '1', b: '2' });
     expect(await read('a=1\n#---\nb=2', 'properties', [2])).to.deep.equal({ b: '2' });
