@@ -74,6 +74,7 @@ const IS_VALID_BY_FIELD: Readonly<Record<string, (sample: string) => boolean>> =
     before: isInteger,
   },
   seen: isInteger,
+  window: isPositive,
   ...{
     if: sample => sample === '[]',
     // biome-ignore lint/suspicious/noThenProperty: a field of txn
