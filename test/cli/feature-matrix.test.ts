@@ -1,23 +1,15 @@
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { STANDALONE_COMMANDS } from '../../bin/commands.ts';
 import { CLIENT_COMMANDS } from '../../cli/program/client-commands.ts';
 import type { Client } from '../../client/client.ts';
-import type { RunningNode } from '../../src/node/options.ts';
-import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
-import { parseAddress } from '../../src/wire/address.ts';
 import { encodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { NEW_CLUSTER_OFFSET } from '../../src/wire/limits.ts';
-import { freeAddress } from '../../tools/shared/free-ports.ts';
 import { eventually } from '../shared/cluster.ts';
+import { FeatureFixture, PASSWORD } from '../shared/feature-fixture.ts';
 import { long } from '../shared/long.ts';
-import { startNode, type TestOptions } from '../shared/nodes.ts';
-import { cheapHash } from '../shared/passwords.ts';
-import { connectWithLongTimeout } from '../shared/patient-client.ts';
-import { Program, type RunResult, raftline, runInProcess } from '../shared/program.ts';
+import { Program, raftline, runInProcess } from '../shared/program.ts';
 import { allowWarnings } from '../shared/warnings.ts';
 
 /*
@@ -25,8 +17,6 @@ import { allowWarnings } from '../shared/warnings.ts';
  * and a feature lists the lines whose result differs. Each feature has one node, and each line has its own keys.
  */
 
-const RELEASED = fileURLToPath(new URL('../../../test/released/', import.meta.url));
-const PASSWORD = 'battery staple';
 const BYTES = Buffer.from([0, 0xff, 0xfe, 0x0d, 0x0a, 0x80]);
 const BINARY_VALUE = encodeBinaryValue(BYTES);
 
@@ -118,114 +108,17 @@ const FILES = {
   'editor.sh': 'echo 3 > "$1"',
 };
 
-/** A node with a client that has all permissions, and the environment of the commands under test. */
-class Fixture {
-  readonly directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-  env: Record<string, string> = {};
-  address = '';
-  data = '';
-  admin!: Client;
-  readonly #clients: Client[] = [];
-  #node: RunningNode | undefined;
-  #starts = 0;
-
-  /** Starts a new cluster, with the keys of a backup if one is given. */
-  async start(backup?: string, options: TestOptions = {}): Promise<void> {
-    await this.stop();
-    this.address ||= await freeAddress();
-    this.env = { RAFTLINE_ADDRESS: this.address };
-    this.#starts += 1;
-    const data = join(this.directory, `data-${this.#starts}`);
-    this.data = data;
-    const listen = parseAddress(this.address);
-    if (backup !== undefined) {
-      const restored = await runInProcess([
-        'restore',
-        backup,
-        '--data',
-        data,
-        '--nodes',
-        `n1=${this.address}`,
-      ]);
-      expect(restored.status, restored.err).to.equal(0);
-    }
-    this.#node = await startNode(8, { listen, data, ...options });
-    this.admin = this.connect();
-    if (backup === undefined) await this.admin.request('init', { nodes: { n1: this.address } });
-    await this.admin.get('/');
-    if (!options.holdsLevel) await this.waitForLatestLevel();
-  }
-
-  waitForLatestLevel(): Promise<void> {
-    return eventually(
-      'the level is raised',
-      async () => (await this.admin.status()).level === MAX_FEATURE_LEVEL,
-    );
-  }
-
-  connect(user?: string): Client {
-    const client = connectWithLongTimeout(
-      this.address,
-      user === undefined ? {} : { user, password: PASSWORD },
-    );
-    this.#clients.push(client);
-    return client;
-  }
-
-  /** Turns access control on, and runs the commands as the user `app`, which has a role of the same name. */
-  async logIn(role: Readonly<Record<string, unknown>>): Promise<void> {
-    await this.admin.request('set-role', { role: 'app', ...role });
-    await this.admin.request('set-user', { user: 'app', hash: cheapHash(PASSWORD), roles: ['app'] });
-    await this.admin.request('set-user', { user: 'root', hash: cheapHash(PASSWORD), all: true });
-    this.admin = this.connect('root');
-    await this.admin.request('access', { on: true });
-    Object.assign(this.env, { RAFTLINE_USER: 'app', RAFTLINE_PASSWORD: PASSWORD });
-  }
-
-  async restore(options?: TestOptions): Promise<void> {
-    const backup = join(this.directory, 'all.ndjson');
-    expect(await this.run('backup', backup)).to.include({ status: 0 });
-    await this.start(backup, options);
-  }
-
-  run(name: string, ...args: string[]): Promise<RunResult> {
-    return runInProcess([name, '--timeout', '60s', ...args], this.env);
-  }
-
-  write(name: string, content: string | Buffer): string {
-    const path = join(this.directory, name);
-    writeFileSync(path, content);
-    return path;
-  }
-
-  /** Starts the stopped node again with its data. */
-  async resume(): Promise<void> {
-    this.#node = await startNode(8, { listen: parseAddress(this.address), data: this.data });
-  }
-
-  async stop(): Promise<void> {
-    await Promise.all(this.#clients.splice(0).map(client => client.close()));
-    await this.#node?.close();
-    this.#node = undefined;
-  }
-
-  async close(): Promise<void> {
-    await this.stop();
-    rmSync(this.directory, { recursive: true, force: true });
-  }
-}
-
 interface Feature {
   /** Whether its table runs without `--all`. */
   readonly isQuick?: boolean;
   /** The value of the key `a`. */
   readonly value?: string;
-  setUp?(fixture: Fixture): Promise<void>;
+  setUp?(fixture: FeatureFixture): Promise<void>;
   /** Writes the keys of a line, and resolves with the last revision. */
-  seed?(fixture: Fixture, prefix: string): Promise<number>;
+  seed?(fixture: FeatureFixture, prefix: string): Promise<number>;
   readonly outcomes?: Partial<Record<Line, Outcome>>;
   /** Declares the tests that are specific to the feature. They run before its table. */
-  tests?(fixture: () => Fixture): void;
+  tests?(fixture: () => FeatureFixture): void;
 }
 
 async function seed(client: Client, prefix: string, value: string, options = {}): Promise<number> {
@@ -552,10 +445,7 @@ function restoredCluster(): Feature {
 
 function heldUpgrade(release: string, outcomes: NonNullable<Feature['outcomes']>): Feature {
   return {
-    async setUp(fixture) {
-      await fixture.start(join(RELEASED, release, 'backup.ndjson'), { holdsLevel: true });
-      expect((await fixture.admin.status()).level).to.be.below(MAX_FEATURE_LEVEL);
-    },
+    setUp: fixture => fixture.startHeldAt(release),
     outcomes: { 'hold-level on': [0, 'is held'], ...outcomes },
   };
 }
@@ -578,7 +468,12 @@ function prefixOf(lineIndex: number): string {
   return `/app/${lineIndex}/`;
 }
 
-async function checkLine(fixture: Fixture, feature: Feature, line: Line, index: number): Promise<void> {
+async function checkLine(
+  fixture: FeatureFixture,
+  feature: Feature,
+  line: Line,
+  index: number,
+): Promise<void> {
   const { value = 'one' } = feature;
   const p = prefixOf(index);
   const rev = await (feature.seed?.(fixture, p) ?? seed(fixture.admin, p, value));
@@ -597,7 +492,7 @@ async function checkLine(fixture: Fixture, feature: Feature, line: Line, index: 
 }
 
 /** Runs the commands that work on files, and checks that the keys and the feature level survive them. */
-async function checkRecovery(fixture: Fixture): Promise<void> {
+async function checkRecovery(fixture: FeatureFixture): Promise<void> {
   const { data, address, directory } = fixture;
   const login = { RAFTLINE_USER: 'root', RAFTLINE_PASSWORD: PASSWORD };
   if (fixture.env.RAFTLINE_USER !== undefined) Object.assign(fixture.env, login);
@@ -641,9 +536,9 @@ describe('commands and features together', function () {
 
   for (const [title, feature] of Object.entries(FEATURES))
     describe(title, () => {
-      let fixture: Fixture;
+      let fixture: FeatureFixture;
       before(() => {
-        fixture = new Fixture();
+        fixture = new FeatureFixture();
         return feature.setUp?.(fixture) ?? fixture.start();
       });
       after(() => fixture.close());
@@ -659,7 +554,7 @@ describe('commands and features together', function () {
   long.it(
     'env --watch and render --watch follow a cluster that is restored at the same address',
     async () => {
-      const fixture = new Fixture();
+      const fixture = new FeatureFixture();
       const programs: Program[] = [];
       try {
         await fixture.start();
@@ -685,7 +580,7 @@ describe('commands and features together', function () {
   );
 
   it('after an upgrade from a level without timestamps, export --at gives the right keys or an error', async () => {
-    const fixture = new Fixture();
+    const fixture = new FeatureFixture();
     try {
       // The backup of an empty store has the lowest feature level.
       await fixture.start();
