@@ -17,8 +17,8 @@ export interface MirrorPosition {
   /** The `cluster` and `origin` of the source. */
   readonly cluster: string | null;
   readonly origin: string | undefined;
-  /** The oldest of the source's `ancestors`, if it has any. */
-  readonly root?: string | undefined;
+  /** The `ancestors` of the source, if it has any. */
+  readonly ancestors?: readonly string[] | undefined;
   /** The copy has all changes up to this revision. */
   readonly rev: number;
   /** The number of events of the next revision that it also has, if that is too large for one transaction. */
@@ -70,12 +70,19 @@ export function isSameCluster(
 
 /**
  * Whether the source is the cluster of a position, descends from it, or has a common ancestor with it. The last is the
- * case when the same backup is restored twice.
+ * case when the same backup is restored twice. An ancestor itself does not count: it may have outlived the restore or
+ * the recovery, and lacks everything that was written since.
  */
 export function sharesLineage(position: MirrorPosition, source: SourceIdentity): boolean {
-  const lineage = [source.origin, ...(source.ancestors ?? [])];
-  const isInLineage = (origin: string | undefined) => origin !== undefined && lineage.includes(origin);
-  return isSameCluster(position, source) || isInLineage(position.origin) || isInLineage(position.root);
+  if (isSameCluster(position, source)) return true;
+  if (descendsFrom(position, source)) return false;
+  const lineage = [position.origin, ...(position.ancestors ?? [])];
+  return (source.ancestors ?? []).some(origin => lineage.includes(origin));
+}
+
+/** Whether the cluster of a position descends from the source. */
+export function descendsFrom({ ancestors = [] }: MirrorPosition, source: SourceIdentity): boolean {
+  return ancestors.some(origin => origin === source.origin);
 }
 
 export function hasSamePrefixes({ from, to }: MirrorPosition, mapping: PrefixMapping): boolean {

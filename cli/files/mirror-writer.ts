@@ -33,7 +33,7 @@ interface AtomicWrites {
 interface WriterOptions {
   readonly target: Client;
   readonly mapping: PrefixMapping;
-  readonly source: Pick<MirrorPosition, 'cluster' | 'origin' | 'root'>;
+  readonly source: Pick<MirrorPosition, 'cluster' | 'origin' | 'ancestors'>;
   /** The revision that wrote the position; 0 if there is none. */
   readonly positionMod: number;
   /** Updated after each transaction. */

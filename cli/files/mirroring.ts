@@ -10,6 +10,7 @@ import {
   type Client,
   ClientError,
   type EventsUpdate,
+  type ResetUpdate,
   type StatusReply,
   type WatchUpdate,
 } from '../../client/client.ts';
@@ -22,6 +23,7 @@ import { compareWithEntries, type SourceEntry } from './mirror-compare.ts';
 import { checkOverlap } from './mirror-overlap.ts';
 import {
   canResume,
+  descendsFrom,
   hasSamePrefixes,
   isSameCluster,
   MirrorConfigError,
@@ -71,6 +73,9 @@ interface SourceSnapshot {
   readonly entries: Map<string, SourceEntry>;
   readonly minRev: number;
 }
+
+type SourceReset = ResetUpdate & Pick<SourceSnapshot, 'minRev'>;
+type SourceUpdate = SourceReset | EventsUpdate;
 
 /** Copies a prefix into another cluster, and follows its changes. */
 export class Mirror {
@@ -132,7 +137,7 @@ export class Mirror {
     const writer = new MirrorWriter({
       target,
       mapping,
-      source: { cluster, origin, root: ancestors?.[0] },
+      source: { cluster, origin, ancestors },
       positionMod,
       progress: this.progress,
     });
@@ -149,12 +154,12 @@ export class Mirror {
     });
     try {
       let snapshot: SourceSnapshot | undefined;
-      for await (const updates of batchUpdates(watch)) {
+      for await (const updates of batchUpdates(this.#withMinRev(watch))) {
         let revisions: EventsUpdate[] = [];
         for (const update of updates) {
           if (update.type === 'reset') {
             revisions = [];
-            snapshot = await this.#startSnapshot(update.entries, sourceStatus);
+            snapshot = await this.#startSnapshot(update, sourceStatus);
           } else if (snapshot === undefined) revisions.push(update);
           else applyEvents(snapshot, update);
           if (snapshot !== undefined && update.rev >= snapshot.minRev) {
@@ -187,22 +192,24 @@ export class Mirror {
       );
     }
     if (sharesLineage(position, status)) return;
-    const hasUnknownAncestors = status.ancestors === undefined && status.rev >= NEW_CLUSTER_OFFSET;
-    const reason = hasUnknownAncestors
-      ? 'it was restored or recovered, but versions before 0.4.0 do not record from which cluster'
-      : 'it was not restored from a backup of that cluster';
+    const reason = describeMismatch(position, status);
     const message = `${source.address} is not the cluster that ${to} was copied from, and ${reason}`;
     throw new MirrorConfigError(`${message}: check --address, or replace the copy with --overwrite`);
   }
 
   /**
    * The pages of a long list are read at different revisions, so the entries of a reset need the events up to the
-   * source's current revision.
+   * source's current revision. It is read before the watch continues: a new stream reports its progress up to that
+   * revision at once, but later ones only after 10 s if nothing changes under the prefix.
    */
-  async #startSnapshot(entries: readonly SourceEntry[], verified: StatusReply): Promise<SourceSnapshot> {
+  async *#withMinRev(watch: AsyncIterable<WatchUpdate>): AsyncGenerator<SourceUpdate, void, void> {
     const { source, mapping } = this.#options;
-    const minRev = await currentRevision(source, mapping);
-    if (!isSameCluster(verified, await source.status()))
+    for await (const update of watch)
+      yield update.type === 'reset' ? { ...update, minRev: await currentRevision(source, mapping) } : update;
+  }
+
+  async #startSnapshot({ entries, minRev }: SourceReset, verified: StatusReply): Promise<SourceSnapshot> {
+    if (!isSameCluster(verified, await this.#options.source.status()))
       throw new TransientMirrorError('the source cluster was replaced');
     return { entries: new Map(entries.map(entry => [entry.key, entry])), minRev };
   }
@@ -251,6 +258,13 @@ export class Mirror {
   }
 }
 
+function describeMismatch(position: MirrorPosition, source: StatusReply): string {
+  if (descendsFrom(position, source)) return 'it is a predecessor of that cluster';
+  return source.ancestors === undefined && source.rev >= NEW_CLUSTER_OFFSET
+    ? 'it was restored or recovered, but versions before 0.4.0 do not record from which cluster'
+    : 'it was not restored from a backup of that cluster';
+}
+
 function applyEvents({ entries }: SourceSnapshot, { events }: EventsUpdate): void {
   for (const event of events) {
     if (event.type === 'set') entries.set(event.key, event);
@@ -267,10 +281,10 @@ function assertValidKey(targetKey: string, mapping: PrefixMapping): void {
 
 /** Groups the updates that have arrived, so that they can be written together. */
 async function* batchUpdates(
-  updates: AsyncGenerator<WatchUpdate, void, void>,
-): AsyncGenerator<WatchUpdate[]> {
+  updates: AsyncGenerator<SourceUpdate, void, void>,
+): AsyncGenerator<SourceUpdate[]> {
   for (let next = updates.next(); ; ) {
-    const group: WatchUpdate[] = [];
+    const group: SourceUpdate[] = [];
     for (let result: Awaited<typeof next> | undefined = await next; result !== undefined; ) {
       if (result.done) return;
       group.push(result.value);

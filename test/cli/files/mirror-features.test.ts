@@ -65,6 +65,23 @@ describe('raftline mirror with other features', function () {
       expect(await revisionSizes(target.client, rev)).to.deep.equal([LIMITS.operations]);
     });
 
+    it('a resync reads the revision that it needs before it opens the watch, which then reports it at once', async () => {
+      const rev = await set('/app/a');
+      await eventually('no watch is open', async () => (await source.client.status()).watches === 0);
+      const mirror = startMirror(source, target);
+      const request = mirror.source.request.bind(mirror.source);
+      const openWatches: number[] = [];
+      mirror.source.request = async (op, fields, options) => {
+        if (op === 'list' && fields?.limit === 1) {
+          await set('/unrelated');
+          openWatches.push(Number((await request('status', {})).watches));
+        }
+        return request(op, fields, options);
+      };
+      await mirror.reach(rev);
+      expect(openWatches).to.deep.equal([0]);
+    });
+
     long.it('a mirror that catches up ends each batch at a revision boundary', async () => {
       await mirrorUntil(await set('/app/first'));
       const { rev } = await target.client.status();
@@ -253,6 +270,22 @@ describe('raftline mirror with other features', function () {
         expect(await contentOf(target.client)).to.deep.equal({ '/app/b': '1' });
       } finally {
         await other.close();
+      }
+    });
+
+    long.it('the cluster that a source was restored from does not replace the copy', async () => {
+      await set('/app/a');
+      const successor = await SingleNode.start();
+      try {
+        await successor.restore(await source.backup());
+        const mirror = startMirror(successor, target);
+        await mirror.reach((await successor.client.set('/app/b', '1')).rev);
+        await mirror.stop();
+        await startMirror(source, target).expectRejection('it is a predecessor of that cluster');
+        await startMirror(source, target, { from: '/app/b' }).expectRejection('overlaps');
+        expect(await contentOf(target.client)).to.deep.equal({ '/app/a': '1', '/app/b': '1' });
+      } finally {
+        await successor.close();
       }
     });
 

@@ -27,6 +27,7 @@ export interface RunningMirrorOptions {
 /** A mirror that runs in this process. */
 export class RunningMirror {
   readonly mirror: Mirror;
+  readonly source: Client;
   readonly events: string[] = [];
   readonly finished: Promise<void>;
   readonly #stop = new AbortController();
@@ -40,6 +41,7 @@ export class RunningMirror {
     const open = ({ address, login }: Endpoint) =>
       connect(address, { user: '', failFast: true, timeout: TIMEOUT_MS, ...login });
     const clients = { source: open(source), target: open(target) };
+    this.source = clients.source;
     this.#clients = Object.values(clients);
     const events: MirrorEvents = {
       onWaiting: () => this.events.push('waiting'),
@@ -179,7 +181,9 @@ export class SingleNode {
 
   /** Rewrites a position as version 0.3.0 wrote it. */
   async downgradePosition(key: string): Promise<void> {
-    const { to, root, ...position } = JSON.parse((await this.client.get(key)).value ?? '') as MirrorPosition;
+    const { to, ancestors, ...position } = JSON.parse(
+      (await this.client.get(key)).value ?? '',
+    ) as MirrorPosition;
     await this.client.set(key, JSON.stringify(position));
   }
 
