@@ -39,6 +39,8 @@ export class SettingReader {
   readonly #validator: Validator<unknown> | undefined;
   /** The last value of each key that could be parsed. */
   readonly #lastParsed = new Map<string, unknown>();
+  /** The names directly below each key. Built at most once per `read`. */
+  #namesByParent: ReadonlyMap<string, ReadonlySet<string>> | undefined;
   #value: unknown;
   #usesDefault = true;
 
@@ -53,6 +55,7 @@ export class SettingReader {
   /** Returns the current value, or else the last valid one. */
   read(): unknown {
     this.problems = [];
+    this.#namesByParent = undefined;
     const key = `${this.#cache.prefix}${this.#name}`;
     const result = this.#readKey(key, this.#defaultValue);
     const checked =
@@ -71,10 +74,12 @@ export class SettingReader {
     if (text !== undefined) return parseLikeDefault(text, defaultValue);
     if (kindOf(defaultValue) !== 'object') return undefined;
     const declared = Object.entries(defaultValue as object);
-    const properties = declared.length > 0 ? declared : this.#childrenOf(key);
-    const stored = properties.flatMap(([name, fallback]) =>
-      this.#readProperty(`${key}/${name}`, fallback).map(value => [name, value] as const),
-    );
+    const stored =
+      declared.length > 0
+        ? declared.flatMap(([name, fallback]) =>
+            this.#readProperty(`${key}/${name}`, fallback).map(value => [name, value] as const),
+          )
+        : this.#readMap(key);
     return stored.length === 0 ? undefined : { value: Object.fromEntries([...declared, ...stored]) };
   }
 
@@ -87,11 +92,13 @@ export class SettingReader {
     return this.#lastParsed.has(key) ? [this.#lastParsed.get(key)] : [];
   }
 
-  /** An empty object as the default stands for a map of strings. Returns a default for each name below the key. */
-  #childrenOf(key: string): [name: string, defaultValue: unknown][] {
-    const nestedEntries = this.#cache.entries().filter(entry => entry.key.startsWith(`${key}/`));
-    const names = new Set(nestedEntries.map(entry => entry.key.slice(key.length + 1).replace(/\/.*/s, '')));
-    return [...names].map(name => [name, this.#cache.get(`${key}/${name}`) === undefined ? {} : '']);
+  /** An empty object as the default stands for a map of strings. Returns its properties. */
+  #readMap(key: string): [name: string, value: unknown][] {
+    this.#namesByParent ??= groupNamesByParent(this.#cache.entries());
+    return [...(this.#namesByParent.get(key) ?? [])].map(name => {
+      const child = `${key}/${name}`;
+      return [name, this.#cache.get(child) ?? Object.fromEntries(this.#readMap(child))];
+    });
   }
 
   #report(key: string, problem: string, usesDefault: boolean): void {
@@ -99,6 +106,18 @@ export class SettingReader {
     const message = `${excerpt(key)} ${problem}: the setting ${consequence}`;
     this.problems.push({ name: this.#name, key, message, usesDefault });
   }
+}
+
+function groupNamesByParent(entries: readonly { readonly key: string }[]): Map<string, Set<string>> {
+  const namesByParent = new Map<string, Set<string>>();
+  for (const { key } of entries) {
+    let [parent = '', ...names] = key.split('/');
+    for (const name of names) {
+      namesByParent.set(parent, (namesByParent.get(parent) ?? new Set<string>()).add(name));
+      parent += `/${name}`;
+    }
+  }
+  return namesByParent;
 }
 
 type ParseResult = { readonly value: unknown } | { readonly problem: string };
