@@ -204,7 +204,7 @@ class Attempt implements Transaction {
   readonly #readSet = new Map<string, RecordedRead>();
   /** Prefixes whose keys are removed before the other writes. */
   readonly #removedPrefixes = new Set<string>();
-  /** The writes of each key: at most one `set` or `remove`, and then at most one `add`. */
+  /** The writes of each key: at most one `set` or `remove`, and then at most one `add` without and one with a `window`. */
   readonly #writes = new Map<string, readonly KeyWrite[]>();
   #pendingReads = 0;
   #isSent = false;
@@ -280,8 +280,8 @@ class Attempt implements Transaction {
     const key = this.#context.canonicalKey(rawKey);
     const writes = this.#writes.get(key) ?? [];
     const last = writes.at(-1);
-    // Only the first `add` can create the key, so only its `ttl` counts.
-    if (last?.op === 'add' && window === undefined)
+    // Only the first `add` can create the key, so only its `ttl` counts. Likewise, only the first `window` counts.
+    if (last?.op === 'add' && (window === undefined || last.window !== undefined))
       this.#writes.set(key, [...writes.slice(0, -1), { ...last, by: last.by + by }]);
     else
       this.#writes.set(key, [

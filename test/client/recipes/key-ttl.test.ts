@@ -43,6 +43,15 @@ describe('keys with a TTL in the client', function () {
     expect(await failureOf<ClientError>(client.grant(600))).to.include({ code: 'LIMIT_REACHED' });
   });
 
+  it('a transaction merges the increments of a counter with a window into one write', async () => {
+    await client.transaction(tx => {
+      for (let count = 0; count < 200; count += 1) tx.add('/limits/bob', 1, { window: 600 });
+    });
+    expect(await client.get('/limits/bob'))
+      .to.include({ value: '200' })
+      .and.have.property('lease');
+  });
+
   it('a counter that was reset with set expires after an add with window, but not with ttl', async () => {
     await client.set('/limits/ann', '0');
     await client.add('/limits/ann', 1, { ttl: 1 });
