@@ -14,6 +14,13 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
     caughtBy: 'nodes that have lost their data do not outvote the last copy',
   },
   {
+    name: 'a membership change relies on voters that are only presumed active',
+    file: 'src/replica/membership.js',
+    find: '!this.#hasMajorityRespondedAfter(round, to)',
+    replace: 'false',
+    caughtBy: 'a new leader rejects a change whose majority needs a voter that is down',
+  },
+  {
     name: 'a learner counts',
     file: CONFIGURATION_FILE,
     find: 'export function quorumOf({ voters, old }) {',

@@ -80,6 +80,27 @@ scenario("no membership change starts before the leader's no-op is committed", d
   driver.expectOk(driver.changeVoters(second, [second, third]), 'a change after the no-op');
 });
 
+/** A new leader presumes that every member is active until CheckQuorum shows otherwise. */
+scenario('a new leader rejects a change whose majority needs a voter that is down', driver => {
+  const [first, second, third] = driver.startWithLeader();
+  driver.elapse(300);
+  driver.world.losePower(first);
+  driver.establishLeader(second);
+  const removal = driver.request(second, { op: 'remove-node', node: third.id });
+  driver.expectRejected(removal, 'NO_QUORUM', 'the removal of a running voter');
+  driver.requestOk(second, { op: 'remove-node', node: first.id }, 'the removal of the failed voter');
+});
+
+/** The voter still counts as active when the request arrives. */
+scenario('a change is rejected if its majority needs a voter that has just failed', driver => {
+  const [leader, second, third] = driver.startWithLeader();
+  driver.elapse(300);
+  driver.world.losePower(third);
+  const change = driver.request(leader, { op: 'change-membership', members: [leader.id, third.id] });
+  driver.expectRejected(change, 'NO_QUORUM', 'the change');
+  driver.expectOk(driver.set(second, '/a', 'still available'), 'a write');
+});
+
 /** A second membership change must wait while the first is only in the leader's log. */
 scenario('a membership change waits for the previous one', driver => {
   const [leader, second, third] = driver.startWithLeader();

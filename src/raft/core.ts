@@ -54,6 +54,8 @@ export interface Core extends LogCore, Chapters {}
 export interface HeartbeatsCore {
   /** Undefined at the leader. */
   readonly ticksSinceLeader: number | undefined;
+  /** The latest heartbeat round that this node has started. It never decreases, even across terms. */
+  readonly round: number;
   /** Requests the read index for a batch of reads. The result arrives in `Ready.reads`. */
   requestReadIndex(readId: number): void;
 }
@@ -119,6 +121,7 @@ export function withDefaultChapters(raft: LogCore & Partial<Chapters>): Core {
   const chapters: Chapters = {
     heartbeats: {
       ticksSinceLeader: undefined,
+      round: 0,
       requestReadIndex: readId => state.grantRead({ number: readId, index: state.commitIndex }),
     },
     election: { timer: undefined, transferLeadership: () => {} },

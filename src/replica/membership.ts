@@ -35,6 +35,13 @@ export interface AdmissionOptions {
 
 type Context = Pick<ReplicaContext, 'core' | 'state' | 'store' | 'clock' | 'scheduleReadyCycle'>;
 
+interface ReceivedRequest {
+  readonly request: MembershipRequest;
+  readonly responder: Responder;
+  /** The latest heartbeat round when the request arrived. */
+  readonly round: number;
+}
+
 interface PendingChange {
   readonly to: Configuration;
   readonly term: number;
@@ -57,8 +64,8 @@ export class MembershipChanges {
   readonly #status: ClusterStatus;
   readonly #admission: AdmissionOptions;
   #pending: PendingChange | undefined;
-  /** Requests deferred until the cluster's origin is committed. */
-  #awaitingOrigin: { readonly request: MembershipRequest; readonly responder: Responder }[] = [];
+  /** Requests deferred until the cluster's origin is committed, or until a majority of the new voters has responded. */
+  #deferred: ReceivedRequest[] = [];
 
   constructor(context: Context, origin: ClusterOrigin, status: ClusterStatus, admission: AdmissionOptions) {
     this.#context = context;
@@ -69,25 +76,27 @@ export class MembershipChanges {
   }
 
   change(request: MembershipRequest, responder: Responder): void {
+    this.#handleRequest({ request, responder, round: this.#context.core.heartbeats.round });
+  }
+
+  #handleRequest(received: ReceivedRequest): void {
+    const { request, responder } = received;
     this.#origin.proposeIfMissing();
     if (this.#origin.isPending) {
-      this.#awaitingOrigin.push({ request, responder });
+      this.#deferred.push(received);
       return;
     }
     this.#replyOnError(responder, () => {
       this.#assertChangeAllowed();
       switch (request.op) {
         case 'add-learner':
-          this.#addLearner(request.node, responder);
+          this.#addLearner(request.node, received);
           return;
         case 'change-membership':
-          this.#startChange({ to: this.#withVoters(request), force: request.force === true }, responder);
+          this.#startChange({ to: this.#withVoters(request), force: request.force === true }, received);
           return;
         case 'remove-node':
-          this.#startChange(
-            { to: this.#withoutNode(request.node), force: request.force === true },
-            responder,
-          );
+          this.#startChange({ to: this.#withoutNode(request.node), force: request.force === true }, received);
       }
     });
   }
@@ -131,7 +140,8 @@ export class MembershipChanges {
   }
 
   /** Validates the new node's status, and then adds it. */
-  #addLearner(node: NodeAddress, responder: Responder): void {
+  #addLearner(node: NodeAddress, received: ReceivedRequest): void {
+    const { responder } = received;
     const { nodes } = this.#configuration;
     const { id, address } = node;
     const addressOwner = Object.keys(nodes).find(otherId => otherId !== id && nodes[otherId] === address);
@@ -147,7 +157,7 @@ export class MembershipChanges {
         const instance = this.#validateJoiningNode(node, status);
         // Another change may have started meanwhile, or this node may no longer lead.
         this.#assertChangeAllowed();
-        this.#startChange({ to: this.#withNode(node, instance), force: false }, responder);
+        this.#startChange({ to: this.#withNode(node, instance), force: false }, received);
       });
     });
   }
@@ -239,7 +249,8 @@ export class MembershipChanges {
     return filterMembers(current, voters, id => id !== node);
   }
 
-  #startChange({ to, force }: RequestedChange, responder: Responder): void {
+  #startChange({ to, force }: RequestedChange, received: ReceivedRequest): void {
+    const { responder, round } = received;
     const { configuration, term } = this.#context.state;
     // The previous change may be committed but not yet applied, in which case its client is still waiting.
     this.#checkPending();
@@ -247,10 +258,12 @@ export class MembershipChanges {
       responder.reply(this.#successOutcome());
       return;
     }
-    const rejection = this.#checkReachableMajority(to, force);
-    if (rejection !== undefined) {
-      responder.reply(failed(rejection));
-      return;
+    if (!force && !haveSameVoters(configuration, to)) {
+      this.#assertReachableMajority(to);
+      if (!this.#hasMajorityRespondedAfter(round, to)) {
+        this.#deferred.push(received);
+        return;
+      }
     }
     this.#core.proposeChange(to, force);
     this.#pending = { to, term, responder, isInLog: false };
@@ -258,14 +271,23 @@ export class MembershipChanges {
   }
 
   /** Rejects a change whose new voters would have no reachable majority. */
-  #checkReachableMajority(to: Configuration, force: boolean): Failure | undefined {
-    if (force || haveSameVoters(this.#configuration, to)) return undefined;
+  #assertReachableMajority(to: Configuration): void {
     const unreachable = this.#status.members.flatMap(({ id, active }) =>
       to.voters.includes(id) && active !== true ? [id] : [],
     );
-    if ((to.voters.length - unreachable.length) * 2 > to.voters.length) return undefined;
+    if ((to.voters.length - unreachable.length) * 2 > to.voters.length) return;
     const message = `the leader cannot reach ${unreachable.join(', ')}, so the voters ${to.voters.join(', ')} would have no majority; restart them, name other voters, or add "force": true`;
-    return failure('NO_QUORUM', message);
+    rejectRequest('NO_QUORUM', message);
+  }
+
+  /**
+   * A member counts as active for up to two election timeouts after it fails, and after every election. That is too weak for a
+   * joint configuration, which blocks the cluster for as long as the new voters have no majority.
+   */
+  #hasMajorityRespondedAfter(round: number, { voters }: Configuration): boolean {
+    const { id, progress } = this.#context.state;
+    const responding = voters.filter(voter => voter === id || (progress.get(voter)?.ackedRound ?? 0) > round);
+    return responding.length * 2 > voters.length;
   }
 
   #successOutcome(): Outcome {
@@ -274,12 +296,12 @@ export class MembershipChanges {
 
   /** Called regularly, and when a configuration is applied. */
   checkProgress(): void {
-    if (this.#awaitingOrigin.length > 0 && !this.#origin.isPending) {
-      const deferred = this.#awaitingOrigin;
-      this.#awaitingOrigin = [];
-      for (const { request, responder } of deferred) {
+    if (this.#deferred.length > 0 && !this.#origin.isPending) {
+      const deferred = this.#deferred;
+      this.#deferred = [];
+      for (const received of deferred) {
         // Skip requests that have already timed out.
-        if (responder.deadline > this.#context.clock.now()) this.change(request, responder);
+        if (received.responder.deadline > this.#context.clock.now()) this.#handleRequest(received);
       }
     }
     this.#checkPending();
@@ -317,8 +339,8 @@ export class MembershipChanges {
   }
 
   shutDown(): void {
-    const deferred = this.#awaitingOrigin;
-    this.#awaitingOrigin = [];
+    const deferred = this.#deferred;
+    this.#deferred = [];
     for (const { responder } of deferred) responder.reply(failed(shuttingDown()));
     const pending = this.#pending;
     if (pending === undefined) return;

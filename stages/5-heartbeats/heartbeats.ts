@@ -59,6 +59,10 @@ export class Heartbeats {
     return this.#state.role === 'leader' ? undefined : this.#ticksSinceLeader;
   }
 
+  get round(): number {
+    return this.#round;
+  }
+
   /** Drops reads left over from an earlier term. Nodes that still wait for them will retry. */
   becomeLeader(): void {
     this.#ticksSinceRound = this.#timing.heartbeatTicks;

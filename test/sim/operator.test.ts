@@ -38,6 +38,6 @@ describe('a simulated world', () => {
       throw new Error('a simulator bug');
     });
     expect(world.run(1)).to.equal(false);
-    expect(world.violation?.message).to.contain('the simulator').and.contain('off the table');
+    expect(world.violation?.message).to.contain('the simulator').and.contain('a simulator bug');
   });
 });
