@@ -579,31 +579,34 @@ describe('commands and features together', function () {
     },
   );
 
-  it('after an upgrade from a level without timestamps, export --at gives the right keys or an error', async () => {
-    const fixture = new FeatureFixture();
-    try {
-      // The backup of an empty store has the lowest feature level.
-      await fixture.start();
-      await fixture.restore({ holdsLevel: true });
-      await seed(fixture.admin, '/kept/', 'before the upgrade');
-      await fixture.admin.request('hold-level', { on: false });
-      await fixture.waitForLatestLevel();
-      await fixture.admin.set('/kept/a', 'after the upgrade');
-      const unknown = await fixture.run('export', '/kept/', '--at', '1h');
-      expect(unknown).to.include({ status: 1, out: '' });
-      expect(unknown.err).to.include('has no timestamp');
-      const { out } = await fixture.run('export', '/kept/');
-      expect(out).to.include('after the upgrade');
-      // Timestamps are approximate, so the last write may seem to lie in the future for a moment.
-      await eventually(
-        'a later time gives the keys',
-        async () => (await fixture.run('export', '/kept/', '--at', 'now')).out === out,
-      );
-      expect((await fixture.run('changes', '/kept/', '--since', '1h')).err).to.include(
-        'may be older than --since',
-      );
-    } finally {
-      await fixture.close();
-    }
-  });
+  long.it(
+    'after an upgrade from a level without timestamps, export --at gives the right keys or an error',
+    async () => {
+      const fixture = new FeatureFixture();
+      try {
+        // The backup of an empty store has the lowest feature level.
+        await fixture.start();
+        await fixture.restore({ holdsLevel: true });
+        await seed(fixture.admin, '/kept/', 'before the upgrade');
+        await fixture.admin.request('hold-level', { on: false });
+        await fixture.waitForLatestLevel();
+        await fixture.admin.set('/kept/a', 'after the upgrade');
+        const unknown = await fixture.run('export', '/kept/', '--at', '1h');
+        expect(unknown).to.include({ status: 1, out: '' });
+        expect(unknown.err).to.include('has no timestamp');
+        const { out } = await fixture.run('export', '/kept/');
+        expect(out).to.include('after the upgrade');
+        // Timestamps are approximate, so the last write may seem to lie in the future for a moment.
+        await eventually(
+          'a later time gives the keys',
+          async () => (await fixture.run('export', '/kept/', '--at', 'now')).out === out,
+        );
+        expect((await fixture.run('changes', '/kept/', '--since', '1h')).err).to.include(
+          'may be older than --since',
+        );
+      } finally {
+        await fixture.close();
+      }
+    },
+  );
 });

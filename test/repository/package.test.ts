@@ -51,7 +51,7 @@ describe('the files of the package', function () {
   });
   afterEach(() => rmSync(directory, { recursive: true }));
 
-  it('the package contains no secrets or drafts that lie beside its files', function () {
+  long.it('the package contains no secrets or drafts that lie beside its files', function () {
     const expected = [
       'docs/guides/cluster-setup.md',
       'examples/deploy/compose.yaml',

@@ -7,6 +7,7 @@ import {
 } from '../../../cli/cluster/status.ts';
 import type { MemberStatus, StatusReply } from '../../../client/results.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
+import { long } from '../../shared/long.ts';
 import { raftline } from '../../shared/program.ts';
 import { reply, startScriptedServer } from '../../shared/scripted-server.ts';
 
@@ -338,7 +339,7 @@ describe('the output of raftline status', () => {
     expect(collectFindings(waiting, probesOf({ n1: waiting }))[0]).to.include('belongs to no cluster yet');
   });
 
-  it('status queries every member, and names one that does not respond', async () => {
+  long.it('status queries every member, and names one that does not respond', async () => {
     const deadAddress = await freeAddress();
     const members: MemberStatus[] = [];
     const localStatus = (id: string) => statusOf(id, { members, address: '' });

@@ -379,23 +379,26 @@ describe('managing configuration from the command line', function () {
       }
     });
 
-    it('each setting in a file becomes a key, and --prune removes keys of deleted settings', async () => {
-      const header = '{"header":{"title":"My site"},"port":80}';
-      expect((await run('import', write('site.json', header), '--prefix', '/site/')).status).to.equal(0);
-      expect((await contentOf('/site/')).map(({ key, value }) => [key, value])).to.deep.equal([
-        ['/site/header/title', 'My site'],
-        ['/site/port', '80'],
-      ]);
-      const yaml = write('site.yaml', Buffer.from('\ufeffport: 80\r\nname: ä\r\n', 'utf16le'));
-      const pruned = await run('import', yaml, '--prefix', '/site', '--prune');
-      expect(pruned.out).to.equal('1 key imported, 1 key unchanged, 1 key removed\n');
-      expect((await client.get('/site/name')).value).to.equal('ä');
-      const piped = await pipe('A=1\n', 'import', '--format', 'env', '--prefix', '/site/');
-      expect(piped.out).to.equal('1 key imported\n');
-      const rejected = await run('import', write('site.yaml', 'a: 1\na: 2\n'), '--prefix', '/site/');
-      expect(rejected.err).to.include('site.yaml cannot be read as yaml').and.include('line 2');
-      expect((await run('import', yaml, '--prune')).err).to.include('the whole store');
-    });
+    long.it(
+      'each setting in a file becomes a key, and --prune removes keys of deleted settings',
+      async () => {
+        const header = '{"header":{"title":"My site"},"port":80}';
+        expect((await run('import', write('site.json', header), '--prefix', '/site/')).status).to.equal(0);
+        expect((await contentOf('/site/')).map(({ key, value }) => [key, value])).to.deep.equal([
+          ['/site/header/title', 'My site'],
+          ['/site/port', '80'],
+        ]);
+        const yaml = write('site.yaml', Buffer.from('\ufeffport: 80\r\nname: ä\r\n', 'utf16le'));
+        const pruned = await run('import', yaml, '--prefix', '/site', '--prune');
+        expect(pruned.out).to.equal('1 key imported, 1 key unchanged, 1 key removed\n');
+        expect((await client.get('/site/name')).value).to.equal('ä');
+        const piped = await pipe('A=1\n', 'import', '--format', 'env', '--prefix', '/site/');
+        expect(piped.out).to.equal('1 key imported\n');
+        const rejected = await run('import', write('site.yaml', 'a: 1\na: 2\n'), '--prefix', '/site/');
+        expect(rejected.err).to.include('site.yaml cannot be read as yaml').and.include('line 2');
+        expect((await run('import', yaml, '--prune')).err).to.include('the whole store');
+      },
+    );
 
     it('import --compare prints what an import would change, and writes nothing', async () => {
       const yaml = write('compared.yaml', 'same: a\nother: new\nnone: b\n');

@@ -155,8 +155,7 @@ describe('raftline serve', () => {
   });
 
   for (const signal of ['SIGTERM', 'SIGKILL'] as const) {
-    const test = signal === 'SIGTERM' ? it : long.it;
-    test(`a node ends when ${signal} ends the npm that has started it`, async () => {
+    long.it(`a node ends when ${signal} ends the npm that has started it`, async () => {
       const script = `"${process.execPath}" "${PROGRAM}" serve --stage 0 --listen 127.0.0.1:0`;
       // Its own process group, so that all of it can be killed whatever happens.
       const npm = spawn('npm', ['exec', '-c', script], {

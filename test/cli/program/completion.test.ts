@@ -102,7 +102,7 @@ describe('shell completion', () => {
     expect(err).to.include('bash, zsh, fish');
   });
 
-  it('the manual page has every command and flag', async function () {
+  long.it('the manual page has every command and flag', async function () {
     const { out } = await raftline(['--man']);
     expect(out)
       .to.match(/^\.TH RAFTLINE 1/)

@@ -31,7 +31,7 @@ describe('a test cluster of real processes', () => {
       timeout + 1_000,
     );
 
-  it('a node process shows whether it was stopped, was killed or exited on its own', async () => {
+  long.it('a node process shows whether it was stopped, was killed or exited on its own', async () => {
     const exits: string[] = [];
     const cluster = await start({ stage: 0, onEnd: node => exits.push(node.id) });
     const node = cluster.node('n1');

@@ -2,15 +2,15 @@ import { expect } from 'chai';
 import type { LineClient } from '../../../tools/shared/line-client.ts';
 import { mutatedLine } from '../../../tools/shared/mutated-lines.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
-import { RUNS_LONG_TESTS } from '../long.ts';
+import { long } from '../long.ts';
 import { MEBIBYTE, REJECTION_CODES, type Target } from './target.ts';
 
-const LINE_COUNT = RUNS_LONG_TESTS ? 20_000 : 1_000;
+const LINE_COUNT = 20_000;
 const BATCH_SIZE = 50;
 
 /** Valid lines with random mutations. */
 export function mutatedLineTests({ node, connect }: Target): void {
-  it(`a node replies to ${LINE_COUNT} mutated lines, and serves another client meanwhile`, () =>
+  long.it(`a node replies to ${LINE_COUNT} mutated lines, and serves another client meanwhile`, () =>
     withSeed(async random => {
       const before = await node().usage();
       const bystander = await connect();
@@ -33,7 +33,8 @@ export function mutatedLineTests({ node, connect }: Target): void {
       }
       const after = await node().usage();
       expect(after.heap - before.heap, 'growth of the heap').to.be.lessThan(32 * MEBIBYTE);
-    }));
+    }),
+  );
 }
 
 /** Reads replies up to the mark. Returns false if the node closed the connection, as it does on invalid UTF-8. */

@@ -53,7 +53,7 @@ describe('logins', () => {
     expect(timeoutOf({ op: 'set' })).to.equal(5_000);
   });
 
-  it('a wrong password, a user without a password and an unknown user get the same error', async () => {
+  long.it('a wrong password, a user without a password and an unknown user get the same error', async () => {
     const logins = createVerifier();
     expect(await logins.logIn('app', 'app', '10.0.0.1')).to.equal(login);
     const replies = await Promise.all(

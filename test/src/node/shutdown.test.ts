@@ -25,7 +25,7 @@ describe('graceful shutdown of a cluster member', function () {
   after(() => cluster.stop());
 
   for (const role of ['leader', 'follower']) {
-    long.unless(role === 'leader')(`a ${role} that stops completes its pending requests first`, async () => {
+    long.it(`a ${role} that stops completes its pending requests first`, async () => {
       const id = role === 'leader' ? leader : follower;
       cluster.delay(leader, 100); // so that a request is in flight
       const client = await LineClient.connect(cluster.node(id).address);

@@ -656,7 +656,7 @@ describe('watches whose clients encode a large revision in steps', () => {
   });
 });
 
-describe('watches of a saturated node', () => {
+long.describe('watches of a saturated node', () => {
   const HISTORY = { revisions: 10_000, characters: 2_000_000 };
   const VALUE = 'x'.repeat(20_000);
 

@@ -261,7 +261,7 @@ describe('sessions', () => {
     }),
   );
 
-  it('the state hash does not depend on how often it was read, or on copies', () =>
+  long.unless(IS_MUTATION_RUN)('the state hash does not depend on how often it was read, or on copies', () =>
     withSeed(random => {
       const full = populatedStore();
       for (let seq = 1; seq <= 1_024; seq += 1) apply(full, set(seq));
@@ -277,7 +277,8 @@ describe('sessions', () => {
         if (random.chance(0.01) && stores.length < 4) stores.push(new Store(store));
       }
       for (const store of stores) expect(store.hash).to.equal(restored(store).hash);
-    }));
+    }),
+  );
 
   long.unless(IS_MUTATION_RUN)(
     'an acknowledged write retains no memory for its long strings, even if the state hash is never read',

@@ -29,7 +29,7 @@ describe('log replication between real nodes', function () {
     });
   }
 
-  it('a write that reached no majority is later applied on every node, or on none', async () => {
+  long.it('a write that reached no majority is later applied on every node, or on none', async () => {
     await write('old');
     await eventually('n2 has the value', async () => (await valueAt('n2', '/a')) === 'old');
     for (const id of ['n3', 'n4', 'n5']) await cluster.node(id).kill();

@@ -95,7 +95,7 @@ describe('stage 8: adding a node', function () {
     }
   });
 
-  it('adding a node is idempotent', async () => {
+  long.it('adding a node is idempotent', async () => {
     await cluster.start('n3');
     await cluster.addLearner('n3');
     const readded = await cluster.addLearner('n3');

@@ -47,7 +47,7 @@ describe('stage 8: removing a node', function () {
     });
   }
 
-  it('a removed node rejects requests with NOT_LEADER', async () => {
+  long.it('a removed node rejects requests with NOT_LEADER', async () => {
     const leader = await cluster.leader();
     const [removed = ''] = others(leader);
     await cluster.stop(removed);

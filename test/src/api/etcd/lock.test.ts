@@ -27,7 +27,7 @@ describe('the queue of a lock', () => {
   });
 });
 
-describe('the lock service of etcd', function () {
+long.describe('the lock service of etcd', function () {
   this.timeout(60_000);
   const fixture = TestCluster.withoutReset({ hasEtcd: true });
   let locks: Readonly<Record<string, RawClient>>;

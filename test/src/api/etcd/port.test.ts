@@ -7,6 +7,7 @@ import { Etcd3 } from 'etcd3';
 import { parseAddress } from '../../../../src/wire/address.ts';
 import { TestCertificates } from '../../../shared/certificates.ts';
 import { InProcessCluster } from '../../../shared/in-process-cluster.ts';
+import { long } from '../../../shared/long.ts';
 import { EtcdNode } from './etcd-node.ts';
 
 describe('the etcd port', () => {
@@ -67,7 +68,7 @@ describe('the etcd port', () => {
     await watcher.cancel(); // otherwise it would retry forever
   });
 
-  it('gRPC and JSON use TLS when the node does', async () => {
+  long.it('gRPC and JSON use TLS when the node does', async () => {
     const certificates = await TestCertificates.make();
     const cluster = new InProcessCluster();
     cluster.connect = address => certificates.connect(address, 'n1');

@@ -28,45 +28,51 @@ describe('the memory and connection limits of a server', function () {
     await node?.kill();
   });
 
-  it('partial lines share a budget: a client beyond it gets BUSY, and short lines still pass', async () => {
-    await start({ maxReceivedBytes: 16 * MEBIBYTE });
-    const half = `{"op":"ping","id":1${' '.repeat(MEBIBYTE - 1_000)}`;
-    const holders: LineClient[] = [];
-    for (let n = 0; n < 40; n += 1) {
-      const client = await connect();
-      client.sendBytes(half);
-      holders.push(client);
-    }
-    const isClosed = (client: LineClient) => client.socket.readableEnded;
-    // Sixteen fit into the budget, and the connections of the others are closed.
-    await eventually('connections beyond the budget are closed', () => holders.filter(isClosed).length >= 24);
-    const other = await connect();
-    await other.request('ping');
-    await pause(50);
-    for (const client of holders.filter(isClosed)) {
-      const reply = await client.readReply();
-      expect(reply.id).to.equal(null);
-      expect(reply.error).to.include({ code: 'BUSY', definite: true, retry: true });
-    }
-    const stillOpen = holders.filter(client => !isClosed(client));
-    expect(stillOpen.length).to.be.within(8, 16);
-    expect((await node?.usage())?.rss).to.be.lessThan(160 * MEBIBYTE);
+  long.it(
+    'partial lines share a budget: a client beyond it gets BUSY, and short lines still pass',
+    async () => {
+      await start({ maxReceivedBytes: 16 * MEBIBYTE });
+      const half = `{"op":"ping","id":1${' '.repeat(MEBIBYTE - 1_000)}`;
+      const holders: LineClient[] = [];
+      for (let n = 0; n < 40; n += 1) {
+        const client = await connect();
+        client.sendBytes(half);
+        holders.push(client);
+      }
+      const isClosed = (client: LineClient) => client.socket.readableEnded;
+      // Sixteen fit into the budget, and the connections of the others are closed.
+      await eventually(
+        'connections beyond the budget are closed',
+        () => holders.filter(isClosed).length >= 24,
+      );
+      const other = await connect();
+      await other.request('ping');
+      await pause(50);
+      for (const client of holders.filter(isClosed)) {
+        const reply = await client.readReply();
+        expect(reply.id).to.equal(null);
+        expect(reply.error).to.include({ code: 'BUSY', definite: true, retry: true });
+      }
+      const stillOpen = holders.filter(client => !isClosed(client));
+      expect(stillOpen.length).to.be.within(8, 16);
+      expect((await node?.usage())?.rss).to.be.lessThan(160 * MEBIBYTE);
 
-    for (let n = 0; n < 100; n += 1) {
-      other.sendBytes('{"op":"ping",');
-      await new Promise(resolve => setImmediate(resolve));
-      other.sendBytes(`"id":${n}}\n`);
-      expect((await other.readReply()).id).to.equal(n);
-    }
-    for (const client of stillOpen) {
-      client.sendBytes('}\n');
-      expect((await client.readReply()).id).to.equal(1);
-    }
-    // Their share of the budget is free again.
-    const lateClient = await connect();
-    lateClient.sendBytes(`${half}}\n`);
-    expect((await lateClient.readReply()).id).to.equal(1);
-  });
+      for (let n = 0; n < 100; n += 1) {
+        other.sendBytes('{"op":"ping",');
+        await new Promise(resolve => setImmediate(resolve));
+        other.sendBytes(`"id":${n}}\n`);
+        expect((await other.readReply()).id).to.equal(n);
+      }
+      for (const client of stillOpen) {
+        client.sendBytes('}\n');
+        expect((await client.readReply()).id).to.equal(1);
+      }
+      // Their share of the budget is free again.
+      const lateClient = await connect();
+      lateClient.sendBytes(`${half}}\n`);
+      expect((await lateClient.readReply()).id).to.equal(1);
+    },
+  );
 
   long.it('a connection that closes in the middle of a line frees its share of the budget', async () => {
     await start({ maxReceivedBytes: 2 * MEBIBYTE });
