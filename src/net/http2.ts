@@ -1,6 +1,5 @@
 import type { Socket } from 'node:net';
 import { HeaderDecoder, type Headers, ReplyHeaderEncoder } from './hpack.ts';
-import { afterWrites } from './reply-budget.ts';
 
 /** Frame types (RFC 9113 §6). Others are ignored. */
 const DATA = 0;
@@ -199,12 +198,8 @@ export class Http2Session {
         const end = offset + FRAME_HEADER_BYTES + size;
         if (end > bytes.length) break;
         const id = bytes.readUInt32BE(offset + 5) & 0x7fff_ffff;
-        this.#handleFrame(
-          bytes[offset + 3] as number,
-          bytes[offset + 4] as number,
-          id,
-          bytes.subarray(offset + FRAME_HEADER_BYTES, end),
-        );
+        const payload = bytes.subarray(offset + FRAME_HEADER_BYTES, end);
+        this.#handleFrame(bytes[offset + 3] as number, bytes[offset + 4] as number, id, payload);
         offset = end;
       }
       if (this.#hasWindowGrown) this.#sendBlocked();
@@ -229,11 +224,8 @@ export class Http2Session {
         break;
       case HEADERS: {
         const unpadded = withoutPadding(flags, payload);
-        this.#headerBlock = {
-          id,
-          flags,
-          parts: [(flags & HAS_PRIORITY) === 0 ? unpadded : unpadded.subarray(5)],
-        };
+        const fragment = (flags & HAS_PRIORITY) === 0 ? unpadded : unpadded.subarray(5);
+        this.#headerBlock = { id, flags, parts: [fragment] };
         if ((flags & END_HEADERS) !== 0) this.#onHeaders();
         break;
       }
@@ -340,12 +332,8 @@ export class Http2Session {
     const stream = this.#streams.get(id);
     if (id === 0) this.#sendWindow += increment;
     else if (stream !== undefined) stream.windowDelta += increment;
-    if (
-      this.#sendWindow > MAX_WINDOW_BYTES ||
-      this.#initialStreamWindow + (stream?.windowDelta ?? 0) > MAX_WINDOW_BYTES
-    ) {
+    if (Math.max(this.#sendWindow, this.#initialStreamWindow + (stream?.windowDelta ?? 0)) > MAX_WINDOW_BYTES)
       throw new ConnectionError('FLOW_CONTROL', 'flow-control window overflow');
-    }
     this.#hasWindowGrown = true;
   }
 
@@ -371,12 +359,8 @@ export class Http2Session {
   sendData(stream: Stream, bytes: Buffer): number {
     let offset = 0;
     while (offset < bytes.length) {
-      const size = Math.min(
-        bytes.length - offset,
-        MAX_FRAME_BYTES,
-        this.#sendWindow,
-        this.#initialStreamWindow + stream.windowDelta,
-      );
+      const window = Math.min(this.#sendWindow, this.#initialStreamWindow + stream.windowDelta);
+      const size = Math.min(bytes.length - offset, MAX_FRAME_BYTES, window);
       if (size <= 0) break;
       this.#sendFrame(DATA, 0, stream.id, bytes.subarray(offset, offset + size));
       this.#sendWindow -= size;
@@ -391,11 +375,6 @@ export class Http2Session {
     // Reported immediately, so that the limit also holds within a single event-loop iteration.
     if (bytes > 0) this.#onUnread(this.unread);
     this.#flushSoon();
-  }
-
-  /** Calls `done` when the frames that were written so far have left this process. */
-  afterSent(done: () => void): void {
-    afterWrites(this.#socket, done);
   }
 
   /** Called once per received chunk, which can contain thousands of WINDOW_UPDATE frames. */
@@ -513,7 +492,7 @@ export class Stream {
   #isClosed = false;
   #consumed = 0;
   /** Data blocked by flow control. */
-  #blockedChunks: Buffer[] = [];
+  readonly #blockedChunks: Buffer[] = [];
   #pendingTrailers: { readonly status: number; readonly message: string } | undefined;
 
   constructor(session: Http2Session, id: number) {
@@ -547,15 +526,10 @@ export class Stream {
   cancel(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    this.#dropBlocked();
+    const blockedBytes = this.#blockedChunks.splice(0).reduce((sum, { length }) => sum + length, 0);
+    if (blockedBytes > 0) this.#session.addBlockedBytes(-blockedBytes);
     this.handler?.handleCancel();
     this.onClosed?.();
-  }
-
-  #dropBlocked(): void {
-    const blockedBytes = this.#blockedChunks.reduce((sum, { length }) => sum + length, 0);
-    this.#blockedChunks = [];
-    if (blockedBytes > 0) this.#session.addBlockedBytes(-blockedBytes);
   }
 
   write(bytes: Buffer): void {
@@ -595,10 +569,5 @@ export class Stream {
     this.#isClosed = true;
     this.#session.sendTrailers(this, !this.#hasReplied, status, message);
     this.onClosed?.();
-  }
-
-  /** Calls `done` when what was written has left this process. */
-  afterSent(done: () => void): void {
-    this.#session.afterSent(done);
   }
 }

@@ -115,13 +115,10 @@ export function createAuthService(node: EtcdNode) {
     }
   }
 
-  async function findUser(name: string, call: Call): Promise<User | undefined> {
-    return (await listAll<User>('users', call)).items.find(({ user }) => user === name);
-  }
-
-  async function findRole(name: string, call: Call): Promise<Role | undefined> {
-    return (await listAll<Role>('roles', call)).items.find(({ role }) => role === name);
-  }
+  const findUser = async (name: string, call: Call) =>
+    (await listAll<User>('users', call)).items.find(({ user }) => user === name);
+  const findRole = async (name: string, call: Call) =>
+    (await listAll<Role>('roles', call)).items.find(({ role }) => role === name);
 
   async function requireUser(name: string, call: Call): Promise<User> {
     const user = await findUser(name, call);
@@ -179,10 +176,8 @@ export function createAuthService(node: EtcdNode) {
   const UserAdd = serialized<UserAddRequest>(async ({ name: user, password, options }, call, guard) => {
     if (user === '') throw authError('emptyUser');
     if ((await findUser(user, call)) !== undefined) throw authError('userExists');
-    return writeAccess(
-      { op: 'set-user', user, ...(options?.noPassword !== true && { password }), ...guard },
-      call,
-    );
+    const secret = options?.noPassword !== true && { password };
+    return writeAccess({ op: 'set-user', user, ...secret, ...guard }, call);
   });
 
   const UserGet: UnaryMethod<NameRequest, RolesResponse> = async ({ name }, call) => {
@@ -226,10 +221,8 @@ export function createAuthService(node: EtcdNode) {
     if (service.isAccessControlOn && name === ROOT_NAME && role === ROOT_NAME) throw authError('lockOut');
     if (!rolesOf(user).includes(role)) throw authError('roleNotGranted');
     const roles = user.roles.filter(name => name !== role);
-    return writeAccess(
-      { op: 'set-user', user: name, roles, all: user.all && role !== ROOT_NAME, ...guard },
-      call,
-    );
+    const all = user.all && role !== ROOT_NAME;
+    return writeAccess({ op: 'set-user', user: name, roles, all, ...guard }, call);
   });
 
   const RoleAdd = serialized<NameRequest>(async ({ name: role }, call, guard) => {
@@ -260,16 +253,12 @@ export function createAuthService(node: EtcdNode) {
   const RoleGrantPermission = serialized<RoleGrantPermissionRequest>(async ({ name, perm }, call, guard) => {
     if (perm === null) throw authError('noPermission');
     const prefix = prefixOf(perm);
-    if (perm.permType === PERMISSION.WRITE) {
-      const hint = 'write access implies read access; grant readwrite';
-      throw unimplemented('write-only permissions', hint);
-    }
+    if (perm.permType === PERMISSION.WRITE)
+      throw unimplemented('write-only permissions', 'write access implies read access; grant readwrite');
     const permission = perm.permType === PERMISSION.READ ? 'read' : 'write';
     const role = withoutPrefix(prefix, await requireRole(name, call));
-    return writeAccess(
-      { op: 'set-role', ...role, [permission]: [...role[permission], prefix], ...guard },
-      call,
-    );
+    const prefixes = [...role[permission], prefix];
+    return writeAccess({ op: 'set-role', ...role, [permission]: prefixes, ...guard }, call);
   });
 
   const RoleRevokePermission = serialized<RoleRevokePermissionRequest>(async (request, call, guard) => {

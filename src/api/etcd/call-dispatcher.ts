@@ -14,11 +14,7 @@ const NO_LEADER_TIMEOUT_MS = 3_000;
  */
 export class CallDispatcher {
   readonly #node: EtcdNode;
-  readonly #tokenCache = new WeakMap<
-    HttpConnection,
-    { readonly token: string; readonly identity: Identity }
-  >();
-
+  readonly #tokenCache = new WeakMap<HttpConnection, { token: string; identity: Identity }>();
   readonly #streams = new Set<ServerCall>();
   #leaderCheckedAt = 0;
   #leaderSeenAt: number;

@@ -123,20 +123,18 @@ function messageTypeOf(type: protobuf.Type): MessageType {
 export function methodsOf(service: string): ReadonlyMap<string, Method> {
   const methods = new Map<string, Method>();
   for (const method of root.lookupService(service).methodsArray) {
-    const { name, requestStream, responseStream, resolvedRequestType, resolvedResponseType } =
-      method.resolve() as protobuf.Method;
-    if (resolvedRequestType === null || resolvedResponseType === null)
-      throw new Error(`${name} has no messages`);
+    const { name, requestStream, responseStream } = method;
+    const { resolvedRequestType: request, resolvedResponseType: reply } = method.resolve() as protobuf.Method;
+    if (request === null || reply === null) throw new Error(`${name} has no messages`);
     methods.set(name, {
       path: `/${service}/${name}`,
-      request: messageTypeOf(resolvedRequestType),
-      reply: messageTypeOf(resolvedResponseType),
+      request: messageTypeOf(request),
+      reply: messageTypeOf(reply),
       isStreaming: requestStream === true || responseStream === true,
-      decode: bytes => resolvedRequestType.decode(new MessageReader(bytes) as unknown as protobuf.Reader),
-      encode: (reply, sharedLength = 0) =>
-        new MessageWriter().frame(resolvedResponseType, reply, sharedLength),
-      encodeInSteps: reply => encodeParts(resolvedResponseType, reply),
-      encodeShared: fields => encodeSharedFields(resolvedResponseType, fields),
+      decode: bytes => request.decode(new MessageReader(bytes) as unknown as protobuf.Reader),
+      encode: (message, sharedLength = 0) => new MessageWriter().frame(reply, message, sharedLength),
+      encodeInSteps: message => encodeParts(reply, message),
+      encodeShared: fields => encodeSharedFields(reply, fields),
     });
   }
   return methods;

@@ -1,12 +1,5 @@
 import { encodeBinaryValue } from '../../wire/binary-value.ts';
-import {
-  type Call,
-  type EtcdNode,
-  type StreamCall,
-  type StreamingMethod,
-  type UnaryMethod,
-  withoutCancellation,
-} from './call.ts';
+import { type Call, type EtcdNode, type StreamCall, withoutCancellation } from './call.ts';
 import { decodeUtf8, keyValueOf } from './entries.ts';
 import { EtcdError, errorFromThrown } from './errors.ts';
 import { KeyEvents } from './key-events.ts';
@@ -29,7 +22,7 @@ const NO_LEADER = 'election: no leader';
 export function createElectionService(node: EtcdNode) {
   const queueOf = (name: Buffer) => new WaitQueue(node, decodeUtf8(name, 'name'), NOT_LEADER);
 
-  const Campaign: UnaryMethod<CampaignRequest, CampaignResponse> = async ({ name, lease, value }, call) => {
+  const Campaign = async ({ name, lease, value }: CampaignRequest, call: Call): Promise<CampaignResponse> => {
     const queueEntry = await queueOf(name).enter(lease, encodeBinaryValue(value), call);
     const leader = { name, key: queueEntry.key, rev: queueEntry.create, lease: queueEntry.lease };
     return { header: node.header(queueEntry.rev), leader };
@@ -56,25 +49,25 @@ export function createElectionService(node: EtcdNode) {
     return { header: node.header(rev), isLeader: succeeded === true };
   }
 
-  const Proclaim: UnaryMethod<ProclaimRequest, HeaderOnly> = async ({ leader, value }, call) => {
+  const Proclaim = async ({ leader, value }: ProclaimRequest, call: Call): Promise<HeaderOnly> => {
     const { header, isLeader } = await writeLeaderKey(leader, 'set', encodeBinaryValue(value), call);
     if (!isLeader) throw new EtcdError('UNKNOWN', NOT_LEADER);
     return { header };
   };
 
-  const Resign: UnaryMethod<ResignRequest, HeaderOnly> = async ({ leader }, call) => {
+  const Resign = async ({ leader }: ResignRequest, call: Call): Promise<HeaderOnly> => {
     const { header } = await writeLeaderKey(leader, 'remove', '', call);
     return { header };
   };
 
-  const Leader: UnaryMethod<LeaderRequest, LeaderResponse> = async ({ name }, call) => {
+  const Leader = async ({ name }: LeaderRequest, call: Call): Promise<LeaderResponse> => {
     const { rev, entry } = await queueOf(name).first(call);
     if (entry === undefined) throw new EtcdError('UNKNOWN', NO_LEADER);
     return { header: node.header(rev), kv: keyValueOf(entry) };
   };
 
   /** Streams the current leader and every later one, until the client ends the call. */
-  const Observe: StreamingMethod<LeaderRequest, LeaderResponse> = call => {
+  const Observe = (call: StreamCall<LeaderRequest, LeaderResponse>): void => {
     call.onMessage(({ name }) => {
       observe(name, call).catch(error => call.end(errorFromThrown(error)));
     });

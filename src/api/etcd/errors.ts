@@ -95,7 +95,7 @@ const ETCD_ERRORS: Readonly<Record<ErrorCode, readonly [code: CodeName, text?: s
   LIMIT_REACHED: ['RESOURCE_EXHAUSTED'],
 };
 
-/** Turns the failure of a request into the error that etcd would have sent. */
+/** The error that etcd would have sent. */
 export function errorFromFailure(failure: Failure): EtcdError {
   const [name, text = failure.message] = ETCD_ERRORS[failure.code];
   return new EtcdError(name, text, failure);

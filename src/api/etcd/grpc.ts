@@ -2,11 +2,11 @@ import type { Frontend } from '../../net/frontend.ts';
 import type { Headers } from '../../net/hpack.ts';
 import type { HttpConnection } from '../../net/http-connection.ts';
 import { Http2Session, type Stream, type StreamHandler } from '../../net/http2.ts';
-import type { Release } from '../../net/reply-budget.ts';
+import { afterWrites, type Release } from '../../net/reply-budget.ts';
 import type { CallDispatcher } from './call-dispatcher.ts';
 import type { Endpoint } from './endpoints.ts';
 import { crossOriginError, EtcdError, errorFromThrown } from './errors.ts';
-import { IncomingBytes } from './incoming-bytes.ts';
+import { EMPTY_BUFFER, IncomingBytes } from './incoming-bytes.ts';
 import { isLargeReply, ServerCall } from './server-call.ts';
 
 /** Larger than any transaction that the log accepts. */
@@ -18,7 +18,6 @@ const KEEP_ALIVE_TIMEOUT_MS = 20_000;
 const REQUEST_TIMEOUT_MS = 30_000;
 const CHECK_INTERVAL_MS = 5_000;
 
-/** Serves the methods of etcd over gRPC. */
 export class GrpcServer {
   readonly #server: Frontend;
   readonly #endpoints: ReadonlyMap<string, Endpoint>;
@@ -94,7 +93,6 @@ function parseGrpcTimeout(text: string | undefined): number {
   return Number.isNaN(timeout) ? Number.POSITIVE_INFINITY : timeout;
 }
 
-/** One call over gRPC. */
 class GrpcCall extends ServerCall implements StreamHandler {
   readonly #stream: Stream;
   readonly #incoming = new IncomingBytes();
@@ -108,7 +106,7 @@ class GrpcCall extends ServerCall implements StreamHandler {
     this.#stream = stream;
     stream.onClosed = () => {
       connection.endCall();
-      if (this.#releaseReply !== undefined) stream.afterSent(this.#releaseReply);
+      if (this.#releaseReply !== undefined) afterWrites(connection.socket, this.#releaseReply);
     };
     connection.beginCall();
   }
@@ -211,8 +209,6 @@ class GrpcCall extends ServerCall implements StreamHandler {
     this.#stream.end(error?.code ?? 0, error?.message);
   }
 }
-
-const EMPTY_BUFFER = Buffer.alloc(0);
 
 function decodeRequest(endpoint: Endpoint, bytes: Buffer): object {
   try {

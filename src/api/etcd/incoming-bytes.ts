@@ -1,4 +1,4 @@
-const EMPTY_BUFFER = Buffer.alloc(0);
+export const EMPTY_BUFFER = Buffer.alloc(0);
 
 /**
  * Buffers an incomplete message. The bytes are copied, since a slice would retain its whole chunk. The buffer

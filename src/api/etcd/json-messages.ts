@@ -1,12 +1,11 @@
 import type { Work } from '../../state/store.ts';
 import { type Field, ITEMS_PER_STEP, int64Of, type MessageType } from './codec.ts';
-import { EtcdError } from './errors.ts';
+import { invalidArgument } from './errors.ts';
 
-/** A JSON object. */
 type Fields = Record<string, unknown>;
 
 function throwInvalidField(field: Field, expected: string): never {
-  throw new EtcdError('INVALID_ARGUMENT', `"${field.name}" must be ${expected}`);
+  throw invalidArgument(`"${field.name}" must be ${expected}`);
 }
 
 /** Bounds the recursion. The deepest valid request has 128 nested transactions of two messages each. */
@@ -18,13 +17,9 @@ const MAX_MESSAGE_DEPTH = 300;
  */
 export function messageFromJson(messageType: MessageType, input: unknown, depth = 0): object {
   if (depth > MAX_MESSAGE_DEPTH)
-    throw new EtcdError(
-      'INVALID_ARGUMENT',
-      `the request is nested deeper than ${MAX_MESSAGE_DEPTH} messages`,
-    );
-  if (typeof input !== 'object' || input === null || Array.isArray(input)) {
-    throw new EtcdError('INVALID_ARGUMENT', `${messageType.name} must be a JSON object`);
-  }
+    throw invalidArgument(`the request is nested deeper than ${MAX_MESSAGE_DEPTH} messages`);
+  if (typeof input !== 'object' || input === null || Array.isArray(input))
+    throw invalidArgument(`${messageType.name} must be a JSON object`);
   const message = messageType.create() as Fields;
   for (const field of messageType.fields) {
     const content = (input as Fields)[field.name] ?? (input as Fields)[field.key];
@@ -77,9 +72,7 @@ export function messageToJson(messageType: MessageType, message: object): Fields
       const value = valueToJson(field, content);
       if (value !== undefined) fields[field.name] = value;
     } else if ((content as unknown[]).length > 0) {
-      fields[field.name] = (content as unknown[]).map(
-        item => valueToJson(field, item) ?? EMPTY_VALUES[field.kind],
-      );
+      fields[field.name] = listToJson(field, content as unknown[]);
     }
   }
   return fields;
@@ -97,9 +90,7 @@ export function* stringifyInSteps(messageType: MessageType, message: object): Wo
       for (const item of items) list.push(',', ...(yield* stringifyInSteps(field.messageType, item)));
     } else if (field.isRepeated) {
       for (let offset = 0; offset < items.length; offset += ITEMS_PER_STEP) {
-        const batch = items
-          .slice(offset, offset + ITEMS_PER_STEP)
-          .map(item => valueToJson(field, item) ?? EMPTY_VALUES[field.kind]);
+        const batch = listToJson(field, items.slice(offset, offset + ITEMS_PER_STEP));
         list.push(',', JSON.stringify(batch).slice(1, -1));
         yield;
       }
@@ -124,6 +115,9 @@ const EMPTY_VALUES: Readonly<Record<Field['kind'], unknown>> = {
   enum: 0,
   message: {},
 };
+
+const listToJson = (field: Field, items: readonly unknown[]) =>
+  items.map(item => valueToJson(field, item) ?? EMPTY_VALUES[field.kind]);
 
 /** Returns undefined for a default value. */
 function valueToJson(field: Field, content: unknown): unknown {

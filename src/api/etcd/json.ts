@@ -6,8 +6,8 @@ import { rejectOtherProtocols } from '../other-protocols.ts';
 import { unreadyReason } from '../readiness.ts';
 import type { CallDispatcher } from './call-dispatcher.ts';
 import type { Endpoint } from './endpoints.ts';
-import { crossOriginError, EtcdError, errorFromThrown, NotUtf8Error } from './errors.ts';
-import { IncomingBytes } from './incoming-bytes.ts';
+import { crossOriginError, EtcdError, errorFromThrown, invalidArgument, NotUtf8Error } from './errors.ts';
+import { EMPTY_BUFFER, IncomingBytes } from './incoming-bytes.ts';
 import { messageFromJson, messageToJson, stringifyInSteps } from './json-messages.ts';
 import { ETCD_VERSION } from './members.ts';
 import type { RequestBridge } from './requests.ts';
@@ -127,7 +127,6 @@ function sendError(request: IncomingMessage, response: ServerResponse, error: Et
   sendJson(request, response, httpStatusOf(error), { error: message, code: error.code, message });
 }
 
-/** One call over HTTP with JSON. */
 class JsonCall extends ServerCall {
   readonly #request: IncomingMessage;
   readonly #response: ServerResponse;
@@ -162,9 +161,7 @@ class JsonCall extends ServerCall {
     this.reserveBytes(bytes.length);
     try {
       for (const object of this.#input.read(bytes)) this.#handleMessage(object);
-      if (this.#input.size > MAX_REQUEST_BYTES) {
-        throw new EtcdError('INVALID_ARGUMENT', 'etcdserver: request is too large');
-      }
+      if (this.#input.size > MAX_REQUEST_BYTES) throw invalidArgument('etcdserver: request is too large');
       this.releaseConsumed(this.#input.size);
       this.connection.account.check();
     } catch (error) {
@@ -198,8 +195,7 @@ class JsonCall extends ServerCall {
 
   /** The response is complete, or its connection has closed. */
   closed(): void {
-    this.connection.addUnread(-this.#unreadBytes);
-    this.#unreadBytes = 0;
+    this.#addUnread(-this.#unreadBytes);
     this.handleCancel();
   }
 
@@ -266,8 +262,7 @@ class JsonCall extends ServerCall {
   #onWritten(characters: number): void {
     if (this.#unreadBytes === 0) return; // the call is over
     const wasFull = this.isFull;
-    this.#unreadBytes -= characters;
-    this.connection.addUnread(-characters);
+    this.#addUnread(-characters);
     if (wasFull && !this.isFull) this.handleDrain();
   }
 
@@ -301,16 +296,13 @@ class JsonCall extends ServerCall {
 
   #finishStream(error: EtcdError): void {
     const status = httpStatusOf(error);
-    if (!this.#response.headersSent) {
-      this.#response.writeHead(status, { 'content-type': 'application/json' });
-    }
+    if (!this.#response.headersSent) this.#response.writeHead(status, { 'content-type': 'application/json' });
     const { code, message } = error;
     this.#writeLine({ error: { grpc_code: code, http_code: status, message, code } });
     this.#response.end();
   }
 }
 
-const EMPTY_BUFFER = Buffer.alloc(0);
 const [QUOTE, BACKSLASH, OPEN_BRACE, CLOSE_BRACE] = Buffer.from('"\\{}');
 
 /** Splits a stream of concatenated JSON objects. */

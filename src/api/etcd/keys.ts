@@ -48,6 +48,8 @@ function estimateBytes(keys: readonly { readonly key?: Bytes; readonly value?: B
   return keys.reduce((sum, { key, value }) => sum + 64 + (key?.length ?? 0) + (value?.length ?? 0), 0);
 }
 
+type RangeQuery = RequestOf<'range'>;
+type ReadQuery = RequestOf<'get'> | RangeQuery;
 /** Some keys of a range, and the revision of the store when they were read. */
 type Page = RangeResult & { readonly rev: number };
 /** Accumulates the size of a reply, and throws if it grows too large. */
@@ -65,11 +67,7 @@ export function createKvService(node: EtcdNode) {
     return call.reserveReply([request])?.then(() => node.send(request, call)) ?? node.send(request, call);
   }
 
-  async function read(
-    query: ReturnType<typeof toReadRequest>,
-    call: Call,
-    countBytes: ByteCounter,
-  ): Promise<RangeResponse> {
+  async function read(query: ReadQuery, call: Call, countBytes: ByteCounter): Promise<RangeResponse> {
     if (query.op === 'range') {
       const { by = 'key', only } = query;
       if (only === 'count') return readUnpaged(query, call, countBytes);
@@ -90,11 +88,7 @@ export function createKvService(node: EtcdNode) {
     return { header, kvs: [keyValueOf(entry)], count: 1 };
   }
 
-  async function readUnpaged(
-    query: RequestOf<'range'>,
-    call: Call,
-    countBytes: ByteCounter,
-  ): Promise<RangeResponse> {
+  async function readUnpaged(query: RangeQuery, call: Call, countBytes: ByteCounter): Promise<RangeResponse> {
     const reply = await node.send(query, call);
     const result = reply as unknown as RangeResult;
     if (result.more && query.limit === undefined)
@@ -104,9 +98,9 @@ export function createKvService(node: EtcdNode) {
   }
 
   /** Reads a range in pages at a single revision, yielding to the event loop between them. */
-  async function* readPages(query: RequestOf<'range'>, call: Call): AsyncGenerator<Page, void> {
+  async function* readPages(query: RangeQuery, call: Call): AsyncGenerator<Page, void> {
     const { limit = Number.POSITIVE_INFINITY, desc } = query;
-    let pageQuery: RequestOf<'range'> = { ...query, limit: Math.min(KEYS_PER_PAGE, limit) };
+    let pageQuery: RangeQuery = { ...query, limit: Math.min(KEYS_PER_PAGE, limit) };
     for (let remaining = limit; ; ) {
       const page = (await node.send(pageQuery, call)) as unknown as Page;
       yield page;
@@ -120,11 +114,7 @@ export function createKvService(node: EtcdNode) {
     }
   }
 
-  async function readByKey(
-    query: RequestOf<'range'>,
-    call: Call,
-    countBytes: ByteCounter,
-  ): Promise<RangeResponse> {
+  async function readByKey(query: RangeQuery, call: Call, countBytes: ByteCounter): Promise<RangeResponse> {
     const kvs: KeyValue[] = [];
     let reply: RangeResponse = {};
     let size = 0;
@@ -145,7 +135,7 @@ export function createKvService(node: EtcdNode) {
 
   /** Sorts here, incrementally, because the node would block the event loop for the whole sort. */
   async function readSorted(
-    query: RequestOf<'range'>,
+    query: RangeQuery,
     sortField: SortField,
     call: Call,
     countBytes: ByteCounter,
@@ -158,10 +148,8 @@ export function createKvService(node: EtcdNode) {
     let kvs: KeyValue[] = [];
     let header: ResponseHeader | undefined;
     let [found, total, size] = [0, 0, 0];
-    for await (const page of readPages(
-      only === undefined || stripsValues ? unsortedQuery : { ...unsortedQuery, only },
-      call,
-    )) {
+    const pageQuery = only === undefined || stripsValues ? unsortedQuery : { ...unsortedQuery, only };
+    for await (const page of readPages(pageQuery, call)) {
       header ??= node.header(page.rev);
       total ||= page.count;
       found += page.entries.length;
@@ -247,7 +235,7 @@ export function createKvService(node: EtcdNode) {
 }
 
 /** Most Range requests are for the current value of one key, for which `get` is fastest. */
-function toReadRequest(request: RangeRequest): RequestOf<'get'> | RequestOf<'range'> {
+function toReadRequest(request: RangeRequest): ReadQuery {
   const mode = request.serializable ? ({ read: 'stale' } as const) : undefined;
   if (isGet(request)) return { op: 'get', key: decodeUtf8(request.key, 'key'), ...mode };
   const rev = clampToStoreRange(request.revision);

@@ -1,12 +1,7 @@
 import type { Identity } from '../../ports/requests.ts';
 import { LIMITS } from '../../wire/limits.ts';
-import {
-  type Call,
-  type EtcdNode,
-  type StreamingMethod,
-  type UnaryMethod,
-  withoutCancellation,
-} from './call.ts';
+import type { RequestOf } from '../../wire/ops.ts';
+import { type Call, type EtcdNode, type StreamCall, withoutCancellation } from './call.ts';
 import { EtcdError, errorFromThrown } from './errors.ts';
 import type {
   Empty,
@@ -35,23 +30,23 @@ interface Lease {
 export function createLeaseService(node: EtcdNode) {
   const renewals = new RenewalBatcher(node);
 
-  const LeaseGrant: UnaryMethod<LeaseGrantRequest, LeaseGrantResponse> = async ({ TTL, ID }, call) => {
+  const LeaseGrant = async ({ TTL, ID }: LeaseGrantRequest, call: Call): Promise<LeaseGrantResponse> => {
     if (Number(TTL) > LIMITS.ttl) throw new EtcdError('OUT_OF_RANGE', 'etcdserver: too large lease TTL');
     const ttl = Math.max(MIN_TTL_SECONDS, Number(TTL));
     const { rev, lease } = await node.send({ op: 'grant', ttl, ...(ID !== 0 && { lease: ID }) }, call);
     return { header: node.header(rev), ID: lease as Int64, TTL: ttl };
   };
 
-  const LeaseRevoke: UnaryMethod<LeaseRequest, HeaderOnly> = async ({ ID }, call) => {
+  const LeaseRevoke = async ({ ID }: LeaseRequest, call: Call): Promise<HeaderOnly> => {
     if (!isValidLeaseId(ID)) throw new EtcdError('NOT_FOUND', 'etcdserver: requested lease not found');
     const { rev } = await node.send({ op: 'revoke', lease: ID }, call);
     return { header: node.header(rev) };
   };
 
-  const LeaseTimeToLive: UnaryMethod<LeaseTimeToLiveRequest, LeaseTimeToLiveResponse> = async (
-    request,
-    call,
-  ) => {
+  const LeaseTimeToLive = async (
+    request: LeaseTimeToLiveRequest,
+    call: Call,
+  ): Promise<LeaseTimeToLiveResponse> => {
     const { ID } = request;
     const query = isValidLeaseId(ID) ? ({ op: 'leases', lease: ID } as const) : ({ op: 'ping' } as const);
     const { rev, leases = [], keys = [] } = await node.send(query, call);
@@ -62,7 +57,7 @@ export function createLeaseService(node: EtcdNode) {
     return request.keys ? { ...reply, keys: keys as readonly string[] } : reply;
   };
 
-  const LeaseLeases: UnaryMethod<Empty, LeaseLeasesResponse> = async (_request, call) => {
+  const LeaseLeases = async (_request: Empty, call: Call): Promise<LeaseLeasesResponse> => {
     const leases: { ID: Int64 }[] = [];
     for (let from: Int64 | null = 1; ; ) {
       const page = await node.send({ op: 'leases', from, limit: LIMITS.list }, call);
@@ -73,7 +68,7 @@ export function createLeaseService(node: EtcdNode) {
   };
 
   /** Responds in request order. An expired lease gets a TTL of 0. */
-  const LeaseKeepAlive: StreamingMethod<LeaseRequest, LeaseKeepAliveResponse> = call => {
+  const LeaseKeepAlive = (call: StreamCall<LeaseRequest, LeaseKeepAliveResponse>): void => {
     let lastReply: Promise<void> = Promise.resolve();
     call.onMessage(({ ID }) => {
       lastReply = Promise.all([renewals.renew(ID, call), lastReply]).then(
@@ -143,10 +138,8 @@ class RenewalBatcher {
     const leases = new Map<Int64, number>();
     const outcome = new Promise(resolve => setTimeout(resolve, RENEWAL_BATCH_WINDOW_MS)).then(async () => {
       if (this.#batches.get(user)?.leases === leases) this.#batches.delete(user);
-      const { rev, ttls } = await this.#node.send(
-        { op: 'renew', leases: [...leases.keys()] },
-        withoutCancellation(call),
-      );
+      const request: RequestOf<'renew'> = { op: 'renew', leases: [...leases.keys()] };
+      const { rev, ttls } = await this.#node.send(request, withoutCancellation(call));
       return { rev, ttls: ttls as readonly number[] };
     });
     return { leases, outcome };

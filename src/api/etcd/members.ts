@@ -96,17 +96,14 @@ export function createMaintenanceService(node: EtcdNode) {
   };
 
   const Alarm: UnaryMethod<AlarmRequest, AlarmResponse> = async ({ action }, call) => {
-    if (action !== ALARM_ACTION.GET)
-      throw unimplemented(
-        'activating or deactivating alarms',
-        'the NOSPACE alarm clears automatically once space is freed',
-      );
+    if (action !== ALARM_ACTION.GET) {
+      const hint = 'the NOSPACE alarm clears automatically once space is freed';
+      throw unimplemented('activating or deactivating alarms', hint);
+    }
     const { rev, node: id } = await fetchStatus(call);
     const isFull = node.server.service.healthMetrics?.isFull === true;
-    return {
-      header: node.header(rev),
-      alarms: isFull ? [{ memberID: numericIdOf(id), alarm: ALARM.NOSPACE }] : [],
-    };
+    const alarms = isFull ? [{ memberID: numericIdOf(id), alarm: ALARM.NOSPACE }] : [];
+    return { header: node.header(rev), alarms };
   };
 
   /** The first 32 bits of the state hash, which is all that etcd's response can hold. */
@@ -117,7 +114,7 @@ export function createMaintenanceService(node: EtcdNode) {
 
   /** A no-op: raftline rewrites its files with each snapshot. */
   const Defragment: UnaryMethod<Empty, HeaderOnly> = async (_request, call) => {
-    const { rev } = await node.send({ op: 'status' }, call);
+    const { rev } = await fetchStatus(call);
     return { header: node.header(rev) };
   };
 

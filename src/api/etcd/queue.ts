@@ -105,14 +105,8 @@ export class WaitQueue {
     send: (request: Request) => Promise<Success>,
   ): Promise<number> {
     for (let isWatchingOwnKey = false; ; isWatchingOwnKey = true) {
-      const predecessorQuery = {
-        ...this.#keys,
-        by: 'create',
-        desc: true,
-        limit: 1,
-        only: 'keys',
-        maxCreate: create - 1,
-      } as const;
+      const last = { by: 'create', desc: true, limit: 1, only: 'keys' } as const;
+      const predecessorQuery = { ...this.#keys, ...last, maxCreate: create - 1 };
       const [ownKey, { rev, entries }] = await retryWhileLeaderless(events, () =>
         Promise.all([send({ op: 'get', key }), send({ op: 'range', ...predecessorQuery })]),
       );

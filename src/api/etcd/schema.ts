@@ -128,7 +128,6 @@ export interface TxnResponse {
 
 export interface CompactionRequest {
   readonly revision: Int64;
-  readonly physical: boolean;
 }
 
 // ---- Watches ----
@@ -288,7 +287,6 @@ export interface StatusResponse extends HeaderOnly {
   readonly dbSizeInUse: number;
   readonly isLearner?: boolean;
   readonly storageVersion: string;
-  readonly dbSizeQuota?: number;
 }
 
 export const ALARM_ACTION = { GET: 0, ACTIVATE: 1, DEACTIVATE: 2 } as const;
@@ -296,8 +294,6 @@ export const ALARM = { NONE: 0, NOSPACE: 1, CORRUPT: 2 } as const;
 
 export interface AlarmRequest {
   readonly action: number;
-  readonly memberID: Int64;
-  readonly alarm: number;
 }
 
 export interface AlarmResponse extends HeaderOnly {
@@ -332,7 +328,6 @@ export interface UserAddRequest {
   readonly name: string;
   readonly password: string;
   readonly options: { readonly noPassword: boolean } | null;
-  readonly hashedPassword: string;
 }
 
 /** The request of UserGet, UserDelete and RoleAdd. */
@@ -343,7 +338,6 @@ export interface NameRequest {
 export interface UserChangePasswordRequest {
   readonly name: string;
   readonly password: string;
-  readonly hashedPassword: string;
 }
 
 export interface UserGrantRoleRequest {

@@ -42,10 +42,9 @@ export class EtcdListener implements ProtocolListener {
       'v3electionpb.Election': createElectionService(requests),
       'v3lockpb.Lock': createLockService(requests),
     });
-    const dispatcher = new CallDispatcher(requests);
-    this.#dispatcher = dispatcher;
-    this.#grpc = new GrpcServer(server, endpoints, dispatcher);
-    this.#json = new JsonServer(requests, endpoints, dispatcher);
+    this.#dispatcher = new CallDispatcher(requests);
+    this.#grpc = new GrpcServer(server, endpoints, this.#dispatcher);
+    this.#json = new JsonServer(requests, endpoints, this.#dispatcher);
     this.#listener = createServer({
       noDelay: true,
       keepAlive: true,

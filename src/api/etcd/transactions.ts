@@ -21,9 +21,7 @@ import type { Compare, RequestOp, ResponseHeader, ResponseOp, TxnRequest, TxnRes
 /** Includes nested transactions. etcd limits only each individual list. */
 const MAX_TOTAL_OPERATIONS = 1_024;
 
-/**
- * Converts a Txn, after etcd's static checks. In particular, no path through it may write a key twice.
- */
+/** Converts a Txn, after etcd's static checks. In particular, no path through it may write a key twice. */
 export function toTxnOp(request: TxnRequest): RequestOf<'txn'> {
   const txn = convertTxn(request, LIMITS.operations);
   if (operationsOf(txn).length > MAX_TOTAL_OPERATIONS) throw tooManyOpsError();
@@ -48,10 +46,8 @@ function convertTxn({ compare, success, failure }: TxnRequest, maxOps: number): 
   };
 }
 
-function toKeyOp(
-  { requestRange, requestPut, requestDeleteRange, requestTxn }: RequestOp,
-  remainingOps: number,
-): KeyOp {
+function toKeyOp(op: RequestOp, remainingOps: number): KeyOp {
+  const { requestRange, requestPut, requestDeleteRange, requestTxn } = op;
   if (requestPut !== null) return toSetOp(requestPut);
   if (requestDeleteRange !== null) return toRemoveOp(requestDeleteRange);
   if (requestTxn !== null) return convertTxn(requestTxn, remainingOps);
@@ -149,11 +145,8 @@ export function txnResponse(request: TxnRequest, result: TxnResult, header: Resp
     currentHeader = header;
     return header;
   };
-  const branchResponse = (
-    { success, failure }: TxnRequest,
-    { succeeded, results }: TxnResult,
-  ): TxnResponse => {
-    const ops = succeeded ? success : failure;
+  const branchResponse = (txn: TxnRequest, { succeeded, results }: TxnResult): TxnResponse => {
+    const ops = succeeded ? txn.success : txn.failure;
     const responses = ops.map((op, index) => responseOf(op, results[index] as object));
     return { header: currentHeader, succeeded, responses };
   };
@@ -164,9 +157,8 @@ export function txnResponse(request: TxnRequest, result: TxnResult, header: Resp
       return { responsePut: putResponse(markWritten(), op.requestPut, opResult as SetResult) };
     if (op.requestTxn !== null) return { responseTxn: branchResponse(op.requestTxn, opResult as TxnResult) };
     const deletion = opResult as RemoveResult;
-    return {
-      responseDeleteRange: deleteResponse(deletion.removed > 0 ? markWritten() : currentHeader, deletion),
-    };
+    const deleteHeader = deletion.removed > 0 ? markWritten() : currentHeader;
+    return { responseDeleteRange: deleteResponse(deleteHeader, deletion) };
   };
   return branchResponse(request, result);
 }

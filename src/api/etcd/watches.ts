@@ -5,7 +5,7 @@ import type { Work } from '../../state/store.ts';
 import { ERRORS, type Failure } from '../../wire/errors.ts';
 import type { RequestOf } from '../../wire/ops.ts';
 import type { Success } from '../../wire/reply.ts';
-import type { EtcdNode, StreamCall, StreamingMethod } from './call.ts';
+import type { EtcdNode, StreamCall } from './call.ts';
 import { decodeUtf8, type Entry, keyValueOf } from './entries.ts';
 import { EtcdError, errorFromFailure, errorFromThrown } from './errors.ts';
 import type { KeyEvent } from './key-events.ts';
@@ -34,10 +34,7 @@ const FORCED_PROGRESS_REVISIONS = 2_500;
 
 /** etcd's Watch service. A stream multiplexes any number of watches. */
 export function createWatchService(node: EtcdNode) {
-  const Watch: StreamingMethod<WatchRequest, WatchResponse> = call => {
-    new WatchStream(node, call);
-  };
-  return { Watch };
+  return { Watch: (call: StreamCall<WatchRequest, WatchResponse>) => void new WatchStream(node, call) };
 }
 
 interface Watch {
@@ -146,10 +143,8 @@ class WatchStream implements Client {
         throw new EtcdError('INVALID_ARGUMENT', 'mvcc: duplicate watch ID provided on the WatchStream');
       const { watched, includes } = toWatchedRange(key, rangeEnd);
       const startRev = from === 0 ? this.#defaultStartRev : from;
-      const { rev, watch: number } = await this.#startWatch(
-        { op: 'watch', ...watched, prev: prevKv },
-        startRev,
-      );
+      const watchRequest = { op: 'watch', ...watched, prev: prevKv } as const;
+      const { rev, watch: number } = await this.#startWatch(watchRequest, startRev);
       const watch = {
         id,
         number: Number(number),
@@ -267,12 +262,10 @@ class WatchStream implements Client {
     const chunks: Buffer[] = [];
     for (const fields of revision.chunks()) {
       if (cache?.has(encoding)) break;
-      const batch = ((fields as WatchNotification).events ?? []).map(event =>
-        toEtcdEvent(event, revision.rev),
-      );
-      for (const events of splitIntoFragments(
-        watch.filter === undefined ? batch : batch.filter(watch.filter),
-      )) {
+      const { events: nodeEvents = [] } = fields as WatchNotification;
+      const batch = nodeEvents.map(event => toEtcdEvent(event, revision.rev));
+      const wanted = watch.filter === undefined ? batch : batch.filter(watch.filter);
+      for (const events of splitIntoFragments(wanted)) {
         chunks.push(this.#call.encodeItems('events', events));
         yield;
       }
@@ -394,9 +387,7 @@ const ZERO_BYTE = Buffer.of(0);
  * watches the longest prefix that all keys of the range have.
  */
 function toWatchedRange(key: Buffer, end: Buffer): WatchedRange {
-  if (end.length === 0) {
-    return { watched: { key: key.length === 0 ? '\0' : decodeUtf8(key, 'key') } };
-  }
+  if (end.length === 0) return { watched: { key: key.length === 0 ? '\0' : decodeUtf8(key, 'key') } };
   if (end.equals(ZERO_BYTE)) {
     if (key.compare(ZERO_BYTE) <= 0) return { watched: { prefix: '' } };
     return { watched: { prefix: '' }, includes: text => key.compare(Buffer.from(text)) <= 0 };

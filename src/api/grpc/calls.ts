@@ -40,10 +40,8 @@ export type IncomingRequest =
   | { readonly size: number; readonly failure: Failure };
 
 /** Decodes a request. Never throws, whatever the bytes are. */
-export function readRequest(
-  { op, impliedFields, request, definition }: Method,
-  bytes: Buffer,
-): IncomingRequest {
+export function readRequest(method: Method, bytes: Buffer): IncomingRequest {
+  const { op, impliedFields, request, definition } = method;
   const size = bytes.length;
   if (size > LIMITS.line) {
     const reason = `the request exceeds ${LIMITS.line} bytes; split it up`;
@@ -228,10 +226,7 @@ const MAX_UNREAD_BYTES = 1_048_576;
 const DEFAULT_CLIENT_MAX_MESSAGE_BYTES = 4_194_304;
 
 /** Notifications as protobuf, encoded once for all watchers. */
-const encodedNotifications = new WeakMap<
-  Notification,
-  { readonly replyType: MessageType; readonly bytes: Buffer }
->();
+const encodedNotifications = new WeakMap<Notification, { replyType: MessageType; bytes: Buffer }>();
 
 /**
  * A server-streaming call: the events of a watch, or the chunks of a backup. Unread messages count towards the same
@@ -277,11 +272,6 @@ export class StreamCall extends PendingRequest implements Client {
     return this;
   }
 
-  /** True when the client or the node has ended the call. */
-  get isFinished(): boolean {
-    return this.#isFinished;
-  }
-
   protected override sendReply(outcome: Outcome, onSent?: () => void): void {
     if (this.#isFinished) return;
     if (!outcome.ok) {
@@ -293,7 +283,9 @@ export class StreamCall extends PendingRequest implements Client {
     this.#write(this.#encodeReply(reply));
     onSent?.();
     // A watch continues after its reply; any other call ends with it.
-    if (this.#method.op !== 'watch') this.#close();
+    if (this.#method.op === 'watch') return;
+    this.#markFinished();
+    this.#call.end();
   }
 
   /** Protobuf messages can be concatenated: their lists are joined, and the other fields are the same in each. */
@@ -386,11 +378,6 @@ export class StreamCall extends PendingRequest implements Client {
   #endWithError(code: ErrorCode, message: string, details: Record<string, unknown>): void {
     this.#markFinished();
     this.#call.emit('error', serviceErrorOf(failure(code, message, details)));
-  }
-
-  #close(): void {
-    this.#markFinished();
-    this.#call.end();
   }
 
   #markFinished(): void {

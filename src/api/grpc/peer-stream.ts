@@ -83,10 +83,6 @@ function findDecodeError(bytes: Buffer = Buffer.alloc(0)): string | undefined {
   }
 }
 
-function isReply({ header }: Frame): boolean {
-  return REPLY_TYPES.has(header.type);
-}
-
 /** Encodes a frame. Throws when the schema has no field for something in it. */
 export function encodeFrame({ header, lines }: Frame): Message {
   if (header.type === 'forwarded') return { forwarded: encodeForwarded(header) };
@@ -119,11 +115,8 @@ function decodeForwarded({ number = 0, reply, error }: Message): Fields {
   if (error !== undefined) {
     const { details, ...rest } = fromMessage(FAILURE, error as Message);
     const parsedDetails = JSON.parse(String(details) || '{}') as object;
-    return {
-      type,
-      number: decodeInt64(number),
-      outcome: { ok: false, error: { ...parsedDetails, ...rest } as unknown as Failure },
-    };
+    const outcome = { ok: false, error: { ...parsedDetails, ...rest } as unknown as Failure };
+    return { type, number: decodeInt64(number), outcome };
   }
   const { op, ...fields } = fromMessage(ANY_REPLY, (reply ?? {}) as Message);
   return { type, number: decodeInt64(number), op, outcome: { ok: true, ...fields } };
@@ -165,7 +158,7 @@ export class RaftCall implements PeerConnection {
   }
 
   sendReply(frame: Frame): boolean {
-    return !this.#isClosed && isReply(frame) && this.#outbox.send(frame);
+    return !this.#isClosed && REPLY_TYPES.has(frame.header.type) && this.#outbox.send(frame);
   }
 
   destroy(): void {

@@ -27,6 +27,7 @@ import { openPort } from '../../net/open-port.ts';
 import type { Address } from '../../wire/address.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
 import { CLIENT_SERVICES, METHODS, type Method, RAFT_SERVICE, schema, serviceOf } from '../../wire/grpc.ts';
+import type { PendingRequest } from '../pending-request.ts';
 import { localStatus, unreadyReason } from '../readiness.ts';
 import {
   type IncomingRequest,
@@ -50,12 +51,6 @@ const CONNECTION_LIMITED_PATHS: ReadonlySet<string> = new Set(
 );
 const HEALTH_CHECK_INTERVAL_MS = 500;
 
-interface PendingCall {
-  readonly deadline: number;
-  readonly hasReplied: boolean;
-  timeOut(): void;
-}
-
 /** Serves gRPC on connections that the `Frontend` hands over, and turns calls into requests of the service. */
 export class GrpcServer implements ProtocolListener {
   readonly #server: Frontend;
@@ -64,7 +59,7 @@ export class GrpcServer implements ProtocolListener {
   readonly #admission: AdmissionControl;
   readonly #health: HealthService;
   readonly #http2Connections = new Map<string, HttpConnection>();
-  readonly #calls = new Set<PendingCall>();
+  readonly #calls = new Set<PendingRequest>();
   readonly #streams = new Set<StreamCall>();
   #healthCheckedAt = 0;
   #isShuttingDown = false;
@@ -73,12 +68,7 @@ export class GrpcServer implements ProtocolListener {
   /** `hasPeers`: whether to serve the peer transport as well. */
   constructor(server: Frontend, hasPeers: boolean) {
     this.#server = server;
-    this.#admission = new AdmissionControl(
-      () => server.now(),
-      (path, peer) => this.#rejectionFor(path, peer),
-      peer => this.#http2Connections.get(peer),
-    );
-    this.#health = new HealthService(server);
+    this.#admission = new AdmissionControl(server, this.#http2Connections);
     this.#grpc = new Server({
       'grpc.enable_channelz': 0,
       'grpc.max_receive_message_length': MAX_MESSAGE_BYTES,
@@ -96,7 +86,7 @@ export class GrpcServer implements ProtocolListener {
         Converse: (call: ServerDuplexStream<PeerMessages, PeerMessages>) => this.#acceptPeerCall(call),
       });
     }
-    this.#health.addTo(this.#grpc);
+    this.#health = new HealthService(server, this.#grpc);
     const services = [...CLIENT_SERVICES, ...(hasPeers ? [RAFT_SERVICE] : []), HEALTH_SERVICE];
     new ReflectionService(reflectionSchema(), { services }).addToServer(this.#grpc);
     this.#injector = this.#grpc.createConnectionInjector(ServerCredentials.createInsecure());
@@ -106,46 +96,32 @@ export class GrpcServer implements ProtocolListener {
     const { path, responseStream } = method.definition;
     const handle: UntypedHandleCall = responseStream
       ? (call: ServerWritableStream<IncomingRequest, Buffer>) => {
-          const stream = new StreamCall(
-            method,
-            call,
-            this.#server,
-            this.#http2Connections.get(call.getPeer()),
-          );
+          const stream = new StreamCall(method, call, this.#server, this.#connectionOf(call));
           this.#trackCall(stream);
-          if (stream.isFinished) return;
+          if (stream.isClosed) return;
           this.#streams.add(stream);
           call.once('close', () => this.#streams.delete(stream));
         }
       : (call: ServerUnaryCall<IncomingRequest, Buffer>, done: sendUnaryData<Buffer>) => {
-          this.#trackCall(
-            new UnaryCall(method, call, done, this.#server, this.#http2Connections.get(call.getPeer())),
-          );
+          this.#trackCall(new UnaryCall(method, call, done, this.#server, this.#connectionOf(call)));
         };
     const read = (bytes: Buffer) => readRequest(method, bytes);
     const type = responseStream ? 'serverStream' : 'unary';
     this.#grpc.register(path, handle, (bytes: Buffer) => bytes, read, type);
   }
 
-  /** Returns the error for a call that is not allowed on an overflow connection. */
-  #rejectionFor(path: string, peer: string): Failure | undefined {
-    const connection = this.#http2Connections.get(peer);
-    const { overflowConnections } = this.#server;
-    return connection !== undefined &&
-      overflowConnections.has(connection.socket) &&
-      CONNECTION_LIMITED_PATHS.has(path)
-      ? overflowConnections.rejection
-      : undefined;
+  #connectionOf(call: { getPeer(): string }): HttpConnection | undefined {
+    return this.#http2Connections.get(call.getPeer());
   }
 
-  #trackCall(call: PendingCall): void {
+  #trackCall(call: PendingRequest): void {
     if (!call.hasReplied) this.#calls.add(call);
   }
 
   #acceptPeerCall(call: ServerDuplexStream<PeerMessages, PeerMessages>): void {
     const { peers } = this.#server;
     if (peers === undefined) call.destroy();
-    else new RaftCall(call, peers, this.#http2Connections.get(call.getPeer()));
+    else new RaftCall(call, peers, this.#connectionOf(call));
   }
 
   accept(connection: HttpConnection): void {
@@ -265,32 +241,32 @@ class AdmissionControl {
   /** The start time of each call, the oldest first. */
   readonly #receivingSince = new Map<ServerInterceptingCallInterface, number>();
   readonly #anonymous = new Map<ServerInterceptingCallInterface, number>();
-  readonly #connectionOf: (peer: string) => HttpConnection | undefined;
-  readonly #now: () => number;
-  readonly #rejectionFor: (path: string, peer: string) => Failure | undefined;
+  readonly #server: Frontend;
+  readonly #connections: ReadonlyMap<string, HttpConnection>;
 
-  constructor(
-    now: () => number,
-    rejectionFor: (path: string, peer: string) => Failure | undefined,
-    connectionOf: (peer: string) => HttpConnection | undefined,
-  ) {
-    this.#connectionOf = connectionOf;
-    this.#now = now;
-    this.#rejectionFor = rejectionFor;
+  constructor(server: Frontend, connections: ReadonlyMap<string, HttpConnection>) {
+    this.#server = server;
+    this.#connections = connections;
+  }
+
+  #rejectionFor(path: string, connection: HttpConnection | undefined): Failure | undefined {
+    const { overflowConnections } = this.#server;
+    const isOverflow = connection !== undefined && overflowConnections.has(connection.socket);
+    if (isOverflow && CONNECTION_LIMITED_PATHS.has(path)) return overflowConnections.rejection;
+    return this.#receivingSince.size >= MAX_RECEIVING_CALLS ? BUSY_FAILURE : undefined;
   }
 
   readonly interceptor: ServerInterceptor = (method, call) => {
-    const rejection =
-      this.#rejectionFor(method.path, call.getPeer()) ??
-      (this.#receivingSince.size >= MAX_RECEIVING_CALLS ? BUSY_FAILURE : undefined);
+    const connection = this.#connections.get(call.getPeer());
+    const rejection = this.#rejectionFor(method.path, connection);
     if (rejection !== undefined) {
       setImmediate(() => this.#end(call, rejection));
-      return ignoredCall(call);
+      // The request is never read.
+      return new ServerInterceptingCall(call, { start: () => {} });
     }
-    const connection = this.#connectionOf(call.getPeer());
     const isAnonymous = connection?.account.isAnonymous === true;
     const calls = isAnonymous ? this.#anonymous : this.#receivingSince;
-    calls.set(call, this.#now());
+    calls.set(call, this.#server.now());
     connection?.beginCall();
     return new ServerInterceptingCall(call, {
       start: next =>
@@ -341,11 +317,6 @@ class AdmissionControl {
   }
 }
 
-/** A call whose request is never read. */
-function ignoredCall(call: ServerInterceptingCallInterface): ServerInterceptingCall {
-  return new ServerInterceptingCall(call, { start: () => {} });
-}
-
 const HEALTH_SERVICE = 'grpc.health.v1.Health';
 
 const [KV_SERVICE, CLUSTER_SERVICE] = CLIENT_SERVICES;
@@ -364,20 +335,14 @@ class HealthService {
   #isServing: boolean | undefined;
   #isShutDown = false;
 
-  constructor(server: Frontend) {
+  constructor(server: Frontend, grpc: Server) {
     this.#server = server;
-  }
-
-  addTo(server: Server): void {
-    this.#health.addToServer(server);
+    this.#health.addToServer(grpc);
   }
 
   check(): void {
     if (this.#isShutDown) return;
-    this.#setServing(unreadyReason(localStatus(this.#server.service)) === undefined);
-  }
-
-  #setServing(isServing: boolean): void {
+    const isServing = unreadyReason(localStatus(this.#server.service)) === undefined;
     if (isServing === this.#isServing) return;
     this.#isServing = isServing;
     this.#health.setStatus(KV_SERVICE, isServing ? 'SERVING' : 'NOT_SERVING');

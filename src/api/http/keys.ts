@@ -18,6 +18,9 @@ import { PendingRequest } from '../pending-request.ts';
 
 export type KeyPath = '/keys' | '/changes';
 
+/** `path` is the undecoded part of the URL after `basePath`. */
+type KeyUrl = { readonly basePath: KeyPath; readonly path: string; readonly query: string };
+
 /** A URL translated into request fields. With `wait`, it first long-polls for a change after that revision. */
 interface KeyQuery {
   readonly fields: Record<string, unknown>;
@@ -39,7 +42,7 @@ const MAX_WAIT_MS = 600_000;
  * Parses the query and the path after `/keys` or `/changes`. A path that ends with a slash lists that prefix. Keys
  * are not file names, so `..` and `//` are not normalised. Throws BAD_REQUEST.
  */
-function parseKeyUrl(basePath: KeyPath, path: string, query: string): KeyQuery {
+function parseKeyUrl({ basePath, path, query }: KeyUrl): KeyQuery {
   const queryParameters = parseQuery(query);
   // The operation must not come from the URL: any web page can make a browser send a GET request.
   if ('op' in queryParameters)
@@ -128,18 +131,13 @@ export class KeyRoutes {
     this.#server = server;
   }
 
-  /** `path`: the undecoded part of the URL after `basePath`. */
   async respond(
-    basePath: KeyPath,
-    path: string,
-    query: string,
+    url: KeyUrl,
     request: IncomingMessage,
     response: ServerResponse,
     connection: HttpConnection,
   ): Promise<void> {
-    const outcome = await this.#handle(basePath, path, query, request, response, connection).catch(
-      outcomeOfError,
-    );
+    const outcome = await this.#handle(url, request, response, connection).catch(outcomeOfError);
     if (response.destroyed || connection.socket.destroyed) return;
     const [status, headers, content] = toHttpResponse(outcome);
     const body = Buffer.from(content);
@@ -150,9 +148,7 @@ export class KeyRoutes {
   }
 
   async #handle(
-    basePath: KeyPath,
-    path: string,
-    query: string,
+    url: KeyUrl,
     { headers }: IncomingMessage,
     response: ServerResponse,
     connection: HttpConnection,
@@ -160,7 +156,7 @@ export class KeyRoutes {
     const { socket, identity } = connection;
     const { overflowConnections, service } = this.#server;
     if (overflowConnections.has(socket)) return failed(overflowConnections.rejection);
-    const { fields, wait, waitTimeout, wantsBytes } = parseKeyUrl(basePath, path, query);
+    const { fields, wait, waitTimeout, wantsBytes } = parseKeyUrl(url);
     const { authorization } = headers;
     const caller = authorization ? await connection.identify(authorization) : identity;
     if ('code' in caller) return failed(caller);
@@ -254,33 +250,24 @@ function isOutsideHistory(code: string): boolean {
 /** The client of a watch that ends with its first change. */
 class LongPoll implements Client {
   readonly isFull = false;
-  readonly done: Promise<Failure | undefined>;
+  isClosed = false;
   #listener: ClientListener | undefined;
   #resolve: (reason?: Failure) => void = () => {};
-  #isClosed = false;
-
-  constructor() {
-    this.done = new Promise(resolve => {
-      this.#resolve = resolve;
-    });
-  }
-
-  get isClosed(): boolean {
-    return this.#isClosed;
-  }
+  readonly done = new Promise<Failure | undefined>(resolve => {
+    this.#resolve = resolve;
+  });
 
   push(notification: Notification): void {
     const { revision } = notification;
     const { closed } = revision === undefined ? notification.fields : {};
     if (revision === undefined && closed === undefined) return; // a progress notification
     const { code, message, ...details } = (closed ?? {}) as { code?: ErrorCode; message?: string };
-    this.end(
-      code === undefined || isOutsideHistory(code) ? undefined : failure(code, message ?? '', details),
-    );
+    const isChange = code === undefined || isOutsideHistory(code);
+    this.end(isChange ? undefined : failure(code, message ?? '', details));
   }
 
   setListener(listener: ClientListener): void {
-    if (this.#isClosed) listener.onClose();
+    if (this.isClosed) listener.onClose();
     else this.#listener = listener;
   }
 
@@ -289,14 +276,12 @@ class LongPoll implements Client {
   }
 
   end(reason?: Failure): void {
-    if (this.#isClosed) return;
-    this.#isClosed = true;
+    if (this.isClosed) return;
+    this.isClosed = true;
     this.#resolve(reason);
     this.#listener?.onClose();
   }
 }
-
-type NumericHeaders = Readonly<Record<string, number>>;
 
 const TEXT_HEADERS = { 'content-type': 'text/plain; charset=utf-8' };
 
@@ -310,11 +295,8 @@ function toHttpResponse(
       'www-authenticate': 'Basic realm="raftline", charset="UTF-8"',
     };
     const retryAfter = retry && { 'retry-after': 1 };
-    return [
-      HTTP_STATUS[code] ?? (retry ? 503 : 400),
-      { ...TEXT_HEADERS, ...challenge, ...retryAfter },
-      `${code}: ${message}\n`,
-    ];
+    const status = HTTP_STATUS[code] ?? (retry ? 503 : 400);
+    return [status, { ...TEXT_HEADERS, ...challenge, ...retryAfter }, `${code}: ${message}\n`];
   }
   const { rev, key, value, create, mod, version, lease } = outcome;
   const headers = { 'raftline-rev': rev };
@@ -323,11 +305,7 @@ function toHttpResponse(
   if (value === null) return [404, { ...headers, ...TEXT_HEADERS }, 'there is no such key\n'];
   const revisionHeaders = { 'raftline-create': create, 'raftline-mod': mod, 'raftline-version': version };
   const leaseHeader = lease === undefined ? {} : { 'raftline-lease': lease };
-  const allHeaders = {
-    ...headers,
-    ...(revisionHeaders as NumericHeaders),
-    ...(leaseHeader as NumericHeaders),
-  };
+  const allHeaders = { ...headers, ...revisionHeaders, ...leaseHeader } as Record<string, number>;
   return Buffer.isBuffer(value)
     ? [200, { ...allHeaders, 'content-type': 'application/octet-stream' }, value]
     : [200, { ...allHeaders, ...TEXT_HEADERS }, String(value)];

@@ -14,10 +14,10 @@ const LATENCY_BUCKETS_SECONDS = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05
 /** A disk that hangs must not hold up the metrics that report it. */
 const STATFS_TIMEOUT_MS = 1_000;
 
+type GaugeTable<Read> = Readonly<Record<string, readonly [help: string, read: Read]>>;
+
 /** Gauges that are read from `status` and the frontend at each scrape. */
-const GAUGES: Readonly<
-  Record<string, readonly [help: string, read: (status: Status, server: Frontend) => number]>
-> = {
+const GAUGES: GaugeTable<(status: Status, server: Frontend) => number> = {
   raftline_leader: ['1 if this node is the leader', ({ role }) => Number(role === 'leader')],
   raftline_has_leader: ['1 if this node knows a leader', ({ leader }) => Number(leader !== null)],
   raftline_needs_attention: [
@@ -61,9 +61,7 @@ const GAUGES: Readonly<
 };
 
 /** Values that warn before something goes wrong (see examples/alerts.yaml). A value that is not known is NaN. */
-const VITALS_GAUGES: Readonly<
-  Record<string, readonly [help: string, read: (metrics: HealthMetrics) => number]>
-> = {
+const VITALS_GAUGES: GaugeTable<(metrics: HealthMetrics) => number> = {
   raftline_heap_used_bytes: [
     'Bytes of the heap in use, without garbage; the memory counts as full at 65 % of the limit',
     ({ heap }) => heap.used,

@@ -85,12 +85,8 @@ export class HttpListener implements ProtocolListener {
     if (this.#isShuttingDown) response.setHeader('connection', 'close');
     if (request.method !== 'GET' && request.method !== 'HEAD') {
       response.setHeader('allow', 'GET, HEAD');
-      sendText(
-        response,
-        405,
-        'the HTTP API is read-only: write keys with raftline, or over the line protocol\n',
-      );
-      return;
+      const message = 'the HTTP API is read-only: write keys with raftline, or over the line protocol\n';
+      return sendText(response, 405, message);
     }
     // A proxy may send the whole URL. It is not normalised: a key may have `..` in it.
     const url = (request.url ?? '/').replace(/^https?:\/\/[^/?]*/i, '');
@@ -100,19 +96,11 @@ export class HttpListener implements ProtocolListener {
     if (basePath !== undefined) {
       if (this.#mayBeDnsRebinding(request, connection)) {
         const message = 'unknown host name, rejected to prevent DNS rebinding';
-        sendText(response, 421, `${message}: use localhost or an IP address\n`);
-        return;
+        return sendText(response, 421, `${message}: use localhost or an IP address\n`);
       }
       const query = queryStart === -1 ? '' : url.slice(queryStart + 1);
-      await this.#keyRoutes.respond(
-        basePath,
-        path.slice(basePath.length),
-        query,
-        request,
-        response,
-        connection,
-      );
-      return;
+      const keyUrl = { basePath, path: path.slice(basePath.length), query };
+      return this.#keyRoutes.respond(keyUrl, request, response, connection);
     }
     // A pipelined response is built only when those before it have been sent.
     if (response.socket === null) await once(response, 'socket');

@@ -55,6 +55,7 @@ const EVICTED = failure(
   'too many unauthenticated clients; closing the connection: reconnect and log in',
 );
 
+const TOO_MANY_REQUESTS = failure('BUSY', 'too many requests in flight; try again later');
 const SHUTTING_DOWN = failure('SHUTTING_DOWN', 'this node is shutting down; use another node');
 
 /**
@@ -200,10 +201,8 @@ export class Connection
     const handshake = this.#server.peers === undefined ? undefined : parseHandshake(line);
     if (this.#server.peers === undefined || handshake === undefined) return false;
     const { outcome, session, isUnfinished, clientNode } = this.#server.peers.accept(handshake, this);
-    this.#replyImmediately(
-      undefined,
-      session !== undefined && outcome.ok ? { ...outcome, receipts: true } : outcome,
-    );
+    const reply = session !== undefined && outcome.ok ? { ...outcome, receipts: true } : outcome;
+    this.#replyImmediately(undefined, reply);
     if (clientNode !== undefined || session !== undefined) this.#account.logIn();
     if (isUnfinished) this.#isFirstLine = true;
     else if (clientNode !== undefined) this.identity = { ...this.identity, node: clientNode };
@@ -229,10 +228,7 @@ export class Connection
       return;
     }
     if (!this.#account.reserve(size)) {
-      this.#replyImmediately(
-        request.id,
-        failed(failure('BUSY', 'too many requests in flight; try again later')),
-      );
+      this.#replyImmediately(request.id, failed(TOO_MANY_REQUESTS));
       return;
     }
     this.#pendingChars += size;
@@ -349,7 +345,7 @@ export class Connection
 
   /** Backpressure: pauses reading while too much is pending or unread. Closes the connection when all is done. */
   #updateFlowControl(): void {
-    const pending = this.pipeline.size + this.#pendingWithId.size;
+    const { pending } = this;
     const isBlocked = this.pipeline.blocked !== undefined || this.#isReserving;
     const isFull =
       isBlocked ||
@@ -389,11 +385,8 @@ export class Connection
 
   /** Enforces the timeouts for pending requests, partial lines, and clients that do not read or do not close. */
   sweep(now: number, idleTimeoutMs: number): void {
-    if (
-      this.#disconnecting !== undefined &&
-      now - this.#disconnecting.since > DISCONNECT_GRACE_MS &&
-      !this.#isClosing
-    ) {
+    const isGraceOver = now - (this.#disconnecting?.since ?? now) > DISCONNECT_GRACE_MS;
+    if (isGraceOver && !this.#isClosing) {
       this.#isClosing = true;
       this.#updateFlowControl();
     }
@@ -415,7 +408,7 @@ export class Connection
       this.socket.destroy();
       return;
     }
-    if (this.pipeline.size + this.#pendingWithId.size === 0) return;
+    if (this.pending === 0) return;
     const { blocked: next } = this.pipeline;
     if (next !== undefined && next.deadline <= now)
       this.pipeline.rejectBlocked(timeoutOutcome(next.request, false));

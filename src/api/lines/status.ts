@@ -53,27 +53,14 @@ export function handleNodeRequest(request: Request, status: NodeStatus, server: 
   const { cluster, stage, role, leader, applied, hash = '' } = details;
   const ops = opsOfStage(stage);
   switch (request.op) {
-    case 'help':
-      return {
-        ok: true,
-        rev,
-        ops: Object.fromEntries(ops.map(op => [op, `${OPS[op].about} — ${OPS[op].example}`])),
-      };
-    case 'hello':
-      return {
-        ok: true,
-        rev,
-        name: 'raftline',
-        version: VERSION,
-        protocol: 1,
-        node,
-        cluster,
-        stage,
-        role,
-        leader,
-        limits: LIMITS,
-        ops,
-      };
+    case 'help': {
+      const entries = ops.map(op => [op, `${OPS[op].about} — ${OPS[op].example}`]);
+      return { ok: true, rev, ops: Object.fromEntries(entries) };
+    }
+    case 'hello': {
+      const software = { name: 'raftline', version: VERSION, protocol: 1 };
+      return { ok: true, rev, ...software, node, cluster, stage, role, leader, limits: LIMITS, ops };
+    }
     case 'ping':
       return pong(rev);
     case 'status': {
