@@ -55,10 +55,8 @@ export class CredentialFiles {
   /** Polls never overlap, so that a slow file system cannot exhaust the thread pool. */
   #schedulePoll(): void {
     if (this.#isClosed) return;
-    this.#timer = setTimeout(
-      () => void this.#poll().then(() => this.#schedulePoll()),
-      POLL_INTERVAL_MS,
-    ).unref();
+    const pollAndRepeat = () => void this.#poll().then(() => this.#schedulePoll());
+    this.#timer = setTimeout(pollAndRepeat, POLL_INTERVAL_MS).unref();
   }
 
   async #poll(): Promise<void> {

@@ -213,14 +213,8 @@ export abstract class Frontend {
       this.security.tls === undefined
         ? Number.POSITIVE_INFINITY
         : Math.floor(boundedByHeap(MAX_TLS_MEMORY_BYTES) / BYTES_PER_TLS_CONNECTION);
-    const limit = Math.max(
-      1,
-      Math.min(
-        this.#maxConnections,
-        maxTlsConnections,
-        freeDescriptors - RESERVED_DESCRIPTORS - this.#reservedSlots,
-      ),
-    );
+    const maxByDescriptors = freeDescriptors - RESERVED_DESCRIPTORS - this.#reservedSlots;
+    const limit = Math.max(1, Math.min(this.#maxConnections, maxTlsConnections, maxByDescriptors));
     this.log('connection limit: %d', limit);
     return limit;
   }
@@ -259,19 +253,15 @@ export abstract class Frontend {
       onReady(socket, 'lines', isOverLimit);
       return;
     }
+    const onSniffed = (readySocket: Socket, protocol: Protocol) => {
+      this.#sniffingConnections.delete(sniffer);
+      const isOverflow = overflowConnections.has(socket);
+      if (readySocket !== socket) overflowConnections.release(socket);
+      this.#accounts.set(readySocket, account);
+      onReady(readySocket, protocol, isOverflow);
+    };
     const protocolOptions = { overflowConnections, acceptsHttp2, alpn, tls };
-    const sniffer = new ProtocolSniffer(
-      socket,
-      () => this.now(),
-      protocolOptions,
-      (readySocket, protocol) => {
-        this.#sniffingConnections.delete(sniffer);
-        const isOverflow = overflowConnections.has(socket);
-        if (readySocket !== socket) overflowConnections.release(socket);
-        this.#accounts.set(readySocket, account);
-        onReady(readySocket, protocol, isOverflow);
-      },
-    );
+    const sniffer = new ProtocolSniffer(socket, () => this.now(), protocolOptions, onSniffed);
     if (isOverLimit) overflowConnections.add(socket, this.now(), sniffer);
     this.#sniffingConnections.add(sniffer);
     socket.on('close', () => this.#onConnectionClosed(this.#sniffingConnections, sniffer));

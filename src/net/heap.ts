@@ -75,7 +75,7 @@ export function boundedByHeap(defaultBytes: number): number {
  * change is estimated from the size of the store.
  */
 export class Heap implements MemoryMonitor {
-  readonly #capacity: number;
+  readonly maxBytes: number;
   readonly #readUsedBytes: () => number;
   #isFull = false;
   #isExhausted = false;
@@ -91,20 +91,14 @@ export class Heap implements MemoryMonitor {
 
   /** `readUsedBytes` includes uncollected garbage. */
   constructor(capacity = heapCapacity(), readUsedBytes = () => getHeapStatistics().used_heap_size) {
-    this.#capacity = capacity;
+    this.maxBytes = capacity;
     this.#readUsedBytes = readUsedBytes;
     const observer = new PerformanceObserver(list => {
-      const collections = list.getEntries() as unknown as readonly {
-        readonly detail: { readonly kind: number };
-      }[];
-      const isMajor = collections.some(({ detail }) => detail.kind === GC_KIND_MAJOR);
+      const collections = list.getEntries() as unknown as { detail: { kind: number } }[];
+      if (!collections.some(({ detail }) => detail.kind === GC_KIND_MAJOR)) return;
       // Recently deleted keys may still be in memory, and must not count as overhead.
-      if (isMajor) {
-        this.#overheadBytes = Math.max(
-          MIN_OVERHEAD_BYTES,
-          this.#readUsedBytes() - Math.max(this.#store.bytes, ...this.#recentStoreSizes),
-        );
-      }
+      const storeBytes = Math.max(this.#store.bytes, ...this.#recentStoreSizes);
+      this.#overheadBytes = Math.max(MIN_OVERHEAD_BYTES, this.#readUsedBytes() - storeBytes);
     });
     observer.observe({ entryTypes: ['gc'] });
   }
@@ -121,10 +115,6 @@ export class Heap implements MemoryMonitor {
     return this.#liveBytes;
   }
 
-  get maxBytes(): number {
-    return this.#capacity;
-  }
-
   get others(): number {
     return this.#overheadBytes;
   }
@@ -138,8 +128,8 @@ export class Heap implements MemoryMonitor {
     this.#recentStoreSizes.push(store.bytes);
     if (this.#recentStoreSizes.length > STORE_SIZE_SAMPLES) this.#recentStoreSizes.shift();
     this.#liveBytes = Math.min(this.#readUsedBytes(), this.#overheadBytes + store.bytes);
-    this.#isFull = this.#liveBytes > this.#capacity * (this.#isFull ? RECOVERED_RATIO : FULL_RATIO);
-    this.#isExhausted = this.#liveBytes > this.#capacity * EXHAUSTED_RATIO;
+    this.#isFull = this.#liveBytes > this.maxBytes * (this.#isFull ? RECOVERED_RATIO : FULL_RATIO);
+    this.#isExhausted = this.#liveBytes > this.maxBytes * EXHAUSTED_RATIO;
   }
 }
 

@@ -108,7 +108,7 @@ interface CodeLength {
   readonly bytes: readonly number[];
 }
 
-const HUFFMAN_CODES: readonly (CodeLength | undefined)[] = codesByLength();
+const HUFFMAN_CODES = codesByLength();
 
 function codesByLength(): (CodeLength | undefined)[] {
   const codes: (CodeLength | undefined)[] = [];

@@ -40,8 +40,7 @@ export class HttpConnection implements Recipient, ConnectedClient, MemoryHolder 
   /** The calls that have a watch. */
   readonly receivers = new Set<Client>();
   readonly account: Account;
-  readonly #service: Service;
-  readonly #replyBudget: ReplyBudget;
+  readonly #server: Host;
   /** Created for the first large reply. */
   #replies: ReplyQueue | undefined;
   /** The close handlers of the open HTTP/1.1 responses. */
@@ -50,8 +49,6 @@ export class HttpConnection implements Recipient, ConnectedClient, MemoryHolder 
   /** For an anonymous client: `bytesRead` when it last had no open call, and its message charges since then. */
   #idleBytesRead: number | undefined;
   #messageBytes = 0;
-  readonly #backlog: ReplyBacklog;
-  readonly #overflowConnections: OverflowConnections;
   #isPeer = false;
   #unreadBytes = 0;
   /** The `authorization` of the latest call, if it was accepted. */
@@ -59,19 +56,16 @@ export class HttpConnection implements Recipient, ConnectedClient, MemoryHolder 
 
   constructor(socket: Socket, protocol: 'grpc' | 'http', server: Host, account: Account) {
     this.account = account;
-    this.#replyBudget = server.replies;
     this.socket = socket;
     this.protocol = protocol;
     this.record = new ClientRecord(server.now());
     this.identity = server.security.identityOf(socket);
     this.caller = this.identity;
-    this.#service = server.service;
-    this.#backlog = server.backlog;
-    this.#overflowConnections = server.overflowConnections;
+    this.#server = server;
     account.holder = this;
     if (account.isAnonymous) this.#idleBytesRead = 0;
     socket.on('close', () => {
-      this.#backlog.setUnread(this, 0);
+      server.backlog.setUnread(this, 0);
       for (const close of this.#responses) close();
     });
   }
@@ -124,7 +118,7 @@ export class HttpConnection implements Recipient, ConnectedClient, MemoryHolder 
     if (this.account.isAnonymous) return 0;
     let bytes = 0;
     for (const request of requests) {
-      bytes += this.#service.estimateReply?.(request, maxBytes) ?? 0;
+      bytes += this.#server.service.estimateReply?.(request, maxBytes) ?? 0;
       if (maxBytes !== undefined && bytes >= maxBytes) return maxBytes;
     }
     return bytes < LARGE_REPLY_BYTES ? 0 : bytes;
@@ -132,7 +126,7 @@ export class HttpConnection implements Recipient, ConnectedClient, MemoryHolder 
 
   /** Calls `start` once memory for a large reply is reserved. */
   reserveReply(bytes: number, start: (release: Release) => void): Release {
-    this.#replies ??= new ReplyQueue(this.#replyBudget, this, this.socket);
+    this.#replies ??= new ReplyQueue(this.#server.replies, this, this.socket);
     return this.#replies.reserve(bytes, start);
   }
 
@@ -145,13 +139,13 @@ export class HttpConnection implements Recipient, ConnectedClient, MemoryHolder 
 
   /** Authenticates a call by its `authorization` header. */
   async identify(authorization: string): Promise<Identity | Failure> {
+    const { service } = this.#server;
     if (authorization.length > MAX_AUTHORIZATION_LENGTH)
-      return this.#service.isAccessControlOn ? OVERSIZED_CREDENTIALS : this.identity;
+      return service.isAccessControlOn ? OVERSIZED_CREDENTIALS : this.identity;
     const isRepeat = authorization === this.#acceptedAuthorization;
     // A proxy may send guesses over the connection of a legitimate client. They must not be compared with its password.
     if (!isRepeat) this.#acceptedAuthorization = undefined;
-    const result =
-      (await this.#service.authenticate?.(authorization, this.identity.address ?? '', isRepeat)) ?? {};
+    const result = (await service.authenticate?.(authorization, this.identity.address ?? '', isRepeat)) ?? {};
     if ('code' in result) return result;
     if (result.login !== undefined) {
       this.#acceptedAuthorization = authorization;
@@ -177,13 +171,13 @@ export class HttpConnection implements Recipient, ConnectedClient, MemoryHolder 
   becomePeer(): void {
     this.#isPeer = true;
     this.account.logIn();
-    this.#overflowConnections.release(this.socket);
+    this.#server.overflowConnections.release(this.socket);
   }
 
   /** Adds to the bytes that the client has not read yet. `bytes` is negative when the client has read some. */
   addUnread(bytes: number): void {
     this.#unreadBytes += bytes;
-    if (!this.socket.destroyed) this.#backlog.setUnread(this, this.#unreadBytes);
+    if (!this.socket.destroyed) this.#server.backlog.setUnread(this, this.#unreadBytes);
   }
 
   get hasReadAll(): boolean {

@@ -24,9 +24,8 @@ export function createToken(access: Access, login: number, password: string): st
   const key = deriveTokenKey(access, login);
   if (key === undefined) return undefined;
   const passwordBytes = Buffer.from(password);
-  const padded = Buffer.alloc(
-    Math.ceil((passwordBytes.length + 2) / PADDING_BLOCK_BYTES) * PADDING_BLOCK_BYTES,
-  );
+  const blocks = Math.ceil((passwordBytes.length + 2) / PADDING_BLOCK_BYTES);
+  const padded = Buffer.alloc(blocks * PADDING_BLOCK_BYTES);
   padded.writeUInt16BE(passwordBytes.length);
   passwordBytes.copy(padded, 2);
   const nonce = randomBytes(NONCE_BYTES);
@@ -41,12 +40,8 @@ export function decodeToken(access: Access, token: string): Credentials | undefi
   const user = access.nameOf(Number(login));
   const key = deriveTokenKey(access, Number(login));
   const encrypted = Buffer.from(encoded, 'base64url');
-  if (
-    user === undefined ||
-    key === undefined ||
-    encrypted.length < NONCE_BYTES + PADDING_BLOCK_BYTES + TAG_BYTES
-  )
-    return undefined;
+  const isTruncated = encrypted.length < NONCE_BYTES + PADDING_BLOCK_BYTES + TAG_BYTES;
+  if (user === undefined || key === undefined || isTruncated) return undefined;
   const nonce = encrypted.subarray(0, NONCE_BYTES);
   const decipher = createDecipheriv(CIPHER, key, nonce, { authTagLength: TAG_BYTES });
   decipher.setAuthTag(encrypted.subarray(-TAG_BYTES));

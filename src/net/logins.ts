@@ -25,6 +25,9 @@ const MAX_WAITING_ATTEMPTS = 1_024;
 const JOINED_ATTEMPT_BYTES = 8_192;
 const MAX_JOINED_BYTES = 268_435_456;
 
+/** Whether a password is correct; undefined if it could not be checked, for example for lack of memory. */
+type Verdict = boolean | undefined;
+
 interface LoginAttempt {
   /** The address and the user name. Backoff applies per source. */
   readonly source: string;
@@ -32,8 +35,7 @@ interface LoginAttempt {
   readonly hash: string;
   /** Whether the password has been cached in the meantime, which saves the hash. */
   readonly isCached: () => boolean;
-  /** Receives undefined if the password could not be checked, for example for lack of memory. */
-  readonly done: (isCorrect: boolean | undefined) => void;
+  readonly done: (isCorrect: Verdict) => void;
 }
 
 interface FailedLogins {
@@ -66,7 +68,7 @@ export class PasswordVerifier {
    * Pending checks by address, user and password, and `false` for recent failures. A client that keeps retrying an
    * old password thus costs one hash, not one per attempt.
    */
-  readonly #checks = new Map<string, Promise<boolean | undefined> | false>();
+  readonly #checks = new Map<string, Promise<Verdict> | false>();
   readonly #failedLogins = new Map<string, FailedLogins>();
   #isChecking = false;
   #timer: NodeJS.Timeout | undefined;
@@ -80,13 +82,8 @@ export class PasswordVerifier {
    * Resolves with the user's login id, or with a failure that does not reveal whether the user exists. `isTrusted`:
    * the password cannot be a guess, because it comes from a token or was just accepted on this connection.
    */
-  async logIn(
-    name: string,
-    password: string,
-    remoteAddress: string,
-    isTrusted = false,
-  ): Promise<number | Failure> {
-    const address = networkOf(remoteAddress);
+  async logIn(name: string, password: string, remote: string, isTrusted = false): Promise<number | Failure> {
+    const address = networkOf(remote);
     const user = this.#access()?.user(name);
     const fingerprint = createHmac('sha256', this.#fingerprintKey).update(password).digest();
     const isCached = () => user !== undefined && this.#cache.has(user.login, fingerprint);
@@ -104,12 +101,7 @@ export class PasswordVerifier {
     return user.login;
   }
 
-  /** Resolves with undefined when the password cannot be checked now. */
-  #check(
-    attempt: Omit<LoginAttempt, 'done'>,
-    address: string,
-    fingerprint: string,
-  ): Promise<boolean | undefined> {
+  #check(attempt: Omit<LoginAttempt, 'done'>, address: string, fingerprint: string): Promise<Verdict> {
     const id = `${attempt.source} ${attempt.hash} ${fingerprint}`;
     const existing = this.#checks.get(id);
     if (existing === false) return delayIfRejected(false);
@@ -120,7 +112,7 @@ export class PasswordVerifier {
     if (this.#waitingCount >= MAX_WAITING_ATTEMPTS && !this.#evictFromLongestQueue(attempts.length))
       return delayIfRejected(undefined);
     if (existing !== undefined) return delayIfRejected(this.#joinPendingCheck(existing));
-    const check = new Promise<boolean | undefined>(done => {
+    const check = new Promise<Verdict>(done => {
       attempts.push({ ...attempt, done });
     });
     this.#waiting.set(address, attempts);
@@ -137,7 +129,7 @@ export class PasswordVerifier {
   }
 
   /** Shares the result of a pending check; undefined if too many attempts do so already. */
-  async #joinPendingCheck(check: Promise<boolean | undefined>): Promise<boolean | undefined> {
+  async #joinPendingCheck(check: Promise<Verdict>): Promise<Verdict> {
     if (this.#joinedCount * JOINED_ATTEMPT_BYTES >= boundedByHeap(MAX_JOINED_BYTES)) return undefined;
     this.#joinedCount += 1;
     const isCorrect = await check;

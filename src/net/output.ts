@@ -180,9 +180,7 @@ export class ReplyWriter {
     return this.isInLongLine && this.#writeLongLine();
   }
 
-  /**
-   * Writes some parts, and after the last one the replies behind it. Returns true if it can continue without a drain.
-   */
+  /** Writes some parts, and after the last one the replies behind it. Returns true if it can continue without a drain. */
   #writeLongLine(): boolean {
     for (let size = 0; this.isInLongLine; ) {
       if (size >= LONG_LINE_CHARS_PER_TICK) return true;

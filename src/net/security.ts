@@ -9,6 +9,9 @@ import { CredentialFiles } from './credential-files.ts';
 import { parseSecretFile } from './secret-file.ts';
 import { certifiedNamesOf, Tls, type TlsOptions } from './tls.ts';
 
+/** The fields of a handshake message, before they are validated. */
+export type RawFields = Readonly<Record<string, unknown>>;
+
 export interface SecurityOptions {
   readonly tls?: TlsOptions;
   /** The cluster secret, which authenticates peers on plaintext connections. */
@@ -34,8 +37,7 @@ export class Security {
   }
 
   get authenticatesPeers(): boolean {
-    const hasCertificates = this.tls !== undefined && !this.tls.isOptional;
-    return hasCertificates || (this.secret !== undefined && !this.isInsecure);
+    return this.isEncrypted || (this.secret !== undefined && !this.isInsecure);
   }
 
   /** Whether TLS is mandatory, in which case certificates authenticate the peers. */
@@ -102,7 +104,7 @@ class ClusterSecret {
   }
 
   /** The content of a signed statement; undefined if the signature is not valid. */
-  verify(signed: Readonly<Record<string, unknown>>): Readonly<Record<string, unknown>> | undefined {
+  verify(signed: RawFields): RawFields | undefined {
     const { statement, mac } = signed;
     if (typeof statement !== 'string' || typeof mac !== 'string') return undefined;
     const actual = Buffer.from(mac, 'base64url');
@@ -110,7 +112,7 @@ class ClusterSecret {
       const expected = computeMac(secret, statement);
       return actual.length === expected.length && timingSafeEqual(actual, expected);
     });
-    return isValid ? (JSON.parse(statement) as Readonly<Record<string, unknown>>) : undefined;
+    return isValid ? (JSON.parse(statement) as RawFields) : undefined;
   }
 }
 
@@ -134,7 +136,7 @@ function nonce(): string {
  * other, which prevents reflection.
  */
 export class HandshakeInitiator {
-  readonly #handshake: Readonly<Record<string, unknown>>;
+  readonly #handshake: RawFields;
   readonly #secret: ClusterSecret | undefined;
   readonly #isOptional: boolean;
   readonly #nonce = nonce();
@@ -147,7 +149,7 @@ export class HandshakeInitiator {
     this.#isOptional = isInsecure;
   }
 
-  get firstMessage(): Readonly<Record<string, unknown>> {
+  get firstMessage(): RawFields {
     return this.#secret === undefined ? this.#handshake : { ...this.#handshake, nonce: this.#nonce };
   }
 
@@ -155,7 +157,7 @@ export class HandshakeInitiator {
    * Takes a successful reply, and returns the next message, or undefined when the handshake is complete. Throws if
    * the peer fails to authenticate.
    */
-  nextMessage(reply: Readonly<Record<string, unknown>>): object | undefined {
+  nextMessage(reply: RawFields): object | undefined {
     const secret = this.#secret;
     if (secret === undefined) return undefined;
     const { challenge } = reply;
@@ -174,7 +176,7 @@ export class HandshakeInitiator {
    * An attacker must not be able to convince this node that it was removed. With a cluster secret, `removed` counts
    * only if it is signed.
    */
-  verifyRejection(error: Readonly<Record<string, unknown>>): Readonly<Record<string, unknown>> {
+  verifyRejection(error: RawFields): RawFields {
     const secret = this.#secret;
     if (secret === undefined || error.removed !== true) return error;
     const signed = secret.verify(error);
@@ -212,27 +214,22 @@ export interface HandshakeResult {
 }
 
 export interface PeerAcceptor {
-  accept(handshake: Readonly<Record<string, unknown>>, connection: PeerConnection): HandshakeResult;
-}
-
-/** The nonce that a caller must sign, and the id that it claimed. */
-interface Challenge {
-  readonly nonce: string;
-  readonly caller: string;
+  accept(handshake: RawFields, connection: PeerConnection): HandshakeResult;
 }
 
 /** Authenticates peers by certificate or cluster secret, if configured, before passing them to the acceptor. */
 export class PeerAuthenticator implements PeerAcceptor {
   readonly #acceptor: PeerAcceptor;
   readonly #security: Security;
-  readonly #challenges = new WeakMap<PeerConnection, Challenge>();
+  /** The nonce that each caller must sign, and the id that it claimed. */
+  readonly #challenges = new WeakMap<PeerConnection, { nonce: string; caller: string }>();
 
   constructor(acceptor: PeerAcceptor, security: Security) {
     this.#acceptor = acceptor;
     this.#security = security;
   }
 
-  accept(rawHandshake: Readonly<Record<string, unknown>>, connection: PeerConnection): HandshakeResult {
+  accept(rawHandshake: RawFields, connection: PeerConnection): HandshakeResult {
     const handshake = withoutObjects(rawHandshake);
     const { id, secret, isInsecure, isEncrypted } = this.#security;
     const caller =
@@ -261,7 +258,7 @@ export class PeerAuthenticator implements PeerAcceptor {
 
   #verifySignedHandshake(
     secret: ClusterSecret,
-    signed: Readonly<Record<string, unknown>>,
+    signed: RawFields,
     connection: PeerConnection,
   ): HandshakeResult {
     const { id } = this.#security;
@@ -287,11 +284,7 @@ export class PeerAuthenticator implements PeerAcceptor {
     return { outcome: failed({ ...outcome.error, ...sign('removed') }) };
   }
 
-  #admit(
-    handshake: Readonly<Record<string, unknown>>,
-    connection: PeerConnection,
-    isAuthenticated = true,
-  ): HandshakeResult {
+  #admit(handshake: RawFields, connection: PeerConnection, isAuthenticated = true): HandshakeResult {
     if (handshake.asks !== true) return this.#acceptor.accept(handshake, connection);
     const outcome = { ok: true, rev: 0 } as const;
     // An unauthenticated caller continues as an ordinary client.
@@ -305,7 +298,7 @@ export class PeerAuthenticator implements PeerAcceptor {
  * Drops fields that are objects. A valid handshake has none, and an untrusted object can throw when it is converted
  * to a string.
  */
-function withoutObjects(rawHandshake: Readonly<Record<string, unknown>>): Readonly<Record<string, unknown>> {
+function withoutObjects(rawHandshake: RawFields): RawFields {
   return Object.fromEntries(Object.entries(rawHandshake).filter(([, value]) => typeof value !== 'object'));
 }
 

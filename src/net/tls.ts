@@ -156,11 +156,7 @@ export class Tls {
   }
 
   /** When the node and CA certificates expire, in milliseconds since the epoch. */
-  get expiries(): readonly {
-    readonly of: 'node' | 'authority';
-    readonly subject: string;
-    readonly at: number;
-  }[] {
+  get expiries(): readonly { of: 'node' | 'authority'; subject: string; at: number }[] {
     const [nodeCertificate, ...issuers] = this.#chain;
     const authorities = new Map([...issuers, ...this.#authorities].map(x509 => [x509.fingerprint256, x509]));
     if (nodeCertificate !== undefined) authorities.delete(nodeCertificate.fingerprint256);
@@ -220,9 +216,7 @@ export class Tls {
     );
   }
 
-  /**
-   * The options for mutual TLS with a peer. Its certificate must name the node `id`, or any node if no id is given.
-   */
+  /** The options for mutual TLS with a peer. Its certificate must name the node `id`, or any node if no id is given. */
   connectOptions(id?: string) {
     return {
       secureContext: this.#context as SecureContext, // the constructor has set it

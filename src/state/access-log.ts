@@ -59,14 +59,7 @@ export class AccessLog {
 
   withAccessChange(request: AccessRequest, rev: number, { date, user }: Attribution): AccessLog {
     const name = 'user' in request ? request.user : 'role' in request ? request.role : undefined;
-    const record: AuditRecord = {
-      rev,
-      date,
-      user,
-      op: request.op,
-      name,
-      about: describeChange(request),
-    };
+    const record: AuditRecord = { rev, date, user, op: request.op, name, about: describeChange(request) };
     return new AccessLog(trimToLimits([...this.rights, record]), this.logins);
   }
 

@@ -343,18 +343,10 @@ export class Access {
  */
 function changedRole(existing: AccessRole | undefined, request: RequestOf<'set-role'>): AccessRole {
   const { read = [], write = [], cluster, backup, all, limits: limitChanges } = request;
-  const hasPermissions =
-    read.length + write.length > 0 || [cluster, backup, all].some(permission => permission !== undefined);
+  const hasPermissions = read.length + write.length > 0 || (cluster ?? backup ?? all) !== undefined;
   const { limits: previousLimits, ...previousPermissions } = existing ?? EMPTY_ROLE;
-  const requestedPermissions = {
-    read,
-    write,
-    cluster: cluster ?? false,
-    ...(backup && { backup }),
-    all: all ?? false,
-  };
-  const permissions =
-    hasPermissions || limitChanges === undefined ? requestedPermissions : previousPermissions;
+  const requested = { read, write, cluster: cluster ?? false, ...(backup && { backup }), all: all ?? false };
+  const permissions = hasPermissions || limitChanges === undefined ? requested : previousPermissions;
   const limits = Object.entries({ ...previousLimits, ...limitChanges }).filter(([, limit]) => limit > 0);
   return limits.length === 0 ? permissions : { ...permissions, limits: Object.fromEntries(limits) };
 }
@@ -419,10 +411,8 @@ function missingForTransaction(
   permissions: AccessPermissions,
   { if: conditions, ...branches }: TxnBranches,
 ): MissingPermission | undefined {
-  for (const { key = '', to } of conditions ?? []) {
-    const conditionTarget = { key, to };
-    if (!covers(permissions, 'read', conditionTarget)) return { right: 'read', ...conditionTarget };
-  }
+  for (const { key = '', to } of conditions ?? [])
+    if (!covers(permissions, 'read', { key, to })) return { right: 'read', key, to };
   // Both branches are checked, so that authorisation does not depend on the conditions.
   for (const ops of [branches.then, branches.else ?? []]) {
     for (const op of ops) {
@@ -446,23 +436,18 @@ function missingForOperation(
     return key === undefined ? { right: permission, prefix: prefix ?? '' } : { right: permission, key, to };
   if (conditions === undefined) return undefined;
   for (const condition of conditions) {
-    const conditionTarget = condition.key ?? key ?? '';
-    if (!covers(permissions, 'read', { key: conditionTarget }))
-      return { right: 'read', key: conditionTarget };
+    const target = { key: condition.key ?? key ?? '' };
+    if (!covers(permissions, 'read', target)) return { right: 'read', ...target };
   }
   return undefined;
 }
 
-function covers(
-  { read, write }: AccessPermissions,
-  permission: 'read' | 'write',
-  target: KeyTarget,
-): boolean {
+function covers({ read, write }: AccessPermissions, right: 'read' | 'write', target: KeyTarget): boolean {
   const keyOrPrefix = target.key ?? target.prefix ?? '';
   const range = target.to === undefined ? undefined : rangeOf(target);
   const isCovered = (prefix: string) =>
     range === undefined ? keyOrPrefix.startsWith(prefix) : isWithinPrefix(range, prefix);
-  return write.some(isCovered) || (permission === 'read' && read.some(isCovered));
+  return write.some(isCovered) || (right === 'read' && read.some(isCovered));
 }
 
 export function quotaExceeded(

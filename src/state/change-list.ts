@@ -1,4 +1,3 @@
-import type { Entry } from '../kv/keyspace.ts';
 import { jsonBytesOf } from '../wire/json.ts';
 import { LIMITS } from '../wire/limits.ts';
 import type { RequestOf } from '../wire/ops.ts';
@@ -28,11 +27,9 @@ export function fieldsOfAttribution({ date, user }: Attribution): { time?: strin
 export function fieldsOfEvent({ key, entry, prev }: KeyEvent, withPrev: boolean): object {
   const prevField = withPrev ? { prev: prev ?? null } : {};
   if (entry === undefined) return { type: 'remove', key, ...prevField };
-  return { type: 'set', key, ...fieldsOf(entry), ...prevField };
-}
-
-function fieldsOf({ value, create, mod, version, lease }: Entry): object {
-  return { value, create, mod, version, ...(lease === undefined ? {} : { lease }) };
+  const { value, create, mod, version, lease } = entry;
+  const leaseField = lease === undefined ? {} : { lease };
+  return { type: 'set', key, value, create, mod, version, ...leaseField, ...prevField };
 }
 
 function fieldsOfAuditRecord({ rev, date, user, ...record }: AuditRecord): object {
@@ -54,9 +51,8 @@ export function listChanges(
   const sinceMs = since === undefined ? undefined : parseIsoTime(since);
   const firstRev = Math.max(query.from ?? 1, sinceMs === undefined ? 0 : history.firstSince(sinceMs));
   const from = Math.max(firstRev, history.compacted + 1);
-  const auditRecords = canReadAuditLog(store, login)
-    ? auditRecordsFrom(store, query.from ?? 0, sinceMs ?? 0)
-    : [];
+  const canReadAuditLog = store.access.checkPermission(login, { op: 'users' }) === undefined;
+  const auditRecords = canReadAuditLog ? auditRecordsFrom(store, query.from ?? 0, sinceMs ?? 0) : [];
   const items: object[] = [];
   let bytesLeft = maxBytes;
   let next: string | null = null;
@@ -86,10 +82,6 @@ function describeRevision(history: History, rev: number): object {
 function parseCursor(after = ''): Cursor {
   const [rev = 0, item = 0] = after.split('.').map(Number);
   return [rev, item];
-}
-
-function canReadAuditLog({ access }: Store, login: number | undefined): boolean {
-  return access.checkPermission(login, { op: 'users' }) === undefined;
 }
 
 type CursorItem = readonly [cursor: Cursor, item: object | undefined];
@@ -124,14 +116,8 @@ function* itemsFrom(
   let scannedEvents = 0;
   let recordIndex = 0;
   for (let rev = Math.max(from, startRev); rev <= history.lastRev; rev += 1) {
-    for (
-      let next = pendingRecords[recordIndex];
-      next !== undefined && next[0][0] < rev;
-      next = pendingRecords[recordIndex]
-    ) {
-      yield next;
-      recordIndex += 1;
-    }
+    for (; (pendingRecords[recordIndex]?.[0][0] ?? rev) < rev; recordIndex += 1)
+      yield pendingRecords[recordIndex] as CursorItem;
     const events = history.at(rev) ?? [];
     for (let item = rev === startRev ? startItem : 0; item < events.length; item += 1) {
       const event = events[item] as KeyEvent;

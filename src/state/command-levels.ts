@@ -92,22 +92,12 @@ const limitLevels: FieldLevels = levelsOfFields(ROLE_LIMITS);
 const keyOpLevels: ReadonlyMap<unknown, FieldLevels> = new Map(
   Object.entries(KEY_OPS).map(([op, spec]) => [op, levelsOfOp(spec)]),
 );
-const writeLevels: ReadonlyMap<unknown, FieldLevels> = new Map(
-  Object.entries<Op>(OPS).flatMap(([op, spec]) =>
-    spec.kind === 'change'
-      ? [
-          [
-            op,
-            levelsOfOp(spec)
-              .set('at', 1)
-              .set(loginField(op), logins)
-              .set('epoch', auditLog)
-              .set('who', auditLog),
-          ],
-        ]
-      : [],
-  ),
-);
+const writeLevels = new Map<unknown, FieldLevels>();
+for (const [op, spec] of Object.entries<Op>(OPS)) {
+  if (spec.kind !== 'change') continue;
+  const levels = levelsOfOp(spec).set('at', 1).set(loginField(op), logins);
+  writeLevels.set(op, levels.set('epoch', auditLog).set('who', auditLog));
+}
 const commandLevels: ReadonlyMap<unknown, FieldLevels> = new Map([
   ...writeLevels,
   ...Object.entries(INTERNAL_COMMAND_LEVELS).map(
@@ -197,9 +187,7 @@ export function describeUnknownCommand(command: unknown): string {
 /** A file was written by a newer version. This version cannot read it, and must not modify it. */
 export class FutureFormatError extends Error {}
 
-/**
- * The cluster has committed an entry that this version cannot apply. The node must stop, or its state would diverge.
- */
+/** The cluster has committed an entry that this version cannot apply. The node must stop, or its state would diverge. */
 export class OutdatedVersionError extends Error {
   constructor(id: string, reason: string) {
     super(
@@ -224,12 +212,13 @@ function lookUpLevel(levelsByOp: ReadonlyMap<unknown, FieldLevels>, content: unk
 }
 
 /** For fields whose content can need a higher level than the field itself: the level of one item. */
-const NESTED_FIELD_LEVELS: ReadonlyMap<string, (item: unknown) => number> = new Map([
-  ['if', levelOfCondition],
-  ['limits', levelOfLimits],
-  ['then', levelOfKeyOp],
-  ['else', levelOfKeyOp],
-  ['lease', levelOfLease],
+const NESTED_FIELD_LEVELS = new Map<string, (item: unknown) => number>([
+  ['if', item => levelOfObject(conditionLevels, item)],
+  ['limits', item => levelOfObject(limitLevels, item)],
+  ['then', item => lookUpLevel(keyOpLevels, item)],
+  ['else', item => lookUpLevel(keyOpLevels, item)],
+  // Older versions know the field, but not string lease ids.
+  ['lease', item => (typeof item === 'string' ? FEATURE_LEVEL.stringLeaseIds : 1)],
 ]);
 
 function levelOfFields(fieldLevels: FieldLevels, content: object): number {
@@ -244,23 +233,8 @@ function levelOfFields(fieldLevels: FieldLevels, content: object): number {
   return level;
 }
 
-function levelOfKeyOp(content: unknown): number {
-  return lookUpLevel(keyOpLevels, content);
-}
-
-/** Older versions know the field, but not string lease ids. */
-function levelOfLease(content: unknown): number {
-  return typeof content === 'string' ? FEATURE_LEVEL.stringLeaseIds : 1;
-}
-
-function levelOfLimits(content: unknown): number {
+function levelOfObject(fieldLevels: FieldLevels, content: unknown): number {
   return typeof content === 'object' && content !== null
-    ? levelOfFields(limitLevels, content)
-    : UNKNOWN_LEVEL;
-}
-
-function levelOfCondition(content: unknown): number {
-  return typeof content === 'object' && content !== null
-    ? levelOfFields(conditionLevels, content)
+    ? levelOfFields(fieldLevels, content)
     : UNKNOWN_LEVEL;
 }

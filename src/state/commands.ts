@@ -17,11 +17,10 @@ import {
 } from './command-levels.ts';
 import { fingerprintOf, type Hash } from './digest.ts';
 import { add, isRangeRemoval, prepareQuotaCheck, remove, removeAll, set } from './key-writes.ts';
-import { checkLeaseOwner, deleteLease, grant, renew, revoke } from './lease-writes.ts';
+import { checkLeaseOwner, deleteLease, grant, renew, revoke, type WithLogin } from './lease-writes.ts';
 import { retainedForm } from './legacy-messages.ts';
 import type { RetainedResult, Session, WriteResult } from './sessions.ts';
-import type { Work } from './store.ts';
-import { Store } from './store.ts';
+import { Store, type Work } from './store.ts';
 import { processesValues, rangesIn, transact } from './transaction.ts';
 import { runToCompletion } from './work.ts';
 
@@ -38,9 +37,7 @@ const DEFAULT_SESSION_TTL_SECONDS = 3_600;
 /** Not configurable, for the same reason as `MAX_LEASES` in `lease-writes.ts`. */
 const MAX_SESSIONS = 100_000;
 const LEASES_PER_STEP = 256;
-/**
- * A command that touches this many keys, leases or sessions runs in steps, so that it does not block other requests.
- */
+/** A command that touches this many keys, leases or sessions runs in steps, so that it does not block other requests. */
 const LONG_COMMAND_ITEMS = 2_048;
 
 /** Whether the leader must timestamp a write, because it starts or extends a lease or a session. */
@@ -49,11 +46,7 @@ export function needsTime(write: WriteRequest): boolean {
   return write.op === 'txn' ? operationsOf(write).some(mayGrantLease) : mayGrantLease(write);
 }
 
-function mayGrantLease(op: {
-  readonly op: string;
-  readonly ttl?: number;
-  readonly window?: number;
-}): boolean {
+function mayGrantLease(op: { op: string; ttl?: number; window?: number }): boolean {
   return (op.ttl ?? op.window) !== undefined;
 }
 
@@ -155,11 +148,6 @@ function removalsIn(txn: TxnBranches): KeyRange[] {
   return operationsOf(txn).flatMap(op => (op.op === 'remove' && isRangeRemoval(op) ? [rangeOf(op)] : []));
 }
 
-/** `by` is the login of the requesting user, if any. */
-interface WithLogin {
-  readonly by?: number;
-}
-
 function loginOf(command: WriteCommand): number | undefined {
   return command.op === 'add' ? command.login : command.by;
 }
@@ -202,12 +190,8 @@ function admitWrite(store: Store, command: WriteCommand): SessionWrite | Outcome
   if (seq <= session.floor) {
     sessions.touch(session, store.time);
     const message = `session ${id} no longer retains the result of seq ${seq}, so this attempt was not applied`;
-    return failed(
-      failure(
-        'SESSION_EXPIRED',
-        `${message}; an earlier one may have been, so read before retrying with a new seq`,
-      ),
-    );
+    const hint = 'an earlier one may have been, so read before retrying with a new seq';
+    return failed(failure('SESSION_EXPIRED', `${message}; ${hint}`));
   }
   return denial === undefined ? { session, seq, command } : failed(denial);
 }
@@ -244,11 +228,8 @@ function retainResult(store: Store, { session, seq, command }: SessionWrite, app
  * Clients usually acknowledge a result before its fingerprint is needed, so that is computed lazily. A large write is
  * fingerprinted at once, which frees its memory and reuses the hash that the store has just computed for its value.
  */
-function resultOf(
-  { usesFastHash }: Store,
-  command: WriteCommand,
-  outcome: WriteResult['outcome'],
-): WriteResult {
+function resultOf(store: Store, command: WriteCommand, outcome: WriteResult['outcome']): WriteResult {
+  const { usesFastHash } = store;
   const fingerprint = () => payloadHashOf(command, usesFastHash);
   return { fingerprint: isSmall(command) ? fingerprint : fingerprint(), outcome };
 }
@@ -265,12 +246,8 @@ function payloadHashOf(command: WriteCommand, useFastHash: boolean): Hash {
 }
 
 /** Tries both hash algorithms, since the feature level may have risen between a write and its retry. */
-function isSameWrite(
-  { usesFastHash }: Store,
-  command: WriteCommand,
-  { fingerprint }: RetainedResult,
-): boolean {
-  return [usesFastHash, false].some(useFastHash => {
+function isSameWrite(store: Store, command: WriteCommand, { fingerprint }: RetainedResult): boolean {
+  return [store.usesFastHash, false].some(useFastHash => {
     const { high, low } = payloadHashOf(command, useFastHash);
     return high === fingerprint.high && low === fingerprint.low;
   });
@@ -330,19 +307,9 @@ function compact(store: Store, { rev }: RequestOf<'compact'>): ApplyResult {
   return { ok: true, rev: store.rev };
 }
 
-function applyKeyWrite(
-  store: Store,
-  command: KeyWrite | RequestOf<'add'>,
-  login: number | undefined,
-): ApplyResult {
-  switch (command.op) {
-    case 'set':
-      return set(store, command, login);
-    case 'add':
-      return add(store, command, login);
-    case 'remove':
-      return remove(store, command);
-  }
+function applyKeyWrite(store: Store, command: KeyWrite | RequestOf<'add'>, login?: number): ApplyResult {
+  if (command.op === 'set') return set(store, command, login);
+  return command.op === 'add' ? add(store, command, login) : remove(store, command);
 }
 
 function applyAccessChange(store: Store, command: AccessRequest & WithLogin): ApplyResult {
@@ -369,10 +336,8 @@ function* applyLongWrite(store: Store, command: Exclude<LongCommand, TimeCommand
   return outcome;
 }
 
-function openSession(
-  store: Store,
-  { ttl = DEFAULT_SESSION_TTL_SECONDS, by }: RequestOf<'session'> & WithLogin,
-): ApplyResult {
+function openSession(store: Store, command: RequestOf<'session'> & WithLogin): ApplyResult {
+  const { ttl = DEFAULT_SESSION_TTL_SECONDS, by } = command;
   if (store.sessions.size >= MAX_SESSIONS) return clusterFull('sessions', MAX_SESSIONS);
   const user = store.access.idOf(by);
   const { most: maxSessions = Number.POSITIVE_INFINITY } = store.access.limitsOf(by)?.sessions ?? {};

@@ -1,12 +1,8 @@
 import type { Entry } from '../kv/keyspace.ts';
 
 /** Hashes a key with its entry. `owner` is the id of the user who last wrote it, or 0. */
-export function hashOf(
-  key: string,
-  { value, create, mod, version, lease = 0 }: Entry,
-  owner = 0,
-  useFastHash = false,
-): Hash {
+export function hashOf(key: string, entry: Entry, owner = 0, useFastHash = false): Hash {
+  const { value, create, mod, version, lease = 0 } = entry;
   let high = 0x9e3779b9;
   let low = 0x85ebca6b;
   const isStringLease = typeof lease === 'string';

@@ -33,10 +33,7 @@ export const UNBOUNDED_HISTORY: HistoryBounds = {
   revisions: Number.POSITIVE_INFINITY,
   characters: Number.POSITIVE_INFINITY,
 };
-export const DEFAULT_HISTORY = {
-  revisions: 10_000,
-  characters: 67_108_864,
-} as const satisfies HistoryBounds;
+export const DEFAULT_HISTORY = { revisions: 10_000, characters: 67_108_864 } as const;
 export const NO_HISTORY: HistoryBounds = { revisions: 0, characters: 0 };
 
 /** A full chunk is shared between copies, and freed as a whole. */
@@ -206,12 +203,8 @@ export class History {
     const isOlder = (attribution: Attribution | undefined) => (attribution?.date ?? date) < date;
     const index = this.#chunks.findLastIndex(({ attributions }) => isOlder(attributions.at(-1))) + 1;
     const lastOlderIndex = this.#chunks[index]?.attributions.findLastIndex(isOlder) ?? -1;
-    return (
-      Math.min(
-        Math.max(this.#firstRev + index * REVISIONS_PER_CHUNK + lastOlderIndex, this.#compactedRev),
-        this.#lastRev,
-      ) + 1
-    );
+    const lastOlderRev = this.#firstRev + index * REVISIONS_PER_CHUNK + lastOlderIndex;
+    return Math.min(Math.max(lastOlderRev, this.#compactedRev), this.#lastRev) + 1;
   }
 
   #chunkOf(rev: number): HistoryChunk {
@@ -296,13 +289,10 @@ export class History {
 
   #compact(): void {
     while (this.#shouldRemoveOldest) {
+      this.#compactedAttribution = this.attributionOf(this.#compactedRev + 1);
       this.#compactedRev += 1;
       const size = this.#offsetOf(this.#compactedRev) - this.#removedCharacters;
       this.#removedCharacters += size;
-      this.#compactedAttribution =
-        this.#chunkOf(this.#compactedRev).attributions[
-          (this.#compactedRev - this.#firstRev) % REVISIONS_PER_CHUNK
-        ] ?? UNATTRIBUTED;
       if (this.#compactedRev - this.#firstRev + 1 < REVISIONS_PER_CHUNK) {
         if (size > LARGE_REVISION_CHARACTERS) this.#clearRevision(this.#compactedRev);
         continue;

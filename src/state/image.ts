@@ -1,4 +1,5 @@
 import { type Entry, newEntry } from '../kv/keyspace.ts';
+import { isNonNegativeInteger } from '../raft/log.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { LeaseId } from '../wire/fields.ts';
 import type { Outcome } from '../wire/reply.ts';
@@ -229,9 +230,8 @@ export class ImageReader {
     if (!Array.isArray(content) || content.length !== 5) throw new Error('malformed session result record');
     const [session, seq] = parseCounts(content.slice(0, 2), 2);
     const [high, low, outcome] = content.slice(2) as [unknown, unknown, unknown];
-    if (!Number.isInteger(high) || !Number.isInteger(low) || !isOutcome(outcome)) {
+    if (!Number.isInteger(high) || !Number.isInteger(low) || !isOutcome(outcome))
       throw new Error('malformed session result record');
-    }
     this.#strings.shareAll(outcome);
     const fingerprint = { high: high as number, low: low as number };
     this.#store.sessions.restoreResult(session, seq, { fingerprint, outcome });
@@ -249,12 +249,7 @@ export class ImageReader {
       this.#previousEntry = this.#latestEntries.get(content);
       this.#latestEntries.delete(content);
       this.#revision?.push({ key: content, entry: undefined, prev: undefined });
-    } else if (
-      name === 'prev' &&
-      content === true &&
-      lastEvent !== undefined &&
-      this.#previousEntry !== undefined
-    ) {
+    } else if (name === 'prev' && content === true && lastEvent && this.#previousEntry) {
       this.#revision?.splice(-1, 1, { ...lastEvent, prev: this.#previousEntry });
     } else if (name === 'prev' && Array.isArray(content) && lastEvent !== undefined) {
       const prev = this.#entryOf([lastEvent.key, ...content]);
@@ -324,27 +319,16 @@ function reuseIfEqual(existing: Entry | undefined, entry: Entry): Entry {
 }
 
 function parseHeader(record: unknown): ImageHeader {
-  const {
-    rev,
-    keys,
-    hash,
-    time,
-    leases,
-    sessions,
-    level = 1,
-    backedUp: lastBackupAt,
-    ancestors,
-    quickAfter,
-  } = (record ?? {}) as Record<string, unknown>;
+  const fields = (record ?? {}) as Record<string, unknown>;
+  const { rev, keys, hash, time, leases, sessions, level = 1, backedUp, ancestors, quickAfter } = fields;
   const counts = { rev, keys, time, leases, sessions, level };
-  if (typeof hash !== 'string' || !Object.values(counts).every(isNonNegativeInteger)) {
+  if (typeof hash !== 'string' || !Object.values(counts).every(isNonNegativeInteger))
     throw new Error('malformed header record');
-  }
   return {
     ...(counts as Omit<ImageHeader, 'hash' | 'ancestors'>),
     hash,
     ancestors: Array.isArray(ancestors) ? ancestors.map(String) : [],
-    ...(isNonNegativeInteger(lastBackupAt) && { backedUp: lastBackupAt }),
+    ...(isNonNegativeInteger(backedUp) && { backedUp }),
     ...(isNonNegativeInteger(quickAfter) && { quickAfter }),
   };
 }
@@ -353,19 +337,14 @@ function parseHeader(record: unknown): ImageHeader {
 function parseEntry(record: readonly unknown[], length: number): Entry {
   const { 0: key, 1: value, 2: create, 3: mod, 4: version } = record;
   const isKey = typeof key === 'string' && typeof value === 'string' && (length === 5 || length === 6);
-  if (
-    !isKey ||
-    !isNonNegativeInteger(create) ||
-    !isNonNegativeInteger(mod) ||
-    !isNonNegativeInteger(version)
-  ) {
-    throw new Error('malformed key record');
-  }
+  const hasCounts =
+    isNonNegativeInteger(create) && isNonNegativeInteger(mod) && isNonNegativeInteger(version);
+  if (!isKey || !hasCounts) throw new Error('malformed key record');
   return newEntry(value, create, mod, version, length === 5 ? undefined : parseLease(record[5]));
 }
 
 /** Parses a list of `length` to `maxLength` non-negative integers. */
-function parseCounts<Length extends 2 | 3 | 4>(
+function parseCounts<Length extends 2 | 4>(
   content: unknown,
   length: Length,
   maxLength: number = length,
@@ -377,7 +356,6 @@ function parseCounts<Length extends 2 | 3 | 4>(
 
 interface CountTuples {
   2: [number, number, number?];
-  3: [number, number, number, number?];
   4: [number, number, number, number, number?];
 }
 
@@ -389,10 +367,6 @@ function parseLease(value: unknown): LeaseId {
 function parseCount(value: unknown): number {
   if (!isNonNegativeInteger(value)) throw new Error('record has a field that is not a non-negative integer');
   return value;
-}
-
-function isNonNegativeInteger(value: unknown): value is number {
-  return Number.isSafeInteger(value) && (value as number) >= 0;
 }
 
 function isOutcome(value: unknown): value is Outcome {

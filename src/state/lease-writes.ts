@@ -14,7 +14,7 @@ const MAX_LEASES = 1_000_000;
 const KEYS_PER_STEP = 256;
 
 /** `by` is the login of the requesting user, if any. */
-interface WithLogin {
+export interface WithLogin {
   readonly by?: number;
 }
 
@@ -27,10 +27,8 @@ export function checkLeaseOwner(store: Store, write: object, login: number | und
   return failure('LEASE_NOT_FOUND', message, { lease: lease.id });
 }
 
-export function grant(
-  store: Store,
-  { ttl, lease: requestedId, by }: RequestOf<'grant'> & WithLogin,
-): ApplyResult {
+export function grant(store: Store, command: RequestOf<'grant'> & WithLogin): ApplyResult {
+  const { ttl, lease: requestedId, by } = command;
   if (requestedId !== undefined && store.leases.get(requestedId) !== undefined)
     return rejection('LEASE_EXISTS', 'leaseExists', { lease: requestedId }, { lease: requestedId });
   const id = newLease(store, ttl, by, requestedId);
@@ -38,12 +36,7 @@ export function grant(
 }
 
 /** Grants a lease and returns its id. The caller must check that `requestedId` is free. */
-function newLease(
-  store: Store,
-  ttl: number,
-  login: number | undefined,
-  requestedId?: LeaseId,
-): LeaseId | Rejection {
+function newLease(store: Store, ttl: number, login?: number, requestedId?: LeaseId): LeaseId | Rejection {
   if (store.leases.size >= MAX_LEASES) return clusterFull('leases', MAX_LEASES);
   const user = store.access.idOf(login);
   const { most: maxLeases = Number.POSITIVE_INFINITY } = store.access.limitsOf(login)?.leases ?? {};

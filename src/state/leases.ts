@@ -33,7 +33,7 @@ export class Leases {
   readonly #leases: Tree<LeaseId, Lease>;
   readonly #attachments: Tree<Attachment, undefined>;
   readonly #deadlines: Deadlines<LeaseId>;
-  readonly #digest: Digest;
+  readonly digest: Digest;
   readonly #quotaUsage: QuotaUsage;
   #lastId: number;
   /** Client-chosen ids that `#nextId` has skipped, and that a rollback must therefore not delete. */
@@ -47,14 +47,10 @@ export class Leases {
   constructor(order: KeyOrder, quotaUsage: QuotaUsage, source?: Leases) {
     this.#quotaUsage = quotaUsage;
     const compare = (a: Attachment, b: Attachment) => compareLeases(a[0], b[0]) || order.compare(a[1], b[1]);
-    this.#leases =
-      source === undefined ? new BTree<LeaseId, Lease>(undefined, compareLeases) : source.#leases.clone();
-    this.#attachments =
-      source === undefined
-        ? new BTree<Attachment, undefined>(undefined, compare)
-        : source.#attachments.clone();
+    this.#leases = source === undefined ? new BTree(undefined, compareLeases) : source.#leases.clone();
+    this.#attachments = source === undefined ? new BTree(undefined, compare) : source.#attachments.clone();
     this.#deadlines = new Deadlines<LeaseId>(source === undefined ? undefined : source.#deadlines);
-    this.#digest = new Digest(source === undefined ? undefined : source.#digest);
+    this.digest = new Digest(source?.digest);
     this.#lastId = source === undefined ? 0 : source.#lastId;
     this.#hasStringIds = source === undefined ? false : source.#hasStringIds;
     this.#implicitCount = source === undefined ? 0 : source.#implicitCount;
@@ -85,10 +81,6 @@ export class Leases {
 
   markStringIds(): void {
     this.#hasStringIds = true;
-  }
-
-  get digest(): Digest {
-    return this.#digest;
   }
 
   get(id: LeaseId): Lease | undefined {
@@ -221,13 +213,13 @@ export class Leases {
     if (typeof lease.id === 'string') this.#hasStringIds = true;
     this.#leases.set(lease.id, lease);
     this.#deadlines.add(lease.deadline, lease.id);
-    this.#digest.toggle(hashOf(lease));
+    this.digest.toggle(hashOf(lease));
     return lease;
   }
 
   #unindex(lease: Lease): void {
     this.#deadlines.delete(lease.deadline, lease.id);
-    this.#digest.toggle(hashOf(lease));
+    this.digest.toggle(hashOf(lease));
   }
 }
 

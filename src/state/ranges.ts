@@ -147,10 +147,8 @@ function pageOf(
     if (bytesLeft < 0 && !isExact) {
       // The cheap upper bound is enough for most replies. From here on, count exactly.
       isExact = true;
-      bytesLeft = entries.reduce(
-        (remaining, included) => remaining - jsonBytesOf(included) - 1,
-        maxBytes - jsonBytesOf(item) - 1,
-      );
+      bytesLeft = maxBytes - jsonBytesOf(item) - 1;
+      for (const included of entries) bytesLeft -= jsonBytesOf(included) + 1;
     }
     // The first key is always included, or it could never be read.
     if (bytesLeft < 0 && entries.length > 0) return { entries, more: true, isTruncatedBySize: true };
@@ -160,11 +158,8 @@ function pageOf(
 }
 
 /** Each field is named, since `{ key, ...entry }` takes three times as long. */
-function toRangeEntry(
-  key: string,
-  { value, create, mod, version, lease }: Entry,
-  isKeysOnly: boolean,
-): RangeEntry {
+function toRangeEntry(key: string, entry: Entry, isKeysOnly: boolean): RangeEntry {
+  const { value, create, mod, version, lease } = entry;
   const item = { key, value: isKeysOnly ? null : value, create, mod, version };
   return lease === undefined ? item : { ...item, lease };
 }

@@ -347,9 +347,7 @@ export class Sessions {
     this.#digest.add(retained, retained.characters >= LONG_STRING_LENGTH);
   }
 
-  /**
-   * Drops the results that the client has acknowledged (thesis §6.3). Returns the session, which may be a new object.
-   */
+  /** Drops the results that the client has acknowledged (thesis §6.3). Returns the session, which may be a new object. */
   dropResultsThrough(session: Session, seq: number): Session {
     if (seq <= session.floor) return session;
     const writable = this.#copyOnWrite(session);
@@ -428,11 +426,8 @@ export class Sessions {
 }
 
 /** What replaces a result that is too large to retain. */
-function evictedResult(
-  session: number,
-  { seq, fingerprint, outcome }: RetainedResult,
-  featureLevel: number,
-): WriteResult {
+function evictedResult(session: number, result: RetainedResult, featureLevel: number): WriteResult {
+  const { seq, fingerprint, outcome } = result;
   const { rev } = outcome as Success;
   const details = { definite: false, done: true, rev };
   const evicted = rejection('SESSION_EXPIRED', 'resultEvicted', { session, seq, rev }, details);

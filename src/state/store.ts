@@ -93,26 +93,19 @@ export class Store {
   #replaced: (HashedEntry | undefined)[] = [];
 
   /** Creates an empty store, or an independent copy of `source` in O(1). */
-  constructor(
-    source?: Store,
-    history: HistoryBounds = source === undefined ? DEFAULT_HISTORY : source.history.bounds,
-  ) {
+  constructor(source?: Store, history: HistoryBounds = source?.history.bounds ?? DEFAULT_HISTORY) {
     this.#keys = source === undefined ? new Keyspace() : source.#keys.clone();
     this.#digest = new Digest(source === undefined ? undefined : source.#digest);
-    this.quotaUsage = new QuotaUsage(source === undefined ? undefined : source.quotaUsage);
-    this.leases = new Leases(
-      this.#keys.order,
-      this.quotaUsage,
-      source === undefined ? undefined : source.leases,
-    );
-    this.sessions = new Sessions(this.quotaUsage, source === undefined ? undefined : source.sessions);
-    this.access = source === undefined ? new Access() : source.access;
-    this.history = new History(history, source === undefined ? undefined : source.history);
-    this.accessLog = source === undefined ? new AccessLog() : source.accessLog;
-    this.#time = source === undefined ? 0 : source.#time;
-    this.#epoch = source === undefined ? undefined : source.#epoch;
-    this.lastBackupAt = source === undefined ? undefined : source.lastBackupAt;
-    this.ancestors = source === undefined ? [] : source.ancestors;
+    this.quotaUsage = new QuotaUsage(source?.quotaUsage);
+    this.leases = new Leases(this.#keys.order, this.quotaUsage, source?.leases);
+    this.sessions = new Sessions(this.quotaUsage, source?.sessions);
+    this.access = source?.access ?? new Access();
+    this.history = new History(history, source?.history);
+    this.accessLog = source?.accessLog ?? new AccessLog();
+    this.#time = source?.time ?? 0;
+    this.#epoch = source?.epoch;
+    this.lastBackupAt = source?.lastBackupAt;
+    this.ancestors = source?.ancestors ?? [];
     this.#attribution = source === undefined ? UNATTRIBUTED : source.#attribution;
     this.#featureLevel = source === undefined ? 1 : source.#featureLevel;
     this.#fastHashAfterRev = source === undefined ? Number.POSITIVE_INFINITY : source.#fastHashAfterRev;
@@ -169,11 +162,8 @@ export class Store {
    */
   setAttribution(login: number | undefined, certificateName: string | undefined): void {
     const { access } = this;
-    const isSame =
-      login === this.#attributionLogin &&
-      this.#time === this.#attributionTime &&
-      certificateName === undefined;
-    if (isSame && access === this.#attributionAccess) return;
+    const isSame = login === this.#attributionLogin && this.#time === this.#attributionTime;
+    if (isSame && certificateName === undefined && access === this.#attributionAccess) return;
     const date = this.#epoch === undefined ? undefined : this.#epoch + this.#time;
     const rounded = date === undefined ? undefined : date - (date % TIMESTAMP_RESOLUTION_MS);
     const user = access.nameOf(login) ?? certificateName;
@@ -243,9 +233,7 @@ export class Store {
     return this.#keys.get(key);
   }
 
-  /**
-   * An upper bound for the length of any value. It depends on when this node started, so it is not replicated state.
-   */
+  /** An upper bound for the length of any value. It depends on when this node started, so it is not replicated state. */
   get maxValueLength(): number {
     return this.#maxValueLength;
   }
@@ -432,11 +420,8 @@ export class Store {
     for (; count < limit; count += 1) {
       const event = this.#pendingEvents.pop();
       if (event === undefined) break;
-      this.#replaceEntry(
-        event.key,
-        this.#keys.tree.get(event.key),
-        this.#replaced[this.#pendingEvents.length],
-      );
+      const replaced = this.#replaced[this.#pendingEvents.length];
+      this.#replaceEntry(event.key, this.#keys.tree.get(event.key), replaced);
     }
     if (this.#pendingEvents.length === 0) this.#resetPending();
     return count;

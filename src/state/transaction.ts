@@ -98,16 +98,11 @@ export function rangesIn(txn: TxnBranches): KeyRange[] {
 }
 
 function checkRangeKeyLimit(store: Store, txn: TxnBranches): Rejection | undefined {
-  let keysLeft = MAX_RANGE_KEYS;
+  const limit = MAX_RANGE_KEYS;
+  let keysLeft = limit;
   for (const range of rangesIn(txn)) {
     keysLeft -= store.count(range);
-    if (keysLeft < 0)
-      return rejection(
-        'TOO_LARGE',
-        'tooManyKeysInRanges',
-        { limit: MAX_RANGE_KEYS },
-        { limit: MAX_RANGE_KEYS },
-      );
+    if (keysLeft < 0) return rejection('TOO_LARGE', 'tooManyKeysInRanges', { limit }, { limit });
   }
   return undefined;
 }
@@ -119,10 +114,8 @@ function* rollBack(store: Store, lastId: number): Work<void> {
 }
 
 /** Evaluates all conditions up front, so that nested transactions also see the state before the first write. */
-function* planTransaction(
-  context: Context,
-  { if: conditions, then, else: elseOps = [] }: TxnBranches,
-): Work<TxnPlan | Rejection> {
+function* planTransaction(context: Context, txn: TxnBranches): Work<TxnPlan | Rejection> {
+  const { if: conditions, then, else: elseOps = [] } = txn;
   const succeeded =
     conditions === undefined || (yield* evaluateConditions(context.store, conditions, context.meter));
   if (typeof succeeded !== 'boolean') return succeeded;
@@ -142,11 +135,7 @@ function isSingle(op: KeyOp): op is SingleOp {
 }
 
 /** Returns the results of the operations, or the rejection of the first that fails. */
-function* executePlan(
-  context: Context,
-  { ops }: TxnPlan,
-  maxBytes: number,
-): Work<readonly object[] | Rejection> {
+function* executePlan(context: Context, { ops }: TxnPlan, maxBytes: number): Work<object[] | Rejection> {
   const results: object[] = [];
   let bytesLeft = maxBytes;
   for (const [index, op] of ops.entries()) {
@@ -176,11 +165,8 @@ function withOperationIndex(rejected: Rejection, index: number): Rejection {
   return { ...rejected, details: { ...rejected.details, index } };
 }
 
-function* applyOperation(
-  { store, login, meter }: Context,
-  op: SingleOp,
-  maxBytes: number,
-): Work<ApplyResult> {
+function* applyOperation(context: Context, op: SingleOp, maxBytes: number): Work<ApplyResult> {
+  const { store, login, meter } = context;
   switch (op.op) {
     case 'get':
       return get(store, op.key);

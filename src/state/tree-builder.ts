@@ -52,9 +52,7 @@ function buildParentLevel(nodes: readonly TreeNode[]): TreeNode[] {
   return Array.from({ length: count }, (_, index) => {
     const [from, to] = [index, index + 1].map(boundary => Math.round((boundary * nodes.length) / count));
     const children = nodes.slice(from, to);
-    return new Branch(
-      children,
-      children.reduce((sum, child) => sum + child.size(), 0),
-    );
+    const size = children.reduce((sum, child) => sum + child.size(), 0);
+    return new Branch(children, size);
   });
 }
