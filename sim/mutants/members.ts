@@ -129,8 +129,8 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
   {
     name: 'the feature level is raised although a member does not know it',
     file: 'src/replica/cluster-level.js',
-    find: '(levelOfNode(node) ?? 0) < level',
-    replace: '(levelOfNode(node) ?? level) === 0',
+    find: '(levelOf(node) ?? 0) < level',
+    replace: '(levelOf(node) ?? level) === 0',
     caughtBy: 'a new operation is rejected until every member supports it',
   },
   {

@@ -27,10 +27,8 @@ export async function loadBackup(backup: string, hint: string): Promise<LoadedBa
   const name = backup === '-' ? 'standard input' : backup;
   try {
     const input = backup === '-' ? process.stdin : createReadStream(backup);
-    const { first: head, all: stream } = await peekStream(
-      transcodeToUtf8(gunzipIfNeeded(input), name),
-      EXPORT_LINE_PREFIX.length,
-    );
+    const text = transcodeToUtf8(gunzipIfNeeded(input), name);
+    const { first: head, all: stream } = await peekStream(text, EXPORT_LINE_PREFIX.length);
     if (head.length === 0) throw new DataDirectoryError('damaged', `${name} is empty. ${hint}`, backup);
     if (head.toString('latin1').startsWith(EXPORT_LINE_PREFIX)) {
       const message = `${name} is the output of raftline export, not a backup: load it into a running cluster with raftline import`;
@@ -39,16 +37,10 @@ export async function loadBackup(backup: string, hint: string): Promise<LoadedBa
     const file = await readSnapshot(stream, name);
     if ('loaded' in file) return { ...file.loaded, bytes: file.bytes };
     const { offset, reason } = file.fault;
-    if (!CHECKSUM_PATTERN.test(head.toString('latin1'))) {
-      const message = `${name} does not look like a backup: is it the right file? ${hint}`;
-      throw new DataDirectoryError('damaged', message, backup, offset);
-    }
-    throw new DataDirectoryError(
-      'damaged',
-      `${name} is corrupt at byte ${offset}: ${reason}. ${hint}`,
-      backup,
-      offset,
-    );
+    const message = CHECKSUM_PATTERN.test(head.toString('latin1'))
+      ? `${name} is corrupt at byte ${offset}: ${reason}. ${hint}`
+      : `${name} does not look like a backup: is it the right file? ${hint}`;
+    throw new DataDirectoryError('damaged', message, backup, offset);
   } catch (error) {
     const { code = '', message } = error as NodeJS.ErrnoException;
     if (error instanceof RaftlineError)

@@ -1,4 +1,4 @@
-import { type ChildProcess, spawn } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 import { type BigIntStats, closeSync, constants, existsSync, openSync, statSync } from 'node:fs';
@@ -109,10 +109,9 @@ export class DataDirectory {
   /** This file has no torn tail, since it is always replaced by a rename. */
   #parseIdentity(reader: RecordReader): DirectoryIdentity {
     if (!reader.next() || !reader.isValid) throwCorruption(this.node, 0, 'it is not one valid record');
-    const content = parseJson(reader.json);
+    const content = (parseJson(reader.json) ?? {}) as Record<string, unknown>;
     const end = reader.end;
-    const { format, node, cluster, list, left, instance, peers, removed, outvoted, lost, hold } = (content ??
-      {}) as Record<string, unknown>;
+    const { format, node, cluster, list, left, instance, peers, removed, outvoted, lost, hold } = content;
     if (typeof format === 'number' && format > MAX_FEATURE_LEVEL) {
       const message = `${this.node} has format ${format}, but this version reads format ${MAX_FEATURE_LEVEL}: use the version of raftline that wrote ${this.path}, or a later one. Nothing was changed.`;
       throw new DataDirectoryError('future', message, this.node, 0);
@@ -125,7 +124,7 @@ export class DataDirectory {
     if (reader.next() || reader.trailingBytes.length > 0)
       throwCorruption(this.node, end, 'there is more than one record');
     const levelHold = parseLevelHold(hold);
-    const { soleFounder, fencedBy, absent, recovering } = content as Record<string, unknown>;
+    const { soleFounder, fencedBy, absent, recovering } = content;
     return {
       node,
       cluster,
@@ -166,11 +165,8 @@ export class DataDirectory {
 
   assertNotOutvoted({ node, outvoted: index }: DirectoryIdentity): void {
     if (index === undefined) return;
-    throw new DataDirectoryError(
-      'foreign',
-      `${this.path} cannot be used: ${node} ${outvotedMessage(index)}`,
-      this.node,
-    );
+    const message = `${this.path} cannot be used: ${node} ${outvotedMessage(index)}`;
+    throw new DataDirectoryError('foreign', message, this.node);
   }
 
   /** Writes `node.json`. Until it is durable, the directory counts as new. */
@@ -234,15 +230,8 @@ export class DataDirectory {
    * Records the cluster that the node has joined. Repeated calls merge what is new. `peers`: the known data-directory
    * ids of the other nodes. `list`: see `DirectoryIdentity`.
    */
-  joinCluster(
-    cluster: string,
-    {
-      peers = {},
-      list = cluster,
-      absent = [],
-      soleFounder,
-    }: Founding & { readonly list?: string | undefined } = {},
-  ): void {
+  joinCluster(cluster: string, options: Founding & { readonly list?: string | undefined } = {}): void {
+    const { peers = {}, list = cluster, absent = [], soleFounder } = options;
     const { lost, ...stored } = this.#currentIdentity();
     this.checkIdentity(stored, stored.node, cluster);
     const isNew = Object.keys(peers).some(id => stored.peers?.[id] !== peers[id]) || absent.length > 0;
@@ -376,14 +365,11 @@ async function lockWithFlock(directory: string, warn: (message: string) => void)
 
 /** Resolves with undefined once the file is locked, or with the reason why it could not be locked. */
 async function flock(fd: number): Promise<string | typeof FLOCK_CONFLICT_STATUS | undefined> {
-  let child: ChildProcess;
   try {
-    child = spawn('flock', ['-n', '3'], { stdio: ['ignore', 'ignore', 'ignore', fd] });
+    const child = spawn('flock', ['-n', '3'], { stdio: ['ignore', 'ignore', 'ignore', fd] });
     const [status, signal] = (await once(child, 'exit')) as [number | null, string | null];
     if (status === 0) return undefined;
-    return status === FLOCK_CONFLICT_STATUS
-      ? FLOCK_CONFLICT_STATUS
-      : `the program flock failed with ${status ?? signal}`;
+    return status === FLOCK_CONFLICT_STATUS ? status : `the program flock failed with ${status ?? signal}`;
   } catch (error) {
     if (errorCodeOf(error) === 'ENOENT') return 'this system lacks the program flock (install util-linux)';
     return (error as Error).message;

@@ -32,13 +32,8 @@ const CORRUPTION_HINT =
 
 /** Corruption is any state that a crash cannot cause, provided that the disk keeps what was synced. */
 export function corruptionError(file: string, offset: number, reason: string): DataDirectoryError {
-  return new DataDirectoryError(
-    'damaged',
-    `${file} is corrupt at byte ${offset}: ${reason}`,
-    file,
-    offset,
-    CORRUPTION_HINT,
-  );
+  const fault = `${file} is corrupt at byte ${offset}: ${reason}`;
+  return new DataDirectoryError('damaged', fault, file, offset, CORRUPTION_HINT);
 }
 
 export function throwCorruption(file: string, offset: number, reason: string): never {

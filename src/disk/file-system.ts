@@ -62,18 +62,18 @@ export const FILE_IN_USE_CODES: readonly string[] = ['EBUSY', 'EPERM', 'EACCES']
 /** How long such a call is retried. The Go tools wait for 2 s, and PostgreSQL for up to 30 s. */
 const RETRY_TIMEOUT_MS = 10_000;
 
-type ContendedCalls = Pick<FileSystem, 'open' | 'rename'>;
+interface ContendedCalls extends Pick<FileSystem, 'open' | 'rename'> {
+  readonly remove: (path: string) => unknown;
+}
 
 /**
  * Retries calls on Windows, where virus scanners, the indexer and backup programs briefly open new files. Such a file
  * cannot be renamed, replaced or removed, and a removed file keeps its name until its last handle is closed.
  */
-export function withSharingRetries({
-  open,
-  rename,
-  remove,
-}: ContendedCalls & { readonly remove: (path: string) => unknown }): ContendedCalls &
-  Pick<FileSystem, 'tryRename' | 'remove'> {
+export function withSharingRetries(
+  calls: ContendedCalls,
+): Pick<FileSystem, keyof ContendedCalls | 'tryRename'> {
+  const { open, rename, remove } = calls;
   return {
     // Only a new file can have the name of a removed one. For others, EPERM is final.
     open: (path, flags, mode) =>
@@ -127,6 +127,16 @@ function remove(path: string): boolean {
     return true;
   } finally {
     if (fd !== undefined && unlinkedFds.push(fd) === 1) closeNextUnlinked();
+  }
+}
+
+/** The names in a directory; none if it does not exist. */
+export function listIfExists(files: FileSystem, directory: string): string[] {
+  try {
+    return files.list(directory);
+  } catch (error) {
+    if (errorCodeOf(error) !== 'ENOENT') throw error;
+    return [];
   }
 }
 

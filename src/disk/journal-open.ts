@@ -119,15 +119,9 @@ function withHint(path: string, error: unknown): unknown {
 }
 
 function hintFor(code: string | undefined): string {
-  switch (code) {
-    case 'EACCES':
-    case 'EPERM':
-      return 'change the owner of the directory and its contents to the user that runs this node';
-    case 'EBUSY':
-      return 'close the program that has it open';
-    default:
-      return 'check the disk';
-  }
+  if (code === 'EACCES' || code === 'EPERM')
+    return 'change the owner of the directory and its contents to the user that runs this node';
+  return code === 'EBUSY' ? 'close the program that has it open' : 'check the disk';
 }
 
 /** Opens a data directory that is locked already. `release` is called once every file in it is closed. */
@@ -170,10 +164,7 @@ class JournalOpener {
     } else {
       directory.checkIdentity(storedIdentity, node, cluster);
     }
-    const startupState = readStartupState(this.#files, directory, {
-      maxHistoryCharacters: this.#options.maxHistoryCharacters,
-      maxDecodedBytes: this.#options.maxDecodedBytes,
-    });
+    const startupState = readStartupState(this.#files, directory, this.#options);
     const { replay, snapshot, vote } = startupState;
     if (storedIdentity !== undefined && storedIdentity.instance === undefined)
       directory.writeIdentity({ ...storedIdentity, instance });

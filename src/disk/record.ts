@@ -430,9 +430,7 @@ function inlineCrc32(bytes: Buffer, from: number, end: number): number {
   return (crc ^ -1) >>> 0;
 }
 
-/**
- * The offset at which the checksum first matches, which is the end of a whole record; undefined if it never matches.
- */
+/** The offset at which the checksum first matches, which is the end of a whole record; undefined if it never matches. */
 function endOfRecord(bytes: Buffer): number | undefined {
   const expected = checksumAt(bytes, 0, bytes.length);
   if (expected === undefined) return undefined;

@@ -62,11 +62,8 @@ export async function restore({ backup, data, id, nodes }: RestoreOptions): Prom
     removeInterruptedRestore(target, staging);
     const { index, term } = loaded.head;
     const position = { index, term };
-    seedDirectory(
-      staging,
-      { ...position, configuration: initialConfiguration(nodes), base: position },
-      state,
-    );
+    const header = { ...position, configuration: initialConfiguration(nodes), base: position };
+    seedDirectory(staging, header, state);
     staging.writeIdentity({ node: id, cluster, list: nodeListId, level: state.level });
     chownRecursive(owner, firstMissing ?? staging.path);
     // The directory itself may be a volume, which cannot be replaced.
@@ -122,10 +119,7 @@ const IGNORED_NAMES = [RESTORE_STAGING_DIR, 'lock', 'lost+found'];
  * The nearest existing directory at or above `data`, whose owner the new data directory inherits, and the topmost
  * directory that has to be created, if any.
  */
-function findExistingAncestor(data: string): {
-  readonly ancestor: string;
-  readonly firstMissing: string | undefined;
-} {
+function findExistingAncestor(data: string): { ancestor: string; firstMissing: string | undefined } {
   let firstMissing: string | undefined;
   let ancestor = data;
   while (!existsSync(ancestor)) {
@@ -158,11 +152,8 @@ function writeFile(path: string, nextChunk: () => string): void {
     const file = new AppendFile(REAL_FILE_SYSTEM, temporary, fd, 0);
     for (let text = nextChunk(); text !== ''; text = nextChunk()) {
       if (file.append(text)) continue;
-      throw new DataDirectoryError(
-        'unusable',
-        `${path}: the disk is full; free some space, and run this again`,
-        path,
-      );
+      const message = `${path}: the disk is full; free some space, and run this again`;
+      throw new DataDirectoryError('unusable', message, path);
     }
     REAL_FILE_SYSTEM.fsyncNow(fd);
   } finally {

@@ -1,12 +1,13 @@
 import { join } from 'node:path';
 import type { LogExtent } from '../ports/storage.ts';
 import type { Entry, Position } from '../raft/log.ts';
-import { errorCodeOf, isNoSpace, throwCorruption } from './disk-errors.ts';
+import { isNoSpace, throwCorruption } from './disk-errors.ts';
 import {
   AppendFile,
   type DoneCallback,
   FILE_MODE,
   type FileSystem,
+  listIfExists,
   type SpareDescriptor,
 } from './file-system.ts';
 import {
@@ -47,15 +48,6 @@ export function listSegments(files: FileSystem, directory: string): Omit<Segment
         : [];
     })
     .sort((a, b) => a.first - b.first);
-}
-
-function listIfExists(files: FileSystem, directory: string): string[] {
-  try {
-    return files.list(directory);
-  } catch (error) {
-    if (errorCodeOf(error) !== 'ENOENT') throw error;
-    return [];
-  }
 }
 
 /** The open files of a log, and what they hold. */
@@ -203,11 +195,8 @@ export class SegmentedLog {
   read(from: number, to: number, maxBytes: number): Entry[] {
     const { files, spare, index } = this.#options;
     const batch: ReadBatch = { entries: [], bytesLeft: maxBytes };
-    for (
-      let nextIndex = from;
-      nextIndex <= to && batch.bytesLeft > 0;
-      nextIndex = from + batch.entries.length
-    ) {
+    while (from + batch.entries.length <= to && batch.bytesLeft > 0) {
+      const nextIndex = from + batch.entries.length;
       const run = index.find(nextIndex);
       if (run === undefined) throw new RangeError(`journal: entry ${nextIndex} was never written`);
       const { path } =

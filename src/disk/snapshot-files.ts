@@ -10,12 +10,13 @@ import type {
 import type { Position } from '../raft/log.ts';
 import { ImageReader } from '../state/image.ts';
 import type { Store } from '../state/store.ts';
-import { errorCodeOf, isNoSpace } from './disk-errors.ts';
+import { isNoSpace } from './disk-errors.ts';
 import {
   AppendFile,
   DIRECTORY_OPEN_FLAGS,
   FILE_MODE,
   type FileSystem,
+  listIfExists,
   removeIfExists,
   type SpareDescriptor,
 } from './file-system.ts';
@@ -440,12 +441,7 @@ export function listSnapshots(
   files: FileSystem,
   directory: string,
 ): { readonly snapshots: readonly NamedSnapshot[]; readonly unfinished: readonly string[] } {
-  let names: string[] = [];
-  try {
-    names = files.list(directory);
-  } catch (error) {
-    if (errorCodeOf(error) !== 'ENOENT') throw error;
-  }
+  const names = listIfExists(files, directory);
   const snapshots = names.flatMap(name => {
     const [, index, term] = SNAPSHOT_NAME_PATTERN.exec(name) ?? [];
     if (index === undefined || term === undefined) return [];

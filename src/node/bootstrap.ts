@@ -77,8 +77,8 @@ export interface BootstrapOptions {
 export class Bootstrap {
   readonly #options: BootstrapOptions;
   readonly #peers: readonly NodeAddress[];
-  /** The id of the cluster that starts with `--nodes`. */
-  readonly #cluster: string | undefined;
+  /** The id of the cluster that starts with `--nodes`; undefined without `--nodes`. */
+  readonly cluster: string | undefined;
   readonly #observations = new Map<string, PeerObservation>();
   /** Members that have dialled this node and had never met it before. */
   readonly #firstContactMembers = new Set<string>();
@@ -96,7 +96,7 @@ export class Bootstrap {
     const { id, nodes, isLost } = options;
     this.#options = options;
     this.#peers = nodes?.filter(node => node.id !== id) ?? [];
-    this.#cluster = nodes && deriveClusterId(nodes);
+    this.cluster = nodes && deriveClusterId(nodes);
     this.#isLost = isLost;
     this.#isLossSaved = isLost;
     this.#startedAt = options.clock.now();
@@ -116,7 +116,7 @@ export class Bootstrap {
    * node. If the cluster already works without this node, they wait only briefly.
    */
   get mayJoinSoon(): boolean {
-    if (this.#isLost || this.#cluster === undefined) return false;
+    if (this.#isLost || this.cluster === undefined) return false;
     return this.#peers.every(({ id }) => {
       const observation = this.#observations.get(id);
       if (observation?.is === 'member')
@@ -127,12 +127,7 @@ export class Bootstrap {
 
   /** Whether `--nodes` lists only this node. */
   get isAlone(): boolean {
-    return this.#cluster !== undefined && this.#peers.length === 0;
-  }
-
-  /** The id of the cluster that starts with `--nodes`; undefined without `--nodes`. */
-  get cluster(): string | undefined {
-    return this.#cluster;
+    return this.cluster !== undefined && this.#peers.length === 0;
   }
 
   /** The nodes in `--nodes`, as members of the cluster that they would start. */
@@ -142,7 +137,7 @@ export class Bootstrap {
 
   /** Polls the other nodes in `--nodes` until this node is a member of a cluster. */
   start(): void {
-    if (this.#cluster !== undefined) this.#pollPeers();
+    if (this.cluster !== undefined) this.#pollPeers();
   }
 
   stop(): void {
@@ -208,7 +203,7 @@ export class Bootstrap {
       };
     }
     if (lost === true || this.#hadData.has(id)) return { is: 'lost' };
-    if (members.length > 0 && deriveClusterId(members) === this.#cluster && typeof instance === 'string')
+    if (members.length > 0 && deriveClusterId(members) === this.cluster && typeof instance === 'string')
       return { is: 'ready', instance };
     const reason =
       members.length === 0 ? 'was started without --nodes' : 'was started with a different --nodes list';
@@ -220,7 +215,7 @@ export class Bootstrap {
     if (this.#isLost) return false;
     // Without data-directory ids, nobody can tell whether this node is new. But a majority with data is enough.
     const isWitness = (id: string) =>
-      comparesDirectories ? this.#firstContactMembers.has(id) : this.#memberAt(id)?.cluster === this.#cluster;
+      comparesDirectories ? this.#firstContactMembers.has(id) : this.#memberAt(id)?.cluster === this.cluster;
     if (this.#peers.filter(({ id }) => isWitness(id)).length * 2 > nodes.length) return true;
     return this.#peers.every(({ id }) => {
       // A member that has never met another node can have committed nothing.
@@ -247,13 +242,10 @@ export class Bootstrap {
     const { cluster, from, expectedInstance } = handshake;
     const { instance, comparesDirectories } = this.#options;
     const isFounder = this.#peers.some(({ id }) => id === from);
-    const isOtherCluster = isFounder && expectedInstance === undefined && cluster !== this.#cluster;
-    if (
-      comparesDirectories &&
-      (isOtherCluster || (expectedInstance !== undefined && expectedInstance !== instance))
-    )
-      this.#markDataLost();
-    if (this.#isLost || !isFounder || cluster !== this.#cluster) return;
+    const isOtherCluster = isFounder && expectedInstance === undefined && cluster !== this.cluster;
+    const isOtherInstance = expectedInstance !== undefined && expectedInstance !== instance;
+    if (comparesDirectories && (isOtherCluster || isOtherInstance)) this.#markDataLost();
+    if (this.#isLost || !isFounder || cluster !== this.cluster) return;
     if (comparesDirectories && expectedInstance === undefined) this.#firstContactMembers.add(from);
     if (expectedInstance === instance || this.#canStartCluster) this.#startCluster();
   }
@@ -277,14 +269,11 @@ export class Bootstrap {
 
   /** Whether the other nodes follow a leader, and none of them has this node as a member. */
   get #isAbsentFromCluster(): boolean {
-    const members = this.#peers.flatMap(({ id }) => this.#memberAt(id) ?? []);
-    const withLeader = members.filter(
-      ({ hasLeader, members: memberIds }) => hasLeader && memberIds !== undefined,
-    );
-    return (
-      withLeader.length > 0 &&
-      withLeader.every(({ members: memberIds = [] }) => !memberIds.includes(this.#options.id))
-    );
+    const memberLists = this.#peers.flatMap(({ id }) => {
+      const { hasLeader, members } = this.#memberAt(id) ?? {};
+      return hasLeader && members !== undefined ? [members] : [];
+    });
+    return memberLists.length > 0 && memberLists.every(ids => !ids.includes(this.#options.id));
   }
 
   /** What this node is waiting for and why, for the operator; undefined if it just waits for `init` or to be added. */

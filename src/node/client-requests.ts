@@ -121,11 +121,8 @@ export class ClientRequests implements Service {
   }
 
   async catchUp(): Promise<Failure | undefined> {
-    if (this.#node.mayJoinSoon) {
-      await new Promise<void>(resolve =>
-        this.#earlyRequests.wait({ deadline: Number.POSITIVE_INFINITY }, resolve),
-      );
-    }
+    if (this.#node.mayJoinSoon)
+      await new Promise<void>(resolve => this.#earlyRequests.wait(Number.POSITIVE_INFINITY, resolve));
     return this.notMemberFailure ?? this.#node.replica?.requests.catchUpWithLeader();
   }
 
@@ -139,7 +136,7 @@ export class ClientRequests implements Service {
     // `localStatus` needs its reply synchronously.
     const isHeld = this.#node.isBootstrapping && responder.identity?.node === undefined;
     const mustWait = isNodeRequest || request.op === 'init' ? isHeld : this.#node.mayJoinSoon;
-    if (mustWait) this.#earlyRequests.wait(responder, () => this.#execute(request, responder));
+    if (mustWait) this.#earlyRequests.wait(responder.deadline, () => this.#execute(request, responder));
     else this.#execute(request, responder);
   }
 

@@ -1,5 +1,4 @@
 import type { Clock, Timer } from '../ports/clock.ts';
-import type { Responder } from '../ports/requests.ts';
 import { leaderWaitDeadline } from '../replica/leadership.ts';
 
 /**
@@ -18,9 +17,9 @@ export class EarlyRequests {
   }
 
   /** Calls `proceed` when the requests are released, or when this one has waited long enough. */
-  wait({ deadline }: Pick<Responder, 'deadline'>, proceed: () => void): void {
+  wait(deadline: number, proceed: () => void): void {
     const now = this.#clock.now();
-    const remainingMs = leaderWaitDeadline({ deadline }, now, this.#leaderTimeoutMs) - now;
+    const remainingMs = leaderWaitDeadline(deadline, now, this.#leaderTimeoutMs) - now;
     const resume = () => {
       this.#waiting.delete(resume);
       proceed();

@@ -37,24 +37,17 @@ export class EventDetector {
     const previous = this.#lastStatus;
     this.#lastStatus = status;
     const isSameCluster = previous !== undefined && previous.cluster === status.cluster;
+    const hasLostLeadership = previous?.role === 'leader' && status.role !== 'leader';
     return [
       ...this.#leadershipEvents(status, now, connections),
       ...(isSameCluster ? membershipEvents(previous, status) : []),
       ...(isSameCluster ? this.#snapshotEvents(previous, status, now) : []),
-      ...this.#problemEvents(
-        status,
-        now,
-        connections,
-        previous?.role === 'leader' && status.role !== 'leader',
-      ),
+      ...this.#problemEvents(status, now, connections, hasLostLeadership),
     ];
   }
 
-  *#leadershipEvents(
-    { node, role, term, leader, cluster, removed, members }: NodeStatus,
-    now: number,
-    connections: Connections,
-  ): Generator<NodeEvent> {
+  *#leadershipEvents(status: NodeStatus, now: number, connections: Connections): Generator<NodeEvent> {
+    const { node, role, term, leader, cluster, removed, members } = status;
     const details = { node, term, leader: leader?.id ?? null };
     if (this.#leader.id === node && role !== 'leader') {
       const message = `${node} is no longer the leader (term ${this.#leader.term})`;
@@ -68,22 +61,11 @@ export class EventDetector {
       const unreachable = disconnected.filter(id => !connections.isRejected(id));
       const rejected = disconnected.filter(id => connections.isRejected(id));
       const verbs = rejected.length === 1 ? ['responds', 'does'] : ['respond', 'do'];
-      const reason = [
-        unreachable.length > 0 && `, and has no connection to ${unreachable.join(', ')}`,
-        rejected.length > 0 &&
-          `; ${rejected.join(', ')} ${verbs[0]}, but ${verbs[1]} not participate (see raftline status)`,
-      ]
-        .filter(Boolean)
-        .join('');
+      let reason = unreachable.length > 0 ? `, and has no connection to ${unreachable.join(', ')}` : '';
+      if (rejected.length > 0)
+        reason += `; ${rejected.join(', ')} ${verbs[0]}, but ${verbs[1]} not participate (see raftline status)`;
       const message = `${node} has had no leader for ${NO_LEADER_WARNING_MS / 1_000} s${reason}: writes and linearizable reads are blocked`;
-      yield {
-        event: 'no-leader',
-        level: 'warn',
-        message,
-        ...details,
-        away: unreachable,
-        rejected,
-      };
+      yield { event: 'no-leader', level: 'warn', message, ...details, away: unreachable, rejected };
       this.#leader = { id: null, term: 0 };
       this.#leaderlessSince = Number.NaN;
     }
@@ -159,11 +141,5 @@ function* membershipEvents(previous: NodeStatus, { node, members }: NodeStatus):
     yield { event: 'member', level: 'info', message, node, member: id, role, address };
   }
   for (const id of previousRoles.keys())
-    yield {
-      event: 'member-left',
-      level: 'info',
-      message: `${id} is no longer a member`,
-      node,
-      member: id,
-    };
+    yield { event: 'member-left', level: 'info', message: `${id} is no longer a member`, node, member: id };
 }

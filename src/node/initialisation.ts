@@ -74,11 +74,8 @@ export async function initialisePeers(
       // An unreachable node is accepted only with `force`.
       if (!hello.ok && hello.error.code === 'NODE_UNREACHABLE' && !force)
         throw new RaftlineError(hello.error);
-      return {
-        node,
-        hello,
-        status: hello.ok ? await query(node, { op: 'status' }).catch(outcomeOfError) : hello,
-      };
+      const status = hello.ok ? await query(node, { op: 'status' }).catch(outcomeOfError) : hello;
+      return { node, hello, status };
     }),
   );
   const reachable = probes.filter(({ hello }) => hello.ok || hello.error.code !== 'NODE_UNREACHABLE');
@@ -86,10 +83,8 @@ export async function initialisePeers(
     if (!hello.ok)
       rejectRequest('NODE_UNREACHABLE', `${node.address} is not a raftline node: ${hello.error.message}`);
     if (hello.node !== node.id) {
-      rejectRequest(
-        'UNKNOWN_NODE',
-        `the node at ${node.address} is ${hello.node}, not ${node.id}; correct the list`,
-      );
+      const message = `the node at ${node.address} is ${hello.node}, not ${node.id}; correct the list`;
+      rejectRequest('UNKNOWN_NODE', message);
     }
     if (hello.role !== 'uninitialised' && hello.cluster !== cluster) {
       const message = `${node.id} at ${node.address} already belongs to cluster ${hello.cluster}`;
@@ -104,10 +99,8 @@ export async function initialisePeers(
   // Empty nodes must not outvote the last copy. If a majority is initialised, one more empty node is harmless.
   if (nodeWithData !== undefined && initialised.length * 2 <= nodes.length) {
     const message = `${nodeWithData.node.id} at ${nodeWithData.node.address} has data of this cluster, and most other nodes have none`;
-    rejectRequest(
-      'ALREADY_INITIALISED',
-      `${message}: to continue with that data, see raftline recover --help`,
-    );
+    const hint = 'to continue with that data, see raftline recover --help';
+    rejectRequest('ALREADY_INITIALISED', `${message}: ${hint}`);
   }
   const nodeWithLostData = reachable.find(({ status }) => status.ok && status.lost === true);
   if (nodeWithLostData !== undefined && (!force || initialised.length > 0))

@@ -25,10 +25,8 @@ export class NodeMetadata {
   #featureLevel: number;
   #hold: LevelHold | undefined;
 
-  constructor(
-    id: string,
-    { directory, peers, recovered, level, hold, isSoleFounder, absent }: OpenedJournal,
-  ) {
+  constructor(id: string, journal: OpenedJournal) {
+    const { directory, peers, recovered, level, hold, isSoleFounder, absent } = journal;
     this.#id = id;
     this.#directory = directory;
     this.#directoryIds = new Map(Object.entries(peers));

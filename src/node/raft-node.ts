@@ -2,22 +2,18 @@ import type { LineServer } from '../api/lines/server.ts';
 import type { NodeStatus } from '../api/lines/status.ts';
 import { deriveClusterId, type Founding } from '../disk/data-directory.ts';
 import type { OpenedJournal } from '../disk/journal-open.ts';
-import type { PeerAcceptor, PeerConnection, PeerSession, Security } from '../net/security.ts';
+import type { HandshakeResult, PeerAcceptor, PeerConnection, RawFields, Security } from '../net/security.ts';
 import type { NodeMessage } from '../peers/codec.ts';
 import { type MembershipView, targetMismatch } from '../peers/handshake.ts';
 import { type Dial, Peers } from '../peers/peers.ts';
-import type { Clock } from '../ports/clock.ts';
 import { emitEvent, hasListeners } from '../ports/events.ts';
-import type { MemoryMonitor } from '../ports/memory.ts';
 import type { RecoveredState } from '../ports/storage.ts';
 import type { Codec } from '../ports/transport.ts';
-import { DEFAULT_TIMING, type Timing } from '../raft/core.ts';
-import type { CompactionLimits } from '../replica/compaction.ts';
+import { DEFAULT_TIMING } from '../raft/core.ts';
 import { leaderTimeoutOf } from '../replica/leadership.ts';
 import type { StatusQuery } from '../replica/membership.ts';
-import { type RaftStage, Replica } from '../replica/replica.ts';
+import { type RaftStage, Replica, type ReplicaOptions } from '../replica/replica.ts';
 import { MAX_FEATURE_LEVEL } from '../state/command-levels.ts';
-import type { HistoryBounds } from '../state/history.ts';
 import {
   formatAddress,
   isLoopback,
@@ -54,9 +50,11 @@ import {
 import type { ListenAddresses, MemberState } from './options.ts';
 import { fencedNotice, type LocalCluster, SplitBrainGuard } from './split-brain-guard.ts';
 
-export interface RaftNodeOptions {
-  readonly id: string;
-  readonly stage: RaftStage;
+export interface RaftNodeOptions
+  extends Pick<
+    ReplicaOptions,
+    'id' | 'stage' | 'clock' | 'random' | 'timing' | 'limits' | 'history' | 'memory'
+  > {
   readonly journal: OpenedJournal;
   /** Opens the connections to other nodes. */
   readonly dial: Dial;
@@ -67,22 +65,12 @@ export interface RaftNodeOptions {
   readonly security?: Security;
   /** The HTTP proxy for connections to other nodes, which `init` uses too. */
   readonly peerProxy?: string | undefined;
-  readonly clock: Clock;
-  /** Uniformly distributed in [0, 1). */
-  readonly random: () => number;
-  readonly timing?: Timing | undefined;
-  /** From stage 7: when the log is compacted. */
-  readonly limits?: CompactionLimits | undefined;
-  /** From stage 4: how many revisions the history keeps for watches. */
-  readonly history?: HistoryBounds | undefined;
   /** Whether to hold the level of the cluster, if the data directory is that of an earlier version. */
   readonly holdsLevel?: boolean | undefined;
   /** See `NodeOptions`. */
   readonly bootstrapDelayMs?: number | undefined;
   /** The server for clients. `status` shows its number of connections, for example. */
   readonly server: () => LineServer;
-  /** The memory limit; none by default. */
-  readonly memory?: MemoryMonitor;
 }
 
 /** The view of a node that has no cluster yet. */
@@ -184,15 +172,8 @@ export class RaftNode implements ServedNode, PeerAcceptor {
 
   /** Waits until this empty node may bootstrap the cluster of `nodes`, or is added to another. */
   #startBootstrap(nodes: readonly NodeAddress[] | undefined): void {
-    const {
-      id,
-      stage,
-      journal,
-      queryStatus,
-      clock,
-      timing = DEFAULT_TIMING,
-      bootstrapDelayMs = 0,
-    } = this.#options;
+    const { id, stage, journal, queryStatus, clock } = this.#options;
+    const { timing = DEFAULT_TIMING, bootstrapDelayMs = 0 } = this.#options;
     const soleFounder = nodes?.length === 1;
     this.#bootstrap = new Bootstrap({
       id,
@@ -226,7 +207,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     if (!this.isBootstrapping) return;
     await new Promise<void>((resolve, reject) => {
       this.#failStart = reject;
-      this.#earlyRequests.wait({ deadline: Number.POSITIVE_INFINITY }, resolve);
+      this.#earlyRequests.wait(Number.POSITIVE_INFINITY, resolve);
     });
     this.#failStart = undefined;
   }
@@ -330,10 +311,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
   }
 
   /** Handles a peer's handshake, which may make a waiting node a member. */
-  accept(
-    handshake: Readonly<Record<string, unknown>>,
-    connection: PeerConnection,
-  ): { outcome: Outcome; session?: PeerSession } {
+  accept(handshake: RawFields, connection: PeerConnection): HandshakeResult {
     if (this.#fencedBy !== undefined) return { outcome: this.requests.notInitialised };
     try {
       if (this.#joined === undefined && !this.#isInitialising) this.#onBootstrapHandshake(handshake);
@@ -353,7 +331,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
    * node was added to that cluster. So it becomes a member with an empty log, and gets the entries from the leader.
    * The same happens if this node had joined that cluster before, and has no entries yet.
    */
-  #onBootstrapHandshake(handshake: Readonly<Record<string, unknown>>): void {
+  #onBootstrapHandshake(handshake: RawFields): void {
     const { id, stage, journal } = this.#options;
     const { recovered, instance, cluster: storedCluster } = journal;
     const { cluster, from, to, expects, founder } = handshake;
@@ -445,14 +423,8 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     };
     const level = () => replica.store.level;
     const fixedMembership = { founderOf: (peer: string) => this.#metadata.directoryIds.get(peer) };
-    const options = {
-      id,
-      cluster,
-      dial,
-      level,
-      ...(supportsMembershipChanges(stage) ? dynamicMembership : fixedMembership),
-    };
-    const peers = new Peers(options, codec, replica);
+    const membership = supportsMembershipChanges(stage) ? dynamicMembership : fixedMembership;
+    const peers = new Peers({ id, cluster, dial, level, ...membership }, codec, replica);
     peers.onSend = this.#onSend;
     const syncPeers = () => {
       const { isRemoved, peerAddresses } = replica.core.membership;
@@ -488,11 +460,9 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     if (this.#fencedBy !== undefined) rejectRequest('CLUSTER_MISMATCH', fencedNotice(id, this.#fencedBy));
     checkOwnEntry(nodes, { id, address: this.#address });
     if (this.#joined !== undefined && (forward !== false || this.#joined.cluster !== cluster)) {
+      const message = `${id} already belongs to cluster ${this.#joined.cluster}`;
       const hint = 'to create another, give it another data directory, and keep this one';
-      rejectRequest(
-        'ALREADY_INITIALISED',
-        `${id} already belongs to cluster ${this.#joined.cluster}; ${hint}`,
-      );
+      rejectRequest('ALREADY_INITIALISED', `${message}; ${hint}`);
     }
     if (this.#isInitialising)
       rejectRequest(
@@ -506,9 +476,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
       checkInstances(instances, new Map([...directoryIds, [id, journal.instance]]));
     const bootstrap = (allInstances: typeof instances): void => {
       const founding =
-        allInstances === undefined
-          ? {}
-          : foundingOf(id, { nodes, force, instances: allInstances }, directoryIds);
+        allInstances && foundingOf(id, { nodes, force, instances: allInstances }, directoryIds);
       // This node may be a member already: another founder has called it, or all nodes of `--nodes` have responded.
       if (this.#joined === undefined) this.startCluster(nodes, founding);
       else if (this.#joined.cluster === cluster) this.#metadata.joinCluster(cluster, undefined, founding);

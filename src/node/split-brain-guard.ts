@@ -78,10 +78,8 @@ export class SplitBrainGuard {
     this.#pending.add(peer.id);
     queryStatus(peer, STATUS_TIMEOUT_MS, status => {
       this.#pending.delete(peer.id);
-      this.#evaluateClaim(
-        { peer, cluster, expects: typeof expects === 'string' ? expects : undefined },
-        status,
-      );
+      const claim = { peer, cluster, expects: typeof expects === 'string' ? expects : undefined };
+      this.#evaluateClaim(claim, status);
     });
   }
 

@@ -172,30 +172,24 @@ export async function startRaftNode(options: NodeOptions, stage: RaftStage): Pro
     const dial = await createDialer(options);
     const clock = new PacedClock(systemClock);
     const { security = NO_SECURITY, peerProxy } = options;
-    const ports = {
+    const nodeOptions = {
+      id,
+      stage,
+      journal,
       dial,
       codec: raftCodec,
       queryStatus: createStatusQuery(options),
       clock,
       random: Math.random,
+      security,
+      peerProxy,
+      ...bounds,
+      holdsLevel: options.holdsLevel,
+      bootstrapDelayMs: options.bootstrapDelayMs,
+      server: () => server,
+      memory: new Heap(),
     };
-    const address = formatAddress(options.listen);
-    const node = new RaftNode(
-      {
-        id,
-        stage,
-        journal,
-        ...ports,
-        security,
-        peerProxy,
-        ...bounds,
-        holdsLevel: options.holdsLevel,
-        bootstrapDelayMs: options.bootstrapDelayMs,
-        server: () => server,
-        memory: new Heap(),
-      },
-      address,
-    );
+    const node = new RaftNode(nodeOptions, formatAddress(options.listen));
     const server: LineServer = new LineServer(node.requests, options);
     server.peers = node;
     const running = await runNode(node, server, journal, options);

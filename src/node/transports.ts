@@ -1,9 +1,12 @@
 import type { LineServer } from '../api/lines/server.ts';
+import type { ProtocolListener } from '../net/frontend.ts';
 import { NO_SECURITY } from '../net/security.ts';
 import { dialLines } from '../peers/outgoing-lines.ts';
 import type { Dial } from '../peers/peers.ts';
-import { formatAddress } from '../wire/address.ts';
+import { type Address, formatAddress } from '../wire/address.ts';
 import type { ListenAddresses, NodeOptions } from './options.ts';
+
+type PortListener = ProtocolListener & { listen(address: Address): Promise<number> };
 
 /** gRPC is loaded only when it is used, since loading it is slow. */
 export async function createDialer(options: NodeOptions): Promise<Dial> {
@@ -36,34 +39,29 @@ export async function listen(server: LineServer, options: NodeOptions): Promise<
   }
 }
 
-async function openGrpc(
-  server: LineServer,
-  { transport, grpcListen }: NodeOptions,
-): Promise<string | undefined> {
+/** Opens a listener's own port, and returns its address. */
+async function addListener(server: LineServer, listener: PortListener, address: Address): Promise<string> {
+  const port = await listener.listen(address);
+  server.listeners.push(listener);
+  return formatAddress({ host: address.host, port });
+}
+
+async function openGrpc(server: LineServer, options: NodeOptions): Promise<string | undefined> {
+  const { transport, grpcListen } = options;
   if (transport !== 'grpc' && grpcListen === undefined) return undefined;
   const { GrpcListener, GrpcServer } = await import('../api/grpc/server.ts');
   if (transport === 'grpc') server.listeners.push(new GrpcServer(server, true));
-  if (grpcListen === undefined) return undefined;
-  const listener = new GrpcListener(server);
-  const port = await listener.listen(grpcListen);
-  server.listeners.push(listener);
-  return formatAddress({ host: grpcListen.host, port });
+  return grpcListen && addListener(server, new GrpcListener(server), grpcListen);
 }
 
 async function openHttp(server: LineServer, { id, http, data }: NodeOptions): Promise<string | undefined> {
   if (http === undefined) return undefined;
   const { HttpListener } = await import('../api/http/server.ts');
-  const listener = new HttpListener(server, id, data);
-  const port = await listener.listen(http);
-  server.listeners.push(listener);
-  return formatAddress({ host: http.host, port });
+  return addListener(server, new HttpListener(server, id, data), http);
 }
 
 async function openEtcd(server: LineServer, { id, etcd }: NodeOptions): Promise<string | undefined> {
   if (etcd === undefined) return undefined;
   const { EtcdListener } = await import('../api/etcd/server.ts');
-  const listener = new EtcdListener(server, id);
-  const port = await listener.listen(etcd);
-  server.listeners.push(listener);
-  return formatAddress({ host: etcd.host, port });
+  return addListener(server, new EtcdListener(server, id), etcd);
 }

@@ -3,6 +3,7 @@ import { type Responder, type Service, timeoutOutcome } from '../ports/requests.
 import type { Transport } from '../ports/transport.ts';
 import type { NodeAddress } from '../wire/address.ts';
 import { failure, UNKNOWN_OUTCOME } from '../wire/errors.ts';
+import { isObject } from '../wire/json.ts';
 import { isMutating, type OpName, type Request } from '../wire/ops.ts';
 import { failed, type Outcome, outcomeOfError } from '../wire/reply.ts';
 import { checkRequest } from '../wire/request.ts';
@@ -35,10 +36,6 @@ export function isForwardMessage(message: Readonly<Record<string, unknown>>): me
   if (type === 'forward')
     return Number.isFinite(timeoutMs) && Number.isSafeInteger(term) && isObject(request);
   return type === 'forwarded' && isObject(outcome) && 'ok' in outcome && typeof outcome.ok === 'boolean';
-}
-
-function isObject(input: unknown): input is object {
-  return typeof input === 'object' && input !== null && !Array.isArray(input);
 }
 
 /** A definite failure: the request was not executed. */
@@ -197,12 +194,9 @@ export class RequestForwarder {
   onLinkDown(to: string, wasUp: boolean): void {
     for (const [number, { to: node, responder }] of this.#pending) {
       if (node.id !== to) continue;
-      if (wasUp) {
-        this.#failAsLost(
-          number,
-          `the connection to ${node.id} at ${node.address} was lost before it replied`,
-        );
-      } else {
+      if (wasUp)
+        this.#failAsLost(number, `the connection to ${to} at ${node.address} was lost before it replied`);
+      else {
         this.#close(number);
         responder.reply(unreachable(node));
       }

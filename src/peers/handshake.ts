@@ -1,3 +1,4 @@
+import type { RawFields } from '../net/security.ts';
 import { isNonNegativeInteger } from '../raft/log.ts';
 import { type LevelHold, parseLevelHold } from '../state/command-levels.ts';
 import { isNodeId, type NodeAddress, parseAddress } from '../wire/address.ts';
@@ -17,9 +18,7 @@ export interface Handshake {
   /** From stage 8: the feature level at which an operator holds the cluster, and since when (see `LevelHold`). */
   readonly held?: number | undefined;
   readonly since?: number | undefined;
-  /**
-   * Before stage 8: the data-directory id that the called node had when it bootstrapped the cluster with the caller.
-   */
+  /** Before stage 8: the data-directory id that the called node had when it bootstrapped the cluster with the caller. */
   readonly founder?: string;
   /** From stage 8: the address of the caller, for a node that does not know it yet. */
   readonly address?: string;
@@ -114,10 +113,8 @@ export interface LocalNode {
 }
 
 /** Checks that the caller has reached the node that it meant to. The functions below check the caller itself. */
-export function targetMismatch(
-  { protocol, cluster, from, to, expects, member, origin }: Readonly<Record<string, unknown>>,
-  local: LocalNode,
-): Failure | undefined {
+export function targetMismatch(handshake: RawFields, local: LocalNode): Failure | undefined {
+  const { protocol, cluster, from, to, expects, member, origin } = handshake;
   if (protocol !== 1)
     return mismatch(`${local.id} speaks version 1 of the peer protocol, not ${quoted(protocol)}`);
   if (cluster !== local.cluster)
@@ -144,10 +141,8 @@ export function targetMismatch(
  * its first handshake. A different id is accepted only if the caller became a member through a configuration that
  * this node does not have yet.
  */
-export function directoryMismatch(
-  { from, instance, member }: Readonly<Record<string, unknown>>,
-  { membershipView }: LocalNode,
-): Failure | undefined {
+export function directoryMismatch(handshake: RawFields, { membershipView }: LocalNode): Failure | undefined {
+  const { from, instance, member } = handshake;
   if (membershipView === undefined || typeof from !== 'string' || typeof instance !== 'string')
     return undefined;
   const { instances, latestConfigIndex, storeInstance } = membershipView;
@@ -163,10 +158,9 @@ export function directoryMismatch(
  * Rejects a caller that is not a member, unless it may be one that this node does not know about yet. A leader must
  * be accepted even if it is not in this node's configuration (§6).
  */
-export function membershipMismatch(
-  { from, member = 0 }: Readonly<Record<string, unknown>>,
-  { id, membershipView }: LocalNode,
-): Failure | undefined {
+export function membershipMismatch(handshake: RawFields, local: LocalNode): Failure | undefined {
+  const { from, member = 0 } = handshake;
+  const { id, membershipView } = local;
   const unknownNode = mismatch(`${id} has no member ${quoted(from)} in its cluster`);
   if (membershipView === undefined || !Number.isSafeInteger(member)) return unknownNode;
   const { latestConfigIndex, committedConfigIndex, isRemoved, contacts } = membershipView;
@@ -181,7 +175,7 @@ export function membershipMismatch(
 }
 
 /** The id and the address of the caller; undefined unless the handshake has valid ones. */
-export function dialableCaller(handshake: Readonly<Record<string, unknown>>): NodeAddress | undefined {
+export function dialableCaller(handshake: RawFields): NodeAddress | undefined {
   const { from, address } = handshake;
   if (typeof from !== 'string' || !isNodeId(from) || typeof address !== 'string') return undefined;
   try {
@@ -191,12 +185,12 @@ export function dialableCaller(handshake: Readonly<Record<string, unknown>>): No
   }
 }
 
-export function featureLevelOf({ level = 1 }: Readonly<Record<string, unknown>>): number {
+export function featureLevelOf({ level = 1 }: RawFields): number {
   return isNonNegativeInteger(level) ? level : 1;
 }
 
 /** Validated, because this URL is handed to etcd clients, which connect to it. */
-export function etcdUrlOf({ etcd }: Readonly<Record<string, unknown>>): string | undefined {
+export function etcdUrlOf({ etcd }: RawFields): string | undefined {
   return typeof etcd === 'string' && /^https?:\/\/[^\s/]{1,300}$/.test(etcd) ? etcd : undefined;
 }
 
@@ -204,19 +198,13 @@ export function etcdUrlOf({ etcd }: Readonly<Record<string, unknown>>): string |
  * Stores the feature-level hold that the caller announces. A leader therefore learns of a hold before it learns that
  * all members support a higher level.
  */
-export function storeAnnouncedHold(
-  { held: level, since }: Readonly<Record<string, unknown>>,
-  { membershipView }: LocalNode,
-): void {
+export function storeAnnouncedHold({ held: level, since }: RawFields, { membershipView }: LocalNode): void {
   const hold = parseLevelHold({ level, since });
   if (hold !== undefined) membershipView?.storeHold(hold);
 }
 
 /** Rejects a caller that is too old to apply the entries that the cluster's log may contain. */
-export function featureLevelMismatch(
-  handshake: Readonly<Record<string, unknown>>,
-  level: number,
-): Failure | undefined {
+export function featureLevelMismatch(handshake: RawFields, level: number): Failure | undefined {
   const callerLevel = featureLevelOf(handshake);
   if (callerLevel >= level) return undefined;
   const message = `${quoted(handshake.from)} runs an earlier version of raftline, which supports feature level ${callerLevel}, but its cluster is at ${level}`;

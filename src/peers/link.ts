@@ -187,7 +187,8 @@ export class Link<Encoded> implements PeerLink {
           else if (connection !== undefined) this.#onAccepted(connection.finishHandshake(reply));
         }),
         onRejected: ifCurrent(({ reason, error }) => {
-          if (error.retry !== true && !this.#isPlaintext) this.#backoff.onRejected(reason);
+          if (error.retry !== true && !this.#isPlaintext)
+            this.#backoff.onRejected(`rejected this node: ${reason}`);
           this.#onBroken(reason, true);
           this.#events.onRejected?.(initiator?.verifyRejection(error) ?? error);
         }),
@@ -210,7 +211,7 @@ export class Link<Encoded> implements PeerLink {
 
   /** The peer failed to authenticate. */
   #reportUntrusted(reason: string): void {
-    this.#backoff.onUntrusted(reason);
+    this.#backoff.onRejected(`is not trusted: ${reason}`);
     const { id, address } = this.#peer;
     this.#events.onRejected?.({ message: `${id} at ${address} is not trusted: ${reason}` });
   }
@@ -268,10 +269,7 @@ class Backoff {
     const elapsedMs = performance.now() - this.#attemptStartedAt;
     const delayMs =
       Math.max(INITIAL_BACKOFF_MS, Math.min(this.#delayMs, maxWaitMs) - elapsedMs) * (0.5 + Math.random());
-    this.#retryTimer = setTimeout(() => {
-      this.#attemptStartedAt = performance.now();
-      this.#connect();
-    }, delayMs).unref();
+    this.#retryTimer = setTimeout(() => this.retryNow(), delayMs).unref();
     this.#delayMs = Math.min(this.#delayMs * 2, MAX_BACKOFF_MS);
   }
 
@@ -287,15 +285,7 @@ class Backoff {
   }
 
   /** A rejection will repeat, so it is logged once and retried at the maximum delay. */
-  onRejected(reason: string): void {
-    this.#warnOnce(`rejected this node: ${reason}`);
-  }
-
-  onUntrusted(reason: string): void {
-    this.#warnOnce(`is not trusted: ${reason}`);
-  }
-
-  #warnOnce(warning: string): void {
+  onRejected(warning: string): void {
     if (warning !== this.#lastWarning) {
       const { id, address } = this.#peer;
       const message = `${id} at ${address} ${warning}`;

@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net';
 import split2 from 'split2';
 import { WholeLineStream } from '../net/line-input.ts';
-import type { Security } from '../net/security.ts';
+import type { RawFields, Security } from '../net/security.ts';
 import { describeTrustError } from '../net/tls.ts';
 import { type AddressRotation, connectToNode, type PendingConnection } from './dialling.ts';
 import { type EncodedFrame, encodeFrame } from './frames.ts';
@@ -37,11 +37,8 @@ class OutgoingLines implements OutgoingConnection {
   /** The socket, or the tunnel that is being opened. */
   #connecting: PendingConnection;
 
-  constructor(
-    { peer, addresses, tls }: Destination,
-    events: OutgoingEvents<EncodedFrame>,
-    proxy: URL | undefined,
-  ) {
+  constructor(destination: Destination, events: OutgoingEvents<EncodedFrame>, proxy: URL | undefined) {
+    const { peer, addresses, tls } = destination;
     this.#events = events;
     const onConnect = (socket: Socket) => {
       this.isReached = true;
@@ -137,11 +134,9 @@ class ReceiptWatchdog {
   }
 }
 
-function parseHandshakeReply(
-  line: string,
-): HandshakeRejection | { readonly welcome: Readonly<Record<string, unknown>> } {
+function parseHandshakeReply(line: string): HandshakeRejection | { readonly welcome: RawFields } {
   try {
-    const reply = JSON.parse(line) as Readonly<Record<string, unknown>>;
+    const reply = JSON.parse(line) as RawFields;
     if (reply.ok === true) return { welcome: reply };
     const { error = {} } = reply as { readonly error?: HandshakeRejection['error'] };
     return { reason: String(error.message ?? line), error };

@@ -1,4 +1,4 @@
-import type { PeerConnection, PeerSession } from '../net/security.ts';
+import type { HandshakeResult, PeerConnection, PeerSession, RawFields } from '../net/security.ts';
 import { emitEvent, logger } from '../ports/events.ts';
 import type { Codec, Frame, Transport, TransportListener } from '../ports/transport.ts';
 import { MAX_FEATURE_LEVEL } from '../state/command-levels.ts';
@@ -80,11 +80,6 @@ interface InboundConnection {
   readonly instance: () => string | undefined;
 }
 
-interface DialledLink {
-  readonly address: string;
-  readonly link: PeerLink;
-}
-
 /**
  * The connections to other nodes: accepts theirs, opens one to each, and routes their messages to the local node.
  *
@@ -97,7 +92,7 @@ export class Peers<Message> implements Transport<Message> {
   readonly #options: PeersOptions;
   readonly #codec: Codec<Message>;
   readonly #listener: TransportListener<Message>;
-  readonly #links = new Map<string, DialledLink>();
+  readonly #links = new Map<string, { readonly address: string; readonly link: PeerLink }>();
   readonly #inbound = new Map<string, InboundConnection>();
   /** The nodes to dial, and where each listens. */
   #contacts: Readonly<Record<string, string>> = {};
@@ -184,15 +179,8 @@ export class Peers<Message> implements Transport<Message> {
   #dial(peer: NodeAddress): void {
     const { id: from, cluster, dial, founderOf, membershipView, onRemoved } = this.#options;
     const founder = founderOf?.(peer.id);
-    const commonFields = {
-      op: 'peer',
-      protocol: 1,
-      cluster,
-      from,
-      to: peer.id,
-      level: MAX_FEATURE_LEVEL,
-    } as const;
-    const base: Handshake = founder === undefined ? commonFields : { ...commonFields, founder };
+    const fields = { op: 'peer', protocol: 1, cluster, from, to: peer.id, level: MAX_FEATURE_LEVEL } as const;
+    const base: Handshake = founder === undefined ? fields : { ...fields, founder };
     const handshake =
       membershipView === undefined
         ? base
@@ -214,12 +202,7 @@ export class Peers<Message> implements Transport<Message> {
       onReply: frame => session?.receive(frame),
     });
     const resettable = { destroy: () => link.reset() };
-    session = this.#createSession(
-      peer.id,
-      resettable,
-      () => {},
-      () => this.#isReplaced(peer.id, directoryId),
-    );
+    session = this.#createSession(peer.id, resettable, () => this.#isReplaced(peer.id, directoryId));
     this.#links.set(peer.id, { address: peer.address, link });
   }
 
@@ -251,10 +234,7 @@ export class Peers<Message> implements Transport<Message> {
   }
 
   /** Handles a peer's handshake, and returns a session if it is accepted. A new connection replaces the old one. */
-  accept(
-    handshake: Readonly<Record<string, unknown>>,
-    connection: PeerConnection,
-  ): { outcome: Outcome; session?: PeerSession } {
+  accept(handshake: RawFields, connection: PeerConnection): HandshakeResult {
     const { id, cluster } = this.#options;
     const { protocol, from, member, instance } = handshake;
     const mismatch = this.#checkHandshake(handshake) ?? this.#transportMismatch(handshake, connection);
@@ -286,10 +266,10 @@ export class Peers<Message> implements Transport<Message> {
     const outcome: Outcome = { ok: true, rev: 0, node: id, cluster, protocol };
     // Replies that the peer sent while its connection was down are lost, so the listener must resend.
     this.#listener.onLinkUp(from);
-    return { outcome, session: this.#createSession(from, connection, onClosed, isReplaced) };
+    return { outcome, session: this.#createSession(from, connection, isReplaced, onClosed) };
   }
 
-  #checkHandshake(handshake: Readonly<Record<string, unknown>>): Failure | undefined {
+  #checkHandshake(handshake: RawFields): Failure | undefined {
     const { from, address } = handshake;
     const localNode = this.#localNode;
     const rejection = targetMismatch(handshake, localNode);
@@ -306,10 +286,7 @@ export class Peers<Message> implements Transport<Message> {
   }
 
   /** Rejects a peer that uses the other transport. Both nodes report it. */
-  #transportMismatch(
-    { from }: Readonly<Record<string, unknown>>,
-    connection: PeerConnection,
-  ): Failure | undefined {
+  #transportMismatch({ from }: RawFields, connection: PeerConnection): Failure | undefined {
     if (typeof from !== 'string') return undefined;
     const wasReported = this.#wrongTransports.delete(from);
     if (connection.hasWrongTransport !== true) return undefined;
@@ -335,8 +312,8 @@ export class Peers<Message> implements Transport<Message> {
   #createSession(
     from: string,
     connection: PeerConnection,
-    onClosed: () => void,
     isReplaced: () => boolean,
+    onClosed = () => {},
   ): PeerSession {
     const reader = new FrameReader();
     const onInvalid = (error: unknown): void => {

@@ -58,18 +58,11 @@ export async function queryNode(
   const deadline = performance.now() + timeoutMs;
   for (let addressIndex = 0; ; addressIndex += 1) {
     const timeBudgetMs = () => (deadline - performance.now()) / Math.max(1, addresses.count - addressIndex);
+    const attempt = { security, addresses, proxy: url, login, timeBudgetMs, signal };
     let lastError: Error | undefined;
     for (const mode of modes) {
       try {
-        return await attemptQuery(node, request, {
-          security,
-          mode,
-          addresses,
-          proxy: url,
-          login,
-          timeBudgetMs,
-          signal,
-        });
+        return await attemptQuery(node, request, { ...attempt, mode });
       } catch (error) {
         signal?.throwIfAborted();
         lastError = error instanceof Error ? error : new Error(String(error));
@@ -121,7 +114,7 @@ async function attemptQuery(node: TargetNode, request: object, attempt: Attempt)
         const handshake = { op: 'peer', protocol: 1, from: id, to: node.id, asks: true };
         const initiator = mode.usesSecret ? new HandshakeInitiator(handshake, security, false) : undefined;
         const start = (readySocket: Socket) =>
-          exchangeMessages(readySocket, request, { initiator, login }).then(resolve, reject);
+          exchangeMessages(readySocket, request, initiator, login).then(resolve, reject);
         if (tls === undefined || !mode.isEncrypted) void start(socket);
         else {
           const tlsSocket = tls.connect(socket, node.id, () => void start(tlsSocket));
@@ -140,16 +133,12 @@ async function attemptQuery(node: TargetNode, request: object, attempt: Attempt)
   }
 }
 
-interface Authentication {
-  readonly initiator: HandshakeInitiator | undefined;
-  readonly login: QueryOptions['login'];
-}
-
 /** Performs the handshake and login, if any, then sends the request and resolves with its reply. */
 async function exchangeMessages(
   socket: Socket,
   request: object,
-  { initiator, login }: Authentication,
+  initiator: HandshakeInitiator | undefined,
+  login: QueryOptions['login'],
 ): Promise<Outcome> {
   const lines = socket.pipe(new WholeLineStream(LIMITS.line)).pipe(split2('\n', JSON.parse));
   const send = (message: object) => socket.write(`${JSON.stringify(message)}\n`);

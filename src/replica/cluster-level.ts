@@ -43,12 +43,10 @@ export class ClusterFeatureLevel {
    * count: it has no data to roll back, and its handshake is rejected until it is upgraded.
    */
   #membersBelow(level: number): string[] {
-    const { state, levelOf: levelOfNode, isAbsent } = this.#context;
-    const { id, configuration } = state;
-    const counts = (node: string): boolean => levelOfNode(node) !== undefined || isAbsent?.(node) !== true;
-    return Object.keys(configuration.nodes).filter(
-      node => node !== id && counts(node) && (levelOfNode(node) ?? 0) < level,
-    );
+    const { state, levelOf, isAbsent } = this.#context;
+    const peers = Object.keys(state.configuration.nodes).filter(node => node !== state.id);
+    const counts = (node: string): boolean => levelOf(node) !== undefined || isAbsent?.(node) !== true;
+    return peers.filter(node => counts(node) && (levelOf(node) ?? 0) < level);
   }
 
   get hold(): LevelHold | undefined {
@@ -165,9 +163,9 @@ export class ClusterFeatureLevel {
    * nodes: they would otherwise learn of the hold only at the next handshake, and might raise the level before.
    */
   #supportsHolds(id: string): boolean {
-    const { state, levelOf: levelOfNode, transport } = this.#context;
+    const { state, levelOf, transport } = this.#context;
     const assumedLevel = id === state.leader || transport.isUp(id) ? FEATURE_LEVEL.holdLevel : 0;
-    return (levelOfNode(id) ?? assumedLevel) >= FEATURE_LEVEL.holdLevel;
+    return (levelOf(id) ?? assumedLevel) >= FEATURE_LEVEL.holdLevel;
   }
 
   /** Rejects a release if the leader runs a version that does not support holds. */
@@ -201,24 +199,18 @@ export class ClusterFeatureLevel {
       this.#releaseRequests = this.#releaseRequests.filter(({ deadline }) => deadline > now);
       return;
     }
+    const message = 'the leader changed, and the feature level may still be held: try again';
     for (const responder of this.#releaseRequests.splice(0)) {
       if (this.hold === undefined) this.#replyWithLevel(responder);
-      else
-        responder.reply(
-          failed(
-            failure('LEADER_LOST', 'the leader changed, and the feature level may still be held: try again'),
-          ),
-        );
+      else responder.reply(failed(failure('LEADER_LOST', message)));
     }
   }
 
   /** Names the connected members whose earlier version keeps the cluster at its level. */
   get notice(): string | undefined {
-    const { store, state, levelOf: levelOfNode } = this.#context;
+    const { store, state, levelOf } = this.#context;
     if (store.level >= MAX_FEATURE_LEVEL) return undefined;
-    const outdatedNodes = this.#membersBelow(MAX_FEATURE_LEVEL).filter(
-      node => levelOfNode(node) !== undefined,
-    );
+    const outdatedNodes = this.#membersBelow(MAX_FEATURE_LEVEL).filter(node => levelOf(node) !== undefined);
     if (outdatedNodes.length === 0) return undefined;
     const subject = `${outdatedNodes.join(', ')} ${outdatedNodes.length === 1 ? 'runs' : 'run'} an earlier version`;
     return `${subject} of raftline than ${state.id}, and the cluster stays at feature level ${store.level} until every member is upgraded`;
@@ -227,10 +219,8 @@ export class ClusterFeatureLevel {
 
 function alreadyUpgraded(level: number): Failure {
   const message = `the cluster is already at feature level ${level}, so there is nothing to hold`;
-  return failure(
-    'BAD_REQUEST',
-    `${message}; to go back to an earlier version, restore a backup from before the upgrade`,
-  );
+  const hint = 'to go back to an earlier version, restore a backup from before the upgrade';
+  return failure('BAD_REQUEST', `${message}; ${hint}`);
 }
 
 function levelNeededBy({ id, timeout, forward, ...command }: WriteRequest): number {

@@ -45,7 +45,7 @@ type Context = Pick<ReplicaContext, 'store' | 'state' | 'clock'>;
 export class ClusterTime {
   readonly #context: Context;
   /** Cluster time minus this node's clock, as of the latest time entry. */
-  #offsetMs: number;
+  #offsetMs = 0;
   #checkedAt = Number.NEGATIVE_INFINITY;
   #lastExpiryTime = Number.NEGATIVE_INFINITY;
   /** The revision up to which the history has times. */
@@ -57,7 +57,7 @@ export class ClusterTime {
 
   constructor(context: Context) {
     this.#context = context;
-    this.#offsetMs = this.#offsetFromStore();
+    this.reset();
   }
 
   /** Called when a timestamped entry is applied. `isExpiryEntry`: it is a `time` command, not a client's write. */
@@ -71,12 +71,8 @@ export class ClusterTime {
 
   /** A snapshot has replaced the state. Its time continues from now. */
   reset(): void {
-    this.#offsetMs = this.#offsetFromStore();
-  }
-
-  #offsetFromStore(): number {
     const { store, clock } = this.#context;
-    return store.time - clock.now();
+    this.#offsetMs = store.time - clock.now();
   }
 
   /** Whether this node may log the time: it is the leader, and has applied all entries of earlier terms. */

@@ -113,18 +113,11 @@ export class Compaction {
   }
 
   /** How many bytes of entries to allow until the next snapshot. A restart has to load them into memory. */
-  #thresholdBytesAfter({ bytes: snapshotBytes }: Pick<SnapshotInfo, 'bytes'> = { bytes: 0 }): number {
-    const normalThreshold = Math.min(LOG_TO_SNAPSHOT_RATIO * snapshotBytes, MAX_SNAPSHOT_INTERVAL_BYTES);
-    const largeThreshold = Math.min(
-      LOG_TO_LARGE_SNAPSHOT_RATIO * snapshotBytes,
-      this.#context.memory.capLimit(MAX_LARGE_SNAPSHOT_INTERVAL_BYTES),
-    );
-    return Math.max(
-      MIN_SNAPSHOT_INTERVAL_BYTES,
-      normalThreshold,
-      largeThreshold,
-      snapshotBytes / MAX_WRITE_AMPLIFICATION,
-    );
+  #thresholdBytesAfter({ bytes }: Pick<SnapshotInfo, 'bytes'> = { bytes: 0 }): number {
+    const maxLarge = this.#context.memory.capLimit(MAX_LARGE_SNAPSHOT_INTERVAL_BYTES);
+    const normal = Math.min(LOG_TO_SNAPSHOT_RATIO * bytes, MAX_SNAPSHOT_INTERVAL_BYTES);
+    const large = Math.min(LOG_TO_LARGE_SNAPSHOT_RATIO * bytes, maxLarge);
+    return Math.max(MIN_SNAPSHOT_INTERVAL_BYTES, normal, large, bytes / MAX_WRITE_AMPLIFICATION);
   }
 
   /** Takes a snapshot now, and replies when it is durable. */
@@ -204,9 +197,8 @@ export class Compaction {
       this.#entriesSinceSnapshot = this.#limits.entries;
       const message =
         'the snapshot could not be written: check whether the disk of this node is full, and try again';
-      for (const responder of this.#activeRequests)
+      for (const responder of this.#activeRequests.splice(0))
         responder.reply(failed(failure('NO_SPACE', message, { definite: false })));
-      this.#activeRequests = [];
     } else {
       this.#isSnapshotCorrupt = false;
       this.#promote(snapshotInfo, true);
@@ -248,9 +240,7 @@ export class Compaction {
 
   #replyToRequests(): void {
     const { index, term } = this.#state.snapshot;
-    const responders = this.#activeRequests;
-    this.#activeRequests = [];
-    for (const responder of responders)
+    for (const responder of this.#activeRequests.splice(0))
       responder.reply({ ok: true, rev: this.#context.store.rev, index, term });
   }
 
@@ -291,9 +281,7 @@ export class Compaction {
   }
 
   shutDown(): void {
-    const responders = [...this.#activeRequests, ...this.#queuedRequests];
-    this.#activeRequests = [];
-    this.#queuedRequests = [];
+    const responders = [...this.#activeRequests.splice(0), ...this.#queuedRequests.splice(0)];
     for (const responder of responders) responder.reply(failed(shuttingDown()));
   }
 }

@@ -139,14 +139,8 @@ export class ConsistencyChecker {
       clock.now() - this.#checkStartedAt >= DISPUTE_TIMEOUT_MS;
     if (!hasMajority && !isFinal) return;
     if (winningHash !== localHash) this.#halt(hasMajority);
-    for (const [node, hash] of hashes) {
-      if (hash !== winningHash)
-        this.#queueCheck(node, {
-          at: this.#checkIndex,
-          hash: winningHash,
-          ...(hasMajority && { most: hasMajority }),
-        });
-    }
+    const verdict = { at: this.#checkIndex, hash: winningHash, ...(hasMajority && { most: hasMajority }) };
+    for (const [node, hash] of hashes) if (hash !== winningHash) this.#queueCheck(node, verdict);
   }
 
   #halt(isOutvoted: boolean): never {

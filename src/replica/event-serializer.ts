@@ -65,7 +65,10 @@ export class EventSerializer {
       ...header,
       events: events.map(event => fieldsOfEvent(event, withPrev)),
     });
-    const chunks = () => chunksOf(events, fieldsOf);
+    function* chunks() {
+      for (let index = 0; index < events.length; index += EVENTS_PER_CHUNK)
+        yield fieldsOf(events.slice(index, index + EVENTS_PER_CHUNK));
+    }
     return new Notification(() => fieldsOf(events), parts, { rev, events: events.length, chunks });
   }
 
@@ -85,14 +88,6 @@ export class EventSerializer {
     this.#characters += json.length;
     return json;
   }
-}
-
-function* chunksOf<Chunk>(
-  events: readonly KeyEvent[],
-  convert: (events: readonly KeyEvent[]) => Chunk,
-): Generator<Chunk> {
-  for (let index = 0; index < events.length; index += EVENTS_PER_CHUNK)
-    yield convert(events.slice(index, index + EVENTS_PER_CHUNK));
 }
 
 function emptyCache(): JsonCache {

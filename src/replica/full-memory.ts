@@ -46,18 +46,14 @@ export function needsMemory(
   return isReadOnly && store.memory.sessions > memory.capLimit(Number.POSITIVE_INFINITY);
 }
 
-/**
- * Names the largest consumer of memory, with a hint. All nodes hold the same data, so it applies to other nodes too.
- */
+/** Names the largest consumer of memory, with a hint. All nodes hold the same data, so it applies to other nodes too. */
 export function describeMemoryUse(
   store: Pick<Store, 'memory'>,
   { others: otherBytes }: Pick<MemoryMonitor, 'others'>,
 ): string {
   const sizes = { ...store.memory, others: otherBytes };
   const kinds = Object.keys(MEMORY_CONSUMERS) as (keyof typeof MEMORY_CONSUMERS)[];
-  const largest = kinds.reduce((largestSoFar, kind) =>
-    sizes[kind] > sizes[largestSoFar] ? kind : largestSoFar,
-  );
+  const largest = kinds.reduce((a, b) => (sizes[b] > sizes[a] ? b : a));
   const [name, hint] = MEMORY_CONSUMERS[largest];
   return `most of it is used by ${name} (${Math.ceil(sizes[largest] / 1_000_000)} MB): ${hint}`;
 }

@@ -9,11 +9,6 @@ import type { ReplicaContext } from './context.ts';
 /** How often a leader whose disk or memory is full retries a transfer. */
 const RESIGN_INTERVAL_MS = 5_000;
 
-interface PendingTransfer {
-  readonly to: string;
-  readonly responder: Responder;
-}
-
 type Context = Pick<
   ReplicaContext,
   'core' | 'state' | 'store' | 'storage' | 'transport' | 'clock' | 'scheduleReadyCycle'
@@ -22,7 +17,7 @@ type Context = Pick<
 /** Transfers leadership: on request, before this node stops, and when its disk or memory is full. */
 export class LeadershipTransfers {
   readonly #context: Context;
-  #pending: PendingTransfer | undefined;
+  #pending: { readonly to: string; readonly responder: Responder } | undefined;
   #nextAttemptAt = 0;
 
   constructor(context: Context) {

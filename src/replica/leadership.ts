@@ -26,11 +26,7 @@ export function leaderTimeoutOf({ tick, electionTicks }: Timing): number {
   return Math.max(MIN_LEADER_WAIT_MS, LEADER_WAIT_ELECTION_TIMEOUTS * electionTicks * tick);
 }
 
-export function leaderWaitDeadline(
-  { deadline }: Pick<Responder, 'deadline'>,
-  now: number,
-  leaderTimeout: number,
-): number {
+export function leaderWaitDeadline(deadline: number, now: number, leaderTimeout: number): number {
   return Math.min(now + leaderTimeout, deadline - DEADLINE_MARGIN_MS);
 }
 
@@ -47,11 +43,7 @@ export function noQuorum(): Failure {
 }
 
 /** Whether a request has waited long enough for a leader. A removed node will never know one. */
-export function isLeaderWaitOver(
-  { state, membership }: Core,
-  { until }: Pick<PendingRequest<unknown>, 'until'>,
-  now: number,
-): boolean {
+export function isLeaderWaitOver({ state, membership }: Core, until: number, now: number): boolean {
   return state.leader === null && (membership.isRemoved || now > until);
 }
 

@@ -50,12 +50,6 @@ interface PendingChange {
   isInLog: boolean;
 }
 
-/** `force` allows the change even if the new voters are unreachable or lagging. */
-interface RequestedChange {
-  readonly to: Configuration;
-  readonly force: boolean;
-}
-
 /** Leader only: validates requests to add, move and remove members, starts the change, and replies when it is done. */
 export class MembershipChanges {
   readonly #context: Context;
@@ -93,10 +87,10 @@ export class MembershipChanges {
           this.#addLearner(request.node, received);
           return;
         case 'change-membership':
-          this.#startChange({ to: this.#withVoters(request), force: request.force === true }, received);
+          this.#startChange(this.#withVoters(request), request.force === true, received);
           return;
         case 'remove-node':
-          this.#startChange({ to: this.#withoutNode(request.node), force: request.force === true }, received);
+          this.#startChange(this.#withoutNode(request.node), request.force === true, received);
       }
     });
   }
@@ -114,29 +108,17 @@ export class MembershipChanges {
   }
 
   #assertChangeAllowed(): void {
-    switch (this.#core.changeBlocker) {
-      case undefined:
-        return;
-      case 'not-leading':
-        throw new RaftlineError(notLeader(null));
-      case 'no-op':
-        rejectRequest(
-          'CHANGE_IN_PROGRESS',
-          'the leader is new, and has not committed an entry in its term yet; try again in a moment',
-        );
-        break;
-      case 'transfer':
-        rejectRequest('CHANGE_IN_PROGRESS', 'a leadership transfer is in progress; try again in a moment');
-        break;
-      case 'change': {
-        const { voters, old } = this.#configuration;
-        const detail = old === undefined ? '' : `, from the voters ${old.join(', ')} to ${voters.join(', ')}`;
-        rejectRequest(
-          'CHANGE_IN_PROGRESS',
-          `another membership change is in progress${detail}; try again when it is done`,
-        );
-      }
-    }
+    const blocker = this.#core.changeBlocker;
+    if (blocker === undefined) return;
+    if (blocker === 'not-leading') throw new RaftlineError(notLeader(null));
+    const { voters, old } = this.#configuration;
+    const detail = old === undefined ? '' : `, from the voters ${old.join(', ')} to ${voters.join(', ')}`;
+    const messages = {
+      'no-op': 'the leader is new, and has not committed an entry in its term yet; try again in a moment',
+      transfer: 'a leadership transfer is in progress; try again in a moment',
+      change: `another membership change is in progress${detail}; try again when it is done`,
+    };
+    rejectRequest('CHANGE_IN_PROGRESS', messages[blocker]);
   }
 
   /** Validates the new node's status, and then adds it. */
@@ -157,7 +139,7 @@ export class MembershipChanges {
         const instance = this.#validateJoiningNode(node, status);
         // Another change may have started meanwhile, or this node may no longer lead.
         this.#assertChangeAllowed();
-        this.#startChange({ to: this.#withNode(node, instance), force: false }, received);
+        this.#startChange(this.#withNode(node, instance), false, received);
       });
     });
   }
@@ -224,10 +206,8 @@ export class MembershipChanges {
     const unknownVoter = voters.find(id => !Object.hasOwn(current.nodes, id));
     if (unknownVoter !== undefined) {
       const members = Object.keys(current.nodes).join(', ');
-      rejectRequest(
-        'UNKNOWN_NODE',
-        `${unknownVoter} is not one of the members, ${members}; add it with add-learner first`,
-      );
+      const message = `${unknownVoter} is not one of the members, ${members}; add it with add-learner first`;
+      rejectRequest('UNKNOWN_NODE', message);
     }
     return filterMembers(current, voters, id => voters.includes(id) || !current.voters.includes(id));
   }
@@ -235,12 +215,9 @@ export class MembershipChanges {
   #withoutNode(node: string): Configuration {
     const current = this.#configuration;
     const voters = current.voters.filter(id => id !== node);
-    if (!Object.hasOwn(current.nodes, node) && !this.#core.isOrWasMember(node)) {
-      rejectRequest(
-        'UNKNOWN_NODE',
-        `${node} is not one of the members, ${Object.keys(current.nodes).join(', ')}`,
-      );
-    }
+    const members = Object.keys(current.nodes).join(', ');
+    if (!Object.hasOwn(current.nodes, node) && !this.#core.isOrWasMember(node))
+      rejectRequest('UNKNOWN_NODE', `${node} is not one of the members, ${members}`);
     if (voters.length === 0)
       rejectRequest(
         'BAD_REQUEST',
@@ -249,7 +226,8 @@ export class MembershipChanges {
     return filterMembers(current, voters, id => id !== node);
   }
 
-  #startChange({ to, force }: RequestedChange, received: ReceivedRequest): void {
+  /** `force` allows the change even if the new voters are unreachable or lagging. */
+  #startChange(to: Configuration, force: boolean, received: ReceivedRequest): void {
     const { responder, round } = received;
     const { configuration, term } = this.#context.state;
     // The previous change may be committed but not yet applied, in which case its client is still waiting.
@@ -366,14 +344,9 @@ function filterMembers(
   voters: readonly string[],
   remainsMember: (id: string) => boolean,
 ): Configuration {
-  const filterByMember = (table: Readonly<Record<string, string>>) =>
+  const keepMembers = (table: Readonly<Record<string, string>>) =>
     Object.fromEntries(Object.entries(table).filter(([id]) => remainsMember(id)));
-  return configurationOf({
-    nodes: filterByMember(nodes),
-    voters,
-    instances: filterByMember(instances),
-    origin,
-  });
+  return configurationOf({ nodes: keepMembers(nodes), voters, instances: keepMembers(instances), origin });
 }
 
 function isSameConfiguration(a: Configuration, b: Configuration): boolean {

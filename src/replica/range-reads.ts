@@ -1,8 +1,7 @@
 import { TIME_SLICE_MS } from '../ports/clock.ts';
 import type { Client, Responder } from '../ports/requests.ts';
 import { readRangeInSteps } from '../state/queries.ts';
-import type { Work } from '../state/store.ts';
-import { Store } from '../state/store.ts';
+import { Store, type Work } from '../state/store.ts';
 import { failure } from '../wire/errors.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import { failed, type Outcome } from '../wire/reply.ts';

@@ -153,11 +153,8 @@ export class Reads {
     const { clock, leaderTimeout } = this.#context;
     // The clock is read once per batch.
     if (this.#newReads.length === 0) this.#batchStartedAt = clock.now();
-    this.#newReads.push({
-      request,
-      responder,
-      until: leaderWaitDeadline(responder, this.#batchStartedAt, leaderTimeout),
-    });
+    const until = leaderWaitDeadline(responder.deadline, this.#batchStartedAt, leaderTimeout);
+    this.#newReads.push({ request, responder, until });
     this.#context.scheduleReadyCycle();
   }
 
@@ -236,7 +233,8 @@ export class Reads {
     if (this.#batches.length === 0) return;
     const isOverdue = this.#state.role !== 'leader' && now - this.#requestedAt > READ_INDEX_RETRY_MS;
     this.#needsReadIndex ||= isOverdue && this.#isAwaitingReadIndex;
-    const mustFail = (read: PendingRead) => isLeaderWaitOver(this.#core, read, now) || !this.#state.hasQuorum;
+    const mustFail = ({ until }: PendingRead) =>
+      isLeaderWaitOver(this.#core, until, now) || !this.#state.hasQuorum;
     this.#batches = this.#batches.flatMap(batch => {
       // Expired reads are just dropped: their connection sends the timeout.
       const unexpired = batch.reads.filter(({ responder }) => responder.deadline > now);

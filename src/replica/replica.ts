@@ -207,11 +207,8 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     this.#watches = new Watches(context, this.#reads, this.#cluster);
     this.#transfers = new LeadershipTransfers(context);
     this.#origin = new ClusterOrigin(context, random);
-    this.#membership = new MembershipChanges(context, this.#origin, this.#cluster, {
-      cluster,
-      queryStatus,
-      directoryIdOf,
-    });
+    const admission = { cluster, queryStatus, directoryIdOf };
+    this.#membership = new MembershipChanges(context, this.#origin, this.#cluster, admission);
     this.#compaction = new Compaction(context, limits, (loaded, index) =>
       this.#onSnapshotRestored(loaded, index),
     );

@@ -63,11 +63,8 @@ export function viewOf({ state, election, membership }: LogCore & Partial<Chapte
 export function keysView(store: Store): Pick<NodeView, 'rev' | 'size' | 'keys'> {
   const keys: [string, string][] = [];
   for (const [key, { value }] of store.entries('')) {
-    if (
-      keys.push([truncateText(key, MAX_VIEW_CHARACTERS), truncateText(value, MAX_VIEW_CHARACTERS)]) ===
-      MAX_VIEW_KEYS
-    )
-      break;
+    keys.push([truncateText(key, MAX_VIEW_CHARACTERS), truncateText(value, MAX_VIEW_CHARACTERS)]);
+    if (keys.length === MAX_VIEW_KEYS) break;
   }
   return { rev: store.rev, size: store.size, keys };
 }

@@ -10,6 +10,7 @@ import type { Reads } from './reads.ts';
 import { type ClusterWatcher, Watcher, WatchGroups, type WatchSelection } from './watcher.ts';
 
 const MAX_WATCHES_PER_CONNECTION = 10_000;
+const SHUTDOWN_MESSAGE = 'this node is shutting down; resume the watch at another node';
 
 const NO_WATCHERS: ReadonlyMap<number, never> = new Map<number, never>();
 
@@ -100,11 +101,8 @@ export class WatchRegistry {
     } else this.#openWatch(client, request, responder);
   }
 
-  #openWatch(
-    client: Client,
-    { key, prefix = '', from, prev = false, who = false }: RequestOf<'watch'>,
-    responder: Responder,
-  ): void {
+  #openWatch(client: Client, request: RequestOf<'watch'>, responder: Responder): void {
+    const { key, prefix = '', from, prev = false, who = false } = request;
     const { store, clock, core, hasHeartbeats } = this.#context;
     const { rev, history, access } = store;
     const { login } = responder;
@@ -172,11 +170,7 @@ export class WatchRegistry {
         lastWatchId: 0,
         onDrain: () => this.#dispatcher.onDrain(),
         onClose: () => this.#removeClient(client),
-        onShutDown: () =>
-          this.#closeAllOf(
-            client,
-            failure('SHUTTING_DOWN', 'this node is shutting down; resume the watch at another node'),
-          ),
+        onShutDown: () => this.#closeAllOf(client, failure('SHUTTING_DOWN', SHUTDOWN_MESSAGE)),
       };
       this.#watchesByClient.set(client, clientWatches);
       client.setListener(clientWatches);

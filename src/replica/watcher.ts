@@ -3,25 +3,24 @@ import type { KeyEvent, Revision } from '../state/history.ts';
 import type { Work } from '../state/store.ts';
 import type { Failure } from '../wire/errors.ts';
 
+/** The events of a revision for a group, or why they cannot be sent; undefined when there are none. */
+export type Delivery = Notification | Failure | undefined;
+
 /**
  * A revision's notification for one group, serialised incrementally. Lagging watchers share long notifications,
  * because after a node failure many of them may reconnect at once and each copy takes memory.
  */
 export class SharedNotification {
   readonly rev: number;
-  readonly #work: Work<Notification | Failure | undefined>;
+  readonly #work: Work<Delivery>;
   #isDone = false;
-  #result: Notification | Failure | undefined;
+  /** Set once `advance` has returned true. */
+  result: Delivery;
   lastUsedAt = 0;
 
-  constructor(rev: number, work: Work<Notification | Failure | undefined>) {
+  constructor(rev: number, work: Work<Delivery>) {
     this.rev = rev;
     this.#work = work;
-  }
-
-  /** The complete notification; undefined if the revision does not concern the group. */
-  get result(): Notification | Failure | undefined {
-    return this.#result;
   }
 
   /** Runs the next step. Returns true once the result is complete. */
@@ -30,7 +29,7 @@ export class SharedNotification {
     const { done, value } = this.#work.next();
     if (done !== true) return false;
     this.#isDone = true;
-    this.#result = value;
+    this.result = value;
     return true;
   }
 }

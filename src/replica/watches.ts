@@ -11,7 +11,7 @@ import { EventSerializer, MAX_NOTIFICATION_CHARACTERS } from './event-serializer
 import type { Reads } from './reads.ts';
 import { PAUSE_CHECK_INTERVAL_MS, WatchPacing } from './watch-pacing.ts';
 import { compactedFailure, slowConsumerFailure, WatchRegistry } from './watch-registry.ts';
-import { SharedNotification, Watcher, type WatchGroup } from './watcher.ts';
+import { type Delivery, SharedNotification, Watcher, type WatchGroup } from './watcher.ts';
 
 /** A client that is behind and has read nothing for this long is stalled: the history retains nothing extra for it. */
 const STALL_TIMEOUT_MS = 3_000;
@@ -112,9 +112,8 @@ export class Watches {
   watch(request: WatchRequest, responder: Responder): void {
     const { client } = responder;
     if (client === undefined) {
-      responder.reply(
-        failed(failure('BAD_REQUEST', `${request.op} must be sent to a node directly, not forwarded`)),
-      );
+      const message = `${request.op} must be sent to a node directly, not forwarded`;
+      responder.reply(failed(failure('BAD_REQUEST', message)));
     } else if (request.op === 'progress') {
       this.#progressRequests.push({ client, rev: this.#context.store.rev, responder });
       this.#replyToProgressRequests();
@@ -344,11 +343,8 @@ export class Watches {
         return true; // the other watchers have their turn first
       }
       const { result } = notification;
-      if (
-        result instanceof Notification &&
-        needsPreparation(watcher, result) &&
-        !this.#prepare(watcher, result)
-      )
+      const isEncoding = result instanceof Notification && needsPreparation(watcher, result);
+      if (isEncoding && !this.#prepare(watcher, result))
         return steps > 0 || this.#preparing?.watcher === watcher;
       watcher.notification = undefined;
       watcher.nextRev += 1;
@@ -409,12 +405,7 @@ export class Watches {
     return cached;
   }
 
-  /** The events of a revision for a group, or why they cannot be sent; undefined when there are none. */
-  *#buildNotification(
-    group: WatchGroup,
-    rev: number,
-    revision: Revision,
-  ): Work<Notification | Failure | undefined> {
+  *#buildNotification(group: WatchGroup, rev: number, revision: Revision): Work<Delivery> {
     const events = yield* group.select(revision);
     if (events.length === 0) return undefined;
     return yield* this.#notificationFor(group, rev, events);

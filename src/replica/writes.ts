@@ -123,7 +123,7 @@ export class Writes {
       responder.reply(failed(failure('BAD_REQUEST', message, { field: 'password' })));
       return;
     }
-    const until = leaderWaitDeadline(responder, this.#clock.now(), this.#context.leaderTimeout);
+    const until = leaderWaitDeadline(responder.deadline, this.#clock.now(), this.#context.leaderTimeout);
     this.#rerouteIfNotLeading();
     this.#route({ request, responder, until });
   }
@@ -166,7 +166,7 @@ export class Writes {
     else if (isLeader) this.#accept(pending);
     else if (request.forward === false) responder.reply(failed(notLeader(leaderOf(state))));
     else if (leader !== null) this.#forward(pending, leader);
-    else if (isLeaderWaitOver(this.#core, pending, this.#clock.now()))
+    else if (isLeaderWaitOver(this.#core, pending.until, this.#clock.now()))
       responder.reply(failed(noLeader(this.#core)));
     else this.#awaitingLeader.push(pending);
   }
@@ -257,9 +257,7 @@ export class Writes {
   /** Routes the writes that were waiting for a leader. */
   onLeaderChange(): void {
     if (this.#state.leader === null) return;
-    const awaitingLeader = this.#awaitingLeader;
-    this.#awaitingLeader = [];
-    for (const pending of awaitingLeader) this.#route(pending);
+    for (const pending of this.#awaitingLeader.splice(0)) this.#route(pending);
   }
 
   /** Routes accepted writes again if this node has stopped leading. That must happen before a later write is routed. */
@@ -395,14 +393,11 @@ export class Writes {
   }
 
   #sweepAwaitingLeader(now: number): void {
-    const awaitingLeader = this.#awaitingLeader;
-    if (awaitingLeader.length === 0) return;
-    this.#awaitingLeader = [];
-    for (const pending of awaitingLeader) {
+    for (const pending of this.#awaitingLeader.splice(0)) {
       if (pending.responder.deadline <= now) continue;
       const { leader, transfer } = this.#state;
       if (leader !== null && transfer === undefined) this.#route(pending);
-      else if (isLeaderWaitOver(this.#core, pending, now) || now > pending.until)
+      else if (isLeaderWaitOver(this.#core, pending.until, now) || now > pending.until)
         pending.responder.reply(failed(noLeader(this.#core)));
       else this.#awaitingLeader.push(pending);
     }

@@ -71,10 +71,7 @@ export function parseNodes(text: string): NodeAddress[] {
     const separatorIndex = item.indexOf('=');
     if (separatorIndex === -1) rejectRequest('BAD_REQUEST', `${excerpt(item)} is not id=host:port`);
     const id = item.slice(0, separatorIndex).trim();
-    if (!isNodeId(id)) {
-      const shownId = excerpt(id);
-      rejectRequest('BAD_REQUEST', `${shownId} is not a node id: use ${NODE_ID_RULE}`);
-    }
+    if (!isNodeId(id)) rejectRequest('BAD_REQUEST', `${excerpt(id)} is not a node id: use ${NODE_ID_RULE}`);
     return { id, address: formatAddress(parseAddress(item.slice(separatorIndex + 1))) };
   });
   checkNodes(nodes);

@@ -129,12 +129,7 @@ export function isSystemError(error: unknown): error is SystemError {
 }
 
 /** What failed, why, and what to do. `path` is used if the error names no path. */
-export function describeSystemError(
-  { code = '', message, path: errorPath }: SystemError,
-  path: string,
-): string {
-  const explanation = SYSTEM_ERROR_MESSAGES[code];
-  return explanation === undefined
-    ? message
-    : `${errorPath ?? path} ${explanation[0]} (${code}): ${explanation[1]}`;
+export function describeSystemError(error: SystemError, path: string): string {
+  const [reason, hint] = SYSTEM_ERROR_MESSAGES[error.code ?? ''] ?? [];
+  return reason === undefined ? error.message : `${error.path ?? path} ${reason} (${error.code}): ${hint}`;
 }

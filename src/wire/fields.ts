@@ -7,7 +7,7 @@ import {
   parseAddress,
 } from './address.ts';
 import { rejectRequest } from './errors.ts';
-import { jsonStringBytes } from './json.ts';
+import { isObject, jsonStringBytes } from './json.ts';
 import { LIMITS } from './limits.ts';
 import { excerpt, isLongerThan, truncateText } from './text.ts';
 import { parseIsoTime } from './time.ts';
@@ -39,8 +39,13 @@ export type CheckedFields<Spec extends { readonly required: Fields; readonly opt
   readonly [K in keyof Spec['required']]: FieldValue<Spec['required'][K]>;
 } & { readonly [K in keyof Spec['optional']]?: FieldValue<Spec['optional'][K]> };
 
+/** Throws BAD_REQUEST, with the field in its details. */
+export function rejectField(field: string, message: string): never {
+  rejectRequest('BAD_REQUEST', message, { field });
+}
+
 export function rejectFieldType(name: string, type: string, input: unknown): never {
-  rejectRequest('BAD_REQUEST', `"${name}" must be ${type}, not ${describeValue(input)}`, { field: name });
+  rejectField(name, `"${name}" must be ${type}, not ${describeValue(input)}`);
 }
 
 function describeValue(input: unknown): string {
@@ -58,9 +63,7 @@ function text(input: unknown, name: string, type: string, limit: number): string
     rejectRequest('TOO_LARGE', `"${name}" is longer than ${limit} bytes of UTF-8`, { field: name, limit });
   }
   if (!input.isWellFormed())
-    rejectRequest('BAD_REQUEST', `"${name}" is not valid Unicode: it contains a lone surrogate`, {
-      field: name,
-    });
+    rejectField(name, `"${name}" is not valid Unicode: it contains a lone surrogate`);
   return input;
 }
 
@@ -140,21 +143,20 @@ export const accountName: Field<string> = {
       : rejectFieldType(name, accountName.type, input),
 };
 
-function listOf<T>(item: Field<T>, type: string, maxItems: number = LIMITS.conditions): Field<readonly T[]> {
-  const list: Field<readonly T[]> = {
+export function checkLength(list: readonly unknown[], field: string, limit: number, noun: string): void {
+  if (list.length > limit)
+    rejectRequest('BAD_REQUEST', `"${field}" has more than ${limit} ${noun}`, { field, limit });
+}
+
+function listOf<T>(item: Field<T>, type: string, limit: number = LIMITS.conditions): Field<readonly T[]> {
+  return {
     type,
     check: (input, name, stage) => {
       if (!Array.isArray(input)) rejectFieldType(name, type, input);
-      if (input.length > maxItems) {
-        rejectRequest('BAD_REQUEST', `"${name}" has more than ${maxItems} items`, {
-          field: name,
-          limit: maxItems,
-        });
-      }
+      checkLength(input, name, limit, 'items');
       return input.map((element, index) => item.check(element, `${name}[${index}]`, stage));
     },
   };
-  return list;
 }
 
 export const accountNames = listOf(accountName, 'a list of names');
@@ -190,12 +192,11 @@ export const ROLE_LIMITS: Readonly<Record<keyof RoleLimits, LoggedField<number>>
 export const roleLimits: Field<RoleLimits> = {
   type: 'an object of limits, such as {"keys":1000,"rate":200}',
   check: (input, name, stage) => {
-    if (typeof input !== 'object' || input === null || Array.isArray(input))
-      rejectFieldType(name, roleLimits.type, input);
+    if (!isObject(input)) rejectFieldType(name, roleLimits.type, input);
     for (const [limit, number] of Object.entries(input)) {
       if (!Object.hasOwn(ROLE_LIMITS, limit)) {
         const errorMessage = `"${name}" has an unknown limit ${excerpt(limit)}: expected one of ${Object.keys(ROLE_LIMITS).join(', ')}`;
-        rejectRequest('BAD_REQUEST', errorMessage, { field: name });
+        rejectField(name, errorMessage);
       }
       ROLE_LIMITS[limit as keyof RoleLimits].check(number, `${name}.${limit}`, stage);
     }
@@ -209,7 +210,7 @@ export const password: Field<string> = {
   check: (input, name) => {
     const isPassword = typeof input === 'string' && input !== '' && input.isWellFormed();
     if (isPassword && !isLongerThan(input, LIMITS.password)) return input;
-    rejectRequest('BAD_REQUEST', `"${name}" must be ${password.type}`, { field: name });
+    rejectField(name, `"${name}" must be ${password.type}`);
   },
 };
 
@@ -221,7 +222,7 @@ export const passwordHash: Field<string> = {
       typeof input === 'string' &&
       /^\$scrypt\$ln=1[0-7],r=8,p=[1-9]\$[A-Za-z0-9+/]{16,64}\$[A-Za-z0-9+/]{43}$/.test(input);
     if (isHash) return input;
-    rejectRequest('BAD_REQUEST', `"${name}" must be ${passwordHash.type}`, { field: name });
+    rejectField(name, `"${name}" must be ${passwordHash.type}`);
   },
 };
 
@@ -296,11 +297,7 @@ export const changesCursor: Field<string> = {
 };
 
 export type ReadMode = 'linearizable' | 'stale';
-export const readMode: Field<ReadMode> = {
-  type: '"linearizable" or "stale"',
-  check: (input, name) =>
-    input === 'linearizable' || input === 'stale' ? input : rejectFieldType(name, readMode.type, input),
-};
+export const readMode: Field<ReadMode> = oneOf('linearizable', 'stale');
 
 export const nodeId: Field<string> = {
   type: `a node id (${NODE_ID_RULE})`,
@@ -312,8 +309,7 @@ export const nodeId: Field<string> = {
 export const nodeAddresses: Field<readonly NodeAddress[]> = {
   type: 'an object that maps node ids to addresses, such as {"n1":"127.0.0.1:7001"}',
   check: (input, name, stage) => {
-    const isObject = typeof input === 'object' && input !== null && !Array.isArray(input);
-    if (!isObject || Object.keys(input).length === 0) rejectFieldType(name, nodeAddresses.type, input);
+    if (!isObject(input) || Object.keys(input).length === 0) rejectFieldType(name, nodeAddresses.type, input);
     const nodes = Object.entries(input).map(([id, address]) => {
       nodeId.check(id, `${name}: ${truncateText(id)}`, stage);
       if (typeof address !== 'string')
@@ -331,8 +327,7 @@ const MAX_INSTANCE_LENGTH = 64;
 export const nodeInstances: Field<Readonly<Record<string, string>>> = {
   type: 'an object that maps node ids to the "instance" in their status',
   check: (input, name, stage) => {
-    if (typeof input !== 'object' || input === null || Array.isArray(input))
-      rejectFieldType(name, nodeInstances.type, input);
+    if (!isObject(input)) rejectFieldType(name, nodeInstances.type, input);
     for (const [id, instance] of Object.entries(input)) {
       nodeId.check(id, `${name}: ${truncateText(id)}`, stage);
       if (typeof instance !== 'string' || instance === '' || instance.length > MAX_INSTANCE_LENGTH)
@@ -346,26 +341,14 @@ export const nodeInstances: Field<Readonly<Record<string, string>>> = {
 export const nodeAddress: Field<NodeAddress> = {
   type: 'an object with the id and address of a node, such as {"id":"n4","address":"127.0.0.1:7004"}',
   check: (input, name, stage) => {
-    if (typeof input !== 'object' || input === null || Array.isArray(input)) {
-      rejectFieldType(name, nodeAddress.type, input);
-    }
+    if (!isObject(input)) rejectFieldType(name, nodeAddress.type, input);
     const { id, address, ...extraFields } = input as Record<string, unknown>;
     const [extraField] = Object.keys(extraFields);
-    if (extraField !== undefined) {
-      rejectRequest(
-        'BAD_REQUEST',
-        `"${name}" has an unknown field ${excerpt(extraField)}: expected id and address`,
-        {
-          field: name,
-        },
-      );
-    }
+    if (extraField !== undefined)
+      rejectField(name, `"${name}" has an unknown field ${excerpt(extraField)}: expected id and address`);
     if (typeof address !== 'string')
       rejectFieldType(`${name}.address`, 'an address of the form host:port', address);
-    const node = {
-      id: nodeId.check(id, `${name}.id`, stage),
-      address: formatAddress(parseAddress(address)),
-    };
+    const node = { id: nodeId.check(id, `${name}.id`, stage), address: formatAddress(parseAddress(address)) };
     checkNodes([node]);
     return node;
   },
@@ -378,8 +361,7 @@ export const nodeIds: Field<readonly string[]> = {
     if (!Array.isArray(input) || input.length === 0) rejectFieldType(name, nodeIds.type, input);
     const ids = input.map((id, index) => nodeId.check(id, `${name}[${index}]`, stage));
     const duplicate = ids.find((id, index) => ids.indexOf(id) !== index);
-    if (duplicate !== undefined)
-      rejectRequest('BAD_REQUEST', `"${name}" contains ${duplicate} twice`, { field: name });
+    if (duplicate !== undefined) rejectField(name, `"${name}" contains ${duplicate} twice`);
     return ids;
   },
 };

@@ -54,10 +54,8 @@ interface Descriptor {
     readonly label: string;
     readonly type: string;
     readonly typeName: string;
-    /** Set for a field in a oneof. An `optional` field is in a oneof of its own, whose name starts with `_`. */
-    readonly options: object | null;
-    readonly oneofIndex: number;
   }[];
+  /** An `optional` field is in a oneof of its own, whose name starts with `_`. */
   readonly oneofDecl: readonly { readonly name: string }[];
 }
 
@@ -380,10 +378,8 @@ export function validateEncoding(messageType: MessageType, bytes: Buffer): void 
     const field = messageType.byNumber.get(number);
     if (field === undefined) {
       const names = messageType.fields.map(candidate => candidate.name).join(', ');
-      rejectRequest(
-        'BAD_REQUEST',
-        `${messageType.name} has no field number ${number}: its fields are ${names}`,
-      );
+      const message = `${messageType.name} has no field number ${number}: its fields are ${names}`;
+      rejectRequest('BAD_REQUEST', message);
     }
     switch (tag % 8) {
       case 0:

@@ -57,10 +57,8 @@ export function findJsonFault(text: string): JsonFault | undefined {
       expected = expected.endsWith('name') ? 'colon' : 'comma';
       position = end;
     } else if (expected.endsWith('name')) {
-      return {
-        at: position,
-        reason: describeOddCharacter(text, position) ?? 'a name in "double quotes" belongs here',
-      };
+      const reason = describeOddCharacter(text, position) ?? 'a name in "double quotes" belongs here';
+      return { at: position, reason };
     } else if (unit === '{' || unit === '[') {
       openBrackets.push(unit);
       expected = unit === '{' ? 'first name' : 'first value';

@@ -1,3 +1,8 @@
+/** Whether a parsed JSON value is an object, and not null or a list. */
+export function isObject(input: unknown): input is object {
+  return typeof input === 'object' && input !== null && !Array.isArray(input);
+}
+
 /** The bytes of a string as JSON in UTF-8. */
 export function jsonStringBytes(text: string): number {
   return Buffer.byteLength(JSON.stringify(text));

@@ -1,7 +1,7 @@
-import { rejectRequest } from './errors.ts';
 import {
   amount,
   type CheckedFields,
+  checkLength,
   type Field,
   flag,
   fromLevel,
@@ -19,12 +19,14 @@ import {
   prefix,
   rangeEnd,
   rangeStart,
+  rejectField,
   rejectFieldType,
   rejectWrongStage,
   revision,
   seconds,
   value,
 } from './fields.ts';
+import { isObject } from './json.ts';
 import { LIMITS } from './limits.ts';
 import { excerpt, truncateText } from './text.ts';
 
@@ -65,25 +67,15 @@ export const CONDITION_FIELDS: Readonly<Record<keyof Condition, LoggedField<unkn
 const NON_TEST_FIELDS: ReadonlySet<string> = new Set(['key', 'to', 'is']);
 
 function condition(input: unknown, name: string, stage: number): Condition {
-  if (typeof input !== 'object' || input === null || Array.isArray(input)) {
-    rejectFieldType(name, 'a condition or a list of them', input);
-  }
+  if (!isObject(input)) rejectFieldType(name, 'a condition or a list of them', input);
   let testCount = 0;
   for (const [fieldName, operand] of Object.entries(input)) {
-    if (!Object.hasOwn(CONDITION_FIELDS, fieldName)) {
-      rejectRequest(
-        'BAD_REQUEST',
-        `"${name}" has an unknown condition ${excerpt(fieldName)}: ${conditionFieldsHint}`,
-        {
-          field: name,
-        },
-      );
-    }
+    if (!Object.hasOwn(CONDITION_FIELDS, fieldName))
+      rejectField(name, `"${name}" has an unknown condition ${excerpt(fieldName)}: ${conditionFieldsHint}`);
     CONDITION_FIELDS[fieldName as keyof Condition].check(operand, `${name}.${fieldName}`, stage);
     if (!NON_TEST_FIELDS.has(fieldName)) testCount += 1;
   }
-  if (testCount === 0)
-    rejectRequest('BAD_REQUEST', `"${name}" has an empty condition: ${conditionFieldsHint}`, { field: name });
+  if (testCount === 0) rejectField(name, `"${name}" has an empty condition: ${conditionFieldsHint}`);
   return input;
 }
 
@@ -98,12 +90,7 @@ function conditionListField(check: (input: unknown, name: string, stage: number)
       if (!Array.isArray(input)) return [check(input, name, stage)];
       // An accidentally empty list must not make a write unconditional.
       if (input.length === 0) rejectFieldType(name, type, input);
-      if (input.length > LIMITS.conditions) {
-        rejectRequest('BAD_REQUEST', `"${name}" has more than ${LIMITS.conditions} conditions`, {
-          field: name,
-          limit: LIMITS.conditions,
-        });
-      }
+      checkLength(input, name, LIMITS.conditions, 'conditions');
       return input.map((item, index) => check(item, `${name}[${index}]`, stage));
     },
   } satisfies Field<readonly Condition[]>;
@@ -113,20 +100,15 @@ function conditionListField(check: (input: unknown, name: string, stage: number)
 export const conditions: Field<readonly Condition[]> = conditionListField((input, name, stage) => {
   const checked = condition(input, name, stage);
   if (checked.to === undefined) return checked;
-  rejectRequest(
-    'BAD_REQUEST',
-    `"${name}" cannot have "to": range conditions are allowed only in the "if" of a txn`,
-    {
-      field: `${name}.to`,
-    },
-  );
+  const message = `"${name}" cannot have "to": range conditions are allowed only in the "if" of a txn`;
+  rejectField(`${name}.to`, message);
 });
 
 /** The conditions of a transaction. They decide between `then` and `else`. */
 export const txnConditions: Field<readonly Condition[]> = conditionListField((input, name, stage) => {
   const checked = condition(input, name, stage);
   if (checked.key !== undefined) return checked;
-  rejectRequest('BAD_REQUEST', 'in a txn, each condition in "if" requires a "key"', { field: 'if' });
+  rejectField('if', 'in a txn, each condition in "if" requires a "key"');
 });
 
 /** The operations on keys, with the fields that they have in a transaction. */
@@ -225,10 +207,7 @@ export const keyOps: Field<readonly KeyOp[]> = {
   type: 'a list of operations, such as [{"op":"set","key":"/a","value":"1"}]',
   check: (input, name, stage) => {
     if (!Array.isArray(input)) rejectFieldType(name, keyOps.type, input);
-    if (input.length > LIMITS.operations) {
-      const message = `"${name}" has more than ${LIMITS.operations} operations`;
-      rejectRequest('BAD_REQUEST', message, { field: name, limit: LIMITS.operations });
-    }
+    checkLength(input, name, LIMITS.operations, 'operations');
     return input.map((item, index) => checkKeyOp(item, `${name}[${index}]`, stage));
   },
 };
@@ -250,10 +229,7 @@ export const KEY_OPS = {
 const KEY_OP_NAMES = Object.keys(KEY_OPS).join(', ');
 
 /** Each operation with all fields that it may have in a transaction. */
-const KEY_OP_SCHEMAS: ReadonlyMap<
-  unknown,
-  LoggedOp & { readonly fields: ReadonlyMap<string, Field<unknown>> }
-> = new Map(
+const KEY_OP_SCHEMAS = new Map<unknown, LoggedOp & { readonly fields: ReadonlyMap<string, Field<unknown>> }>(
   Object.entries(KEY_OPS).map(([op, spec]: [string, LoggedOp]) => {
     const fields = new Map(Object.entries({ ...spec.optional, ...spec.required }));
     return [op, { ...spec, fields }];
@@ -261,9 +237,8 @@ const KEY_OP_SCHEMAS: ReadonlyMap<
 );
 
 function checkKeyOp(input: unknown, name: string, stage: number): KeyOp {
-  if (typeof input !== 'object' || input === null || Array.isArray(input)) {
+  if (!isObject(input))
     rejectFieldType(name, 'an operation, such as {"op":"set","key":"/a","value":"1"}', input);
-  }
   const content = input as Readonly<Record<string, unknown>>;
   const { op } = content;
   const spec = KEY_OP_SCHEMAS.get(op);
@@ -275,18 +250,15 @@ function checkKeyOp(input: unknown, name: string, stage: number): KeyOp {
     if (field === undefined) {
       const fieldNames = [spec.required, spec.optional].flatMap(Object.keys).join(', ');
       const message = `"${name}": ${op} has no field ${excerpt(fieldName)} in a txn: its fields are ${fieldNames}`;
-      rejectRequest('BAD_REQUEST', message, { field: `${name}.${truncateText(fieldName)}` });
+      rejectField(`${name}.${truncateText(fieldName)}`, message);
     }
     if (field.stage !== undefined && field.stage > stage)
       rejectWrongStage(`${name}.${fieldName}`, field.stage, stage);
     checked[fieldName] = field.check(content[fieldName], `${name}.${fieldName}`, stage);
   }
   for (const fieldName in spec.required) {
-    if (checked[fieldName] === undefined) {
-      rejectRequest('BAD_REQUEST', `"${name}": ${op} needs "${fieldName}"`, {
-        field: `${name}.${fieldName}`,
-      });
-    }
+    if (checked[fieldName] === undefined)
+      rejectField(`${name}.${fieldName}`, `"${name}": ${op} needs "${fieldName}"`);
   }
   if (op === 'remove') checkRemove(checked as { readonly op: 'remove' }, name);
   if (op === 'set') checkSet(checked as CheckedFields<typeof KEY_OPS.set>, name);
@@ -296,40 +268,33 @@ function checkKeyOp(input: unknown, name: string, stage: number): KeyOp {
 
 /** `name` identifies the operation in error messages. */
 export function checkRemove(op: CheckedFields<typeof KEY_OPS.remove>, name: string): void {
-  if ((op.key === undefined) === (op.prefix === undefined)) {
-    rejectRequest('BAD_REQUEST', `${name} requires exactly one of "key" and "prefix"`, { field: 'key' });
-  }
-  if (op.to !== undefined && op.key === undefined) {
-    rejectRequest('BAD_REQUEST', `${name}: "to" requires "key", the start of the range`, { field: 'to' });
-  }
+  if ((op.key === undefined) === (op.prefix === undefined))
+    rejectField('key', `${name} requires exactly one of "key" and "prefix"`);
+  if (op.to !== undefined && op.key === undefined)
+    rejectField('to', `${name}: "to" requires "key", the start of the range`);
   const isSingleKey = op.prefix === undefined && op.to === undefined;
   if (!isSingleKey && op.if?.some(condition => condition.key === undefined)) {
     const rangeKind = op.prefix === undefined ? '"to"' : 'a prefix';
-    rejectRequest('BAD_REQUEST', `${name}: with ${rangeKind}, each condition requires a "key"`, {
-      field: 'if',
-    });
+    rejectField('if', `${name}: with ${rangeKind}, each condition requires a "key"`);
   }
 }
 
 /** A `set` cannot both keep and provide a value or a lease. */
-export function checkSet(
-  { keep, value: newValue, lease, ttl }: CheckedFields<typeof KEY_OPS.set>,
-  name: string,
-): void {
+export function checkSet(op: CheckedFields<typeof KEY_OPS.set>, name: string): void {
+  const { keep, lease, ttl } = op;
   if (ttl !== undefined && lease !== undefined)
-    rejectRequest('BAD_REQUEST', `${name}: "ttl" and "lease" are mutually exclusive`, { field: 'ttl' });
+    rejectField('ttl', `${name}: "ttl" and "lease" are mutually exclusive`);
   if (keep === undefined) return;
-  if (keep !== 'lease' && newValue !== '')
-    rejectRequest('BAD_REQUEST', `${name} keeps the value, so its "value" must be ""`, { field: 'value' });
-  if (keep !== 'value' && lease !== undefined)
-    rejectRequest('BAD_REQUEST', `${name} keeps the lease, so it cannot have "lease"`, { field: 'lease' });
-  if (keep !== 'value' && ttl !== undefined)
-    rejectRequest('BAD_REQUEST', `${name} keeps the lease, so it cannot have a "ttl"`, { field: 'ttl' });
+  if (keep !== 'lease' && op.value !== '')
+    rejectField('value', `${name} keeps the value, so its "value" must be ""`);
+  if (keep === 'value') return;
+  if (lease !== undefined) rejectField('lease', `${name} keeps the lease, so it cannot have "lease"`);
+  if (ttl !== undefined) rejectField('ttl', `${name} keeps the lease, so it cannot have a "ttl"`);
 }
 
 export function checkAdd({ ttl, window }: CheckedFields<typeof KEY_OPS.add>, name: string): void {
   if (ttl !== undefined && window !== undefined)
-    rejectRequest('BAD_REQUEST', `${name}: "ttl" and "window" are mutually exclusive`, { field: 'window' });
+    rejectField('window', `${name}: "ttl" and "window" are mutually exclusive`);
 }
 
 /** All operations in both branches of a transaction, with nested transactions flattened. */

@@ -4,11 +4,8 @@
  */
 export function byCodePoint(a: string, b: string): number {
   const length = Math.min(a.length, b.length);
-  for (
-    let index = length > MIN_BLOCK_LENGTH ? skipEqualBlocks(a, b, length) : 0;
-    index < length;
-    index += 1
-  ) {
+  const start = length > MIN_BLOCK_LENGTH ? skipEqualBlocks(a, b, length) : 0;
+  for (let index = start; index < length; index += 1) {
     const x = a.charCodeAt(index);
     const y = b.charCodeAt(index);
     if (x !== y) return isSurrogate(x) === isSurrogate(y) ? x - y : isSurrogate(x) ? 1 : -1;

@@ -119,10 +119,8 @@ export function secureContext(options: SecureContextOptions, certName: string): 
     return process.getBuiltinModule('node:tls').createSecureContext(options);
   } catch (error) {
     const { reason, message } = error as Error & { readonly reason?: string };
-    return rejectFile(
-      certName,
-      `OpenSSL rejects it (${reason ?? message}); create a new one with raftline certs`,
-    );
+    const problem = `OpenSSL rejects it (${reason ?? message})`;
+    return rejectFile(certName, `${problem}; create a new one with raftline certs`);
   }
 }
 

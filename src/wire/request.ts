@@ -1,6 +1,6 @@
 import { failure, RaftlineError, rejectRequest } from './errors.ts';
-import { type Field, rejectWrongStage } from './fields.ts';
-import { jsonBytesOf, maxJsonBytesOf } from './json.ts';
+import { type Field, rejectField, rejectWrongStage } from './fields.ts';
+import { isObject, jsonBytesOf, maxJsonBytesOf } from './json.ts';
 import { describeJsonFault } from './json-fault.ts';
 import { checkAdd, checkRemove, checkSet } from './key-ops.ts';
 import { LIMITS } from './limits.ts';
@@ -98,13 +98,9 @@ function parseInput(line: string): Input {
     const reason = looksLikeJson ? describeJsonFault(line) : `: ${usageHint(line)}`;
     throw new RaftlineError(failure('BAD_JSON', `${subject} is not JSON${reason}`));
   }
-  if (typeof input !== 'object' || input === null || Array.isArray(input)) {
-    rejectRequest(
-      'BAD_REQUEST',
-      'a request must be a JSON object, such as {"op":"get","key":"/app/db"}; send help for a list of operations',
-    );
-  }
-  return input as Input;
+  if (isObject(input)) return input as Input;
+  const message = 'a request must be a JSON object, such as {"op":"get","key":"/app/db"}';
+  rejectRequest('BAD_REQUEST', `${message}; send help for a list of operations`);
 }
 
 /** What to do about a line that was not meant as JSON, such as `get /app/db`. */
@@ -119,13 +115,7 @@ function usageHint(line: string): string {
 function checkRequestId(id: unknown): RequestId {
   if (typeof id === 'string' && !isLongerThan(id, LIMITS.id) && id.isWellFormed()) return id;
   if (Number.isSafeInteger(id)) return id as number;
-  rejectRequest(
-    'BAD_REQUEST',
-    `"id" must be a string of at most ${LIMITS.id} bytes or an integer within ±(2^53-1)`,
-    {
-      field: 'id',
-    },
-  );
+  rejectField('id', `"id" must be a string of at most ${LIMITS.id} bytes or an integer within ±(2^53-1)`);
 }
 
 interface OpSchema {
@@ -164,9 +154,7 @@ export function checkRequest(input: Input, stage: number): Request {
     if (checked !== content) input[name] = checked;
   }
   for (const name in spec.required) {
-    if (input[name] === undefined) {
-      rejectRequest('BAD_REQUEST', `${op} requires "${name}", as in ${spec.example}`, { field: name });
-    }
+    if (input[name] === undefined) rejectField(name, `${op} requires "${name}", as in ${spec.example}`);
   }
   const request = input as unknown as Request;
   CROSS_FIELD_CHECKS[request.op]?.(request);
@@ -188,11 +176,8 @@ function checkSize(request: WriteRequest): void {
 }
 
 function rejectUnknownOp(op: unknown, stage: number): never {
-  if (op === undefined)
-    rejectRequest('BAD_REQUEST', 'the request has no "op"; send help for a list of operations', {
-      field: 'op',
-    });
-  if (typeof op !== 'string') rejectRequest('BAD_REQUEST', '"op" must be a string', { field: 'op' });
+  if (op === undefined) rejectField('op', 'the request has no "op"; send help for a list of operations');
+  if (typeof op !== 'string') rejectField('op', '"op" must be a string');
   const firstStage = OP_SCHEMAS.get(op)?.spec.stage;
   if (firstStage === undefined) {
     const suggestion = OP_ALIASES.get(op) ?? closestMatch(op, Object.keys(OPS));
@@ -200,13 +185,8 @@ function rejectUnknownOp(op: unknown, stage: number): never {
     rejectRequest('UNKNOWN_OP', `unknown op ${excerpt(op)}${hint}; send help for a list of operations`);
   }
   const availableOps = opsOfStage(stage).join(', ');
-  rejectRequest(
-    'WRONG_STAGE',
-    `${op} requires stage ${firstStage}; this node runs stage ${stage}, which supports ${availableOps}`,
-    {
-      stage: firstStage,
-    },
-  );
+  const message = `${op} requires stage ${firstStage}; this node runs stage ${stage}, which supports ${availableOps}`;
+  rejectRequest('WRONG_STAGE', message, { stage: firstStage });
 }
 
 function rejectUnknownField(op: string, spec: Op, name: string): never {
@@ -214,9 +194,7 @@ function rejectUnknownField(op: string, spec: Op, name: string): never {
   const suggestion = closestMatch(name, names);
   const hint =
     suggestion === undefined ? `its fields are ${names.join(', ')}` : `did you mean "${suggestion}"?`;
-  rejectRequest('BAD_REQUEST', `${op} has no field ${excerpt(name)}: ${hint}`, {
-    field: truncateText(name),
-  });
+  rejectField(truncateText(name), `${op} has no field ${excerpt(name)}: ${hint}`);
 }
 
 const CROSS_FIELD_CHECKS: { readonly [Name in Request['op']]?: (request: Request) => void } = {
@@ -232,46 +210,39 @@ const CROSS_FIELD_CHECKS: { readonly [Name in Request['op']]?: (request: Request
 function checkList({ after, since, before }: RequestOf<'list'>): void {
   if ([after, since, before].filter(cursor => cursor !== undefined).length < 2) return;
   const message = 'list: "after", "since" and "before" are mutually exclusive';
-  rejectRequest('BAD_REQUEST', message, { field: since === undefined ? 'before' : 'since' });
+  rejectField(since === undefined ? 'before' : 'since', message);
 }
 
 function checkRenew({ lease, leases }: RequestOf<'renew'>): void {
   if ((lease === undefined) === (leases === undefined))
-    rejectRequest('BAD_REQUEST', 'renew requires exactly one of "lease" and "leases"', { field: 'lease' });
+    rejectField('lease', 'renew requires exactly one of "lease" and "leases"');
 }
 
 function checkChanges({ key, prefix, since, from }: RequestOf<'changes'>): void {
   if (key !== undefined && prefix !== undefined)
-    rejectRequest('BAD_REQUEST', 'changes: "key" and "prefix" are mutually exclusive', { field: 'prefix' });
+    rejectField('prefix', 'changes: "key" and "prefix" are mutually exclusive');
   if (since !== undefined && from !== undefined)
-    rejectRequest('BAD_REQUEST', 'changes: "since" and "from" are mutually exclusive', {
-      field: 'from',
-    });
+    rejectField('from', 'changes: "since" and "from" are mutually exclusive');
 }
 
 function checkWatch({ key, prefix, cluster, from, prev }: RequestOf<'watch'>): void {
   const targets = [key, prefix, cluster].filter(target => target !== undefined);
-  if (targets.length !== 1) {
-    rejectRequest('BAD_REQUEST', 'watch requires exactly one of "key", "prefix" and "cluster": true', {
-      field: 'key',
-    });
-  }
+  if (targets.length !== 1)
+    rejectField('key', 'watch requires exactly one of "key", "prefix" and "cluster": true');
   if (cluster !== undefined && (from ?? prev) !== undefined) {
     const message = 'a cluster watch starts with the current state, and does not accept "from" or "prev"';
-    rejectRequest('BAD_REQUEST', message, { field: from === undefined ? 'prev' : 'from' });
+    rejectField(from === undefined ? 'prev' : 'from', message);
   }
 }
 
 function checkSessionFields({ op, session, seq, answered }: WriteRequest): void {
   if (answered !== undefined && !(seq !== undefined && answered < seq)) {
     const message = `"answered" must be less than the "seq" of this ${op}: it is the seq up to which the client has all replies`;
-    rejectRequest('BAD_REQUEST', message, { field: 'answered' });
+    rejectField('answered', message);
   }
   if ((session === undefined) === (seq === undefined)) return;
   const missing = session === undefined ? 'session' : 'seq';
-  rejectRequest('BAD_REQUEST', `${op}: "session" and "seq" must be given together`, {
-    field: missing,
-  });
+  rejectField(missing, `${op}: "session" and "seq" must be given together`);
 }
 
 /** Whether a parsed JSON value has at most `levels` levels of arrays and objects. */
