@@ -28,7 +28,7 @@ describe('feature levels: which version supports which command', () => {
     const unknown = [
       '{"op":"rename","key":"/a","to":"/b"}',
       '{"op":"constructor"}',
-      '{"op":"set","key":"/a","value":"1","ttl":5}',
+      '{"op":"set","key":"/a","value":"1","colour":5}',
       '{"op":"set","key":"/a","value":"1","if":[{"prefix":"/a"}]}',
       '{"op":"txn","then":[{"op":"rename","key":"/a"}]}',
       '{"op":"txn","then":[],"else":[{"op":"set","key":"/a","value":"1","if":[{"mod":1,"hash":"x"}]}]}',

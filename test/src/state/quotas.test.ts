@@ -122,7 +122,7 @@ describe('the quotas of a role', () => {
     const before = fixture.holds('noisy');
     expect(txn({ op: 'add', key: '/c', by: 1, ttl: 5 })).to.equal(KEY_QUOTA_ERROR);
     expect(txn(...[1, 2].map(key => ({ op: 'add', key: `/${key}`, by: 1, ttl: 5 })))).to.equal(
-      'LIMIT_REACHED leases',
+      KEY_QUOTA_ERROR,
     );
     expect(fixture.holds('noisy')).to.deep.equal(before);
     expect(fixture.store.hash).to.equal(hash);
