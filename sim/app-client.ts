@@ -87,8 +87,8 @@ export class AppClient {
     const { timeline, rng } = this.#options;
     const { request, minRev } = pending;
     const onResult = ({ outcome }: AttemptResult) => {
-      const isRetryable = outcome?.ok === false && outcome.error.definite && outcome.error.retry;
-      const isFinal = outcome !== undefined && !isRetryable && !isUnknown(outcome);
+      const isFinal =
+        outcome !== undefined && (outcome.ok || (outcome.error.definite && !outcome.error.retry));
       if (isFinal || attemptsLeft === 1 || this.attempts.isStopped) {
         this.#pendingSeqs.delete(request.seq ?? 0);
         this.#recordOutcome(pending, isFinal ? outcome : undefined);
@@ -117,8 +117,4 @@ export class AppClient {
     const times = { invoked, returned: timeline.now };
     history.add({ client: name, key, action: actionOf(request), ...times, result }, markOf(request));
   }
-}
-
-function isUnknown(outcome: Outcome): boolean {
-  return !outcome.ok && !outcome.error.definite;
 }

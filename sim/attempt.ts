@@ -31,27 +31,22 @@ export class Attempt {
   readonly #node: SimNode;
   readonly #minRev: number;
   readonly #onResult: (result: AttemptResult) => void;
-  readonly #login: number | undefined;
   #isFinished = false;
 
-  /** `login`: the login of the user. Without it, everything is allowed. */
   constructor(
     context: ClientContext,
     request: Request,
-    node: SimNode,
     minRev: number,
     onResult: (result: AttemptResult) => void,
-    login?: number,
   ) {
-    this.#login = login;
     this.#context = context;
     this.#request = request;
-    this.#node = node;
+    this.#node = context.rng.pick(context.nodes);
     this.#minRev = minRev;
     this.#onResult = onResult;
   }
 
-  send(): void {
+  send(login: number | undefined): void {
     const { timeline, rng } = this.#context;
     const timeoutMs = (this.#request.timeout ?? 5_000) + 1_000;
     timeline.after(timeoutMs * MS, () => this.giveUp());
@@ -62,7 +57,7 @@ export class Attempt {
       }
       const { incarnation } = this.#node;
       const request = this.#context.rewriteRequest(this.#request);
-      this.#node.request(request, outcome => this.#onReply(outcome), undefined, this.#login);
+      this.#node.request(request, outcome => this.#onReply(outcome), undefined, login);
       this.#pollForCrash(incarnation);
     });
   }
@@ -131,21 +126,19 @@ export class RequestSender {
     });
   }
 
-  /** For `login`, see `Attempt`. */
+  /** Without a `login`, everything is allowed. */
   send(
     request: Request,
     onResult: (result: AttemptResult) => void,
     options: { readonly minRev?: number; readonly login?: number | undefined } = {},
   ): void {
     const { minRev = this.#context.replyChecker.minRev, login } = options;
-    const node = this.#context.rng.pick(this.#context.nodes);
-    const onFinished = (result: AttemptResult) => {
+    const attempt = new Attempt(this.#context, request, minRev, result => {
       this.#pending.delete(attempt);
       onResult(result);
-    };
-    const attempt = new Attempt(this.#context, request, node, minRev, onFinished, login);
+    });
     this.#pending.add(attempt);
-    attempt.send();
+    attempt.send(login);
   }
 
   /** Pending requests still complete. */

@@ -116,9 +116,7 @@ export class DurableLog {
     if (this.#snapshots === snapshots && this.#snapshotsVersion === snapshots.version) return;
     this.#snapshots = snapshots;
     this.#snapshotsVersion = snapshots.version;
-    const complete = [...snapshots.durable].filter(
-      ([name, file]) => isSnapshot(name) && isCompleteSnapshot(file),
-    );
+    const complete = [...snapshots.durable].filter(([name, file]) => isCompleteSnapshot(name, file));
     this.#snapshot = Math.max(0, ...complete.map(([name]) => Number.parseInt(name, 10)));
     this.#highestIndex = Math.max(this.#highestIndex, this.#snapshot);
   }
@@ -180,12 +178,8 @@ export class DurableLog {
   }
 }
 
-function isSnapshot(name: string): boolean {
-  return /^\d+-\d+\.ndjson$/.test(name);
-}
-
-function isCompleteSnapshot(file: SimFile | SimDirectory): boolean {
-  if (!(file instanceof SimFile) || file.synced < file.size) return false;
+function isCompleteSnapshot(name: string, file: SimFile | SimDirectory): boolean {
+  if (!/^\d+-\d+\.ndjson$/.test(name) || !(file instanceof SimFile) || file.synced < file.size) return false;
   const lines = file.syncedText(0).split('\n');
   const last = lines.at(-2)?.slice(9) ?? '{}';
   return lines.at(-1) === '' && (JSON.parse(last) as { lines?: number }).lines === lines.length - 2;

@@ -56,7 +56,7 @@ export class FaultSchedule {
   stopAndHeal(): void {
     this.#isStopped = true;
     const { nodes, machines } = this.#world;
-    for (const link of machines.network.paths) {
+    for (const link of machines.paths) {
       link.conditions = HEALTHY_NETWORK;
       link.heal();
     }
@@ -74,10 +74,9 @@ export class FaultSchedule {
   }
 
   #scheduleQuietPeriod(): void {
-    this.#after(this.#rng.between(1_000, 4_000), () => {
-      const { timeline } = this.#world;
-      this.#injectUntil(timeline.now + this.#rng.between(2_000, 12_000) * MS);
-    });
+    this.#after(this.#rng.between(1_000, 4_000), () =>
+      this.#injectUntil(this.#world.timeline.now + this.#rng.between(2_000, 12_000) * MS),
+    );
   }
 
   #injectUntil(until: number): void {
@@ -147,7 +146,7 @@ export class FaultSchedule {
 
   #injectNetworkFault(fault: Fault, node: SimNode, durationMs: number): void {
     const { nodes, machines } = this.#world;
-    const links = machines.network.paths;
+    const links = machines.paths;
     const rng = this.#rng;
     const others = nodes.filter(other => other !== node);
     const pathsBetween = (from: readonly SimNode[], to: readonly SimNode[]) =>

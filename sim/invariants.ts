@@ -4,6 +4,7 @@ import type { Entry, Position } from '../src/raft/log.ts';
 import type { State } from '../src/raft/state.ts';
 import type { Raft } from '../stages/8-membership/raft.ts';
 import type { Ledger } from './ledger.ts';
+import { entryKey } from './ledger.ts';
 import type { MessageChecker } from './message-checker.ts';
 import type { SimNode } from './sim-node.ts';
 import { violated } from './violation.ts';
@@ -126,9 +127,7 @@ export class Invariants {
     { log, configuration, configurationIndex, quorum }: State,
     terms: readonly number[],
   ) {
-    const index =
-      this.#configIndexes.findLast(configIndex => this.#configurationAt(configIndex, terms) !== undefined) ??
-      0;
+    const index = this.#latestConfigIndex(terms);
     const isSame =
       index > log.base.index ? configurationIndex === index : configurationIndex <= log.base.index;
     const { voters, old = [] } = this.#configurationAt(index, terms) ?? configuration;
@@ -171,10 +170,12 @@ export class Invariants {
 
   /** The configuration in a log with these terms: the latest that it has, committed or not (§6). */
   #configurationIn(terms: readonly number[]): Configuration {
-    const index = this.#configIndexes.findLast(
-      configIndex => this.#configurationAt(configIndex, terms) !== undefined,
-    );
-    return this.#configurationAt(index ?? 0, terms) ?? NO_CONFIGURATION;
+    return this.#configurationAt(this.#latestConfigIndex(terms), terms) ?? NO_CONFIGURATION;
+  }
+
+  /** The index of the last configuration in a log with these terms; 0 if there is none. */
+  #latestConfigIndex(terms: readonly number[]): number {
+    return this.#configIndexes.findLast(index => this.#configurationAt(index, terms) !== undefined) ?? 0;
   }
 
   #configurationAt(index: number, terms: readonly number[]): Configuration | undefined {
@@ -210,13 +211,10 @@ export class Invariants {
   #checkMembershipChange(id: string, { index, term }: Entry, terms: readonly number[]): void {
     const to = this.#configurationAt(index, terms);
     if (to === undefined || index === 1) return;
-    const previousIndex = this.#configIndexes.findLast(
-      configIndex => configIndex < index && this.#configurationAt(configIndex, terms) !== undefined,
-    );
-    const from = this.#configurationAt(previousIndex ?? 0, terms) ?? NO_CONFIGURATION;
+    const previousIndex = this.#latestConfigIndex(terms.slice(0, index - 1));
+    const from = this.#configurationAt(previousIndex, terms) ?? NO_CONFIGURATION;
     const message = `${id} appends ${JSON.stringify(to)} after ${JSON.stringify(from)}`;
-    const isPreviousCommitted =
-      this.#ledger.entryAt(previousIndex ?? 0)?.term === terms[(previousIndex ?? 0) - 1];
+    const isPreviousCommitted = this.#ledger.entryAt(previousIndex)?.term === terms[previousIndex - 1];
     if (!isPreviousCommitted) violated('one membership change at a time', message);
     if (!this.#ledger.terms.has(term)) {
       violated('no membership change before the no-op is committed', message);
@@ -247,14 +245,10 @@ export class Invariants {
 
   #checkCompleteness(id: string, term: number, terms: readonly number[]): void {
     for (let index = 1; index <= this.#ledger.lastIndex; index += 1) {
-      const committedEntry = this.#ledger.entryAt(index);
+      const committed = this.#ledger.entryAt(index);
       // A late vote may elect a leader of an old term. It need not have what later terms committed.
-      if (
-        committedEntry === undefined ||
-        committedEntry.committedInTerm >= term ||
-        terms[index - 1] === committedEntry.term
-      )
-        continue;
+      if (committed === undefined || committed.committedInTerm >= term) continue;
+      if (terms[index - 1] === committed.term) continue;
       violated('Leader Completeness (Figure 3)', `${id} leads term ${term} without committed entry ${index}`);
     }
   }
@@ -277,10 +271,9 @@ export class Invariants {
   /** A committed entry is on the disks of a majority of the voters. Learners and removed nodes do not count. */
   #checkDurable(id: string, index: number, configuration: Configuration): void {
     if (index === 1) return; // the first configuration, with which all nodes begin
-    const committedEntry = this.#ledger.entryAt(index);
+    const entry = this.#ledger.entryAt(index);
     const holders = this.#nodes.filter(
-      ({ accountableDisk }) =>
-        committedEntry !== undefined && accountableDisk.hasEntry(index, committedEntry),
+      node => entry !== undefined && node.accountableDisk.hasEntry(index, entry),
     );
     const ids = holders.map(node => node.id);
     if (isQuorum(ids, configuration)) return;
@@ -300,20 +293,16 @@ export class Invariants {
 
   /** At the end of a run: checks that every committed entry is on the disks of a majority. */
   checkAllDurable(): void {
-    const { lastIndex: last } = this.#ledger;
-    const terms = Array.from({ length: last }, (_, index) => this.#ledger.entryAt(index + 1)?.term ?? 0);
-    const configuration = this.#configurationIn(terms);
-    for (let index = 1; index <= last; index += 1) this.#checkDurable('the cluster', index, configuration);
+    const { configuration } = this;
+    for (let index = 1; index <= this.#ledger.lastIndex; index += 1)
+      this.#checkDurable('the cluster', index, configuration);
   }
 
   /** The configurations in the logs of all running nodes. */
   get uncommittedConfigurations(): readonly Configuration[] {
+    const indexes = this.#configIndexes.filter(index => index > this.#ledger.lastIndex);
     return [...this.#tracked.values()].flatMap(({ terms }) =>
-      this.#configIndexes.flatMap(index => {
-        const isUncommitted = index > this.#ledger.lastIndex;
-        const configuration = isUncommitted ? this.#configurationAt(index, terms) : undefined;
-        return configuration === undefined ? [] : [configuration];
-      }),
+      indexes.flatMap(index => this.#configurationAt(index, terms) ?? []),
     );
   }
 
@@ -332,11 +321,7 @@ function haveSameMembers(a: readonly string[], b: readonly string[]): boolean {
 }
 
 /** Whether these nodes are a majority of the voters, and in a joint configuration also of the old voters. */
-function isQuorum(ids: readonly string[], { voters, old }: Configuration): boolean {
+export function isQuorum(ids: readonly string[], { voters, old }: Configuration): boolean {
   const isMajority = (set: readonly string[]) => set.filter(id => ids.includes(id)).length > set.length / 2;
   return isMajority(voters) && (old === undefined || isMajority(old));
-}
-
-function entryKey(index: number, term: number): number {
-  return index * 2 ** 20 + term;
 }

@@ -171,7 +171,7 @@ function isCommand(command: unknown): command is Command {
   return typeof op === 'string' && op !== 'configure';
 }
 
-function entryKey(index: number, term: number): number {
+export function entryKey(index: number, term: number): number {
   return index * 2 ** 20 + term;
 }
 

@@ -12,11 +12,7 @@ export type Verdict =
       readonly steps: number;
     };
 
-export interface CheckOptions {
-  /** The search limit for each key. */
-  readonly steps?: number;
-}
-
+/** The search limit for each key. */
 const DEFAULT_MAX_STEPS = 2_000_000;
 
 /**
@@ -27,7 +23,7 @@ const DEFAULT_MAX_STEPS = 2_000_000;
  * fits. The cache has each set of completed operations with its state, so that none is tried twice. Keys are independent, so
  * each has its own search. An operation with an unknown outcome may happen at any later time, or never.
  */
-export function checkLinearizable(history: readonly Operation[], options: CheckOptions = {}): Verdict {
+export function checkLinearizable(history: readonly Operation[], options: { steps?: number } = {}): Verdict {
   const keys = new Map<string, Operation[]>();
   for (const operation of history) {
     const ofKey = keys.get(operation.key);

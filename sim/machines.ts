@@ -1,15 +1,17 @@
 import { handleNodeRequest } from '../src/api/lines/status.ts';
+import type { Dial } from '../src/peers/peers.ts';
 import type { StatusQuery } from '../src/replica/membership.ts';
 import type { NodeAddress } from '../src/wire/address.ts';
 import { failure } from '../src/wire/errors.ts';
 import { failed } from '../src/wire/reply.ts';
 import type { Rng } from './core/rng.ts';
 import { MS } from './event-loop.ts';
-import { type NetworkOptions, SimNetwork } from './sim-network.ts';
+import { NetworkPath } from './network-path.ts';
+import { type LinkOptions, SimLink } from './sim-link.ts';
 import { type NodeEvents, type NodeSettings, SimNode } from './sim-node.ts';
 
 export interface MachinesOptions
-  extends Pick<NetworkOptions, 'timeline' | 'onSend' | 'onArrival' | 'deliversStaleMessages'> {
+  extends Pick<LinkOptions, 'timeline' | 'onSend' | 'onArrival' | 'deliversStaleMessages'> {
   readonly rng: Rng;
   /** The maximum clock drift, as a fraction. */
   readonly drift: number;
@@ -17,17 +19,31 @@ export interface MachinesOptions
   readonly events: NodeEvents;
 }
 
-/** All machines of a run, with their nodes and the network between them. */
+/** All machines of a run, with their nodes and the network between them: a path for each pair and direction. */
 export class Machines {
   readonly nodes: SimNode[] = [];
-  readonly network: SimNetwork;
+  readonly #paths = new Map<string, NetworkPath>();
   readonly #options: MachinesOptions;
+  readonly #networkRng: Rng;
 
   constructor(options: MachinesOptions) {
     this.#options = options;
-    const nodeAt = (address: string) =>
-      this.nodes.find(node => node.address === address && !node.isDecommissioned);
-    this.network = new SimNetwork({ ...options, rng: options.rng.fork(), nodeAt });
+    this.#networkRng = options.rng.fork();
+  }
+
+  get paths(): readonly NetworkPath[] {
+    return [...this.#paths.values()];
+  }
+
+  path(from: string, to: string): NetworkPath {
+    const name = `${from} ${to}`;
+    const path = this.#paths.get(name) ?? new NetworkPath(this.#options.timeline, this.#networkRng.fork());
+    this.#paths.set(name, path);
+    return path;
+  }
+
+  closeConnectionsOf({ id }: SimNode): void {
+    for (const [name, path] of this.#paths) if (name.split(' ').includes(id)) path.breakConnection();
   }
 
   node(id: string): SimNode {
@@ -56,12 +72,24 @@ export class Machines {
       timeline,
       rng,
       clockRate: 1 + (rng.next() * 2 - 1) * drift,
-      dial: from => this.network.dialFrom(from),
+      dial: from => this.#dialFrom(from),
       queryStatus: from => this.#statusQueryFrom(from),
       events,
     });
     this.nodes.push(node);
     return node;
+  }
+
+  #nodeAt(address: string): SimNode | undefined {
+    return this.nodes.find(node => node.address === address && !node.isDecommissioned);
+  }
+
+  #dialFrom(from: SimNode): Dial {
+    return (peer, handshake, events) => {
+      const to = this.#nodeAt(peer.address);
+      const path = this.path(from.id, to?.id ?? peer.id);
+      return new SimLink({ ...this.#options, path, from, to, handshake, events });
+    };
   }
 
   /** Asks another node for its status over a separate connection, as a client does. */
@@ -79,14 +107,14 @@ export class Machines {
       timeline.after(timeoutMs * MS, () =>
         finish(failed(failure('NODE_UNREACHABLE', message, { node: id }))),
       );
-      const to = this.nodes.find(node => node.address === address && !node.isDecommissioned);
+      const to = this.#nodeAt(address);
       if (to === undefined) return;
-      this.network.path(from.id, to.id).transmit(false, () => {
+      this.path(from.id, to.id).transmit(false, () => {
         to.runIoCallback(() => {
           if (to.process === undefined) return;
           const server = { connections: 0, uptime: 0 };
           const status = handleNodeRequest({ op: 'status' }, to.process.node.status, server);
-          this.network.path(to.id, from.id).transmit(false, () => finish(status));
+          this.path(to.id, from.id).transmit(false, () => finish(status));
         });
       });
     };

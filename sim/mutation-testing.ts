@@ -44,20 +44,19 @@ class Baseline {
   readonly #results = new Map<string, Promise<TaskResult>>();
   #lastRun: Promise<unknown> = Promise.resolve();
 
+  /** Runs each task once, in turn. */
   async assertPasses(task: Task): Promise<void> {
     const taskKey = JSON.stringify(task);
-    const { finding } = await (this.#results.get(taskKey) ?? this.#enqueue(taskKey, task));
+    let result = this.#results.get(taskKey);
+    if (result === undefined) {
+      result = this.#lastRun.then(() =>
+        task.kind === 'test' ? runInFreshWorker(task) : this.#worker.run(task),
+      );
+      this.#lastRun = result;
+      this.#results.set(taskKey, result);
+    }
+    const { finding } = await result;
     if (finding !== undefined) throw new Error(`${taskKey} fails without a mutant: ${finding.message}`);
-  }
-
-  /** Runs each task once, in turn. */
-  #enqueue(taskKey: string, task: Task): Promise<TaskResult> {
-    const result = this.#lastRun.then(() =>
-      task.kind === 'test' ? runInFreshWorker(task) : this.#worker.run(task),
-    );
-    this.#lastRun = result;
-    this.#results.set(taskKey, result);
-    return result;
   }
 
   close(): Promise<void> {

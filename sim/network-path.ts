@@ -25,7 +25,7 @@ export class NetworkPath {
   /** The arrival time of the last message that must arrive once and in order, as over a connection. */
   #lastInOrder = 0;
   /** Breaks the connection that uses this path, if there is one. */
-  onBreak: () => void = () => {};
+  breakConnection: () => void = () => {};
 
   constructor(timeline: Timeline, rng: Rng) {
     this.#timeline = timeline;
@@ -47,10 +47,6 @@ export class NetworkPath {
     const callbacks = this.#held ?? [];
     this.#held = undefined;
     for (const resend of callbacks) resend();
-  }
-
-  breakConnection(): void {
-    this.onBreak();
   }
 
   /** An unreliable message may be lost, duplicated or reordered, according to the network conditions. */

@@ -2,6 +2,7 @@ import type { Configuration } from '../src/raft/configuration.ts';
 import type { Request } from '../src/wire/ops.ts';
 import type { Rng } from './core/rng.ts';
 import { MS } from './event-loop.ts';
+import { isQuorum } from './invariants.ts';
 import type { SimNode } from './sim-node.ts';
 import type { World } from './world.ts';
 
@@ -65,7 +66,7 @@ export class Operator {
 
   /** The machines that have not lost their data. */
   get #intactNodes(): readonly SimNode[] {
-    return this.#world.nodes.filter(({ isDecommissioned, isWiped: isLost }) => !isDecommissioned && !isLost);
+    return this.#world.nodes.filter(({ isDecommissioned, isWiped }) => !isDecommissioned && !isWiped);
   }
 
   #perform(action: OperatorAction): void {
@@ -142,11 +143,7 @@ export class Operator {
   }
 
   #canSpare(node: SimNode): boolean {
-    const remaining = new Set(this.#intactNodes.filter(other => other !== node).map(({ id }) => id));
-    const isMajority = (voters: readonly string[]) =>
-      voters.filter(id => remaining.has(id)).length > voters.length / 2;
-    return this.#configurations.every(
-      ({ voters, old }) => isMajority(voters) && (old === undefined || isMajority(old)),
-    );
+    const remaining = this.#intactNodes.filter(other => other !== node).map(({ id }) => id);
+    return this.#configurations.every(configuration => isQuorum(remaining, configuration));
   }
 }

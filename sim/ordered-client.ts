@@ -44,15 +44,10 @@ export class OrderedConnection {
   }
 
   get isOpen(): boolean {
-    const isStuck =
-      this.#options.timeline.now - (this.#pending[0]?.sentAt ?? Number.POSITIVE_INFINITY) >
-      REPLY_TIMEOUT_MS * MS;
-    return (
-      this.#connection !== undefined &&
-      this.#node.incarnation === this.#incarnation &&
-      this.#node.isRunning &&
-      !isStuck
-    );
+    const { now } = this.#options.timeline;
+    const isStuck = now - (this.#pending[0]?.sentAt ?? now) > REPLY_TIMEOUT_MS * MS;
+    const isSameProcess = this.#node.incarnation === this.#incarnation && this.#node.isRunning;
+    return this.#connection !== undefined && isSameProcess && !isStuck;
   }
 
   get pendingCount(): number {
@@ -160,10 +155,8 @@ export class OrderedClient {
     const last = this.#connections.at(-1);
     if (last?.isOpen && !rng.chance(0.01)) return last;
     last?.close();
-    const next = new OrderedConnection(
-      { ...this.#options, name: `${name}.${this.#connections.length}` },
-      rng.pick(nodes),
-    );
+    const options = { ...this.#options, name: `${name}.${this.#connections.length}` };
+    const next = new OrderedConnection(options, rng.pick(nodes));
     this.#connections.push(next);
     return next;
   }

@@ -104,11 +104,8 @@ export class ScenarioDriver {
 
   /** Requests a new voter set, with `force`, so the voters may be unreachable. */
   changeVoters(leader: SimNode, voters: readonly SimNode[]): RequestHandle {
-    return this.request(leader, {
-      op: 'change-membership',
-      members: voters.map(({ id }) => id),
-      force: true,
-    });
+    const members = voters.map(({ id }) => id);
+    return this.request(leader, { op: 'change-membership', members, force: true });
   }
 
   /** Starts a watcher on a prefix. It connects to one of `candidateNodes`. */
@@ -184,12 +181,7 @@ export class ScenarioDriver {
   }
 
   write(node: SimNode, request: KeyWrite, login?: number): RequestHandle {
-    this.#markCount += 1;
-    return this.request(
-      node,
-      { ...request, if: [...(request.if ?? []), markCondition(`s${this.#markCount}`)] },
-      login,
-    );
+    return this.request(node, { ...request, if: [...(request.if ?? []), this.#nextMark()] }, login);
   }
 
   set(node: SimNode, key: string, value: string): RequestHandle {
@@ -197,9 +189,13 @@ export class ScenarioDriver {
   }
 
   transact(node: SimNode, steps: readonly KeyOp[]): RequestHandle {
-    this.#markCount += 1;
     // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-    return this.request(node, { op: 'txn', if: [markCondition(`s${this.#markCount}`)], then: steps });
+    return this.request(node, { op: 'txn', if: [this.#nextMark()], then: steps });
+  }
+
+  #nextMark() {
+    this.#markCount += 1;
+    return markCondition(`s${this.#markCount}`);
   }
 
   openSession(node: SimNode, ttl: number): number {
@@ -246,15 +242,9 @@ export class ScenarioDriver {
 
   /** From now on, every message between two machines takes this many milliseconds. */
   setLatency(durationMs: number): void {
-    const { nodes, world } = this;
-    for (const source of nodes)
-      for (const other of nodes)
-        if (source !== other)
-          world.path(source.id, other.id).conditions = {
-            ...HEALTHY_NETWORK,
-            delayUs: durationMs * MS,
-            isConstantDelay: true,
-          };
+    const conditions = { ...HEALTHY_NETWORK, delayUs: durationMs * MS, isConstantDelay: true };
+    for (const from of this.nodes)
+      for (const to of this.nodes) if (from !== to) this.world.path(from.id, to.id).conditions = conditions;
   }
 
   /** Waits for the reply, which must be an error with this code. */
@@ -268,10 +258,8 @@ export class ScenarioDriver {
   /** Waits for the reply, which must be `ok`. */
   expectOk(handle: RequestHandle, description: string): void {
     this.waitUntil(() => handle.outcome !== undefined, `${description} is answered`);
-    this.expect(
-      handle.outcome?.ok === true,
-      `${description} succeeds, not ${JSON.stringify(handle.outcome)}`,
-    );
+    const { outcome } = handle;
+    this.expect(outcome?.ok === true, `${description} succeeds, not ${JSON.stringify(outcome)}`);
   }
 
   requestOk(node: SimNode, request: Request, description: string): void {
@@ -292,7 +280,7 @@ export class ScenarioDriver {
 
   healNetwork(): void {
     this.clearFilters();
-    for (const path of this.world.machines.network.paths) path.heal();
+    for (const path of this.world.machines.paths) path.heal();
   }
 
   waitForLevel(node: SimNode, level = MAX_FEATURE_LEVEL): void {
@@ -319,11 +307,8 @@ export class ScenarioDriver {
 
 /** Whether a node leads and has committed its no-op. */
 export function isEstablished({ raft }: SimNode): boolean {
-  return (
-    raft?.state.role === 'leader' &&
-    raft.state.commitIndex >= raft.state.termStartIndex &&
-    raft.state.termStartIndex > 0
-  );
+  if (raft?.state.role !== 'leader') return false;
+  return raft.state.termStartIndex > 0 && raft.state.commitIndex >= raft.state.termStartIndex;
 }
 
 /** Runs a scenario to its end. Returns the violation, if there is one. */

@@ -136,9 +136,7 @@ export class SimDisk {
         return true;
       },
       list: path => [...this.#directory(toPosixPath(path)).names.keys()],
-      makeDirectory: path => {
-        this.#makeDirectory(toPosixPath(path));
-      },
+      makeDirectory: path => this.#makeDirectory(toPosixPath(path)),
     });
   }
 
@@ -198,7 +196,7 @@ export class SimDisk {
     return item;
   }
 
-  #makeDirectory(path: string): SimDirectory {
+  #makeDirectory(path: string): void {
     let directory = this.root;
     for (const name of path.split('/')) {
       if (name === '') continue;
@@ -210,6 +208,5 @@ export class SimDisk {
       if (!(next instanceof SimDirectory)) throw systemError('ENOTDIR', path);
       directory = next;
     }
-    return directory;
   }
 }

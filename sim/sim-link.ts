@@ -99,7 +99,7 @@ export class SimLink implements PeerLink {
   constructor(options: LinkOptions) {
     this.#options = options;
     this.#incarnation = options.from.incarnation;
-    options.path.onBreak = () => this.reset();
+    options.path.breakConnection = () => this.reset();
     this.#dial(INITIAL_BACKOFF_MS * MS);
   }
 

@@ -153,11 +153,8 @@ export class SimNode implements LinkEnd {
     if (this.process === undefined || log === undefined || from > to) return [];
     const { firstCachedIndex } = log;
     if (from >= firstCachedIndex) return log.range(from, to);
-    const stored = this.process.storage.read(
-      from,
-      Math.min(to, firstCachedIndex - 1),
-      Number.POSITIVE_INFINITY,
-    );
+    const lastStored = Math.min(to, firstCachedIndex - 1);
+    const stored = this.process.storage.read(from, lastStored, Number.POSITIVE_INFINITY);
     // The storage returns entries that wait for their write one at a time.
     return [...stored, ...this.entries(from + stored.length, to)];
   }

@@ -5,7 +5,7 @@ import type { Outcome } from '../src/wire/reply.ts';
 import type { ClientContext } from './attempt.ts';
 import { MS } from './event-loop.ts';
 import type { Ledger } from './ledger.ts';
-import { compareStrings, type KeyChange, type KeyState } from './model/keys.ts';
+import { compareStrings, type KeyChange } from './model/keys.ts';
 import { abbreviate } from './model/replies.ts';
 import type { SimNode } from './sim-node.ts';
 import { violated } from './violation.ts';
@@ -180,15 +180,7 @@ export class SimWatcher {
 /** The event for a change, in a watch with `prev`. */
 function eventOf({ key, after, before }: KeyChange): object {
   const prev = before.value === null ? null : before;
-  return after.value === null
-    ? { type: 'remove', key, prev }
-    : ({ type: 'set', key, ...after, prev } satisfies Event);
-}
-
-interface Event extends KeyState {
-  readonly type: 'set';
-  readonly key: string;
-  readonly prev: KeyState | null;
+  return after.value === null ? { type: 'remove', key, prev } : { type: 'set', key, ...after, prev };
 }
 
 interface ConnectionEvents {

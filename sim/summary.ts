@@ -6,64 +6,58 @@ import type { Task, TaskResult } from './worker.ts';
 /** The replay starts this long before the violation. */
 const REPLAY_LEAD_SECONDS = 1;
 
+/** The numbers of a run that are added up. */
+const COUNTERS = [
+  'seconds',
+  'callbacks',
+  'elections',
+  'restores',
+  'watchedRevisions',
+  'resumed',
+  'configurations',
+  'restarts',
+  'entries',
+  'searchSteps',
+] as const;
+
 /** Aggregates the results of many seeds. */
 export class Summary {
   readonly findings: TaskResult[] = [];
-  #seeds = 0;
-  #seconds = 0;
+  seeds = 0;
   #elapsedMs = 0;
-  #callbacks = 0;
-  #elections = 0;
-  #restores = 0;
-  #watchedRevisions = 0;
-  #resumed = 0;
-  #configurations = 0;
-  #restarts = 0;
-  #entries = 0;
-  #searchSteps = 0;
-  readonly #tally: OutcomeCounts = { done: 0, conflict: 0, unknown: 0, rejected: 0, stale: 0 };
-  readonly #faults = new Map<Fault | OperatorAction, number>();
-
-  get seeds(): number {
-    return this.#seeds;
-  }
+  readonly #totals = new Map<string, number>();
 
   add(result: TaskResult): void {
     const { run, finding, elapsedMs } = result;
     if (finding !== undefined) this.findings.push(result);
     if (run === undefined) return;
-    this.#seeds += 1;
-    this.#seconds += run.seconds;
+    this.seeds += 1;
     this.#elapsedMs += elapsedMs;
-    this.#callbacks += run.callbacks;
-    this.#elections += run.elections;
-    this.#restores += run.restores;
-    this.#watchedRevisions += run.watchedRevisions;
-    this.#resumed += run.resumed;
-    this.#configurations += run.configurations;
-    this.#restarts += run.restarts;
-    this.#entries += run.entries;
-    this.#searchSteps += run.searchSteps;
-    for (const kind of Object.keys(this.#tally) as (keyof OutcomeCounts)[])
-      this.#tally[kind] += run.tally[kind];
-    for (const [fault, count] of [...run.faults, ...run.operatorActions])
-      this.#faults.set(fault, (this.#faults.get(fault) ?? 0) + count);
+    const counters = COUNTERS.map(name => [name, run[name]] as const);
+    for (const [name, count] of [
+      ...counters,
+      ...Object.entries(run.tally),
+      ...run.faults,
+      ...run.operatorActions,
+    ])
+      this.#totals.set(name, (this.#totals.get(name) ?? 0) + count);
   }
 
   get text(): string {
-    const { done, conflict, unknown, rejected, stale } = this.#tally;
-    const count = (value: number) => value.toLocaleString('en');
+    const total = (name: (typeof COUNTERS)[number] | keyof OutcomeCounts | Fault | OperatorAction) =>
+      (this.#totals.get(name) ?? 0).toLocaleString('en');
     const faults = [...ALL_FAULTS, ...ALL_OPERATOR_ACTIONS].map(
-      fault => `  ${fault.padEnd(16)}${count(this.#faults.get(fault) ?? 0).padStart(9)}`,
+      fault => `  ${fault.padEnd(16)}${total(fault).padStart(9)}`,
     );
-    const secondsPerSimulatedMinute = this.#elapsedMs / 1_000 / Math.max(this.#seconds / 60, 1e-9);
+    const seconds = this.#totals.get('seconds') ?? 0;
+    const secondsPerSimulatedMinute = this.#elapsedMs / 1_000 / Math.max(seconds / 60, 1e-9);
     return [
-      `${count(this.#seeds)} seeds, ${(this.#seconds / 3_600).toFixed(1)} simulated hours (a simulated minute took ${secondsPerSimulatedMinute.toFixed(2)} s of a core)`,
-      `${count(this.#elections)} elections, ${count(this.#restarts)} restarts after crashes, ${count(this.#entries)} entries committed, ${count(this.#callbacks)} callbacks checked`,
-      `${count(this.#configurations)} membership changes committed, ${count(this.#restores)} logs replaced by snapshots`,
-      `operations: ${count(done)} done, ${count(conflict)} conflicts, ${count(stale)} stale reads, ${count(rejected)} rejected, ${count(unknown)} with unknown outcome`,
-      `watches: ${count(this.#watchedRevisions)} revisions received, resumed ${count(this.#resumed)} times`,
-      `linearizability: checked in ${count(this.#searchSteps)} steps`,
+      `${this.seeds.toLocaleString('en')} seeds, ${(seconds / 3_600).toFixed(1)} simulated hours (a simulated minute took ${secondsPerSimulatedMinute.toFixed(2)} s of a core)`,
+      `${total('elections')} elections, ${total('restarts')} restarts after crashes, ${total('entries')} entries committed, ${total('callbacks')} callbacks checked`,
+      `${total('configurations')} membership changes committed, ${total('restores')} logs replaced by snapshots`,
+      `operations: ${total('done')} done, ${total('conflict')} conflicts, ${total('stale')} stale reads, ${total('rejected')} rejected, ${total('unknown')} with unknown outcome`,
+      `watches: ${total('watchedRevisions')} revisions received, resumed ${total('resumed')} times`,
+      `linearizability: checked in ${total('searchSteps')} steps`,
       'faults, and actions of an operator:',
       ...faults,
       this.findings.length === 0 ? 'nothing was violated' : `${this.findings.length} seeds FAILED`,

@@ -38,11 +38,8 @@ export class RollingUpgrades {
   }
 
   #upgrade(node: SimNode): void {
-    const world = this.#world;
-    world.kill(node);
-    world.timeline.after(this.#rng.exponential(200 * MS), () => {
-      world.start(node);
-    });
+    this.#world.kill(node);
+    this.#world.timeline.after(this.#rng.exponential(200 * MS), () => this.#world.start(node));
   }
 }
 

@@ -118,7 +118,7 @@ export class World {
   }
 
   path(from: string, to: string): NetworkPath {
-    return this.machines.network.path(from, to);
+    return this.machines.path(from, to);
   }
 
   /** The running leader with the highest term. */
@@ -152,19 +152,15 @@ export class World {
       return `${id} ${role} of term ${term}, log to ${log.last.index}, committed ${commitIndex}, applied ${lastApplied}`;
     });
     const { rev } = this.ledger.model;
-    const laggingWatchers = this.watchers
-      .filter(({ isCaughtUp: isLevel }) => !isLevel)
-      .map(watcher => watcher.description);
-    const watchers =
-      laggingWatchers.length === 0 ? '' : `; at revision ${rev}: ${laggingWatchers.join(', ')}`;
+    const lagging = this.watchers.filter(watcher => !watcher.isCaughtUp).map(watcher => watcher.description);
+    const watchers = lagging.length === 0 ? '' : `; at revision ${rev}: ${lagging.join(', ')}`;
     const members = JSON.stringify(this.invariants.configuration);
     return `after ${this.seconds.toFixed(1)} s, ${this.ledger.lastIndex} committed, ${members}: ${states.join('; ')}${watchers}`;
   }
 
   /** Lets time pass. Returns false after a violation. */
   run(durationMs: number): boolean {
-    const until = this.timeline.now + durationMs * MS;
-    while (this.#violation === undefined && this.#step(until)) this.#checkCallbackLimit();
+    this.runUntil(() => false, durationMs);
     return this.#violation === undefined;
   }
 
@@ -174,7 +170,9 @@ export class World {
     while (this.#violation === undefined) {
       if (condition()) return true;
       if (!this.#step(until)) return condition();
-      this.#checkCallbackLimit();
+      // Stops a livelock, in which simulated time no longer advances.
+      if (this.callbacks > MAX_CALLBACKS)
+        this.fail(new Violation('no livelock', `${this.callbacks} callbacks`));
     }
     return false;
   }
@@ -189,16 +187,10 @@ export class World {
     }
   }
 
-  /** Stops a livelock, in which simulated time no longer advances. */
-  #checkCallbackLimit(): void {
-    if (this.callbacks > MAX_CALLBACKS)
-      this.fail(new Violation('no livelock', `${this.callbacks} callbacks`));
-  }
-
   start(node: SimNode): void {
     if (node.isRunning || node.isDecommissioned) return;
     this.report(`${node.id} starts`);
-    this.machines.network.closeConnectionsOf(node);
+    this.machines.closeConnectionsOf(node);
     this.beforeStart(node);
     try {
       startWithCompatibleBuild(node);
@@ -213,7 +205,7 @@ export class World {
     if (!node.isRunning) return;
     this.report(`${node.id} is killed`);
     node.kill();
-    this.machines.network.closeConnectionsOf(node);
+    this.machines.closeConnectionsOf(node);
   }
 
   /** Unsynced data may be lost, and the other nodes notice only through timeouts. */
@@ -273,7 +265,6 @@ export class World {
     this.#orderedClients.push(client);
   }
 
-  /** Opens a connection for requests without ids. */
   connect(node: SimNode): OrderedConnection {
     const name = `o${this.#orderedClients.length + 1}`;
     const connection = new OrderedConnection({ ...this.#clientContext(), name, ledger: this.ledger }, node);
