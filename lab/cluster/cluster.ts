@@ -71,13 +71,8 @@ export class Cluster implements LabCluster {
   #pace = 1;
   #isWatched = false;
 
-  private constructor(
-    stage: Stage,
-    nodes: readonly NodeProcess[],
-    switchboard: Switchboard,
-    options: ClusterOptions,
-  ) {
-    this.stage = stage;
+  private constructor(nodes: readonly NodeProcess[], switchboard: Switchboard, options: ClusterOptions) {
+    this.stage = findStage(options.stage);
     this.#nodes = new Map(nodes.map(node => [node.id, node]));
     this.#switchboard = switchboard;
     this.#options = options;
@@ -94,7 +89,7 @@ export class Cluster implements LabCluster {
     }
     let attempts = 0;
     for (const block of portBlocks(options.firstPort ?? randomFirstPort(), size)) {
-      const cluster = await Cluster.#startOn(block, stage, options);
+      const cluster = await Cluster.#startOn(block, options);
       if (cluster !== undefined) return cluster;
       attempts += 1;
       if (attempts === MAX_PORT_BLOCKS) break;
@@ -103,11 +98,8 @@ export class Cluster implements LabCluster {
   }
 
   /** Starts the nodes on these ports; undefined when one of the ports is in use. */
-  static async #startOn(
-    block: PortBlock,
-    stage: Stage,
-    options: ClusterOptions,
-  ): Promise<Cluster | undefined> {
+  static async #startOn(block: PortBlock, options: ClusterOptions): Promise<Cluster | undefined> {
+    const stage = findStage(options.stage);
     const switchboard = new Switchboard();
     try {
       await switchboard.open(block.claim);
@@ -128,14 +120,12 @@ export class Cluster implements LabCluster {
     const memberList = founders.map(({ id, address }) => `${id}=${address}`).join(',');
     const nodes = await Promise.all(
       members.map(async member => {
-        const clusterFlags = [
-          ...(founders.includes(member) ? ['--nodes', memberList] : []),
-          ...(await etcdFlags(member, stage, options)),
-        ];
+        const nodesFlag = founders.includes(member) ? ['--nodes', memberList] : [];
+        const clusterFlags = [...nodesFlag, ...(await etcdFlags(member, stage, options))];
         return createNodeProcess(member, clusterFlags, switchboard, stage, options);
       }),
     );
-    const cluster = new Cluster(stage, nodes, switchboard, options);
+    const cluster = new Cluster(nodes, switchboard, options);
     const outcomes = await Promise.allSettled(nodes.map(node => node.start()));
     const failures = outcomes.flatMap(outcome => (outcome.status === 'rejected' ? [outcome.reason] : []));
     if (failures.length === 0) return cluster;
@@ -316,9 +306,7 @@ export class Cluster implements LabCluster {
   }
 
   #nextId(): string {
-    const numbers = [...this.#nodes.keys(), ...this.#removed].map(id =>
-      Number(/^n(\d+)$/.exec(id)?.[1] ?? 0),
-    );
+    const numbers = [...this.ids, ...this.#removed].map(id => Number(/^n(\d+)$/.exec(id)?.[1] ?? 0));
     return `n${Math.max(...numbers) + 1}`;
   }
 
@@ -358,21 +346,15 @@ export class Cluster implements LabCluster {
 export function findStage(number: number | undefined): Stage {
   const stage = number === undefined ? STAGES.at(-1) : STAGES.find(candidate => candidate.number === number);
   if (stage !== undefined) return stage;
-  throw new Error(
-    `unknown stage ${number}: the stages are ${STAGES.map(candidate => candidate.number).join(', ')}`,
-  );
+  throw new Error(`unknown stage ${number}: the stages are ${STAGES.map(other => other.number).join(', ')}`);
 }
 
 export function defaultClusterSize({ hasPeers }: Stage): number {
   return hasPeers ? 5 : 1;
 }
 
-async function etcdFlags(
-  { address }: NodeAddress,
-  { number }: Stage,
-  { hasEtcd }: ClusterOptions,
-): Promise<string[]> {
-  if (!hasEtcd || number < OPS.grant.stage) return [];
+async function etcdFlags({ address }: NodeAddress, stage: Stage, options: ClusterOptions): Promise<string[]> {
+  if (!options.hasEtcd || stage.number < OPS.grant.stage) return [];
   const port = await etcdPortFor(parseAddress(address).port);
   return ['--etcd', formatAddress({ host: '127.0.0.1', port })];
 }

@@ -152,29 +152,17 @@ export const COMMANDS: Readonly<Record<string, LabCommand>> = {
   cut: {
     usage: 'cut n1 n2',
     about: 'nothing that n1 sends reaches n2; the other direction still works',
-    run: (cluster, args) => {
-      const [from, to] = parsePair(args, 'cut');
-      cluster.cut(from, to);
-      return `cut: ${from} → ${to}`;
-    },
+    run: forNodePair('cut', (from, to) => `cut: ${from} → ${to}`),
   },
   mend: {
     usage: 'mend n1 n2',
     about: 'ends the cut from n1 to n2',
-    run: (cluster, args) => {
-      const [from, to] = parsePair(args, 'mend');
-      cluster.mend(from, to);
-      return `whole: ${from} → ${to}`;
-    },
+    run: forNodePair('mend', (from, to) => `whole: ${from} → ${to}`),
   },
   reset: {
     usage: 'reset n1 n2',
     about: 'breaks the connections between two nodes; they can reconnect',
-    run: (cluster, args) => {
-      const [a, b] = parsePair(args, 'reset');
-      cluster.reset(a, b);
-      return `the connections between ${a} and ${b} are broken`;
-    },
+    run: forNodePair('reset', (a, b) => `the connections between ${a} and ${b} are broken`),
   },
   heal: {
     usage: 'heal',
@@ -257,12 +245,15 @@ function parseIds(text: string): string[] {
   return text.split(/[\s,]+/).filter(id => id !== '');
 }
 
-function parsePair(text: string, name: string): [string, string] {
-  const [from, to, ...extra] = parseIds(text);
-  if (from === undefined || to === undefined || from === to || extra.length > 0) {
-    throw new Error(`usage: ${name} n1 n2`);
-  }
-  return [from, to];
+/** Calls the cluster's method of this name with two different nodes. */
+function forNodePair(name: 'cut' | 'mend' | 'reset', describe: (a: string, b: string) => string) {
+  return (cluster: LabCluster, args: string): string => {
+    const [from, to, ...extra] = parseIds(args);
+    if (from === undefined || to === undefined || from === to || extra.length > 0)
+      throw new Error(`usage: ${name} n1 n2`);
+    cluster[name](from, to);
+    return describe(from, to);
+  };
 }
 
 /** The role shown for a node with access control until the user has logged in. */

@@ -4,10 +4,14 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { CLIENT_COMMANDS, loadClientCommands } from '../../cli/program/client-commands.ts';
 import { closeClient } from '../../cli/program/command-context.ts';
-import { type Command, DEFAULT_ADDRESS, type Invocation } from '../../cli/program/command-spec.ts';
+import {
+  type Command,
+  DEFAULT_ADDRESS,
+  type Invocation,
+  UsageError,
+} from '../../cli/program/command-spec.ts';
 import { saveLabAddresses } from '../../cli/program/lab-addresses.ts';
 import { endWithNpm } from '../../cli/program/npm.ts';
-import { printError } from '../../cli/program/output.ts';
 import { Prompt as ClientPrompt } from '../../cli/prompt/prompt.ts';
 import { connect } from '../../client/client.ts';
 import { OPS } from '../../src/wire/ops.ts';
@@ -62,28 +66,21 @@ Stages: ${STAGES.map(stage => `${stage.number} ${stage.title}`).join(', ')}.`,
 async function run(call: Invocation): Promise<number> {
   process.stdout.on('error', () => {});
   process.stderr.on('error', () => {});
-  const usageError = (message: string) => {
-    printError(`lab: ${message}`);
-    return 2;
-  };
   const [stageArg] = call.args;
   if (stageArg !== undefined && !/^\d+$/.test(stageArg))
-    return usageError(`invalid stage ${JSON.stringify(stageArg)}: expected a number`);
+    throw new UsageError(`lab: invalid stage ${JSON.stringify(stageArg)}: expected a number`);
   let stage: Stage;
   try {
     stage = findStage(stageArg === undefined ? undefined : Number(stageArg));
   } catch (error) {
-    return usageError((error as Error).message);
+    throw new UsageError(`lab: ${(error as Error).message}`);
   }
-  const nodes = call.flags.nodes === undefined ? defaultClusterSize(stage) : Number(call.flags.nodes);
-  if (!Number.isSafeInteger(nodes) || nodes < 1 || nodes > MAX_NODES) {
-    return usageError(`--nodes ${call.flags.nodes}: a lab has 1 to ${MAX_NODES} nodes`);
-  }
-  if (!stage.hasPeers && nodes > 1) {
-    return usageError(`--nodes ${nodes}: stage ${stage.number} (${stage.title}) runs one node`);
-  }
-  const data = call.flags.data === undefined ? undefined : String(call.flags.data);
-  return runLab(stage, nodes, data, call.flags.secure === true);
+  const nodes = Number(call.flags.nodes ?? defaultClusterSize(stage));
+  if (!Number.isSafeInteger(nodes) || nodes < 1 || nodes > MAX_NODES)
+    throw new UsageError(`lab: --nodes ${call.flags.nodes}: a lab has 1 to ${MAX_NODES} nodes`);
+  if (!stage.hasPeers && nodes > 1)
+    throw new UsageError(`lab: --nodes ${nodes}: stage ${stage.number} (${stage.title}) runs one node`);
+  return runLab(stage, nodes, call.flags.data?.toString(), call.flags.secure === true);
 }
 
 async function runLab(
@@ -92,19 +89,17 @@ async function runLab(
   dataFlag: string | undefined,
   isSecure: boolean,
 ): Promise<number> {
-  const hasData = stage.number >= FIRST_STAGE_WITH_DATA;
-  const data = !hasData
-    ? undefined
-    : dataFlag
-      ? resolve(dataFlag)
-      : mkdtempSync(join(tmpdir(), 'raftline-lab-'));
+  let data: string | undefined;
+  if (stage.number >= FIRST_STAGE_WITH_DATA)
+    data = dataFlag ? resolve(dataFlag) : mkdtempSync(join(tmpdir(), 'raftline-lab-'));
   let certificates: LabCertificates | undefined;
   const cleanUp = () => {
     certificates?.remove();
     if (data !== undefined && dataFlag === undefined)
       rmSync(data, { recursive: true, force: true, maxRetries: 5 });
   };
-  const shutdown = listenForShutdown();
+  let forceExit = () => {};
+  const shutdownRequested = listenForShutdown(() => forceExit());
   let prompt: Prompt | undefined;
   let live: LiveCluster | undefined;
   const ids = Array.from({ length: nodes }, (_, index) => `n${index + 1}`);
@@ -122,10 +117,10 @@ async function runLab(
   try {
     if (isSecure) certificates = new LabCertificates(ids);
     const cluster = await Cluster.start(options);
-    shutdown.onForceExit(() => {
+    forceExit = () => {
       cluster.killAll();
       cleanUp();
-    });
+    };
     const addressFile = new AddressFile(cluster);
     const liveCluster = new LiveCluster(cluster, (line, reply) => {
       addressFile.update();
@@ -140,11 +135,11 @@ async function runLab(
       };
       const session = new Session(cluster, onCommand, new CliCommands());
       const pageUrl = await page.open();
-      await Promise.race([cluster.waitForLeader(LEADER_TIMEOUT_MS), shutdown.requested]);
+      await Promise.race([cluster.waitForLeader(LEADER_TIMEOUT_MS), shutdownRequested]);
       if (stage.number >= OPS.access.stage) await certificates?.enableAccessControl(cluster.addresses);
       console.log(formatBanner(cluster, pageUrl, data, dataFlag === undefined, certificates));
       prompt = openPrompt();
-      await Promise.race([prompt.run(session), shutdown.requested]);
+      await Promise.race([prompt.run(session), shutdownRequested]);
     } finally {
       addressFile.remove();
       prompt?.close();
@@ -164,7 +159,7 @@ async function runLab(
 class AddressFile {
   readonly #cluster: Cluster;
   #addresses = '';
-  #remove = () => {};
+  remove = () => {};
 
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
@@ -176,11 +171,7 @@ class AddressFile {
     const { addresses } = this.#cluster;
     if (!addresses.includes(DEFAULT_ADDRESS) || addresses.join() === this.#addresses) return;
     this.#addresses = addresses.join();
-    this.#remove = saveLabAddresses(addresses);
-  }
-
-  remove(): void {
-    this.#remove();
+    this.remove = saveLabAddresses(addresses);
   }
 }
 
@@ -195,10 +186,8 @@ class CliCommands implements ExternalCommands {
 
   async run(line: string, nodes: readonly LabNode[]): Promise<void> {
     if (nodes.length === 0) throw new Error('no node is running: restart or resume one');
-    const client = connect(
-      nodes.map(({ address }) => address),
-      { failFast: true },
-    );
+    const addresses = nodes.map(({ address }) => address);
+    const client = connect(addresses, { failFast: true });
     this.#running = new ClientPrompt(client, await loadClientCommands(), REQUEST_TIMEOUT_MS);
     try {
       await this.#running.run(line);
@@ -214,16 +203,9 @@ class CliCommands implements ExternalCommands {
   }
 }
 
-interface ShutdownSignals {
-  /** Resolves at the first signal. */
-  readonly requested: Promise<void>;
-  /** Sets what happens at the second signal, before this process exits. */
-  readonly onForceExit: (handler: () => void) => void;
-}
-
-function listenForShutdown(): ShutdownSignals {
-  let forceExit = () => {};
-  const requested = new Promise<void>(resolveRequested => {
+/** Resolves at the first signal. At the second, calls `forceExit` and exits. */
+function listenForShutdown(forceExit: () => void): Promise<void> {
+  return new Promise(resolveRequested => {
     let signalledAt: number | undefined;
     endWithNpm(() => {
       signalledAt ??= performance.now();
@@ -240,12 +222,6 @@ function listenForShutdown(): ShutdownSignals {
       });
     }
   });
-  return {
-    requested,
-    onForceExit: handler => {
-      forceExit = handler;
-    },
-  };
 }
 
 function formatBanner(
@@ -257,20 +233,17 @@ function formatBanner(
 ): string {
   const { stage, nodes, addresses } = cluster;
   const hasDefaultPorts = addresses.includes(DEFAULT_ADDRESS);
-  const dataDescription =
-    data === undefined
-      ? 'in memory alone, at this stage'
-      : `${data}${isTemporary ? ' (removed at the end)' : ''}`;
+  const dataDescription = data
+    ? `${data}${isTemporary ? ' (removed at the end)' : ''}`
+    : 'in memory alone, at this stage';
+  const rows = nodes.map(node => [node.id, node.address, String(node.pid)]);
   const etcd = nodes.flatMap(({ etcdAddress = [] }) => etcdAddress).join(',');
   const size = `${nodes.length} ${nodes.length === 1 ? 'node' : 'nodes'}`;
   return [
     `raftline lab, stage ${stage.number} (${stage.title}), ${size}`,
     ...(hasDefaultPorts ? [] : [`the usual ports from ${FIRST_PORT} are in use: these are others`]),
     '',
-    formatTable(
-      ['node', 'address', 'pid'],
-      nodes.map(node => [node.id, node.address, String(node.pid)]),
-    ),
+    formatTable(['node', 'address', 'pid'], rows),
     '',
     `data: ${dataDescription}`,
     `see it, and break it, in a browser: ${pageUrl}`,

@@ -92,8 +92,6 @@ export class PageServer {
     return this.#serveFile(url.pathname, request, response);
   }
 
-  // Files.
-
   async #serveFile(path: string, request: IncomingMessage, response: ServerResponse): Promise<void> {
     const name = path === '/' ? 'index.html' : normalize(decodeURIComponent(path)).slice(1);
     const type = CONTENT_TYPES[extname(name)];
@@ -131,8 +129,6 @@ export class PageServer {
     return compressed;
   }
 
-  // The lab.
-
   async #serveLab(url: URL, request: IncomingMessage, response: ServerResponse): Promise<void> {
     const { live, token } = this.#options;
     // The lab's responses are for its own page. Static files are not secret, and these headers would add a tenth to the
@@ -168,6 +164,6 @@ function sendError(response: ServerResponse, status: number, reason: string): vo
 }
 
 function tokensMatch(presented: string, token: string): boolean {
-  const [a, b] = [presented, token].map(content => Buffer.from(content));
-  return a !== undefined && b !== undefined && a.length === b.length && timingSafeEqual(a, b);
+  const [a, b] = [Buffer.from(presented), Buffer.from(token)];
+  return a.length === b.length && timingSafeEqual(a, b);
 }

@@ -156,10 +156,8 @@ export class Session {
       ? ids.map(id => `@${id}`)
       : [...commandNames(), ...this.#externalCommands.names];
     const candidates = before === '' ? first : before.startsWith('@') ? Object.keys(KV_COMMANDS) : ids;
-    return [
-      candidates.filter(candidate => candidate.startsWith(word)).map(candidate => `${candidate} `),
-      word,
-    ];
+    const matching = candidates.filter(candidate => candidate.startsWith(word));
+    return [matching.map(candidate => `${candidate} `), word];
   }
 }
 

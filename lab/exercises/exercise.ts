@@ -124,9 +124,7 @@ export function testsOf(exercise: Exercise): readonly TestSelection[] {
 
 /** The scenario of the simulator that shows what is wrong, if there is one. */
 export function scenarioOf(exercise: Exercise): string | undefined {
-  return testsOf(exercise)
-    .map(selection => ('scenario' in selection ? selection.scenario : undefined))
-    .find(scenario => scenario !== undefined);
+  return testsOf(exercise).find(selection => 'scenario' in selection)?.scenario;
 }
 
 export const directoryOf = (exercise: Exercise): string => dirname(fileOf(exercise));

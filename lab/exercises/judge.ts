@@ -16,8 +16,8 @@ export interface Verdict {
   readonly error: string | undefined;
 }
 
-export function isPassed({ tests, failures, error: errorMessage }: Verdict): boolean {
-  return errorMessage === undefined && failures.length === 0 && tests > 0;
+export function isPassed({ tests, failures, error }: Verdict): boolean {
+  return error === undefined && failures.length === 0 && tests > 0;
 }
 
 /** The directories of compiled code that any test of an exercise may need. */
@@ -115,16 +115,12 @@ export async function judge(exercise: Exercise, attempt: Attempt, signal?: Abort
 function checkTypes({ tsconfigDir, path }: Attempt): Promise<string | undefined> {
   if (tsconfigDir === undefined) return Promise.resolve(undefined);
   const compiler = join(PROJECT_ROOT, 'node_modules', 'typescript', 'bin', 'tsc');
+  const args = [compiler, '-p', tsconfigDir, '--pretty', 'false'];
   return new Promise(resolve => {
-    execFile(
-      process.execPath,
-      [compiler, '-p', tsconfigDir, '--pretty', 'false'],
-      { cwd: PROJECT_ROOT },
-      (_, output) => {
-        const lines = output.split('\n').filter(line => line.startsWith(path));
-        resolve(lines.length === 0 ? undefined : `Your file has type errors.\n${lines.join('\n')}`);
-      },
-    );
+    execFile(process.execPath, args, { cwd: PROJECT_ROOT }, (_, output) => {
+      const lines = output.split('\n').filter(line => line.startsWith(path));
+      resolve(lines.length === 0 ? undefined : `Your file has type errors.\n${lines.join('\n')}`);
+    });
   });
 }
 
@@ -153,19 +149,15 @@ function runInWorker(job: WorkerJob, signal: AbortSignal | undefined): Promise<V
     );
     signal?.addEventListener('abort', stop);
     worker.on('message', (report: WorkerReport) => {
-      if (report === 'done') {
-        finish(undefined);
-        return;
+      if (report === 'done') finish(undefined);
+      else if ('starting' in report) currentTest = report.starting;
+      else {
+        tests += 1;
+        if (report.message === undefined) return;
+        if (failures.length === 0)
+          cancelGraceTimer = onDeadline(GRACE_AFTER_FAILURE_MS, () => finish(undefined));
+        failures.push(report);
       }
-      if ('starting' in report) {
-        currentTest = report.starting;
-        return;
-      }
-      tests += 1;
-      if (report.message === undefined) return;
-      if (failures.length === 0)
-        cancelGraceTimer = onDeadline(GRACE_AFTER_FAILURE_MS, () => finish(undefined));
-      failures.push(report);
     });
     worker.on('error', (error: Error) => finish(`The program does not run with your file: ${error.message}`));
     worker.on('exit', () => finish('Your code has exited the process.'));

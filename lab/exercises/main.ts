@@ -91,10 +91,8 @@ function printVerdict(exercise: Exercise, verdict: Verdict): void {
     const rule = ruleOf(failure);
     print();
     printParagraph(rule ?? failure.title, '  ');
-    printParagraph(
-      `${firstLines(failure.message)}${failure.location ? ` (${failure.location})` : ''}`,
-      '    ',
-    );
+    const location = failure.location ? ` (${failure.location})` : '';
+    printParagraph(`${firstLines(failure.message)}${location}`, '    ');
     if (rule !== undefined) printParagraph(`test: ${failure.title}`, '    ');
   }
   if (failures.length > shownFailures.length) print(`\n  and ${failures.length - shownFailures.length} more`);

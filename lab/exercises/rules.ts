@@ -32,9 +32,8 @@ export function ruleOf({ message = '' }: TestResult): string | undefined {
 
 /** The most informative failures first: one for each violated rule, then the others. */
 export function mostInformative(failures: readonly TestResult[]): readonly TestResult[] {
-  const firstPerRule = RULES.flatMap(([property]) => {
-    const first = failures.find(({ message }) => message?.includes(property));
-    return first === undefined ? [] : [first];
-  });
+  const firstPerRule = RULES.flatMap(
+    ([property]) => failures.find(({ message }) => message?.includes(property)) ?? [],
+  );
   return [...new Set([...firstPerRule, ...failures.filter(failure => ruleOf(failure) === undefined)])];
 }

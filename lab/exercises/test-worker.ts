@@ -32,13 +32,6 @@ const MAX_VALUE_CHARS = 300;
 
 const report = (event: WorkerReport) => parentPort?.postMessage(event);
 
-async function runJob({ tree, tests }: WorkerJob): Promise<void> {
-  for (const selection of tests) {
-    if ('scenario' in selection) await playScenario(tree, selection.scenario);
-    else await runFile(tree, selection);
-  }
-}
-
 async function playScenario(tree: string, name: string): Promise<void> {
   const module = await import(pathToFileURL(join(tree, 'sim', 'scenarios.js')).href);
   const { playScenario: play } = module as SimulatorScenarios;
@@ -96,5 +89,9 @@ function locationOf(error: Error | undefined): string | undefined {
 }
 
 process.setSourceMapsEnabled(true);
-await runJob(workerData as WorkerJob);
+const { tree, tests } = workerData as WorkerJob;
+for (const selection of tests) {
+  if ('scenario' in selection) await playScenario(tree, selection.scenario);
+  else await runFile(tree, selection);
+}
 report('done');

@@ -16,9 +16,8 @@ export type Route =
   | { readonly show: 'story'; readonly name: string }
   | { readonly show: 'nothing'; readonly name: string };
 
-/** The stages with a tour, and those that run in a browser. */
-const TOUR_STAGES = [2, 3, 4, 5, 6, 7, 8];
-const SANDBOX_STAGES = [2, 3, 4, 5, 6, 7, 8];
+/** The stages that run in a browser. Each has a tour. */
+const STAGES = [2, 3, 4, 5, 6, 7, 8];
 
 export function parseRoute(hash: string): Route {
   let name = hash.replace(/^#/, '');
@@ -32,9 +31,9 @@ export function parseRoute(hash: string): Route {
   if (name === 'two-terms' || name === 'split-vote') return { show: 'election', name };
   const [, kind, number, sandboxSeed] = /^(stage|tour)-(\d+)(?:-(\d+))?$/.exec(name) ?? [];
   const stage = Number(number);
-  if (kind === 'stage' && SANDBOX_STAGES.includes(stage))
+  if (kind === 'stage' && STAGES.includes(stage))
     return { show: 'sandbox', stage, seed: sandboxSeed === undefined ? undefined : Number(sandboxSeed) };
-  if (kind === 'tour' && TOUR_STAGES.includes(stage)) return { show: 'tour', stage };
+  if (kind === 'tour' && STAGES.includes(stage)) return { show: 'tour', stage };
   const [, seed, scenario, time] =
     /^(?:seed=(\d+)|scenario=(.+?))(?:&at=(\d+(?:\.\d+)?)s?)?$/.exec(name) ?? [];
   const replaySource = seed === undefined ? scenario : Number(seed);

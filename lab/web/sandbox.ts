@@ -58,11 +58,9 @@ export class Sandbox implements SceneSource, LabCluster, TimeControl {
 
   /** Lets time pass up to a moment, and repeats the recorded actions. */
   #advanceTo(timeMs: number): void {
-    for (
-      let next = this.#futureActions[0];
-      next !== undefined && next.at <= timeMs;
-      next = this.#futureActions[0]
-    ) {
+    for (;;) {
+      const [next] = this.#futureActions;
+      if (next === undefined || next.at > timeMs) break;
       this.#futureActions.shift();
       this.#cluster.advance(next.at);
       this.#pastActions.push(next);

@@ -12,11 +12,8 @@ const ICONS = {
 } as const;
 
 function icon(name: keyof typeof ICONS): SVGSVGElement {
-  return svg(
-    'svg',
-    { viewBox: '0 0 24 24', 'aria-hidden': 'true', class: 'icon' },
-    svg('path', { d: ICONS[name] }),
-  );
+  const path = svg('path', { d: ICONS[name] });
+  return svg('svg', { viewBox: '0 0 24 24', 'aria-hidden': 'true', class: 'icon' }, path);
 }
 
 /** The controls for time: stop, step, back, the slider for the history, and slow motion. */
@@ -126,20 +123,12 @@ export class ActionBar {
   draw(scene: Scene, selectedId: string | undefined, isInteractive: boolean): void {
     const node = selectedId === undefined ? undefined : scene.nodes.get(selectedId);
     const isLoaded = scene.load > 0;
-    const isAlone = selectedId !== undefined && scene.cuts.size > 0;
+    const hasCuts = scene.cuts.size > 0;
     const isSlow = selectedId !== undefined && scene.delays.has(selectedId);
-    const state = [
-      selectedId,
-      isSlow,
-      node?.process,
-      node?.view?.role,
-      scene.cuts.size > 0,
-      isLoaded,
-      isInteractive,
-      scene.stage,
-    ];
-    if (this.#renderedKey === state.join()) return;
-    this.#renderedKey = state.join();
+    const nodeState = [selectedId, isSlow, node?.process, node?.view?.role];
+    const renderKey = [...nodeState, hasCuts, isLoaded, isInteractive, scene.stage].join();
+    if (this.#renderedKey === renderKey) return;
+    this.#renderedKey = renderKey;
     this.#bar.hidden = !isInteractive;
     const actionButton = (text: string, line: string, key?: string) => {
       const element = button(text, () => this.#run(line), { title: line });
@@ -149,16 +138,12 @@ export class ActionBar {
     const clusterButtons = [
       actionButton('Set a key', SET_KEY_COMMAND, 'w'),
       actionButton(isLoaded ? 'Stop writing' : 'Keep writing', isLoaded ? 'load off' : 'load on', 'l'),
-      ...(scene.cuts.size > 0 ? [actionButton('Heal links', 'heal', 'h')] : []),
+      ...(hasCuts ? [actionButton('Heal links', 'heal', 'h')] : []),
       ...(scene.stage >= 8 ? [actionButton('Add a node', 'add', 'a')] : []),
     ];
     if (node === undefined || selectedId === undefined) {
-      const hint = html(
-        'span',
-        { class: 'hint' },
-        'Click a node or a link, or draw a line across the ring to divide the cluster.',
-      );
-      this.#bar.replaceChildren(...clusterButtons, hint);
+      const hint = 'Click a node or a link, or draw a line across the ring to divide the cluster.';
+      this.#bar.replaceChildren(...clusterButtons, html('span', { class: 'hint' }, hint));
       return;
     }
     const others = [...scene.nodes.keys()].filter(id => id !== selectedId).join(',');
@@ -169,7 +154,7 @@ export class ActionBar {
         : actionButton('Restart', `restart ${selectedId}`, 'k'),
       ...(node.process === 'running' ? [actionButton('Pause', `pause ${selectedId}`, 'p')] : []),
       ...(node.process === 'paused' ? [actionButton('Resume', `resume ${selectedId}`, 'p')] : []),
-      ...(isAlone || others === ''
+      ...(hasCuts || others === ''
         ? []
         : [actionButton('Cut off', `partition ${selectedId} | ${others}`, 'c')]),
       isSlow
@@ -177,12 +162,8 @@ export class ActionBar {
         : actionButton('Delay', `delay ${selectedId} 200ms`, 'd'),
       ...(scene.stage >= 8 ? [actionButton('Remove', `remove ${selectedId}`, 'r')] : []),
     ];
-    this.#bar.replaceChildren(
-      html('strong', {}, selectedId),
-      ...nodeButtons,
-      html('span', { class: 'gap' }),
-      ...clusterButtons,
-    );
+    const gap = html('span', { class: 'gap' });
+    this.#bar.replaceChildren(html('strong', {}, selectedId), ...nodeButtons, gap, ...clusterButtons);
   }
 
   pressShortcut(key: string): boolean {

@@ -15,11 +15,8 @@ export function startVoteGame(picture: Picture): void {
         game.toggle(voter, candidate);
         draw();
       };
-      return {
-        voter,
-        candidate,
-        made: button('', toggleVote, { 'aria-label': `${voter} votes for ${candidate}` }),
-      };
+      const made = button('', toggleVote, { 'aria-label': `${voter} votes for ${candidate}` });
+      return { voter, candidate, made };
     }),
   );
   const draw = () => {
@@ -42,14 +39,15 @@ export function startVoteGame(picture: Picture): void {
   );
   const rows = game.candidates.map((candidate, index) => {
     const cells = votes.filter(vote => vote.candidate === candidate).map(({ made }) => html('td', {}, made));
-    return html(
-      'tr',
-      {},
-      html('th', { scope: 'row' }, `for ${candidate}`),
-      ...cells,
-      ...tallyCells.slice(index, index + 1),
-    );
+    const head = html('th', { scope: 'row' }, `for ${candidate}`);
+    return html('tr', {}, head, ...cells, ...tallyCells.slice(index, index + 1));
   });
+  const thead = html('thead', {}, html('tr', {}, ...headers));
+  const links = [
+    ['#split-vote', 'See an election that nobody wins'],
+    ['#two-terms', 'See two leaders in different terms'],
+    ['#tour-2', 'Go on: how Raft is built, in nine stages'],
+  ].map(([href, text = '']) => html('li', {}, html('a', { href }, text)));
   picture.show(game, { tables: ['terms'], isBeginnerMode: true });
   draw();
   showGuide(
@@ -57,21 +55,8 @@ export function startVoteGame(picture: Picture): void {
     paragraph(
       'n1 and n2 are candidates: both ask for votes in term 2. Each of the five has one vote, and three are needed to lead. Click the boxes to hand out the votes, and try to make both lead.',
     ),
-    html(
-      'table',
-      { class: 'votes' },
-      html('thead', {}, html('tr', {}, ...headers)),
-      html('tbody', {}, ...rows),
-    ),
+    html('table', { class: 'votes' }, thead, html('tbody', {}, ...rows)),
     outcome,
-    html(
-      'ul',
-      { class: 'further' },
-      ...[
-        ['#split-vote', 'See an election that nobody wins'],
-        ['#two-terms', 'See two leaders in different terms'],
-        ['#tour-2', 'Go on: how Raft is built, in nine stages'],
-      ].map(([href, text = '']) => html('li', {}, html('a', { href }, text))),
-    ),
+    html('ul', { class: 'further' }, ...links),
   );
 }

@@ -18,17 +18,11 @@ export function showWelcome(isLab: boolean): void {
   const hint = isLab
     ? 'The picture shows the processes of your lab. Click a node, and kill it with the button below.'
     : 'You only need to click. Everything runs in your browser.';
+  const summary = 'Five computers keep the same data, even when two fail. Raft is how they agree.';
+  const tourLink = html('a', { class: 'button large', href: '#first-tour' }, 'Show me in three minutes');
   showGuide(
-    html(
-      'p',
-      { class: 'what' },
-      'Five computers keep the same data, even when two fail. Raft is how they agree.',
-    ),
-    html(
-      'p',
-      { class: 'do' },
-      html('a', { class: 'button large', href: '#first-tour' }, 'Show me in three minutes'),
-    ),
+    html('p', { class: 'what' }, summary),
+    html('p', { class: 'do' }, tourLink),
     html('p', { class: 'aside' }, hint),
   );
 }

@@ -78,7 +78,7 @@ export class LogsPane {
   }
 
   #drawLog(id: string, log: LogView | undefined, first: number): void {
-    const { row, cells } = this.#rows.get(id) ?? { row: undefined, cells: [] };
+    const { row, cells = [] } = this.#rows.get(id) ?? {};
     if (row === undefined) return;
     setAttributes(row, { 'aria-label': log === undefined ? `${id} is down` : describeLog(id, log) });
     for (const [column, cell] of cells.entries()) {
@@ -153,10 +153,10 @@ export class KeysPane {
     const size = Math.max(0, ...nodes.map(({ view }) => view?.size ?? 0));
     const isDown = nodes.every(({ view }) => view === undefined);
     setText(elementById('keys-count'), size > 1 ? `${size} keys` : '');
-    setText(
-      this.#empty,
-      isDown ? 'No node runs, so nobody can read a key.' : 'No keys yet. Type: set /app/db pg',
-    );
+    const emptyText = isDown
+      ? 'No node runs, so nobody can read a key.'
+      : 'No keys yet. Type: set /app/db pg';
+    setText(this.#empty, emptyText);
     this.#empty.hidden = keys.length > 0;
     this.#table.hidden = keys.length === 0;
     this.#more.hidden = size <= keys.length;
@@ -248,14 +248,9 @@ export class EventsPane {
 
   draw({ events }: Scene, actions: EventActions): void {
     const latest = events.slice(-MAX_EVENTS_SHOWN).reverse();
-    if (
-      latest.length === this.#renderedEvents.length &&
-      latest.every((item, position) => item === this.#renderedEvents[position])
-    )
-      return;
-    const existingRows = new Map(
-      this.#renderedEvents.map((event, index) => [event, this.#list.children[index]]),
-    );
+    const rendered = this.#renderedEvents;
+    if (latest.length === rendered.length && latest.every((item, index) => item === rendered[index])) return;
+    const existingRows = new Map(rendered.map((event, index) => [event, this.#list.children[index]]));
     this.#renderedEvents = latest;
     this.#list.replaceChildren(...latest.map(item => existingRows.get(item) ?? renderEvent(item, actions)));
   }

@@ -10,12 +10,8 @@ export function paragraph(text: string, attributes: { readonly class?: string } 
     tooltipCount += 1;
     const id = `word-${tooltipCount}`;
     const tip = html('span', { id, role: 'tooltip' }, entry);
-    return html(
-      'span',
-      { class: 'word' },
-      html('dfn', { tabindex: 0, 'aria-describedby': id }, segment),
-      tip,
-    );
+    const term = html('dfn', { tabindex: 0, 'aria-describedby': id }, segment);
+    return html('span', { class: 'word' }, term, tip);
   });
   return html('p', attributes, ...segments);
 }

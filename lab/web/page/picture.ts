@@ -218,12 +218,11 @@ export class Picture {
     elementById('answer-close').addEventListener('click', () => this.#showReply(''));
     document.addEventListener('keydown', event => this.#onKeyDown(event));
     elementById('help').addEventListener('click', openHelp);
+    const recordInput = () => {
+      this.#lastInputAt = performance.now();
+    };
     for (const eventType of ['pointermove', 'pointerdown', 'keydown', 'input', 'scroll'])
-      addEventListener(eventType, () => this.#recordInput(), { passive: true, capture: true });
-  }
-
-  #recordInput(): void {
-    this.#lastInputAt = performance.now();
+      addEventListener(eventType, recordInput, { passive: true, capture: true });
   }
 
   #onKeyDown(event: KeyboardEvent): void {

@@ -81,8 +81,12 @@ export class Ring {
   }
 
   draw(scene: Scene, pace: number): void {
-    const isNewScene = scene !== this.#scene;
-    if (isNewScene) this.#resetScene(scene);
+    if (scene !== this.#scene) {
+      this.#scene = scene;
+      this.#version = -1;
+      for (const group of this.#flightElements.values()) group.remove();
+      this.#flightElements.clear();
+    }
     if (scene.version !== this.#version) {
       this.#version = scene.version;
       this.#arrange(scene);
@@ -91,13 +95,6 @@ export class Ring {
       drawTimer(elements.timer, scene, scene.nodes.get(id), this.#reducedMotion.matches);
     this.#drawFlights(scene, pace);
     if (pace >= MIN_PACE_FOR_RATES || this.#svg.classList.contains('fast')) this.#drawRates(scene, pace);
-  }
-
-  #resetScene(scene: Scene): void {
-    this.#scene = scene;
-    this.#version = -1;
-    for (const group of this.#flightElements.values()) group.remove();
-    this.#flightElements.clear();
   }
 
   // Nodes.
@@ -146,11 +143,8 @@ export class Ring {
 
   #drawNode(scene: Scene, node: SceneNode): void {
     const { id, process, view } = node;
-    let elements = this.#nodeElements.get(id);
-    if (elements === undefined) {
-      elements = this.#makeNode(id);
-      this.#nodeElements.set(id, elements);
-    }
+    const elements = this.#nodeElements.get(id) ?? this.#makeNode(id);
+    this.#nodeElements.set(id, elements);
     const { x, y } = this.#positionOf(id);
     const isLeader = view?.role === 'leader';
     const role = roleOf(node);
@@ -195,13 +189,7 @@ export class Ring {
       elements.term,
       elements.caption,
     );
-    const choose = () => this.#actions.choose(this.#selectedId === id ? undefined : id);
-    group.addEventListener('click', choose);
-    group.addEventListener('keydown', event => {
-      if (event.key !== 'Enter') return;
-      event.preventDefault();
-      choose();
-    });
+    onActivate(group, () => this.#actions.choose(this.#selectedId === id ? undefined : id));
     this.#nodes.append(group);
     return { ...elements, group };
   }
@@ -225,11 +213,8 @@ export class Ring {
 
   #drawLane(scene: Scene, name: string): void {
     const [from = '', to = ''] = name.split(' ');
-    let lane = this.#lanes.get(name);
-    if (lane === undefined) {
-      lane = this.#makeLane(from, to);
-      this.#lanes.set(name, lane);
-    }
+    const lane = this.#lanes.get(name) ?? this.#makeLane(from, to);
+    this.#lanes.set(name, lane);
     const isCut = scene.cuts.has(name);
     // Both directions are one line, unless one alone is cut.
     const isSymmetric = isCut === scene.cuts.has(`${to} ${from}`);
@@ -259,12 +244,7 @@ export class Ring {
     };
     const title = svg('title', {}, `${from} to ${to}: click to cut this link, or to repair it`);
     const group = svg('g', {}, title, lane.near, lane.far, lane.whole, lane.rate);
-    group.addEventListener('click', () => this.#toggleLink(from, to));
-    group.addEventListener('keydown', event => {
-      if (event.key !== 'Enter') return;
-      event.preventDefault();
-      this.#toggleLink(from, to);
-    });
+    onActivate(group, () => this.#toggleLink(from, to));
     this.#links.append(group);
     return { ...lane, group };
   }
@@ -338,13 +318,8 @@ export class Ring {
       const end = toSvgPoint(event);
       if (Math.hypot(end.x - start.x, end.y - start.y) < 8) return;
       this.#svg.setPointerCapture(event.pointerId);
-      setAttributes(this.#partitionLine, {
-        x1: start.x,
-        y1: start.y,
-        x2: end.x,
-        y2: end.y,
-        visibility: 'visible',
-      });
+      const ends = { x1: start.x, y1: start.y, x2: end.x, y2: end.y };
+      setAttributes(this.#partitionLine, { ...ends, visibility: 'visible' });
     });
     const release = (event: PointerEvent, isCompleted: boolean) => {
       const from = start;
@@ -367,6 +342,16 @@ export class Ring {
     if (sides.every(side => side.length > 0))
       this.#actions.run(`partition ${sides.map(side => side.join(',')).join(' | ')}`);
   }
+}
+
+/** Lets an SVG element respond to a click and to Enter, as a button does. */
+function onActivate(element: SVGElement, action: () => void): void {
+  element.addEventListener('click', action);
+  element.addEventListener('keydown', event => {
+    if (event.key !== 'Enter') return;
+    event.preventDefault();
+    action();
+  });
 }
 
 function roleOf({ id, process, view }: SceneNode): string {
@@ -462,12 +447,7 @@ export function titleOf({ type, term, entries, granted, pre }: InFlightMessage):
 }
 
 /** The messages of the legend, each with the first and the last stage that has it. */
-const LEGEND: readonly (readonly [
-  first: number,
-  last: number,
-  flight: Partial<InFlightMessage>,
-  text: string,
-])[] = [
+const LEGEND: readonly [first: number, last: number, flight: Partial<InFlightMessage>, text: string][] = [
   [5, 8, { type: 'heartbeat' }, 'heartbeat'],
   [2, 3, { type: 'replicate' }, 'change'],
   [2, 3, { type: 'replicated' }, 'written'],

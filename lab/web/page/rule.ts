@@ -39,20 +39,13 @@ export class RulePane {
     const contextLines = innerHeight >= TALL_PAGE_PX ? TALL_CONTEXT_LINES : CONTEXT_LINES;
     const first = Math.max(1, line - contextLines);
     const excerpt = lines.slice(first - 1, line + contextLines);
-    const indent = Math.min(
-      ...excerpt
-        .filter(sourceLine => sourceLine.trim() !== '')
-        .map(sourceLine => /^ */.exec(sourceLine)?.[0].length ?? 0),
-    );
+    const indent = Math.min(...excerpt.map(source => source.search(/\S/)).filter(column => column >= 0));
     const code = excerpt.map((sourceLine, index) => {
       const isDecisionLine = first + index === line;
       return html('span', { class: isDecisionLine ? 'it' : undefined }, `${sourceLine.slice(indent)}\n`);
     });
-    const chapter = html(
-      'a',
-      { href: `lab/web/chapters/${directory}.html`, target: '_blank' },
-      `chapter ${directory?.[0]}`,
-    );
+    const href = `lab/web/chapters/${directory}.html`;
+    const chapter = html('a', { href, target: '_blank' }, `chapter ${directory?.[0]}`);
     const name = html('span', { title: file }, `${file.split('/').at(-1)}:${line}`);
     elementById('rule-place').replaceChildren(name, ' · ', chapter);
     this.#pane.replaceChildren(html('p', {}, text), html('pre', { tabindex: 0 }, html('code', {}, ...code)));

@@ -54,13 +54,10 @@ function showStory(play: ScenarioPlayer, name: string): void {
   const lines = commands
     .slice(Math.max(0, currentIndex - 2), currentIndex + 4)
     .map(({ text, at }) => html('li', { class: at === play.line ? 'it' : undefined }, text));
+  const comment = comments.join(' ') || 'This is a scenario of the tests. It runs the production code.';
   showGuide(
     html('header', {}, select),
-    html(
-      'p',
-      { class: 'seen' },
-      comments.join(' ') || 'This is a scenario of the tests. It runs the production code.',
-    ),
+    html('p', { class: 'seen' }, comment),
     html('ol', { class: 'lines' }, ...lines),
   );
 }

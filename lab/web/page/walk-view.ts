@@ -76,19 +76,12 @@ function tablesOf({ tour, stepIndex: index }: TourProgress): readonly Table[] {
 }
 
 function renderHeader(tour: Tour): HTMLElement {
-  const stages = TOURS.map(({ stage }) =>
-    html(
-      'a',
-      { href: `#tour-${stage}`, 'aria-current': stage === tour.stage ? 'step' : undefined },
-      String(stage),
-    ),
-  );
-  return html(
-    'header',
-    {},
-    html('h2', {}, `Stage ${tour.stage}: ${tour.title}`),
-    html('nav', { 'aria-label': 'Stages' }, ...stages),
-  );
+  const stages = TOURS.map(({ stage }) => {
+    const current = stage === tour.stage ? 'step' : undefined;
+    return html('a', { href: `#tour-${stage}`, 'aria-current': current }, String(stage));
+  });
+  const title = html('h2', {}, `Stage ${tour.stage}: ${tour.title}`);
+  return html('header', {}, title, html('nav', { 'aria-label': 'Stages' }, ...stages));
 }
 
 function renderStageStep(
@@ -104,13 +97,8 @@ function renderStageStep(
     if (phase !== 'seen')
       return [html('p', {}, `The same steps run at stage ${tour.next?.stage} now. Watch …`)];
     const following = TOURS.find(({ stage }) => stage > tour.stage);
-    const continueLinks = following && [
-      link(`#tour-${following.stage}`, `Go on with stage ${following.stage}`),
-    ];
-    return [
-      paragraph(tour.next?.outcome ?? '', { class: 'seen' }),
-      actionRow(...(continueLinks ?? []), restart),
-    ];
+    const links = following ? [link(`#tour-${following.stage}`, `Go on with stage ${following.stage}`)] : [];
+    return [paragraph(tour.next?.outcome ?? '', { class: 'seen' }), actionRow(...links, restart)];
   }
   if (step === undefined) {
     const { next } = tour;
@@ -124,13 +112,8 @@ function renderStageStep(
   const stepCounter = html('small', {}, `${index + 1} of ${tour.steps.length}`);
   if (phase === 'seen') {
     const text = index + 1 < tour.steps.length ? 'Next' : 'Why?';
-    return [
-      renderOutcome(step, walk),
-      actionRow(
-        makeButton(text, () => walk.nextStep(), { class: 'main' }),
-        stepCounter,
-      ),
-    ];
+    const nextButton = makeButton(text, () => walk.nextStep(), { class: 'main' });
+    return [renderOutcome(step, walk), actionRow(nextButton, stepCounter)];
   }
   const intro = index === 0 && phase === 'to do' ? `${tour.intro} ` : '';
   const actions =
@@ -185,11 +168,8 @@ interface ReadingProgress {
   readonly onEnd: () => void;
 }
 
-function startReading(
-  picture: Picture,
-  tour: Tour,
-  { stepsBefore, totalSteps, onEnd }: ReadingProgress,
-): void {
+function startReading(picture: Picture, tour: Tour, progress: ReadingProgress): void {
+  const { stepsBefore, totalSteps, onEnd } = progress;
   const cluster = clusterFor(tour);
   const createWalk = () => new TourProgress(tour, cluster, line => cluster.execute(line));
   const draw = (walk: TourProgress, makeButton: ButtonFactory): Node[] => {
@@ -200,33 +180,23 @@ function startReading(
     }
     const stepCounter = html('small', {}, `${stepsBefore + walk.stepIndex + 1} of ${totalSteps}`);
     const head = html('header', {}, html('h2', {}, tour.title), stepCounter);
-    if (walk.phase === 'seen')
-      return [
-        head,
-        renderOutcome(step, walk),
-        actionRow(makeButton('Next', () => walk.nextStep(), { class: 'main' })),
-      ];
+    if (walk.phase === 'seen') {
+      const nextButton = makeButton('Next', () => walk.nextStep(), { class: 'main' });
+      return [head, renderOutcome(step, walk), actionRow(nextButton)];
+    }
     const intro = walk.stepIndex === 0 ? [paragraph(tour.intro)] : [];
     const actions =
       walk.phase === 'waiting'
         ? html('span', { class: 'wait' }, 'Watch the picture …')
         : makeButton('Do it', () => walk.runStep(), { class: 'main', disabled: !walk.canRunStep });
-    return [
-      head,
-      ...intro,
-      paragraph(step.text),
-      renderQuestion(step.question, walk, makeButton),
-      actionRow(actions),
-    ];
+    const question = renderQuestion(step.question, walk, makeButton);
+    return [head, ...intro, paragraph(step.text), question, actionRow(actions)];
   };
   showWalk(picture, cluster, createWalk, draw, true);
 }
 
-function renderQuestion(
-  { text, answers }: Question,
-  walk: TourProgress,
-  makeButton: ButtonFactory,
-): HTMLElement {
+function renderQuestion(question: Question, walk: TourProgress, makeButton: ButtonFactory): HTMLElement {
+  const { text, answers } = question;
   const isOpen = walk.phase === 'to do';
   const choices = answers.map((choice, index) => {
     const choose = () => {
@@ -240,12 +210,11 @@ function renderQuestion(
 }
 
 /** The result of a step, and whether the reader predicted it. */
-function renderOutcome(
-  { question: { answers, correctIndex: right }, outcome }: TourStep,
-  { guess }: TourProgress,
-): HTMLElement {
+function renderOutcome({ question, outcome }: TourStep, { guess }: TourProgress): HTMLElement {
+  const { answers, correctIndex } = question;
   const text = paragraph(outcome, { class: 'seen' });
-  const verdict = guess === right ? 'As you said.' : `Not quite. The answer is: ${answers[right]}.`;
+  const verdict =
+    guess === correctIndex ? 'As you said.' : `Not quite. The answer is: ${answers[correctIndex]}.`;
   text.prepend(html('b', { class: 'verdict' }, verdict), ' ');
   return text;
 }
