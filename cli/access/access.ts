@@ -128,10 +128,8 @@ it last. Watches and requests are counted per node. If a user has several roles,
       const permissionText =
         'read' in fields ? [`may ${describePermissions(permissions as Omit<RoleStatus, 'role'>)}`] : [];
       const limitText = isLimited ? [`gives each of its users ${describeLimits(limits)}`] : [];
-      await printConfirmation(
-        invocation,
-        `role ${quoteIfNeeded(name)} ${[...permissionText, ...limitText].join(', and ')}`,
-      );
+      const description = [...permissionText, ...limitText].join(', and ');
+      await printConfirmation(invocation, `role ${quoteIfNeeded(name)} ${description}`);
       return 0;
     },
     async remove(invocation, context) {
@@ -213,11 +211,7 @@ export const access = commandGroup(
   },
 );
 
-async function setAccessControl(
-  isOn: boolean,
-  invocation: Invocation,
-  context: CommandContext,
-): Promise<number> {
+async function setAccessControl(isOn: boolean, invocation: Invocation, context: CommandContext) {
   await sendRequest(context, 'access', { on: isOn });
   const description = isOn
     ? 'on: every request needs a user'
@@ -235,12 +229,8 @@ and sessions.`,
   flags: { usage: { type: 'boolean', about: 'also show the keys, bytes, leases and sessions of each user' } },
   async perform(invocation, context) {
     const fields = invocation.flags.usage ? { usage: true } : {};
-    for await (const page of pagesOf<{ users: UserStatus[]; next: unknown }>(
-      context,
-      'users',
-      'after',
-      fields,
-    )) {
+    const pages = pagesOf<{ users: UserStatus[]; next: unknown }>(context, 'users', 'after', fields);
+    for await (const page of pages) {
       for (const { user: name, roles, all, password, ...usage } of context.isJson ? [] : page.users) {
         const cells = [name, all ? 'all' : roles.join(',') || 'no role'];
         if (invocation.flags.usage)

@@ -1,5 +1,5 @@
 import { ClientError, connect } from '../../client/client.ts';
-import type { ConnectedClient, MemberStatus } from '../../client/results.ts';
+import type { ConnectedClient } from '../../client/results.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 import { type CommandContext, clientCommand, pagesOf } from '../program/command-context.ts';
 import { type Invocation, UsageError } from '../program/command-spec.ts';
@@ -7,6 +7,8 @@ import { printError, printTable } from '../program/output.ts';
 import { formatLocalTime } from '../program/times.ts';
 
 const MEMBER_TIMEOUT_MS = 1_500;
+
+type ClientRow = ConnectedClient & { readonly node: string };
 
 interface ClientsPage {
   readonly node: string;
@@ -35,13 +37,13 @@ With access control, this needs a role with --cluster. Exits with 3 if a member 
         `clients: unknown member ${JSON.stringify(escapeInvisible(nodeId ?? ''))}: the members are ${ids}`,
       );
     }
-    const rows: (ConnectedClient & { readonly node: string })[] = [];
+    const rows: ClientRow[] = [];
     let unreachableCount = 0;
     for (const member of selected) {
       try {
         // The address that the user has given may be the only way to this node.
         const fetched =
-          member.id === node ? fetchClients(context) : fetchClientsAt(member, invocation, context);
+          member.id === node ? fetchClients(context) : fetchClientsAt(member.address, invocation, context);
         for (const client of await fetched) rows.push(client);
       } catch (error) {
         if (!(error instanceof ClientError) || error.code === 'DENIED') throw error;
@@ -55,15 +57,8 @@ With access control, this needs a role with --cluster. Exits with 3 if a member 
   },
 });
 
-async function fetchClientsAt(
-  { address }: Pick<MemberStatus, 'address'>,
-  invocation: Invocation,
-  context: CommandContext,
-) {
-  const client = connect(address, {
-    failFast: true,
-    timeout: Number(invocation.flags.timeout ?? MEMBER_TIMEOUT_MS),
-  });
+async function fetchClientsAt(address: string, { flags }: Invocation, context: CommandContext) {
+  const client = connect(address, { failFast: true, timeout: Number(flags.timeout ?? MEMBER_TIMEOUT_MS) });
   try {
     return await fetchClients({ ...context, client });
   } finally {
@@ -72,7 +67,7 @@ async function fetchClientsAt(
 }
 
 async function fetchClients(context: CommandContext) {
-  const connected: (ConnectedClient & { readonly node: string })[] = [];
+  const connected: ClientRow[] = [];
   for await (const { node, clients } of pagesOf<ClientsPage>(context, 'clients', 'from'))
     connected.push(...clients.map(client => ({ ...client, node })));
   return connected;
@@ -80,9 +75,7 @@ async function fetchClients(context: CommandContext) {
 
 const HEADING = ['NODE', 'ADDRESS', 'USER', 'SINCE', 'REQUESTS', 'WATCHES'];
 
-function toRow(client: ConnectedClient & { readonly node: string }): string[] {
-  const { node, address, user, since, rate, watches } = client;
-  return [node, address, user ?? '-', formatLocalTime(since), `${rate}/s`, String(watches)].map(
-    escapeInvisible,
-  );
+function toRow({ node, address, user, since, rate, watches }: ClientRow): string[] {
+  const cells = [node, address, user ?? '-', formatLocalTime(since), `${rate}/s`, String(watches)];
+  return cells.map(escapeInvisible);
 }

@@ -78,11 +78,8 @@ grows. A large store may need a longer timeout:
   raftline snapshot --address 10.0.0.1:7001 --timeout 60000`,
   async perform(invocation, context) {
     const { index, term } = await sendRequest<SnapshotReply>(context, 'snapshot', {});
-    if (!invocation.flags.json) {
-      await print(
-        `${context.client.address}: a snapshot replaces the log up to entry ${index} of term ${term}`,
-      );
-    }
+    const message = `a snapshot replaces the log up to entry ${index} of term ${term}`;
+    if (!invocation.flags.json) await print(`${context.client.address}: ${message}`);
     return 0;
   },
 });
@@ -98,11 +95,7 @@ over. If that takes longer than an election timeout, the transfer is aborted and
   arity: [0, 1],
   async perform(invocation, context) {
     const [to] = invocation.args;
-    const { leader } = await sendRequest<TransferReply>(
-      context,
-      'transfer-leader',
-      to === undefined ? {} : { to },
-    );
+    const { leader } = await sendRequest<TransferReply>(context, 'transfer-leader', { to });
     if (!invocation.flags.json) await print(`${leader.id} at ${leader.address} leads`);
     return 0;
   },

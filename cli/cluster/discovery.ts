@@ -2,13 +2,15 @@ import { setTimeout as wait } from 'node:timers/promises';
 import { type Client, type ClientOptions, connect, RaftlineError } from '../../client/client.ts';
 import { DataDirectory } from '../../src/disk/data-directory.ts';
 import { REAL_FILE_SYSTEM } from '../../src/disk/file-system.ts';
-import type { Security } from '../../src/net/security.ts';
 import { queryNode } from '../../src/peers/query-node.ts';
 import { isNodeId, NODE_ID_RULE, type NodeAddress } from '../../src/wire/address.ts';
-import { failure, rejectRequest } from '../../src/wire/errors.ts';
+import { rejectRequest } from '../../src/wire/errors.ts';
 import { CONNECTION_FLAGS, type Command, type Invocation } from '../program/command-spec.ts';
 import { exitOnOutputError, print, printError } from '../program/output.ts';
-import { joinCluster } from './join.ts';
+import { type JoinOptions, joinCluster } from './join.ts';
+
+/** The first argument has the address. */
+const { address: _address, ...REGISTRY_FLAGS } = CONNECTION_FLAGS;
 
 export const discover: Command = {
   name: 'discover',
@@ -19,17 +21,15 @@ is an initial voter (founder) or joined later (latecomer), and whether it is up 
 
   raftline discover 10.0.0.1:7001/orders`,
   flags: {
-    ...withoutAddress(CONNECTION_FLAGS),
+    ...REGISTRY_FLAGS,
     json: { type: 'boolean', about: 'print a JSON object for each node' },
   },
   arity: [1, 1],
   async run({ args: [name = ''], flags }: Invocation): Promise<number> {
     exitOnOutputError();
     const discoveryTarget = parseDiscoveryTarget(name);
-    const registry = new Registry(
-      discoveryTarget,
-      typeof flags.timeout === 'number' ? { timeout: flags.timeout } : {},
-    );
+    const options = typeof flags.timeout === 'number' ? { timeout: flags.timeout } : {};
+    const registry = new Registry(discoveryTarget, options);
     try {
       const discovered = await registry.listWithStatus();
       for (const node of discovered)
@@ -42,28 +42,16 @@ is an initial voter (founder) or joined later (latecomer), and whether it is up 
   },
 };
 
-/** Removes `--address`, since the first argument has the address. */
-function withoutAddress({ address, ...others }: typeof CONNECTION_FLAGS): typeof CONNECTION_FLAGS {
-  return others;
-}
-
 function formatNode({ id, address, isFounder, isUp }: DiscoveredNode): string {
   return [id, address, isFounder ? 'founder' : 'latecomer', isUp ? 'up' : 'down'].join('\t');
 }
 
-export interface DiscoveryOptions {
+export interface DiscoveryOptions
+  extends Pick<JoinOptions, 'self' | 'log' | 'signal' | 'security' | 'proxy'> {
   readonly discoveryTarget: DiscoveryTarget;
   /** The number of initial voters. */
   readonly size: number;
-  /** This running node, with the address at which the others connect to it. */
-  readonly self: NodeAddress;
   readonly data: string;
-  /** Reports progress. The text follows the name of the node. */
-  readonly log: (text: string) => void;
-  readonly signal: AbortSignal;
-  readonly security?: Security | undefined;
-  /** The HTTP proxy for connections to other nodes, if there is one. */
-  readonly proxy?: string | undefined;
 }
 
 /**
@@ -75,10 +63,8 @@ export async function formCluster(options: DiscoveryOptions): Promise<void> {
   const { discoveryTarget, self, data, signal, security } = options;
   // With TLS, the registry and this node must trust each other, so they need the same CA.
   const isEncrypted = /^\s*(?:raftline|grpc)s:/i.test(discoveryTarget.addresses);
-  const registry = new Registry(
-    discoveryTarget,
-    isEncrypted && security?.tls ? { tls: security.tls.files } : {},
-  );
+  const tlsOption = isEncrypted && security?.tls ? { tls: security.tls.files } : {};
+  const registry = new Registry(discoveryTarget, tlsOption);
   try {
     const { cluster, instance = '' } = new DataDirectory(REAL_FILE_SYSTEM, data).readIdentity() ?? {};
     const presence = registry.keepAlive(self, signal);
@@ -89,11 +75,7 @@ export async function formCluster(options: DiscoveryOptions): Promise<void> {
   }
 }
 
-async function bootstrapOrJoin(
-  registry: Registry,
-  instance: string,
-  options: DiscoveryOptions,
-): Promise<void> {
+async function bootstrapOrJoin(registry: Registry, instance: string, options: DiscoveryOptions) {
   const { discoveryTarget, size, self, log, signal, security, proxy } = options;
   const registered: RegisteredNode = { ...self, instance };
   await retryTransientErrors(() => registry.agreeOnSize(size), signal);
@@ -102,7 +84,7 @@ async function bootstrapOrJoin(
     log(`waits for other nodes: ${registeredCount} of ${size} have registered as ${discoveryTarget.token}`);
   const founders = await registry.waitForFounders(size, logWaiting, signal);
   if (founders.some(({ id }) => id === self.id)) {
-    await bootstrapCluster(self, founders, options);
+    await bootstrapCluster(founders, options);
     log(`begins a cluster of ${founders.map(({ id }) => id).join(', ')}`);
   } else {
     const seeds = founders.map(({ address }) => address);
@@ -112,10 +94,10 @@ async function bootstrapOrJoin(
 
 /** Each founder bootstraps itself, with the same list. */
 async function bootstrapCluster(
-  self: NodeAddress,
   founders: readonly RegisteredNode[],
-  { signal, security }: DiscoveryOptions,
+  options: DiscoveryOptions,
 ): Promise<void> {
+  const { self, signal, security } = options;
   const nodes = Object.fromEntries(founders.map(({ id, address }) => [id, address]));
   const instances = Object.fromEntries(founders.map(({ id, instance }) => [id, instance]));
   await retryTransientErrors(async () => {
@@ -190,9 +172,7 @@ export class Registry {
         existing?.address === address
           ? 'with data that this directory does not have: a node that lost its data must not come back under its id'
           : 'by another node, or from another address';
-      throw new RaftlineError(
-        failure('CLUSTER_MISMATCH', `${conflict}, ${reason}; give this node a new --id`),
-      );
+      rejectRequest('CLUSTER_MISMATCH', `${conflict}, ${reason}; give this node a new --id`);
     }
   }
 
@@ -302,10 +282,8 @@ export function parseDiscoveryTarget(text: string): DiscoveryTarget {
   const slashIndex = text.lastIndexOf('/');
   const token = text.slice(slashIndex + 1);
   if (slashIndex < 1 || !isNodeId(token)) {
-    rejectRequest(
-      'BAD_REQUEST',
-      `${JSON.stringify(text)} is not host:port/TOKEN, with a token of ${NODE_ID_RULE}`,
-    );
+    const message = `${JSON.stringify(text)} is not host:port/TOKEN, with a token of ${NODE_ID_RULE}`;
+    rejectRequest('BAD_REQUEST', message);
   }
   return { addresses: text.slice(0, slashIndex), token };
 }

@@ -116,15 +116,11 @@ function nodeSender(options: JoinOptions): SendRequest {
   return async (op, fields = {}, timeout = REQUEST_TIMEOUT_MS) => {
     let lastError: unknown;
     const login = user && { user: user.user, password: user.password() };
-    for (const address of targets.addresses) {
-      const node = { address: formatAddress(address) };
+    const request = { op, ...fields, timeout };
+    const via = { security, proxy, login, signal };
+    for (const address of targets.addresses.map(formatAddress)) {
       try {
-        const outcome = await queryNode(node, { op, ...fields, timeout }, timeout + REPLY_GRACE_MS, {
-          security,
-          proxy,
-          login,
-          signal,
-        });
+        const outcome = await queryNode({ address }, request, timeout + REPLY_GRACE_MS, via);
         if (outcome.ok) return outcome;
         throw new RaftlineError(outcome.error);
       } catch (error) {
@@ -160,18 +156,9 @@ async function statusAt(address: string, options: JoinOptions): Promise<Success 
   const user = hasNodeCredentials(options) ? undefined : parseTargets(options.seeds).login;
   const login = user && { user: user.user, password: user.password() };
   const proxy = address === self.address ? undefined : options.proxy;
-  const request = { op: 'status' };
-  const status = await queryNode({ address }, request, STATUS_TIMEOUT_MS, {
-    security,
-    proxy,
-    login,
-    signal,
-  }).catch(outcomeOfError);
+  const via = { security, proxy, login, signal };
+  const status = await queryNode({ address }, { op: 'status' }, STATUS_TIMEOUT_MS, via).catch(outcomeOfError);
   return status.ok ? status : undefined;
-}
-
-async function fetchMembers(send: SendRequest): Promise<readonly MemberStatus[]> {
-  return ((await send('members')) as unknown as MembersReply).members;
 }
 
 /** Whether another attempt may succeed. A membership change that has not finished may always be repeated. */
@@ -207,7 +194,7 @@ class JoinProcedure {
   async advance(): Promise<boolean> {
     const { self, wantsVote } = this.#options;
     const { id, address } = self;
-    const members = await fetchMembers(this.#send);
+    const { members } = (await this.#send('members')) as unknown as MembersReply;
     const ownMember = members.find(member => member.id === id);
     if (this.#pendingStep?.isDone(ownMember) === true) this.#completeStep();
     if (ownMember === undefined) await assertNotRemoved(this.#send, this.#options);

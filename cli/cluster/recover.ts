@@ -220,24 +220,21 @@ async function printRecoveryPlan(
   const { voters, nodes } = configuration;
   const others = Object.keys(nodes).filter(id => id !== node);
   const uncommittedCount = index - commit;
-  const lines = [
+  await print(
     `${node} at ${getOwn(nodes, node)}, of cluster ${cluster}; its voters are ${voters.join(', ')}.`,
+  );
+  await print(
     `Its log ends with entry ${index} of term ${term}; it knows that the entries up to ${commit} are committed.`,
-    ...(uncommittedCount > 0
-      ? [
-          `${formatCount(uncommittedCount, 'entry', 'entries')} after that may or may not have been committed: all are kept.`,
-        ]
-      : []),
-    ...(isOnlyVoter
-      ? []
-      : [`Changes that only other nodes have are lost. This node cannot know whether there are any.`]),
-    ...(isOnlyVoter && others.length === 0
-      ? []
-      : [
-          `Removed from the cluster: ${others.join(', ') || 'no other node'}. Never start a removed node again with its old data.`,
-        ]),
-  ];
-  for (const line of lines) await print(line);
+  );
+  if (uncommittedCount > 0) {
+    const entries = formatCount(uncommittedCount, 'entry', 'entries');
+    await print(`${entries} after that may or may not have been committed: all are kept.`);
+  }
+  if (!isOnlyVoter)
+    await print('Changes that only other nodes have are lost. This node cannot know whether there are any.');
+  if (isOnlyVoter && others.length === 0) return;
+  const removed = others.join(', ') || 'no other node';
+  await print(`Removed from the cluster: ${removed}. Never start a removed node again with its old data.`);
 }
 
 /**

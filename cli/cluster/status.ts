@@ -154,18 +154,13 @@ const EMPTY_CELL = '–';
 
 export function formatStatus(seedStatus: StatusReply, probes: readonly MemberProbe[]): string {
   const [head = '', ...rows] = formatTable(seedStatus, probes).map(escapeInvisible);
-  const findingLines = collectFindings(seedStatus, probes).map(escapeInvisible);
-  if (!isClusterAvailable(seedStatus, probes))
-    for (const [index, finding] of findingLines.entries()) findingLines[index] = colourise('bad', finding);
+  const findings = collectFindings(seedStatus, probes).map(escapeInvisible);
+  const findingLines = isClusterAvailable(seedStatus, probes)
+    ? findings
+    : findings.map(line => colourise('bad', line));
   const members = rows.map(row => (row.endsWith(' NO') ? colourise('bad', row) : row));
-  return [
-    escapeInvisible(formatHeading(seedStatus)),
-    '',
-    colourise('heading', head),
-    ...members,
-    '',
-    ...findingLines,
-  ].join('\n');
+  const heading = escapeInvisible(formatHeading(seedStatus));
+  return [heading, '', colourise('heading', head), ...members, '', ...findingLines].join('\n');
 }
 
 function formatHeading(seedStatus: StatusReply): string {
@@ -259,10 +254,7 @@ function spareVoters(leader: StatusReply, responding: readonly RespondingMember[
 }
 
 /** Describes the effect of stuck voters on writes, unless the leader's notice already does. */
-function stuckVoterFindings(
-  responding: readonly RespondingMember[],
-  leader: StatusReply | undefined,
-): string[] {
+function stuckVoterFindings(responding: readonly RespondingMember[], leader?: StatusReply): string[] {
   if (leader === undefined || isCommitStalled(leader)) return [];
   const stuck = stuckVoters(leader, responding);
   const spareCount = spareVoters(leader, responding);
@@ -314,19 +306,12 @@ export function collectFindings(seedStatus: StatusReply, probes: readonly Member
   if (problems.length > 0) return [...problems, ...holdNotes];
   const membersNote = probes.length === 1 ? 'the only member answers' : `all ${probes.length} members answer`;
   const healthyMessage = `All is well: ${membersNote}, and ${leader?.node ?? hiddenLeaderId} leads.`;
-  return [
-    healthyMessage,
-    ...holdNotes,
-    ...hiddenStatusFindings(probes),
-    ...faultToleranceFindings(countVoters(probes, responding).voters),
-  ];
+  const toleranceNotes = faultToleranceFindings(countVoters(probes, responding).voters);
+  return [healthyMessage, ...holdNotes, ...hiddenStatusFindings(probes), ...toleranceNotes];
 }
 
 /** What a node without a cluster waits for, and where there is data. */
-function uninitialisedFindings(
-  { node, notice, lost }: StatusReply,
-  probes: readonly MemberProbe[],
-): string[] {
+function uninitialisedFindings({ node, notice, lost }: StatusReply, probes: readonly MemberProbe[]) {
   const ownNotices =
     notice === undefined
       ? [`${node} belongs to no cluster yet: send it init, or start it with --nodes`]
@@ -510,10 +495,7 @@ function leaderHearsMajority({ node, members }: StatusReply, probes: readonly Me
 }
 
 /** Members that this machine can reach but the leader cannot, which indicates a network partition. */
-function partitionFindings(
-  responding: readonly RespondingMember[],
-  leader: StatusReply | undefined,
-): string[] {
+function partitionFindings(responding: readonly RespondingMember[], leader?: StatusReply): string[] {
   if (leader === undefined) return [];
   const respondingIds = new Set(responding.map(({ member }) => member.id));
   const lost = leader.members.filter(({ id, active }) => active === false && respondingIds.has(id));
@@ -547,10 +529,7 @@ function divergenceFindings(responding: readonly RespondingMember[]): string[] {
   });
 }
 
-function leadershipFindings(
-  responding: readonly RespondingMember[],
-  leader: StatusReply | undefined,
-): string[] {
+function leadershipFindings(responding: readonly RespondingMember[], leader?: StatusReply): string[] {
   if (leader === undefined) return ['No member that answers is the leader: writes wait until there is one.'];
   return responding.flatMap(({ status }) => {
     if (status.leader?.id === leader.node) return [];

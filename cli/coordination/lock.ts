@@ -84,7 +84,9 @@ until it is done and exit with 0. If it fails, the next one tries, up to 3 attem
       if (invocation.flags.once !== undefined) return runOnce(name, invocation, context, stopSignal, labels);
       const handle = await acquireLock(name, invocation, context, stopSignal);
       if (typeof handle === 'number') return handle;
-      return runWhileHeld(invocation, handle, stopSignal, labels).finally(() => releaseQuietly(handle));
+      return runWhileHeld(invocation, handle, stopSignal, labels).finally(() =>
+        handle[Symbol.asyncDispose](),
+      );
     });
   },
 });
@@ -209,11 +211,6 @@ async function runWhileHeld(
   return handle.lost.aborted ? EXIT_LOCK_LOST : status;
 }
 
-/** A failure is reported when the client is closed. */
-async function releaseQuietly(handle: Lock | Leadership): Promise<void> {
-  await ('release' in handle ? handle.release() : handle.resign()).catch(() => {});
-}
-
 export const elect = clientCommand({
   name: 'elect',
   staysConnected: true,
@@ -252,17 +249,15 @@ The exit status is 3 if leadership is lost because the lease could not be renewe
         throw error;
       }
       const subject = `the leadership of ${quoteIfNeeded(name)}`;
+      const labels = { commandName: 'elect', subject };
       if (hasCommand)
-        return runWhileHeld(invocation, leadership, stopSignal, { commandName: 'elect', subject }).finally(
-          () => releaseQuietly(leadership),
+        return runWhileHeld(invocation, leadership, stopSignal, labels).finally(
+          leadership[Symbol.asyncDispose],
         );
       const { key, fence, lost } = leadership;
+      const confirmation = `${quoteIfNeeded(value)} leads ${quoteIfNeeded(name)}, fence ${fence}`;
       if (invocation.flags.json) await print(JSON.stringify({ name, value, key, fence }));
-      else
-        await printConfirmation(
-          invocation,
-          `${quoteIfNeeded(value)} leads ${quoteIfNeeded(name)}, fence ${fence}`,
-        );
+      else await printConfirmation(invocation, confirmation);
       await whenAborted(AbortSignal.any([stopSignal, lost]));
       await leadership.resign().catch(() => {});
       if (!lost.aborted) return 0;
@@ -272,17 +267,11 @@ The exit status is 3 if leadership is lost because the lease could not be renewe
   },
 });
 
-async function printLeader(
-  name: string,
-  invocation: Invocation,
-  { client, signal }: CommandContext,
-): Promise<number> {
+async function printLeader(name: string, invocation: Invocation, context: CommandContext): Promise<number> {
+  const { client, signal } = context;
   const leader = await client.leader(name, signal && { signal });
-  if (leader === null)
-    return reportNoResult(
-      invocation,
-      `elect ${quoteIfNeeded(name)} at ${client.address}: there is no leader`,
-    );
+  const subject = `elect ${quoteIfNeeded(name)} at ${client.address}`;
+  if (leader === null) return reportNoResult(invocation, `${subject}: there is no leader`);
   await print(invocation.flags.json ? JSON.stringify({ name, ...leader }) : leader.value);
   return 0;
 }

@@ -196,14 +196,12 @@ function runHealthCheck(check: string, timeout: number, signal: AbortSignal): Pr
         // The check has already ended.
       }
     };
-    const timer = setTimeout(
-      () => {
-        problem = `timed out after ${timeout / 1_000} s`;
-        killCheck();
-        warnOfOrphans('register');
-      },
-      Math.min(timeout, MAX_TIMER_MS),
-    );
+    const onTimeout = () => {
+      problem = `timed out after ${timeout / 1_000} s`;
+      killCheck();
+      warnOfOrphans('register');
+    };
+    const timer = setTimeout(onTimeout, Math.min(timeout, MAX_TIMER_MS));
     signal.addEventListener('abort', killCheck);
     const done = (exitProblem: string | undefined) => {
       clearTimeout(timer);
@@ -269,11 +267,9 @@ instance is registered ("up" and the same fields) or removed ("down" and its id)
       }
       await serviceList.ready;
       const instances = serviceList.list();
+      const subject = `services ${quoteIfNeeded(service)} at ${context.client.address}`;
       if (instances.length === 0)
-        return reportNoResult(
-          invocation,
-          `services ${quoteIfNeeded(service)} at ${context.client.address}: no instances are registered`,
-        );
+        return reportNoResult(invocation, `${subject}: no instances are registered`);
       if (json) for (const instance of instances) await print(JSON.stringify(instance));
       else await printTable(['ID', 'ADDRESS', 'META'], instances.map(instanceColumns));
       return 0;
@@ -290,10 +286,7 @@ async function listServices(invocation: Invocation, { client, signal }: CommandC
   if (invocation.flags.json)
     for (const [service, instances] of counts) await print(JSON.stringify({ service, instances }));
   else {
-    const rows = counts.map(([service, instances]) => [
-      quoteIfNeeded(service),
-      formatCount(instances, 'instance'),
-    ]);
+    const rows = counts.map(([service, count]) => [quoteIfNeeded(service), formatCount(count, 'instance')]);
     await printTable(['SERVICE', 'INSTANCES'], rows);
   }
   return 0;

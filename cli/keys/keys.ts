@@ -268,12 +268,8 @@ or stays without one. --window also makes an existing key expire, which is what 
     const delta = /^[+-]?\d+$/.test(arg) ? Number(arg) : Number.NaN;
     if (!Number.isSafeInteger(delta))
       throw new UsageError(`add: BY must be an integer within ±(2^53-1), not ${quoteIfNeeded(arg)}`);
-    const { value } = await sendRequest<Entry>(context, 'add', {
-      key,
-      by: delta,
-      ttl: invocation.flags.ttl,
-      window: invocation.flags.window,
-    });
+    const { ttl, window } = invocation.flags;
+    const { value } = await sendRequest<Entry>(context, 'add', { key, by: delta, ttl, window });
     if (!invocation.flags.json) await print(String(value));
     return 0;
   },
@@ -303,18 +299,13 @@ such as "" or "/" requires --yes, because it may come from an unset variable.
     const reply = await sendRequest<RemoveReply>(context, 'remove', prefix ? { prefix: key } : { key });
     if (reply.removed === 0) {
       const { client } = context;
-      const notFoundMessage = prefix
+      const reason = prefix
         ? `no key begins with ${quoteIfNeeded(key)}`
         : `there is no such key${await similarKeysHint(key, invocation, client)}`;
-      return reportNoResult(
-        invocation,
-        `remove ${quoteIfNeeded(key)} at ${client.address}: ${notFoundMessage}`,
-      );
+      return reportNoResult(invocation, `remove ${quoteIfNeeded(key)} at ${client.address}: ${reason}`);
     }
-    await printConfirmation(
-      invocation,
-      prefix ? `${formatCount(reply.removed, 'key')} removed` : `${quoteIfNeeded(key)} is removed`,
-    );
+    const subject = prefix ? formatCount(reply.removed, 'key') : `${quoteIfNeeded(key)} is`;
+    await printConfirmation(invocation, `${subject} removed`);
     return 0;
   },
 });
@@ -376,13 +367,8 @@ verbatim. With --depth, deeper keys are collapsed into their directory, which en
       isEmpty &&= (page.entries ?? page.keys ?? []).length === 0;
     }
     const fallback = toggleLeadingSlash(prefix);
-    if (
-      isEmpty &&
-      containsName(prefix) &&
-      !stale &&
-      !invocation.flags.quiet &&
-      (await hasKeys(fallback, context.client))
-    )
+    const needsHint = isEmpty && containsName(prefix) && !stale && !invocation.flags.quiet;
+    if (needsHint && (await hasKeys(fallback, context.client)))
       printError(
         `list ${quoteIfNeeded(prefix)}: no key begins with it, but some begin with ${quoteIfNeeded(fallback)}`,
       );
@@ -438,18 +424,13 @@ in one revision; otherwise the "else" operations do. Prints each result as a lin
     const reply = await sendRequest<TxnReply>(context, 'txn', fields);
     if (!invocation.flags.json) {
       for (const result of reply.results) await print(JSON.stringify(result));
+      const outcome = fields.else === undefined ? ', and nothing was done' : '; "else" was done';
       if (!reply.succeeded)
-        printError(
-          `txn at ${context.client.address}: the conditions do not hold${describeElseBranch(fields)}`,
-        );
+        printError(`txn at ${context.client.address}: the conditions do not hold${outcome}`);
     }
     return reply.succeeded ? 0 : 1;
   },
 });
-
-function describeElseBranch(fields: Readonly<Record<string, unknown>>): string {
-  return fields.else === undefined ? ', and nothing was done' : '; "else" was done';
-}
 
 function parseTxn(text: string): Readonly<Record<string, unknown>> {
   let input: unknown;

@@ -40,15 +40,15 @@ are never touched. If an application keeps writing the old names, those keys are
   arity: [2, 2],
   async perform(invocation, { client }) {
     const { flags } = invocation;
-    const mover = new KeyMover(client, parseMoveArgs(invocation.args), flags.overwrite === true);
-    const { from, to } = mover;
+    const [from = '', to = ''] = invocation.args;
+    checkNames(from, to);
+    const mover = new KeyMover(client, from, to, flags.overwrite === true);
     const progress = new ProgressReporter(flags.progress === true);
     const { keys, taken } = await mover.scan();
-    if (keys === 0)
-      return reportNoResult(
-        invocation,
-        `move: there is no key ${quoteIfNeeded(from)}${endsWithName(from) ? ', and none below it' : '…'}`,
-      );
+    if (keys === 0) {
+      const suffix = endsWithName(from) ? ', and none below it' : '…';
+      return reportNoResult(invocation, `move: there is no key ${quoteIfNeeded(from)}${suffix}`);
+    }
     if (taken.length > 0 && !flags.overwrite) {
       const message = `${formatCount(taken.length, 'key')} would be replaced, such as ${quoteIfNeeded(taken[0] ?? '')}`;
       return reportNoResult(invocation, `move: ${message}; nothing was renamed (--overwrite replaces them)`);
@@ -72,26 +72,18 @@ are never touched. If an application keeps writing the old names, those keys are
     progress.end();
     const revisionText =
       totals.revisions === 1 ? `revision ${totals.rev}` : formatCount(totals.revisions, 'revision');
+    const message = `renamed from ${quoteIfNeeded(from)} to ${quoteIfNeeded(to)} in ${revisionText}`;
     if (flags.json) await print(JSON.stringify(totals));
-    else
-      await printConfirmation(
-        invocation,
-        `${formatCount(totals.moved, 'key')} renamed from ${quoteIfNeeded(from)} to ${quoteIfNeeded(to)} in ${revisionText}`,
-      );
+    else await printConfirmation(invocation, `${formatCount(totals.moved, 'key')} ${message}`);
     const { keys: remainingKeys } = await mover.scan();
     if (remainingKeys === 0) return 0;
-    const message = `${formatCount(remainingKeys, 'key')} with old names were written during the move, and still exist`;
-    return reportNoResult(
-      invocation,
-      `move: ${message}: switch your applications to ${quoteIfNeeded(to)}, and run it again`,
-    );
+    const problem = `${formatCount(remainingKeys, 'key')} with old names were written during the move, and still exist`;
+    const hint = `switch your applications to ${quoteIfNeeded(to)}, and run it again`;
+    return reportNoResult(invocation, `move: ${problem}: ${hint}`);
   },
 });
 
-function parseMoveArgs([from = '', to = '']: readonly string[]): {
-  readonly from: string;
-  readonly to: string;
-} {
+function checkNames(from: string, to: string): void {
   if (endsWithName(from) !== endsWithName(to))
     throw new UsageError('move: end both names with a slash, or neither: /a/ /b/ or /a /b');
   const [fromPrefix, toPrefix] = [keyPrefix(from), keyPrefix(to)];
@@ -99,7 +91,6 @@ function parseMoveArgs([from = '', to = '']: readonly string[]): {
     throw new UsageError(
       `move: ${quoteIfNeeded(from)} and ${quoteIfNeeded(to)} overlap: move the keys to a third name first`,
     );
-  return { from, to };
 }
 
 class KeyMover {
@@ -108,11 +99,7 @@ class KeyMover {
   readonly #client: Client;
   readonly #overwrites: boolean;
 
-  constructor(
-    client: Client,
-    { from, to }: { readonly from: string; readonly to: string },
-    overwrites: boolean,
-  ) {
+  constructor(client: Client, from: string, to: string, overwrites: boolean) {
     this.from = from;
     this.to = to;
     this.#client = client;
@@ -138,9 +125,8 @@ class KeyMover {
 
   /** Renames all keys. Yields each revision, with the number of keys in it. */
   async *run(): AsyncGenerator<{ readonly moved: number; readonly rev: number }> {
-    for await (const batch of batchesOf(this.#listEntries(this.from, true), entry =>
-      this.#writesFor(entry),
-    )) {
+    const entries = this.#listEntries(this.from, true);
+    for await (const batch of batchesOf(entries, entry => this.#writesFor(entry))) {
       const step = await this.#moveBatch(batch);
       if (step !== undefined) yield step;
     }

@@ -30,20 +30,17 @@ function withoutHash(name: string, value: unknown): unknown {
 }
 
 class BufferedOutput {
-  #buffered: string[] = [];
-  #size = 0;
+  #buffered = '';
 
   writeLine(text: string): void {
-    this.#buffered.push(text, '\n');
-    this.#size += text.length + 1;
+    this.#buffered += `${text}\n`;
   }
 
   /** Writes the buffer if it exceeds `minChars`, and waits until it is written. */
   async flush(minChars = 0): Promise<void> {
-    if (this.#size <= minChars) return;
-    const text = this.#buffered.join('');
-    this.#buffered = [];
-    this.#size = 0;
+    const text = this.#buffered;
+    if (text.length <= minChars) return;
+    this.#buffered = '';
     await new Promise<void>(resolve => {
       process.stdout.write(text, () => resolve());
     });

@@ -27,15 +27,10 @@ export function serveParentObserver(internals: NodeInspector): void {
 }
 
 function isObserveRequest(message: unknown): message is ReportRequest {
-  return (
-    typeof message === 'object' && message !== null && 'raftline' in message && message.raftline === 'look'
-  );
+  return (message as Partial<ReportRequest> | null)?.raftline === 'look';
 }
 
-function startReporting(
-  internals: NodeInspector,
-  { every: intervalMs, isDetailed }: ReportRequest,
-): NodeJS.Timeout {
+function startReporting(internals: NodeInspector, { every, isDetailed }: ReportRequest): NodeJS.Timeout {
   let messages: NodeReport['messages'][number][] = [];
   let counts: Record<string, number> = {};
   let lastViewJson = '';
@@ -63,5 +58,5 @@ function startReporting(
     messages = [];
     counts = {};
   };
-  return setInterval(sendReport, intervalMs).unref();
+  return setInterval(sendReport, every).unref();
 }

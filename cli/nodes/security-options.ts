@@ -36,6 +36,10 @@ export const SECURITY_FLAGS: Readonly<Record<string, Flag>> = {
   },
 };
 
+export function rejectOption(message: string): never {
+  rejectRequest('BAD_REQUEST', message);
+}
+
 interface ListenConfig {
   readonly id: string;
   readonly listen: Address;
@@ -52,19 +56,12 @@ export function readSecurity({ flags }: Invocation, { id, listen, hasPeers }: Li
   const tls = readTls(flags);
   const secretFile = flags['secret-file'] === undefined ? undefined : String(flags['secret-file']);
   if (secretFile !== undefined && !hasPeers)
-    rejectRequest(
-      'BAD_REQUEST',
-      '--secret-file has no effect at this stage, which runs a single node: remove it',
-    );
+    rejectOption('--secret-file has no effect at this stage, which runs a single node: remove it');
   if (secretFile !== undefined && tls !== undefined && !tls.isOptional) {
     const message = '--secret-file has no effect with TLS, where certificates authenticate the nodes';
-    rejectRequest(
-      'BAD_REQUEST',
-      `${message}: remove it, or add --tls-optional while the cluster migrates to TLS`,
-    );
+    rejectOption(`${message}: remove it, or add --tls-optional while the cluster migrates to TLS`);
   }
-  if (isInsecure && tls?.clientAuth)
-    rejectRequest('BAD_REQUEST', '--insecure and --tls-client-auth are mutually exclusive');
+  if (isInsecure && tls?.clientAuth) rejectOption('--insecure and --tls-client-auth are mutually exclusive');
   const authenticatesPeers = (tls !== undefined && !tls.isOptional) || secretFile !== undefined;
   if (!isLoopback(listen.host) && !authenticatesPeers && !isInsecure)
     rejectUnprotectedListener(formatAddress(listen), hasPeers);
@@ -83,8 +80,7 @@ function readTls(flags: Invocation['flags']): TlsOptions | undefined {
     return undefined;
   if (cert === undefined || key === undefined || ca === undefined) {
     const missing = names.filter(name => flags[name] === undefined).map(name => `--${name}`);
-    rejectRequest(
-      'BAD_REQUEST',
+    rejectOption(
       `${missing.join(' and ')} missing: TLS requires all three options; raftline certs creates the files`,
     );
   }
@@ -109,8 +105,7 @@ function rejectUnprotectedListener(address: string, hasPeers: boolean): never {
     ? '. To upgrade a running cluster that has neither, start each node with --secret-file and --insecure first (docs/guides/upgrades.md, "Upgrading from 0.1.0")'
     : '';
   const message = `other machines can reach ${address}, ${risk}`;
-  rejectRequest(
-    'BAD_REQUEST',
+  rejectOption(
     `${message}: ${hint}; or start it with --insecure, if you trust everyone who can reach it${upgradeHint}`,
   );
 }

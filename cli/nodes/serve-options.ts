@@ -27,13 +27,13 @@ import {
   parseAddress,
   parseNodes,
 } from '../../src/wire/address.ts';
-import { RaftlineError, rejectRequest } from '../../src/wire/errors.ts';
+import { RaftlineError } from '../../src/wire/errors.ts';
 import { OPS } from '../../src/wire/ops.ts';
 import { closestNodeId } from '../../src/wire/suggestions.ts';
 import { FIRST_STAGE_WITH_DATA, STAGES, type Stage } from '../../stages/stages.ts';
 import type { Flag, Invocation } from '../program/command-spec.ts';
 import { LOG_FORMATS, type LogFormat } from './node-log.ts';
-import { readSecurity, SECURITY_FLAGS } from './security-options.ts';
+import { readSecurity, rejectOption, SECURITY_FLAGS } from './security-options.ts';
 
 const { tick, heartbeatTicks, electionTicks } = DEFAULT_TIMING;
 
@@ -63,7 +63,7 @@ export function readTiming({ flags }: Invocation): Timing | undefined {
   };
   if (timing.electionTicks < timing.heartbeatTicks * 2) {
     const message = 'or every lost heartbeat would cause an election';
-    rejectRequest('BAD_REQUEST', `--election-timeout must be at least twice --heartbeat, ${message}`);
+    rejectOption(`--election-timeout must be at least twice --heartbeat, ${message}`);
   }
   return timing;
 }
@@ -76,10 +76,7 @@ function assertDistinctAddresses(addresses: Readonly<Record<string, Address | un
     const text = formatAddress(address);
     const other = flags.get(text);
     if (other !== undefined)
-      rejectRequest(
-        'BAD_REQUEST',
-        `--${flag}: ${text} is already the address of --${other}: choose another port`,
-      );
+      rejectOption(`--${flag}: ${text} is already the address of --${other}: choose another port`);
     flags.set(text, flag);
   }
 }
@@ -246,7 +243,7 @@ export function readLogFormat({ flags }: Invocation): LogFormat {
   const name = flags['log-format'] ?? 'text';
   const format = LOG_FORMATS.find(candidate => candidate === name);
   if (format !== undefined) return format;
-  rejectRequest('BAD_REQUEST', `--log-format ${name}: unknown format; use ${LOG_FORMATS.join(' or ')}`);
+  rejectOption(`--log-format ${name}: unknown format; use ${LOG_FORMATS.join(' or ')}`);
 }
 
 export function readStage({ flags }: Invocation): Stage {
@@ -254,7 +251,7 @@ export function readStage({ flags }: Invocation): Stage {
   const stage = STAGES.find(candidate => candidate.number === number);
   if (stage !== undefined) return stage;
   const stageNumbers = STAGES.map(candidate => candidate.number).join(', ');
-  rejectRequest('BAD_REQUEST', `--stage ${flags.stage}: unknown stage; the stages are ${stageNumbers}`);
+  rejectOption(`--stage ${flags.stage}: unknown stage; the stages are ${stageNumbers}`);
 }
 
 export function readOptions(invocation: Invocation, stage: Stage): NodeOptions {
@@ -265,7 +262,7 @@ export function readOptions(invocation: Invocation, stage: Stage): NodeOptions {
     try {
       return value === undefined ? undefined : read(value);
     } catch (error) {
-      if (error instanceof RaftlineError) rejectRequest('BAD_REQUEST', `--${name}: ${error.message}`);
+      if (error instanceof RaftlineError) rejectOption(`--${name}: ${error.message}`);
       throw error;
     }
   };
@@ -275,7 +272,7 @@ export function readOptions(invocation: Invocation, stage: Stage): NodeOptions {
   const listen = parseFlag('listen', parseAddress) ?? parseAddress(ownAddress);
   const peerProxy = parseFlag('peer-proxy', readProxy);
   if (flags.temporary === true && flagText('data') !== undefined)
-    rejectRequest('BAD_REQUEST', '--data and --temporary are mutually exclusive');
+    rejectOption('--data and --temporary are mutually exclusive');
   const data =
     flags.temporary === true ? joinPath(tmpdir(), `raftline-temporary-${randomUUID()}`) : flagText('data');
   const timing = readTiming(invocation);
@@ -290,28 +287,18 @@ export function readOptions(invocation: Invocation, stage: Stage): NodeOptions {
   const limits = readLimits(invocation);
   const history = readHistory(invocation);
   if (!stage.hasPeers && nodes !== undefined && nodes.length > 1) {
-    rejectRequest(
-      'BAD_REQUEST',
-      `--nodes: stage ${stage.number} (${stage.title}) runs one node, not ${nodes.length}`,
-    );
+    rejectOption(`--nodes: stage ${stage.number} (${stage.title}) runs one node, not ${nodes.length}`);
   }
   if (stage.hasPeers && nodes === undefined && stage.number < OPS.init.stage) {
-    rejectRequest(
-      'BAD_REQUEST',
+    rejectOption(
       `missing option --nodes: stage ${stage.number} needs every node of the cluster, the leader first`,
     );
   }
   if (stage.number >= FIRST_STAGE_WITH_DATA && !data) {
-    rejectRequest(
-      'BAD_REQUEST',
-      `missing option --data: stage ${stage.number} needs a directory for this node's log`,
-    );
+    rejectOption(`missing option --data: stage ${stage.number} needs a directory for this node's log`);
   }
   if (data && /^~(?:\/|$)|\$(?:\{|[A-Z_]{2,})/.test(data) && !existsSync(data)) {
-    rejectRequest(
-      'BAD_REQUEST',
-      `--data ${data}: ~ and variables are expanded only by a shell: use the full path`,
-    );
+    rejectOption(`--data ${data}: ~ and variables are expanded only by a shell: use the full path`);
   }
   const security = readSecurity(invocation, { id, listen, hasPeers: stage.hasPeers });
   return {
@@ -350,26 +337,19 @@ export async function readClusterBootstrap(
     ([, value]) => value !== undefined,
   );
   const names = bootstrapFlags.map(([name]) => `--${name}`);
-  if (names.length > 1) rejectRequest('BAD_REQUEST', `${names.join(' and ')} are mutually exclusive`);
-  if (size !== undefined && discovery === undefined)
-    rejectRequest('BAD_REQUEST', '--size requires --discovery');
+  if (names.length > 1) rejectOption(`${names.join(' and ')} are mutually exclusive`);
+  if (size !== undefined && discovery === undefined) rejectOption('--size requires --discovery');
   if (temporary && stage.number < OPS.init.stage)
-    rejectRequest(
-      'BAD_REQUEST',
-      `--temporary needs stage ${OPS.init.stage} or later; this is ${stage.number}`,
-    );
+    rejectOption(`--temporary needs stage ${OPS.init.stage} or later; this is ${stage.number}`);
   if (temporary) return self => bootstrapSingleNode(self, security);
   if (join === undefined && discovery === undefined) return undefined;
   const minStage = OPS['add-learner'].stage;
   if (stage.number < minStage || data === undefined) {
-    rejectRequest(
-      'BAD_REQUEST',
-      `${names[0]}: members are fixed before stage ${minStage}; this is ${stage.number}`,
-    );
+    rejectOption(`${names[0]}: members are fixed before stage ${minStage}; this is ${stage.number}`);
   }
   if (isWildcardHost(listen.host)) {
     const message = `--listen ${formatAddress(listen)} is not an address to which other nodes can connect`;
-    rejectRequest('BAD_REQUEST', `${message}: give the address that they should use`);
+    rejectOption(`${message}: give the address that they should use`);
   }
   if (join !== undefined) {
     return async (self, log, signal) => {
@@ -381,8 +361,7 @@ export async function readClusterBootstrap(
       await joinCluster({ self, seeds, cluster, wantsVote: true, log, signal, security, proxy });
     };
   }
-  if (size === undefined)
-    rejectRequest('BAD_REQUEST', 'missing option --size: give the number of initial voters');
+  if (size === undefined) rejectOption('missing option --size: give the number of initial voters');
   const { formCluster, parseDiscoveryTarget } = await import('../cluster/discovery.ts');
   const discoveryTarget = parseDiscoveryTarget(String(discovery));
   return (self, log, signal) =>
@@ -402,15 +381,15 @@ function readId(id: string | undefined, nodes: readonly NodeAddress[] | undefine
   const knownIds = nodes?.map(node => node.id);
   if (id === undefined) {
     if (knownIds !== undefined && knownIds.length > 1) {
-      rejectRequest('BAD_REQUEST', `missing option --id: which of ${knownIds.join(', ')} is this node?`);
+      rejectOption(`missing option --id: which of ${knownIds.join(', ')} is this node?`);
     }
     return knownIds?.[0] ?? 'n1';
   }
-  if (!isNodeId(id)) rejectRequest('BAD_REQUEST', `--id ${JSON.stringify(id)}: use ${NODE_ID_RULE}`);
+  if (!isNodeId(id)) rejectOption(`--id ${JSON.stringify(id)}: use ${NODE_ID_RULE}`);
   if (knownIds !== undefined && !knownIds.includes(id)) {
     const suggestion = closestNodeId(id, knownIds);
     const hint = suggestion === undefined ? `it has ${knownIds.join(', ')}` : `did you mean ${suggestion}?`;
-    rejectRequest('BAD_REQUEST', `--id ${id} is not in --nodes: ${hint}`);
+    rejectOption(`--id ${id} is not in --nodes: ${hint}`);
   }
   return id;
 }
@@ -418,7 +397,7 @@ function readId(id: string | undefined, nodes: readonly NodeAddress[] | undefine
 function readProxy(text: string): string {
   const match = /^http:\/\/([^@/]+)@(.+)$/.exec(text);
   if (match?.[1] === undefined || match[2] === undefined || !isNodeId(match[1])) {
-    rejectRequest('BAD_REQUEST', `${JSON.stringify(text)} is not http://ID@host:port`);
+    rejectOption(`${JSON.stringify(text)} is not http://ID@host:port`);
   }
   return `http://${match[1]}@${formatAddress(parseAddress(match[2]))}`;
 }
@@ -426,13 +405,10 @@ function readProxy(text: string): string {
 function readTransport(name: string, stage: Stage): TransportName {
   const transport = TRANSPORTS.find(candidate => candidate === name);
   if (transport === undefined) {
-    rejectRequest(
-      'BAD_REQUEST',
-      `${JSON.stringify(name)}: unknown transport; use ${TRANSPORTS.join(' or ')}`,
-    );
+    rejectOption(`${JSON.stringify(name)}: unknown transport; use ${TRANSPORTS.join(' or ')}`);
   }
   if (stage.number === 3 && transport !== 'grpc') {
-    rejectRequest('BAD_REQUEST', `${transport}: stage 3 uses only gRPC; stage 2 is the same over lines`);
+    rejectOption(`${transport}: stage 3 uses only gRPC; stage 2 is the same over lines`);
   }
   return transport;
 }

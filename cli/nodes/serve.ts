@@ -141,12 +141,11 @@ function listenFailure(error: unknown): StartupFailure | undefined {
   const isLookup = syscall === 'getaddrinfo';
   if (syscall !== 'listen' && syscall !== 'bind' && !isLookup) return undefined;
   const endpoint = address === undefined ? hostname : formatAddress({ host: address, port: port ?? 0 });
-  if (code === 'EADDRINUSE') {
+  if (code === 'EADDRINUSE')
     return {
       message: `${endpoint} is in use: stop what listens there, or choose another address`,
       status: 3,
     };
-  }
   if (code === 'EACCES') {
     const reason =
       process.platform === 'win32'
@@ -223,6 +222,7 @@ async function serveUntilStopped(
   let previousState: MemberState = 'member';
   let isFenced = false;
   let rejoining: Promise<void> | undefined;
+  const logJoining = (text: string) => log.announce('joining', text);
   node.onMemberState?.(state => {
     // `bootstrap` logs these steps itself, unless the node was removed. So does a node that is started with `--nodes`.
     const isJoinStep = state === 'waiting' || state === 'member';
@@ -232,18 +232,14 @@ async function serveUntilStopped(
       log.announce(state, describeMemberState(state, stage, options));
     previousState = state;
     isFenced = state === 'fenced';
-    if (state === 'released')
-      rejoining ??= rejoin(options, text => log.announce('joining', text), shutdownController.signal).finally(
-        () => {
-          rejoining = undefined;
-        },
-      );
+    if (state !== 'released') return;
+    rejoining ??= rejoin(options, logJoining, shutdownController.signal).finally(() => {
+      rejoining = undefined;
+    });
   });
   // A fenced directory can join no cluster.
   const joinOrBootstrap = isFenced ? undefined : bootstrap;
-  const bootstrapping =
-    joinOrBootstrap?.(self, text => log.announce('joining', text), shutdownController.signal) ??
-    Promise.resolve();
+  const bootstrapping = joinOrBootstrap?.(self, logJoining, shutdownController.signal) ?? Promise.resolve();
   // If the cluster rejects the node permanently, exit as for an invalid option.
   const rejection = await Promise.race([stopRequested, bootstrapping.then(() => stopRequested)]).then(
     reason => logEvent('stopping', 'info', `is shutting down: ${reason}`),

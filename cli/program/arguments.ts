@@ -102,11 +102,10 @@ export function flagPlaceholder(flag: Flag): string {
 
 function checkArity(command: Command, positionals: readonly string[]): void {
   const [minArgs, maxArgs] = command.arity;
-  if (positionals.length < minArgs)
-    throw usageError(
-      command,
-      `missing ${nameMissingArgument(command, positionals.length)}. Usage: ${command.usage}`,
-    );
+  if (positionals.length < minArgs) {
+    const missing = nameMissingArgument(command, positionals.length);
+    throw usageError(command, `missing ${missing}. Usage: ${command.usage}`);
+  }
   if (positionals.length > maxArgs) {
     const firstExtra = escapeInvisible(positionals[maxArgs] ?? '');
     const hint = UNICODE_DASH.test(firstExtra)
@@ -116,10 +115,8 @@ function checkArity(command: Command, positionals: readonly string[]): void {
         : command.takesCommand
           ? CHILD_COMMAND_HINT
           : 'quote arguments that contain spaces';
-    throw usageError(
-      command,
-      `unexpected argument ${JSON.stringify(firstExtra)}: ${hint}. Usage: ${command.usage}`,
-    );
+    const problem = `unexpected argument ${JSON.stringify(firstExtra)}`;
+    throw usageError(command, `${problem}: ${hint}. Usage: ${command.usage}`);
   }
 }
 
@@ -144,58 +141,47 @@ function parseFlags(command: Command, flagArgs: string[]): Invocation['flags'] {
         command,
         `option --${name} is given ${value.length} times, but can be given only once`,
       );
-    if (flag.type === 'integer' && typeof value === 'string')
-      flags[name] = parseIntegerFlag(command, name, flag, value);
-    else if ((flag.type === 'duration' || flag.type === 'milliseconds') && typeof value === 'string')
-      flags[name] = parseDurationFlag(command, name, flag, value);
-    else if (flag.type === 'seconds' && typeof value === 'string')
-      flags[name] = parseSecondsFlag(command, name, flag, value);
-    else if (flag.type === 'time' && typeof value === 'string')
-      flags[name] = parseTimeFlag(command, name, value);
-    else if (value === false && !(command.hasSettings && flagArgs.includes(`--${name}=false`))) continue;
-    else if (value !== undefined) flags[name] = value as string | boolean;
+    if (typeof value === 'string') flags[name] = parseFlagValue(command, name, flag, value);
+    else if (value === true || (command.hasSettings && flagArgs.includes(`--${name}=false`)))
+      flags[name] = value as boolean;
   }
   return flags;
 }
 
-function parseIntegerFlag(command: Command, name: string, { min = 0 }: Flag, text: string): number {
-  const number = /^[+-]?\d+$/.test(text) ? Number(text) : Number.NaN;
-  if (Number.isSafeInteger(number) && number >= min) return number;
-  throw usageError(
-    command,
-    `--${name} must be an integer of at least ${min}, not ${JSON.stringify(escapeInvisible(text))}`,
-  );
-}
-
-function parseSecondsFlag(command: Command, name: string, { min = 0 }: Flag, text: string): number {
-  const parsed = parseSeconds(text);
-  if (parsed !== undefined && parsed >= min) return parsed;
-  const rule = `a whole number of seconds (at least ${min}), or a duration such as 90s, 5m or 12h`;
-  throw usageError(command, `--${name} must be ${rule}, not ${JSON.stringify(escapeInvisible(text))}`);
-}
-
-/** Parses a duration such as `30m` into milliseconds. */
-function parseDurationFlag(command: Command, name: string, { type, min = 1 }: Flag, text: string): number {
-  const defaultsToMs = type === 'milliseconds';
-  const [, amount, unit = defaultsToMs ? 'ms' : 's'] = /^\+?(\d+)(ms|[smhd])?$/.exec(text) ?? [];
-  const milliseconds = Number(amount) * (MS_PER_UNIT[unit] ?? 1);
-  if (milliseconds >= min && Number.isSafeInteger(milliseconds)) return milliseconds;
-  const rule = defaultsToMs
-    ? `a number of milliseconds (at least ${min}), or a duration such as 30s or 5m`
-    : 'a duration such as 90s, 30m, 12h or 7d';
-  throw usageError(command, `--${name} must be ${rule}, not ${JSON.stringify(escapeInvisible(text))}`);
-}
-
-/** Parses a point in time such as `yesterday` into a Unix timestamp in milliseconds. */
-function parseTimeFlag(command: Command, name: string, text: string): number {
-  const parsed = parseTime(text);
-  if (parsed === undefined)
-    throw usageError(command, `--${name} must be ${TIME_RULE}, not ${JSON.stringify(escapeInvisible(text))}`);
-  if (parsed <= Date.now()) return parsed;
-  throw usageError(
-    command,
-    `--${name} ${escapeInvisible(text)} is in the future: ${formatLocalTime(parsed)}`,
-  );
+function parseFlagValue(command: Command, name: string, { type, min }: Flag, text: string): string | number {
+  const invalid = (rule: string) =>
+    usageError(command, `--${name} must be ${rule}, not ${JSON.stringify(escapeInvisible(text))}`);
+  switch (type) {
+    case 'integer': {
+      const number = /^[+-]?\d+$/.test(text) ? Number(text) : Number.NaN;
+      if (Number.isSafeInteger(number) && number >= (min ?? 0)) return number;
+      throw invalid(`an integer of at least ${min ?? 0}`);
+    }
+    case 'seconds': {
+      const seconds = parseSeconds(text);
+      if (seconds !== undefined && seconds >= (min ?? 0)) return seconds;
+      throw invalid(`a whole number of seconds (at least ${min ?? 0}), or a duration such as 90s, 5m or 12h`);
+    }
+    case 'duration':
+    case 'milliseconds': {
+      const [, amount, unit = type === 'duration' ? 's' : 'ms'] = /^\+?(\d+)(ms|[smhd])?$/.exec(text) ?? [];
+      const milliseconds = Number(amount) * (MS_PER_UNIT[unit] ?? 1);
+      if (milliseconds >= (min ?? 1) && Number.isSafeInteger(milliseconds)) return milliseconds;
+      if (type === 'duration') throw invalid('a duration such as 90s, 30m, 12h or 7d');
+      throw invalid(`a number of milliseconds (at least ${min ?? 1}), or a duration such as 30s or 5m`);
+    }
+    case 'time': {
+      const time = parseTime(text);
+      if (time === undefined) throw invalid(TIME_RULE);
+      if (time <= Date.now()) return time;
+      throw usageError(
+        command,
+        `--${name} ${escapeInvisible(text)} is in the future: ${formatLocalTime(time)}`,
+      );
+    }
+    default:
+      return text;
+  }
 }
 
 function usageError(command: Command, message: string): UsageError {

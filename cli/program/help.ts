@@ -31,17 +31,13 @@ const COMMAND_GROUPS: readonly (readonly [title: string, names: readonly string[
 
 /** Commands without a group are listed last, so that none is omitted. */
 function formatCommandGroups(commands: readonly Command[]): string {
-  const ungrouped = new Map(commands.map(command => [command.name, command]));
-  const groups = COMMAND_GROUPS.map(([title, names]): [string, Command[]] => [
-    title,
-    names.flatMap(name => {
-      const command = ungrouped.get(name);
-      ungrouped.delete(name);
-      return command ?? [];
-    }),
-  ]);
+  const groups = COMMAND_GROUPS.map(
+    ([title, names]) =>
+      [title, names.flatMap(name => commands.filter(other => other.name === name))] as const,
+  );
+  const ungrouped = commands.filter(({ name }) => !COMMAND_GROUPS.some(([, names]) => names.includes(name)));
   const width = Math.max(...commands.map(({ name }) => name.length));
-  return [...groups, ['Other commands', [...ungrouped.values()]] as const]
+  return [...groups, ['Other commands', ungrouped] as const]
     .filter(([, members]) => members.length > 0)
     .map(([title, members]) => {
       const rows = members.map(({ name, about }): [string, string] => [name.padEnd(width), about]);

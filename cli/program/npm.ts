@@ -37,11 +37,8 @@ function findNpmAncestor(parent: number): number | undefined {
   // own arguments.
   if (command.startsWith('npm ') || (npm !== undefined && command.includes(` ${npm}`))) return parent;
   const isShell = command.includes(` -c ${script}`);
-  return isShell && !DETACHING_SCRIPT.test(stripQuotedText(command)) ? parentPid : undefined;
-}
-
-function stripQuotedText(command: string): string {
-  return command.replace(/'[^']*'|"[^"]*"/g, '');
+  const unquoted = command.replace(/'[^']*'|"[^"]*"/g, '');
+  return isShell && !DETACHING_SCRIPT.test(unquoted) ? parentPid : undefined;
 }
 
 /** The command line and the parent of a process; empty if the process has ended. */

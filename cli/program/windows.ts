@@ -45,7 +45,7 @@ function findExecutable(command: string, path: string): string | undefined {
   const directories = path.split(';').filter(directory => directory !== '');
   const candidates = isPath
     ? [resolve(command)]
-    : [...directories, '.'].map(directory => resolve(stripQuotes(directory), command));
+    : [...directories, '.'].map(directory => resolve(directory.replaceAll('"', ''), command));
   const hasExtension = EXECUTABLE_EXTENSIONS.some(extension => command.toLowerCase().endsWith(extension));
   return candidates
     .flatMap(candidate => [
@@ -53,10 +53,6 @@ function findExecutable(command: string, path: string): string | undefined {
       ...EXECUTABLE_EXTENSIONS.map(extension => candidate + extension),
     ])
     .find(existsSync); // `stat` fails for programs of the Microsoft Store
-}
-
-function stripQuotes(directory: string): string {
-  return directory.replaceAll('"', '');
 }
 
 /**

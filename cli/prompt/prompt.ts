@@ -106,8 +106,10 @@ export class Prompt {
       }
       const reply = await this.#rawConnection.send(line, this.#timeout, signal);
       await print(reply);
-      if (isQuit(line)) this.close();
-      return exitStatusOf(reply);
+      // The node then closes the connection, but this program may notice that only after it has sent the next line.
+      if (parseLine(line)?.op === 'quit') this.close();
+      const { ok, error } = parseLine(reply) ?? {};
+      return ok === true ? 0 : exitStatus(String(error?.code));
     } catch (error) {
       return reportError(error, 'the line');
     }
@@ -127,24 +129,12 @@ export class Prompt {
   }
 }
 
-/**
- * Whether a line is `quit`. The node then closes the connection, but this program may notice that only after it has
- * sent the next line.
- */
-function isQuit(line: string): boolean {
+/** The fields of a line; undefined if it is not JSON. */
+function parseLine(line: string): { op?: unknown; ok?: unknown; error?: { code?: unknown } } | undefined {
   try {
-    return (JSON.parse(line) as { op?: unknown }).op === 'quit';
+    return JSON.parse(line) ?? undefined;
   } catch {
-    return false;
-  }
-}
-
-function exitStatusOf(reply: string): number {
-  try {
-    const { ok, error } = JSON.parse(reply) as { ok?: unknown; error?: { code?: unknown } };
-    return ok === true ? 0 : exitStatus(String(error?.code));
-  } catch {
-    return 3; // not a reply of a node
+    return undefined;
   }
 }
 
@@ -168,10 +158,11 @@ export class RawLineConnection {
     this.#socket = openSocket(addresses[0] as Address, tls, () => {});
     const lines = split2('\n');
     lines.on('data', (line: string) => {
-      const kind = kindOf(line);
-      if (kind === 'other' && isTruncatedLine(line, this.#socket)) return;
+      const fields = parseLine(line);
+      if (fields === undefined && isTruncatedLine(line, this.#socket)) return;
       const pending = this.#pending;
-      if (pending === undefined || kind === 'push') onPush(line);
+      const isPush = fields !== undefined && fields.ok === undefined;
+      if (pending === undefined || isPush) onPush(line);
       else {
         this.#pending = undefined;
         pending.resolve(line);
@@ -226,14 +217,5 @@ export class RawLineConnection {
     const advice = 'if it was a write, it may or may not have been applied';
     this.#pending?.reject(localError(code, `${this.#address} ${reason}; ${advice}`, { op: 'raw' }));
     this.#pending = undefined;
-  }
-}
-
-function kindOf(line: string): 'reply' | 'push' | 'other' {
-  try {
-    const { ok } = JSON.parse(line) as { ok?: unknown };
-    return ok === undefined ? 'push' : 'reply';
-  } catch {
-    return 'other';
   }
 }

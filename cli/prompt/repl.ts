@@ -89,15 +89,7 @@ async function printBanner({ client }: Prompt): Promise<void> {
 const COMPLETION_TIMEOUT_MS = 500;
 const MAX_COMPLETED_KEYS = 100;
 /** Commands whose first argument is a key. */
-const KEY_COMMANDS: ReadonlySet<string> = new Set([
-  'get',
-  'set',
-  'add',
-  'remove',
-  'list',
-  'watch',
-  'history',
-]);
+const KEY_COMMANDS = new Set(['get', 'set', 'add', 'remove', 'list', 'watch', 'history']);
 
 /** The possible completions of a line, and the part of the line that they replace. Never fails. */
 export async function complete(
@@ -130,11 +122,8 @@ function startingWith(prefix: string, words: readonly string[]): string[] {
 /** The next level of keys. A directory is offered without a space, since its keys follow. */
 async function completeKeys(client: Client, prefix: string): Promise<string[]> {
   try {
-    const page = await client.request(
-      'list',
-      { prefix, depth: 1, limit: MAX_COMPLETED_KEYS },
-      { timeout: COMPLETION_TIMEOUT_MS },
-    );
+    const fields = { prefix, depth: 1, limit: MAX_COMPLETED_KEYS };
+    const page = await client.request('list', fields, { timeout: COMPLETION_TIMEOUT_MS });
     const candidates = (page.keys ?? []) as readonly string[];
     const plain = candidates.filter(key => quoteWord(key) === key);
     return plain.map(key => (key.endsWith('/') ? key : `${key} `));
@@ -160,11 +149,8 @@ export class History {
   /** The latest lines, newest first, as readline expects them. */
   load(): string[] {
     try {
-      const lines = readFileSync(this.#path, 'utf8').split('\n');
-      return lines
-        .filter(line => line !== '')
-        .slice(-MAX_HISTORY_LINES)
-        .reverse();
+      const lines = readFileSync(this.#path, 'utf8').split('\n').filter(Boolean);
+      return lines.slice(-MAX_HISTORY_LINES).reverse();
     } catch {
       return [];
     }
