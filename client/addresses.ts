@@ -53,16 +53,15 @@ export function parseTargets(input: string | readonly string[], credentials: Cre
   const schemes = texts.map(text => SCHEME_PATTERN.exec(text)?.slice(1).join('').toLowerCase() ?? 'raftline');
   const isGrpc = schemes.some(scheme => scheme.startsWith('grpc'));
   const isEncrypted = schemes.some(scheme => scheme.endsWith('s'));
-  if (isGrpc && !schemes.every(scheme => scheme.startsWith('grpc')))
-    rejectRequest(
-      'BAD_REQUEST',
-      'either all addresses begin with grpc://, or none: a client uses one protocol',
-    );
-  if (isEncrypted && !schemes.every(scheme => scheme.endsWith('s')))
-    rejectRequest(
-      'BAD_REQUEST',
-      'either all addresses begin with raftlines://, or none: TLS and plaintext cannot be mixed',
-    );
+  if (isGrpc && !schemes.every(scheme => scheme.startsWith('grpc'))) {
+    const message = 'either all addresses begin with grpc://, or none: a client uses one protocol';
+    rejectRequest('BAD_REQUEST', message);
+  }
+  if (isEncrypted && !schemes.every(scheme => scheme.endsWith('s'))) {
+    const message =
+      'either all addresses begin with raftlines://, or none: TLS and plaintext cannot be mixed';
+    rejectRequest('BAD_REQUEST', message);
+  }
   const tls = resolveTls(certificates, isEncrypted);
   const addresses = parseAddresses(texts.map(text => text.replace(SCHEME_PATTERN, '')));
   const dial: Dial = isGrpc
@@ -155,10 +154,8 @@ export class AddressList {
     for (const { name } of retained) targets.delete(name);
     const next = this.#targets[this.#currentIndex]?.name;
     this.#targets = [...retained, ...targets.values()];
-    this.#currentIndex = Math.max(
-      0,
-      this.#targets.findIndex(({ name }) => name === next),
-    );
+    const nextIndex = this.#targets.findIndex(({ name }) => name === next);
+    this.#currentIndex = Math.max(0, nextIndex);
   }
 
   /**

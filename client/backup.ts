@@ -38,24 +38,6 @@ interface BackupMessage {
   readonly error?: Failure;
 }
 
-/** Parses a line; undefined if it was cut off. */
-function parseLine(
-  line: string,
-  mayBeCutOff: boolean,
-  errorContext: { readonly op: string; readonly address: string },
-): BackupMessage | undefined {
-  try {
-    return JSON.parse(line) as BackupMessage;
-  } catch {
-    if (mayBeCutOff) return undefined;
-    throw localError(
-      'NODE_UNREACHABLE',
-      `${errorContext.address} ${describeProtocolMismatch(line)}`,
-      errorContext,
-    );
-  }
-}
-
 /**
  * Gets a backup from one node, over a separate connection. Yields the chunks as they arrive, and reads no faster than the
  * caller takes them. Throws a `ClientError` when the connection ends too early.
@@ -94,8 +76,14 @@ export async function* streamBackup(
   let isLoggingIn = login !== undefined;
   try {
     for await (const line of lines as AsyncIterable<string>) {
-      const mayBeCutOff = lines.readableLength === 0 && isTruncatedLine(line, socket);
-      const message = parseLine(line, mayBeCutOff, errorContext);
+      let message: BackupMessage | undefined;
+      try {
+        message = JSON.parse(line);
+      } catch {
+        const isCutOff = lines.readableLength === 0 && isTruncatedLine(line, socket);
+        if (!isCutOff)
+          throw localError('NODE_UNREACHABLE', `${name} ${describeProtocolMismatch(line)}`, errorContext);
+      }
       hasStarted = true;
       if (message === undefined) break;
       if (message.id === PING_ID) continue;
@@ -160,12 +148,10 @@ async function* streamBackupOverGrpc(
     throw new Error('it ended the call');
   } catch (error) {
     if (!(error instanceof Error) || error.name === 'ClientError') throw error;
-    if (!hasStarted)
-      throw localError(
-        'NODE_UNREACHABLE',
-        `${name} cannot be reached: it ${describeGrpcFailure(error)}`,
-        errorContext,
-      );
+    if (!hasStarted) {
+      const message = `${name} cannot be reached: it ${describeGrpcFailure(error)}`;
+      throw localError('NODE_UNREACHABLE', message, errorContext);
+    }
     const errorMessage = `${name} interrupted the backup: it ${describeSocketError(error)}; try again`;
     throw localError('LEADER_LOST', errorMessage, errorContext, { definite: true });
   } finally {

@@ -115,8 +115,8 @@ export class Call {
   /** Throws BAD_REQUEST or LINE_TOO_LONG for a request that no node would accept. */
   constructor(
     { op, fields, timeout, sentTimeout, wantsLine = false, isOwn = false }: CallRequest,
-    resolve: (value: Success | string) => void,
-    reject: (error: ClientError) => void,
+    resolve: (value: Success | string) => void = () => {},
+    reject: (error: ClientError) => void = () => {},
   ) {
     if (!Number.isSafeInteger(timeout) || timeout < 1) {
       throw localError('BAD_REQUEST', '"timeout" must be a positive integer (milliseconds)', { op });
@@ -141,7 +141,6 @@ export class Call {
     return this.#isSettled;
   }
 
-  /** Whether it is idempotent. */
   get isSafe(): boolean {
     return this.#traits.isSafe;
   }

@@ -98,12 +98,7 @@ export class ClusterSurvey implements LinkOwner {
   }
 
   onOpen(link: Link): void {
-    const ignore = (): void => {};
-    const call = new Call(
-      { op: 'status', fields: {}, timeout: this.#timeoutMs, isOwn: true },
-      ignore,
-      ignore,
-    );
+    const call = new Call({ op: 'status', fields: {}, timeout: this.#timeoutMs, isOwn: true });
     link.inFlight.set(-1, call);
     link.write(call.encodeAttempt(-1, performance.now()));
   }

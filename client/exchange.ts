@@ -54,13 +54,7 @@ const MAX_LEVEL_POLL_INTERVAL_MS = 60_000;
 /** The pause before the client checks again whether its addresses still lead to two clusters. */
 const TWO_CLUSTERS_PAUSE_MS = 250;
 
-const FAILOVER_CODES: ReadonlySet<string> = new Set([
-  'NOT_LEADER',
-  'NO_LEADER',
-  'NO_QUORUM',
-  'NOT_INITIALISED',
-  'SHUTTING_DOWN',
-]);
+const FAILOVER_CODES = new Set(['NOT_LEADER', 'NO_LEADER', 'NO_QUORUM', 'NOT_INITIALISED', 'SHUTTING_DOWN']);
 
 /** Errors that last until an operator acts: `init` is missing, or an address is wrong. */
 const NEEDS_OPERATOR_CODES: ReadonlySet<string> = new Set(['NOT_INITIALISED', 'NODE_UNREACHABLE']);
@@ -236,11 +230,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     // Requests that wait for the probe fail over from a silent node as early as they would without it.
     const waiting = this.#check.isPending ? this.#outbox.calls : [];
     const timeout = waiting.reduce((min, call) => Math.min(min, call.timeout), SILENCE_TIMEOUT_MS);
-    this.#statusProbe = new Call(
-      { op: 'status', fields: {}, timeout, isOwn: true },
-      () => {},
-      () => {},
-    );
+    this.#statusProbe = new Call({ op: 'status', fields: {}, timeout, isOwn: true });
     this.#outbox.sendImmediately(this.#statusProbe, link);
   }
 
@@ -275,12 +265,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     }
     this.#nextDialAt = performance.now() + TWO_CLUSTERS_PAUSE_MS;
     const details = { addresses: [link.name, otherAddress] };
-    const waiting = [
-      ...(this.#session?.waitingCalls ?? []),
-      ...this.#outbox.takeQueue(),
-      ...link.inFlight.values(),
-    ];
-    for (const call of waiting) {
+    for (const call of [...this.#takeWaitingCalls(), ...link.inFlight.values()]) {
       if (call.isSettled) continue;
       if (!call.isSafe && link.inFlight.get(call.id) === call) call.unansweredBy = link.name;
       const error = localError('CLUSTER_MISMATCH', message, { op: call.op, address: link.name }, details);
@@ -514,10 +499,13 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     else this.#scheduleFlush();
   }
 
+  #takeWaitingCalls(): Call[] {
+    return [...(this.#session?.waitingCalls ?? []), ...this.#outbox.takeQueue()];
+  }
+
   /** Every address has failed once: rejects all waiting requests. The next request begins a new round. */
   #failWaitingCalls(): void {
-    const waiting = [...(this.#session?.waitingCalls ?? []), ...this.#outbox.takeQueue()];
-    for (const call of waiting) if (!call.isSettled) call.fail(this.#unreachableError(call));
+    for (const call of this.#takeWaitingCalls()) if (!call.isSettled) call.fail(this.#unreachableError(call));
     this.#session?.advance();
     this.#addresses.resetFailures();
     this.#nextDialAt = 0;
@@ -608,12 +596,8 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
 
   #unreachableError(call: Call): ClientError {
     const errorContext = { op: call.op, address: this.address };
-    const error = localError(
-      'NODE_UNREACHABLE',
-      `no node is reachable: ${this.#addresses.describeFailures()}`,
-      errorContext,
-    );
-    return withUncertainOutcome(call, error);
+    const message = `no node is reachable: ${this.#addresses.describeFailures()}`;
+    return withUncertainOutcome(call, localError('NODE_UNREACHABLE', message, errorContext));
   }
 
   #abortCall(call: Call, signal: AbortSignal): void {

@@ -1,6 +1,5 @@
 import {
   Client,
-  type ClientReadableStream,
   credentials,
   logVerbosity,
   Metadata,
@@ -130,14 +129,7 @@ export class GrpcCalls {
       return () => {};
     }
     const { method, message } = call;
-    const { path, requestSerialize, responseDeserialize } = method.definition;
-    const stream = this.#client.makeServerStreamRequest(
-      path,
-      requestSerialize,
-      responseDeserialize,
-      message,
-      this.#buildMetadata(),
-    ) as ClientReadableStream<Message>;
+    const stream = this.#callStream(method, message, {});
     let isOpen = false;
     let isFinished = false;
     stream.on('data', (content: Message) => {
@@ -169,17 +161,7 @@ export class GrpcCalls {
       yield { failure: call.failure };
       return;
     }
-    const { path, requestSerialize, responseDeserialize } = call.method.definition;
-    const options = { deadline: deadlineOf(request) };
-    const metadata = this.#buildMetadata();
-    const stream = this.#client.makeServerStreamRequest(
-      path,
-      requestSerialize,
-      responseDeserialize,
-      call.message,
-      metadata,
-      options,
-    );
+    const stream = this.#callStream(call.method, call.message, { deadline: deadlineOf(request) });
     try {
       for await (const message of stream) yield decodeReply(call.method, message as Message, request);
     } catch (error) {
@@ -199,6 +181,18 @@ export class GrpcCalls {
     const metadata = new Metadata();
     if (this.#login !== undefined) metadata.set('authorization', basicAuthHeader(this.#login));
     return metadata;
+  }
+
+  #callStream({ definition }: Method, message: Message, options: { readonly deadline?: number }) {
+    const { path, requestSerialize: encode, responseDeserialize: decode } = definition;
+    return this.#client.makeServerStreamRequest(
+      path,
+      encode,
+      decode,
+      message,
+      this.#buildMetadata(),
+      options,
+    );
   }
 
   #callUnary(

@@ -162,14 +162,8 @@ export class LineLink implements Link {
     const call = this.inFlight.takeForReply(id as number, ok);
     // The reply to a call that is no longer waited for.
     if (call === undefined) return;
-    if (reply.ok) this.#owner.onReply(this, call, reply, line);
-    else
-      this.#owner.onReply(
-        this,
-        call,
-        { ok: false, error: this.#withLoginContext(reply.error, id as number) },
-        line,
-      );
+    if (!reply.ok) reply = { ok: false, error: this.#withLoginContext(reply.error, id as number) };
+    this.#owner.onReply(this, call, reply, line);
   }
 
   /** Sends the user and the password. The node handles later requests only after it has checked them. */

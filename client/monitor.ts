@@ -16,25 +16,19 @@ export interface ClientEvents {
 
 const DEBUG_NAMESPACE = 'raftline:client';
 
-type Listeners<Payload> = Set<(payload: Payload) => void>;
+type ConnectionEvent = 'connected' | 'disconnected';
+type Listeners = { readonly [Name in ConnectionEvent]: Set<(payload: ClientEvents[Name]) => void> };
 
 /** Emits connection events, and logs them with `DEBUG=raftline*`. The log never contains keys, values or passwords. */
 export class ConnectionMonitor {
-  readonly #connectedListeners: Listeners<ClientEvents['connected']> = new Set();
-  readonly #disconnectedListeners: Listeners<ClientEvents['disconnected']> = new Set();
+  readonly #listeners: Listeners = { connected: new Set(), disconnected: new Set() };
   readonly #log = createDebugLogger();
   /** The last reported node; null after a disconnect, and undefined initially. */
   #address: string | null | undefined;
 
-  on<Name extends 'connected' | 'disconnected'>(
-    event: Name,
-    listener: (payload: ClientEvents[Name]) => void,
-  ): () => void {
-    const listeners = (
-      event === 'connected' ? this.#connectedListeners : this.#disconnectedListeners
-    ) as Listeners<ClientEvents[Name]>;
-    listeners.add(listener);
-    return () => listeners.delete(listener);
+  on<Name extends ConnectionEvent>(event: Name, listener: (payload: ClientEvents[Name]) => void): () => void {
+    this.#listeners[event].add(listener);
+    return () => this.#listeners[event].delete(listener);
   }
 
   get isDebugEnabled(): boolean {
@@ -49,7 +43,7 @@ export class ConnectionMonitor {
     if (this.#address === address) return;
     this.#address = address;
     this.#log?.(`connected to ${address}`);
-    notifyListeners(this.#connectedListeners, { address });
+    notifyListeners(this.#listeners.connected, { address });
   }
 
   /** `isLast`: no other address is left to try in this round. */
@@ -58,7 +52,7 @@ export class ConnectionMonitor {
     this.#log?.(`disconnected from ${address}: it ${reason.replace(/: .*/s, '')}`);
     if (this.#address === null || (this.#address === undefined && !isLast)) return;
     this.#address = null;
-    notifyListeners(this.#disconnectedListeners, { address, reason });
+    notifyListeners(this.#listeners.disconnected, { address, reason });
   }
 
   /** `reason` starts with the node's address. */

@@ -82,13 +82,8 @@ export class Cached {
     const onCurrent = (isCurrent: boolean) => {
       this.#isCurrent = isCurrent;
     };
-    const target = { prefix: this.prefix };
-    for await (const update of watch(
-      context,
-      target,
-      { initial: true, signal },
-      { onCurrent, timesOut: failsOnTimeout },
-    )) {
+    const hooks = { onCurrent, timesOut: failsOnTimeout };
+    for await (const update of watch(context, { prefix: this.prefix }, { initial: true, signal }, hooks)) {
       const changes =
         update.type === 'reset'
           ? this.#applyReset(update)

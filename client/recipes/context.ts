@@ -94,12 +94,8 @@ export function startWithRetry<T>(
   failsOnTimeout = (): boolean => false,
 ): Promise<T> {
   if (context.failFast) return work();
-  return retryUntilAborted(
-    signal,
-    work,
-    new SlowStartWarning(context, subject),
-    ({ retry }) => retry && !failsOnTimeout(),
-  );
+  const warning = new SlowStartWarning(context, subject);
+  return retryUntilAborted(signal, work, warning, ({ retry }) => retry && !failsOnTimeout());
 }
 
 /** Calls every listener. An exception is rethrown asynchronously, so that the other listeners still run. */

@@ -141,20 +141,14 @@ export async function* listAt(
   const entries = new Map<string, Entry>();
   let after: string | undefined;
   do {
-    const page = (await context.request(
-      'list',
-      { prefix, values: true, limit: PAGE_SIZE, after },
-      options,
-    )) as PageReply;
+    const fields = { prefix, values: true, limit: PAGE_SIZE, after };
+    const page = (await context.request('list', fields, options)) as PageReply;
     for (const entry of page.entries ?? []) entries.set(entry.key, entry);
     after = page.next ?? undefined;
   } while (after !== undefined);
   const revertedKeys = new Set<string>();
-  for await (const { changes: items, oldest } of changePages(
-    context,
-    { prefix },
-    { ...options, from: rev + 1 },
-  )) {
+  const laterPages = changePages(context, { prefix }, { ...options, from: rev + 1 });
+  for await (const { changes: items, oldest } of laterPages) {
     // The node may have compacted more in the meantime, or the client may have failed over.
     if (oldest.rev > rev) throw compactedError(when, oldest);
     for (const item of items) {

@@ -34,8 +34,8 @@ export class Lease {
   /** Aborted when the cluster that granted the lease has been replaced. */
   readonly #clusterReplaced: AbortSignal;
   readonly #onClusterReplaced = () => this.#markLost(this.#clusterReplaced.reason);
-  #validUntil: number;
-  #renewAt: number;
+  #validUntil = 0;
+  #renewAt = 0;
   #failures = 0;
   #isRenewing = false;
   /** The lease is no longer renewed. */
@@ -51,8 +51,6 @@ export class Lease {
     this.id = lease;
     this.ttl = ttl;
     this.#context = context;
-    this.#validUntil = 0;
-    this.#renewAt = 0;
     this.#unregister = context.endOnClose(
       () => this.revoke(),
       () => this.#expiresBy,
@@ -245,9 +243,6 @@ export function notRevokedError(expiresBy: number, cause?: ClientError): ClientE
   const expiryNote = `it expires at ${time}, or later if the cluster is unavailable until then`;
   const message = `a lease is not released yet: ${reason}; ${expiryNote}`;
   const errorContext = { op: 'revoke', address: cause?.address, cause };
-  return localError(cause?.code ?? 'TIMEOUT', message, errorContext, {
-    definite: false,
-    retry: true,
-    until: time,
-  });
+  const details = { definite: false, retry: true, until: time };
+  return localError(cause?.code ?? 'TIMEOUT', message, errorContext, details);
 }

@@ -106,13 +106,8 @@ export async function elect(
   const campaign = () => waitForTurn(queue, subject, value, rest);
   // A standby that has reached the cluster once outlasts later outages.
   const mayTimeOut = (): boolean => failsOnTimeout && !queue.hasEnqueued;
-  const queueEntry = await startWithRetry(
-    context,
-    `a candidate in ${subject}`,
-    rest.signal,
-    campaign,
-    mayTimeOut,
-  );
+  const candidate = `a candidate in ${subject}`;
+  const queueEntry = await startWithRetry(context, candidate, rest.signal, campaign, mayTimeOut);
   return Object.assign(toHandle(context, queueEntry), { name, value, resign: () => queueEntry.release() });
 }
 

@@ -181,13 +181,8 @@ export class Registration {
       // still valid.
       const stopSignal = anySignal(signal, registration.#stopController.signal);
       const subject = `the registration of ${excerpt(`${service}/${id}`)}`;
-      await startWithRetry(
-        context,
-        subject,
-        stopSignal,
-        () => registration.#writeKey({}, stopSignal),
-        () => failsOnTimeout,
-      );
+      const writeKey = () => registration.#writeKey({}, stopSignal);
+      await startWithRetry(context, subject, stopSignal, writeKey, () => failsOnTimeout);
     } catch (error) {
       const isClosed = registration.#stopController.signal.aborted && signal?.aborted !== true;
       void registration.withdraw();
@@ -298,10 +293,8 @@ export class Registration {
     this.#resetIfClusterReplaced();
     if (update.type === 'reset') {
       const [entry] = update.entries;
-      this.#setKeyState(
-        entry && { mod: entry.mod, lease: entry.lease, value: entry.value ?? '' },
-        update.rev,
-      );
+      const keyState = entry && { mod: entry.mod, lease: entry.lease, value: entry.value ?? '' };
+      this.#setKeyState(keyState, update.rev);
     } else if (update.rev > this.#rev) {
       const event = update.events.at(-1);
       if (event?.type === 'set') this.#setKeyState(event as KeyState, update.rev);

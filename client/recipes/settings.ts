@@ -105,13 +105,9 @@ function pathsOf(name: string): string[] {
 
 /** Rejects a default from which no type can be inferred. */
 function checkDefault(name: string, value: unknown): void {
-  const rejectDefault = (message: string) => {
-    throw localError(
-      'BAD_REQUEST',
-      `the setting ${excerpt(name)} ${message}`,
-      { op: 'watch' },
-      { field: name },
-    );
+  const rejectDefault = (problem: string) => {
+    const message = `the setting ${excerpt(name)} ${problem}`;
+    throw localError('BAD_REQUEST', message, { op: 'watch' }, { field: name });
   };
   if (name.startsWith('$')) rejectDefault('needs a name that does not begin with $');
   if (['bigint', 'function', 'symbol'].includes(typeof value))
