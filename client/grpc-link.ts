@@ -39,7 +39,7 @@ export class GrpcLink implements Link {
   #calls: GrpcCalls | undefined;
   #lastWatchId = 0;
   #dialledAt: number | undefined;
-  #lastReceivedAt = 0;
+  lastReceivedAt = 0;
   #isOpen = false;
   #isClosed = false;
   #wasFull = false;
@@ -69,10 +69,6 @@ export class GrpcLink implements Link {
     return this.#wasFull ? 0 : WRITE_CAPACITY_BYTES;
   }
 
-  get lastReceivedAt(): number {
-    return this.#lastReceivedAt;
-  }
-
   write(text: string): void {
     for (const line of text.trimEnd().split('\n')) this.#sendRequest(JSON.parse(line) as RequestLine);
   }
@@ -99,7 +95,7 @@ export class GrpcLink implements Link {
         this.#owner.onOpen(this);
       },
       lost: (error: Error) =>
-        this.destroy(this.#lastReceivedAt === 0 ? describeGrpcFailure(error) : describeSocketError(error)),
+        this.destroy(this.lastReceivedAt === 0 ? describeGrpcFailure(error) : describeSocketError(error)),
     };
     this.#calls = new grpcModule.GrpcCalls(address, owner, login, tls);
   }
@@ -126,7 +122,7 @@ export class GrpcLink implements Link {
 
   #handleReply(id: number, outcome: Outcome): void {
     if (this.#isClosed) return;
-    this.#lastReceivedAt = performance.now();
+    this.lastReceivedAt = performance.now();
     const call = this.inFlight.takeForReply(id, outcome.ok);
     // The reply to a call that is no longer waited for.
     if (call === undefined) return;
@@ -136,7 +132,7 @@ export class GrpcLink implements Link {
   }
 
   #handlePush(watch: number, fields: Fields): void {
-    this.#lastReceivedAt = performance.now();
+    this.lastReceivedAt = performance.now();
     const push = { watch, ...fields };
     this.streams.get(watch)?.handlePush(push, JSON.stringify(push).length, this.name);
   }

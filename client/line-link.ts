@@ -50,7 +50,7 @@ export class LineLink implements Link {
    */
   #idsBeforeLogin: ReadonlySet<number> = new Set();
   #loginError: Failure | undefined;
-  #lastReceivedAt = 0;
+  lastReceivedAt = 0;
   #isOpen = false;
   #isClosed = false;
   /** The client has closed the connection. Further lines are ignored. */
@@ -73,7 +73,7 @@ export class LineLink implements Link {
     const maxLineBytes = () => (this.streams.size > 0 ? MAX_PUSH_BYTES : MAX_REPLY_BYTES);
     const lineBuffer = new LineBuffer();
     socket.on('data', chunk => {
-      this.#lastReceivedAt = performance.now();
+      this.lastReceivedAt = performance.now();
       for (const line of lineBuffer.pushChunk(chunk)) this.#handleLine(line);
       if (lineBuffer.pendingBytes > maxLineBytes())
         this.destroy(`sent a line of more than ${maxLineBytes()} bytes`);
@@ -100,10 +100,6 @@ export class LineLink implements Link {
 
   get writeCapacity(): number {
     return MAX_UNSENT_BYTES - this.#socket.writableLength;
-  }
-
-  get lastReceivedAt(): number {
-    return this.#lastReceivedAt;
   }
 
   write(text: string): void {
@@ -224,12 +220,8 @@ const NEWLINE = 0x0a;
 /** Splits received bytes into lines. A partial line is kept as bytes, so each byte is decoded only once. */
 class LineBuffer {
   #pendingChunks: Buffer[] = [];
-  #pendingBytes = 0;
-
   /** The bytes of the line whose end has not come yet. */
-  get pendingBytes(): number {
-    return this.#pendingBytes;
-  }
+  pendingBytes = 0;
 
   /** The lines that end in this chunk. */
   pushChunk(chunk: Buffer): string[] {
@@ -237,15 +229,15 @@ class LineBuffer {
     const rest = chunk.subarray(end + 1);
     const lines = end < 0 ? [] : this.takePending(chunk.subarray(0, end)).split('\n');
     if (rest.length > 0) this.#pendingChunks.push(rest);
-    this.#pendingBytes += rest.length;
+    this.pendingBytes += rest.length;
     return lines;
   }
 
   /** Returns the pending partial line, followed by `last`. */
   takePending(last: Buffer = Buffer.alloc(0)): string {
-    const bytes = this.#pendingBytes === 0 ? last : Buffer.concat([...this.#pendingChunks, last]);
+    const bytes = this.pendingBytes === 0 ? last : Buffer.concat([...this.#pendingChunks, last]);
     this.#pendingChunks = [];
-    this.#pendingBytes = 0;
+    this.pendingBytes = 0;
     return bytes.toString();
   }
 }

@@ -102,7 +102,7 @@ export class Attempt {
 export class RequestSender {
   readonly #context: ClientContext;
   readonly #pending = new Set<Attempt>();
-  #isStopped = false;
+  isStopped = false;
 
   constructor(context: ClientContext) {
     this.#context = context;
@@ -112,15 +112,11 @@ export class RequestSender {
     return this.#pending.size;
   }
 
-  get isStopped(): boolean {
-    return this.#isStopped;
-  }
-
   /** Calls `action` until the client is stopped, with random pauses in between. */
   repeat(meanPauseUs: number, action: () => void): void {
     const { timeline, rng } = this.#context;
     timeline.after(rng.exponential(meanPauseUs), () => {
-      if (this.#isStopped) return;
+      if (this.isStopped) return;
       action();
       this.repeat(meanPauseUs, action);
     });
@@ -143,7 +139,7 @@ export class RequestSender {
 
   /** Pending requests still complete. */
   stop(): void {
-    this.#isStopped = true;
+    this.isStopped = true;
   }
 
   /** Abandons the pending requests. Their outcomes stay unknown. */

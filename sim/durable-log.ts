@@ -22,7 +22,7 @@ export class DurableLog {
   readonly #disk: SimDisk;
   readonly #path: string;
   /** The index before the first entry; the entry at index n is at n - 1 - base. */
-  #base = 0;
+  base = 0;
   #entries: DurableEntry[] = [];
   #segments: FileCursor[] = [];
   #nextSegment = 0;
@@ -30,10 +30,13 @@ export class DurableLog {
   #logVersion = 0;
   #snapshots: SimDirectory | undefined;
   #snapshotsVersion = 0;
-  #snapshot = 0;
+  /** The last entry in the newest snapshot; 0 without one. */
+  snapshot = 0;
   #vote: FileCursor | undefined;
-  #highestIndex = 0;
-  #term = 0;
+  /** The highest index that was ever durable. */
+  highestIndex = 0;
+  /** The term that the node will have after a crash. */
+  term = 0;
   readonly #votes = new Map<number, string>();
 
   constructor(disk: SimDisk, path: string) {
@@ -42,36 +45,16 @@ export class DurableLog {
   }
 
   get last(): number {
-    return Math.max(this.#base + this.#entries.length, this.#snapshot);
-  }
-
-  /** The index before the first entry. */
-  get base(): number {
-    return this.#base;
-  }
-
-  /** The last entry in the newest snapshot; 0 without one. */
-  get snapshot(): number {
-    return this.#snapshot;
-  }
-
-  /** The highest index that was ever durable. */
-  get highestIndex(): number {
-    return this.#highestIndex;
-  }
-
-  /** The term that the node will have after a crash. */
-  get term(): number {
-    return this.#term;
+    return Math.max(this.base + this.#entries.length, this.snapshot);
   }
 
   entryAt(index: number): DurableEntry | undefined {
-    return this.#entries[index - 1 - this.#base];
+    return this.#entries[index - 1 - this.base];
   }
 
   /** Whether the disk has a committed entry, in the log or in a snapshot. */
   hasEntry(index: number, { term, checksum }: DurableEntry): boolean {
-    if (index <= this.#snapshot) return true;
+    if (index <= this.snapshot) return true;
     const entry = this.entryAt(index);
     return entry?.term === term && entry.checksum === checksum;
   }
@@ -86,7 +69,7 @@ export class DurableLog {
     this.#segments = [];
     this.#log = undefined;
     this.#snapshots = undefined;
-    this.#snapshot = 0;
+    this.snapshot = 0;
     this.#vote = undefined;
   }
 
@@ -106,7 +89,7 @@ export class DurableLog {
     if (this.#vote?.file !== file) this.#vote = { file, offset: 0 };
     for (const json of readNewLines(this.#vote)) {
       const { term, vote } = JSON.parse(json.slice(9)) as { term: number; vote: string | null };
-      this.#term = term;
+      this.term = term;
       if (vote !== null) this.#votes.set(term, vote);
     }
   }
@@ -117,8 +100,8 @@ export class DurableLog {
     this.#snapshots = snapshots;
     this.#snapshotsVersion = snapshots.version;
     const complete = [...snapshots.durable].filter(([name, file]) => isCompleteSnapshot(name, file));
-    this.#snapshot = Math.max(0, ...complete.map(([name]) => Number.parseInt(name, 10)));
-    this.#highestIndex = Math.max(this.#highestIndex, this.#snapshot);
+    this.snapshot = Math.max(0, ...complete.map(([name]) => Number.parseInt(name, 10)));
+    this.highestIndex = Math.max(this.highestIndex, this.snapshot);
   }
 
   #readLog(log: SimDirectory): void {
@@ -147,13 +130,13 @@ export class DurableLog {
       this.#segments = [];
       this.#entries = [];
       this.#nextSegment = 0;
-      this.#base = base;
+      this.base = base;
     } else {
       this.#segments = remaining;
       this.#nextSegment = Math.max(0, this.#nextSegment - removedCount);
-      if (base > this.#base) {
-        this.#entries.splice(0, base - this.#base);
-        this.#base = base;
+      if (base > this.base) {
+        this.#entries.splice(0, base - this.base);
+        this.base = base;
       }
     }
     for (const file of files.slice(this.#segments.length)) this.#segments.push({ file, offset: 0 });
@@ -162,7 +145,7 @@ export class DurableLog {
   #parseRecord(line: string): void {
     if (line.startsWith('{"begin"', 9)) {
       const { begin } = JSON.parse(line.slice(9)) as { begin: [number, number] };
-      this.#base = begin[0];
+      this.base = begin[0];
       this.#entries = [];
       return;
     }
@@ -170,11 +153,11 @@ export class DurableLog {
     const comma = line.indexOf(',', 10);
     const index = Number(line.slice(10, comma));
     const term = Number(line.slice(comma + 1, line.indexOf(',', comma + 1)));
-    const offset = index - 1 - this.#base;
+    const offset = index - 1 - this.base;
     if (offset > this.#entries.length || offset < 0) return; // after a gap
     this.#entries.length = offset;
     this.#entries.push({ term, checksum: line.slice(0, 8) });
-    this.#highestIndex = Math.max(this.#highestIndex, index);
+    this.highestIndex = Math.max(this.highestIndex, index);
   }
 }
 

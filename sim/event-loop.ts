@@ -23,8 +23,8 @@ export class EventLoop {
   readonly clock: Clock;
   readonly #options: EventLoopOptions;
   readonly #startedAt: number;
-  #isStopped = false;
-  #isPaused = false;
+  isStopped = false;
+  isPaused = false;
   #immediates: (() => void)[] = [];
   #isCheckScheduled = false;
   #deferredTimers: (() => void)[] = [];
@@ -42,36 +42,28 @@ export class EventLoop {
     };
   }
 
-  get isStopped(): boolean {
-    return this.#isStopped;
-  }
-
-  get isPaused(): boolean {
-    return this.#isPaused;
-  }
-
   runIoCallback(run: () => void): void {
-    if (this.#isStopped) return;
-    if (this.#isPaused) this.#deferredIo.push(run);
+    if (this.isStopped) return;
+    if (this.isPaused) this.#deferredIo.push(run);
     else this.#run(run);
   }
 
   /** Ends the process. No callback runs after this. */
   end(): void {
-    this.#isStopped = true;
+    this.isStopped = true;
     this.#immediates = [];
     this.#deferredTimers = [];
     this.#deferredIo = [];
   }
 
   pause(): void {
-    this.#isPaused = true;
+    this.isPaused = true;
   }
 
   /** Continues after a pause: with the timers, some events, the callbacks of `soon`, and the other events. */
   resume(): void {
-    if (!this.#isPaused || this.#isStopped) return;
-    this.#isPaused = false;
+    if (!this.isPaused || this.isStopped) return;
+    this.isPaused = false;
     const timers = this.#deferredTimers;
     const ioCallbacks = this.#deferredIo;
     this.#deferredTimers = [];
@@ -84,7 +76,7 @@ export class EventLoop {
   }
 
   #run(run: () => void): void {
-    if (this.#isStopped) return;
+    if (this.isStopped) return;
     try {
       run();
     } catch (error) {
@@ -94,13 +86,13 @@ export class EventLoop {
   }
 
   #runSoon(run: () => void): void {
-    if (this.#isStopped) return;
+    if (this.isStopped) return;
     this.#immediates.push(run);
     if (this.#isCheckScheduled) return;
     this.#isCheckScheduled = true;
     const { timeline, rng } = this.#options;
     timeline.after(20 + rng.exponential(60), () => {
-      if (!this.#isPaused) this.#runImmediates();
+      if (!this.isPaused) this.#runImmediates();
     });
   }
 
@@ -121,8 +113,8 @@ export class EventLoop {
     };
     const scheduleNext = () => {
       timeline.after((delayMs / rate) * MS + rng.below(1_000), () => {
-        if (isStopped || this.#isStopped) return;
-        if (this.#isPaused) this.#deferredTimers.push(fire);
+        if (isStopped || this.isStopped) return;
+        if (this.isPaused) this.#deferredTimers.push(fire);
         else this.#run(fire);
       });
     };

@@ -18,7 +18,7 @@ export class NetworkPath {
   conditions: NetworkConditions = HEALTHY_NETWORK;
   readonly #timeline: Timeline;
   readonly #rng: Rng;
-  #isCut = false;
+  isCut = false;
   /** The messages that wait while the network is cut, if they are not lost. */
   #held: (() => void)[] | undefined;
   #lastArrival = 0;
@@ -32,18 +32,14 @@ export class NetworkPath {
     this.#rng = rng;
   }
 
-  get isCut(): boolean {
-    return this.#isCut;
-  }
-
   /** With `buffersMessages`, messages are held until the cut is healed. Otherwise they are lost. */
   cut(buffersMessages: boolean): void {
-    this.#isCut = true;
+    this.isCut = true;
     this.#held ??= buffersMessages ? [] : undefined;
   }
 
   heal(): void {
-    this.#isCut = false;
+    this.isCut = false;
     const callbacks = this.#held ?? [];
     this.#held = undefined;
     for (const resend of callbacks) resend();
@@ -58,7 +54,7 @@ export class NetworkPath {
   }
 
   #scheduleDelivery(isUnreliable: boolean, deliver: () => void): void {
-    if (this.#isCut) {
+    if (this.isCut) {
       this.#held?.push(() => this.#scheduleDelivery(isUnreliable, deliver));
       return;
     }

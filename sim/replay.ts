@@ -42,7 +42,7 @@ export class Replay implements SceneSource, TimeControl {
   readonly #frames: Frame[] = [];
   readonly #messages: SentMessage[] = [];
   readonly #reports: { readonly at: number; readonly text: string }[] = [];
-  #scene = new Scene(8, TICK_MS);
+  scene = new Scene(8, TICK_MS);
   /** How much of the recording the scene has received. */
   #cursor = { frames: 0, messages: 0, reports: 0 };
 
@@ -96,21 +96,17 @@ export class Replay implements SceneSource, TimeControl {
     };
   }
 
-  get scene(): Scene {
-    return this.#scene;
-  }
-
   get history(): TimeControl {
     return this;
   }
 
   advance(milliseconds: number): void {
-    this.#playUntil(Math.min(this.end, this.#scene.now + milliseconds * this.pace));
+    this.#playUntil(Math.min(this.end, this.scene.now + milliseconds * this.pace));
   }
 
   goTo(time: number): void {
-    if (time < this.#scene.now) {
-      this.#scene = new Scene(8, TICK_MS);
+    if (time < this.scene.now) {
+      this.scene = new Scene(8, TICK_MS);
       this.#cursor = { frames: 0, messages: 0, reports: 0 };
     }
     this.#playUntil(Math.min(this.end, Math.max(0, time)));
@@ -126,7 +122,7 @@ export class Replay implements SceneSource, TimeControl {
   }
 
   #playUntil(to: number): void {
-    const scene = this.#scene;
+    const scene = this.scene;
     const cursor = this.#cursor;
     for (;;) {
       const frame = this.#frames[cursor.frames];

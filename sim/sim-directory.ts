@@ -7,10 +7,12 @@ type DirectoryChange = ReadonlyMap<string, SimFile | SimDirectory | undefined>;
 /** A directory of a simulated disk: its current names, and those that would survive a power loss. */
 export class SimDirectory {
   readonly names = new Map<string, SimFile | SimDirectory>();
-  readonly #durable = new Map<string, SimFile | SimDirectory>();
+  /** The durable names, in order. */
+  readonly durable = new Map<string, SimFile | SimDirectory>();
   /** The changes since the last sync, in order. */
   #unsynced: DirectoryChange[] = [];
-  #version = 0;
+  /** Incremented when entries become durable. */
+  version = 0;
 
   change(...changes: [string, SimFile | SimDirectory | undefined][]): void {
     const change = new Map(changes);
@@ -18,37 +20,27 @@ export class SimDirectory {
     this.#unsynced.push(change);
   }
 
-  /** Incremented when entries become durable. */
-  get version(): number {
-    return this.#version;
-  }
-
   sync(): void {
-    if (this.#unsynced.length > 0) this.#version += 1;
-    for (const change of this.#unsynced) apply(this.#durable, change);
+    if (this.#unsynced.length > 0) this.version += 1;
+    for (const change of this.#unsynced) apply(this.durable, change);
     this.#unsynced = [];
-  }
-
-  /** The durable names, in order. */
-  get durable(): ReadonlyMap<string, SimFile | SimDirectory> {
-    return this.#durable;
   }
 
   wipe(): void {
     this.names.clear();
-    this.#durable.clear();
+    this.durable.clear();
     this.#unsynced = [];
-    this.#version += 1;
+    this.version += 1;
   }
 
   /** After a power loss, a random number of the first changes since the last sync survive. */
   losePower(rng: Rng): void {
     for (const change of this.#unsynced.slice(0, rng.below(this.#unsynced.length + 1))) {
-      apply(this.#durable, change);
+      apply(this.durable, change);
     }
     this.#unsynced = [];
     this.names.clear();
-    for (const [name, item] of this.#durable) {
+    for (const [name, item] of this.durable) {
       this.names.set(name, item);
       item.losePower(rng);
     }

@@ -7,55 +7,47 @@ export interface PendingSync {
 /** A file of a simulated disk: its current content, and the part that would survive a power loss. */
 export class SimFile {
   #bytes: Buffer = Buffer.alloc(256);
-  #size = 0;
+  size = 0;
   /** The number of durable bytes at the beginning of the file. */
-  #synced = 0;
+  synced = 0;
   /** The old content of the disk where the file was truncated or overwritten since the last sync. */
   #oldDurableBytes: Buffer | undefined;
   readonly #pendingSyncs = new Set<PendingSync>();
 
-  get size(): number {
-    return this.#size;
-  }
-
-  get synced(): number {
-    return this.#synced;
-  }
-
   read(target: Buffer, offset: number, length: number, position: number): number {
-    const end = Math.min(position + length, this.#size);
+    const end = Math.min(position + length, this.size);
     return end <= position ? 0 : this.#bytes.copy(target, offset, position, end);
   }
 
   write(source: Buffer, offset: number, length: number, position: number): void {
-    if (position < this.#synced) this.#invalidateFrom(position);
-    const size = Math.max(this.#size, position + length);
+    if (position < this.synced) this.#invalidateFrom(position);
+    const size = Math.max(this.size, position + length);
     if (size > this.#bytes.length) {
       const larger = Buffer.alloc(Math.max(size, this.#bytes.length * 2));
-      this.#bytes.copy(larger, 0, 0, this.#size);
+      this.#bytes.copy(larger, 0, 0, this.size);
       this.#bytes = larger;
     }
     source.copy(this.#bytes, position, offset, offset + length);
-    this.#size = size;
+    this.size = size;
   }
 
   truncate(length: number): void {
     this.#invalidateFrom(length);
-    this.#bytes.fill(0, length, this.#size);
-    this.#size = length;
+    this.#bytes.fill(0, length, this.size);
+    this.size = length;
   }
 
   /** From this position on, the disk no longer has the current content. */
   #invalidateFrom(position: number): void {
-    if (position < this.#synced) {
-      this.#oldDurableBytes ??= Buffer.from(this.#bytes.subarray(0, this.#synced));
-      this.#synced = position;
+    if (position < this.synced) {
+      this.#oldDurableBytes ??= Buffer.from(this.#bytes.subarray(0, this.synced));
+      this.synced = position;
     }
     for (const sync of this.#pendingSyncs) sync.size = Math.min(sync.size, position);
   }
 
   beginSync(): PendingSync {
-    const sync = { size: this.#size };
+    const sync = { size: this.size };
     this.#pendingSyncs.add(sync);
     return sync;
   }
@@ -63,13 +55,13 @@ export class SimFile {
   endSync(sync: PendingSync, succeeded: boolean): void {
     this.#pendingSyncs.delete(sync);
     if (!succeeded) return;
-    this.#synced = Math.max(this.#synced, sync.size);
+    this.synced = Math.max(this.synced, sync.size);
     this.#oldDurableBytes = undefined;
   }
 
   /** The durable content, as text. */
   syncedText(from: number): string {
-    return this.#bytes.toString('latin1', from, this.#synced);
+    return this.#bytes.toString('latin1', from, this.synced);
   }
 
   /**
@@ -81,15 +73,15 @@ export class SimFile {
     this.#pendingSyncs.clear();
     if (this.#oldDurableBytes !== undefined && rng.chance(0.5)) {
       this.#bytes = this.#oldDurableBytes;
-      this.#size = this.#oldDurableBytes.length;
+      this.size = this.#oldDurableBytes.length;
     } else {
-      const unsynced = this.#size - this.#synced;
+      const unsynced = this.size - this.synced;
       const keptBytes = rng.pick([0, unsynced, rng.below(unsynced + 1), rng.below(unsynced + 1)]);
       const zeros = rng.chance(0.3) ? rng.below(unsynced - keptBytes + 1) : 0;
-      this.#bytes.fill(0, this.#synced + keptBytes, this.#size);
-      this.#size = this.#synced + keptBytes + zeros;
+      this.#bytes.fill(0, this.synced + keptBytes, this.size);
+      this.size = this.synced + keptBytes + zeros;
     }
-    this.#synced = this.#size;
+    this.synced = this.size;
     this.#oldDurableBytes = undefined;
   }
 }

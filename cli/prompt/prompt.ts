@@ -149,7 +149,7 @@ export class RawLineConnection {
   readonly #socket: Socket;
   #pending: PendingReply | undefined;
   #closeReason: string | undefined;
-  #isClosed = false;
+  isClosed = false;
 
   /** `onPush` receives each line that is not a reply, such as a watch event. */
   constructor(address: string, onPush: (line: string) => void) {
@@ -169,7 +169,7 @@ export class RawLineConnection {
       }
     });
     lines.on('close', () => {
-      this.#isClosed = true;
+      this.isClosed = true;
       this.#rejectPending('LEADER_LOST', `${this.#closeReason ?? 'closed the connection'} before replying`);
     });
     this.#socket.on('error', error => {
@@ -177,10 +177,6 @@ export class RawLineConnection {
     });
     this.#socket.on('close', () => lines.end());
     this.#socket.pipe(lines);
-  }
-
-  get isClosed(): boolean {
-    return this.#isClosed;
   }
 
   /** Resolves with the unchanged reply line. */
@@ -209,7 +205,7 @@ export class RawLineConnection {
   /** Closes the connection after an error. Otherwise a late reply would be taken for the reply to the next line. */
   #failAndClose(code: 'TIMEOUT', reason: string): void {
     this.#rejectPending(code, reason);
-    this.#isClosed = true;
+    this.isClosed = true;
     this.close();
   }
 

@@ -26,7 +26,7 @@ export class Terminal {
   #queuedLines: string[] = [];
   #wake = () => {};
   #isBusy = true;
-  #isClosed = false;
+  isClosed = false;
 
   /** `history`: earlier lines, the newest first. */
   constructor(handler: LineHandler, history: string[] = []) {
@@ -43,15 +43,11 @@ export class Terminal {
     });
   }
 
-  get isClosed(): boolean {
-    return this.#isClosed;
-  }
-
   /** Executes lines until one of them, Ctrl-C or Ctrl-D exits. */
   async run(): Promise<void> {
     const closed = new Promise<false>(resolve => {
       this.#readline.on('close', () => {
-        this.#isClosed = true;
+        this.isClosed = true;
         resolve(false);
       });
     });

@@ -63,8 +63,8 @@ export class NodeProcess implements LabNode {
   #stderr: string[] = [];
   #resumeGuard: ChildProcess | undefined;
   #reportSettings: ReportRequest | undefined;
-  #etcdAddress: string | undefined;
-  #httpAddress: string | undefined;
+  etcdAddress: string | undefined;
+  httpAddress: string | undefined;
 
   constructor({ id, address }: NodeAddress, options: ProcessOptions) {
     this.id = id;
@@ -85,14 +85,6 @@ export class NodeProcess implements LabNode {
   /** How the last process ended; undefined while the node runs. */
   get exit(): Exit | undefined {
     return this.#exit;
-  }
-
-  get etcdAddress(): string | undefined {
-    return this.#etcdAddress;
-  }
-
-  get httpAddress(): string | undefined {
-    return this.#httpAddress;
   }
 
   /** The last lines of its standard error. */
@@ -143,8 +135,8 @@ export class NodeProcess implements LabNode {
     const isListening = await new Promise<boolean>(resolve => {
       output?.on('data', (line: string) => {
         if (!line.includes(' listens on ')) return;
-        this.#etcdAddress = /for clients of etcd on (\S+)/.exec(line)?.[1];
-        this.#httpAddress = /for HTTP on ([^\s,]+)/.exec(line)?.[1];
+        this.etcdAddress = /for clients of etcd on (\S+)/.exec(line)?.[1];
+        this.httpAddress = /for HTTP on ([^\s,]+)/.exec(line)?.[1];
         resolve(true);
       });
       child.on('close', () => resolve(false));

@@ -31,7 +31,8 @@ export class Session {
   readonly #onDone: (line: string, reply: string) => void;
   /** The default node, for lines that do not name one. */
   #defaultNode: LabNode | undefined;
-  #hasQuit = false;
+  /** True once `quit` has been typed. */
+  hasQuit = false;
 
   /** `onDone` receives every line and its result. */
   constructor(
@@ -42,11 +43,6 @@ export class Session {
     this.#cluster = cluster;
     this.#onDone = onDone;
     this.#externalCommands = externalCommands;
-  }
-
-  /** True once `quit` has been typed. */
-  get hasQuit(): boolean {
-    return this.#hasQuit;
   }
 
   get prompt(): string {
@@ -90,7 +86,7 @@ export class Session {
       case 'quit':
       case 'exit':
         if (args !== '') throw new Error(`usage: ${name}; it stops every node and exits`);
-        this.#hasQuit = true;
+        this.hasQuit = true;
         return '';
     }
     if (getOwn(KV_COMMANDS, resolveAlias(name)) === undefined && !this.#externalCommands.names.includes(name))

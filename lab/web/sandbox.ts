@@ -29,7 +29,7 @@ export class Sandbox implements SceneSource, LabCluster, TimeControl {
   /** The actions that are still in the future, after time was turned back. */
   #futureActions: RecordedAction[] = [];
   #checkpoints: number[] = [];
-  #end = 0;
+  end = 0;
 
   constructor(options: TimedOptions) {
     this.#options = options;
@@ -75,11 +75,7 @@ export class Sandbox implements SceneSource, LabCluster, TimeControl {
     const { now } = this.#cluster;
     if ((this.#checkpoints.at(-1) ?? -1) < now) this.#checkpoints.push(now);
     if (this.#checkpoints.length > MAX_CHECKPOINTS) this.#checkpoints.shift();
-    this.#end = Math.max(this.#end, now);
-  }
-
-  get end(): number {
-    return this.#end;
+    this.end = Math.max(this.end, now);
   }
 
   goTo(timeMs: number): void {
@@ -115,7 +111,7 @@ export class Sandbox implements SceneSource, LabCluster, TimeControl {
 
   #perform(action: ClusterAction, reply?: (line: string | undefined) => void): void {
     this.#futureActions = [];
-    this.#end = this.#cluster.now;
+    this.end = this.#cluster.now;
     this.#pastActions.push({ at: this.#cluster.now, action, reply });
     this.#cluster.perform(action, reply);
     this.#recordCheckpoint();

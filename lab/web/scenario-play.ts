@@ -31,7 +31,7 @@ export class ScenarioPlayer implements SceneSource, TimeControl {
   readonly #stage: number;
   readonly #rules = new DecisionTracer();
   readonly #store = new Store();
-  #scene: Scene;
+  scene: Scene;
   #stepIterator: Iterator<void>;
   #stepCount = 0;
   /** The index of the current line. */
@@ -42,10 +42,10 @@ export class ScenarioPlayer implements SceneSource, TimeControl {
     this.title = title.replace(/^# /, '');
     this.lines = lines.map(line => ({ text: line.replace(/^# /, ''), isComment: line.startsWith('#') }));
     this.#stage = stage;
-    [this.#scene, this.#stepIterator] = this.#restart();
+    [this.scene, this.#stepIterator] = this.#restart();
     while (this.#nextStep());
     this.end = this.#stepCount * STEP_MS;
-    [this.#scene, this.#stepIterator] = this.#restart();
+    [this.scene, this.#stepIterator] = this.#restart();
     this.#nextStep();
   }
 
@@ -60,24 +60,20 @@ export class ScenarioPlayer implements SceneSource, TimeControl {
     return [scene, this.#play(scene, scenario)];
   }
 
-  get scene(): Scene {
-    return this.#scene;
-  }
-
   get history(): TimeControl {
     return this;
   }
 
   /** Begins the next step. Returns false at the end of the scenario. */
   #nextStep(): boolean {
-    this.#scene.now = this.#stepCount * STEP_MS;
+    this.scene.now = this.#stepCount * STEP_MS;
     if (this.#stepIterator.next().done === true) return false;
     this.#stepCount += 1;
     return true;
   }
 
   advance(milliseconds: number): void {
-    const scene = this.#scene;
+    const scene = this.scene;
     const next = scene.now + milliseconds * this.pace;
     if (next < this.#stepCount * STEP_MS || !this.#nextStep()) scene.now = Math.min(next, this.end);
   }
@@ -92,9 +88,9 @@ export class ScenarioPlayer implements SceneSource, TimeControl {
 
   goTo(timeMs: number): void {
     const targetStep = Math.min(Math.floor(timeMs / STEP_MS) + 1, this.end / STEP_MS);
-    if (targetStep < this.#stepCount) [this.#scene, this.#stepIterator] = this.#restart();
+    if (targetStep < this.#stepCount) [this.scene, this.#stepIterator] = this.#restart();
     while (this.#stepCount < targetStep && this.#nextStep());
-    this.#scene.now = Math.max(timeMs, (this.#stepCount - 1) * STEP_MS);
+    this.scene.now = Math.max(timeMs, (this.#stepCount - 1) * STEP_MS);
   }
 
   /** The parts of a step: first the messages move, and then they arrive. */
