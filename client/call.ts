@@ -6,9 +6,7 @@ import { isLongerThan } from '../src/wire/text.ts';
 import { type ClientError, localError } from './errors.ts';
 import { performance } from './timers.ts';
 
-/**
- * The maximum size that `id`, `op`, `timeout`, `session`, `seq` and `answered` add to a line, excluding the op name.
- */
+/** The maximum size that `id`, `op`, `timeout`, `session`, `seq` and `answered` add to a line, excluding the op name. */
 const MAX_ENVELOPE_BYTES = 128;
 
 /** The properties of an operation that decide how it may be sent. */
@@ -46,9 +44,7 @@ export type Fields = Readonly<Record<string, unknown>>;
 function encodeBody(op: string, fields: Fields): string {
   if (fields.id !== undefined || fields.op !== undefined || fields.timeout !== undefined) {
     const reservedField = ['id', 'op', 'timeout'].find(name => fields[name] !== undefined);
-    throw localError('BAD_REQUEST', `"${reservedField}" is a reserved field: the client sets it`, {
-      op,
-    });
+    throw localError('BAD_REQUEST', `"${reservedField}" is a reserved field: the client sets it`, { op });
   }
   const isLong = typeof fields.value === 'string' && fields.value.length >= LONG_STRING_LENGTH;
   const json = (isLong && stringifyLong(fields)) || JSON.stringify(fields);

@@ -66,9 +66,7 @@ export interface ExchangeOptions {
   readonly failFast: boolean;
   /** Enables the client session. `ttl` is its idle TTL in seconds. */
   readonly session: { readonly ttl?: number } | undefined;
-  /** Looks up names; by default the system does. */
   readonly find?: Lookup;
-  /** Uses the addresses in random order. */
   readonly shuffle?: boolean;
   readonly monitor?: ConnectionMonitor;
   /** Milliseconds between two checks of a node that a stream uses; 2,000 by default. */
@@ -424,9 +422,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     return this.#failFast && NEEDS_OPERATOR_CODES.has(code) && !mayBeElsewhere;
   }
 
-  /**
-   * The session has expired. A write with no unanswered attempt was not applied, so it can get a new sequence number.
-   */
+  /** The session has expired. A write with no unanswered attempt was not applied, so it can get a new sequence number. */
   #resetExpiredSession(call: Call): boolean {
     if (call.sessionStamp === undefined) return false;
     this.#session?.handleExpired(call.sessionStamp.session);

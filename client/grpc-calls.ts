@@ -43,7 +43,6 @@ setLogVerbosity(logVerbosity.NONE);
 /** A request with the fields of a line. */
 export type Request = Fields & { readonly op: string; readonly timeout?: number };
 
-/** Handles the events of the connection. */
 export interface CallsOwner {
   opened(): void;
   /** The connection is lost, or could not be opened. */

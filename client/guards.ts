@@ -20,7 +20,6 @@ export function anchorOf(target: unknown): string | undefined {
   return (target as { readonly [ABSOLUTE_KEY]?: string } | null | undefined)?.[ABSOLUTE_KEY];
 }
 
-/** Replaces every anchored key in a request. */
 export function resolveAnchors(fields: Fields): Fields {
   const key = anchorOf(fields);
   if (key !== undefined) return { ...fields, key };

@@ -28,7 +28,6 @@ export interface Link {
   destroy(reason: string): void;
 }
 
-/** Uses connections, and handles their events. */
 export interface LinkOwner {
   onOpen(link: Link): void;
   onDrain(link: Link): void;
@@ -119,7 +118,6 @@ export interface StreamListener {
   onEnd(error: ClientError): void;
 }
 
-/** A stream of pushes that was requested. */
 export interface Stream {
   /** Ends the stream, and notifies the node if necessary. */
   close(): void;

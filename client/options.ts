@@ -103,9 +103,7 @@ export interface SetOptions<Id extends LeaseId = Unchecked> extends ChangeOption
   readonly ttl?: number;
   /** The lease to attach the key to. The key is removed when the lease expires. If omitted, the key is detached. */
   readonly lease?: Id;
-  /**
-   * Keep the current `value` (the given one must then be empty), the current `lease`, or `both`. The key must exist.
-   */
+  /** Keep the current `value` (the given one must then be empty), the current `lease`, or `both`. The key must exist. */
   readonly keep?: 'value' | 'lease' | 'both';
 }
 

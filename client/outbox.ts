@@ -20,7 +20,6 @@ export class Outbox {
     return this.#queue.length;
   }
 
-  /** Whether there is nothing to send now. */
   get isEmpty(): boolean {
     return this.#queue.length === 0;
   }
@@ -40,7 +39,6 @@ export class Outbox {
     return this.#queue.every(call => !call.isClusterBound || call.isSettled);
   }
 
-  /** Whether all calls to send now are discardable. */
   get isDiscardable(): boolean {
     return this.#queue.every(call => isDiscardable(call) || call.isSettled);
   }

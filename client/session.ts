@@ -52,9 +52,7 @@ export class Session {
   #lastAcked = 0;
   #idleTimeoutMs = 0;
   #lastUsedAt = 0;
-  /**
-   * Until when writes are sent without a session: while the node does not support sessions, or the limit is reached.
-   */
+  /** Until when writes are sent without a session: while the node does not support sessions, or the limit is reached. */
   #disabledUntil = 0;
   #openRequest: Call | undefined;
   /** Writes that wait for a sequence number: there is no session yet, or the window is full. */

@@ -62,7 +62,6 @@ export class Attempt {
     });
   }
 
-  /** Abandons the request. Its outcome stays unknown. */
   giveUp(): void {
     this.#finish({ kind: 'lost' });
   }

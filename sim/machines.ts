@@ -13,7 +13,6 @@ import { type NodeEvents, type NodeSettings, SimNode } from './sim-node.ts';
 export interface MachinesOptions
   extends Pick<LinkOptions, 'timeline' | 'onSend' | 'onArrival' | 'deliversStaleMessages'> {
   readonly rng: Rng;
-  /** The maximum clock drift, as a fraction. */
   readonly drift: number;
   readonly settings: NodeSettings;
   readonly events: NodeEvents;

@@ -12,7 +12,6 @@ const COPIED_DIRECTORIES = ['src', 'stages', 'sim', 'tools/shared', 'test/shared
 
 export interface MutantResult {
   readonly mutant: Mutant;
-  /** Undefined if nothing caught it. */
   readonly killedBy?: Task;
   readonly finding?: Finding | undefined;
   /** Real time, and the number of scenarios and seeds that were run. */

@@ -13,7 +13,6 @@ interface UserLifetime {
   readonly login: number;
   /** The revision that removed the user, when it is known. */
   removedAtRev: number | undefined;
-  /** The highest revision of a write by this user. */
   lastWriteRev: number;
 }
 

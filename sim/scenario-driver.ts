@@ -255,7 +255,6 @@ export class ScenarioDriver {
     this.expect(isExpectedError, `${description} is rejected with ${code}, not ${JSON.stringify(outcome)}`);
   }
 
-  /** Waits for the reply, which must be `ok`. */
   expectOk(handle: RequestHandle, description: string): void {
     this.waitUntil(() => handle.outcome !== undefined, `${description} is answered`);
     const { outcome } = handle;

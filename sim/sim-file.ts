@@ -59,7 +59,6 @@ export class SimFile {
     this.#oldDurableBytes = undefined;
   }
 
-  /** The durable content, as text. */
   syncedText(from: number): string {
     return this.#bytes.toString('latin1', from, this.synced);
   }

@@ -93,7 +93,6 @@ export class SimNode implements LinkEnd {
   /** Unlimited, unless a scenario sets a limit. */
   readonly memory = { ...UNLIMITED_MEMORY };
   durable: DurableLog;
-  /** The durable data of the disk that was lost. */
   lostDisk: DurableLog | undefined;
   process: SimProcess | undefined;
   incarnation = 0;
@@ -229,7 +228,6 @@ export class SimNode implements LinkEnd {
     this.process = undefined;
   }
 
-  /** Unsynced data may be lost. */
   losePower(): void {
     this.kill();
     this.durable.reset();

@@ -20,7 +20,6 @@ const COUNTERS = [
   'searchSteps',
 ] as const;
 
-/** Aggregates the results of many seeds. */
 export class Summary {
   readonly findings: TaskResult[] = [];
   seeds = 0;

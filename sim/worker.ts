@@ -18,7 +18,6 @@ export interface Finding {
 export interface TaskResult {
   readonly task: Task;
   readonly finding: Finding | undefined;
-  /** The real time of the task, in milliseconds. */
   readonly elapsedMs: number;
   readonly run: Omit<SeedResult, 'violation'> | undefined;
 }

@@ -51,7 +51,6 @@ export class World {
   readonly invariants: Invariants;
   readonly history = new History();
   readonly tally: OutcomeCounts = { done: 0, conflict: 0, unknown: 0, rejected: 0, stale: 0 };
-  /** Callbacks that the nodes have run. */
   callbacks = 0;
   /** The steps that the linearizability checker needed at the end. */
   searchSteps = 0;
@@ -248,12 +247,10 @@ export class World {
     this.#clients.push(new AppClient(this.#clientOptions(name, workload)).attempts);
   }
 
-  /** Adds a client that sends every kind of request. */
   addRandomClient(options: RandomClientOptions): void {
     this.#clients.push(new RandomClient(this.#clientContext(), this.ledger.model, options).attempts);
   }
 
-  /** Adds a user who is removed while writes are pending. */
   addRevokedUserClient(name: string): void {
     this.#clients.push(new RevokedUserClient(this.#clientContext(), name).attempts);
   }

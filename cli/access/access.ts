@@ -84,16 +84,9 @@ it last. Watches and requests are counted per node. If a user has several roles,
   raftline role set nightly --backup`,
     flags: {
       read: { type: 'string', value: 'P[,P…]', about: 'readable key prefixes' },
-      write: {
-        type: 'string',
-        value: 'P[,P…]',
-        about: 'writable (and readable) key prefixes',
-      },
+      write: { type: 'string', value: 'P[,P…]', about: 'writable (and readable) key prefixes' },
       cluster: { type: 'boolean', about: 'allow managing nodes and membership' },
-      backup: {
-        type: 'boolean',
-        about: 'allow backups, which contain all keys and password hashes',
-      },
+      backup: { type: 'boolean', about: 'allow backups, which contain all keys and password hashes' },
       all: ALL_FLAG,
       'max-keys': { type: 'string', value: 'N', about: 'maximum keys per user, or none for no limit' },
       'max-bytes': {
@@ -164,9 +157,7 @@ function describeLimits(limits: RoleLimits): string {
 
 const SIZE_UNITS: Readonly<Record<string, number>> = { '': 1, K: 1_024, M: 1_048_576, G: 1_073_741_824 };
 
-/**
- * The protocol removes a limit with 0. The command line uses `none`, because 0 could be read as "nothing is allowed".
- */
+/** The protocol removes a limit with 0. The command line uses `none`, because 0 could be read as "nothing is allowed". */
 function parseLimitFlags({ flags }: Invocation): RoleLimits {
   const limits: Partial<Record<keyof RoleLimits, number>> = {};
   for (const name of LIMIT_NAMES) {

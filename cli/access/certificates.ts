@@ -30,10 +30,7 @@ import { replaceFile } from '../files/atomic-file.ts';
 import { UsageError } from '../program/command-spec.ts';
 import { quoteIfNeeded } from '../program/output.ts';
 
-/**
- * Elliptic-curve keys are small, and make handshakes fast. Every TLS library of the last ten years supports
- * them.
- */
+/** Elliptic-curve keys are small, and make handshakes fast. Every TLS library of the last ten years supports them. */
 const ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' };
 const DAY_MS = 86_400_000;
 const CA_VALIDITY_DAYS = 3_650;
@@ -45,7 +42,6 @@ const STAGED_SUFFIX = '.new';
 export interface CertificateOptions {
   readonly nodes?: readonly NodeAddress[];
   readonly users?: readonly string[];
-  /** Days for which the certificates are valid. */
   readonly days: number;
 }
 

@@ -44,10 +44,7 @@ A node that is down at that point keeps its data, but does not belong to the new
 that you want to keep.`,
   flags: {
     nodes: { type: 'string', value: 'n1=…,n2=…', about: 'all nodes of the cluster' },
-    force: {
-      type: 'boolean',
-      about: 'bootstrap even if some nodes do not respond or have lost their data',
-    },
+    force: { type: 'boolean', about: 'bootstrap even if some nodes do not respond or have lost their data' },
   },
   async perform(invocation, context) {
     if (invocation.flags.nodes === undefined)

@@ -20,10 +20,7 @@ export const discover: Command = {
 is an initial voter (founder) or joined later (latecomer), and whether it is up or down.
 
   raftline discover 10.0.0.1:7001/orders`,
-  flags: {
-    ...REGISTRY_FLAGS,
-    json: { type: 'boolean', about: 'print a JSON object for each node' },
-  },
+  flags: { ...REGISTRY_FLAGS, json: { type: 'boolean', about: 'print a JSON object for each node' } },
   arity: [1, 1],
   async run({ args: [name = ''], flags }: Invocation): Promise<number> {
     exitOnOutputError();
@@ -155,9 +152,7 @@ export class Registry {
     }
   }
 
-  /**
-   * Registers a node idempotently. Rejects a second node with this id, and this node with a different data directory.
-   */
+  /** Registers a node idempotently. Rejects a second node with this id, and this node with a different data directory. */
   async register({ id, address, instance }: RegisteredNode): Promise<void> {
     const key = `${this.#tokenPrefix}/nodes/${id}`;
     const value = JSON.stringify({ address, instance });

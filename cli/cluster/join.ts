@@ -106,7 +106,6 @@ function userSender(client: Client, { signal }: JoinOptions): SendRequest {
   return (op, fields = {}, timeout = REQUEST_TIMEOUT_MS) => client.request(op, fields, { timeout, signal });
 }
 
-/** Errors after which the next member is tried. */
 const TRY_NEXT_MEMBER_CODES: ReadonlySet<string> = new Set(['NODE_UNREACHABLE', 'NOT_INITIALISED']);
 
 function nodeSender(options: JoinOptions): SendRequest {

@@ -401,7 +401,6 @@ function mismatchFindings(seedStatus: StatusReply, probes: readonly MemberProbe[
   });
 }
 
-/** The voters that respond, but have lost their data. */
 function votersWithLostData(probes: readonly MemberProbe[]): string[] {
   return probes.flatMap(({ member, status }) =>
     status?.lost === true && member.role === 'voter' ? [member.id] : [],

@@ -21,9 +21,7 @@ export const TTL_FLAG: Flag = {
 };
 
 const DEFAULT_TTL_SECONDS = 10;
-/**
- * A lock is reported lost a tenth of its TTL before another client can acquire it. The child must exit in that time.
- */
+/** A lock is reported lost a tenth of its TTL before another client can acquire it. The child must exit in that time. */
 const LOST_GRACE_MS_PER_TTL_SECOND = 100;
 /** The child's grace period if this process is killed. The lock outlasts it. */
 const ORPHAN_GRACE_MS_PER_TTL_SECOND = 300;

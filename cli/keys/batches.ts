@@ -5,9 +5,7 @@ import { LIMITS } from '../../src/wire/limits.ts';
 /** Leaves room for the envelope, so that a transaction fits in one protocol line. */
 const MAX_BATCH_BYTES = LIMITS.line - 65_536;
 
-/**
- * Groups items so that the writes of each group fit in one transaction. The writes of one item are never split.
- */
+/** Groups items so that the writes of each group fit in one transaction. The writes of one item are never split. */
 export async function* batchesOf<Item>(
   items: AsyncIterable<Item> | Iterable<Item>,
   writesFor: (item: Item) => readonly TxnOp[],

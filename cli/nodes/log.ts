@@ -203,7 +203,6 @@ async function printSegments({ log }: DataDirectory, from: number, printer: LogP
   }
 }
 
-/** The last vote, or undefined where it cannot be read. */
 async function tryReadVote({ vote }: DataDirectory): Promise<Vote | undefined> {
   try {
     return await withOpenFile(vote, fd => readVoteFile(REAL_FILE_SYSTEM, vote, fd).last);

@@ -12,11 +12,7 @@ export const SECURITY_FLAGS: Readonly<Record<string, Flag>> = {
     about: 'certificate of this node, which enables TLS on all connections (see raftline certs)',
   },
   'tls-key': { type: 'string', value: 'FILE', about: 'private key of the certificate' },
-  'tls-ca': {
-    type: 'string',
-    value: 'FILE',
-    about: 'CA certificate of the cluster',
-  },
+  'tls-ca': { type: 'string', value: 'FILE', about: 'CA certificate of the cluster' },
   'tls-client-auth': {
     type: 'boolean',
     about: 'require a client certificate (mTLS), which identifies the user',
@@ -30,10 +26,7 @@ export const SECURITY_FLAGS: Readonly<Record<string, Flag>> = {
     value: 'FILE',
     about: 'a shared secret with which nodes authenticate each other without TLS',
   },
-  insecure: {
-    type: 'boolean',
-    about: 'let other machines connect without a certificate or secret',
-  },
+  insecure: { type: 'boolean', about: 'let other machines connect without a certificate or secret' },
 };
 
 export function rejectOption(message: string): never {
@@ -43,7 +36,6 @@ export function rejectOption(message: string): never {
 interface ListenConfig {
   readonly id: string;
   readonly listen: Address;
-  /** Whether the stage has other nodes. */
   readonly hasPeers: boolean;
 }
 

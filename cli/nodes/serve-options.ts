@@ -164,22 +164,13 @@ export const SERVE_FLAGS: Readonly<Record<string, Flag>> = {
     value: 'n1=…,n2=…',
     about: 'all nodes of the cluster, including this one; use the same list on every node',
   },
-  join: {
-    type: 'string',
-    value: 'A[,B…]',
-    about: 'members of the cluster that this node should join',
-  },
+  join: { type: 'string', value: 'A[,B…]', about: 'members of the cluster that this node should join' },
   discovery: {
     type: 'string',
     value: 'A[,B…]/TOKEN',
     about: 'a running cluster to use for discovery, and a token that identifies the new cluster',
   },
-  size: {
-    type: 'integer',
-    value: 'N',
-    about: 'with --discovery: the number of initial voters',
-    min: 1,
-  },
+  size: { type: 'integer', value: 'N', about: 'with --discovery: the number of initial voters', min: 1 },
   data: {
     type: 'string',
     value: 'DIR',
@@ -199,11 +190,7 @@ export const SERVE_FLAGS: Readonly<Record<string, Flag>> = {
     value: TRANSPORTS.join('|'),
     about: 'the transport between nodes; use the same on every node (default: lines, or grpc at stage 3)',
   },
-  'grpc-listen': {
-    type: 'string',
-    value: 'ADDRESS',
-    about: 'a separate address for gRPC clients',
-  },
+  'grpc-listen': { type: 'string', value: 'ADDRESS', about: 'a separate address for gRPC clients' },
   ...SECURITY_FLAGS,
   ...TIMING_FLAGS,
   ...COMPACTION_FLAGS,
@@ -218,11 +205,7 @@ export const SERVE_FLAGS: Readonly<Record<string, Flag>> = {
     value: 'ADDRESS',
     about: 'a separate address for etcd clients, such as 127.0.0.1:2379',
   },
-  'log-format': {
-    type: 'string',
-    value: LOG_FORMATS.join('|'),
-    about: 'the log format (default: text)',
-  },
+  'log-format': { type: 'string', value: LOG_FORMATS.join('|'), about: 'the log format (default: text)' },
   'peer-proxy': {
     type: 'string',
     value: 'http://ID@ADDRESS',

@@ -41,7 +41,6 @@ export const CLIENT_COMMANDS: Readonly<Record<string, () => Promise<ClientComman
   hello: async () => (await import('../cluster/cluster-commands.ts')).hello,
 };
 
-/** Loads all client commands, for help and the prompt. */
 export function loadClientCommands(): Promise<readonly ClientCommand[]> {
   return Promise.all(Object.values(CLIENT_COMMANDS).map(load => load()));
 }

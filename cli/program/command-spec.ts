@@ -82,10 +82,7 @@ export const CONNECTION_FLAGS: Readonly<Record<string, Flag>> = {
   },
 };
 
-export const QUIET_FLAG: Flag = {
-  type: 'boolean',
-  about: 'print only results and errors, no confirmations',
-};
+export const QUIET_FLAG: Flag = { type: 'boolean', about: 'print only results and errors, no confirmations' };
 
 export const CLIENT_FLAGS: Readonly<Record<string, Flag>> = {
   ...CONNECTION_FLAGS,

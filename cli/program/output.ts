@@ -212,7 +212,6 @@ export class ProgressReporter {
     process.stderr.write(this.#isTerminal ? `\r\u001b[K${getMessage()}` : `${getMessage()}\n`);
   }
 
-  /** Clears the line on the terminal. */
   end(): void {
     if (this.#isTerminal && this.#hasPrinted) process.stderr.write('\r\u001b[K');
     this.#hasPrinted = false;

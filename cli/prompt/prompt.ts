@@ -33,7 +33,6 @@ export class Prompt {
     this.#timeout = timeout;
   }
 
-  /** Cancels the current line. */
   interrupt(): void {
     this.#currentLineController?.abort();
   }

@@ -3,7 +3,6 @@ import { createInterface, type Interface } from 'node:readline';
 export type Completion = [candidates: string[], word: string];
 
 export interface LineHandler {
-  /** The text before the next line. */
   readonly prompt: string;
   /** Explains how to exit. Without it, Ctrl-C on an empty line exits. */
   readonly hint?: string;

@@ -158,7 +158,6 @@ export class Cluster implements LabCluster {
     return this.nodes.map(node => node.address);
   }
 
-  /** The node with this id. Throws when there is none. */
   node(id: string): NodeProcess {
     const node = this.#nodes.get(id);
     if (node !== undefined) return node;
@@ -189,12 +188,10 @@ export class Cluster implements LabCluster {
     this.#switchboard.cut(this.node(from).id, this.node(to).id);
   }
 
-  /** Ends a cut of one direction between two nodes. */
   mend(from: string, to: string): void {
     this.#switchboard.mend(this.node(from).id, this.node(to).id);
   }
 
-  /** Resets the open connections between two nodes. */
   reset(a: string, b: string): void {
     this.#switchboard.reset(this.node(a).id, this.node(b).id);
   }

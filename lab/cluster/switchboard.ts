@@ -22,7 +22,6 @@ interface PendingConnect {
   readonly due: number;
 }
 
-/** An open tunnel between two nodes. */
 interface Tunnel {
   readonly from: string;
   readonly to: string;

@@ -12,7 +12,6 @@ export interface WorkerJob {
   readonly path: string;
 }
 
-/** A test that has ended. */
 export interface TestResult {
   readonly title: string;
   /** Where the test is; undefined for a scenario of the simulator. */

@@ -40,7 +40,6 @@ export class VoteGame implements SceneSource {
     return VOTERS.filter(voter => this.has(voter, candidate)).length;
   }
 
-  /** The nodes that would have to vote twice. */
   get doubleVoters(): readonly string[] {
     return VOTERS.filter(voter => CANDIDATES.every(candidate => this.has(voter, candidate)));
   }

@@ -21,10 +21,7 @@ export class TimeBar {
   isStopped = false;
   readonly #source: () => SceneSource;
   readonly #toggle = button('', () => this.toggle());
-  readonly #step = button('', () => this.step(), {
-    title: 'to the next event (→)',
-    'aria-label': 'Step',
-  });
+  readonly #step = button('', () => this.step(), { title: 'to the next event (→)', 'aria-label': 'Step' });
   readonly #back = button('', () => this.back(), {
     title: 'back to the previous event (←)',
     'aria-label': 'Back',

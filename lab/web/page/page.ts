@@ -44,7 +44,6 @@ async function connect(secret: string): Promise<void> {
 
 /** A history of the simulator. Only the static site has the simulator. */
 interface Replay extends SceneSource {
-  /** A description of the replay and its outcome. */
   readonly description: string;
 }
 

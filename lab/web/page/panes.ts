@@ -114,7 +114,6 @@ function describeLog(id: string, { base, last, commit, entries }: LogView): stri
   return `${id}: entries up to ${last}, committed up to ${commit}${snapshot}; latest terms ${terms.slice(-8).join(' ')}`;
 }
 
-/** The width of a character in a cell, in pixels. */
 const CHAR_WIDTH_PX = 7;
 /** The part of the table that the names of the keys take. */
 const KEY_COLUMN_SHARE = 0.26;
