@@ -201,7 +201,7 @@ describe('the command line', () => {
     }
   });
 
-  it('get --default replaces the value of a missing key, but does not hide an error', async () => {
+  it('get --default prints the default for a missing key, but does not hide other errors', async () => {
     await run(['set', '/empty', '']);
     expect(await run(['get', '/absent', '--default', '80'])).to.deep.equal({
       status: 0,
@@ -213,7 +213,7 @@ describe('the command line', () => {
     expect(await run(args)).to.include({ status: 3, out: '' });
   });
 
-  it('the error for a missing key names the one with another slash, or the keys below it', async () => {
+  it('a key-not-found error suggests the key with a leading slash, or its child keys', async () => {
     await run(['set', '/folder/db', 'a']);
     for (const [args, message] of [
       [['get', 'folder/db'], 'there is no such key, but there is /folder/db\n'],
@@ -234,7 +234,7 @@ describe('the command line', () => {
     });
   });
 
-  it('set --if-mod writes when the key is at that revision', async () => {
+  it('set --if-mod writes only if the key has the given mod revision', async () => {
     const { mod } = JSON.parse((await run(['set', '/cas', 'a', '--if-absent', '--json'])).out);
     expect((await run(['set', '/cas', 'b', '--if-mod', String(mod)])).status).to.equal(0);
     expect((await run(['get', '/cas'])).out).to.equal('b\n');
@@ -262,7 +262,7 @@ describe('the command line', () => {
     });
   });
 
-  long.it('set KEY - reads the value from standard input to the last byte', async () => {
+  long.it('set KEY - reads the value from standard input byte for byte', async () => {
     for (const input of ['two\nlines\n', '語'.repeat(150_000)]) {
       expect((await run(['set', '/in', '-'], { input })).status).to.equal(0);
       expect((await run(['get', '/in'])).out).to.equal(`${input}\n`);
@@ -286,7 +286,7 @@ describe('the command line', () => {
     expect(invalidUtf8.err).to.include('not UTF-8').and.include('add --bytes');
   });
 
-  long.it('a file of any bytes comes back with get --bytes', async () => {
+  long.it('a binary file round-trips through set and get --bytes', async () => {
     for (const file of [Buffer.from([0x61, 0, 0xff, 0x0a]), Buffer.from('text\n')]) {
       expect((await run(['set', '/file', '-', '--bytes'], { input: file })).status).to.equal(0);
       const args = [PROGRAM, 'get', '/file', '--bytes', '--address', node.address];
@@ -399,7 +399,7 @@ describe('the command line', () => {
       expect(await raftline([word])).to.deep.equal({ status: 0, out: `${VERSION}\n`, err: '' });
   });
 
-  it('help describes a common flag as each command uses it', async () => {
+  it('the help text of a shared flag is specific to each command', async () => {
     const commands = await loadClientCommands();
     const flagOf = (name: string, flag: string) =>
       commands.find(command => command.name === name)?.flags[flag]?.about;
@@ -488,7 +488,7 @@ describe('the command line', () => {
     await silentServer.close();
   });
 
-  it('--address takes several addresses, also of IPv6, and may come before the command', async function () {
+  it('--address takes several addresses, including IPv6, and may come before the command', async function () {
     const deadAddress = await freeAddress();
     const found = await run(['--address', `${deadAddress},tcp://${node.address}`, 'ping']);
     expect(found.out).to.match(new RegExp(`^pong from ${node.address} after \\d+\\.\\d ms\n$`));

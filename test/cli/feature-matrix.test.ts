@@ -150,7 +150,7 @@ const auth: Feature = {
     whoami: [0, 'app'],
   },
   tests(fixture) {
-    it('a command on the keys of others is denied, and changes nothing', async () => {
+    it('a command on keys outside the user’s permissions is denied, and changes nothing', async () => {
       const rev = await seed(fixture().admin, '/other/', 'secret');
       await seed(fixture().admin, '/app/own/', 'one');
       const template = fixture().write('other.liquid', '{{ "/other/a" | key: "default" }}');
@@ -186,14 +186,14 @@ const auth: Feature = {
       expect(status).to.equal(0);
     });
 
-    it('env and export --as accept the permitted prefix without its slash', async () => {
+    it('env and export --as accept the permitted prefix without its trailing slash', async () => {
       await fixture().admin.set('/app/slash', '1');
       expect(await fixture().run('env', '/app')).to.include({ status: 0 });
       expect(await fixture().run('export', '/app', '--as', '/copy')).to.include({ status: 0 });
     });
 
     long.it(
-      'when a permission is revoked, watching commands exit with 4, and env keeps its command',
+      'when a permission is revoked, watching commands exit with 4, but env keeps its child process running',
       async () => {
         const { admin, env, directory } = fixture();
         await admin.request('set-role', {
@@ -352,7 +352,7 @@ const binaryValues: Feature = {
         expect(readFileSync(join(copy, name)).equals(bytes), name).to.equal(true);
     });
 
-    it('render --bytes writes the bytes of each binary value, even if one starts with another', async () => {
+    it('render --bytes writes each binary value intact, even if one value is a prefix of another', async () => {
       const out = join(fixture().directory, 'rendered');
       await fixture().admin.set('/parts/long', BINARY_VALUE);
       await fixture().admin.set('/parts/short', encodeBinaryValue(BYTES.subarray(0, 3)));
@@ -372,7 +372,7 @@ const binaryValues: Feature = {
       expect((await fixture().admin.get('/edited')).value).to.equal(appended);
     });
 
-    long.it('env names a value that is too large for a variable', async () => {
+    long.it('env reports a value that is too large for an environment variable', async () => {
       const blob = encodeBinaryValue(Buffer.alloc(700_000, 0xff));
       for (let index = 0; index < 8; index += 1) await fixture().admin.set(`/large/blob${index}`, blob);
       const { status, err } = await raftline(['env', '/large/', '--', 'true'], { env: fixture().env });
@@ -385,7 +385,7 @@ const binaryValues: Feature = {
 const namespaces: Feature = {
   seed: ({ admin }, prefix) => seed(admin.namespace(prefix), '/', 'one'),
   tests(fixture) {
-    it('the locks, elections and services of a namespace are separate from those of the commands', async () => {
+    it('lock, elect and services do not see the locks, elections and services of a namespace', async () => {
       const shop = fixture().admin.namespace('/shop/');
       await shop.lock('job', { ttl: 600 });
       await shop.elect('job', 'shop', { ttl: 600 });
@@ -427,7 +427,7 @@ function restoredCluster(): Feature {
         }
       });
 
-      it('a revision of the old cluster gives the value that it had, or an error', async () => {
+      it('reading at a revision from before the restore returns the correct value or an error', async () => {
         const [first, , last] = overwrites.map(String);
         expect(await fixture().run('get', '/past/a', '--rev', first ?? '')).to.include({
           status: 1,
@@ -523,11 +523,11 @@ async function checkRecovery(fixture: FeatureFixture): Promise<void> {
   expect(JSON.parse((await fixture.run('status', '--json')).out)).to.include({ level });
 }
 
-describe('commands and features together', function () {
+describe('each command combined with each feature', function () {
   this.timeout(120_000).slow(5_000);
   allowWarnings('user-reset');
 
-  it('the table has every command', () => {
+  it('the feature matrix covers every command', () => {
     const names = new Set(Object.keys(COMMANDS).map(line => line.split(' ')[0]));
     expect([...names, ...OFFLINE_COMMANDS, ...OTHER_COMMANDS]).to.have.members(
       Object.keys({ ...CLIENT_COMMANDS, ...STANDALONE_COMMANDS }),
@@ -546,7 +546,7 @@ describe('commands and features together', function () {
       feature.tests?.(() => fixture);
       for (const [index, line] of (Object.keys(COMMANDS) as Line[]).entries())
         long.unless(feature.isQuick === true)(line, () => checkLine(fixture, feature, line, index));
-      long.it('the commands that work on backups and data directories keep the keys', () =>
+      long.it('the commands that work on backups and data directories preserve all keys', () =>
         checkRecovery(fixture),
       );
     });
@@ -580,7 +580,7 @@ describe('commands and features together', function () {
   );
 
   long.it(
-    'after an upgrade from a level without timestamps, export --at gives the right keys or an error',
+    'after an upgrade from a feature level without timestamps, export --at returns the correct keys or an error',
     async () => {
       const fixture = new FeatureFixture();
       try {

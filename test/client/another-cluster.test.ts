@@ -121,7 +121,7 @@ describe('a client whose node now belongs to another cluster', function () {
     },
   );
 
-  long.it('a transaction that has read from the old cluster runs again', async () => {
+  long.it('a transaction that has read from the old cluster is retried', async () => {
     const client = closeLater(connect(address));
     await client.set('/app/stock', '7');
     let runs = 0;

@@ -80,7 +80,7 @@ describe('the client during failures', () => {
     });
   });
 
-  it('with failFast, an error that needs an operator ends a request once no other node can help', async () => {
+  it('with failFast, NOT_INITIALISED fails a request unless another node can serve it', async () => {
     const reject = (request: ReceivedRequest, socket: Socket) =>
       reply(socket, request.id, rejection('NOT_INITIALISED', true, true));
     const leaderlessServer = await server(reject, { hasSessions: true });
@@ -149,7 +149,7 @@ describe('the client during failures', () => {
     expect(error.message).to.include('nothing was sent within 5000 ms');
   });
 
-  it('a timeout error names the timeout of the caller and the previous rejection', async () => {
+  it('a timeout error includes the caller’s timeout and the last rejection', async () => {
     const node = await server((request, socket, requestNumber) => {
       const timeoutReply = rejection('TIMEOUT', false, true, { timeout: request.timeout });
       reply(socket, request.id, requestNumber < 3 ? rejection('NO_LEADER', true, true) : timeoutReply);
@@ -163,7 +163,7 @@ describe('the client during failures', () => {
     );
   });
 
-  it('after a timeout, a client moves from a node that never responded to one that does', async () => {
+  it('after a timeout, a client fails over from an unresponsive node to a responsive one', async () => {
     const silentServer = await server(() => {}, { greets: false });
     const node = closeLater(await startNode(0));
     const client = newClient([silentServer.address, node.address]);
@@ -218,7 +218,7 @@ describe('the client during failures', () => {
     ).to.have.length(1);
   });
 
-  it('an aborted request says whether it may have been executed', async () => {
+  it('the error for an aborted request reports whether the request may have been executed', async () => {
     const silentServer = await server(() => {});
     const client = newClient(silentServer.address);
     const abortError = await failureOf<ClientError>(
@@ -236,7 +236,7 @@ describe('the client during failures', () => {
     expect(await failureOf<ClientError>(unsent)).to.include({ name: 'AbortError', definite: true });
   });
 
-  it('one abort signal can end a hundred requests, and completed requests leave no listener on it', async () => {
+  it('one abort signal can cancel a hundred requests, and completed requests remove their listeners', async () => {
     const node = await server((request, socket) => {
       if (request.op === 'get') reply(socket, request.id);
     });
@@ -334,7 +334,7 @@ describe('the client during failures', () => {
       expect((await newClient(node.address).get('/k')).value).to.equal('v');
     });
 
-    it('a change of the cluster is not retried when its connection is lost', async () => {
+    it('an administrative request such as transfer-leader is not retried when its connection is lost', async () => {
       const node = await server((_, socket) => socket.destroy());
       const error = await failureOf<ClientError>(newClient(node.address).request('transfer-leader'));
       expect(error).to.include({ code: 'LEADER_LOST', definite: false });
@@ -435,7 +435,7 @@ describe('the client during failures', () => {
     expect((await newClient(pushingServer.address).get('/k')).value).to.equal('v');
   });
 
-  it('a reply that never ends is cut off at a size limit', async () => {
+  it('an unterminated reply is cut off at a size limit', async () => {
     const endlessLineServer = await server((_, socket) => socket.write('x'.repeat(5_000_000)));
     const error = await failureOf<ClientError>(
       newClient(endlessLineServer.address, { failFast: true }).get('/k'),
@@ -465,7 +465,7 @@ describe('the client during failures', () => {
     expect(sent).to.be.within(1, 150);
   });
 
-  it('a client continues to send when a node reads again', async () => {
+  it('a client resumes sending when a node resumes reading', async () => {
     const slowServer = await server(null);
     const client = newClient(slowServer.address, { session: false });
     const value = 'x'.repeat(100_000);
@@ -487,7 +487,7 @@ describe('the client during failures', () => {
   });
 
   describe('closing a client', () => {
-    it('a closed client rejects its pending requests with the outcome that is known', async () => {
+    it('closing a client rejects its pending requests, and each error reports whether the outcome is definite', async () => {
       const silentServer = await server(() => {});
       const client = newClient(silentServer.address);
       const [change, read] = [client.set('/k', 'v'), client.get('/k')].map(promise =>
@@ -503,7 +503,7 @@ describe('the client during failures', () => {
       await client.close();
     });
 
-    long.it('a closed client keeps no process alive', async () => {
+    long.it('a closed client does not keep the process alive', async () => {
       const node = closeLater(await startNode(0));
       const library = new URL('../../client/client.js', import.meta.url).href;
       const program = `

@@ -220,7 +220,7 @@ const FEATURES: Readonly<Record<string, Feature>> = {
   'a held upgrade from 0.3.0': heldUpgrade('0.3.0'),
 };
 
-describe('recipes and features together', function () {
+describe('each recipe combined with each feature', function () {
   this.timeout(120_000).slow(5_000);
 
   for (const [title, feature] of Object.entries(FEATURES))

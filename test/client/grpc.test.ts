@@ -49,7 +49,7 @@ describe('the client over gRPC', function () {
 
   const run = (...args: string[]): Promise<RunResult> => raftline([...args, '--address', address]);
 
-  it('a timeout may be longer than the longest timer of Node.js', async () => {
+  it('a timeout may exceed the Node.js timer limit', async () => {
     const client = connect(address);
     try {
       const signal = AbortSignal.timeout(20_000);
@@ -118,20 +118,23 @@ describe('the client over gRPC', function () {
     expect(err).to.contain('127.0.0.1:1 refused the connection (ECONNREFUSED)');
   });
 
-  long.it('the error for an address of the other transport says how to write it', async () => {
-    const lines = `grpc://${node.address}`;
-    const grpc = node.grpcAddress ?? '';
-    for (const [args, message] of [
-      [['get', '/a', '--address', lines], 'omit grpc://'],
-      [['backup', join(data, 'none'), '--address', lines], 'omit grpc://'],
-      [['get', '/a', '--address', grpc], 'put grpc:// before its address'],
-      [['backup', join(data, 'none'), '--address', grpc], 'put grpc:// before its address'],
-    ] as const) {
-      const { status, err } = await raftline(args);
-      expect(status, args.join(' ')).to.equal(3);
-      expect(err).to.contain(message);
-    }
-  });
+  long.it(
+    'connecting with the wrong transport fails with an error that shows the correct address',
+    async () => {
+      const lines = `grpc://${node.address}`;
+      const grpc = node.grpcAddress ?? '';
+      for (const [args, message] of [
+        [['get', '/a', '--address', lines], 'omit grpc://'],
+        [['backup', join(data, 'none'), '--address', lines], 'omit grpc://'],
+        [['get', '/a', '--address', grpc], 'put grpc:// before its address'],
+        [['backup', join(data, 'none'), '--address', grpc], 'put grpc:// before its address'],
+      ] as const) {
+        const { status, err } = await raftline(args);
+        expect(status, args.join(' ')).to.equal(3);
+        expect(err).to.contain(message);
+      }
+    },
+  );
 
   it('the addresses of one client must all use the same transport', async () => {
     expect(() => connect(['grpc://127.0.0.1:1', '127.0.0.1:2'])).to.throw(/either all addresses begin/);

@@ -52,7 +52,7 @@ describe('a host name with several addresses', function () {
     expect((await client.get('/a')).value).to.equal(null);
   });
 
-  it('the name is resolved again for each round, and the error lists all its addresses', async () => {
+  it('the host name is resolved again on each retry round, and the error lists all its addresses', async () => {
     let hosts: readonly string[] = [FIRST_HOST, SECOND];
     const client = connectByName(() => hosts);
     const error = await failureOf<ClientError>(

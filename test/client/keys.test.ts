@@ -68,7 +68,7 @@ describe('a namespace of the client', function () {
   this.timeout(90_000).slow(20_000);
   const fixture = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
 
-  it('a namespace has the keys below its prefix, whether they begin with a slash or not', async () => {
+  it('a namespace stores its keys under its prefix, with or without a leading slash', async () => {
     const client = fixture.client();
     const app = client.namespace('/app/');
     await client.set('/other', '1');
@@ -86,7 +86,7 @@ describe('a namespace of the client', function () {
     expect((await client.get('/other')).value).to.equal('1');
   });
 
-  it('a name that a namespace lists can be read, even if it begins with a slash', async () => {
+  it('every key that a namespace lists can be read back, even if it begins with a slash', async () => {
     const client = fixture.client();
     const names = ['/odd//a', '/odd//b', '/odd/a', '/odd/b'];
     for (const name of names) await client.set(name, name);
@@ -98,7 +98,7 @@ describe('a namespace of the client', function () {
     );
   });
 
-  it('a namespace has conditions, transactions, watches, caches and settings of its own', async () => {
+  it('conditions, transactions, watches, caches and settings are scoped to the namespace', async () => {
     const client = fixture.client();
     const app = client.namespace('/full/');
     const cache = app.cached('');
@@ -144,7 +144,7 @@ describe('a namespace of the client', function () {
     expect((await app.get('a')).value).to.equal(null);
   });
 
-  it('a namespace has locks, elections and services apart from those of the store', async () => {
+  it('locks, elections and services in a namespace are separate from those outside it', async () => {
     const client = fixture.client();
     const app = client.namespace('/apart/');
     const outer = await client.lock('job');

@@ -43,7 +43,7 @@ describe('the events of a client', function () {
     await client.close();
   });
 
-  long.it('an event reports each new leader until its listener is removed', async () => {
+  long.it('a listener is notified of each new leader until it is removed', async () => {
     const [leader = ''] = await fixture.idsFromLeader();
     const client = fixture.client(fixture.cluster.ids.filter(id => id !== leader));
     const leaders: (string | null)[] = [];

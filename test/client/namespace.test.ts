@@ -7,7 +7,7 @@ import { failureOf } from '../shared/scripted-server.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
 
 describe('a namespace', () => {
-  it('a range never leaves the namespace, and keeps its order there', async () => {
+  it('a range read stays inside the namespace, and preserves key order', async () => {
     const requests: Fields[] = [];
     const request = async (_op: string, fields: Fields) => {
       requests.push(fields);
@@ -40,7 +40,7 @@ describe('the guard of a lock', function () {
     () => client.txn({ then: [{ op: 'set', key: 'k', value: '3', if: guard }] }),
   ];
 
-  it('a guard works in every namespace while its lock is held, and in none afterwards', async () => {
+  it('a lock guard succeeds in any namespace while the lock is held, and fails after release', async () => {
     const root = fixture.client();
     const clients = [
       root,

@@ -161,7 +161,7 @@ describe('the session of a client', () => {
     expect(settled, 'a conflict is the result itself').to.include({ code: 'CONFLICT', definite: true });
   });
 
-  it('a write that was rejected with an expired session is retried in a new one', async () => {
+  it('a write that is rejected because its session expired is retried in a new session', async () => {
     const node = await server((request, socket) =>
       reply(socket, request.id, request.session === 1 ? rejection('SESSION_EXPIRED', true, false) : DONE),
     );
@@ -235,7 +235,7 @@ describe('the session of a client', () => {
     expect(received.slice(7)).to.deep.equal(['3 session', '3 set']);
   });
 
-  it('at most 1,024 writes are sent beyond the first unanswered one', async () => {
+  it('at most 1,024 writes are sent ahead of the oldest unanswered write', async () => {
     let first: (() => void) | undefined;
     const node = await server((request, socket) => {
       const sendReply = () => reply(socket, request.id, DONE);
@@ -252,7 +252,7 @@ describe('the session of a client', () => {
     expect(numbers(node)).to.have.length(1_501);
   });
 
-  it('a client acknowledges the sequence number up to which it has all replies, in whatever order they arrive', async () => {
+  it('a client acknowledges the highest sequence number with no earlier reply missing, even if replies arrive out of order', async () => {
     const delayedReplies: (() => void)[] = [];
     const node = await server(
       (request, socket) => {
@@ -287,7 +287,7 @@ describe('the session of a client', () => {
     expect(node.received.filter(({ answered }) => answered !== undefined)).to.deep.equal([]);
   });
 
-  it('a client that started before its cluster was upgraded learns of the new feature level by itself', async () => {
+  it('a client that connected before an upgrade detects the new feature level automatically', async () => {
     let level = 1;
     const node = await server(
       (request, socket) => reply(socket, request.id, DONE),
@@ -313,7 +313,7 @@ describe('the session of a client', () => {
     ]);
   });
 
-  it('writes are sent without a session while the cluster has no capacity for another one', async () => {
+  it('writes are sent without a session while the cluster is at its session limit', async () => {
     const node = closeLater(
       await startScriptedServer(
         (request, socket, requestNumber) => {
@@ -337,7 +337,7 @@ describe('the session of a client', () => {
     ]);
   });
 
-  it('a write that gets no session fails with the error of the node and a definite outcome', async () => {
+  it('if no session can be opened, a write fails with the node’s error and a definite outcome', async () => {
     const node = closeLater(
       await startScriptedServer(
         (request, socket) => reply(socket, request.id, rejection('NO_LEADER', true, true)),

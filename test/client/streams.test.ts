@@ -24,7 +24,7 @@ interface RecordedStream {
   readonly ends: ClientError[];
 }
 
-describe('streams of pushes in the client', () => {
+describe('server-push streams in the client', () => {
   const open: { close(): Promise<void> }[] = [];
 
   function closeLater<T extends { close(): Promise<void> }>(resource: T): T {
@@ -89,7 +89,7 @@ describe('streams of pushes in the client', () => {
     }
   });
 
-  it('a stream that the node closes ends once, with the reason of the node', async () => {
+  it('a stream that the node closes ends exactly once, with the node’s reason', async () => {
     const node = await server((request, socket) => {
       reply(socket, request.id, { ok: true, rev: 4, watch: 1 });
       push(socket, { watch: 1, closed: { code: 'SLOW_CONSUMER', message: 'too slow', resume: 5 } });
@@ -157,7 +157,7 @@ describe('streams of pushes in the client', () => {
     expect([first.ends, second.ends, second.replies]).to.deep.equal([[], [], []]);
   });
 
-  it('a stream leaves a node that no longer knows a leader', async () => {
+  it('a stream disconnects from a node that no longer knows a leader', async () => {
     const lost = await server((request, socket) => {
       if (request.op === 'hello') reply(socket, request.id, { ...HELLO, leader: null });
       else reply(socket, request.id, { ok: true, rev: 4, watch: 1 });
@@ -171,7 +171,7 @@ describe('streams of pushes in the client', () => {
     await eventually('the connection is closed', () => lost.sockets.size === 0);
   });
 
-  it('a stream leaves a node that does not respond', async () => {
+  it('a stream disconnects from a node that does not respond', async () => {
     const hangingServer = await server((request, socket) => {
       if (request.op === 'watch') reply(socket, request.id, { ok: true, rev: 4, watch: 1 });
     });

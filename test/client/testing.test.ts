@@ -63,7 +63,7 @@ describe('startStore: a store for application tests', function () {
     expect(await Promise.all(values)).to.deep.equal(['0', '1']);
   });
 
-  long.it('a client and its store work while a test has replaced the timers', async () => {
+  long.it('a client and its store work with fake timers', async () => {
     mock.timers.enable({ apis: ['setTimeout', 'setInterval', 'setImmediate', 'Date'] });
     try {
       const client = clientOf(await start());

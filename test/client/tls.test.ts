@@ -61,13 +61,13 @@ describe('a client over TLS', () => {
     });
   }
 
-  it('the environment can name the TLS files, and then an address needs no scheme', async () => {
+  it('TLS files can be set in environment variables, and addresses then need no scheme', async () => {
     const { cert, key, ca } = certificates.files('app');
     Object.assign(process.env, { RAFTLINE_TLS_CA: ca, RAFTLINE_TLS_CERT: cert, RAFTLINE_TLS_KEY: key });
     expect((await rejectionOf(node.address)).code).to.equal('none');
   });
 
-  it('a client with tls: false speaks no TLS, whatever the environment says', async () => {
+  it('tls: false disables TLS, regardless of environment variables', async () => {
     const { cert, key, ca } = certificates.files('app');
     Object.assign(process.env, { RAFTLINE_TLS_CA: ca, RAFTLINE_TLS_CERT: cert, RAFTLINE_TLS_KEY: key });
     expect((await rejectionOf(node.address, false)).code).to.equal('TLS_REQUIRED');
@@ -123,7 +123,7 @@ describe('a client over TLS', () => {
     expect(out, err).to.equal('TLS: as it was\n');
   });
 
-  it('an invalid TLS file is named on the command line, with exit status 2', async () => {
+  it('the CLI reports an invalid TLS file by name, and exits with 2', async () => {
     const { ca, cert, key } = certificates.files('app');
     const truncatedKey = certificates.path('short.key');
     const flags = (name: string, ownKey: string) => ['--tls-ca', ca, '--tls-cert', name, '--tls-key', ownKey];

@@ -62,18 +62,21 @@ describe('a client whose addresses lead to two clusters', function () {
     });
   }
 
-  long.it('a client that stalls during the comparison still notices the other cluster', async () => {
-    const client = closeLater(connect(addresses(['a', 'b']), { shuffle: false }));
-    // Every iteration of the event loop then takes longer than the comparison may.
-    const stall = setInterval(
-      () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, SURVEY_TIMEOUT_MS),
-      1,
-    );
-    const error = await failureOf<ClientError>(client.get('/name', { timeout: 60_000 })).finally(() =>
-      clearInterval(stall),
-    );
-    expect(error).to.include({ code: 'CLUSTER_MISMATCH' });
-  });
+  long.it(
+    'a client detects the cluster mismatch even if its event loop stalls during the check',
+    async () => {
+      const client = closeLater(connect(addresses(['a', 'b']), { shuffle: false }));
+      // Every iteration of the event loop then takes longer than the comparison may.
+      const stall = setInterval(
+        () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, SURVEY_TIMEOUT_MS),
+        1,
+      );
+      const error = await failureOf<ClientError>(client.get('/name', { timeout: 60_000 })).finally(() =>
+        clearInterval(stall),
+      );
+      expect(error).to.include({ code: 'CLUSTER_MISMATCH' });
+    },
+  );
 
   long.it('commands fail and name both clusters', async () => {
     const file = join(directory, 'backup');
@@ -96,7 +99,7 @@ describe('a client whose addresses lead to two clusters', function () {
     expect(existsSync(file)).to.equal(false);
   });
 
-  long.it('a node joins neither cluster', async () => {
+  long.it('a joining node rejects seed addresses that belong to two clusters', async () => {
     const secretFile = join(directory, 'secret');
     writeFileSync(secretFile, 'a secret that is long enough');
     const security = new Security('c', { secretFile, isInsecure: true });
@@ -110,7 +113,7 @@ describe('a client whose addresses lead to two clusters', function () {
   });
 
   long.it(
-    'a client keeps its cluster and its lock when it fails over to the address of a second one',
+    'a client keeps its cluster and its lock when failover reaches a node of another cluster',
     async () => {
       for (const id of ['n1', 'n2', 'n3']) await start(id);
       await cluster.initialise('n1', 'n2', 'n3');

@@ -137,34 +137,37 @@ describe('the client with a user and password', function () {
     }
   });
 
-  long.it('a request that was rejected for an old login is sent again after the new one', async () => {
-    const file = join(data, 'next-password');
-    const unauthenticated = rejection('UNAUTHENTICATED', true, false);
-    let password = '';
-    let heldReply: (() => void) | undefined;
-    const server = await startScriptedServer(({ op, id, key, password: sent }, socket) => {
-      if (op === 'auth') {
-        password = String(sent);
-        reply(socket, id);
-        // The login overtakes the reply to a request that was sent before it.
-        heldReply?.();
-      } else if (password === 'second') reply(socket, id);
-      else if (key === '/held') heldReply = () => reply(socket, id, unauthenticated);
-      else reply(socket, id, unauthenticated);
-    });
-    process.env.RAFTLINE_PASSWORD_FILE = file;
-    try {
-      writeFileSync(file, 'first\n', { mode: 0o600 });
-      const app = clientOf({ user: 'app' }, server.address);
-      await app.ping().catch(() => {});
-      writeFileSync(file, 'second\n');
-      const values = await Promise.all([app.get('/held'), app.get('/other')]);
-      expect(values.map(({ value }) => value)).to.deep.equal(['v', 'v']);
-    } finally {
-      delete process.env.RAFTLINE_PASSWORD_FILE;
-      await server.close();
-    }
-  });
+  long.it(
+    'a request that was rejected under the old password is retried after the client logs in again',
+    async () => {
+      const file = join(data, 'next-password');
+      const unauthenticated = rejection('UNAUTHENTICATED', true, false);
+      let password = '';
+      let heldReply: (() => void) | undefined;
+      const server = await startScriptedServer(({ op, id, key, password: sent }, socket) => {
+        if (op === 'auth') {
+          password = String(sent);
+          reply(socket, id);
+          // The login overtakes the reply to a request that was sent before it.
+          heldReply?.();
+        } else if (password === 'second') reply(socket, id);
+        else if (key === '/held') heldReply = () => reply(socket, id, unauthenticated);
+        else reply(socket, id, unauthenticated);
+      });
+      process.env.RAFTLINE_PASSWORD_FILE = file;
+      try {
+        writeFileSync(file, 'first\n', { mode: 0o600 });
+        const app = clientOf({ user: 'app' }, server.address);
+        await app.ping().catch(() => {});
+        writeFileSync(file, 'second\n');
+        const values = await Promise.all([app.get('/held'), app.get('/other')]);
+        expect(values.map(({ value }) => value)).to.deep.equal(['v', 'v']);
+      } finally {
+        delete process.env.RAFTLINE_PASSWORD_FILE;
+        await server.close();
+      }
+    },
+  );
 
   /** Runs a command with a long timeout: passwords are slow to check, above all when other tests run. */
   const run = (args: readonly string[], options: RunOptions) =>
@@ -195,7 +198,7 @@ describe('the client with a user and password', function () {
     expect([listed, denied, whoami, wrongPassword].map(({ err }) => err).join()).not.to.include('typed');
   });
 
-  long.it('whoami says that a login was rejected', async () => {
+  long.it('whoami reports a rejected login', async () => {
     const env = { RAFTLINE_ADDRESS: node.address, RAFTLINE_PASSWORD: 'wrong' };
     const wrongPassword = await run(['whoami', '--user', 'app'], { env });
     expect(wrongPassword.out).to.equal(
@@ -206,7 +209,7 @@ describe('the client with a user and password', function () {
     );
   });
 
-  long.it('a password is the same in any encoding of its file', async () => {
+  long.it('a password file yields the same password in every supported encoding', async () => {
     const env = { RAFTLINE_ADDRESS: node.address, RAFTLINE_USER: 'root', RAFTLINE_PASSWORD: 'root' };
     const file = join(data, 'saved-password');
     const set = (input: Buffer) => run(['user', 'set', 'saved', '--roles', 'jobs'], { env, input });
@@ -232,23 +235,20 @@ describe('the client with a user and password', function () {
     expect((await run(['user', 'remove', 'saved'], { env })).status).to.equal(0);
   });
 
-  long.it(
-    'a login that takes longer than the usual timeout of a request is not taken for a rejected one',
-    async () => {
-      await expectOk({ op: 'set-user', user: 'patient', hash: cheapHash('right'), roles: ['jobs'] });
-      // Each of these passwords takes a fifth of a second, and they are checked one after the other.
-      const others = await Promise.all(Array.from({ length: 31 }, () => LineClient.connect(node.address)));
-      try {
-        for (const [index, other] of others.entries())
-          other.send({ op: 'auth', user: `user${index}`, password: 'guess' });
-        await LineClient.request(node.address, 'ping'); // all of them have been read
-        const longTimeoutClient = clientOf({ user: 'patient', password: 'right', timeout: 60_000 });
-        expect(await longTimeoutClient.request('whoami')).to.include({ user: 'patient' });
-      } finally {
-        await Promise.all(others.map(other => other.close()));
-      }
-    },
-  );
+  long.it('a login that outlasts the default request timeout is not treated as rejected', async () => {
+    await expectOk({ op: 'set-user', user: 'patient', hash: cheapHash('right'), roles: ['jobs'] });
+    // Each of these passwords takes a fifth of a second, and they are checked one after the other.
+    const others = await Promise.all(Array.from({ length: 31 }, () => LineClient.connect(node.address)));
+    try {
+      for (const [index, other] of others.entries())
+        other.send({ op: 'auth', user: `user${index}`, password: 'guess' });
+      await LineClient.request(node.address, 'ping'); // all of them have been read
+      const longTimeoutClient = clientOf({ user: 'patient', password: 'right', timeout: 60_000 });
+      expect(await longTimeoutClient.request('whoami')).to.include({ user: 'patient' });
+    } finally {
+      await Promise.all(others.map(other => other.close()));
+    }
+  });
 
   long.it('reset-user in the data directory of a node restores access after a lost password', async () => {
     await node.close();

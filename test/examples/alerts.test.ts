@@ -184,7 +184,7 @@ long.describe('examples/alerts.yaml', function () {
     expectAlerts(directory, texts, ['RaftlineClusterDown'], { upMinutes: 10 });
   });
 
-  it('a job that was never up fires an alert only if it is named after raftline', () => {
+  it('a Prometheus job that was never up fires an alert only if the job name contains raftline', () => {
     const down = (job: string) => [{ series: `up{job="${job}",instance="n1"}`, values: `0x${HOURS * 60}` }];
     evaluateRules(directory, down('raftline-prod'), ['RaftlineClusterDown']);
     evaluateRules(directory, down('web'), []);
@@ -235,7 +235,7 @@ long.describe('examples/alerts.yaml', function () {
       expectOnly(await metricsWith(['raftline_has_leader 0']), ['RaftlineNoLeader', 'RaftlineMemberAway']);
     });
 
-    it('stalled disks fire the alerts for their nodes, and for commits once no majority is left', async () => {
+    it('stalled disks fire per-node alerts, and a commit alert once the majority is lost', async () => {
       const alerts = ['RaftlineNodeStalled', 'RaftlineMemberStuck', 'RaftlineNeedsAttention'];
       const [first, second] = await findFollowers();
       await world.disks.setFaults(first, { stalled: true });
@@ -265,7 +265,7 @@ long.describe('examples/alerts.yaml', function () {
     expectAlerts(directory, [text], ['RaftlineBackupMissing', ...alertsOfThisDisk()]);
   });
 
-  it('a certificate that expires soon fires its alert, and the node needs attention', async () => {
+  it('a certificate that expires soon fires an alert, and marks the node as needing attention', async () => {
     const authority = await issueCertificate('authority', { isAuthority: true, to: 300 });
     const nodeCertificate = await issueCertificate('n1', { issuer: authority, nodes: ['n1'], to: 5 });
     const files = { cert: nodeCertificate.cert, key: nodeCertificate.key, ca: authority.cert };

@@ -38,7 +38,7 @@ function sectionOf(name: string) {
   };
 }
 
-describe('the page for users of other stores', function () {
+describe('the migration guide for users of other stores', function () {
   this.timeout(120_000).slow(30_000);
   let directory: string;
   let cluster: Cluster;

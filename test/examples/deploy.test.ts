@@ -13,7 +13,7 @@ const directory = fileURLToPath(new URL('../../../examples/', import.meta.url));
 const read = (file: string) => readFileSync(join(directory, file), 'utf8');
 
 describe('the files for deploying a node', () => {
-  it('every variable in the files is a flag of serve', () => {
+  it('every environment variable in the deployment files corresponds to a flag of serve', () => {
     const knownVariables = Object.keys(serve.flags).map(envVariableFor);
     for (const file of readdirSync(join(directory, 'deploy'))) {
       const variables = read(`deploy/${file}`).match(/\bRAFTLINE_[A-Z_]+/g) ?? [];
@@ -30,7 +30,7 @@ describe('the files for deploying a node', () => {
     expect(flags).to.include({ id: 'n1', data: '/var/lib/raftline' });
   });
 
-  it('the service listens where local commands find it, and its secret can be replaced while it runs', () => {
+  it('the service listens on the CLI’s default address, and its secret can be rotated while it runs', () => {
     const config = join(directory, 'deploy', 'raftline.conf');
     const { flags } = withSettings(serve, { args: [], flags: { config }, childArgv: [] }, {});
     // A systemd credential would stay as it was when the service started.

@@ -39,14 +39,14 @@ long.describe('the programs in the documentation', function () {
     return stdout;
   }
 
-  it('the program for scheduled work does it once', () => {
+  it('the scheduled-job example runs its job once', () => {
     const [first = ''] = programsOf('guides/coordination.md', 'Run-once jobs');
     const program = `const makeReport = async ({ signal }) => 'aborted: ' + signal.aborted;\n${first}`;
     expect(run(program)).to.equal('the report was made here\n');
     expect(run(program)).to.equal('another instance has made the report\n');
   });
 
-  it('the program for a leader leads until its client is closed', () => {
+  it('the leader-election example leads until its client is closed', () => {
     const [program = ''] = programsOf('guides/coordination.md', 'Leader election');
     const connected = `import { connect } from 'raftline'; const client = connect('${store.address}');`;
     const job = `const nextJob = async ({ guard }) => {
@@ -57,7 +57,7 @@ long.describe('the programs in the documentation', function () {
     expect(run(`${connected}\n${job}\n${program}`)).to.equal('web-1\n');
   });
 
-  it('the program for tests uses a store of its own', () => {
+  it('the testing example starts its own store', () => {
     const [program = ''] = programsOf('guides/testing.md');
     expect(
       run(program.replace('await client.close', `console.log((await client.get('/app/db')).value);$&`)),
@@ -95,7 +95,7 @@ long.describe('the programs in the documentation', function () {
       }
     });
 
-  it('a program from the documentation frees its locks when a signal ends it', async () => {
+  it('a documented example releases its locks when it is terminated by a signal', async () => {
     const [handler = ''] = programsOf('guides/client-library.md', 'Graceful shutdown');
     const prelude = `import { connect } from 'raftline'; const client = connect('${store.address}');`;
     const program = `${prelude}\n${handler}\nawait client.lock('dev'); console.log('held');`;

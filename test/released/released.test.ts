@@ -64,7 +64,7 @@ for (const release of directoriesIn(releases))
         });
       }));
 
-    it('a node replies to each line as the protocol of that release shows', () =>
+    it('a node replies to each example request as that release’s protocol documents', () =>
       withTempDirectory(async directory => {
         const address = `127.0.0.1:${await freePort()}`;
         const data = join(directory, 'n1');

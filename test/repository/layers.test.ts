@@ -19,7 +19,7 @@ describe('the import rules of the source directories', () => {
     expect(findImportCycles(root).join('\n')).to.equal('');
   });
 
-  describe('the check of the import rules', () => {
+  describe('the import rule checker', () => {
     let tree: string;
 
     beforeEach(() => {

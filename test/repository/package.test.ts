@@ -51,7 +51,7 @@ describe('the files of the package', function () {
   });
   afterEach(() => rmSync(directory, { recursive: true }));
 
-  long.it('the package contains no secrets or drafts that lie beside its files', function () {
+  long.it('the package excludes secrets and drafts that are in the working tree', function () {
     const expected = [
       'docs/guides/cluster-setup.md',
       'examples/deploy/compose.yaml',
@@ -96,7 +96,7 @@ describe('the files of the package', function () {
   });
 
   long.it(
-    'a global install from git fails with the commands that work, instead of installing no program',
+    'a global install from git fails and prints working alternatives, instead of silently installing no binary',
     function () {
       this.timeout(600_000);
       // The install ends before it needs a source file or a dependency.
@@ -189,7 +189,7 @@ long.describe('the package', function () {
     expect(stdout).to.equal(`${version}\n`);
   });
 
-  it('the manual page that npm installs with the program is in the package', () => {
+  it('the package includes the man page that npm installs', () => {
     const { man } = JSON.parse(readFileSync(join(project, 'node_modules/raftline/package.json'), 'utf8'));
     expect(man).to.have.length(1);
     for (const page of man) expect(files).to.include(page);
@@ -274,7 +274,7 @@ long.describe('the package', function () {
     ['node-cron', 'cron'],
     ['node-schedule', 'schedule'],
   ] as const) {
-    it(`the documented line for ${name} does its work once`, async () => {
+    it(`the documented ${name} snippet runs its job only once`, async () => {
       take();
       const page = readFileSync(join(root, 'docs', 'guides', 'coordination.md'), 'utf8');
       const line = page.split('\n').find(text => text.startsWith(`${variable}.schedule`)) ?? '';
@@ -333,7 +333,7 @@ long.describe('the package', function () {
     }
   });
 
-  it('the types work in CommonJS modules, even where these may not import an ES module', () => {
+  it('the types work in CommonJS modules, even if those cannot import ES modules', () => {
     writeFileSync(
       join(project, 'use.cts'),
       `import { type Client, ClientError, connect, type GetReply } from 'raftline';
@@ -421,7 +421,7 @@ long.describe('the package', function () {
   });
 });
 
-describe('the package with the client alone', function () {
+describe('the client-only package', function () {
   this.timeout(180_000).slow(20_000);
   let directory: string;
   let script: {
@@ -477,7 +477,7 @@ describe('the package with the client alone', function () {
     }
   });
 
-  long.it('require loads the client where it cannot load ES modules, as in Jest', async () => {
+  long.it('require() loads the client in environments without ES module support, such as Jest', async () => {
     const store = await startStore();
     try {
       const program = `const { connect } = require('raftline');
@@ -491,32 +491,35 @@ describe('the package with the client alone', function () {
     }
   });
 
-  long.it('a bundler makes a single file of a program and the client, also without gRPC', async () => {
-    installAlone();
-    const { build } = await import('esbuild');
-    const store = await startStore();
-    try {
-      for (const [library, format] of [
-        ['raftline-client', 'esm'],
-        ['raftline-client', 'cjs'],
-        [join(root, 'dist', 'client', 'client.js'), 'cjs'],
-      ] as const) {
-        const outfile = join(directory, format === 'esm' ? 'bundle.mjs' : 'bundle.cjs');
-        const contents = `import { connect } from '${library}';
+  long.it(
+    'a bundler can bundle an application and the client into one file, with or without gRPC',
+    async () => {
+      installAlone();
+      const { build } = await import('esbuild');
+      const store = await startStore();
+      try {
+        for (const [library, format] of [
+          ['raftline-client', 'esm'],
+          ['raftline-client', 'cjs'],
+          [join(root, 'dist', 'client', 'client.js'), 'cjs'],
+        ] as const) {
+          const outfile = join(directory, format === 'esm' ? 'bundle.mjs' : 'bundle.cjs');
+          const contents = `import { connect } from '${library}';
           const client = connect(process.argv[2], { failFast: true });
           client.get('/app/db')
             .then(({ value }) => console.log(value), ({ message }) => console.log(message))
             .then(() => client.close());`;
-        const options = { bundle: true, minify: true, platform: 'node', logLevel: 'error' } as const;
-        await build({ stdin: { contents, resolveDir: directory }, outfile, format, ...options });
-        const runBundle = (address: string) => run(process.execPath, [outfile, address], directory).stdout;
-        expect(runBundle(store.address)).to.equal('null\n');
-        expect(runBundle(`grpc://${store.address}`)).to.contain('make raftline an external package');
+          const options = { bundle: true, minify: true, platform: 'node', logLevel: 'error' } as const;
+          await build({ stdin: { contents, resolveDir: directory }, outfile, format, ...options });
+          const runBundle = (address: string) => run(process.execPath, [outfile, address], directory).stdout;
+          expect(runBundle(store.address)).to.equal('null\n');
+          expect(runBundle(`grpc://${store.address}`)).to.contain('make raftline an external package');
+        }
+      } finally {
+        await store.close();
       }
-    } finally {
-      await store.close();
-    }
-  });
+    },
+  );
 
   long.it(
     'npm can install the client from a branch of a git repository, and later versions extend that branch',

@@ -107,7 +107,7 @@ describe('the gRPC schema and the line protocol', () => {
     expect(listed).to.deep.equal(statuses);
   });
 
-  it('every comment of proto/raftline.proto can be read without the one before it', () => {
+  it('every comment in proto/raftline.proto is self-contained', () => {
     const schema = readFileSync(new URL('../../../proto/raftline.proto', import.meta.url), 'utf8');
     expect(schema.match(/^ *\/\/ (?:….*|.*…|As in .*)$/gm) ?? []).to.deep.equal([]);
   });
@@ -116,7 +116,7 @@ describe('the gRPC schema and the line protocol', () => {
     expect([...messageTypeOf('TxnOp').variants.keys()].sort()).to.deep.equal(Object.keys(KEY_OPS).sort());
   });
 
-  it('an operation with two gRPC methods lacks no field', () => {
+  it('if an operation maps to two gRPC methods, together they cover all its fields', () => {
     for (const [op, { required, optional }] of Object.entries(OPS) as [string, Op][]) {
       const methods: readonly Method[] = METHODS.filter(method => method.op === op);
       if (methods.length < 2) continue;
@@ -175,7 +175,7 @@ describe('the gRPC schema and the line protocol', () => {
     }
   });
 
-  it('every request field in the schema shows whether it was set', () => {
+  it('every request field in the gRPC schema is optional or repeated, so unset fields can be detected', () => {
     for (const { request } of METHODS) {
       for (const field of request.fields) {
         expect(field.isOptional || field.isRepeated, `${request.name}.${field.name}`).to.equal(true);

@@ -47,7 +47,7 @@ class Script {
 }
 
 describe('a fresh clone', () => {
-  it('the script runs before any package is installed', () => {
+  it('the build script runs before any package is installed', () => {
     const project = mkdtempSync(join(tmpdir(), 'raftline-clone-'));
     try {
       cpSync(join(root, 'tools/build'), join(project, 'tools/build'), { recursive: true });

@@ -100,7 +100,7 @@ export function naiveReplication(stage: number): void {
       expect((await reply).error).to.include({ code: 'LEADER_LOST', definite: false });
     });
 
-    it('fault: a failed write stays on the nodes that have applied it', async () => {
+    it('known flaw: a failed write stays on the nodes that have applied it', async () => {
       await request('n1', { op: 'set', key: '/failed', value: 'old' });
       for (const id of ['n3', 'n4', 'n5']) await cluster.node(id).kill();
       const { error } = await request('n1', { op: 'set', key: '/failed', value: 'failed' });
@@ -113,7 +113,7 @@ export function naiveReplication(stage: number): void {
       );
     });
 
-    it('fault: a follower that restarts has lost all data, and does not get it back', async () => {
+    it('known flaw: a restarted follower loses all its data, and never catches up', async () => {
       await request('n1', { op: 'set', key: '/forgotten', value: '1' });
       await eventually('n5 has the value', async () => (await valueAt('n5', '/forgotten')) === '1');
       await cluster.node('n5').kill();
@@ -124,7 +124,7 @@ export function naiveReplication(stage: number): void {
       expect(await valueAt('n5', '/forgotten')).to.equal(null);
     });
 
-    it('fault: nodes that differ after a partition stay different', async () => {
+    it('known flaw: nodes that diverge during a partition never converge', async () => {
       const revs = async () =>
         Promise.all(['n1', 'n5'].map(async id => (await request(id, { op: 'status' })).rev));
       const [leaderRev = 0, followerRev = 0] = await revs();
@@ -145,7 +145,7 @@ export function naiveReplication(stage: number): void {
       expect(await revs(), reason).to.deep.equal([leaderRev + 11, followerRev + 10]);
     });
 
-    it('fault: two updates with the same condition both succeed, and one is lost', async () => {
+    it('known flaw: two updates with the same condition both succeed, and one is lost', async () => {
       const { mod } = await request('n1', { op: 'set', key: '/counter', value: '7' });
       for (const id of ['n2', 'n3', 'n4', 'n5']) cluster.delay(id, 150);
       const condition = { mod };

@@ -14,7 +14,7 @@ function errorOf({ outcome }: RequestHandle): Failure | undefined {
 
 describe('a leader that cannot commit', () => {
   long.it(
-    'a leader that cannot commit accepts a limited number of bytes, replies with BUSY beyond it, and recovers',
+    'a leader that cannot commit limits its uncommitted bytes, replies BUSY beyond the limit, and recovers',
     function () {
       this.timeout(300_000);
       const driver = new ScenarioDriver({ size: 3, segmentBytes: MIB });

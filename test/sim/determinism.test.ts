@@ -29,7 +29,7 @@ describe('determinism of the simulator', () => {
     expect(childOutput === first).to.equal(true);
   });
 
-  it('a simulation uses no clock, timer or randomness of its process', () => {
+  it('a simulation never uses the real clock, timers or random numbers', () => {
     const names = ['setTimeout', 'setInterval', 'setImmediate', 'queueMicrotask'] as const;
     const forbidden = (name: string) => () => {
       throw new Error(`${name} was called`);

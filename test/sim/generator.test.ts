@@ -72,7 +72,7 @@ describe('the generator of commands', () => {
     expect(longestLine).to.be.within(LIMITS.value, LIMITS.line);
   });
 
-  long.it('a log has no command above its feature level', () => {
+  long.it('a generated log contains no command above its feature level', () => {
     for (const level of LEVELS)
       expect(Math.max(...generateLog({ seed: 5, length: 200, level }).map(requiredFeatureLevel))).to.equal(
         level,

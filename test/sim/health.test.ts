@@ -94,7 +94,7 @@ function simulate(
 
 describe('health is derived from progress', () => {
   long.it(
-    'when fsync stalls on both followers, every node reports it, and logs once when it starts and when it ends',
+    'when fsync stalls on both followers, every node reports the stall, and logs its start and end once',
     () => {
       const { log, warnings } = simulate((cluster, _n1, n2, n3) => {
         stallDisk(n2);
@@ -128,13 +128,16 @@ describe('health is derived from progress', () => {
     });
   });
 
-  long.it('a leader whose own disk stalls reports only that, since its followers still commit', () => {
-    simulate((cluster, n1) => {
-      stallDisk(n1);
-      cluster.write();
-      expect(cluster.stalls).to.deep.equal({ n1: ['disk'] });
-    });
-  });
+  long.it(
+    'a leader with a stalled disk reports only the disk stall, since its followers still form a majority',
+    () => {
+      simulate((cluster, n1) => {
+        stallDisk(n1);
+        cluster.write();
+        expect(cluster.stalls).to.deep.equal({ n1: ['disk'] });
+      });
+    },
+  );
 
   it('a single node whose disk stalls cannot commit', () => {
     simulate(
@@ -197,7 +200,7 @@ describe('health is derived from progress', () => {
   });
 
   long.it(
-    'a follower that receives from its leader but cannot reach it reports that, even in an idle cluster',
+    'a follower that hears its leader but cannot reply reports the one-way link, even in an idle cluster',
     () => {
       simulate((cluster, _n1, _n2, n3) => {
         cluster.driver.dropMessages(from => from === n3.id);
@@ -207,7 +210,7 @@ describe('health is derived from progress', () => {
     },
   );
 
-  long.it('a follower whose memory is used up is stuck, and does not blame the network', () => {
+  long.it('a follower that is out of memory is reported as stuck, not as having a network problem', () => {
     simulate((cluster, _n1, _n2, n3) => {
       n3.memory.isExhausted = true;
       cluster.write();
@@ -260,7 +263,7 @@ describe('health is derived from progress', () => {
     expect(warnings).to.deep.equal([]);
   });
 
-  it('a node that was paused does not blame its disk for the time', () => {
+  it('a process pause is not reported as a disk stall', () => {
     const { warnings } = simulate(
       ({ driver }, n1) => {
         stallDisk(n1);

@@ -51,10 +51,10 @@ function compareWithModel(workload: Workload): Set<string> {
   return codes;
 }
 
-describe('the store compared with the model', () => {
+describe('the store compared with a reference model', () => {
   for (const level of LEVELS) {
     long.unless(level === LEVELS.at(-1) || IS_MUTATION_RUN)(
-      `random commands and reads get the replies of the model at feature level ${level}`,
+      `the store agrees with the model for random commands and reads at feature level ${level}`,
       () => {
         compareWithModel({ seed: level, length: 500, level });
       },
@@ -73,25 +73,25 @@ describe('the store compared with the model', () => {
     },
   );
 
-  long.it('values of up to 1 MB get the replies of the model', () => {
+  long.it('the store agrees with the model for values of up to 1 MB', () => {
     compareWithModel({ seed: 21, length: 200, largeShare: 0.15 });
   });
 
-  long.it('ranges with hundreds of keys get the replies of the model', () => {
+  long.it('the store agrees with the model for ranges with hundreds of keys', () => {
     compareWithModel({ seed: 24, length: 80, bulkShare: 0.15 });
   });
 
-  long.it('ranges with thousands of keys get the replies of the model', () => {
+  long.it('the store agrees with the model for ranges with thousands of keys', () => {
     compareWithModel({ seed: 22, length: 200, bulkShare: 0.5 });
   });
 
-  long.it('transactions at the limits on work get the replies of the model', function () {
+  long.it('the store agrees with the model for transactions that reach the work limits', function () {
     this.timeout(300_000);
     const codes = compareWithModel({ seed: 23, length: 150, heavyShare: 0.08 });
     expect([...codes]).to.include.members([`TOO_LARGE ${2 ** 21}`, `TOO_LARGE ${2 ** 32}`]);
   });
 
-  long.it('the store agrees with the model in many more logs', function () {
+  long.it('the store agrees with the model for additional random seeds', function () {
     this.timeout(300_000);
     for (let seed = 100; seed < 110; seed += 1) compareWithModel({ seed, length: 2_000 });
     for (let seed = 200; seed < 202; seed += 1) {

@@ -102,11 +102,14 @@ describe('replaying a log across snapshots', () => {
     compareReplays({ seed: 42, length: 150, largeShare: 0.08 });
   });
 
-  long.it('replies and state do not depend on snapshots or local settings in many more logs', function () {
-    this.timeout(300_000);
-    for (let seed = 300; seed < 308; seed += 1)
-      compareReplays({ seed, length: 1_500, level: LEVELS.at(-1 - (seed % 4)) ?? 1 });
-    compareReplays({ seed: 400, length: 300, largeShare: 0.2 });
-    compareReplays({ seed: 401, length: 200, bulkShare: 0.5 });
-  });
+  long.it(
+    'replies and state do not depend on snapshots or local settings for additional random seeds',
+    function () {
+      this.timeout(300_000);
+      for (let seed = 300; seed < 308; seed += 1)
+        compareReplays({ seed, length: 1_500, level: LEVELS.at(-1 - (seed % 4)) ?? 1 });
+      compareReplays({ seed: 400, length: 300, largeShare: 0.2 });
+      compareReplays({ seed: 401, length: 200, bulkShare: 0.5 });
+    },
+  );
 });

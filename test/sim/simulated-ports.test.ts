@@ -49,7 +49,7 @@ function contentAfterCrash(path: string, prepare: (machine: Machine) => void): S
 }
 
 describe('the simulated disk', () => {
-  it('a crash keeps synced bytes and any part of the later ones, sometimes with NUL bytes after them', () => {
+  it('a crash keeps synced bytes and an arbitrary part of the unsynced bytes, sometimes followed by NUL bytes', () => {
     const contents = contentAfterCrash('/a', ({ files }) => {
       const fd = files.open('/a', 'a');
       write(files, fd, 'kept', 0);
@@ -72,7 +72,7 @@ describe('the simulated disk', () => {
     expect([...contents]).to.have.members([undefined, 'a']);
   });
 
-  it('after a crash, an unsynced rename has happened or not', () => {
+  it('a crash may either keep or undo an unsynced rename', () => {
     const contents = contentAfterCrash('/a', ({ files }) => {
       for (const [path, text] of [
         ['/a', 'old'],
@@ -130,7 +130,7 @@ describe('the simulated process', () => {
     while (timeline.step(until));
   }
 
-  it('a process that continues after a pause runs its timers once, before messages that have arrived', () => {
+  it('a resumed process fires each overdue timer once, before it handles queued messages', () => {
     const { loop: process, timeline, seen } = loop(1);
     process.clock.every(10, () => seen.push('tick'));
     process.pause();

@@ -67,7 +67,7 @@ describe('mutation testing', () => {
     });
   });
 
-  long.it('state that one mutant has corrupted does not kill the next', async () => {
+  long.it('state corrupted by one mutant does not kill the next mutant', async () => {
     const found = await verdicts(
       `export let isBroken = false;
        export function touch() { isBroken ||= false; }

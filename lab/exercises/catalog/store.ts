@@ -61,11 +61,7 @@ export const STORE_EXERCISES: readonly Exercise[] = [
     tests: [
       {
         file: 'client/failures',
-        titles: [
-          'a read is retried when',
-          'that was sent is not retried',
-          'a change of the cluster is not retried',
-        ],
+        titles: ['a read is retried when', 'that was sent is not retried', 'transfer-leader is not retried'],
       },
     ],
     hints: [

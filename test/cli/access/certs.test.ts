@@ -25,7 +25,7 @@ describe('raftline certs', () => {
 
   const read = (name: string) => new X509Certificate(readFileSync(join(directory, `${name}.crt`)));
 
-  it('only their owner can read the new files', function () {
+  it('the generated files are readable only by their owner', function () {
     if (process.platform === 'win32') skip(this, 'does not run on Windows'); // files have no modes there
     const files = readdirSync(directory);
     expect(files).to.have.length(8);
@@ -38,7 +38,7 @@ describe('raftline certs', () => {
       expect(read(name).verify(authority.publicKey), name).to.equal(true);
   });
 
-  it('the certificate of a node has its id and addresses, and that of a user only the name', () => {
+  it('a node certificate contains the node id and addresses, and a user certificate only the user name', () => {
     const n2 = read('n2');
     for (const name of ['n2.node.raftline', 'db.example', 'localhost'])
       expect(n2.checkHost(name)).to.equal(name);
@@ -103,7 +103,7 @@ describe('raftline certs', () => {
       );
     });
 
-    it('a key of another CA or with a password is rejected', async () => {
+    it('a CA key that is password-protected or belongs to another CA is rejected', async () => {
       const key = createPrivateKey(files('ca.key'));
       writeFileSync(join(dir, 'ca.key'), files('n1.key'));
       expect(await generate().catch(error => error.message)).to.match(
@@ -118,7 +118,7 @@ describe('raftline certs', () => {
       );
     });
 
-    it('a key without its certificate is never replaced', async () => {
+    it('an existing private key is never overwritten, even if its certificate is missing', async () => {
       const key = files('ca.key');
       unlinkSync(join(dir, 'ca.crt'));
       expect(await generate({ nodes }).catch(error => error.message)).to.include('has ca.key, but no ca.crt');
@@ -145,7 +145,7 @@ describe('raftline certs', () => {
     expect(readdirSync(dir)).to.include('app.crt');
   });
 
-  long.it('the printed commands begin with npx if certs was started with it', async () => {
+  long.it('the commands that certs prints begin with npx if certs was run through npx', async () => {
     const dir = join(directory, '..', 'clone');
     const certs = new Program(['certs', dir, '--nodes', 'n1=127.0.0.1:7001'], 'ignore', {
       npm_command: 'exec',
@@ -156,7 +156,7 @@ describe('raftline certs', () => {
       .and.include('\n  npx raftline status ');
   });
 
-  long.it('the printed commands work when they are pasted into a shell', async () => {
+  long.it('the commands that certs prints work when pasted into a shell', async () => {
     const dir = join(directory, '..', 'pasted');
     // An npx that runs these tests would make the commands begin with npx.
     const certs = new Program(['certs', dir, '--nodes', `n1=${await freeAddress()}`], 'ignore', {

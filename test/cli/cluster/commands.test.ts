@@ -45,7 +45,7 @@ describe('managing a cluster from the command line', function () {
     expect(retried.err).to.contain('ALREADY_INITIALISED');
   });
 
-  long.it('init rejects an invalid list of nodes, and says why', async () => {
+  long.it('init rejects an invalid node list with the reason', async () => {
     for (const [list, message] of [
       ['a', 'is not id=host:port'],
       [`a=${address(0)},a=${address(1)}`, 'a is listed twice'],

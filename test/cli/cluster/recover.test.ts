@@ -55,7 +55,7 @@ describe('raftline recover --survivor', function () {
   });
 
   long.it(
-    'recover rejects the directory of a running node, and one that is not a data directory',
+    'recover rejects the data directory of a running node, and a path that is not a data directory',
     async () => {
       const running = await recover('--survivor', '--yes');
       expect(running.status).to.equal(2);

@@ -55,7 +55,7 @@ const n3 = statusOf('n3');
 const refusedMessage = (id: string) => `${address(id)} refused the connection (ECONNREFUSED)`;
 
 describe('the output of raftline status', () => {
-  it('status at a removed node advises only to stop it', () => {
+  it('status of a removed node only advises stopping the node', () => {
     const notice = 'n2 was removed from its cluster: stop it';
     expect(collectFindings({ ...n2, removed: true, notice }, probesOf({ n2 }))).to.deep.equal([notice]);
   });
@@ -97,7 +97,7 @@ describe('the output of raftline status', () => {
     ]);
   });
 
-  it('status fails when most disks are stalled, although a leader of an older version reports nothing', () => {
+  it('status fails when a majority of disks are stalled, even if an older-version leader reports no stall', () => {
     const stalled = (id: string) => statusOf(id, { stalled: ['disk'] });
     const statuses = probesOf({ n1, n2: stalled('n2'), n3: stalled('n3') });
     expect(isClusterAvailable(n1, statuses)).to.equal(false);
@@ -106,7 +106,7 @@ describe('the output of raftline status', () => {
     ]);
   });
 
-  it('status names what is rejected while the feature level is held', () => {
+  it('status lists the features that are unavailable while the feature level is held', () => {
     const hold = { since: Date.UTC(2026, 11, 24, 2, 10), refused: ['add', 'set-role limits'] };
     const statuses = probesOf({ n1, n2: statusOf('n2', { level: 3, hold }), n3 });
     expect(collectFindings(n1, statuses)).to.deep.equal([
@@ -130,7 +130,7 @@ describe('the output of raftline status', () => {
     );
   });
 
-  it('status reports members with different states after the same entry', () => {
+  it('status reports members whose state hashes differ at the same log index', () => {
     const first = statusOf('n1', { hash: 'a-12' });
     const sameHash = statusOf('n2', { hash: 'a-12' });
     const other = statusOf('n3', { hash: 'b-12' });
@@ -166,7 +166,7 @@ describe('the output of raftline status', () => {
   });
   for (const [title, statuses, findings] of [
     [
-      'a member has lost its data, and is not listened to',
+      'a member has lost its data, and is ignored by the cluster',
       { n1: leaderWithoutN3, n2, n3: wiped },
       [
         `${lost}.`,
@@ -180,7 +180,7 @@ describe('the output of raftline status', () => {
       [`${lost}.`, '2 of 3 voters answer: one more failure, and writes stop.'],
     ],
     [
-      'all is well, but one failure would be too many',
+      'the cluster is healthy, but cannot tolerate a failure',
       { n1, n2 },
       [
         'All is well: all 2 members answer, and n1 leads.',
@@ -198,7 +198,7 @@ describe('the output of raftline status', () => {
       ],
     ],
     [
-      'a majority works, although it is unreachable from here',
+      'a majority is working, although the client cannot reach it',
       {
         n1: statusOf('n1', { members: n1.members.map(member => ({ ...member, active: true })) }),
         n2: 'it did not answer',
@@ -231,7 +231,7 @@ describe('the output of raftline status', () => {
       ],
     ],
     [
-      'a member belongs to another cluster, and its leader does not count',
+      'a member belongs to another cluster, whose leader is ignored',
       { n1: statusOf('n1', { role: 'follower' }), n2: otherCluster, n3 },
       [
         'n2 belongs to another cluster (c2), and does not count in this one.',
@@ -256,7 +256,7 @@ describe('the output of raftline status', () => {
     });
   }
 
-  it('a removed node or one of another cluster appears without log indexes', () => {
+  it('status shows no log indexes for a removed node or a node from another cluster', () => {
     const text = describeStatus(
       n1,
       probesOf({ n1, n2: otherCluster, n3: statusOf('n3', { removed: true }) }),
@@ -314,7 +314,7 @@ describe('the output of raftline status', () => {
       .and.match(/raftline recover --help/);
   });
 
-  it('when most voters have lost their data, status recommends recover, not remove-node', () => {
+  it('when a majority of voters have lost their data, status recommends recover, not remove-node', () => {
     const isolated = statusOf('n1', { role: 'candidate', leader: null });
     const wipedAt = (id: string) =>
       statusOf(id, {
@@ -339,7 +339,7 @@ describe('the output of raftline status', () => {
     expect(collectFindings(waiting, probesOf({ n1: waiting }))[0]).to.include('belongs to no cluster yet');
   });
 
-  long.it('status queries every member, and names one that does not respond', async () => {
+  long.it('status queries every member, and names any member that does not respond', async () => {
     const deadAddress = await freeAddress();
     const members: MemberStatus[] = [];
     const localStatus = (id: string) => statusOf(id, { members, address: '' });

@@ -106,23 +106,28 @@ describe('managing a cluster with processes and the command line', function () {
     },
   );
 
-  long.it('a node that listens on an address unknown to its cluster logs how to update it', async () => {
-    const nodes = `n1=${addressAt(0)},n2=${addressAt(1)}`;
-    await serve('n1', 0, '--nodes', nodes);
-    const moved = await serve('n2', 1, '--nodes', nodes);
-    await eventually(
-      'the cluster accepts writes',
-      async () => (await run(['set', '/a', '1', '--address', addressAt(0)])).status === 0,
-    );
-    await eventually('n2 logs the leader', () => / n2 (leads|follows n1) \(term \d+\)\n/.test(moved.errors));
-    expect(moved.errors).to.not.contain('looks for it');
-    await moved.end();
-    const misplaced = await serve('n2', 2, '--nodes', nodes);
-    const message = `n2 listens on ${addressAt(2)}, but its cluster knows it at ${addressAt(1)}`;
-    await eventually(`the log contains: ${message}`, () => misplaced.errors.includes(message));
-    const { out } = await run(['status', '--address', addressAt(2)]);
-    expect(out).to.contain(`raftline add-learner --node n2=${addressAt(2)}`);
-  });
+  long.it(
+    'a node that listens on a new address logs how to update its address in the membership',
+    async () => {
+      const nodes = `n1=${addressAt(0)},n2=${addressAt(1)}`;
+      await serve('n1', 0, '--nodes', nodes);
+      const moved = await serve('n2', 1, '--nodes', nodes);
+      await eventually(
+        'the cluster accepts writes',
+        async () => (await run(['set', '/a', '1', '--address', addressAt(0)])).status === 0,
+      );
+      await eventually('n2 logs the leader', () =>
+        / n2 (leads|follows n1) \(term \d+\)\n/.test(moved.errors),
+      );
+      expect(moved.errors).to.not.contain('looks for it');
+      await moved.end();
+      const misplaced = await serve('n2', 2, '--nodes', nodes);
+      const message = `n2 listens on ${addressAt(2)}, but its cluster knows it at ${addressAt(1)}`;
+      await eventually(`the log contains: ${message}`, () => misplaced.errors.includes(message));
+      const { out } = await run(['status', '--address', addressAt(2)]);
+      expect(out).to.contain(`raftline add-learner --node n2=${addressAt(2)}`);
+    },
+  );
 
   long.it('add-learner with a wrong address changes nothing', async () => {
     await serve('1', 0, '--nodes', `1=${addressAt(0)}`);
@@ -196,28 +201,31 @@ describe('managing a cluster with processes and the command line', function () {
     }
   });
 
-  long.it('a member that has lost its data says so at its start, and cannot --join again', async () => {
-    await serve('n1', 0, '--nodes', `n1=${addressAt(0)}`);
-    await eventually(
-      'the node is the leader',
-      async () => (await run(['set', '/a', '1', '--address', addressAt(0)])).status === 0,
-    );
-    await (await serve('n2', 1, '--join', addressAt(0))).waitForOutput(/is a voter now/);
-    const third = await serve('n3', 2, '--join', addressAt(0));
-    await third.waitForOutput(/is a voter now/);
-    await third.end();
-    rmSync(join(data, 'n3'), { recursive: true });
-    const message = 'n3 has lost its data, and so its votes: run raftline remove-node n3';
-    const waitingNode = await serve('n3', 2);
-    await waitingNode.waitForOutput(new RegExp(message));
-    await waitingNode.end();
-    const nodeFlags = ['--id', 'n3', '--listen', addressAt(2), '--data', join(data, 'n3')];
-    const restarted = new Program(['serve', ...nodeFlags, '--join', addressAt(0)]);
-    programs.push(restarted);
-    expect((await restarted.exit).status).to.equal(2);
-    expect(restarted.errors).to.contain(message);
-    expect(await roles()).to.deep.equal({ n1: 'voter', n2: 'voter', n3: 'voter' });
-  });
+  long.it(
+    'a member that has lost its data reports the loss at startup, and cannot --join again',
+    async () => {
+      await serve('n1', 0, '--nodes', `n1=${addressAt(0)}`);
+      await eventually(
+        'the node is the leader',
+        async () => (await run(['set', '/a', '1', '--address', addressAt(0)])).status === 0,
+      );
+      await (await serve('n2', 1, '--join', addressAt(0))).waitForOutput(/is a voter now/);
+      const third = await serve('n3', 2, '--join', addressAt(0));
+      await third.waitForOutput(/is a voter now/);
+      await third.end();
+      rmSync(join(data, 'n3'), { recursive: true });
+      const message = 'n3 has lost its data, and so its votes: run raftline remove-node n3';
+      const waitingNode = await serve('n3', 2);
+      await waitingNode.waitForOutput(new RegExp(message));
+      await waitingNode.end();
+      const nodeFlags = ['--id', 'n3', '--listen', addressAt(2), '--data', join(data, 'n3')];
+      const restarted = new Program(['serve', ...nodeFlags, '--join', addressAt(0)]);
+      programs.push(restarted);
+      expect((await restarted.exit).status).to.equal(2);
+      expect(restarted.errors).to.contain(message);
+      expect(await roles()).to.deep.equal({ n1: 'voter', n2: 'voter', n3: 'voter' });
+    },
+  );
 
   long.it('serve --join does not add a removed node again, but add-learner does', async () => {
     await serve('n1', 0, '--nodes', `n1=${addressAt(0)}`);

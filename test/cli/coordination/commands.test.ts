@@ -27,7 +27,7 @@ interface RunningCommand {
   readonly exited: Promise<{ status: number | null; signal: NodeJS.Signals | null }>;
 }
 
-describe('the command line of transactions, watches, leases, locks, elections and services', function () {
+describe('the transaction, watch, lease, lock, election and service commands', function () {
   this.timeout(90_000).slow(15_000);
   const fixture = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
   const programs: ChildProcessWithoutNullStreams[] = [];
@@ -137,7 +137,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
   });
 
   describe('watch', () => {
-    long.it('watch prints a line for each event from a revision on, until Ctrl-C', async () => {
+    long.it('watch prints one line per event, starting at a given revision, until Ctrl-C', async () => {
       const { mod } = JSON.parse((await run(['set', '/w/a', 'x\ny', '--json'])).out);
       const watch = startCommand('watch', '/w/', '--from', String(mod));
       await eventually('the past event is printed', () => watch.out.length === 1);
@@ -235,7 +235,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
   });
 
   describe('lock', () => {
-    it('lock runs a command with the fencing token in its environment, and exits with its status', async () => {
+    it('lock passes the fencing token to its command in the environment, and exits with the command’s status', async () => {
       const script = 'echo "$RAFTLINE_FENCE $RAFTLINE_LOCK_KEY $1"; exit 7';
       const { status, out, err } = await run(['lock', 'cli', '--', 'sh', '-c', script, 'sh', '--flag']);
       expect({ status, err }).to.deep.equal({ status: 7, err: '' });
@@ -312,23 +312,26 @@ describe('the command line of transactions, watches, leases, locks, elections an
       expect(out.match(/told/g)).to.have.length(1);
     });
 
-    long.it('Ctrl-C ends a lock together with its command, and a waiting lock leaves the queue', async () => {
-      const client = fixture.client();
-      const queue = () => collect(client.list('/locks/leave/'));
-      const holder = startCommand('lock', 'leave', '--', 'sleep', '60');
-      await eventually('the lock is held', async () => (await queue()).length === 1);
-      const [key] = await queue();
-      const waiting = ['SIGINT', 'SIGTERM'] as const;
-      const programs = waiting.map(() => startCommand('lock', 'leave', '--', 'echo', 'never'));
-      await eventually('two commands are queued', async () => (await queue()).length === 3);
-      for (const [index, signal] of waiting.entries()) programs[index]?.child.kill(signal);
-      const exits = await Promise.all(programs.map(({ exited }) => exited));
-      expect(exits.map(({ status }) => status)).to.deep.equal([130, 143]);
-      expect(await queue()).to.deep.equal([key]);
-      holder.child.kill('SIGINT');
-      expect(await holder.exited).to.deep.equal({ status: 130, signal: null });
-      expect(await queue()).to.deep.equal([]);
-    });
+    long.it(
+      'Ctrl-C stops the command and releases the lock, or removes a waiting client from the queue',
+      async () => {
+        const client = fixture.client();
+        const queue = () => collect(client.list('/locks/leave/'));
+        const holder = startCommand('lock', 'leave', '--', 'sleep', '60');
+        await eventually('the lock is held', async () => (await queue()).length === 1);
+        const [key] = await queue();
+        const waiting = ['SIGINT', 'SIGTERM'] as const;
+        const programs = waiting.map(() => startCommand('lock', 'leave', '--', 'echo', 'never'));
+        await eventually('two commands are queued', async () => (await queue()).length === 3);
+        for (const [index, signal] of waiting.entries()) programs[index]?.child.kill(signal);
+        const exits = await Promise.all(programs.map(({ exited }) => exited));
+        expect(exits.map(({ status }) => status)).to.deep.equal([130, 143]);
+        expect(await queue()).to.deep.equal([key]);
+        holder.child.kill('SIGINT');
+        expect(await holder.exited).to.deep.equal({ status: 130, signal: null });
+        expect(await queue()).to.deep.equal([]);
+      },
+    );
 
     long.it('lock --wait 0 fails at once if another client holds the lock', async () => {
       const args = ['lock', 'once', '--wait', '0', '--json', '--', 'echo', 'mine'];
@@ -374,7 +377,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
     );
 
     long.it(
-      'Ctrl-C ends lock --once when its command has succeeded and no node can be notified',
+      'Ctrl-C interrupts lock --once while it cannot reach a node to record that its command succeeded',
       async () => {
         const command = ['--', 'sh', '-c', 'echo in; read -r _'];
         const timeout = ['--timeout', String(Math.ceil(500 * timeoutFactor()))];
@@ -390,7 +393,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       },
     );
 
-    long.it('an unreachable cluster is not reported as a lock that is held', async () => {
+    long.it('lock does not report an unreachable cluster as a held lock', async () => {
       const [, ...others] = await fixture.idsFromLeader();
       for (const id of others) fixture.cluster.node(id).pause();
       const timedOutLock = await run(['lock', 'silent', '--wait', '1', '--', 'echo', 'never']);
@@ -401,7 +404,7 @@ describe('the command line of transactions, watches, leases, locks, elections an
       expect(tryLock.err).not.to.include('it is held by');
     });
 
-    long.it('a lost lock terminates its command', async () => {
+    long.it('lock terminates its command when the lock is lost', async () => {
       const script = 'trap "" TERM; echo in; while :; do sleep 0.05; done';
       const lock = startCommand('lock', 'lost', '--ttl', '2', '--', 'sh', '-c', script);
       await eventually('it runs', () => lock.out.includes('in'));
@@ -508,31 +511,44 @@ describe('the command line of transactions, watches, leases, locks, elections an
       },
     );
 
-    long.it('an instance is withdrawn while its check fails, and before its command exits', async () => {
-      const directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-      const healthy = join(directory, 'healthy');
-      const services = async () => (await run(['services', 'checked'])).out;
-      const script = 'trap "echo told; read -r line; exit 4" TERM; echo in; while :; do sleep 0.05; done';
-      const check = ['--check', `test -e ${healthy}`, '--every', '50ms'];
-      const instance = startCommand('register', 'checked', 'one', 'a:1', ...check, '--', 'sh', '-c', script);
-      await eventually('the health check has failed', () => instance.err.length === 1);
-      expect(instance.err[0]).to.include('one of checked is not registered: its check exits with 1');
-      expect(await services()).to.equal('');
-      for (let times = 0; times < 2; times += 1) {
-        writeFileSync(healthy, '');
-        await eventually('the instance is listed', async () => (await services()) === 'one\ta:1\n');
-        expect((await run(['services'])).out).to.match(/^checked\t1 instance$/m);
-        if (times > 0) break;
-        rmSync(healthy);
-        await eventually('the instance is removed', async () => (await services()) === '');
-      }
-      instance.child.kill('SIGTERM');
-      await eventually('the command has received the signal', () => instance.out.includes('told'));
-      expect(await services(), 'the instance is deregistered').to.equal('');
-      instance.child.stdin.end('\n');
-      expect(await instance.exited).to.deep.equal({ status: 4, signal: null });
-      rmSync(directory, { recursive: true });
-    });
+    long.it(
+      'register deregisters an instance while its health check fails, and before its command exits',
+      async () => {
+        const directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+        const healthy = join(directory, 'healthy');
+        const services = async () => (await run(['services', 'checked'])).out;
+        const script = 'trap "echo told; read -r line; exit 4" TERM; echo in; while :; do sleep 0.05; done';
+        const check = ['--check', `test -e ${healthy}`, '--every', '50ms'];
+        const instance = startCommand(
+          'register',
+          'checked',
+          'one',
+          'a:1',
+          ...check,
+          '--',
+          'sh',
+          '-c',
+          script,
+        );
+        await eventually('the health check has failed', () => instance.err.length === 1);
+        expect(instance.err[0]).to.include('one of checked is not registered: its check exits with 1');
+        expect(await services()).to.equal('');
+        for (let times = 0; times < 2; times += 1) {
+          writeFileSync(healthy, '');
+          await eventually('the instance is listed', async () => (await services()) === 'one\ta:1\n');
+          expect((await run(['services'])).out).to.match(/^checked\t1 instance$/m);
+          if (times > 0) break;
+          rmSync(healthy);
+          await eventually('the instance is removed', async () => (await services()) === '');
+        }
+        instance.child.kill('SIGTERM');
+        await eventually('the command has received the signal', () => instance.out.includes('told'));
+        expect(await services(), 'the instance is deregistered').to.equal('');
+        instance.child.stdin.end('\n');
+        expect(await instance.exited).to.deep.equal({ status: 4, signal: null });
+        rmSync(directory, { recursive: true });
+      },
+    );
 
     it('register rejects an invalid id or invalid metadata', async () => {
       const meta = await run(['register', 'cli', 'one', 'a', '--meta', '{']);
@@ -545,21 +561,18 @@ describe('the command line of transactions, watches, leases, locks, elections an
   });
 
   describe('the prompt', () => {
-    long.it(
-      'the prompt offers the commands of the recipes, except those that need the terminal',
-      async () => {
-        const input = [
-          `txn '{"then":[{"op":"set","key":"/prompt/a","value":"1"}]}'`,
-          'txn',
-          'lock a -- ls',
-          'get /prompt/a',
-          '',
-        ].join('\n');
-        const { status, out, err } = await run(['repl'], { input });
-        expect(status).to.equal(0);
-        expect(out.split('\n').at(-2)).to.equal('1');
-        expect(err).to.include('txn: at the prompt, pass the transaction').and.include('run it from a shell');
-      },
-    );
+    long.it('the prompt offers the coordination commands, except those that need the terminal', async () => {
+      const input = [
+        `txn '{"then":[{"op":"set","key":"/prompt/a","value":"1"}]}'`,
+        'txn',
+        'lock a -- ls',
+        'get /prompt/a',
+        '',
+      ].join('\n');
+      const { status, out, err } = await run(['repl'], { input });
+      expect(status).to.equal(0);
+      expect(out.split('\n').at(-2)).to.equal('1');
+      expect(err).to.include('txn: at the prompt, pass the transaction').and.include('run it from a shell');
+    });
   });
 });

@@ -6,7 +6,7 @@ import { AtomicFile } from '../../../cli/files/atomic-file.ts';
 import { skip } from '../../shared/skip.ts';
 
 describe('an atomically written file', () => {
-  it('cannot be a symbolic link that leads to itself', function () {
+  it('writing to a symbolic link that points to itself fails', function () {
     if (process.platform === 'win32') skip(this, 'symbolic links need privileges on Windows');
     const directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     try {

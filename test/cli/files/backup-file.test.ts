@@ -77,7 +77,7 @@ describe('the file that raftline backup writes', function () {
     rmSync(directory, { recursive: true, force: true });
   });
 
-  it('only its user can read a backup, which replaces an older file in one step', async () => {
+  it('a backup file is readable only by its owner, and replaces an older file atomically', async () => {
     writeFileSync(file, 'old', { mode: 0o644 });
     writeFileSync(`${file}.tmp`, 'mine', { mode: 0o644 });
     expect(await backUp(file)).to.include({ status: 0, err: '' });
@@ -107,7 +107,7 @@ describe('the file that raftline backup writes', function () {
     expect(readdirSync(join(directory, 'far'))).to.deep.equal(['target']);
   });
 
-  long.it('a backup can write to a pipe or a device, and does not replace it', async () => {
+  long.it('a backup can be written to a pipe or a device without replacing it with a file', async () => {
     expect(spawnSync('mkfifo', [file]).status).to.equal(0);
     const [read, result] = await Promise.all([readFile(file, 'utf8'), backUp(file)]);
     expect(result, result.err).to.include({ status: 0, err: '' });
@@ -126,7 +126,7 @@ describe('the file that raftline backup writes', function () {
       .and.include('/full cannot be written, because the disk is full (ENOSPC)');
   });
 
-  long.it('a backup to standard output prints nothing else there', async () => {
+  long.it('a backup to standard output is not mixed with other output', async () => {
     for (const name of ['-', '/dev/stdout']) {
       const { status, out, err } = await backUp(name);
       expect(status, err).to.equal(0);
@@ -239,7 +239,7 @@ describe('the file that raftline backup writes', function () {
     expect(failed.err).to.include(`${silentServer.address} did not respond within`);
   });
 
-  long.it('a backup uses the next node when its connection goes silent', async () => {
+  long.it('a backup fails over to the next node when its connection stalls', async () => {
     const dyingServer = await scriptedNode(({ op, id }, socket) => {
       if (op === 'backup') socket.write(`${CHUNK.slice(0, 40)}`);
       else if (id !== ('alive' as unknown)) reply(socket, id, OK);
@@ -256,19 +256,22 @@ describe('the file that raftline backup writes', function () {
     expect(await backUp(file, slowServer.address)).to.include({ status: 0, err: '' });
   });
 
-  long.it('a backup starts again at the only node when its connection is lost', async () => {
-    let isLost = false;
-    const only = await scriptedNode((request, socket) => {
-      if (request.op !== 'backup' || isLost) return handle(request, socket);
-      isLost = true;
-      socket.end(CHUNK);
-    });
-    expect(await backUp(file, only.address)).to.include({ status: 0, err: '' });
-    expect(isLost).to.equal(true);
-  });
+  long.it(
+    'a backup is retried on the same node after a lost connection if there is no other node',
+    async () => {
+      let isLost = false;
+      const only = await scriptedNode((request, socket) => {
+        if (request.op !== 'backup' || isLost) return handle(request, socket);
+        isLost = true;
+        socket.end(CHUNK);
+      });
+      expect(await backUp(file, only.address)).to.include({ status: 0, err: '' });
+      expect(isLost).to.equal(true);
+    },
+  );
 
   long.it(
-    'an interrupted backup starts again at the next node, unless output has already been written',
+    'an interrupted backup is retried on the next node, unless output has already been written',
     async () => {
       const failingServer = await scriptedNode(({ op, id }, socket) => {
         if (op === 'backup') socket.end(CHUNK);
@@ -309,7 +312,7 @@ describe('raftline backup --check', () => {
   afterEach(() => rmSync(directory, { recursive: true, force: true }));
 
   long.it(
-    'a valid backup is described, compressed or not, from a file or a pipe, without a node or a login',
+    '--check summarises a valid backup, compressed or not, from a file or a pipe, without contacting a node',
     async () => {
       const env = { RAFTLINE_ADDRESS: 'none.invalid:1', RAFTLINE_USER: 'me' };
       const content = `revision 2, 2 keys, ${Buffer.byteLength(backup)} bytes`;

@@ -75,7 +75,7 @@ describe('managing configuration from the command line', function () {
       'crlf.properties': 'a=b\r\n',
     };
 
-    it('files can be imported as keys and exported again unchanged, and equal ones are not written', async () => {
+    it('a directory round-trips through import and export, and unchanged files are not rewritten', async () => {
       for (const [path, text] of Object.entries(FILES)) write(`one/${path}`, text);
       write('one/.git/config', 'not for anybody');
       write('one/..data/db.yaml', 'where Kubernetes keeps it');
@@ -102,7 +102,7 @@ describe('managing configuration from the command line', function () {
       expect(statSync(pathOf('two', 'db.yaml'), { bigint: true }).mtimeNs).to.equal(mtimeNs);
     });
 
-    it('a file in UTF-8 keeps its byte-order mark, one in UTF-16 is converted, and export rewrites neither', async () => {
+    it('import keeps a UTF-8 byte-order mark and converts UTF-16, and export rewrites neither file', async () => {
       write('saved/a', Buffer.from('\ufeffgrün\r\n'));
       write('saved/b', Buffer.from('\ufeffgrün', 'utf16le'));
       write('saved/.DS_Store', Buffer.from([0, 0, 0, 1, 0xff]));
@@ -117,7 +117,7 @@ describe('managing configuration from the command line', function () {
       expect(readdirSync(pathOf('saved'))).to.have.length(4);
     });
 
-    it('--prune removes keys and files without a source, but never keys with a lease', async () => {
+    it('--prune removes keys and files that are absent from the source, but never keys with a lease', async () => {
       write('sync/a', '1');
       await client.set('/sync/old', '');
       await client.set('/sync/alive', '', { lease: (await client.grant(600)).lease });
@@ -158,7 +158,7 @@ describe('managing configuration from the command line', function () {
       expect(readdirSync(pathOf('mine'))).to.deep.equal(['file']);
     });
 
-    it('a binary file is rejected by its name, and nothing is imported', async () => {
+    it('a binary file fails the import with an error that names the file, and nothing is imported', async () => {
       write('pictures/a.txt', 'text');
       write('pictures/logo.png', Buffer.from([0x89, 0x50, 0xff]));
       symlinkSync('nowhere', pathOf('pictures', 'broken'));
@@ -272,13 +272,13 @@ describe('managing configuration from the command line', function () {
       }
     });
 
-    it('a list of words that end with a newline is not taken for base64', async () => {
+    it('values that are plain words with a trailing newline are not mistaken for base64', async () => {
       const list = ['prod\n', 'DEV1\n'].map(value => ({ key: `/words/${value.trim()}`, value }));
       expect((await run('import', write('words.json', JSON.stringify(list)))).status).to.equal(0);
       expect((await contentOf('/words/')).map(({ value }) => value)).to.deep.equal(['DEV1\n', 'prod\n']);
     });
 
-    it('YAML in the syntax of JSON is not taken for an export', async () => {
+    it('a flow-style YAML file is not mistaken for a JSON export', async () => {
       for (const [text, keys] of [
         ['{"key":"a","value":"b","port":80}', ['/flow/key', '/flow/port', '/flow/value']],
         ['{key: a, value: b} # flow style', ['/flow/key', '/flow/value']],
@@ -288,7 +288,7 @@ describe('managing configuration from the command line', function () {
       }
     });
 
-    it('an invalid list is rejected with its line, and nothing is imported', async () => {
+    it('an invalid key-value list is rejected with the line number, and nothing is imported', async () => {
       const item = '{"key":"/wrong/a","value":"1"}';
       for (const [text, message] of [
         [`[${item},\n]`, 'line 1 is not JSON: trailing comma'],
@@ -314,7 +314,7 @@ describe('managing configuration from the command line', function () {
         );
     });
 
-    long.it('import reads gzip input, and says how to get the keys of a backup', async () => {
+    long.it('import reads gzip input, and explains how to extract the keys when given a backup', async () => {
       const keys = gzipSync('{"key":"/zipped/a","value":"1"}\n');
       expect((await run('import', write('keys.ndjson.gz', keys))).out).to.equal('1 key imported\n');
       expect((await pipe(keys, 'import')).out).to.equal('0 keys imported, 1 key unchanged\n');
@@ -365,7 +365,7 @@ describe('managing configuration from the command line', function () {
       expect(await collect(client.list('/emptied/'))).to.deep.equal(['/emptied/a']);
     });
 
-    it('import puts one slash between a prefix and a key, unless the prefix ends in the middle of a name', async () => {
+    it('import joins prefix and key with a single slash, unless the prefix ends in the middle of a path segment', async () => {
       for (const [key, prefix, expected] of [
         ['app/db', '/copy', '/copy/app/db'],
         ['/app/db', '/copy', '/copy/app/db'],
@@ -429,7 +429,7 @@ describe('managing configuration from the command line', function () {
     });
 
     long.it(
-      'import reads a pipe that is larger than its memory, and the last value of a repeated key counts',
+      'import streams piped input that exceeds its memory limit, and the last value of a repeated key wins',
       async () => {
         const value = 'x'.repeat(250_000);
         const lines = Array.from({ length: 80 }, (_, n) =>
@@ -443,7 +443,7 @@ describe('managing configuration from the command line', function () {
       },
     );
 
-    long.it('import writes many keys in few revisions', async () => {
+    long.it('import batches many keys into few revisions', async () => {
       const before = await revision();
       const lines = Array.from({ length: 1_000 }, (_, n) =>
         JSON.stringify({ key: `/batch/${n % 999}`, value: `${n}` }),
@@ -549,7 +549,7 @@ describe('managing configuration from the command line', function () {
     expect(await run('env', '/none/', '--', 'false')).to.include({ status: 1, out: '' });
   });
 
-  long.it('the variables that env prints are the same for a shell and in a .env file', async () => {
+  long.it('the output of env is valid both in a shell and as a .env file', async () => {
     const texts = { A: "it's", B: 'a "b" $HOME #c', C: "it's\nme  ", D: ' C:\\new', E: '', F: '`x`' };
     for (const [name, text] of Object.entries(texts)) await client.set(`/printed/${name}`, text);
     const { out } = await run('env', '/printed/');
@@ -561,7 +561,7 @@ describe('managing configuration from the command line', function () {
     expect(String(spawnSync('sh', ['-c', script]).stdout)).to.equal(`'"$${texts.D}${texts.C}`);
   });
 
-  long.it('env forwards a signal even if it comes as soon as its command has started', async () => {
+  long.it('env forwards a signal that arrives immediately after its command has started', async () => {
     await client.set('/early/port', '80');
     const command = ['sh', '-c', 'kill $PPID; exec sleep 60'];
     // Several at once keep the machine busy, so that a command may be faster than the program that runs it.
@@ -633,7 +633,7 @@ describe('managing configuration from the command line', function () {
   );
 
   long.it(
-    'a SIGHUP during a restart of env --watch ends it if the command has no handler for that signal',
+    'a SIGHUP while env --watch restarts its command terminates env, unless the command handles the signal',
     async () => {
       await client.set('/hangup/port', '80');
       const restarted = async (port: number, onHangup: string) => {
@@ -668,7 +668,7 @@ describe('managing configuration from the command line', function () {
     },
   );
 
-  long.it('env --splay may be 0, or longer than the longest timer', async () => {
+  long.it('env --splay accepts 0, and durations beyond the Node.js timer limit', async () => {
     await client.set('/splay/port', '80');
     const script = `"${process.execPath}" "${PROGRAM}" set /splay/port 81 --quiet; "${process.execPath}" "${PROGRAM}" get /splay/port`;
     const watched = (splay: string, ...command: string[]) =>
@@ -719,7 +719,7 @@ describe('managing configuration from the command line', function () {
       expect(statSync('/dev/null').isFile()).to.equal(false);
     });
 
-    long.it('render writes into a file that is mounted by itself, as in a container', async function () {
+    long.it('render writes to a bind-mounted file, as in a container', async function () {
       const out = write('mounted.conf', 'old');
       if (spawnSync('mount', ['--bind', out, out]).status !== 0) skip(this, 'needs the permission to mount');
       try {
@@ -732,50 +732,44 @@ describe('managing configuration from the command line', function () {
       }
     });
 
-    long.it(
-      'a mounted file that belongs to another user is written, too, if its mode allows that',
-      function () {
-        const mountPoint = mkdtempSync(join(tmpdir(), 'raftline-mounted-'));
-        const file = join(mountPoint, 'file');
-        writeFileSync(file, 'old');
-        for (const path of [mountPoint, file]) chmodSync(path, 0o777);
-        if (spawnSync('mount', ['--bind', file, file]).status !== 0)
-          skip(this, 'needs the permission to mount');
-        process.seteuid?.(12_345);
-        try {
-          stageIfChanged(file, 'new', { mayOverwrite: true })?.commit();
-        } finally {
-          process.seteuid?.(0);
-          spawnSync('umount', [file]);
-        }
-        expect(readFileSync(file, 'utf8')).to.equal('new');
-        rmSync(mountPoint, { recursive: true });
-      },
-    );
+    long.it('render writes to a bind-mounted file of another user if the file mode allows it', function () {
+      const mountPoint = mkdtempSync(join(tmpdir(), 'raftline-mounted-'));
+      const file = join(mountPoint, 'file');
+      writeFileSync(file, 'old');
+      for (const path of [mountPoint, file]) chmodSync(path, 0o777);
+      if (spawnSync('mount', ['--bind', file, file]).status !== 0)
+        skip(this, 'needs the permission to mount');
+      process.seteuid?.(12_345);
+      try {
+        stageIfChanged(file, 'new', { mayOverwrite: true })?.commit();
+      } finally {
+        process.seteuid?.(0);
+        spawnSync('umount', [file]);
+      }
+      expect(readFileSync(file, 'utf8')).to.equal('new');
+      rmSync(mountPoint, { recursive: true });
+    });
 
-    long.it(
-      'a file that this user may write, in a directory where they may create none, is overwritten',
-      function () {
-        if (process.getuid?.() !== 0) skip(this, 'needs root');
-        const mountPoint = mkdtempSync(join(tmpdir(), 'raftline-mounted-'));
-        const file = join(mountPoint, 'file');
-        writeFileSync(file, 'old');
-        chmodSync(mountPoint, 0o755);
-        chmodSync(file, 0o666);
-        process.seteuid?.(12_345);
-        try {
-          const draft = stageIfChanged(file, 'new', { mayOverwrite: true });
-          expect(readFileSync(draft?.tempPath ?? '', 'utf8'), 'for --check').to.equal('new');
-          draft?.commit();
-          expect(existsSync(draft?.tempPath ?? '')).to.equal(false);
-          expect(() => stageIfChanged(file, 'newer')).to.throw('EACCES');
-        } finally {
-          process.seteuid?.(0);
-        }
-        expect(readFileSync(file, 'utf8')).to.equal('new');
-        rmSync(mountPoint, { recursive: true });
-      },
-    );
+    long.it('render overwrites a writable file in a read-only directory', function () {
+      if (process.getuid?.() !== 0) skip(this, 'needs root');
+      const mountPoint = mkdtempSync(join(tmpdir(), 'raftline-mounted-'));
+      const file = join(mountPoint, 'file');
+      writeFileSync(file, 'old');
+      chmodSync(mountPoint, 0o755);
+      chmodSync(file, 0o666);
+      process.seteuid?.(12_345);
+      try {
+        const draft = stageIfChanged(file, 'new', { mayOverwrite: true });
+        expect(readFileSync(draft?.tempPath ?? '', 'utf8'), 'for --check').to.equal('new');
+        draft?.commit();
+        expect(existsSync(draft?.tempPath ?? '')).to.equal(false);
+        expect(() => stageIfChanged(file, 'newer')).to.throw('EACCES');
+      } finally {
+        process.seteuid?.(0);
+      }
+      expect(readFileSync(file, 'utf8')).to.equal('new');
+      rmSync(mountPoint, { recursive: true });
+    });
 
     it('render reports a missing key or a template error with its line, and writes nothing', async () => {
       const out = write('kept.conf', 'old');
@@ -802,7 +796,7 @@ describe('managing configuration from the command line', function () {
       expect(readFileSync(out, 'utf8')).to.equal('old');
     });
 
-    it('render writes nothing for nil, and lists of strings as one string', async () => {
+    it('render prints nil as an empty string, and concatenates a list of strings', async () => {
       const template = write(
         'nil.liquid',
         '[{{ "/render/none" | key: nil }}{{ blank }}][{{ "a,b" | split: "," }}]',
@@ -840,7 +834,7 @@ describe('managing configuration from the command line', function () {
       );
     });
 
-    it('a filter in a tag that would ignore it is rejected with the correct form', async () => {
+    it('a filter inside a tag that ignores filters is rejected, and the error shows the correct syntax', async () => {
       write('part.liquid', '{{ v }}');
       for (const [template, message] of [
         ['{% for u in "/a/" | keys %}{{ u.value }}{% endfor %}', 'found = "/a/" | keys %} before it'],
@@ -897,7 +891,7 @@ describe('managing configuration from the command line', function () {
   });
 
   long.it(
-    'watch with a command never overlaps its runs, always runs it for the last change, and reports its failures',
+    'watch never runs its command concurrently, always runs it after the last change, and reports failed runs',
     async () => {
       await client.set('/run/n', '0');
       const log = pathOf('runs');

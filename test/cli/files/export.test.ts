@@ -70,7 +70,7 @@ describe('raftline export and import', () => {
     expect(out.trimEnd().split('\n')).to.have.length(2_500);
   });
 
-  it('export --as names the keys below another prefix, with one slash between', async () => {
+  it('export --as rewrites the key prefix, and joins it to each key with a single slash', async () => {
     await fill([
       ['/staging/db', 'pg'],
       ['/staging-old/db', 'x'],
@@ -87,7 +87,7 @@ describe('raftline export and import', () => {
     expect(rejected).to.include({ status: 2, out: '' });
   });
 
-  long.it('an invalid line makes import fail with its number, and nothing is written', async () => {
+  long.it('an invalid line fails the import with its line number, and nothing is written', async () => {
     const validLine = (index: number) => JSON.stringify({ key: `/k/${index}`, value: 'v' });
     const cases: readonly (readonly [input: string | Buffer, words: RegExp])[] = [
       [`${validLine(1)}\n{"key":"/x",\n${validLine(2)}\n`, /line 2 is not JSON/],
@@ -139,28 +139,31 @@ describe('raftline export --from a backup', function () {
     rmSync(directory, { recursive: true, force: true });
   });
 
-  long.it('an export from a backup is the same as from its cluster, and contacts no node', async () => {
-    const client = connect(node.address);
-    for (const [key, value] of KEYS) await client.set(key, value);
-    await client.set('/app/leased', 'x', { ttl: 600 });
-    await client.close();
-    const backup = join(directory, 'all.ndjson.gz');
-    expect(await runInProcess(['backup', backup, '--address', node.address])).to.include({ status: 0 });
-    const env = { RAFTLINE_ADDRESS: 'none.invalid:1', RAFTLINE_USER: 'me' };
-    for (const args of [[], ['/app/'], ['--leased'], ['/none/']]) {
-      const expected = await raftline(['export', ...args, '--address', node.address]);
-      expect(expected.status).to.equal(0);
-      expect(await raftline(['export', ...args, '--from', backup], { env })).to.deep.equal(expected);
-    }
-    const files = await runInProcess(
-      ['export', '/app/', '--from', backup, '--to', join(directory, 'app')],
-      env,
-    );
-    expect(files).to.include({ status: 0, out: '3 files written\n' });
-    expect(readFileSync(join(directory, 'app/db'), 'utf8')).to.equal('pg');
-    writeFileSync(backup, readFileSync(backup).subarray(0, 200));
-    const corrupt = await raftline(['export', '--from', '-'], { env, input: readFileSync(backup) });
-    expect(corrupt).to.include({ status: 2, out: '' });
-    expect(corrupt.err).to.include('export: standard input is a corrupt gzip file');
-  });
+  long.it(
+    'exporting from a backup gives the same output as exporting from the cluster, and contacts no node',
+    async () => {
+      const client = connect(node.address);
+      for (const [key, value] of KEYS) await client.set(key, value);
+      await client.set('/app/leased', 'x', { ttl: 600 });
+      await client.close();
+      const backup = join(directory, 'all.ndjson.gz');
+      expect(await runInProcess(['backup', backup, '--address', node.address])).to.include({ status: 0 });
+      const env = { RAFTLINE_ADDRESS: 'none.invalid:1', RAFTLINE_USER: 'me' };
+      for (const args of [[], ['/app/'], ['--leased'], ['/none/']]) {
+        const expected = await raftline(['export', ...args, '--address', node.address]);
+        expect(expected.status).to.equal(0);
+        expect(await raftline(['export', ...args, '--from', backup], { env })).to.deep.equal(expected);
+      }
+      const files = await runInProcess(
+        ['export', '/app/', '--from', backup, '--to', join(directory, 'app')],
+        env,
+      );
+      expect(files).to.include({ status: 0, out: '3 files written\n' });
+      expect(readFileSync(join(directory, 'app/db'), 'utf8')).to.equal('pg');
+      writeFileSync(backup, readFileSync(backup).subarray(0, 200));
+      const corrupt = await raftline(['export', '--from', '-'], { env, input: readFileSync(backup) });
+      expect(corrupt).to.include({ status: 2, out: '' });
+      expect(corrupt.err).to.include('export: standard input is a corrupt gzip file');
+    },
+  );
 });

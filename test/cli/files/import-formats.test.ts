@@ -33,7 +33,7 @@ describe('detecting and reading the input of import', () => {
       expect(await keysOf('appsettings.json', text), text).to.deep.equal({ a: '1' });
   });
 
-  it('an export with a comment or a trailing comma is not taken for a configuration file', async () => {
+  it('an export with a comment or a trailing comma is not mistaken for a configuration file', async () => {
     for (const text of [
       '{"key":"/a","value":"1",}',
       '// old\n{"key":"/a","value":"1"}',
@@ -44,7 +44,7 @@ describe('detecting and reading the input of import', () => {
     }
   });
 
-  it('a file name with several extensions is read in the format that fits', async () => {
+  it('a file with several extensions is parsed in the format that matches its content', async () => {
     for (const [name, text, keys] of [
       ['.env.yaml', 'db:\n  host: a', { 'db/host': 'a' }],
       ['.env.yaml', 'A=1', { A: '1' }],
@@ -110,7 +110,7 @@ describe('detecting and reading the input of import', () => {
     );
   });
 
-  it('text in place of base64 is rejected in Consul and etcd exports', async () => {
+  it('a value that is not valid base64 is rejected in Consul and etcd exports', async () => {
     for (const value of ['redis://cache', 'two words', 'localhost', 'prodsvc', 'a=b=', 8080, {}]) {
       const message = 'line 1 has a "value" that is not base64';
       expect(await rejectionOf('a.json', [{ key: 'a', flags: 0, value }]), String(value)).to.include(message);

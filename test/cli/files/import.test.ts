@@ -62,7 +62,7 @@ describe('raftline import', function () {
     before(() => start());
     after(stop);
 
-    it('--document chooses among the documents of a file', async () => {
+    it('--document selects documents from a multi-document file', async () => {
       const args = ['import', write('app.yml', 'port: 1\nname: a\n---\nport: 2\n'), '--prefix', '/docs/'];
       for (const [flags, message] of [
         [[], 'it has 2 documents, at lines 1, 3; choose one with --document'],
@@ -95,7 +95,7 @@ describe('raftline import', function () {
       expect(await valuesOf('/shop2/')).to.deep.equal({ old: '1' });
     });
 
-    it('an imported key outlives the lease that it had, and other leased keys are not pruned', async () => {
+    it('import detaches an existing key from its lease, and does not prune other leased keys', async () => {
       const { lease } = await client.grant(600);
       for (const name of ['a', 'b']) await client.set(`/leased/${name}`, '1', { lease });
       await run('import', write('leased.env', 'a=1'), '--prefix', '/leased/', '--prune');
@@ -128,7 +128,7 @@ describe('raftline import', function () {
       );
     });
 
-    it('a huge file in a directory is rejected by its size', async () => {
+    it('an oversized file in a directory is rejected based on its file size', async () => {
       // Node cannot read a file of this size at once, so reading it first would be another error.
       truncateSync(write('huge/disk.img', ''), 2 ** 31 + 1);
       for (const flags of [[], ['--bytes']]) {
@@ -187,7 +187,7 @@ describe('raftline import', function () {
         });
     }
 
-    long.it('write access to the prefix is enough, and read access for --compare', async () => {
+    long.it('import needs only write access to the prefix, and --compare only read access', async () => {
       const importAsAnn = await importerFor('ann', { write: ['/ann/'], read: ['/shared/'] });
       await client.set('/ann/old', '');
       expect(await importAsAnn('A=1', '--prefix', '/ann', '--prune')).to.include({ status: 0, err: '' });
@@ -213,7 +213,7 @@ describe('raftline import', function () {
       }
     });
 
-    long.it('an import that exceeds a quota says how far it got', async () => {
+    long.it('an import that exceeds a quota reports how many keys it wrote', async () => {
       const importAsCy = await importerFor('cy', { write: ['/cy/'], limits: { keys: 200 } });
       const { status, err } = await importAsCy(
         repeat(300, n => `A${n}=1`),
@@ -224,7 +224,7 @@ describe('raftline import', function () {
       expect(err).to.include('stopped after 128 keys imported').and.include('LIMIT_REACHED');
     });
 
-    long.it('an import waits for the rate quota', async () => {
+    long.it('an import is throttled by the rate quota instead of failing', async () => {
       const importAsDi = await importerFor('di', { write: ['/di/'], limits: { rate: 15 } });
       const ran = await importAsDi(
         repeat(130, n => `A${n}=1`),
@@ -235,7 +235,7 @@ describe('raftline import', function () {
     });
   });
 
-  describe('into a cluster with a past', () => {
+  describe('into a restored or upgraded cluster', () => {
     afterEach(stop);
 
     async function expectImportWorks(): Promise<void> {

@@ -57,7 +57,7 @@ async function openAsNode(data: string): Promise<number | string> {
   }
 }
 
-describe('a command that is interrupted between its renames', function () {
+describe('a command that is interrupted between two file renames', function () {
   this.timeout(120_000);
   let directory: string;
   let backup: string;
@@ -83,7 +83,7 @@ describe('a command that is interrupted between its renames', function () {
     runInProcess(['restore', backup, '--data', data, '--id', 'n1', '--nodes', nodes]);
 
   long.it(
-    'restore succeeds when it is run again, and until then no node starts on a part of the data',
+    'an interrupted restore succeeds when rerun, and until then no node starts on the partial data',
     async () => {
       let step = 1;
       for (let data = newPath(); await interruptAt(step, () => restore(data)); data = newPath(), step += 1) {

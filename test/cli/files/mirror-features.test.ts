@@ -58,14 +58,14 @@ describe('raftline mirror with other features', function () {
   }
 
   describe('transactions', () => {
-    it('a full transaction of the source is one revision of the copy', async () => {
+    it('a maximum-size transaction on the source is applied to the target in one revision', async () => {
       await mirrorUntil(await set('/app/first'));
       const { rev } = await target.client.status();
       await mirrorUntil(await writeAtomically(source.client, setsOf('/app/', LIMITS.operations, '1')));
       expect(await revisionSizes(target.client, rev)).to.deep.equal([LIMITS.operations]);
     });
 
-    it('a resync reads the revision that it needs before it opens the watch, which then reports it at once', async () => {
+    it('a resync reads the source revision before it opens the watch', async () => {
       const rev = await set('/app/a');
       await eventually('no watch is open', async () => (await source.client.status()).watches === 0);
       const mirror = startMirror(source, target);
@@ -139,7 +139,7 @@ describe('raftline mirror with other features', function () {
       expect(await contentOf(target.client)).to.deep.equal({ ...ownKeys, '/app/last': '1' });
     });
 
-    it('a key under /mirrors/ in the source does not remove the key that would be its copy', async () => {
+    it('a source key under /mirrors/ is skipped, and the corresponding target key is left intact', async () => {
       await target.client.set('/copy/mirrors/a', 'own');
       await mirrorUntil(await set('/mirrors/a'), { from: '/', to: '/copy/', overwrites: true });
       expect(await contentOf(target.client)).to.deep.equal({ '/copy/mirrors/a': 'own' });
@@ -170,7 +170,7 @@ describe('raftline mirror with other features', function () {
       });
     }
 
-    it('targets that differ only in a leading slash neither overlap nor share a position', async () => {
+    it('target prefixes that differ only in a leading slash neither overlap nor share a checkpoint', async () => {
       const rev = await set('/app/a');
       await mirrorUntil(rev, { to: '/copy/' });
       await mirrorUntil(rev, { to: 'copy/inner/' });
@@ -204,13 +204,13 @@ describe('raftline mirror with other features', function () {
       expect(await run('--compare')).to.include({ status: 0, out: '2 keys compared: equal\n' });
     });
 
-    it('an application reads a copy through a namespace as it reads the original', async () => {
+    it('an application can read mirrored keys through a namespace under their original names', async () => {
       const { rev } = await source.client.namespace('/tenants/a/').set('db/host', 'pg');
       await mirrorUntil(rev, { from: '/tenants/a/', to: '/tenants/b/' });
       expect((await target.client.namespace('/tenants/b/').get('db/host')).value).to.equal('pg');
     });
 
-    it('a key whose copy would be too long stops the mirror only until it is removed', async () => {
+    it('a key that would be too long on the target blocks the mirror only until the key is removed', async () => {
       const options = { to: '/a/longer/prefix/' };
       await mirrorUntil(await set('/app/a'), options);
       const key = '/app/'.padEnd(LIMITS.key, 'k');
@@ -221,7 +221,7 @@ describe('raftline mirror with other features', function () {
       expect(await contentOf(target.client)).to.deep.equal({ '/a/longer/prefix/a': '2' });
     });
 
-    it('a checkpoint that no mirror wrote is reported', async () => {
+    it('a checkpoint key that was not written by a mirror is reported', async () => {
       await target.client.set('/mirrors/app/position', 'null');
       await startMirror(source, target).expectRejection('is not a mirror checkpoint');
     });
@@ -253,50 +253,62 @@ describe('raftline mirror with other features', function () {
       },
     );
 
-    long.it('an unrelated cluster that was once restored does not replace the copy', async () => {
-      const other = await SingleNode.start();
-      try {
-        const mirror = startMirror(other, target);
-        await mirror.reach((await other.client.set('/app/a', '1')).rev);
-        // The mirror keeps running while the data at its source address is replaced.
-        await other.restore(await source.backup());
-        await mirror.expectRejection('it was not restored from a backup of that cluster');
-        await mirror.stop();
-        await startMirror(other, target).expectRejection('--overwrite');
-        expect(await contentOf(target.client)).to.deep.equal({ '/app/a': '1' });
-        await startMirror(other, target, { overwrites: true }).reach(
-          (await other.client.set('/app/b', '1')).rev,
+    long.it(
+      'an unrelated source cluster cannot overwrite the mirrored keys, even if it was restored from a backup',
+      async () => {
+        const other = await SingleNode.start();
+        try {
+          const mirror = startMirror(other, target);
+          await mirror.reach((await other.client.set('/app/a', '1')).rev);
+          // The mirror keeps running while the data at its source address is replaced.
+          await other.restore(await source.backup());
+          await mirror.expectRejection('it was not restored from a backup of that cluster');
+          await mirror.stop();
+          await startMirror(other, target).expectRejection('--overwrite');
+          expect(await contentOf(target.client)).to.deep.equal({ '/app/a': '1' });
+          await startMirror(other, target, { overwrites: true }).reach(
+            (await other.client.set('/app/b', '1')).rev,
+          );
+          expect(await contentOf(target.client)).to.deep.equal({ '/app/b': '1' });
+        } finally {
+          await other.close();
+        }
+      },
+    );
+
+    long.it(
+      'after mirroring from a restored cluster, mirroring from the original cluster is rejected',
+      async () => {
+        await set('/app/a');
+        const successor = await SingleNode.start();
+        try {
+          await successor.restore(await source.backup());
+          const mirror = startMirror(successor, target);
+          await mirror.reach((await successor.client.set('/app/b', '1')).rev);
+          await mirror.stop();
+          await startMirror(source, target).expectRejection('it is a predecessor of that cluster');
+          await startMirror(source, target, { from: '/app/b' }).expectRejection('overlaps');
+          expect(await contentOf(target.client)).to.deep.equal({ '/app/a': '1', '/app/b': '1' });
+        } finally {
+          await successor.close();
+        }
+      },
+    );
+
+    long.it(
+      'a running mirror reapplies the changes that were lost when its target was restored',
+      async () => {
+        await mirrorUntil(await set('/app/a'));
+        const backup = await target.backup();
+        const mirror = startMirror(source, target);
+        await mirror.reach(await set('/app/b'));
+        await target.restore(backup);
+        await eventually(
+          'the copy is complete',
+          async () => (await target.client.get('/app/b')).value === '1',
         );
-        expect(await contentOf(target.client)).to.deep.equal({ '/app/b': '1' });
-      } finally {
-        await other.close();
-      }
-    });
-
-    long.it('the cluster that a source was restored from does not replace the copy', async () => {
-      await set('/app/a');
-      const successor = await SingleNode.start();
-      try {
-        await successor.restore(await source.backup());
-        const mirror = startMirror(successor, target);
-        await mirror.reach((await successor.client.set('/app/b', '1')).rev);
-        await mirror.stop();
-        await startMirror(source, target).expectRejection('it is a predecessor of that cluster');
-        await startMirror(source, target, { from: '/app/b' }).expectRejection('overlaps');
-        expect(await contentOf(target.client)).to.deep.equal({ '/app/a': '1', '/app/b': '1' });
-      } finally {
-        await successor.close();
-      }
-    });
-
-    long.it('a running mirror repeats the changes that a restore of its target has undone', async () => {
-      await mirrorUntil(await set('/app/a'));
-      const backup = await target.backup();
-      const mirror = startMirror(source, target);
-      await mirror.reach(await set('/app/b'));
-      await target.restore(backup);
-      await eventually('the copy is complete', async () => (await target.client.get('/app/b')).value === '1');
-    });
+      },
+    );
   });
 
   describe('access control and quotas', () => {
@@ -320,7 +332,7 @@ describe('raftline mirror with other features', function () {
     beforeEach(() => root.remove({ prefix: '' }));
 
     long.it(
-      'a user who may only write below /prod- and its checkpoints finds a mirror into /prod-eu-',
+      'a mirror whose user may write only under /prod- still detects an overlapping mirror into /prod-eu-',
       async () => {
         await root.request('set-role', { role: 'copier', write: ['/prod-', '/mirrors/prod-'] });
         const inner = startMirror(source, asCopier(), { to: '/prod-eu-' });
@@ -332,22 +344,25 @@ describe('raftline mirror with other features', function () {
       },
     );
 
-    long.it('a quota of the target stops the mirror only while the source exceeds it', async () => {
-      // Two of the keys are the position and the election.
-      await root.request('set-role', {
-        role: 'copier',
-        write: ['/app/', '/mirrors/app/'],
-        limits: { keys: 4 },
-      });
-      const first = startMirror(source, asCopier());
-      await first.reach(await set('/app/a'));
-      // No later revision fits into the same transaction as this one.
-      await writeAtomically(source.client, setsOf('/app/big/', 3, 'x'.repeat(330_000)));
-      expect(await first.finished.catch(({ code }) => code)).to.equal('LIMIT_REACHED');
-      await first.stop();
-      await source.client.remove({ prefix: '/app/big/' });
-      await startMirror(source, asCopier()).reach(await set('/app/b'));
-      expect(await contentOf(root)).to.deep.equal({ '/app/a': '1', '/app/b': '1' });
-    });
+    long.it(
+      'a quota on the target blocks the mirror only while the source data exceeds that quota',
+      async () => {
+        // Two of the keys are the position and the election.
+        await root.request('set-role', {
+          role: 'copier',
+          write: ['/app/', '/mirrors/app/'],
+          limits: { keys: 4 },
+        });
+        const first = startMirror(source, asCopier());
+        await first.reach(await set('/app/a'));
+        // No later revision fits into the same transaction as this one.
+        await writeAtomically(source.client, setsOf('/app/big/', 3, 'x'.repeat(330_000)));
+        expect(await first.finished.catch(({ code }) => code)).to.equal('LIMIT_REACHED');
+        await first.stop();
+        await source.client.remove({ prefix: '/app/big/' });
+        await startMirror(source, asCopier()).reach(await set('/app/b'));
+        expect(await contentOf(root)).to.deep.equal({ '/app/a': '1', '/app/b': '1' });
+      },
+    );
   });
 });

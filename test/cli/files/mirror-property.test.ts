@@ -168,11 +168,11 @@ long.describe('a mirror whose process and clusters restart at random', function 
   this.timeout(300_000);
   const seed = Number(process.env.SEED ?? 1);
 
-  it(`keeps the copy equal to a revision of the source, and touches nothing else (SEED=${seed})`, async () => {
+  it(`the target always equals some revision of the source, and other keys are untouched (SEED=${seed})`, async () => {
     await runTrial(seed, await SingleNode.start(), Number.POSITIVE_INFINITY);
   });
 
-  it(`splits only what exceeds one transaction while the target holds an old feature level (SEED=${seed})`, async () => {
+  it(`at an older feature level on the target, only revisions too large for one transaction are split (SEED=${seed})`, async () => {
     await runTrial(seed + 1, await SingleNode.startHeld(), LIMITS.operations - 1);
   });
 });

@@ -76,7 +76,7 @@ describe('raftline mirror', function () {
   const run = (...args: string[]) =>
     runInProcess(['mirror', '/app/', '--address', source.address, '--to', target.address, ...args]);
 
-  it('a copy gets every key without a lease, and then each change in one revision', async () => {
+  it('a mirror copies every key without a lease, and then applies each change in one revision', async () => {
     const { client } = source;
     for (const key of ['/app/a', '/app/b', '/other']) await client.set(key, '1');
     await client.set('/app/leased', 'x', { ttl: 600 });
@@ -115,7 +115,7 @@ describe('raftline mirror', function () {
     await eventually('only keys of the copy count as removed', () => done.removed === 4);
   });
 
-  it('a mirror that is started again continues after its last change, and applies none twice', async () => {
+  it('a restarted mirror resumes from its checkpoint, and applies no change twice', async () => {
     const { client } = source;
     await client.set('/app/a', '0');
     const first = mirror(source, target);
@@ -158,7 +158,7 @@ describe('raftline mirror', function () {
     },
   );
 
-  long.it('the second of two mirrors for one copy waits, and takes over', async () => {
+  long.it('a second mirror for the same target waits as a standby, and then takes over', async () => {
     const first = mirror(source, target);
     await source.client.set('/app/a', '1');
     await waitForCopy({ '/app/a': '1' });
@@ -171,7 +171,7 @@ describe('raftline mirror', function () {
   });
 
   long.it(
-    'foreign keys under the target prefix, or a copy of another source, are replaced only on request',
+    'existing keys under the target prefix, including those mirrored from another source, are overwritten only on request',
     async () => {
       await source.client.set('/app/a', '1');
       await target.client.set('/app/mine', 'x');
@@ -214,7 +214,7 @@ describe('raftline mirror', function () {
     expect(await contentOf(target.client)).to.deep.equal({ '/app/web/b': '1' });
   });
 
-  it('two mirrors may copy the same keys to the same names, one of them more than the other', async () => {
+  it('mirrors with nested prefixes may run together if they map the same source keys to the same target keys', async () => {
     for (const key of ['/app/a', '/app/web/b']) await source.client.set(key, '1');
     mirror(source, target);
     await waitForCopy({ '/app/a': '1', '/app/web/b': '1' });
@@ -222,7 +222,7 @@ describe('raftline mirror', function () {
     await eventually('the second works, too', () => nestedMirror.events.includes('0 written, 0 removed'));
   });
 
-  it('--compare names what differs, and --status reports the lag of the copy', async () => {
+  it('--compare lists the keys that differ, and --status reports the replication lag', async () => {
     for (const key of ['/app/a', '/app/b', '/app/c']) await source.client.set(key, '1');
     expect((await run('--status')).status).to.equal(1);
     const first = mirror(source, target);
@@ -243,40 +243,46 @@ describe('raftline mirror', function () {
     expect(comparison).to.include({ status: 1, out: 'extra\t/app/a\ndifferent\t/app/b\nmissing\t/app/d\n' });
   });
 
-  long.it('each cluster has its own user, who needs permissions only for the keys', async () => {
-    const ownStores = await Promise.all([ChildNode.start('--temporary'), ChildNode.start('--temporary')]);
-    const [first, other] = ownStores;
-    const permissions = [{ read: ['/app/'] }, { write: ['/copy/', '/mirrors/copy/'] }];
-    let program: Program | undefined;
-    try {
-      await first.client.set('/app/a', '1');
-      for (const [index, { client }] of ownStores.entries()) {
-        await client.request('set-role', { role: 'mirror', ...permissions[index] });
-        const hash = cheapHash(`secret-${index}`);
-        await client.request('set-user', { user: `user-${index}`, hash, roles: ['mirror'] });
-        await client.request('set-user', { user: 'root', hash, all: true });
-        await client.request('access', { on: true });
+  long.it(
+    'the source and the target use separate users, who need permissions only for the mirrored keys',
+    async () => {
+      const ownStores = await Promise.all([ChildNode.start('--temporary'), ChildNode.start('--temporary')]);
+      const [first, other] = ownStores;
+      const permissions = [{ read: ['/app/'] }, { write: ['/copy/', '/mirrors/copy/'] }];
+      let program: Program | undefined;
+      try {
+        await first.client.set('/app/a', '1');
+        for (const [index, { client }] of ownStores.entries()) {
+          await client.request('set-role', { role: 'mirror', ...permissions[index] });
+          const hash = cheapHash(`secret-${index}`);
+          await client.request('set-user', { user: `user-${index}`, hash, roles: ['mirror'] });
+          await client.request('set-user', { user: 'root', hash, all: true });
+          await client.request('access', { on: true });
+        }
+        const env = {
+          RAFTLINE_ADDRESS: `raftline://user-0@${first.address}`,
+          RAFTLINE_PASSWORD: 'secret-0',
+          RAFTLINE_TO_PASSWORD: 'secret-1',
+        };
+        const args = ['mirror', '/app', '--as', '/copy', '--to', `raftline://user-1@${other.address}`];
+        program = new Program([...args, '--json'], 'ignore', env);
+        await program.waitForOutput(/"event":"compared","keys":1,/);
+        expect(await runInProcess([...args, '--compare'], env)).to.include({ status: 0 });
+        const denied = await runInProcess([...args, '--compare'], {
+          ...env,
+          RAFTLINE_TO_PASSWORD: 'secret-0',
+        });
+        expect(denied.status).to.equal(4);
+        expect(denied.err, 'names the cluster that denies access').to.include(`--to ${other.address}: `);
+      } finally {
+        await program?.end();
+        await Promise.all(ownStores.map(store => store.close()));
       }
-      const env = {
-        RAFTLINE_ADDRESS: `raftline://user-0@${first.address}`,
-        RAFTLINE_PASSWORD: 'secret-0',
-        RAFTLINE_TO_PASSWORD: 'secret-1',
-      };
-      const args = ['mirror', '/app', '--as', '/copy', '--to', `raftline://user-1@${other.address}`];
-      program = new Program([...args, '--json'], 'ignore', env);
-      await program.waitForOutput(/"event":"compared","keys":1,/);
-      expect(await runInProcess([...args, '--compare'], env)).to.include({ status: 0 });
-      const denied = await runInProcess([...args, '--compare'], { ...env, RAFTLINE_TO_PASSWORD: 'secret-0' });
-      expect(denied.status).to.equal(4);
-      expect(denied.err, 'names the cluster that denies access').to.include(`--to ${other.address}: `);
-    } finally {
-      await program?.end();
-      await Promise.all(ownStores.map(store => store.close()));
-    }
-  });
+    },
+  );
 
   long.it(
-    'a mirror with limited permissions refuses to copy into a larger copy, or warns that there may be one',
+    'a mirror with limited permissions rejects a target inside that of another mirror, or warns that it cannot check',
     async () => {
       const ownStore = await ChildNode.start('--temporary');
       let program: Program | undefined;
@@ -322,7 +328,7 @@ describe('raftline mirror', function () {
     },
   );
 
-  long.it('a mirror and nodes that are killed while others write lose and repeat nothing', async () => {
+  long.it('no change is lost or duplicated when the mirror and nodes are killed during writes', async () => {
     const directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     const stores = await Promise.all(
       ['a', 'b'].map(name => ChildNode.start('--data', join(directory, name))),
@@ -389,7 +395,7 @@ describe('raftline mirror', function () {
     }
   });
 
-  long.it('a source that was restored from a backup is compared, and its copy follows it', async () => {
+  long.it('a mirror resyncs after its source is restored from a backup', async () => {
     const directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     const data = join(directory, 'data');
     const backup = join(directory, 'all.ndjson.gz');

@@ -53,7 +53,7 @@ describe('raftline restore', function () {
   });
   after(() => rmSync(directory, { recursive: true }));
 
-  it('a restored backup makes a new cluster that continues from its revision', async () => {
+  it('restoring a backup creates a new cluster that continues from the backup’s revision', async () => {
     const nodes = (await freeAddresses(3)).map((address, index) => ({ id: `m${index}`, address }));
     const list = nodes.map(({ id, address }) => `${id}=${address}`).join(',');
     const dataOf = (id: string) => join(directory, 'restored', id);
@@ -141,7 +141,7 @@ describe('raftline restore', function () {
     expect(statSync(join(owned, 'deep')).uid).to.equal(12_345);
   });
 
-  long.it('restore fills a volume, and starts again after an interrupted restore', async () => {
+  long.it('restore works on a mount point that contains leftovers of an interrupted restore', async () => {
     const data = join(directory, 'volume');
     mkdirSync(join(data, 'lost+found'), { recursive: true });
     mkdirSync(join(data, 'restoring', 'log'), { recursive: true });
@@ -179,7 +179,7 @@ describe('raftline restore', function () {
     expect(readFileSync(join(data, 'vote.ndjson'), 'utf8')).to.equal('a vote');
   });
 
-  long.it('restore reads a backup from a pipe, and a gzipped one', async () => {
+  long.it('restore reads piped and gzipped backups', async () => {
     const text = readFileSync(backup);
     const compressed = join(directory, 'backup.ndjson.gz');
     writeFileSync(compressed, gzipSync(text));

@@ -98,7 +98,7 @@ describe('reading settings from configuration files', () => {
     expect(await read('{"a":"\\ud83d\\ude00\\/","__proto__":"x"}', 'json')).to.have.property('a', '😀/');
   });
 
-  it('all line ends are read alike', async () => {
+  it('all styles of line ending are parsed the same way', async () => {
     const texts = {
       env: 'A="one\ntwo"\nB=1',
       yaml: 'A: |-\n  one\n  two\nB: 1',
@@ -112,7 +112,7 @@ describe('reading settings from configuration files', () => {
         });
   });
 
-  it('a list is one value in JSON', async () => {
+  it('a list is stored as a single JSON value', async () => {
     const expected = { hosts: '[80,"007","b",{"c":true}]' };
     expect(await read('hosts:\n  - 80\n  - 007\n  - b\n  - c: true\n', 'yaml')).to.deep.equal(expected);
     expect(await read('{"hosts":[80,"007","b",{"c":true}]}', 'json')).to.deep.equal(expected);
@@ -133,7 +133,7 @@ describe('reading settings from configuration files', () => {
     expect(await read('{"<<":{"a":1}}', 'json')).to.deep.equal({ '<</a': '1' });
   });
 
-  it('JSON may have comments and trailing commas, but strings keep what looks like them', async () => {
+  it('JSON may have comments and trailing commas, and the same characters inside strings are preserved', async () => {
     const text = '// "shop" {\n{"url": "http://a/*b*/", /* } */ "list": [1, "2,]", /* 3 */],\n} // end';
     expect(await read(text, 'json')).to.deep.equal({ url: 'http://a/*b*/', list: '[1,"2,]"]' });
   });
@@ -165,7 +165,7 @@ describe('reading settings from configuration files', () => {
     expect(await read(text, 'yaml', [1, 2])).to.deep.equal({ 'db/host': 'a', name: '' });
   });
 
-  it('#--- separates the documents of a properties file only if they are alternatives', async () => {
+  it('#--- splits a properties file into documents, and one must be selected if they conflict or name a profile', async () => {
     expect(await read('a=1\n#---\nb=2', 'properties')).to.deep.equal({ a: '1', b: '2' });
     expect(await read('a=1\n#---\nb=2', 'properties', [2])).to.deep.equal({ b: '2' });
     expect(await read('a=1\nb=1\n!---\nb=2', 'properties', [1, 2])).to.deep.equal({ a: '1', b: '2' });
@@ -173,28 +173,31 @@ describe('reading settings from configuration files', () => {
       expect(await rejectionOf(text, 'properties')).to.include('2 documents, at lines 1, 2');
   });
 
-  long.it('the size of the result is limited, not the number of YAML aliases', async () => {
-    const services = `base: &base {image: shop}\n${repeat(500, n => `web${n}: {<<: *base}`)}`;
-    expect(Object.keys(await read(services, 'yaml'))).to.have.length(501);
-    const doubling = (leaf: string, pair: (alias: string) => string) =>
-      `a0: &a0 ${leaf}\n${repeat(40, n => `a${n + 1}: &a${n + 1} ${pair(`*a${n}`)}`)}`;
-    const name = 'x'.repeat(1_000);
-    for (const leaf of [`{${name}: {}}`, name.repeat(100)])
+  long.it(
+    'YAML alias expansion is limited by the size of the result, not by the number of aliases',
+    async () => {
+      const services = `base: &base {image: shop}\n${repeat(500, n => `web${n}: {<<: *base}`)}`;
+      expect(Object.keys(await read(services, 'yaml'))).to.have.length(501);
+      const doubling = (leaf: string, pair: (alias: string) => string) =>
+        `a0: &a0 ${leaf}\n${repeat(40, n => `a${n + 1}: &a${n + 1} ${pair(`*a${n}`)}`)}`;
+      const name = 'x'.repeat(1_000);
+      for (const leaf of [`{${name}: {}}`, name.repeat(100)])
+        expect(
+          await rejectionOf(
+            doubling(leaf, alias => `{l: ${alias}, r: ${alias}}`),
+            'yaml',
+          ),
+        ).to.include('expand to more than');
       expect(
         await rejectionOf(
-          doubling(leaf, alias => `{l: ${alias}, r: ${alias}}`),
+          doubling(name, alias => `[${alias}, ${alias}]`),
           'yaml',
         ),
-      ).to.include('expand to more than');
-    expect(
-      await rejectionOf(
-        doubling(name, alias => `[${alias}, ${alias}]`),
-        'yaml',
-      ),
-    ).to.include('exceeds the value limit');
-    const merges = `a: &a\n${repeat(1_000, n => ` k${n}: 1`)}\nb: {<<: [${'*a,'.repeat(600)}]}`;
-    expect(await rejectionOf(merges, 'yaml')).to.include('merged entries');
-  });
+      ).to.include('exceeds the value limit');
+      const merges = `a: &a\n${repeat(1_000, n => ` k${n}: 1`)}\nb: {<<: [${'*a,'.repeat(600)}]}`;
+      expect(await rejectionOf(merges, 'yaml')).to.include('merged entries');
+    },
+  );
 
   it('standard YAML tags keep the spelling of a value, and !!binary is decoded', async () => {
     const text =
@@ -208,14 +211,14 @@ describe('reading settings from configuration files', () => {
     });
   });
 
-  it('a YAML list may close at the indentation of its name, and a value may have no-break spaces', async () => {
+  it('a YAML flow list may close at the indentation of its key, and a value may contain no-break spaces', async () => {
     expect(await read('a: [\n  1\n]\nb: Note:\u00a0x', 'yaml')).to.deep.equal({
       a: '[1]',
       b: 'Note:\u00a0x',
     });
   });
 
-  it('an empty name is an empty segment of the key', async () => {
+  it('an empty setting name becomes an empty path segment in the key', async () => {
     expect(await read('dirs = {"" = "src", a = "lib"}', 'toml')).to.deep.equal({
       'dirs/': 'src',
       'dirs/a': 'lib',
@@ -251,7 +254,7 @@ describe('reading settings from configuration files', () => {
     });
   });
 
-  it('a Windows path whose backslashes the format defines as escapes causes a warning', async () => {
+  it('a Windows path causes a warning if the file format treats its backslashes as escapes', async () => {
     for (const [format, text] of [
       ['json', '{"a":"C:\\new"}'],
       ['yaml', 'a: "C:\\temp"'],

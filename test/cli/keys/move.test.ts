@@ -42,7 +42,7 @@ describe('raftline move', function () {
     expect(await move('/a/', '/b/')).to.include({ status: 1, out: '' });
   });
 
-  it('a name without a slash stands for its key and the keys below it', async () => {
+  it('moving a path without a trailing slash moves the key and its child keys', async () => {
     for (const key of ['/a', '/a/x', '/ab']) await client.set(key, key);
     expect((await move('/a', '/c')).status).to.equal(0);
     expect(await entries()).to.deep.equal({ '/ab': '/ab', '/c': '/a', '/c/x': '/a/x' });
@@ -67,31 +67,28 @@ describe('raftline move', function () {
     expect(await entries()).to.deep.equal({ '/b/x': '/a/x', '/b/y': '/a/y', '/b/z': '/b/z' });
   });
 
-  long.it(
-    'a move that is killed and run again loses no key, and no change that others make meanwhile',
-    async () => {
-      const names = Array.from({ length: 600 }, (_, index) => String(index));
-      await Promise.all(names.map(name => client.set(`/a/${name}`, '0')));
-      let added = 0;
-      let isDone = false;
-      /** Keeps incrementing the old keys, like an application that does not know the new names yet. */
-      const counterLoop = (async () => {
-        for (; !isDone; added += 1) await client.add(`/a/${(added * 7) % 50}`, 1);
-      })();
-      const killed = startProgram(['move', '/a/', '/b/', '--address', store.address]);
-      await eventually('some are renamed', async () => (await client.get('/b/10')).value !== null);
-      killed.kill('SIGKILL');
-      await once(killed, 'exit');
-      isDone = true;
-      await counterLoop;
-      const sum = async () => Object.values(await entries()).reduce((sum, value) => sum + Number(value), 0);
-      expect(await sum()).to.equal(added);
-      // Neither the keys that were rewritten under the old names nor those under the new names are discarded.
-      const retried = await move('/a/', '/b/');
-      if (retried.status !== 0) expect(retried.err).to.include('would be replaced');
-      expect(await sum()).to.equal(added);
-      const found = new Set(Object.keys(await entries()).map(key => key.slice('/a/'.length)));
-      expect(found.size).to.equal(names.length);
-    },
-  );
+  long.it('a move that is killed and rerun loses neither keys nor concurrent writes', async () => {
+    const names = Array.from({ length: 600 }, (_, index) => String(index));
+    await Promise.all(names.map(name => client.set(`/a/${name}`, '0')));
+    let added = 0;
+    let isDone = false;
+    /** Keeps incrementing the old keys, like an application that does not know the new names yet. */
+    const counterLoop = (async () => {
+      for (; !isDone; added += 1) await client.add(`/a/${(added * 7) % 50}`, 1);
+    })();
+    const killed = startProgram(['move', '/a/', '/b/', '--address', store.address]);
+    await eventually('some are renamed', async () => (await client.get('/b/10')).value !== null);
+    killed.kill('SIGKILL');
+    await once(killed, 'exit');
+    isDone = true;
+    await counterLoop;
+    const sum = async () => Object.values(await entries()).reduce((sum, value) => sum + Number(value), 0);
+    expect(await sum()).to.equal(added);
+    // Neither the keys that were rewritten under the old names nor those under the new names are discarded.
+    const retried = await move('/a/', '/b/');
+    if (retried.status !== 0) expect(retried.err).to.include('would be replaced');
+    expect(await sum()).to.equal(added);
+    const found = new Set(Object.keys(await entries()).map(key => key.slice('/a/'.length)));
+    expect(found.size).to.equal(names.length);
+  });
 });

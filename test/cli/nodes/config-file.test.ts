@@ -2,7 +2,7 @@ import { expect } from 'chai';
 import { readConfig } from '../../../cli/nodes/config-file.ts';
 
 describe('the config file of a node', () => {
-  it('a line may be continued many times, up to a limit on its length', () => {
+  it('a line may have many continuation lines, up to a total length limit', () => {
     const read = (lines: number) =>
       readConfig(Buffer.from(`nodes = ${'n1=host:7001,\\\n'.repeat(lines)}`), 'a.conf');
     expect(read(100)[0]?.value).to.equal('n1=host:7001,'.repeat(100));

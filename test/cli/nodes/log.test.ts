@@ -118,7 +118,7 @@ describe('raftline log', () => {
     expect(err).to.include(last).and.to.include(`byte ${size}`);
   });
 
-  it('a corrupt record is named, the records after it are printed, and the exit status is 1', async () => {
+  it('a corrupt record is reported, the records after it are printed, and the exit status is 1', async () => {
     const path = await running();
     const [first = ''] = segments(path);
     const bytes = readFileSync(first);
@@ -177,7 +177,7 @@ describe('raftline log', () => {
     );
   }
 
-  it('a missing --data and a directory of another kind are rejected', async () => {
+  it('raftline log rejects a missing --data, and a path that is not a data directory', async () => {
     const { status, err } = await run({});
     expect(status).to.equal(2);
     expect(err).to.include('--data');

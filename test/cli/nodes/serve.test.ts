@@ -61,7 +61,7 @@ describe('raftline serve', () => {
   }
 
   long.it(
-    'a node continues when its parent process disconnects while watching it in slow motion',
+    'a node keeps running when the parent process that observes it in slow motion disconnects',
     async () => {
       const data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
       const child = spawn(process.execPath, [PROGRAM, 'serve', '--listen', '127.0.0.1:0', '--data', data], {
@@ -108,7 +108,7 @@ describe('raftline serve', () => {
     expect(records).to.have.length(2);
   });
 
-  long.it('a node can be stopped while its start hangs', async () => {
+  long.it('a node can be stopped while it hangs during startup', async () => {
     const hangScript = "import{Server}from'node:net';Server.prototype.listen=()=>setInterval(()=>{},1000)";
     const args = ['serve', '--stage', '0', '--listen', '127.0.0.1:0', '--stop-with-stdin'];
     const preload = `--import=data:text/javascript,${encodeURIComponent(hangScript)}`;
@@ -155,7 +155,7 @@ describe('raftline serve', () => {
   });
 
   for (const signal of ['SIGTERM', 'SIGKILL'] as const) {
-    long.it(`a node ends when ${signal} ends the npm that has started it`, async () => {
+    long.it(`a node exits when its parent npm process is terminated by ${signal}`, async () => {
       const script = `"${process.execPath}" "${PROGRAM}" serve --stage 0 --listen 127.0.0.1:0`;
       // Its own process group, so that all of it can be killed whatever happens.
       const npm = spawn('npm', ['exec', '-c', script], {
@@ -296,7 +296,7 @@ describe('raftline serve', () => {
   }
 
   long.it(
-    'a node without data contacts the others through --peer-proxy, so it bootstraps no cluster while they are cut off',
+    'a node without data probes its peers through --peer-proxy, and does not bootstrap while they are unreachable',
     async () => {
       const directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
       const board = new Switchboard();

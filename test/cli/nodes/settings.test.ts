@@ -34,7 +34,7 @@ describe('the settings of serve', () => {
     expect(flags(['--config', file]).tick).to.equal(10);
   });
 
-  it('only the source with the highest precedence decides how a node joins a cluster', () => {
+  it('only the highest-precedence configuration source decides how a node joins a cluster', () => {
     const env = { RAFTLINE_NODES: 'n1=127.0.0.1:7001', RAFTLINE_DATA: '/data' };
     expect(flags(['--join', '127.0.0.1:7002'], env))
       .to.include({ data: '/data' })
@@ -128,20 +128,20 @@ describe('the settings of serve', () => {
     ]);
   });
 
-  it('a source with higher precedence can turn off a flag that a lower one turns on', () => {
+  it('a higher-precedence configuration source can turn off a boolean flag', () => {
     writeFileSync(file, 'insecure = yes\n');
     expect(flags(['--config', file], { RAFTLINE_INSECURE: 'no' }).insecure).to.equal(false);
     expect(flags(['--insecure=false'], { RAFTLINE_INSECURE: '1' }).insecure).to.equal(false);
   });
 
-  it('quotes around the value of a variable are removed, as docker run --env-file leaves them', () => {
+  it('quotes that docker run --env-file leaves around a value are removed', () => {
     expect(flags([], { RAFTLINE_DATA: '"/data"', RAFTLINE_INSECURE: '1' })).to.include({
       data: '/data',
       insecure: true,
     });
   });
 
-  it('a data directory that an earlier version named with a trailing comment is still found', () => {
+  it('a data directory is still found if an earlier version included a trailing config comment in its name', () => {
     const expectedPath = join(directory, 'data');
     const previousText = `${expectedPath} ; of n1`;
     writeFileSync(file, `data = ${previousText}\n`);
@@ -160,7 +160,7 @@ describe('the settings of serve', () => {
     expect(settled()).to.deep.include({ notices: [], flags: { config: file, data: expectedPath } });
   });
 
-  it('the error names an invalid variable, and a settings file that does not exist', () => {
+  it('errors name the invalid environment variable or the missing settings file', () => {
     expect(() => flags([], { RAFTLINE_TICK: 'soon' })).to.throw(
       /^RAFTLINE_TICK: serve: --tick must be a number of milliseconds \(at least 1/,
     );
@@ -179,7 +179,7 @@ describe('the settings of serve', () => {
     }
   });
 
-  it('variables alone can start a node, which notifies systemd when it listens', async () => {
+  it('a node can be configured by environment variables alone, and notifies systemd once it listens', async () => {
     const logFile = join(directory, 'told');
     writeFileSync(
       join(directory, 'systemd-notify'),

@@ -5,7 +5,7 @@ import { type Command, UsageError } from '../../../cli/program/command-spec.ts';
 import { splitWords } from '../../../cli/program/split-words.ts';
 
 describe('parsing the arguments of a command', () => {
-  it('any number of arguments after -- is counted', () => {
+  it('arguments after -- count towards the expected number of arguments', () => {
     const args = ['--', ...new Array<string>(200_000).fill('a')];
     expect(() => parseInvocation(set, args)).to.throw(UsageError, 'unexpected argument');
   });
@@ -81,7 +81,7 @@ describe('parsing the arguments of a command', () => {
     });
   }
 
-  it('a command without arguments does not suggest passing an unknown flag as one', () => {
+  it('the unknown-option error does not suggest passing the flag as an argument if the command takes none', () => {
     const status: Command = { ...get, name: 'status', arity: [0, 0] };
     for (const flag of ['--port', '-p'])
       expect(() => parseInvocation(status, [flag]))

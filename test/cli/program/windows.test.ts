@@ -70,7 +70,7 @@ describe('the command line on Windows', () => {
     expect(start('node', 'a\nb').args).to.deep.equal(['a\nb']);
   });
 
-  it('a file that another program has open is replaced as soon as that program closes it', () => {
+  it('replacing a file that another program has open is retried until the file is closed', () => {
     const inUse = (code: string) => () => {
       throw Object.assign(new Error(code), { code });
     };
@@ -94,7 +94,7 @@ describe('the command line on Windows', () => {
       expect(isFileName(name, 'win32'), name).to.equal(true);
   });
 
-  it('a key that Git Bash has converted to a path is detected, but the path of a command is accepted', () => {
+  it('a key that Git Bash has converted to a Windows path is detected, but a converted command path is accepted', () => {
     const env = { SHELL: 'C:\\Program Files\\Git\\usr\\bin\\bash.exe' };
     const key = 'C:/Program Files/Git/app/db';
     expect(findGitBashMangledArg(['get', key], env)).to.equal(key);
@@ -122,7 +122,7 @@ describe('the command line on Windows', () => {
     expect(JSON.parse(escapeNonAscii(json))).to.deep.equal(JSON.parse(json));
   });
 
-  it('a value keeps its line ends when an editor of Windows has changed them', () => {
+  it('a value keeps its original line endings when a Windows editor converts them', () => {
     expect(restoreLineEndings('a\r\nb\r\n', 'a\n', 'win32')).to.equal('a\nb\n');
     expect(restoreLineEndings('a\r\nb\r\n', 'a\r\n', 'win32')).to.equal('a\r\nb\r\n');
     expect(restoreLineEndings('a\r\nb\r\n', 'a\n', 'linux')).to.equal('a\r\nb\r\n');

@@ -108,7 +108,7 @@ describe('the prompt', () => {
     }
   });
 
-  long.it('quit ends the prompt, although more lines follow', async () => {
+  long.it('quit exits the prompt, even if more input follows', async () => {
     const child = startProgram(['repl', '--address', node.address]);
     child.stdin.write('set /a 1\nquit\nset /a 2\n');
     const [status] = await once(child, 'exit');
@@ -118,7 +118,7 @@ describe('the prompt', () => {
     await client.close();
   });
 
-  long.it('lines share one connection, except those with an --address of their own', async () => {
+  long.it('commands at the prompt share one connection, unless they specify --address', async () => {
     const other = await startNode(0);
     const { out } = await pipe(
       'set /a 1',
@@ -163,7 +163,7 @@ describe('the prompt', () => {
     expect(await complete(client, commands, 'get /a'), 'no node, no keys').to.deep.equal([[], '/a']);
   });
 
-  it('only its owner can read the history file, and the prompt works without one', () => {
+  it('the history file is readable only by its owner, and the prompt works without a history file', () => {
     const path = join(directory, 'state', 'raftline', 'history');
     const history = new History(path);
     expect(history.load()).to.deep.equal([]);

@@ -42,7 +42,7 @@ describe('ChangeTracker', () => {
       expect(tracker.remainingMs).to.equal(1_500);
     });
 
-  it('keys that never stop changing settle after ten quiet periods', () => {
+  it('continuous changes are reported after at most ten quiet periods', () => {
     for (; now < 1_000; now += 50) {
       tracker.record(removalsOf(1));
       expect(tracker.hasSettledChanges).to.equal(false);

@@ -38,7 +38,7 @@ describe('the commands that act on keys', function () {
     return program;
   }
 
-  it('env warns of values that dotenv parsers would misread, and --format chooses the reader', async () => {
+  it('env warns about values that dotenv parsers would misread, and --format selects the target syntax', async () => {
     await client.set('/quoted/motto', "Don't panic!");
     const motto = 'MOTTO="Don\'t panic!"\n';
     expect(await run('env', '/quoted/')).to.deep.equal({ status: 0, out: motto, err: '' });
@@ -77,24 +77,37 @@ describe('the commands that act on keys', function () {
     }
   });
 
-  long.it('env --watch keeps its command running while it could not be started again', async () => {
-    await client.set('/kept/port', '80');
-    const program = start('env', '/kept/', '--watch', '--', 'sh', '-c', 'echo "port $PORT"; exec sleep 600');
-    await program.waitForOutput(/port 80\n/);
-    // Together, these values exceed the limit of the whole environment, and with 4 kB pages each exceeds that of a variable.
-    const blob = encodeBinaryValue(Buffer.alloc(700_000, 0xff));
-    for (let index = 0; index < 8; index += 1) await client.set(`/kept/blob/${index}`, blob);
-    await eventually('the size is reported', () => program.errors.includes('the largest variable is BLOB_0'));
-    await client.set('/kept/PATH', directory);
-    await client.remove({ prefix: '/kept/blob/' });
-    await eventually('the command is missed', () =>
-      program.errors.includes('cannot run sh: command not found'),
-    );
-    await client.set('/kept/port', '81');
-    await client.remove('/kept/PATH');
-    await program.waitForOutput(/port 81\n/);
-    expect(program.output).to.equal('port 80\nport 81\n');
-  });
+  long.it(
+    'env --watch leaves its command running if a restart with the new variables would fail',
+    async () => {
+      await client.set('/kept/port', '80');
+      const program = start(
+        'env',
+        '/kept/',
+        '--watch',
+        '--',
+        'sh',
+        '-c',
+        'echo "port $PORT"; exec sleep 600',
+      );
+      await program.waitForOutput(/port 80\n/);
+      // Together, these values exceed the limit of the whole environment, and with 4 kB pages each exceeds that of a variable.
+      const blob = encodeBinaryValue(Buffer.alloc(700_000, 0xff));
+      for (let index = 0; index < 8; index += 1) await client.set(`/kept/blob/${index}`, blob);
+      await eventually('the size is reported', () =>
+        program.errors.includes('the largest variable is BLOB_0'),
+      );
+      await client.set('/kept/PATH', directory);
+      await client.remove({ prefix: '/kept/blob/' });
+      await eventually('the command is missed', () =>
+        program.errors.includes('cannot run sh: command not found'),
+      );
+      await client.set('/kept/port', '81');
+      await client.remove('/kept/PATH');
+      await program.waitForOutput(/port 81\n/);
+      expect(program.output).to.equal('port 80\nport 81\n');
+    },
+  );
 
   long.it('env, render and watch do not act halfway through a move', async () => {
     await Promise.all(Array.from({ length: 300 }, (_, index) => client.set(`/old/moved_${index}`, 'v')));

@@ -46,7 +46,7 @@ describe('the quoting of variables', function () {
     expect(stdout.split('\0').slice(0, -1)).to.deep.equal(VALUES);
   });
 
-  it('Node.js, dotenv and import read every dotenv spelling unchanged', async () => {
+  it('Node.js, dotenv and import parse every dotenv-quoted value back to the original', async () => {
     const { text, variables } = fileOf(quoteForDotenv);
     expect(Object.values(variables)).to.include.members(EXAMPLES);
     expect({ ...parseEnv(text) }, 'Node.js').to.deep.equal(variables);
@@ -55,7 +55,7 @@ describe('the quoting of variables', function () {
     expect(Object.fromEntries(imported), 'import').to.deep.equal(variables);
   });
 
-  long.it('python-dotenv reads every dotenv spelling unchanged', function () {
+  long.it('python-dotenv parses every dotenv-quoted value back to the original', function () {
     if (spawnSync('python3', ['-c', 'import dotenv']).status !== 0)
       skip(this, 'python-dotenv is not installed');
     const { text, variables } = fileOf(quoteForDotenv);
@@ -65,7 +65,7 @@ describe('the quoting of variables', function () {
     expect(JSON.parse(stdout)).to.deep.equal(variables);
   });
 
-  it('shells and dotenv parsers share the spelling of an apostrophe with an exclamation mark', () => {
+  it('a value with an apostrophe and an exclamation mark is quoted identically for shells and dotenv', () => {
     expect(quoteForShell("Don't panic!")).to.equal('"Don\'t panic!"');
     expect(quoteForDotenv("Don't panic!")).to.equal('"Don\'t panic!"');
   });

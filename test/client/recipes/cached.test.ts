@@ -120,7 +120,7 @@ describe('caches and watches of a real cluster', function () {
   });
 
   long.it(
-    'a watch of a process that was paused resumes by itself after its node has closed it as too slow',
+    'a watch resumes automatically after the node cancels it because its process was paused',
     async () => {
       const client = fixture.client();
       const [id = ''] = fixture.cluster.ids;

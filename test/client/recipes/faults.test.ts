@@ -7,12 +7,12 @@ import { RECIPE_CASES, TTL_SECONDS } from './fault-cases.ts';
 const FAULTS = {
   'is killed': (cluster: Cluster, leader: string) => cluster.node(leader).kill(),
   'is cut off': (cluster: Cluster, leader: string) => cluster.partition([[leader]]),
-  'stands still': (cluster: Cluster, leader: string) => cluster.node(leader).pause(),
+  'is paused': (cluster: Cluster, leader: string) => cluster.node(leader).pause(),
 } as const;
 
 /** Over gRPC, the faults that affect connections are enough. */
 const FAULTS_BY_TRANSPORT: Readonly<Record<TransportName, readonly (keyof typeof FAULTS)[]>> = {
-  lines: ['is killed', 'is cut off', 'stands still'],
+  lines: ['is killed', 'is cut off', 'is paused'],
   grpc: ['is killed', 'is cut off'],
 };
 

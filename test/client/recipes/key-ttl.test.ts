@@ -34,7 +34,7 @@ describe('keys with a TTL in the client', function () {
     await admin.close();
   });
 
-  it('keys with a TTL and records of once do not count against the lease quota, but granted leases do', async () => {
+  it('keys with a TTL and once() markers do not count against the lease quota, but granted leases do', async () => {
     for (let id = 0; id < 5; id += 1) {
       await client.set(`/many/${id}`, 'up', { ttl: 600 });
       expect(await client.once('job', String(id), () => {})).to.equal(true);
@@ -43,7 +43,7 @@ describe('keys with a TTL in the client', function () {
     expect(await failureOf<ClientError>(client.grant(600))).to.include({ code: 'LIMIT_REACHED' });
   });
 
-  it('a transaction merges the increments of a counter with a window into one write', async () => {
+  it('a transaction merges several increments of a windowed counter into one write', async () => {
     await client.transaction(tx => {
       for (let count = 0; count < 200; count += 1) tx.add('/limits/bob', 1, { window: 600 });
     });
@@ -52,7 +52,7 @@ describe('keys with a TTL in the client', function () {
       .and.have.property('lease');
   });
 
-  it('a counter that was reset with set expires after an add with window, but not with ttl', async () => {
+  it('add() with the window option sets an expiry on an existing counter, but the ttl option does not', async () => {
     await client.set('/limits/ann', '0');
     await client.add('/limits/ann', 1, { ttl: 1 });
     expect((await client.get('/limits/ann')).lease).to.equal(undefined);

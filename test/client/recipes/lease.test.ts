@@ -41,7 +41,7 @@ describe('leases in the client', function () {
     expect(performance.now() - startedAt).to.be.above(2_000);
   });
 
-  long.it('a lease is renewed at another node if its own node answers the renewal with errors', async () => {
+  long.it('a lease renewal fails over to another node if the current node returns errors', async () => {
     const resources: { close(): Promise<void> }[] = [];
     try {
       const rejectingServer = await startScriptedServer(({ op, id }, socket) =>

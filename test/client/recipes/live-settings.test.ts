@@ -104,7 +104,7 @@ describe('live settings in the client', function () {
     expect(settings.$problems).to.deep.equal([]);
   });
 
-  it('an object is read from the keys below its name, unless its own key exists', async () => {
+  it('an object setting is assembled from child keys, unless a key with the setting’s own name exists', async () => {
     const client = fixture.client().namespace('/nested/');
     const stored = {
       'db/host': 'prod-db',

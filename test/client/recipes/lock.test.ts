@@ -80,7 +80,7 @@ describe('locks and elections in the client', function () {
     expect(await waiting(clients[0] as Client, 'fair')).to.equal(0);
   });
 
-  it('withLock releases the lock after its function, whose result or error it returns', async () => {
+  it('withLock releases the lock when the callback finishes, and propagates its result or error', async () => {
     const client = fixture.client();
     const result = await client.withLock('work', async lock => {
       await client.set('/locks-test/work', 'done', { if: lock.guard });
@@ -95,7 +95,7 @@ describe('locks and elections in the client', function () {
     expect(await waiting(client, 'work')).to.equal(0);
   });
 
-  long.it('an error of the protected work is not hidden by a failed release', async () => {
+  long.it('an error from the critical section is not masked by a failed release', async () => {
     const failed = new Error('the migration is wrong');
     const work = async () => {
       await Promise.all(fixture.cluster.nodes.map(node => node.kill()));
@@ -128,7 +128,7 @@ describe('locks and elections in the client', function () {
     expect(await keys()).to.deep.equal([]);
   });
 
-  it('a lock that is not acquired within its timeout fails with its name and its holder', async () => {
+  it('a lock timeout error names the lock and its current holder', async () => {
     const [first, second] = [fixture.client(), fixture.client()];
     const lock = await first.lock('taken', { value: 'machine 1' });
     const noWaitError = await failureOf<ClientError>(second.lock('taken', { wait: 0 }));
@@ -173,7 +173,7 @@ describe('locks and elections in the client', function () {
   });
 
   long.it(
-    'a release that no node receives is retried, and its error says when the lock expires',
+    'a release that reaches no node is retried, and its error reports when the lock expires',
     async () => {
       const client = fixture.client(undefined, { timeout: Math.ceil(500 * timeoutFactor()) });
       const lock = await client.lock('unheard', { ttl: 60 });

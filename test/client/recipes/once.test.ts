@@ -15,7 +15,7 @@ const WORKER = fileURLToPath(new URL('once-worker.js', import.meta.url));
 const aborted = (signal: AbortSignal) =>
   eventually('the work is aborted', () => signal.aborted).then(() => undefined);
 
-describe('once: work that is done by one instance', function () {
+describe('once(): running a task on only one instance', function () {
   this.timeout(90_000).slow(20_000);
   const fixture = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
   const children: ChildProcess[] = [];
@@ -109,7 +109,7 @@ describe('once: work that is done by one instance', function () {
     expect(runs).to.equal(1);
   });
 
-  it('work that fails is tried by the next instance until all attempts are used', async () => {
+  it('failed work is retried by the next instance until the attempt limit is reached', async () => {
     const clients = Array.from({ length: 4 }, () => fixture.client());
     let runs = 0;
     const work = async () => {
@@ -133,7 +133,7 @@ describe('once: work that is done by one instance', function () {
     expect(await client.once('faulty', 'run', async () => {})).to.equal(true);
   });
 
-  it('the record of the work is removed after the time given by keep', async () => {
+  it('the marker key of once() expires after the time given by the keep option', async () => {
     const client = fixture.client();
     expect(await client.once('forgotten', 'run', async () => {}, { keep: 1 })).to.equal(true);
     await eventually(
@@ -144,7 +144,7 @@ describe('once: work that is done by one instance', function () {
     expect(await client.once('forgotten', 'run', async () => {})).to.equal(true);
   });
 
-  it('work is skipped if its record was written by hand', async () => {
+  it('once() skips work whose marker key was set manually', async () => {
     const client = fixture.client();
     await client.set('/once/skipped/run', 'not this year');
     expect(await client.once('skipped', 'run', () => expect.fail('it was skipped'))).to.equal(false);
@@ -170,11 +170,11 @@ describe('once: work that is done by one instance', function () {
   });
 });
 
-describe('lead: work that is done by the leader', function () {
+describe('lead(): running a task on the elected leader', function () {
   this.timeout(90_000).slow(20_000);
   const fixture = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
 
-  it('the work restarts with a higher fencing token each time the leadership is lost, until it returns', async () => {
+  it('lead() restarts its callback with a higher fencing token after each loss of leadership, until the callback returns', async () => {
     const client = fixture.client();
     const fences: number[] = [];
     const work = async ({ signal, fence, guard }: Turn) => {
@@ -191,7 +191,7 @@ describe('lead: work that is done by the leader', function () {
     expect(await client.leader('lost')).to.equal(null);
   });
 
-  it('the work restarts after a guarded write fails because the leadership is lost', async () => {
+  it('lead() restarts its callback after a guarded write fails because leadership was lost', async () => {
     const client = fixture.client();
     let runs = 0;
     const work = async ({ guard }: Turn) => {
@@ -203,7 +203,7 @@ describe('lead: work that is done by the leader', function () {
     expect((await client.get('/lead-test/guarded')).value).to.equal('2');
   });
 
-  long.it('the work restarts after an outage that is longer than the timeout of a request', async () => {
+  long.it('lead() restarts its callback after an outage that outlasts the request timeout', async () => {
     const client = fixture.client(undefined, { timeout: Math.ceil(600 * timeoutFactor()) });
     let runs = 0;
     const work = async ({ signal }: Turn) => {
@@ -219,7 +219,7 @@ describe('lead: work that is done by the leader', function () {
     expect(runs).to.equal(2);
   });
 
-  it('an exception in the work ends the leadership, and another client takes over', async () => {
+  it('an exception in the callback gives up leadership, and another client takes over', async () => {
     const [firstClient, second] = [fixture.client(), fixture.client()];
     const first = firstClient.lead('faulty', 'one', async () => {
       throw new Error('a fault');
@@ -230,7 +230,7 @@ describe('lead: work that is done by the leader', function () {
     );
   });
 
-  it('closing the client ends lead without an error, for a leader and for a candidate', async () => {
+  it('closing the client ends lead() without an error, for both a leader and a candidate', async () => {
     const [first, second] = [fixture.client(), fixture.client()];
     const leading = first.lead('closed', 'one', async ({ signal }) => {
       await aborted(signal);
@@ -245,7 +245,7 @@ describe('lead: work that is done by the leader', function () {
     expect(await Promise.all([leading, waitingCandidate])).to.deep.equal([undefined, undefined]);
   });
 
-  it('lead ends when it is aborted', async () => {
+  it('lead() ends when it is aborted', async () => {
     const client = fixture.client();
     const stop = new AbortController();
     await client.lead(

@@ -91,7 +91,7 @@ describe('service discovery in the client', function () {
     await eventually('the instance is listed again', () => services.list().length === 1);
   });
 
-  it('an instance that is registered a second time is replaced, and returns when its successor leaves', async () => {
+  it('registering an existing instance id replaces the earlier registration, which is restored when the newer one ends', async () => {
     const [firstClient, secondClient, thirdClient] = [fixture.client(), fixture.client(), fixture.client()];
     const services = secondClient.services('over');
     await services.ready;

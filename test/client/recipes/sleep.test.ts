@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { sleep } from '../../../client/recipes/context.ts';
 
-describe('sleeps beyond the longest timer of Node.js', () => {
+describe('sleeping beyond the Node.js timer limit', () => {
   it('a sleep of 30 days does not return early, and ends when its signal is aborted', async () => {
     const abort = new AbortController();
     let isDone = false;

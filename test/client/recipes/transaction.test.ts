@@ -33,7 +33,7 @@ describe('transactions in the client', function () {
     expect(new Set(entries.map(({ mod }) => mod)), 'one revision').to.have.property('size', 1);
   });
 
-  long.it('add counts without a transaction, and its key expires with its ttl', async () => {
+  long.it('add() increments a counter without a transaction, and the key expires after its ttl', async () => {
     const client = fixture.client();
     await client.remove({ prefix: '/count/' });
     const sums = await Promise.all(
@@ -79,7 +79,7 @@ describe('transactions in the client', function () {
     expect([sum, (await client.get('/adds/a')).value]).to.deep.equal(['214', '214']);
   });
 
-  it('a transaction removes a prefix, and what it writes there later stays', async () => {
+  it('a transaction can remove a prefix, and its later writes under that prefix are kept', async () => {
     const client = fixture.client();
     for (const app of [client, client.namespace('/prefixes/')]) {
       for (const key of ['/in/a', '/in/b', '/out']) await app.set(key, 'old');
@@ -97,7 +97,7 @@ describe('transactions in the client', function () {
     }
   });
 
-  it('a key of a namespace that begins with a slash of its own is the same inside a transaction', async () => {
+  it('a namespaced key with a double leading slash resolves to the same key inside a transaction', async () => {
     const app = fixture.client().namespace('/slashes/');
     for (const key of ['a', '//a', '//b']) await app.set(key, key);
     await app.transaction(async tx => {
@@ -109,7 +109,7 @@ describe('transactions in the client', function () {
     expect(found.map(({ value }) => value)).to.deep.equal(['a', null, 'new']);
   });
 
-  it('100 transactions of one client that collide all succeed, in whatever order they read their keys', async () => {
+  it('100 conflicting transactions from one client all succeed, regardless of the order of their reads', async () => {
     const client = fixture.client();
     const keys = ['/collide/a', '/collide/b'] as const;
     await client.txn({
@@ -182,7 +182,7 @@ describe('transactions in the client', function () {
     expect((await client.get('/fail/a')).value).to.equal('1');
   });
 
-  it('a transaction runs again if a key that it has read was changed', async () => {
+  it('a transaction is retried if a key that it read has changed', async () => {
     const client = fixture.client();
     await client.set('/again/a', '1');
     let runs = 0;
@@ -235,7 +235,7 @@ describe('transactions in the client', function () {
     expect((await client.get('/late/a')).value).to.equal('1');
   });
 
-  it('a transaction that cannot read fails with the reason, and its timeout may be longer than any timer', async () => {
+  it('a transaction fails with the cause when a read fails, and its timeout may exceed the Node.js timer limit', async () => {
     const lost = connect('127.0.0.1:1');
     const read = (tx: Transaction) => tx.get('/a');
     expect(await failureOf<ClientError>(lost.transaction(read, { timeout: 300 }))).to.include({
@@ -265,7 +265,7 @@ describe('transactions in the client', function () {
     expect(await running).to.include({ name: 'AbortError' });
   });
 
-  it('a transaction that conflicted before its timeout ends with CONFLICT', async () => {
+  it('a transaction that times out after a conflict fails with CONFLICT', async () => {
     let reads = 0;
     const server = await startScriptedServer(({ op, id }, socket) => {
       reads += Number(op === 'get');
@@ -283,7 +283,7 @@ describe('transactions in the client', function () {
     expect(reads).to.be.at.least(2);
   });
 
-  it('a transaction whose own condition fails is rejected, and does not run again', async () => {
+  it('a transaction whose explicit condition fails is rejected without a retry', async () => {
     const client = fixture.client();
     await client.set('/guard/a', '1');
     let runs = 0;

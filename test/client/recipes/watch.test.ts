@@ -96,7 +96,7 @@ describe('watches in the client', () => {
     expect(node.received.map(({ from }) => from)).to.deep.equal([undefined, 11, 501]);
   });
 
-  it('a watch resumes at another node when its own goes down', async () => {
+  it('a watch resumes on another node when its current node goes down', async () => {
     const other = await server((request, socket) => {
       acceptWatch(socket, request, 20);
       push(socket, 12);
@@ -111,7 +111,7 @@ describe('watches in the client', () => {
     expect(other.received[0]).to.include({ from: 12 });
   });
 
-  it('a watch waits longer after each failed attempt to resume', async () => {
+  it('a watch backs off after each failed attempt to resume', async () => {
     const attempts: number[] = [];
     const node = await server((request, socket) => {
       if (request.op !== 'watch') return;
@@ -158,7 +158,7 @@ describe('watches in the client', () => {
     });
   }
 
-  it('an interrupted watch waits if its user is at the watch quota, and a new one is rejected', async () => {
+  it('at the watch quota, an interrupted watch waits to resume, but a new watch is rejected', async () => {
     const full = rejection('LIMIT_REACHED', true, false, { resource: 'watches' });
     const node = await server((request, socket, requestNumber) => {
       if (requestNumber === 2 || requestNumber === 3 || request.prefix === '/new/')
@@ -203,7 +203,7 @@ describe('watches in the client', () => {
     });
   }
 
-  it('initial and from cannot be combined', async () => {
+  it('the options initial and from cannot be combined', async () => {
     const conflicting = newClient('127.0.0.1:1').watch('/a/', { initial: true, from: 1 });
     expect(await failureOf(conflicting.next())).to.include({ code: 'BAD_REQUEST' });
   });
@@ -264,7 +264,7 @@ describe('watches in the client', () => {
     expect(updates[1]).to.include({ type: 'reset' });
   });
 
-  it('a watch throws errors that only the caller can correct', async () => {
+  it('a watch throws non-retryable errors to the caller', async () => {
     const rejectingServer = await server((request, socket) =>
       reply(socket, request.id, rejection('WRONG_STAGE', true, false)),
     );

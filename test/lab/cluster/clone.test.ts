@@ -9,7 +9,7 @@ import { skip } from '../../shared/skip.ts';
 const root = fileURLToPath(new URL('../../../../', import.meta.url));
 
 describe('a clone on Windows', () => {
-  it('files keep their line ends when git converts line ends in text files', function () {
+  it('a checkout preserves line endings even if git is configured to convert them', function () {
     const directory = mkdtempSync(join(tmpdir(), 'raftline-line-ends-'));
     const git = (...args: string[]) =>
       spawnSync('git', ['-C', directory, '-c', 'core.autocrlf=true', ...args]);
@@ -27,7 +27,7 @@ describe('a clone on Windows', () => {
     }
   });
 
-  it('a flag that npm has consumed is rejected with a command that PowerShell passes on', () => {
+  it('the error for a flag consumed by npm suggests a command that works in PowerShell', () => {
     const windows = 'data:text/javascript,Object.defineProperty(process,"platform",{value:"win32"})';
     const args = ['--import', windows, join(root, 'tools', 'build', 'raftline.mjs'), 'start'];
     const env = { ...process.env, npm_config_nodes: 'true' };
@@ -35,7 +35,7 @@ describe('a clone on Windows', () => {
     expect(stderr).to.include('npm start "--" --nodes');
   });
 
-  it('the scripts of npm need no Unix shell', () => {
+  it('the npm scripts do not need a Unix shell', () => {
     const { scripts } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
     for (const [name, script] of Object.entries(scripts))
       expect(script, name).to.match(/^node tools\/build\/raftline\.mjs [a-z]+(?: --[a-z]+)?$/);

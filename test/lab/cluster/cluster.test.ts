@@ -86,7 +86,7 @@ describe('a test cluster of real processes', () => {
     }
   });
 
-  long.it('a restart reports that the address of the node is in use', async () => {
+  long.it('restarting a node reports an error if its address is in use', async () => {
     const cluster = await start({ stage: 0 });
     const node = cluster.node('n1');
     await node.kill();

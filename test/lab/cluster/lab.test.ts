@@ -131,7 +131,7 @@ describe('raftline lab', () => {
         expect(await requestOnce(`${host}:${port}`, line, 30_000)).to.contain('"ok":true');
     });
 
-    long.it('the lab says where the clients of etcd connect', async () => {
+    long.it('the lab prints the endpoint for etcd clients', async () => {
       const program = await lab(['8', '--nodes', '1']);
       const [, address] = /^for etcdctl and all other clients of etcd: (\S+)$/m.exec(program.output) ?? [];
       const response = await fetch(`http://${address}/health`);
@@ -387,7 +387,7 @@ describe('raftline lab', () => {
 
   describe('with several nodes', () => {
     long.it(
-      'a high-latency node knows the new user of a certificate when it enables access control',
+      'a high-latency node sees a newly created certificate user before it enables access control',
       async () => {
         const program = await lab(['8', '--nodes', '3', '--secure']);
         const [, leader = ''] = await status(program, /(n\d) .*running +leader/);

@@ -94,7 +94,7 @@ describe('the switchboard between nodes', () => {
   /** Long enough for bytes to arrive if anything let them through. */
   const settle = () => new Promise(resolve => setTimeout(resolve, 150));
 
-  it('a connection carries bytes in both directions, and closes each of them separately', async () => {
+  it('a connection carries bytes in both directions, and supports half-close', async () => {
     const { socket, far } = await tunnel();
     socket.write('ping');
     await eventually('b receives the bytes', () => b.received === 'ping');
@@ -206,7 +206,7 @@ describe('the switchboard between nodes', () => {
     expect(performance.now() - startedAt).to.be.at.least(delay - 1);
   });
 
-  it('the closing of a connection is not visible across a cut', async () => {
+  it('closing a connection does not propagate across a cut link', async () => {
     const local = await tunnel();
     board.cut('b', 'a');
     local.far.resetAndDestroy();
@@ -241,7 +241,7 @@ describe('the switchboard between nodes', () => {
     expect(b.received).to.equal('slow,quick');
   });
 
-  it('a delayed connection buffers a limited amount, and then stops reading', async () => {
+  it('a delayed connection buffers a limited amount, and then applies backpressure', async () => {
     const local = await tunnel();
     board.delay('b', 60_000);
     const block = Buffer.alloc(1_048_576);

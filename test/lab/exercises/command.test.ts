@@ -74,7 +74,7 @@ long.describe('npm run learn', function () {
     expect(list.output).to.include(`0 of ${EXERCISES.length} are done. Next: npm run learn 0/get`);
   });
 
-  it('an exercise is judged each time its file is saved, until every test passes', async () => {
+  it('an exercise’s tests are rerun each time its file is saved, until they all pass', async () => {
     const before = ORIGINALS.map(file => readFileSync(join(PROJECT_ROOT, file), 'utf8'));
     const run = learn('2/majority');
     await waitForOutput(run, 'Judging your file');
@@ -101,7 +101,7 @@ long.describe('npm run learn', function () {
     expect(await learn('2/majority', '--once').exit).to.equal(0);
   });
 
-  it('a file may have the line ends of Windows, and a byte order mark', async () => {
+  it('an exercise file may have Windows line endings and a byte order mark', async () => {
     await learn('2/majority', '--hint').exit;
     edit(WRONG_SOLUTION, CORRECT_SOLUTION);
     writeFileSync(FILE, `\ufeff${readFileSync(FILE, 'utf8').replaceAll('\n', '\r\n')}`);
@@ -120,7 +120,7 @@ long.describe('npm run learn', function () {
     expect(secondClient.output).to.include(excerpt(first)).and.include(excerpt(second));
   });
 
-  it('a file is kept when its exercise starts again', async () => {
+  it('restarting an exercise keeps the learner’s file', async () => {
     await learn('2/majority', '--hint').exit;
     edit(WRONG_SOLUTION, CORRECT_SOLUTION);
     await learn('2/majority', '--again', '--hint').exit;
@@ -128,7 +128,7 @@ long.describe('npm run learn', function () {
     expect(readFileSync(`${FILE}.old`, 'utf8')).to.include(CORRECT_SOLUTION);
   });
 
-  it('an unknown exercise or flag is rejected, and makes no file', async () => {
+  it('an unknown exercise or flag is rejected, and no file is created', async () => {
     for (const args of [['9/nothing'], ['2/majority', '--solve']]) {
       const run = learn(...args);
       expect(await run.exit).to.equal(2);

@@ -108,7 +108,7 @@ describe('the exercises', () => {
     }
   });
 
-  it('the location of a rule is marked with its description, and that of a bug is not marked', () => {
+  it('a write-the-rule exercise marks where the code goes, and a bug exercise does not reveal the location', () => {
     for (const exercise of EXERCISES) {
       const lines = brokenSourceOf(exercise).split('\n');
       expect(lines.filter(line => / ;?$/.test(line))).to.deep.equal([]);
@@ -119,7 +119,7 @@ describe('the exercises', () => {
     }
   });
 
-  it('exercises have different names, in the order of the stages', () => {
+  it('exercise names are unique, and sorted by stage', () => {
     const names = EXERCISES.map(({ name }) => name);
     expect(new Set(names)).to.have.property('size', names.length);
     const stages = names.map(name => Number.parseInt(name, 10));
@@ -135,7 +135,7 @@ describe('the exercises', () => {
     }
   });
 
-  long.it('every file that a learner gets compiles', function () {
+  long.it('every starter file compiles', function () {
     this.timeout(120_000);
     const directory = `.raftline/learn/types-${process.pid}`;
     const root = join(PROJECT_ROOT, directory);
@@ -158,7 +158,7 @@ describe('the exercises', () => {
   });
 
   long.it(
-    'the replay of a bug names the violated invariant, and its page has the learner’s file',
+    'the replay of a bug exercise names the violated invariant, and its page includes the learner’s file',
     async () => {
       const exercise = EXERCISES.find(({ name }) => name === '6/old-votes') as Exercise;
       const text = `${brokenSourceOf(exercise)}// a line of the learner\n`;
@@ -195,7 +195,7 @@ describe('the exercises', () => {
 
   long.describe('each exercise', () => {
     for (const exercise of EXERCISES) {
-      it(`the file that the learner gets does not pass ${exercise.name}`, async () => {
+      it(`the starter file fails the tests of ${exercise.name}`, async () => {
         const stubResult = await verdictFor(withFirstTestOnly(exercise), brokenSourceOf(exercise));
         expect(stubResult.error).to.equal(undefined);
         expect(stubResult.failures).to.not.deep.equal([]);
@@ -226,7 +226,7 @@ describe('the exercises', () => {
       return { exercise, text: sourceOf(exercise).replace(exercise.code, () => code) };
     };
 
-    it('a failure names the line of an exception, even where paths have backslashes', async () => {
+    it('a failure reports the line number of an exception, even if paths contain backslashes', async () => {
       const stack = 'Error: mine\n    at C:\\raftline\\src\\kv\\replies.ts:7:3';
       const code = `throw Object.assign(new Error('mine'), { stack: ${JSON.stringify(stack)} });`;
       const { exercise, text } = verdictForSolution('0/get', code);
@@ -235,7 +235,7 @@ describe('the exercises', () => {
     });
 
     for (const [name, code] of WRONG_SOLUTIONS) {
-      it(`a likely mistake does not pass ${name}, and the tests say what is wrong`, async () => {
+      it(`a typical mistake fails ${name}, and the tests explain what is wrong`, async () => {
         const { exercise, text } = verdictForSolution(name, code);
         const verdict = await verdictFor(withFirstTestOnly(exercise), text);
         expect(verdict.error).to.equal(undefined);

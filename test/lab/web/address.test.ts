@@ -26,7 +26,7 @@ describe('URL fragments of the page', () => {
     });
   }
 
-  it('an unknown address is recognised as such', () => {
+  it('an unknown URL fragment is reported as unknown', () => {
     for (const address of ['#tour-9', '#stage-1', '#stage-12', '#seed=x', '#%', '#A b'])
       expect(parseRoute(address).show, address).to.equal('nothing');
   });

@@ -2,7 +2,7 @@ import { expect } from 'chai';
 import { FIRST_TOUR } from '../../../lab/web/first-tour.ts';
 import { GLOSSARY, splitAtGlossaryTerms } from '../../../lab/web/glossary.ts';
 
-describe('explaining the terms of Raft in a text', () => {
+describe('glossary annotations for Raft terms', () => {
   it('each term is explained once, in any of its forms', () => {
     const found = (text: string) =>
       splitAtGlossaryTerms(text).flatMap(({ text: word, entry }) => (entry ? [word] : []));
@@ -14,7 +14,7 @@ describe('explaining the terms of Raft in a text', () => {
     ]);
   });
 
-  it('the explained text has the same words as the original', () => {
+  it('adding glossary annotations does not change the words of a text', () => {
     for (const text of ['Term 2', 'No word of it.', 'A vote', ''])
       expect(
         splitAtGlossaryTerms(text)

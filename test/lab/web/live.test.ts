@@ -27,7 +27,7 @@ function stateOf(processes: Readonly<Record<string, 'running' | 'killed'>>) {
 
 const view = (node: string, view: NodeView) => ({ type: 'view', node, view }) as const;
 
-describe('the page of a lab', () => {
+describe('the web page of a running lab', () => {
   it('a killed node is not shown as the leader, even if its last report arrives later', () => {
     const lab = labWith({ n1: 'killed', n2: 'running' });
     lab.handleEvent(view('n1', LEADER_VIEW));

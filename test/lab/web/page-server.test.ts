@@ -4,7 +4,7 @@ import { PageServer } from '../../../lab/cluster/page-server.ts';
 
 const TOKEN = 'abc';
 
-describe('the server of the page', () => {
+describe('the HTTP server of the lab page', () => {
   let server: PageServer;
   let port: number;
   const executed: string[] = [];
@@ -48,7 +48,7 @@ describe('the server of the page', () => {
     });
   });
 
-  it('the server sends no file outside the page', async () => {
+  it('the server does not serve files that are not part of the page', async () => {
     for (const path of [
       '/../raftline.cjs',
       '/..%2f..%2fpackage.json',
@@ -59,7 +59,7 @@ describe('the server of the page', () => {
       expect((await sendRequest(path)).status, path).to.be.within(400, 599);
   });
 
-  it('a request with another host name is rejected, against DNS rebinding', async () => {
+  it('a request with a foreign Host header is rejected, to prevent DNS rebinding', async () => {
     expect((await sendRequest('/', { headers: { host: `evil.example:${port}` } })).status).to.equal(421);
   });
 

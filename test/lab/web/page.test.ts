@@ -112,7 +112,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       await until('all logs are as long', async () => new Set(await rows()).size === 1);
     });
 
-    it('commands typed at the prompt appear on the page, and those of the page at the prompt', async () => {
+    it('commands typed at the prompt appear on the page, and commands from the page appear at the prompt', async () => {
       await lab.sendAndWait('set /by prompt', /"ok":true/);
       await until('the page shows it', () => allNodesShow(page, '/by', 'prompt'));
       await type(page, 'set /by page');
@@ -196,7 +196,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       await page.locator('.node.leader').waitFor();
     }
 
-    it('the first view needs less than 165 kB', async () => {
+    it('the initial page load is smaller than 165 kB', async () => {
       const first = await browser.newPage();
       const session = await first.context().newCDPSession(first);
       let bytes = 0;
@@ -210,7 +210,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       await first.close();
     });
 
-    it('the legend has only the messages of the stage', async () => {
+    it('the legend shows only the message types of the current stage', async () => {
       const legendLabels = () =>
         page.$$eval('#legend span', items => items.map(item => item.lastChild?.textContent ?? '').join(', '));
       const legends = {
@@ -248,7 +248,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       });
     });
 
-    it('one large button starts the first tour, which leads to the game about votes', async () => {
+    it('one large button starts the first tour, which leads to the voting game', async () => {
       await show('');
       expect(await page.locator('#guide').textContent()).to.match(/^Five computers keep the same data/);
       await page.click('#guide .large');
@@ -280,7 +280,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       await page.locator('#changes-card tr:has-text("n1") td:text-is("no answer")').waitFor();
     });
 
-    it('a command is executed when time continues, even after a click on a slider', async () => {
+    it('a command entered while the simulation is paused runs on resume, even after a click on the timeline', async () => {
       await showCluster();
       await type(page, 'speed 1');
       // The click stops the time; the page then draws the moment that was clicked.
@@ -306,14 +306,14 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       await other.close();
     });
 
-    it('an unknown address is reported', async () => {
+    it('an unknown URL fragment is reported', async () => {
       for (const name of ['tour-9', 'no-such-story']) {
         await show(name);
         await page.locator(`#guide:has-text("There is nothing at #${name}")`).waitFor();
       }
     });
 
-    it('the table of keys says how many there are, and a click on a key shows its whole value of 100 kB', async () => {
+    it('the key table shows the key count, and clicking a key shows its full 100 kB value', async () => {
       await showCluster();
       await type(page, 'speed 1');
       const sets = Array.from(
@@ -327,7 +327,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       await page.locator('#answer:has-text("xend")').waitFor();
     });
 
-    it('a tour that cannot be loaded says so', async () => {
+    it('a tour that fails to load shows an error', async () => {
       const other = await browser.newPage();
       await other.route('**/walk-view.js', route => route.abort());
       await other.goto(address);
@@ -371,7 +371,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       expect(found.join('\n')).to.equal('');
     });
 
-    it('the address can name a scenario, and the page shows the code of the last step', async () => {
+    it('the URL can select a scenario, and the page shows the source code of the last step', async () => {
       await show('figure-8-overwritten');
       await page.locator('#guide option:checked:has-text("Figure 8")').waitFor({ state: 'attached' });
       await page.keyboard.press('Space');

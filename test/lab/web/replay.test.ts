@@ -28,7 +28,7 @@ describe('the replay of a simulated cluster', () => {
     expect(transcriptOf(replay)).to.deep.equal(transcript);
   });
 
-  it('a scenario can be shown like a seed, to its end', () => {
+  it('a scenario can be replayed to its end, like a seeded run', () => {
     const replay = new Replay('an entry of an earlier term is not committed by counting (Figure 8)');
     expect(replay.violation).to.equal(undefined);
     replay.goTo(replay.end);

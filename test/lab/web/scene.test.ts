@@ -100,7 +100,7 @@ describe('the simulated cluster in the browser', () => {
     ).to.equal(true);
   });
 
-  it('status shows a partition by its sides, and other cuts one by one', async () => {
+  it('status shows a partition as groups of nodes, and lists other cut links individually', async () => {
     const sandbox = new Sandbox({ stage: 7, size: 5, seed: 1 });
     sandbox.goTo(1_200);
     const cuts = async () =>

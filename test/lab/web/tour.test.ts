@@ -55,16 +55,16 @@ async function playAll(play: (tour: Tour, seed: number) => Promise<void>, tour: 
 describe('each step of the tour shows what its text says, whichever node leads', () => {
   for (const tour of TOURS) {
     const test = long.unless(tour === TOURS[0]);
-    test(`the tour of stage ${tour.stage} shows what it says: ${tour.title}`, () =>
-      playAll(play, tour, SEEDS));
+    test(`the stage ${tour.stage} tour matches its text: ${tour.title}`, () => playAll(play, tour, SEEDS));
     long.it(`the tour of stage ${tour.stage} works in ${MORE_SEEDS} clusters`, () =>
       playAll(play, tour, MORE_SEEDS),
     );
     const { next } = tour;
     if (next === undefined) continue;
     test(`the fault of the tour does not occur at stage ${next.stage}`, () => playAll(playNext, tour, SEEDS));
-    long.it(`the fault of the tour does not occur at stage ${next.stage}, in ${MORE_SEEDS} clusters`, () =>
-      playAll(playNext, tour, MORE_SEEDS),
+    long.it(
+      `the fault shown in the tour no longer occurs at stage ${next.stage}, in ${MORE_SEEDS} clusters`,
+      () => playAll(playNext, tour, MORE_SEEDS),
     );
   }
 
@@ -84,7 +84,7 @@ describe('each step of the tour shows what its text says, whichever node leads',
 
 describe('the first tour, whichever node leads', () => {
   for (const tour of [...FIRST_TOUR, ...Object.values(ELECTION_TOURS)]) {
-    long.unless(tour === FIRST_TOUR[0])(`the first tour shows what it says: ${tour.title}`, () =>
+    long.unless(tour === FIRST_TOUR[0])(`the first tour matches its text: ${tour.title}`, () =>
       playAll(play, tour, SEEDS),
     );
     long.it(`the first tour works in ${MORE_SEEDS} clusters: ${tour.title}`, () =>

@@ -8,7 +8,7 @@ function gameWith(...votes: readonly (readonly [voter: string, candidate: string
   return game;
 }
 
-describe('the game about votes', () => {
+describe('the voting game', () => {
   it('a term never has two leaders while each node votes once', () => {
     // Each of the five votes for n1, for n2, or not at all.
     for (let path = 0; path < 3 ** 5; path += 1) {
@@ -22,7 +22,7 @@ describe('the game about votes', () => {
     }
   });
 
-  it('the node that would have to vote twice for two leaders is marked', () => {
+  it('the game highlights the node that would have to vote twice to elect two leaders', () => {
     const game = gameWith(['n1', 'n1'], ['n3', 'n1'], ['n4', 'n1'], ['n2', 'n2'], ['n5', 'n2'], ['n4', 'n2']);
     expect(game.scene.leaders.map(({ id }) => id)).to.deep.equal(['n1', 'n2']);
     expect(game.doubleVoters).to.deep.equal(['n4']);

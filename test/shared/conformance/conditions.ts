@@ -85,7 +85,7 @@ export function conditions({ connect, uniquePrefix }: Subject): void {
       });
     });
 
-    it('a condition can be about another key, such as a lock', async () => {
+    it('a condition can refer to a key other than the one written, such as a lock', async () => {
       const client = await connect();
       const { key: lock, create, mod } = await setUpKey(client);
       const key = `${uniquePrefix()}data`;

@@ -109,7 +109,7 @@ export function counters({ connect, uniquePrefix }: Subject, stage: number): voi
       expect(await client.request({ op: 'get', key: `${keyPrefix}new` })).to.include({ value: null });
     });
 
-    it('a watch shows an add as the value that the key has afterwards', async () => {
+    it('a watch event for an add contains the resulting value', async () => {
       const key = `${uniquePrefix()}a`;
       const { rev } = await client.request({ op: 'add', key, by: 1 });
       const watcher = await connect();
@@ -126,7 +126,7 @@ export function counters({ connect, uniquePrefix }: Subject, stage: number): voi
       return;
     }
 
-    it('a new counter gets a lease for its ttl, and an existing one keeps the lease that it has', async () => {
+    it('a ttl grants a lease to a new counter, but an existing counter keeps its lease', async () => {
       const keyPrefix = uniquePrefix();
       const add = { op: 'add', by: 1, ttl: 1_000 };
       await client.request({ ...add, key: `${keyPrefix}new` });

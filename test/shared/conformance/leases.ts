@@ -38,7 +38,7 @@ export function leases({ connect, uniquePrefix }: Subject): void {
       expect(remaining.map((status: { lease: number }) => status.lease)).to.not.include(lease);
     });
 
-    it('a key that is set without a lease loses its lease', async () => {
+    it('setting a key without a lease detaches its previous lease', async () => {
       const client = await connect();
       const key = `${uniquePrefix()}a`;
       const { lease } = await client.request({ op: 'grant', ttl: 60 });

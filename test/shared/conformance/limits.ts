@@ -74,7 +74,7 @@ export function limits({ connect, uniquePrefix }: Subject): void {
       });
 
       if (bytes === 1)
-        it('a value that does not fit on a line with its key is rejected', async () => {
+        it('a value is rejected if it exceeds the line limit together with its key', async () => {
           const client = await connect();
           const value = '\u0001'.repeat(173_000); // six bytes each, as JSON
           const reply = await client.request({ op: 'set', key: `${uniquePrefix()}big`, value });

@@ -3,8 +3,8 @@ import { expectRejection, type Subject } from './subject.ts';
 
 /** Framing, ids, ordering, and the replies to lines that are not requests. */
 export function lines({ connect, uniquePrefix }: Subject): void {
-  describe('lines', () => {
-    it('a reply has the id of its request, if there was one', async () => {
+  describe('line protocol framing', () => {
+    it('a reply echoes the id of its request, if the request has one', async () => {
       const client = await connect();
       for (const id of [
         'a',
@@ -224,7 +224,7 @@ export function lines({ connect, uniquePrefix }: Subject): void {
       expect(await rejectionMessage({ op: ['get'], key }, 'op')).to.contain('"op"');
     });
 
-    it('if a field occurs twice, the last one counts', async () => {
+    it('if a field occurs twice, the last occurrence wins', async () => {
       const client = await connect();
       expect(await client.request('{"op":"nope","id":1,"op":"ping","id":2}')).to.include({
         id: 2,

@@ -120,7 +120,7 @@ export function lists({ connect, uniquePrefix, exceptions }: Subject): void {
       expect(await list('', 2 ** 53 - 1)).to.deep.equal(keys);
     });
 
-    it('a list ordered by age returns the keys created since a revision oldest first, or those before it newest first', async () => {
+    it('list can order keys by create revision, ascending from a given revision or descending before it', async () => {
       const client = await connect();
       const prefix = uniquePrefix();
       const created: number[] = [];
@@ -152,7 +152,7 @@ export function lists({ connect, uniquePrefix, exceptions }: Subject): void {
       expect(entries).to.have.length(2);
     });
 
-    it('passing next as after returns the following page', async () => {
+    it('passing a reply’s `next` as `after` returns the following page', async () => {
       const client = await connect();
       const keyPrefix = uniquePrefix();
       const keys = ['a', 'b', 'c/1', 'c/2', 'd', 'e/1'].map(key => keyPrefix + key);

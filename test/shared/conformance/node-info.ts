@@ -75,7 +75,7 @@ export function nodeInfo({ connect, address }: Subject): void {
       expect(hello.ops).to.have.members(expectedOps);
     });
 
-    it('status has every field of the contract', async () => {
+    it('status includes every documented field', async () => {
       const client = await connect();
       const hello = await client.request({ op: 'hello' });
       const status = await client.request({ op: 'status' });

@@ -80,7 +80,7 @@ export function ranges({ connect, uniquePrefix, exceptions }: Subject): void {
       }
     });
 
-    it('a removal whose keys do not fit the reply fails, and removes nothing', async () => {
+    it('a range removal fails and removes nothing if the removed keys would not fit in the reply', async () => {
       const client = await connect();
       const keyPrefix = uniquePrefix();
       await setAll(client, [`${keyPrefix}a`, `${keyPrefix}b`, `${keyPrefix}c`], 'x'.repeat(400_000));
@@ -101,7 +101,7 @@ export function ranges({ connect, uniquePrefix, exceptions }: Subject): void {
       expectRejection(await client.request({ ...keepValue, keep: 'nothing' }), 'BAD_REQUEST');
     });
 
-    it('a transaction compares keys, and whole ranges of them', async () => {
+    it('a transaction can compare single keys and key ranges', async () => {
       const client = await connect();
       const keyPrefix = uniquePrefix();
       const mod = await setAll(client, [`${keyPrefix}a`, `${keyPrefix}b`]);

@@ -5,7 +5,7 @@ import { expectRejection, type Subject, setAll } from './subject.ts';
 /** What the line protocol promises of `snapshot` and `backup`. */
 export function snapshots({ connect, uniquePrefix }: Subject): void {
   describe('snapshots and backups', () => {
-    it('snapshot compacts the log of a node, except for a tail', async () => {
+    it('snapshot compacts the log of a node, but retains the most recent entries', async () => {
       const client = await connect();
       const keyPrefix = uniquePrefix();
       await setAll(client, [`${keyPrefix}a`, `${keyPrefix}b`]);

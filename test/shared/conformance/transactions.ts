@@ -74,7 +74,7 @@ export function transactions({ connect, uniquePrefix }: Subject): void {
       expect((await client.request({ op: 'get', key: `${keyPrefix}a` })).rev).to.equal(mod);
     });
 
-    it('a transaction has at most 128 operations in each list', async () => {
+    it('a transaction has at most 128 operations in each branch', async () => {
       const client = await connect();
       const keyPrefix = uniquePrefix();
       const ops = Array.from({ length: 128 }, (_, n) => ({ op: 'set', key: `${keyPrefix}${n}`, value: '' }));

@@ -197,7 +197,7 @@ export function watches({ connect, uniquePrefix, exceptions }: Subject): void {
       expect(lines.slice(0, 2)).to.not.include(push);
     });
 
-    it('a watch beyond the next revision is rejected', async () => {
+    it('a watch that starts beyond the next revision is rejected', async () => {
       const client = await connect();
       const { rev = 0 } = await client.request({ op: 'set', key: `${uniquePrefix()}a`, value: '' });
       const reply = await client.request({ op: 'watch', prefix: '', from: rev + 1_000_000 });

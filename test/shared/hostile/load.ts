@@ -51,7 +51,7 @@ export function loadTests({ node, connect }: Target): void {
     expect((await node().usage()).cpu - cpu, 'milliseconds of work').to.be.lessThan(150);
   });
 
-  long.it('a connection that is reset during a reply is removed', async () => {
+  long.it('a connection that is reset during a reply is cleaned up', async () => {
     const bystander = await connect();
     await fillPage(bystander);
     const { connections } = await bystander.request('status');

@@ -36,26 +36,26 @@ describe('the durability audit', () => {
     expect(passesAudit(ballot(2), sync(1, VOTE), synced(1), vote)).to.equal(true);
   });
 
-  it('the audit finds a reply before its fsync has ended', () => {
+  it('the audit flags a reply sent before its fsync has completed', () => {
     expect(passesAudit(entry(1, 'm1'), sync(1), appended, synced(1))).to.equal(false);
     expect(passesAudit(entry(1, 'm1'), sync(1), reply, synced(1))).to.equal(false);
     expect(passesAudit(ballot(2), sync(1, VOTE), vote, synced(1))).to.equal(false);
   });
 
-  it('the audit finds a reply after an fsync that started before the write', () => {
+  it('the audit flags a reply whose fsync started before the write', () => {
     expect(passesAudit(entry(1, 'm0'), sync(1), entry(2, 'm1'), synced(1), reply)).to.equal(false);
   });
 
-  it('the audit finds a reply after an fsync that failed or was of another file', () => {
+  it('the audit flags a reply whose fsync failed or targeted another file', () => {
     expect(passesAudit(entry(1, 'm1'), sync(1, VOTE), synced(1), appended)).to.equal(false);
     expect(passesAudit(entry(1, 'm1'), sync(1), appended)).to.equal(false);
   });
 
-  it('the audit finds a vote that was never written', () => {
+  it('the audit flags a vote that was never persisted', () => {
     expect(passesAudit(vote)).to.equal(false);
   });
 
-  it('the audit finds an acknowledgement before the write is durable on a majority', () => {
+  it('the audit flags an acknowledgement sent before the write is durable on a majority', () => {
     const times = (durable: [string, number][], acknowledged: [string, number][]) => ({
       durable: new Map(durable),
       acknowledged: new Map(acknowledged),

@@ -34,7 +34,7 @@ describe('the checks of a chaos run', () => {
       checkRevisions(history, verdicts);
     });
 
-  it('the checks find an error that no fault explains', () => {
+  it('the checks flag an error that no injected fault explains', () => {
     const failuresForCode = (code: string) =>
       failuresOf((history, verdicts) => {
         history.countOutcome('set', {
@@ -85,14 +85,14 @@ describe('the checks of a chaos run', () => {
   }
   const found = { key: '/k', value: 'v', mod: 3, version: 1 };
 
-  it('the checks accept an acknowledged write that is present, and an unknown one that is present or not', async () => {
+  it('the checks accept an acknowledged write that is present, and an indeterminate write whether present or not', async () => {
     expect(await failuresForInsertion({}, [found])).to.deep.equal([]);
     expect(await failuresForInsertion({ outcome: 'unknown' }, [found])).to.deep.equal([]);
     expect(await failuresForInsertion({ outcome: 'unknown' }, [])).to.deep.equal([]);
     expect(await failuresForInsertion({ outcome: 'failed' }, [])).to.deep.equal([]);
   });
 
-  it('the checks find a lost, repeated, rejected or foreign write', async () => {
+  it('the checks flag a lost or duplicated write, and a stored write that was rejected or never sent', async () => {
     expect(await failuresForInsertion({}, [])).to.deep.equal(['every acknowledged write is present']);
     expect(await failuresForInsertion({}, [{ ...found, version: 2 }])).to.have.length(1);
     expect(await failuresForInsertion({}, [{ ...found, mod: 4 }])).to.have.length(1);
@@ -132,7 +132,7 @@ describe('the checks of a chaos run', () => {
     expect(names).to.have.length(1);
   });
 
-  it('the checks find a state that changed during a restart, if no other entry can have changed it', () => {
+  it('the checks flag a state hash that changed across a restart, unless a new log entry could explain it', () => {
     const before = { hash: 'a', applied: 10, term: 2 };
     const restarted = (hash: string, applied: number, term: number) =>
       failuresOf((_history, verdicts) => checkRestart(before, { hash, applied, term }, verdicts));

@@ -2,8 +2,8 @@ import { expect } from 'chai';
 import { samplePoints, selectCrashPoints } from '../../../tools/chaos/crash-choice.ts';
 import { Random } from '../../../tools/shared/random.ts';
 
-describe('choosing the points of a crash test', () => {
-  it('short runs of equal disk operations are tested at every point', () => {
+describe('choosing crash points', () => {
+  it('a short sequence of identical disk operations gets a crash point at every operation', () => {
     const operations = [
       'write a',
       'sync a',
@@ -16,7 +16,7 @@ describe('choosing the points of a crash test', () => {
     );
   });
 
-  it('long runs of equal disk operations are tested at their ends and at some points between', () => {
+  it('a long sequence of identical disk operations gets crash points at both ends and a sample in between', () => {
     const operations = ['sync a', ...Array.from({ length: 300 }, () => 'write b'), 'sync b'];
     const points = selectCrashPoints(operations, new Random(1));
     expect(points).to.include.members([1, 2, 3, 300, 301, 302]);

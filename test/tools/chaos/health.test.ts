@@ -82,7 +82,7 @@ long.describe('health checks on real processes whose fsync stalls', function () 
     return verdicts;
   }
 
-  it('status, the log, the metrics and /readyz report the stall, and its end', async () => {
+  it('status, the log, the metrics and /readyz report the stall and the recovery', async () => {
     const verdicts = await stallFollowers(undefined, async world => {
       await checkStallsEnd(world, 'the stall');
       const isSolved = (line: string) => /solved: the disk of \S+ is stalled/.test(line);
@@ -93,7 +93,7 @@ long.describe('health checks on real processes whose fsync stalls', function () 
     expect(verdicts.all.map(({ name }) => name)).to.include.members(Object.values(HEALTH_CHECKS));
   });
 
-  it('gRPC and the etcd port report the stall too, and its end', async () => {
+  it('gRPC and the etcd port report the stall and the recovery', async () => {
     const grpcAddress = `127.0.0.1:${await freePort()}`;
     const flags = ['--grpc-listen', grpcAddress, '--etcd', '127.0.0.1:0'];
     const world = await World.start({ stage, nodes: 1, directory, verdicts: new Verdicts(), flags });
@@ -125,7 +125,7 @@ long.describe('health checks on real processes whose fsync stalls', function () 
     }
   });
 
-  it('the checks catch nodes that stay silent', async () => {
+  it('the health checks fail for a mutant without stall detection', async () => {
     const tree = makeVariant(variant, ['bin', 'src', 'stages', 'client', 'cli', 'lab'], [NO_STALL_DETECTION]);
     const verdicts = await stallFollowers(join(tree, 'bin/raftline.js'));
     const failed = verdicts.all.filter(({ failures }) => failures.length > 0).map(({ name }) => name);

@@ -7,7 +7,7 @@ import { startScriptedServer } from '../../shared/scripted-server.ts';
 const codeOf = (outcome: RequestOutcome) => (typeof outcome === 'string' ? outcome : outcome.error?.code);
 
 describe('invalid JSON from a node', () => {
-  it('an invalid line fails all pending requests with an error that no fault explains', async () => {
+  it('an invalid line fails all pending requests with an error that is not attributed to an injected fault', async () => {
     const server = await startScriptedServer((_request, socket, requestNumber) => {
       if (requestNumber === 2) socket.write('{"id":1,"ok":tru\n');
     });

@@ -106,7 +106,7 @@ long.describe('chaos on real processes', function () {
     expect(failed).to.include('every acknowledged write is present');
   });
 
-  it('replies that are sent before their fsync are found in the system calls', async function () {
+  it('the system call audit detects replies that are sent before their fsync', async function () {
     if (!canTrace()) {
       skip(this, 'strace cannot trace processes here');
     }

@@ -61,7 +61,7 @@ describe('the fault schedule of a chaos run', () => {
     }
   });
 
-  it('a fault whose reports are checked happens alone', () => {
+  it('a fault whose health reports are checked never overlaps another fault', () => {
     const withLastingFaults = draw(6).filter(({ faults }) =>
       faults.some(({ kind }) => FAULTS[kind].cause !== undefined),
     );

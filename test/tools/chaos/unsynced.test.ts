@@ -50,7 +50,7 @@ describe('simulating a power loss', () => {
     return found;
   }
 
-  it('a power loss destroys any part of the unsynced writes, and nothing before them', () => {
+  it('a power loss destroys an arbitrary part of the unsynced writes, and no synced data', () => {
     const found = outcomes(() => {
       write('abc', 0);
       unsynced.onSync(directory, 0);
