@@ -40,7 +40,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     // The vote is written in the same Ready cycle, and a scenario cannot complete an older write within it.
     caughtBy: {
       file: 'test/stages/6-election/paper.test.js',
-      title: 'a candidate counts its own vote when that is durable',
+      title: 'a candidate counts its own vote only once the vote is durable',
     },
   },
   {

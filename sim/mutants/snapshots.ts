@@ -102,8 +102,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     replace: 'logMatches',
     caughtBy: {
       file: INSTALLED_TEST_FILE,
-      title:
-        'the log on disk restarts after the snapshot, unless the disk has the last entry of the snapshot',
+      title: 'the on-disk log is reset to the snapshot index, unless it contains the snapshot’s last entry',
     },
   },
   {

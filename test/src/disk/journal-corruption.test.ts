@@ -92,7 +92,7 @@ describe('the journal: corrupt files', () => {
     }
   });
 
-  it('a flipped bit in any file fails startup with its position, and nothing is truncated', async () => {
+  it('a flipped bit in any file fails startup with an error that gives its position, and nothing is truncated', async () => {
     const path = await stopped();
     const files = [join(path, 'node.json'), join(path, 'vote.ndjson'), ...segments(path)];
     for (const file of files) {
@@ -117,7 +117,7 @@ describe('the journal: corrupt files', () => {
     expectCorrupt(path, last, 0);
   });
 
-  it('an incomplete record at the end of a segment that is not the last is reported as corruption', async () => {
+  it('an incomplete record at the end of any segment but the last is reported as corruption', async () => {
     const path = await stopped();
     const [first = ''] = segments(path);
     const original = readFileSync(first);
@@ -126,7 +126,7 @@ describe('the journal: corrupt files', () => {
   });
 
   for (const segmentIndex of [0, 1]) {
-    it(`the missing segment ${segmentIndex + 1} of three is reported as corruption`, async () => {
+    it(`a missing segment (${segmentIndex + 1} of 3) is reported as corruption`, async () => {
       const path = await stopped();
       const missingSegment = segments(path)[segmentIndex] ?? '';
       rmSync(missingSegment);
@@ -144,7 +144,7 @@ describe('the journal: corrupt files', () => {
     expectCorrupt(path, join(path, 'log', '0000000000000001.ndjson'), 0);
   });
 
-  it('a segment with the name of another one is reported as corruption', async () => {
+  it('a misnamed segment is reported as corruption', async () => {
     const path = await stopped();
     const [, second = '', third = ''] = segments(path);
     rmSync(second);
@@ -210,7 +210,7 @@ describe('the journal: corrupt files', () => {
     expectCorrupt(path, join(path, 'node.json'), 0);
   });
 
-  it('corruption that is found when an old entry is read from the disk is reported with its position', async () => {
+  it('corruption found while reading an old entry is reported with its position', async () => {
     const path = await stopped();
     const journal = await journals.open(path);
     const [first = ''] = segments(path);

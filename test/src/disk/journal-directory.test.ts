@@ -31,7 +31,7 @@ async function rejectionOf(path: string, options: TestJournalOptions = {}): Prom
   return error as DataDirectoryError;
 }
 
-describe('the data directory: its owner and its creation', () => {
+describe('the data directory: ownership and creation', () => {
   it('a node rejects the data directory of another node', async () => {
     const path = journals.directory();
     await (await journals.open(path)).close();
@@ -145,7 +145,7 @@ describe('the data directory: its owner and its creation', () => {
     }
   });
 
-  it('the names of new parent directories are synced', async () => {
+  it('the directory entries of new parent directories are synced', async () => {
     const path = journals.directory();
     const { open } = REAL_FILE_SYSTEM;
     const openedPaths: string[] = [];
@@ -177,7 +177,7 @@ describe('the data directory: its owner and its creation', () => {
     expect((error as DataDirectoryError).message).to.include('already exists (EEXIST): choose another path');
   });
 
-  it('a disk that fails while the directory is opened is reported with a hint', async () => {
+  it('a disk error while opening the data directory is reported with a hint', async () => {
     const path = journals.directory();
     await (await journals.open(path)).close();
     const disk = new FaultyDisk();
@@ -221,7 +221,7 @@ describe('the data directory: its lock', () => {
     await journals.open(link);
   });
 
-  it('a lock that cannot be opened is reported as an unusable directory', async () => {
+  it('a lock file that cannot be opened is reported as an unusable data directory', async () => {
     const path = journals.directory();
     mkdirSync(join(path, 'lock'), { recursive: true });
     const error = await rejectionOf(path);
@@ -229,7 +229,7 @@ describe('the data directory: its lock', () => {
     expect(error.message).to.include(`${path} cannot be opened`);
   });
 
-  it('a directory can be locked although its path is longer than a socket name may be', async () => {
+  it('a directory can be locked even if its path exceeds the length limit for socket names', async () => {
     const path = join(journals.directory(), 'x'.repeat(120), 'y'.repeat(120));
     mkdirSync(path, { recursive: true });
     await journals.open(path);

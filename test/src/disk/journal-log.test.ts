@@ -48,7 +48,7 @@ describe('the journal: the on-disk log', () => {
     expect(recovered.commit).to.equal(2);
   });
 
-  it('every file is text with one record a line: checksum, space, JSON', async () => {
+  it('every file is text with one record per line: checksum, space, JSON', async () => {
     const path = journals.directory();
     const journal = await journals.open(path, { cluster: 'c1' });
     await journal.durable(journal.write({ vote, entries: entries(1, 2), commit: 1 }));
@@ -76,7 +76,7 @@ describe('the journal: the on-disk log', () => {
     for (const file of Object.keys(contents(path))) expect(statSync(file).mode & 0o777, file).to.equal(0o600);
   });
 
-  it('a commit index without entries is written with the next entries, or when the journal closes', async () => {
+  it('a commit index update alone is deferred until the next entries are written or the journal closes', async () => {
     const path = journals.directory();
     const journal = await journals.open(path);
     journal.write({ vote, entries: entries(1, 2) });
@@ -149,7 +149,7 @@ describe('the journal: the on-disk log', () => {
     );
   });
 
-  it('old entries are read from the disk up to a limit of bytes, and at least one', async () => {
+  it('a read of old entries respects its byte limit, but returns at least one entry', async () => {
     const path = journals.directory();
     const journal = await journals.open(path, { segmentBytes: 300_000 });
     const size = 2_000;
@@ -174,7 +174,7 @@ describe('the journal: the on-disk log', () => {
     check(await journals.open(path));
   });
 
-  it('long entries are read back one by one, from leaders and followers alike', async () => {
+  it('large entries can be read back individually, whether or not they were already encoded', async () => {
     const journal = await journals.open(journals.directory());
     const longValues = ['a', 'é', '"'].map(letter => letter.repeat(70_000));
     const written = [...longValues, '', ...longValues].map((text, index) => ({
@@ -231,7 +231,7 @@ describe('the journal: the on-disk log', () => {
     await expectCorruption(path, 'is missing');
   });
 
-  it('a log can restart after a snapshot, and a node needs that snapshot to start again', async () => {
+  it('the log can be reset to a snapshot index, after which startup requires that snapshot', async () => {
     const path = journals.directory();
     const journal = await journals.open(path, { segmentBytes: 200 });
     journal.write({ vote, entries: entries(1, 9) });
@@ -245,7 +245,7 @@ describe('the journal: the on-disk log', () => {
     await expectCorruption(path, 'begins after entry 40');
   });
 
-  it('a write that contradicts the log is rejected with an exception', async () => {
+  it('a write that is inconsistent with the existing log throws', async () => {
     const journal = await journals.open(journals.directory());
     journal.write({ vote, entries: entries(1, 4), commit: 2 });
     expect(() => journal.write({ entries: entries(6, 6) })).to.throw('entry 6 cannot follow entry 4');

@@ -75,7 +75,7 @@ describe('the journal: when writes are durable', () => {
     await release(disk);
   });
 
-  it('the entries of a batch are written only when its vote is durable', async () => {
+  it('the entries of a batch are written only after the batch’s vote is durable', async () => {
     const { disk, bench, path } = await openWithHeldSyncs();
     const marks = [
       bench.write({ vote: { term: 2, votedFor: 'n2' }, entries: entries(1, 1, 2) }),
@@ -125,7 +125,7 @@ describe('the journal: when writes are durable', () => {
     await release(disk);
   });
 
-  it('a new segment starts only when the previous one is durable, and counts once its name is synced', async () => {
+  it('a new segment is opened only after the previous one is durable, and written only after a directory sync', async () => {
     const { disk, bench } = await openWithHeldSyncs({ segmentBytes: 100 });
     bench.write({ entries: entries(1, 3) });
     const last = bench.write({ entries: entries(4, 6) });
@@ -155,7 +155,7 @@ describe('the journal: when writes are durable', () => {
     expect(disk.calls.slice(0, 2)).to.deep.equal([`fdatasync ${SEGMENT}`, 'open 0000000000000004.ndjson']);
   });
 
-  it('a vote file that has grown is replaced, and no vote is lost', async () => {
+  it('an oversized vote file is rewritten without losing the vote', async () => {
     const disk = new FaultyDisk();
     const path = journals.directory();
     const journal = await journals.open(path, { files: disk, voteFileBytes: 200 });
@@ -207,7 +207,7 @@ describe('the journal: when writes are durable', () => {
     });
   }
 
-  it('a failed sync of the directory of a new segment is a fatal error', async () => {
+  it('a failed directory sync for a new segment is a fatal error', async () => {
     const { disk, bench } = await openWithHeldSyncs({ segmentBytes: 100 });
     disk.holdsSyncs = false;
     await bench.durable(bench.write({ entries: entries(1, 3) }));
@@ -218,7 +218,7 @@ describe('the journal: when writes are durable', () => {
     expect(bench.durableMarks).not.to.include(mark);
   });
 
-  it('a sync that fails for lack of space is a fatal error, not a full disk', async () => {
+  it('a sync that fails for lack of space is fatal, not handled as a recoverable full disk', async () => {
     const { disk, bench } = await openWithHeldSyncs();
     disk.holdsSyncs = false;
     disk.failures.set(`fdatasync ${SEGMENT}`, 'ENOSPC');

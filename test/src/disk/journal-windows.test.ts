@@ -53,7 +53,7 @@ async function write(journal: TestJournal, from: number, to: number): Promise<vo
 }
 
 describe('the journal on Windows', () => {
-  it('a node works while a virus scanner opens every file for a moment', async () => {
+  it('a node keeps working while a virus scanner briefly opens every file', async () => {
     const path = journals.directory();
     const options = { files: scannedDisk(), segmentBytes: 700, voteFileBytes: 150 };
     for (let run = 0; run < 3; run += 1) {

@@ -38,7 +38,7 @@ describe('recovering the entries of a corrupt log', () => {
     [1, 4],
     [2, 7],
   ] as const) {
-    it(`recovery keeps the entries before the first corrupt record, here in segment ${segmentIndex + 1} of three`, async () => {
+    it(`recovery keeps the entries before the first corrupt record (segment ${segmentIndex + 1} of 3)`, async () => {
       const path = await stopped();
       const segment = segments(path)[segmentIndex] ?? '';
       const bytes = readFileSync(segment);

@@ -65,7 +65,7 @@ async function failure(opening: Promise<unknown>): Promise<DataDirectoryError> {
 }
 
 describe('snapshot files', () => {
-  it('a starting node syncs the snapshot directory, since kill -9 may leave a name only in the page cache', async () => {
+  it('a node syncs the snapshot directory at startup, since kill -9 may leave a directory entry unsynced', async () => {
     const path = journals.directory();
     const pathOf = new Map<number, string>();
     const synced: (string | undefined)[] = [];
@@ -99,7 +99,7 @@ describe('snapshot files', () => {
     expect(journal.warnings).to.deep.equal([]);
   });
 
-  it('two snapshots are kept, and the log reaches back to the older one', async () => {
+  it('two snapshots are retained, along with the log after the older snapshot', async () => {
     const path = await twoSnapshots();
     expect(snapshotsIn(path)).to.deep.equal(['30-1.ndjson', '60-1.ndjson']);
     const [first = ''] = segments(path);
@@ -110,7 +110,7 @@ describe('snapshot files', () => {
     expect(existsSync(first)).to.equal(false);
   });
 
-  it('a snapshot is lines of JSON, each with its checksum', async () => {
+  it('a snapshot consists of JSON lines, each with a checksum', async () => {
     const path = await twoSnapshots();
     const lines = readFileSync(join(path, 'snapshots', '60-1.ndjson'), 'utf8')
       .trimEnd()
@@ -259,7 +259,7 @@ describe('snapshot files', () => {
     expect(snapshotsIn(path)).to.deep.equal(['30-1.ndjson']);
   });
 
-  long.it('a large snapshot is written in small steps between other work', async () => {
+  long.it('a large snapshot is written incrementally, yielding to other work', async () => {
     const journal = await journals.open(journals.directory());
     let iterations = 0;
     const count = () => {
@@ -386,7 +386,7 @@ describe('snapshots received from the leader', () => {
     );
   });
 
-  it('an installed snapshot counts after a crash, even if the log had not restarted after it yet', async () => {
+  it('an installed snapshot survives a crash that happens before the log is reset', async () => {
     for (const last of [20, 70]) {
       const path = journals.directory();
       const journal = await journals.open(path, { segmentBytes: 400 });
@@ -466,8 +466,8 @@ describe('snapshots received from the leader', () => {
   });
 });
 
-describe('removed files', () => {
-  it('a removed file is gone at once, and a missing one is an error', () => {
+describe('file removal', () => {
+  it('a removed file disappears at once, and removing a missing file throws', () => {
     const path = `${journals.directory()}-file`;
     writeFileSync(path, 'x'.repeat(1_000_000));
     REAL_FILE_SYSTEM.remove(path);

@@ -84,27 +84,30 @@ describe('unauthenticated clients', function () {
   };
 
   for (const [description, open] of Object.entries(FLOODS)) {
-    long.it(`${description} are limited by a budget of their own, and users are served`, async () => {
-      const user = await logIn('root');
-      let closed = 0;
-      for (let n = 0; n < 40; n += 1) {
-        open().once('close', () => {
-          closed += 1;
-        });
-      }
-      await eventually('those beyond the budget are closed', () => closed >= 20, 10_000);
-      for (const client of [user, await logIn('root')])
-        expect(await client.request({ op: 'set', key: '/a', value: VALUE }, DEADLINE_MS)).to.include({
-          ok: true,
-        });
-      await eventually(
-        'the budget of users is untouched',
-        async () => (await node.metric('raftline_received_bytes')) === 0,
-      );
-    });
+    long.it(
+      `${description} are limited by a separate budget, so authenticated users are still served`,
+      async () => {
+        const user = await logIn('root');
+        let closed = 0;
+        for (let n = 0; n < 40; n += 1) {
+          open().once('close', () => {
+            closed += 1;
+          });
+        }
+        await eventually('those beyond the budget are closed', () => closed >= 20, 10_000);
+        for (const client of [user, await logIn('root')])
+          expect(await client.request({ op: 'set', key: '/a', value: VALUE }, DEADLINE_MS)).to.include({
+            ok: true,
+          });
+        await eventually(
+          'the budget of users is untouched',
+          async () => (await node.metric('raftline_received_bytes')) === 0,
+        );
+      },
+    );
   }
 
-  it('a password that is too long is rejected without a check', async () => {
+  it('a password that is too long is rejected without being verified', async () => {
     const response = await node.get('/keys/a', { authorization: basic('root', 'p'.repeat(10_000)) });
     expect(await response.text()).to.include('too long');
   });
@@ -122,7 +125,7 @@ describe('unauthenticated clients', function () {
     expect(await Promise.all(Array.from({ length: 24 }, write))).to.not.include(false);
   });
 
-  long.it('the first calls of a gRPC connection can be large', async () => {
+  long.it('the first calls on a gRPC connection may carry large requests', async () => {
     await addUser('grpc');
     const { path, requestSerialize } = methodOf('Set').definition;
     const request = framed(requestSerialize({ key: '/a', value: VALUE, timeout: DEADLINE_MS }));
@@ -189,7 +192,7 @@ describe('unauthenticated clients', function () {
 });
 
 describe('a client certificate', () => {
-  it('a client certificate authenticates a connection once the node learns of its user', () => {
+  it('a client certificate authenticates a connection once the node knows the certificate’s user', () => {
     const users = new Set<string | undefined>();
     const service = {
       isAccessControlOn: true,

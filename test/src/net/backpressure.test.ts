@@ -121,7 +121,7 @@ describe('backpressure for large replies', function () {
     });
   }
 
-  long.it('a client that reads is served while hundreds of connections do not read', async () => {
+  long.it('a client that reads its replies is served while hundreds of connections are stalled', async () => {
     const request = framed(stringFields('/big/0'));
     for (let n = 0; n < 300; n += 1) openCall(node.http2('etcd'), RANGE).end(request);
     await eventually(

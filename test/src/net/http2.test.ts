@@ -118,7 +118,7 @@ describe('HTTP/2 for gRPC', () => {
     }
   });
 
-  it('replies of every size arrive as they were sent, together and one by one', async () => {
+  it('replies of every size arrive intact, whether sent concurrently or sequentially', async () => {
     const sizes = [1, 100, 3_000, 16_000, 16_384, 1, 16_375, 5_000, 12_000, 40_000, 7];
     const contentOf = (size: string) => Buffer.alloc(Number(size), `${size} bytes `);
     respond = ({ headers, stream }) => {
@@ -204,7 +204,7 @@ describe('HTTP/2 for gRPC', () => {
     }
   });
 
-  it('an error with any characters is sent in one frame', async () => {
+  it('an error message with arbitrary characters is sent in one frame', async () => {
     respond = ({ stream }) => stream.end(5, 'no key „ä“ at 100 %');
     const { headers } = await request(open());
     expect(headers['grpc-status']).to.equal('5');
@@ -241,7 +241,7 @@ describe('HTTP/2 for gRPC', () => {
     await eventually('the other is cancelled', () => calls[1]?.isCancelled === true);
   });
 
-  it('a PING acknowledgement is sent with the reply to a call, or alone if there is none', async () => {
+  it('a PING acknowledgement is piggybacked on a reply, or sent alone if there is no reply', async () => {
     respond = ({ stream }) => setImmediate(() => stream.end(0));
     const socket = dial(port(), '127.0.0.1');
     await eventually('the server has sent its settings', () => writes.length === 1);

@@ -77,7 +77,7 @@ describe('splitting received bytes into lines', () => {
       }
     }));
 
-  it('partial lines share a budget, and free their part of it when their connection ends', () => {
+  it('partial lines share a memory budget, and release their share when their connection closes', () => {
     const budget = new MemoryBudget(50_000);
     const longLine = Buffer.alloc(40_000, 'x');
     const first = new LineBuffer(() => {}, 100_000, budget);
@@ -194,7 +194,7 @@ describe('the input of a connection', () => {
     expect(events).to.deep.equal(expected);
   });
 
-  long.it('a long line that was processed uses no memory while later lines wait', () => {
+  long.it('a long line’s memory is freed once it is processed, even while later lines are queued', () => {
     const before = heap();
     const inputs = Array.from({ length: 40 }, () => {
       const input: LineInput = new LineInput(
@@ -211,7 +211,7 @@ describe('the input of a connection', () => {
     expect(inputs.every(input => input.isPaused)).to.equal(true);
   });
 
-  it('long lines are also delivered as bytes, but only from a trusted sender, since they hold memory while queued', () => {
+  it('long lines are also delivered as raw bytes, but only from a trusted sender', () => {
     const line = 'x'.repeat(3_000);
     const received: (string | undefined)[] = [];
     const onLine = (_: string, bytes?: Buffer) => received.push(bytes?.toString());
@@ -236,7 +236,7 @@ describe('the input of a connection', () => {
 });
 
 describe('an input that is destroyed by its line handler', () => {
-  it('no line is delivered after the one that destroys the input, wherever packets are split', () => {
+  it('no further line is delivered after a handler destroys the input, wherever packets are split', () => {
     for (const tail of ['never\n', 'never\n\xff\n']) {
       const bytes = Buffer.from(`one\nbad\nnever\n${tail}`, 'latin1');
       for (let index = 0; index <= bytes.length; index += 1) {
@@ -262,11 +262,11 @@ describe('splitting a stream into lines', () => {
     return [out, stream.fault];
   };
 
-  it('a stream gives the same lines as its whole text', async () => {
+  it('splitting a stream gives the same lines as splitting its whole text', async () => {
     expect(await linesOf('one\ntw', 'o\nthree')).to.deep.equal([['one', 'two', 'three'], undefined]);
   });
 
-  it('a stream gives no lines after one that is too long', async () => {
+  it('a stream yields no more lines after an overlong line', async () => {
     const longLineChunks = ['one\n12345678901', '23\n', 'never\n', 'x'.repeat(20)];
     expect(await linesOf(...longLineChunks)).to.deep.equal([['one'], 'LINE_TOO_LONG']);
   });

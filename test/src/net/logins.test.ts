@@ -39,7 +39,7 @@ describe('logins', () => {
     for (const verifier of verifiers.splice(0)) verifier.dropQueuedAttempts();
   });
 
-  it('dropped attempts get BUSY, and the one that is being checked gets its result', async () => {
+  it('dropping queued login attempts fails them with BUSY, but the attempt in progress completes', async () => {
     const logins = createVerifier();
     const attempts = ['a', 'b', 'c'].map(guess => logins.logIn('app', guess, '10.0.0.1'));
     logins.dropQueuedAttempts();
@@ -47,7 +47,7 @@ describe('logins', () => {
     expect(codes).to.deep.equal(['UNAUTHENTICATED', 'BUSY', 'BUSY']);
   });
 
-  it('a request with a password times out after a minute, since hashing is slow on a busy node, and others after five seconds', () => {
+  it('a request times out after a minute if it carries a password, and after five seconds otherwise', () => {
     expect(timeoutOf({ op: 'auth' })).to.equal(60_000);
     expect(timeoutOf({ op: 'set-user', timeout: 100 })).to.equal(100);
     expect(timeoutOf({ op: 'set' })).to.equal(5_000);
@@ -99,7 +99,7 @@ describe('logins', () => {
     expect(await logins.logIn('other', 'other', '10.0.0.2')).to.equal(access.user('other')?.login);
   });
 
-  it('a correct password among many guesses gets BUSY, even if its user has logged in before', async () => {
+  it('a correct password sent amid many guesses gets BUSY, even if the user has logged in before', async () => {
     const logins = createVerifier();
     await logins.logIn('app', 'app', '10.0.0.1');
     for (let guess = 0; guess < 100; guess += 1) void logins.logIn('app', `guess ${guess}`, '10.0.0.1');
@@ -117,7 +117,7 @@ describe('logins', () => {
     expect(await validLogin).to.equal(login);
   });
 
-  it('clients that repeat an outdated password delay nobody, not even at their own address', async () => {
+  it('clients that retry an outdated password delay no other login, even from the same address', async () => {
     const logins = createVerifier();
     await logins.logIn('app', 'app', '10.0.0.1');
     let rejected = 0;
@@ -131,7 +131,7 @@ describe('logins', () => {
     expect(rejected).to.equal(0);
   });
 
-  it('guesses from many addresses share a limit, which spares the addresses that the user has logged in from', () => {
+  it('guesses from many addresses share a rate limit, which exempts addresses the user has logged in from', () => {
     const cache = new PasswordCache();
     const fingerprint = (n: number) => Buffer.alloc(32, n);
     const right = fingerprint(255);

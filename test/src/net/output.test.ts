@@ -31,7 +31,7 @@ describe('the replies of one event-loop iteration', () => {
     expect(writes).to.deep.equal([2_000]);
   });
 
-  it('many replies are sent in several writes: a small one early, then larger ones', () => {
+  it('many replies are flushed in several socket writes: a small early write, then larger writes', () => {
     const threshold = new FlushThreshold();
     const [first, second] = [outputOf(threshold), outputOf(threshold)];
     for (let count = 0; count < 30; count += 1) first.output.add(LINE);
@@ -54,7 +54,7 @@ describe('the replies of one event-loop iteration', () => {
 });
 
 describe('the backlog of unread replies', () => {
-  it('a client that reads is neither stalled nor disconnected, although it never catches up', () => {
+  it('a client that keeps reading is neither stalled nor disconnected, even if it never catches up', () => {
     const backlog = new ReplyBacklog(1_000_000);
     const disconnected: string[] = [];
     const clientOf = (name: string) => ({ disconnectSlowClient: () => void disconnected.push(name) });

@@ -99,7 +99,7 @@ describe('a remote client', () => {
     expect(await replyOf(lateService)).to.equal('ok');
   });
 
-  it('a remote client waits for a node that is about to join its cluster, like a local one', async () => {
+  it('a remote request waits while the node is about to join its cluster, as a local request does', async () => {
     const joining: { isAccessControlOn: boolean; notMemberFailure: Failure | undefined } & Service = {
       ...node,
       isAccessControlOn: false,

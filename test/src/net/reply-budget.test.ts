@@ -21,7 +21,7 @@ describe('a reply budget that one huge reply has filled', () => {
     releaseHuge = connect().reserve(20 * MIB, () => {});
   });
 
-  it('ordinary replies start within the headroom, and huge ones wait', async () => {
+  it('ordinary replies start within the reserved headroom, while huge replies wait', async () => {
     reserve('huge', 20 * MIB);
     const releases = Array.from({ length: 5 }, () => reserve('ordinary', MIB));
     await nextIteration();
@@ -34,7 +34,7 @@ describe('a reply budget that one huge reply has filled', () => {
     expect(started.at(-1)).to.equal('huge');
   });
 
-  it('an ordinary reply starts when the huge one before it is cancelled', async () => {
+  it('an ordinary reply starts when the huge reply queued before it is cancelled', async () => {
     const queue = connect();
     const cancel = reserve('huge', 20 * MIB, queue);
     reserve('ordinary', MIB, queue);

@@ -18,7 +18,7 @@ function secretsOfRelease020(content: Buffer): string[] | undefined {
 }
 
 describe('the secret file', () => {
-  it('random bytes are always accepted, and give the secrets that 0.2.0 derives', () => {
+  it('a file of random bytes is always accepted, and yields the same secrets as in 0.2.0', () => {
     let rejectedBefore = 0;
     for (const length of [24, 32, 64, 756])
       for (let seed = 0; seed < 400; seed += 1) {

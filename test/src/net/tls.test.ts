@@ -48,7 +48,7 @@ describe('TLS', () => {
     expect(replies[2].value).to.equal('1');
   });
 
-  it('a client without TLS gets TLS_REQUIRED with the right scheme, and is disconnected', async () => {
+  it('a plaintext client gets TLS_REQUIRED, which names the scheme to use, and is disconnected', async () => {
     const client = await LineClient.connect(await start());
     client.send('ping', 'ping');
     const lines = await client.readUntilClosed();
@@ -59,7 +59,7 @@ describe('TLS', () => {
     expect(error.message).to.include('raftlines://');
   });
 
-  it('a TLS client of a node without certificates fails at once', async () => {
+  it('a TLS client fails at once against a node without certificates', async () => {
     const node = await startNode(0);
     nodes.push(node);
     const failure = await connectSecurely(node.address).catch(error => error);
@@ -129,30 +129,27 @@ describe('TLS', () => {
     }
   });
 
-  long.it(
-    'a CA file may hold several authorities, so that one can be replaced without downtime',
-    async () => {
-      const next = await TestCertificates.make();
-      try {
-        const bundle = certificates.path('both.crt');
-        writeFileSync(
-          bundle,
-          [certificates, next].map(authority => readFileSync(authority.path('ca.crt'))).join(''),
-        );
-        const address = await start({ ca: bundle, clientAuth: true });
-        const { cert, key } = next.files('app');
-        const options = { cert: readFileSync(cert), key: readFileSync(key) };
-        expect((await (await connectSecurely(address, undefined, options)).request('ping')).pong).to.equal(
-          true,
-        );
-        expect((await (await connectSecurely(address, 'app')).request('ping')).pong).to.equal(true);
-      } finally {
-        next.remove();
-      }
-    },
-  );
+  long.it('a CA file may hold several CAs, so that a CA can be rotated without downtime', async () => {
+    const next = await TestCertificates.make();
+    try {
+      const bundle = certificates.path('both.crt');
+      writeFileSync(
+        bundle,
+        [certificates, next].map(authority => readFileSync(authority.path('ca.crt'))).join(''),
+      );
+      const address = await start({ ca: bundle, clientAuth: true });
+      const { cert, key } = next.files('app');
+      const options = { cert: readFileSync(cert), key: readFileSync(key) };
+      expect((await (await connectSecurely(address, undefined, options)).request('ping')).pong).to.equal(
+        true,
+      );
+      expect((await (await connectSecurely(address, 'app')).request('ping')).pong).to.equal(true);
+    } finally {
+      next.remove();
+    }
+  });
 
-  long.it('certificates may come from an intermediate authority, in any order in their files', async () => {
+  long.it('certificates may be issued by an intermediate CA, and listed in any order', async () => {
     const ownCertificates = await TestCertificates.make();
     try {
       const root = await issueCertificate('root', { isAuthority: true });
@@ -181,7 +178,7 @@ describe('TLS', () => {
     }
   });
 
-  it('changed certificate files are reloaded, and the old ones stay in use if the new ones are invalid', async () => {
+  it('changed certificate files are reloaded, but invalid files leave the old certificates in use', async () => {
     const ownCertificates = await TestCertificates.make(10);
     try {
       const node = await startNode(0, { security: ownCertificates.security('n1') });
@@ -213,7 +210,7 @@ describe('TLS', () => {
   });
 
   long.it(
-    'a changed CA file that does not match the certificate of the node is not used, and status names it',
+    'a changed CA file that does not match the node’s certificate is ignored and reported in status',
     async () => {
       const ownCertificates = await TestCertificates.make();
       const authority = readFileSync(ownCertificates.path('ca.crt'));

@@ -194,7 +194,7 @@ describe('access control on every interface', function () {
     }
   }
 
-  it('a certificate whose user does not exist is rejected with the command that creates the user', async () => {
+  it('a certificate for an unknown user is rejected, and the error suggests the command to create the user', async () => {
     const [admin, app] = await requestWithCertificate(['admin', 'app'], true);
     expect(admin?.ok).to.equal(true);
     expect(app?.error?.message).to.match(/names the user app, .* raftline user set app$/);
@@ -206,7 +206,7 @@ describe('access control on every interface', function () {
     expect(admin?.error?.message).to.match(/names the user admin, but .* --tls-client-auth/);
   });
 
-  it('requests that follow a login in the same packet wait for it', async () => {
+  it('requests pipelined after a login wait for the login to complete', async () => {
     const client = await LineClient.connect(cluster.address(follower));
     const login = { op: 'auth', user: 'reader', password: 'reader' };
     client.send(login, { op: 'get', key: '/a' }, { ...login, password: 'wrong' }, { op: 'whoami' });
@@ -224,19 +224,22 @@ describe('access control on every interface', function () {
     await client.close();
   });
 
-  long.it('a follower accepts the login of a new user as soon as it has acknowledged the write', async () => {
-    const client = await connect(follower);
-    const login = (user: string) => ({ op: 'auth', user, password: user });
-    for (const user of ['first', 'second', 'third']) {
-      client.send(login('root'), { op: 'set-user', user, hash: cheapHash(user) }, login(user));
-      const replies = await client.readReplies(3);
-      expect(
-        replies.map(({ ok }) => ok),
-        JSON.stringify(replies),
-      ).to.deep.equal([true, true, true]);
-    }
-    await client.close();
-  });
+  long.it(
+    'a follower accepts a new user’s login as soon as it has acknowledged the user’s creation',
+    async () => {
+      const client = await connect(follower);
+      const login = (user: string) => ({ op: 'auth', user, password: user });
+      for (const user of ['first', 'second', 'third']) {
+        client.send(login('root'), { op: 'set-user', user, hash: cheapHash(user) }, login(user));
+        const replies = await client.readReplies(3);
+        expect(
+          replies.map(({ ok }) => ok),
+          JSON.stringify(replies),
+        ).to.deep.equal([true, true, true]);
+      }
+      await client.close();
+    },
+  );
 
   it('status warns that anyone can impersonate a node while no --secret-file is set', async () => {
     const { notice } = await root.send({ op: 'status' });
@@ -350,7 +353,7 @@ describe('access control on every interface', function () {
         for (const requester of requesters.values()) (await requester).close();
       });
 
-      long.it('without a login, only requests that need no user are answered', async () => {
+      long.it('an unauthenticated client is served only requests that need no login', async () => {
         const anonymous = await open();
         expect(await findMismatches(protectedOps, 'UNAUTHENTICATED', () => anonymous)).to.deep.equal([]);
         const free = ops.filter(op => !protectedOps.includes(op));

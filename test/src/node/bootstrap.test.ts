@@ -74,16 +74,19 @@ describe('bootstrapping a cluster with --nodes', function () {
     await client.close();
   });
 
-  long.it('no request waits at a node whose cluster has bootstrapped without it', async () => {
-    await Promise.all(['n1', 'n2', 'n3'].map(id => start(id)));
-    await Promise.all(['n1', 'n2', 'n3'].map(isMember));
-    const address = await freeAddress();
-    const withN4 = [...nodes, { id: 'n4', address }];
-    await cluster.start('n4', { nodes: withN4, listen: parseAddress(address), timing: SLOW_ELECTIONS });
-    const { error } = await cluster.request('n4', { op: 'get', key: '/a', timeout: 60_000 });
-    expect(error).to.include({ code: 'NOT_INITIALISED', definite: true, retry: true });
-    expect(error?.message).to.contain('add it with raftline add-learner --node n4=');
-  });
+  long.it(
+    'a node left out of an already bootstrapped cluster rejects requests instead of queuing them',
+    async () => {
+      await Promise.all(['n1', 'n2', 'n3'].map(id => start(id)));
+      await Promise.all(['n1', 'n2', 'n3'].map(isMember));
+      const address = await freeAddress();
+      const withN4 = [...nodes, { id: 'n4', address }];
+      await cluster.start('n4', { nodes: withN4, listen: parseAddress(address), timing: SLOW_ELECTIONS });
+      const { error } = await cluster.request('n4', { op: 'get', key: '/a', timeout: 60_000 });
+      expect(error).to.include({ code: 'NOT_INITIALISED', definite: true, retry: true });
+      expect(error?.message).to.contain('add it with raftline add-learner --node n4=');
+    },
+  );
 
   long.it('init --force bootstraps a cluster without a missing node, which can join later', async () => {
     await start('n1');
@@ -128,7 +131,7 @@ describe('bootstrapping a cluster with --nodes', function () {
     },
   );
 
-  long.it('init is rejected while a node still has the data that most others have lost', async () => {
+  long.it('init is rejected if a majority lost its data but one node still has it', async () => {
     await Promise.all(['n1', 'n2', 'n3'].map(id => start(id)));
     await Promise.all(['n1', 'n2', 'n3'].map(isMember));
     await cluster.set('n1', '/a', '1');

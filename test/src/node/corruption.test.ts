@@ -129,7 +129,7 @@ describe('a single node with a corrupt disk', function () {
     expect(contents(data)).to.deep.equal(before);
   });
 
-  long.it('the user of a node can still read its files after root has recovered them', async function () {
+  long.it('files stay readable by the node’s OS user after root runs raftline recover', async function () {
     if (process.getuid?.() !== 0) skip(this, 'needs root');
     const user = 12_345;
     const files = () =>

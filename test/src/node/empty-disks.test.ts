@@ -50,7 +50,7 @@ describe('nodes with empty data directories', function () {
   const isLost = (id: string) =>
     eventually(`${id} reports that it lost its data`, async () => (await statusOf(id)).lost === true);
 
-  long.it('nodes that have lost their data do not outvote the last node that has it', async () => {
+  long.it('nodes that have lost their data cannot outvote the only node that still has data', async () => {
     await Promise.all(['n2', 'n3'].map(wipe));
     await Promise.all(['n2', 'n3'].map(id => cluster.node(id).start()));
     await Promise.all(['n2', 'n3'].map(isLost));
@@ -63,7 +63,7 @@ describe('nodes with empty data directories', function () {
     expect((await request('n1', { op: 'get', key: '/app/db', read: 'stale' })).value).to.equal('pg');
   });
 
-  long.it('nodes without data wait for a node that may have it', async () => {
+  long.it('nodes without data wait for any node that may still have data', async () => {
     await cluster.node('n1').kill();
     await Promise.all(['n2', 'n3'].map(wipe));
     await Promise.all(['n2', 'n3'].map(id => cluster.node(id).start()));
@@ -106,22 +106,19 @@ describe('nodes with empty data directories', function () {
     await eventually('n3 is a member', async () => (await statusOf('n3')).leader !== null);
   });
 
-  long.it(
-    'over gRPC, a removed node without data joins again as quickly, despite its old connections',
-    async () => {
-      await end();
-      await startNodes(['--transport', 'grpc']);
-      const leader = await leaderOf(cluster.ids, request);
-      const lost = cluster.ids.find(id => id !== leader) ?? '';
-      await wipe(lost);
-      await cluster.node(lost).start();
-      await isLost(lost);
-      expect(await retryUntilFinal(request, leader, { op: 'remove-node', node: lost })).to.include({
-        ok: true,
-      });
-      await eventually(`${lost} has the data`, async () => (await statusOf(lost)).keys === 1);
-    },
-  );
+  long.it('over gRPC, stale connections do not delay the rejoin of a removed node without data', async () => {
+    await end();
+    await startNodes(['--transport', 'grpc']);
+    const leader = await leaderOf(cluster.ids, request);
+    const lost = cluster.ids.find(id => id !== leader) ?? '';
+    await wipe(lost);
+    await cluster.node(lost).start();
+    await isLost(lost);
+    expect(await retryUntilFinal(request, leader, { op: 'remove-node', node: lost })).to.include({
+      ok: true,
+    });
+    await eventually(`${lost} has the data`, async () => (await statusOf(lost)).keys === 1);
+  });
 });
 
 describe('a node of stage 6 with an empty data directory', function () {
@@ -155,7 +152,7 @@ describe('a node of stage 6 with an empty data directory', function () {
   }
 
   long.it(
-    'a former leader without data gets everything from a majority, and waits if there is none',
+    'a wiped former leader recovers its data from a majority, and wiped nodes wait if no majority has data',
     async () => {
       const leader = await leaderOf(cluster.ids, request);
       await wipe(leader);

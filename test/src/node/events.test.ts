@@ -50,7 +50,7 @@ describe('the events of a node', () => {
     ]);
   });
 
-  it('a missing leader is reported once, after five seconds, and so is the return of a leader', () => {
+  it('a missing leader is reported once after five seconds, and its return is reported too', () => {
     const silence = Array.from({ length: 9 }, () => ({ term: 1 }));
     const lines = eventsFor({ term: 1, leader: leader('n2') }, ...silence, { term: 1, leader: leader('n2') });
     expect(lines).to.have.length(3);
@@ -136,7 +136,7 @@ describe('the events of a node', () => {
     ]);
   });
 
-  it('a report of a missing leader names the members without a connection, and those that respond but do not participate', () => {
+  it('a missing-leader report names the disconnected members, and those that respond but do not participate', () => {
     const events = new EventDetector();
     const lines = Array.from({ length: 7 }, (_, second) =>
       events.detect({ ...HEALTHY, term: 1 }, second * 1_000, {

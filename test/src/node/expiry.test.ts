@@ -78,34 +78,31 @@ describe('leases and sessions of real nodes', function () {
     await hashesAgree();
   });
 
-  long.it(
-    'a lease that is renewed during a pause of the leader is still valid when that leader continues',
-    async () => {
-      const [survivor = ''] = others();
-      // Long enough for an election on a machine that is busy.
-      const ttl = Math.ceil(2 * TTL * ttlFactor());
-      const { lease } = await requestUntilFinal(survivor, { op: 'grant', ttl });
-      await requestUntilFinal(survivor, { op: 'set', key: '/leased', value: '', lease });
-      cluster.node(leader).pause();
-      const end = performance.now() + ttl * 1_000 + 2_000;
-      // A request that is forwarded to a paused leader gets no reply, so it must be retried before the lease expires.
-      const renewal = { op: 'renew', lease, timeout: 500 };
-      for (; performance.now() < end; await pause(100))
-        expect(await requestUntilFinal(survivor, renewal)).to.include({ ok: true });
-      cluster.node(leader).resume();
-      for (const id of cluster.ids) {
-        expect(await requestUntilFinal(id, { op: 'get', key: '/leased' }), id).to.include({
-          value: '',
-          lease,
-        });
-      }
-      const sentAt = performance.now();
-      await requestUntilFinal(leader, renewal);
-      const { missedAt } = await waitForExpiry(leader, '/leased');
-      expect(missedAt - sentAt, 'too early').to.be.at.least(ttl * 1_000);
-      await hashesAgree();
-    },
-  );
+  long.it('a lease renewed while the leader is paused is still valid when that leader resumes', async () => {
+    const [survivor = ''] = others();
+    // Long enough for an election on a machine that is busy.
+    const ttl = Math.ceil(2 * TTL * ttlFactor());
+    const { lease } = await requestUntilFinal(survivor, { op: 'grant', ttl });
+    await requestUntilFinal(survivor, { op: 'set', key: '/leased', value: '', lease });
+    cluster.node(leader).pause();
+    const end = performance.now() + ttl * 1_000 + 2_000;
+    // A request that is forwarded to a paused leader gets no reply, so it must be retried before the lease expires.
+    const renewal = { op: 'renew', lease, timeout: 500 };
+    for (; performance.now() < end; await pause(100))
+      expect(await requestUntilFinal(survivor, renewal)).to.include({ ok: true });
+    cluster.node(leader).resume();
+    for (const id of cluster.ids) {
+      expect(await requestUntilFinal(id, { op: 'get', key: '/leased' }), id).to.include({
+        value: '',
+        lease,
+      });
+    }
+    const sentAt = performance.now();
+    await requestUntilFinal(leader, renewal);
+    const { missedAt } = await waitForExpiry(leader, '/leased');
+    expect(missedAt - sentAt, 'too early').to.be.at.least(ttl * 1_000);
+    await hashesAgree();
+  });
 
   long.it('a lease expires only when a majority is available', async () => {
     const ttl = Math.round(ttlFactor());
@@ -129,7 +126,7 @@ describe('leases and sessions of real nodes', function () {
   });
 
   long.it(
-    'a write in a session is applied once, whichever nodes get it and whichever node leads',
+    'a write in a session is applied once, whichever nodes receive it and whichever node leads',
     async () => {
       const { session } = await requestUntilFinal(leader, { op: 'session' });
       const change = { op: 'set', key: '/once', value: 'v', prev: true, session, seq: 1 };

@@ -82,7 +82,7 @@ describe('the history of real nodes', function () {
     );
   }
 
-  long.it('an installed snapshot and a restored backup have the whole history', () =>
+  long.it('an installed snapshot and a restored backup include the full history', () =>
     withTempDirectory(async directory => {
       const cluster = await startCluster({ nodes: 3, data: join(directory, 'cluster') });
       const backup = join(directory, 'backup.ndjson');

@@ -48,7 +48,7 @@ describe('point-in-time reads and the audit log', function () {
     return entries;
   }
 
-  it('the keys as of an earlier revision or time are exactly those that were there', () =>
+  it('a read at an earlier revision or time returns exactly the keys that existed then', () =>
     withSeed(async random => {
       const states: { rev: number; date: Date; entries: object[] }[] = [];
       for (let step = 0; step < 5; step += 1) {
@@ -102,20 +102,23 @@ describe('point-in-time reads and the audit log', function () {
     },
   );
 
-  long.it('at a terminal, raftline changes shortens a value with escaped characters, too', async function () {
-    const run = promisify(execFile);
-    const hasTerminals = await run('script', ['-qec', 'true', '/dev/null']).then(
-      () => true,
-      () => false,
-    );
-    if (!hasTerminals) skip(this, 'needs script, from util-linux');
-    await client.set('/wide/zeros', '\0'.repeat(100));
-    await client.set('/wide/words', 'a b '.repeat(100));
-    const line = `"${process.execPath}" "${PROGRAM}" changes /wide/ --address ${cluster.address(follower)}`;
-    const { stdout } = await run('script', ['-qec', line, '/dev/null']);
-    const values = stdout.split('\r\n').flatMap(row => row.match(/\/wide\/\w+ +(.*…)/)?.[1] ?? []);
-    expect(values).to.deep.equal([`"${'\\u0000'.repeat(7)}…`, `${'a b '.repeat(10)}…`]);
-  });
+  long.it(
+    'on a terminal, raftline changes also truncates values that contain escaped characters',
+    async function () {
+      const run = promisify(execFile);
+      const hasTerminals = await run('script', ['-qec', 'true', '/dev/null']).then(
+        () => true,
+        () => false,
+      );
+      if (!hasTerminals) skip(this, 'needs script, from util-linux');
+      await client.set('/wide/zeros', '\0'.repeat(100));
+      await client.set('/wide/words', 'a b '.repeat(100));
+      const line = `"${process.execPath}" "${PROGRAM}" changes /wide/ --address ${cluster.address(follower)}`;
+      const { stdout } = await run('script', ['-qec', line, '/dev/null']);
+      const values = stdout.split('\r\n').flatMap(row => row.match(/\/wide\/\w+ +(.*…)/)?.[1] ?? []);
+      expect(values).to.deep.equal([`"${'\\u0000'.repeat(7)}…`, `${'a b '.repeat(10)}…`]);
+    },
+  );
 
   long.it(
     'a read of a compacted revision is rejected, and the error names the oldest retained revision and the retention flag',
@@ -140,7 +143,7 @@ describe('point-in-time reads and the audit log', function () {
   );
 
   long.it(
-    'a login rejected by any node is in the audit log, without the name if there is no such user',
+    'a login rejected by any node appears in the audit log, with the user name omitted if unknown',
     async () => {
       await client.request('set-user', { user: 'ann', hash: cheapHash('ann') });
       const anonymous = await LineClient.connect(cluster.address(follower));

@@ -33,7 +33,7 @@ describe('nodes that wait for a cluster', function () {
     return node.address;
   }
 
-  it('a node without a cluster serves only requests about itself', async () => {
+  it('a node without a cluster serves only node-local requests', async () => {
     const address = await waiting('a');
     expect(await LineClient.request(address, { op: 'status' })).to.deep.include({
       role: 'uninitialised',
@@ -48,7 +48,7 @@ describe('nodes that wait for a cluster', function () {
     });
   });
 
-  it('init at any node makes the listed nodes a cluster, which survives a restart', async () => {
+  it('init at any node bootstraps the listed nodes as a cluster that survives a restart', async () => {
     const nodes = { a: await waiting('a'), b: await waiting('b'), c: await waiting('c') };
     let reply: Reply | undefined;
     // On a busy machine a node may time out. The request is idempotent, so retry it.

@@ -36,7 +36,7 @@ describe('init distributes the data directory ids of the initial members', funct
   });
 
   long.it(
-    'initial members that have never met know the data directories of each other, so none can vote twice',
+    'initial members know each other’s data directory ids before they connect, so none can vote twice',
     async () => {
       // No handshake gets through this proxy, at which nothing listens. `init` itself is sent by n1.
       const peerProxy = `http://x@${await freeAddress()}`;
@@ -75,7 +75,7 @@ describe('init distributes the data directory ids of the initial members', funct
   });
 
   long.it(
-    'after init --force without one node, the cluster has every feature and rejects an older version',
+    'after init --force with one node missing, the cluster has the highest feature level and rejects older versions',
     async () => {
       await Promise.all([start('n1'), start('n2')]);
       const { cluster: id } = await cluster.request('n1', { op: 'init', nodes, force: true });

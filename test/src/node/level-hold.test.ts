@@ -49,7 +49,7 @@ describe('propagating a feature level hold', () => {
     return notified;
   }
 
-  it('a node that connected before the hold is notified, even though its version is not known yet', () => {
+  it('a node that connected before the hold is notified of it, even if the node’s version is still unknown', () => {
     expect(notifiedNodes({ n2: 4 }, ['n2', 'n3'])).to.deep.equal(['n2', 'n3']);
   });
 
@@ -59,7 +59,7 @@ describe('propagating a feature level hold', () => {
   });
 });
 
-it('a hold that is overtaken by a raise to the older version’s feature level holds that level', () => {
+it('a hold request that races with a raise to the older version’s feature level holds that level', () => {
   const store = { level: 1, rev: 0 };
   let hold: LevelHold | undefined;
   const level = new ClusterFeatureLevel({
@@ -166,7 +166,7 @@ long.describe('stage 8: an upgrade with a held feature level', function () {
     });
   }
 
-  it('the feature level stays until it is released, whichever node leads, and a rejection says so', async () => {
+  it('a held feature level survives leader changes until released, and rejections mention the hold', async () => {
     await upgrade();
     for (const id of IDS) {
       await eventually(

@@ -16,7 +16,7 @@ const HEAP = 80;
 const VALUE = 'x'.repeat(400_000);
 
 describe('the memory of a node', () => {
-  it('memory that was in use at the start of a node does not count as full', () => {
+  it('heap memory already in use at startup does not make the heap count as full', () => {
     const heap = new Heap(160_000_000, () => 150_000_000);
     heap.sample({ bytes: 90_000_000 });
     expect(heap.isFull).to.equal(false);

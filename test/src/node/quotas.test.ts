@@ -12,7 +12,7 @@ import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { runInProcess } from '../../shared/program.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 
-describe('a user with quotas alongside one without', function () {
+describe('per-user quotas on real nodes', function () {
   this.timeout(60_000);
   let cluster: InProcessCluster;
   let leader: string;
@@ -61,7 +61,7 @@ describe('a user with quotas alongside one without', function () {
     return codes;
   }
 
-  it('a user’s watches share one quota at a node, which is released when they end', async () => {
+  it('a user’s watches share one quota per node, and closed watches stop counting', async () => {
     await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 0, watches: 3 } });
     const watch = { op: 'watch', key: '/never' };
     const [first, second, quietClient] = [
@@ -113,7 +113,7 @@ describe('a user with quotas alongside one without', function () {
     expect(await noisy.request('status'), 'questions about the node do not count').to.include({ ok: true });
   });
 
-  it('a forwarded request counts only at the node that got it from its client', async () => {
+  it('a forwarded request counts towards the rate limit only at the node that the client contacted', async () => {
     await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 8, watches: 0 } });
     await expectOk({ op: 'set-user', user: 'other', hash: cheapHash('other'), roles: ['writer', 'limited'] });
     const [atFollower, atLeader] = [await connectAs('other', follower), await connectAs('other', leader)];
@@ -128,7 +128,7 @@ describe('a user with quotas alongside one without', function () {
     expect(await send(atLeader, 8), 'at the leader').to.deep.equal({ ok: 8 });
   });
 
-  it('clients lists who is connected to each node, over the line protocol, gRPC and HTTP', async () => {
+  it('the `clients` request lists each node’s line-protocol, gRPC and HTTP clients', async () => {
     await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 0, watches: 0 } });
     const noisy = await connectAs('noisy', leader);
     noisy.send({ op: 'watch', key: '/never' }, { op: 'watch', cluster: true });
@@ -180,7 +180,7 @@ describe('a user with quotas alongside one without', function () {
     }
   });
 
-  it('the client library backs off when its user is rate-limited, and reports every other quota at once', async () => {
+  it('the client library backs off when rate-limited, but reports other quota errors at once', async () => {
     await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 100, keys: 300 } });
     const client = connectWithLongTimeout(cluster.address(follower), { user: 'noisy', password: 'noisy' });
     clients.push(client);
@@ -194,7 +194,7 @@ describe('a user with quotas alongside one without', function () {
     expect(out).to.match(/^noisy\twriter,limited\t130 keys\t[\d,]+ bytes\t0 leases\t\d+ sessions?$/m);
   });
 
-  it('a client whose user may open no more sessions writes without one', async () => {
+  it('a client at its session quota writes without a session', async () => {
     await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 0, keys: 0, sessions: 1 } });
     await expectOk({ op: 'set-user', user: 'busy', hash: cheapHash('busy'), roles: ['writer', 'limited'] });
     for (const key of ['/one', '/two']) {
@@ -208,7 +208,7 @@ describe('a user with quotas alongside one without', function () {
   });
 
   long.it(
-    'a lost leadership or registration waits for a new lease while its user is at the lease quota',
+    'a client that lost its leadership or registration waits for a new lease while at its lease quota',
     async () => {
       await expectOk({ op: 'set-role', role: 'limited', limits: { sessions: 0, leases: 4 } });
       await expectOk({

@@ -25,7 +25,7 @@ describe('graceful shutdown of a cluster member', function () {
   after(() => cluster.stop());
 
   for (const role of ['leader', 'follower']) {
-    long.it(`a ${role} that stops completes its pending requests first`, async () => {
+    long.it(`a ${role} completes its pending requests before it shuts down`, async () => {
       const id = role === 'leader' ? leader : follower;
       cluster.delay(leader, 100); // so that a request is in flight
       const client = await LineClient.connect(cluster.node(id).address);
@@ -40,26 +40,23 @@ describe('graceful shutdown of a cluster member', function () {
     });
   }
 
-  long.it(
-    'a leader that stops transfers its leadership to another node if the first one does not take over',
-    async () => {
-      // Of two nodes with equal logs, the first one is to take over.
-      const [slow = '', quick = ''] = cluster.ids.filter(id => id !== leader);
-      const client = await LineClient.connect(cluster.node(quick).address);
-      await client.request({ op: 'watch', cluster: true });
-      cluster.node(slow).pause();
-      const stopped = cluster.node(leader).stop();
-      let next: string | null = leader;
-      while (next === leader || next === null) {
-        const { events = [] } = await client.readReply(20_000);
-        for (const event of events) if (event.type === 'leader') next = event.id;
-      }
-      expect(next).to.equal(quick);
-      await stopped;
-      cluster.node(slow).resume();
-      await client.close();
-    },
-  );
+  long.it('a leader that shuts down tries a second successor if the first does not take over', async () => {
+    // Of two nodes with equal logs, the first one is to take over.
+    const [slow = '', quick = ''] = cluster.ids.filter(id => id !== leader);
+    const client = await LineClient.connect(cluster.node(quick).address);
+    await client.request({ op: 'watch', cluster: true });
+    cluster.node(slow).pause();
+    const stopped = cluster.node(leader).stop();
+    let next: string | null = leader;
+    while (next === leader || next === null) {
+      const { events = [] } = await client.readReply(20_000);
+      for (const event of events) if (event.type === 'leader') next = event.id;
+    }
+    expect(next).to.equal(quick);
+    await stopped;
+    cluster.node(slow).resume();
+    await client.close();
+  });
 
   long.it(
     'a leader that stops without a majority reports an unknown outcome for its pending writes',
@@ -76,7 +73,7 @@ describe('graceful shutdown of a cluster member', function () {
     },
   );
 
-  long.it('a follower redirects a request that must not be forwarded to the leader', async () => {
+  long.it('a follower redirects the client to the leader if the request forbids forwarding', async () => {
     const expected = {
       code: 'NOT_LEADER',
       definite: true,
@@ -98,18 +95,21 @@ describe('graceful shutdown of a cluster member', function () {
     expect(await sendRequest(leader, { op: 'get', key: '/a', forward: false })).to.include({ ok: true });
   });
 
-  long.it('a leader keeps its leadership while a client requests more pages than it reads', async () => {
-    const client = await LineClient.connect(cluster.node(leader).address);
-    const value = 'x'.repeat(500);
-    for (let key = 0; key < 2_000; key += 1) client.send({ id: key, op: 'set', key: `/k/${key}`, value });
-    for (let key = 0; key < 2_000; key += 1) await client.readLine();
-    const { term } = await sendRequest(leader, { op: 'status' });
-    client.socket.pause();
-    for (let id = 0; id < 500; id += 1) client.send({ id, op: 'list', values: true, limit: 10_000 });
-    for (let ping = 0; ping < 20; ping += 1)
-      expect((await sendRequest(leader, { op: 'ping' })).ok).to.equal(true);
-    await eventually('time passes', async () => (await sendRequest(leader, { op: 'get', key: '/k/1' })).ok);
-    expect(await sendRequest(leader, { op: 'status' })).to.include({ role: 'leader', term });
-    client.reset();
-  });
+  long.it(
+    'a leader keeps its leadership while a client floods it with list requests and reads no replies',
+    async () => {
+      const client = await LineClient.connect(cluster.node(leader).address);
+      const value = 'x'.repeat(500);
+      for (let key = 0; key < 2_000; key += 1) client.send({ id: key, op: 'set', key: `/k/${key}`, value });
+      for (let key = 0; key < 2_000; key += 1) await client.readLine();
+      const { term } = await sendRequest(leader, { op: 'status' });
+      client.socket.pause();
+      for (let id = 0; id < 500; id += 1) client.send({ id, op: 'list', values: true, limit: 10_000 });
+      for (let ping = 0; ping < 20; ping += 1)
+        expect((await sendRequest(leader, { op: 'ping' })).ok).to.equal(true);
+      await eventually('time passes', async () => (await sendRequest(leader, { op: 'get', key: '/k/1' })).ok);
+      expect(await sendRequest(leader, { op: 'status' })).to.include({ role: 'leader', term });
+      client.reset();
+    },
+  );
 });

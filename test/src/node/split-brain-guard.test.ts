@@ -92,7 +92,7 @@ describe('a node that another cluster claims as its member', () => {
       expect(outcomeIn(inputs)).to.equal(outcome);
     });
 
-  it('a directory from 0.3.0 never counts as the newer one, so an upgrade stops no node', () => {
+  it('a data directory from 0.3.0 never counts as newer, so an upgrade fences no node', () => {
     expect(isNewerInstance('ffffffffffffffff', '0000000000000000')).to.equal(false);
   });
 });

@@ -122,48 +122,51 @@ describe('an initial member that loses its disk, on real processes', function ()
     );
   }
 
-  long.it('a second cluster stops at the first contact, permanently, and keeps its files', async () => {
-    await form();
-    const founder = await splitBrain();
-    const watcher = await LineClient.connect(addressOf('n1'));
-    watcher.send({ op: 'watch', key: '/lock' });
-    await watcher.readLine(20_000);
-    const segments = readdirSync(join(root, 'n1', 'log'));
-    // With their usual flags, the members ask the second cluster whether they still belong to it.
-    await Promise.all([start('n2'), start('n3')]);
-    await waitUntilStopped('n1');
-    await eventually(
-      'the watch is cancelled',
-      async () => 'closed' in JSON.parse(await watcher.readLine(20_000)),
-    );
-    await watcher.close();
-    await eventually('n1 logs what to do', () =>
-      /n1 has stopped serving.*remove-node n1/.test(founder.errors),
-    );
-    expect(await holderAt('n2')).to.equal('A');
+  long.it(
+    'a second cluster stops permanently at first contact with the original, and keeps its files',
+    async () => {
+      await form();
+      const founder = await splitBrain();
+      const watcher = await LineClient.connect(addressOf('n1'));
+      watcher.send({ op: 'watch', key: '/lock' });
+      await watcher.readLine(20_000);
+      const segments = readdirSync(join(root, 'n1', 'log'));
+      // With their usual flags, the members ask the second cluster whether they still belong to it.
+      await Promise.all([start('n2'), start('n3')]);
+      await waitUntilStopped('n1');
+      await eventually(
+        'the watch is cancelled',
+        async () => 'closed' in JSON.parse(await watcher.readLine(20_000)),
+      );
+      await watcher.close();
+      await eventually('n1 logs what to do', () =>
+        /n1 has stopped serving.*remove-node n1/.test(founder.errors),
+      );
+      expect(await holderAt('n2')).to.equal('A');
 
-    await kill(...IDS);
-    await start('n1');
-    expect((await statusOf('n1')).notice).to.match(/^n1 has stopped serving/);
-    const init = { op: 'init', nodes: { n1: addressOf('n1') }, force: true };
-    for (const request of [{ op: 'get', key: '/lock', read: 'stale' }, init])
-      expect(await sendRequest('n1', request)).to.include({ ok: false });
-    expect(readdirSync(join(root, 'n1', 'log'))).to.deep.equal(segments);
+      await kill(...IDS);
+      await start('n1');
+      expect((await statusOf('n1')).notice).to.match(/^n1 has stopped serving/);
+      const init = { op: 'init', nodes: { n1: addressOf('n1') }, force: true };
+      for (const request of [{ op: 'get', key: '/lock', read: 'stale' }, init])
+        expect(await sendRequest('n1', request)).to.include({ ok: false });
+      expect(readdirSync(join(root, 'n1', 'log'))).to.deep.equal(segments);
 
-    // The operator chooses the second cluster. A member of the first cannot stop it again.
-    await kill('n1');
-    const recovered = await raftline(['recover', '--data', join(root, 'n1'), '--survivor', '--yes']);
-    expect(recovered.status, recovered.err).to.equal(0);
-    await start('n1');
-    await Promise.all([start('n2', []), start('n3', [])]);
-    expect(await holderAt('n2')).to.equal('A');
-    await eventually('n1 reports the first cluster', async () =>
-      /n2 at \S+ runs another cluster/.test((await statusOf('n1')).notice),
-    );
-    expect(await holderAt('n1')).to.equal('B');
-  });
+      // The operator chooses the second cluster. A member of the first cannot stop it again.
+      await kill('n1');
+      const recovered = await raftline(['recover', '--data', join(root, 'n1'), '--survivor', '--yes']);
+      expect(recovered.status, recovered.err).to.equal(0);
+      await start('n1');
+      await Promise.all([start('n2', []), start('n3', [])]);
+      expect(await holderAt('n2')).to.equal('A');
+      await eventually('n1 reports the first cluster', async () =>
+        /n2 at \S+ runs another cluster/.test((await statusOf('n1')).notice),
+      );
+      expect(await holderAt('n1')).to.equal('B');
+    },
+  );
 
-  long.it('only a peer that knows the secret can stop a node', async () => {
+  long.it('only a peer that knows the secret can fence a node', async () => {
     const secretFlags = (letter: string): string[] => {
       const file = join(root, `secret-${letter}`);
       writeFileSync(file, letter.repeat(32), { mode: 0o600 });
@@ -183,15 +186,18 @@ describe('an initial member that loses its disk, on real processes', function ()
     await waitUntilStopped('n1');
   });
 
-  long.it('the original disk restores the initial member after a second cluster was stopped', async () => {
-    await form();
-    await kill(...IDS);
-    await start('n1', defaultFlags('n1'), 'not-mounted');
-    await lock('n1', 'B');
-    await start('n2');
-    await waitUntilStopped('n1');
-    await kill('n1');
-    await start('n1');
-    expect(await holderAt('n1')).to.equal('A');
-  });
+  long.it(
+    'an initial member that started a second cluster recovers when its original disk is restored',
+    async () => {
+      await form();
+      await kill(...IDS);
+      await start('n1', defaultFlags('n1'), 'not-mounted');
+      await lock('n1', 'B');
+      await start('n2');
+      await waitUntilStopped('n1');
+      await kill('n1');
+      await start('n1');
+      expect(await holderAt('n1')).to.equal('A');
+    },
+  );
 });

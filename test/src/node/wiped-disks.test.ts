@@ -209,7 +209,7 @@ for (const [method, form] of Object.entries(BOOTSTRAP_METHODS)) {
       const hasSoleFounder = method === '--join' || method === 'recover';
 
       if (survivors.length === 0) {
-        it('with all disks wiped, the nodes wait or form one new cluster, which has another origin', async () => {
+        it('with all disks wiped, the nodes wait or form a single new cluster with a new origin id', async () => {
           deployment.wipe(...wiped);
           await deployment.start(...wiped);
           const shouldWait = method === 'init' || method === 'discovery';

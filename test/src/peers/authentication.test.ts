@@ -55,7 +55,7 @@ describe('peer authentication', () => {
     return reply;
   }
 
-  it('a secret file may have several secrets: the first one signs, and all are accepted', () => {
+  it('a secret file may hold several secrets: the first is used for signing, and all are accepted', () => {
     const [old, oldAndNew, next] = ['old', 'both', 'next'].map(name => certificates.path(name)) as [
       string,
       string,
@@ -77,7 +77,7 @@ describe('peer authentication', () => {
     );
   });
 
-  it('a secret is the same in any encoding and with any line ends, and comments are ignored', () => {
+  it('a secret is independent of the file’s encoding, line endings and comments', () => {
     const text = `# of this cluster since March\n${SECRET}\n`;
     const variants = [
       `\ufeff${text}`,
@@ -259,7 +259,7 @@ describe('peer authentication', () => {
 
         if (transport === 'grpc') return;
 
-        it('a handshake without the secret, a replayed one and one from another cluster are rejected', async () => {
+        it('a handshake is rejected if it lacks the secret, is replayed, or comes from another cluster', async () => {
           const { cluster: name } = await cluster.status('n1');
           const nonce = 'a nonce of the caller';
           const hello = { op: 'peer', protocol: 1, cluster: name, from: 'n2', to: 'n1', level: 99, nonce };

@@ -22,14 +22,14 @@ describe('the peer message codec', () => {
     expect(raftCodec.decode({ ...INSTALL, piece: 5 }, ['a'])).to.deep.equal({ ...INSTALL, piece: ['a'] });
   });
 
-  it('a line that is not the valid record of the expected entry is rejected', () => {
+  it('a line that is not a valid record of the expected entry is rejected', () => {
     const validRecord = encodeRecord([1, 1, { op: 'no-op' }]);
     expect(raftCodec.decode(APPEND, [validRecord])).to.have.nested.property('entries[0].index', 1);
     for (const line of [validRecord.replace('no-op', 'no-oq'), encodeRecord([2, 1, null]), '', '{}'])
       expect(() => raftCodec.decode(APPEND, [line]), line).to.throw('corrupt or out-of-order');
   });
 
-  it('long entries are written as bytes, and arrive like others', () => {
+  it('large entries are encoded as raw bytes, and decode like any other entry', () => {
     const entries = ['é'.repeat(3_000), '', 'a'.repeat(3_000)].map((text, index) => ({
       ...entry(index + 1, 1, text),
       size: text.length,

@@ -71,7 +71,7 @@ describe('stage 8: the first handshake between two nodes', () => {
     ['the disk is full', 'NO_SPACE'],
     ['no file descriptor is free', 'BUSY'],
   ] as const) {
-    it(`a handshake is rejected temporarily when ${description}, and accepted once the id of the other node is on disk`, () => {
+    it(`a handshake is rejected temporarily when ${description}, and accepted once the peer’s id is persisted`, () => {
       bootstrap();
       const cluster = node.status.cluster ?? '';
       cause[description]();
@@ -96,7 +96,7 @@ describe('stage 8: the first handshake between two nodes', () => {
     });
   }
 
-  it('status reports a full disk for as long as it is full', async () => {
+  it('status reports a full disk until space is freed', async () => {
     node.startCluster([{ id: 'n1', address: '127.0.0.1:7001' }]);
     expect(node.status.notice).to.equal(undefined);
     disk.freeBytes = 0; // it has yet to vote for itself

@@ -27,7 +27,7 @@ describe('requests that were forwarded to this node', () => {
   const forward = (number: number, timeoutMs: number, request: object = { op: 'get', key: '/a' }) =>
     forwarding.step('n2', { type: 'forward', number, patience: timeoutMs, request } as ForwardMessage);
 
-  it('a forwarded request is pending until it is answered, and a node that stops waits for it', () => {
+  it('a forwarded request is pending until its reply is sent, and a shutdown waits for it', () => {
     expect(forwarding.hasPendingReplies).to.equal(false);
     forward(1, 10_000);
     forward(2, 10_000);

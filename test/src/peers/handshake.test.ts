@@ -44,7 +44,7 @@ describe('stage 8: handshakes between nodes', () => {
     });
   }
 
-  it('a handshake is accepted if it expects the data directory that is there, or none', () => {
+  it('a handshake is accepted if it expects this node’s data directory id, or no id', () => {
     expect(targetMismatch({ ...hello, expects: 'own' }, localNode())).to.equal(undefined);
     expect(targetMismatch(hello, localNode())).to.equal(undefined);
   });
@@ -69,13 +69,13 @@ describe('stage 8: handshakes between nodes', () => {
     );
   });
 
-  it('a handshake from a node without members is accepted, since that node may be a new learner', () => {
+  it('a handshake from a node without a configuration is accepted, since it may be a new learner', () => {
     expect(targetMismatch({ ...hello, member: 0 }, localNode({ instances: { n1: 'own' } }))).to.equal(
       undefined,
     );
   });
 
-  it('a removed node is notified of its removal, unless it may know a later configuration', () => {
+  it('a removed node is notified of its removal, unless it may have a newer configuration', () => {
     expect(membershipMismatch({ from: 'n4', member: 20 }, localNode())).to.include({
       removed: true,
       retry: false,
@@ -129,12 +129,12 @@ describe('stage 8: handshakes between nodes', () => {
       .and.to.contain('if no leader is left, see raftline recover');
   });
 
-  it('a new data directory is accepted from a node that has a later configuration', () => {
+  it('a peer with a new data directory is accepted if it has a newer configuration', () => {
     expect(directoryMismatch({ from: 'n3', instance: 'anew', member: 21 }, localNode())).to.equal(undefined);
   });
 
   for (const name of ['constructor', '__proto__']) {
-    it(`a node may be called ${name}`, () => {
+    it(`${name} is a usable node id`, () => {
       const local = { ...localNode(), id: name };
       expect(targetMismatch({ ...hello, to: name, member: 3 }, local)).to.equal(undefined);
       const knownInstances = new Map<string, string>();
@@ -157,7 +157,7 @@ describe('stage 8: handshakes between nodes', () => {
     });
   }
 
-  it('a handshake names the expected data directory, as last reported or as in the configuration', () => {
+  it('a handshake carries the peer’s expected data directory id, as last reported or as configured', () => {
     const fixed = { ...hello, from: 'n1', to: 'n3' };
     const { membershipView } = localNode();
     expect(

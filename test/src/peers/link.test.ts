@@ -208,7 +208,7 @@ describe('the send queue of a peer', () => {
     expect(writes[4]).to.deep.equal(['commit 5']);
   });
 
-  it('entries that wait for a connection count as queued, so that their loss is noticed', () => {
+  it('entries sent before the connection opens count as queued, so that their loss is detected', () => {
     const outbox = new Outbox(({ text = '' }) => text);
     expect(outbox.isEmpty).to.equal(true);
     outbox.send(frame('a request'));
@@ -216,7 +216,7 @@ describe('the send queue of a peer', () => {
     expect(outbox.isEmpty).to.equal(false);
   });
 
-  it('messages that have waited for a connection are sent in writes no larger than later ones', () => {
+  it('the backlog from before the connection opened is flushed in writes of the usual maximum size', () => {
     const outbox = new Outbox(({ text = '' }) => text);
     for (let count = 0; count < 12; count += 1) outbox.send(frame('x'.repeat(500_000)));
     const sizes: number[] = [];

@@ -57,7 +57,7 @@ describe('stage 8: connections from nodes that were added again', () => {
     expect(node.isClosed()).to.equal(true);
   });
 
-  it('a connection from a new data directory is accepted before its log entry has arrived', () => {
+  it('a connection from a new data directory is accepted before the configuration entry for it arrives', () => {
     let directoryId = 'earlier';
     const node = peersWithLog({ directoryIdOf: () => directoryId });
     node.say('first');
@@ -66,7 +66,7 @@ describe('stage 8: connections from nodes that were added again', () => {
     expect(node.heard).to.deep.equal(['first', 'second']);
   });
 
-  it('a connection reports the data directory of its node until the node is added with another one', () => {
+  it('a connection reports its peer’s data directory id until the peer is re-added with a new id', () => {
     let directoryId: string | undefined;
     const membershipView = (): MembershipView => ({
       address: '127.0.0.1:7001',

@@ -87,7 +87,7 @@ describe('backups of a real cluster', function () {
     rmSync(directory, { recursive: true, force: true });
   });
 
-  long.it('a backup shows the store as of one revision, from any node, while others write', async () => {
+  long.it('a backup from any node is consistent at one revision, despite concurrent writes', async () => {
     const client = connectWithLongTimeout(cluster.addresses);
     let isDone = false;
     const writeLoop = (async () => {
@@ -148,7 +148,7 @@ describe('backups of a real cluster', function () {
   });
 
   long.it(
-    'a backup goes to the next address if a node is down, and leaves no file if none responds',
+    'backup tries the next address if a node is down, and leaves no file if no node responds',
     async () => {
       const file = join(directory, 'second.ndjson');
       const result = await raftline([

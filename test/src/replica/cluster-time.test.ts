@@ -25,7 +25,7 @@ class TestLeaderClock {
 }
 
 describe('cluster time', () => {
-  it('a fast clock at a follower does not put cluster time ahead when that node leads', () => {
+  it('a follower’s fast clock does not advance cluster time when that follower becomes leader', () => {
     const follower = new TestLeaderClock();
     for (let second = 1; second <= 1_000; second += 1) {
       follower.clock = second * 1_010;
@@ -37,7 +37,7 @@ describe('cluster time', () => {
     expect(follower.time.now()).to.equal(1_000_500);
   });
 
-  it('a new leader continues cluster time from the last message of the previous one', () => {
+  it('a new leader continues cluster time from the previous leader’s last message', () => {
     const follower = new TestLeaderClock();
     follower.clock = 5_000;
     follower.time.onTimeApplied(1, 90_000);
@@ -111,7 +111,7 @@ describe('cluster time', () => {
     }
   });
 
-  it('a lease expires even if its leader is slow all the time', () => {
+  it('a lease expires even if the leader is constantly slow', () => {
     const store = new Store();
     store.leases.grant(10, 0);
     const leader = new TestLeaderClock(store);

@@ -97,7 +97,7 @@ class Members {
   }
 }
 
-describe('comparing the states of members after the same entry', () => {
+describe('comparing members’ state hashes at the same log index', () => {
   it('members with equal states continue', () => {
     const members = new Members({ n1: 'A', n2: 'A', n3: 'A', n4: undefined }, ['n3']);
     expect(members.pass(20).stopped).to.deep.equal({});
@@ -116,13 +116,13 @@ describe('comparing the states of members after the same entry', () => {
     expect(members.pass(2).stopped).to.deep.equal({ n2: 'outvoted', n3: 'outvoted' });
   });
 
-  it('without a majority for one state, a node stops only after more replies, and may start again', () => {
+  it('if no state has a majority, a node waits for more replies before it stops, and may restart', () => {
     const members = new Members({ n1: 'A', n2: 'B', n3: undefined });
     expect(members.pass(4).stopped).to.deep.equal({});
     expect(members.pass(4).stopped).to.deep.equal({ n2: 'undecided' });
   });
 
-  it('while too few voters respond for a majority, the smaller group stops', () => {
+  it('if too few voters respond to form a majority, the smaller group of matching states stops', () => {
     const members = new Members({ n1: 'A', n2: 'B', n3: 'B', n4: undefined, n5: undefined });
     expect(members.pass(8).stopped).to.deep.equal({ n1: 'undecided' });
   });
@@ -131,7 +131,7 @@ describe('comparing the states of members after the same entry', () => {
     expect(new Members({ n1: 'A', n2: 'B' }).pass(2).stopped).to.deep.equal({ n2: 'undecided' });
   });
 
-  it('states are compared only after the same entry, even if one member is behind or ahead', () => {
+  it('states are compared only at the same log index, even if a member is behind or ahead', () => {
     const members = new Members({ n1: 'B', n2: 'B', n3: 'A' });
     const [, , lateMember] = members.all;
     if (lateMember === undefined) return;

@@ -107,7 +107,7 @@ class SingleNode {
   }
 }
 
-describe('a new leader whose first entry is slow', () => {
+describe('a new leader whose first entry is slow to commit', () => {
   it('a write that has timed out before the first commit of a new leader is not executed', () => {
     const node = new SingleNode();
     node.elect();

@@ -4,7 +4,7 @@ import type { Core } from '../../../src/raft/core.ts';
 import { State } from '../../../src/raft/state.ts';
 import { ClusterOrigin } from '../../../src/replica/origin.ts';
 
-describe('the origin of a cluster', () => {
+describe('the origin id of a cluster', () => {
   const nodes = { n1: 'n1:7001', n2: 'n2:7001' };
   const configuration = configurationOf({ nodes, voters: ['n1'] });
   const marked = configurationOf({ nodes, voters: ['n1'], origin: 'first' });
@@ -33,15 +33,15 @@ describe('the origin of a cluster', () => {
     return result;
   }
 
-  it('a cluster without an origin gets a random one', () => {
+  it('a cluster without an origin id is assigned a random id', () => {
     expect(configurationAfter(configuration)).to.deep.equal({ ...configuration, origin: '8000000080000000' });
   });
 
-  it('an existing origin does not change', () => {
+  it('an existing origin id never changes', () => {
     expect(configurationAfter(configuration, marked)).to.equal(undefined);
   });
 
-  it('an origin that a leader of an older version has left out is restored', () => {
+  it('an origin id dropped by a leader of an older version is restored', () => {
     expect(configurationAfter(marked, configuration)).to.deep.equal(marked);
   });
 });

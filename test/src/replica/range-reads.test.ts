@@ -69,7 +69,7 @@ describe('expensive reads', () => {
   };
 
   for (const [kind, request] of Object.entries(requests)) {
-    it(`a long ${kind} range yields to the event loop, and ignores the writes that happen meanwhile`, () => {
+    it(`a slow ${kind} range read yields to the event loop, and does not see concurrent writes`, () => {
       const node = new Node();
       const expected = readStore(node.store, request);
       node.read(request);
@@ -81,7 +81,7 @@ describe('expensive reads', () => {
     });
   }
 
-  it('a long range is dropped after its deadline, and fails when the node shuts down', () => {
+  it('a slow range read is dropped at its deadline, and fails on shutdown', () => {
     const node = new Node();
     node.read({ ...ALL, by: 'mod' }, 5);
     node.runLoop();
@@ -90,7 +90,7 @@ describe('expensive reads', () => {
     expect(node.replies.map(reply => reply.ok || reply.error.code)).to.deep.equal(['SHUTTING_DOWN']);
   });
 
-  it('long ranges are scheduled round-robin between clients', () => {
+  it('slow range reads are scheduled round-robin between clients', () => {
     const node = new Node(0);
     const [first, second] = [{ isClosed: false }, { isClosed: false }];
     for (const limit of [1, 2, 3]) node.sort(first, limit);

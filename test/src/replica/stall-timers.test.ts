@@ -18,19 +18,19 @@ function isStuckAfter(offsets: readonly number[]): boolean {
   return timer.isStuck;
 }
 
-describe('the progress of a snapshot', () => {
-  it('a transfer that starts over once still makes progress', () => {
+describe('stall detection for snapshot transfers', () => {
+  it('a snapshot transfer that restarts once is not considered stuck', () => {
     expect(isStuckAfter([10, 90, 0, 10, 20, 30, 40, 50, 60, 70])).to.equal(false);
   });
 
-  it('a transfer that starts over repeatedly is stuck, until it passes its previous offset', () => {
+  it('a snapshot transfer that keeps restarting is stuck until it passes its highest previous offset', () => {
     const attempts = Array.from({ length: 6 }, () => [0, 10, 20]).flat();
     expect(isStuckAfter(attempts)).to.equal(true);
     expect(isStuckAfter([...attempts, 30])).to.equal(false);
   });
 });
 
-describe('the progress of the state machine', () => {
+describe('stall detection for the state machine', () => {
   /** A node with 100 committed entries, and a function that lets time pass while it applies some each second. */
   function nodeWithBacklog(role: State['role']) {
     const entries = Array.from({ length: 100 }, (_, index) => {

@@ -196,7 +196,7 @@ describe('watches of real nodes under load', function () {
   }
 
   long.it(
-    'a prefix removal that is larger than the history arrives as one revision on every protocol',
+    'a prefix removal that exceeds the history limit arrives as one revision on every protocol',
     async () => {
       const { leader, addressesOf } = await start(1, '--history-size', '500000');
       const client = await LineClient.connect(addressesOf(leader).lines);

@@ -202,7 +202,7 @@ describe('watches', () => {
       }),
   );
 
-  it('the JSON text of an event is created once for all watches', () => {
+  it('an event is serialised to JSON once for all watches', () => {
     const fixture = new WatchFixture();
     let written = 0;
     const value = {
@@ -239,7 +239,7 @@ describe('watches', () => {
     expect(process.memoryUsage().heapUsed - before).to.be.lessThan(256 * 1_048_576);
   });
 
-  it('sending to many watches is split into slices of a few milliseconds', () => {
+  it('dispatch to many watches is split into time slices of a few milliseconds', () => {
     const fixture = new WatchFixture();
     const readers = Array.from({ length: 200 }, () => new Reader());
     for (const reader of readers) fixture.request(reader, watchAll);
@@ -250,7 +250,7 @@ describe('watches', () => {
     for (const { revs } of readers) expect(revs).to.deep.equal([1]);
   });
 
-  it('a removal of many keys is one revision for a watch, even beyond the limit of the history', () => {
+  it('a watch gets a bulk removal as one revision, even if it exceeds the history limit', () => {
     const fixture = new WatchFixture({ revisions: 1_000, characters: 200_000 });
     const [allKeys, prefix, lateReader] = [new Reader(), new Reader(), new Reader(1)];
     for (let n = 0; n < 5_000; n += 1) apply(fixture.store, { op: 'set', key: `/big/${n}`, value: 'x' });
@@ -273,7 +273,7 @@ describe('watches', () => {
     expect(fixture.store.history.characters).to.be.at.most(200_000);
   });
 
-  it('watches that resume together before a large removal share its text', () => {
+  it('watches that replay the same bulk removal share one serialised copy', () => {
     const fixture = new WatchFixture();
     for (let n = 0; n < 5_000; n += 1) apply(fixture.store, { op: 'set', key: `/big/${n}`, value: 'x' });
     fixture.do({ op: 'remove', prefix: '/big/' });
@@ -416,7 +416,7 @@ describe('watches', () => {
     expect(fixture.request(reader, { ...watchAll, from: 41 }).ok).to.equal(true);
   });
 
-  it('a watch gets all revisions of one event-loop iteration, even beyond the limit of the history', () => {
+  it('a watch gets every revision applied in one event-loop iteration, even beyond the history limit', () => {
     const fixture = new WatchFixture({ revisions: 100, characters: 1_000_000 });
     const reader = new Reader();
     fixture.request(reader, watchAll);
@@ -598,7 +598,7 @@ describe('watches', () => {
   });
 });
 
-describe('watches whose clients encode a large revision in steps', () => {
+describe('incremental encoding of a large revision for watches', () => {
   const KEYS = 20_001;
   const REMOVAL = KEYS + 1;
   const STEPS = 3;
@@ -630,7 +630,7 @@ describe('watches whose clients encode a large revision in steps', () => {
     return { scene: fixture, steps, readers };
   }
 
-  it('replaying watches encode one after the other', () => {
+  it('watches that replay a large revision encode it one at a time', () => {
     const { scene, steps, readers } = watchRemoval(true);
     scene.manualClock.run();
     expect(steps).to.have.length(3 * STEPS);
@@ -638,7 +638,7 @@ describe('watches whose clients encode a large revision in steps', () => {
     expect(readers.map(({ revs }) => revs)).to.deep.equal(Array(3).fill([REMOVAL]));
   });
 
-  it('a client that disconnects or fills up while it encodes does not block the others', () => {
+  it('a client that disconnects or hits backpressure during encoding does not block other watches', () => {
     const { scene, readers } = watchRemoval(false, (reader, index) => {
       if (index === 0) reader.leave();
       if (index === 1) reader.capacity = 0;
@@ -647,7 +647,7 @@ describe('watches whose clients encode a large revision in steps', () => {
     expect(readers.map(({ revs }) => revs)).to.deep.equal([[], [REMOVAL], [REMOVAL]]);
   });
 
-  it('applying does not wait for the encoding, and later revisions follow in order', () => {
+  it('entries are applied while a revision is being encoded, and later revisions follow in order', () => {
     const { scene, steps, readers } = watchRemoval(false);
     scene.set('/after', 'x'.repeat(300_000));
     expect([scene.watches.dispatchBeforeApply(), steps]).to.deep.equal([true, []]);
@@ -723,7 +723,7 @@ long.describe('watches of a saturated node', () => {
     return fixture;
   }
 
-  it('applying waits for dispatch by bytes, so events never pile up', () => {
+  it('applying entries waits once too many event bytes are undispatched, so events never pile up', () => {
     const reader = new TimedReader(0);
     const fixture = fixtureWith([reader]);
     reader.capacity = Number.POSITIVE_INFINITY;
@@ -745,7 +745,7 @@ long.describe('watches of a saturated node', () => {
     expect(prompt.received).to.deep.equal(Array.from({ length: 600 }, (_, index) => index + 1));
   });
 
-  it('a client that does not read causes no pause, and the history stays bounded', () => {
+  it('a client that never reads does not pause the state machine, and the history stays bounded', () => {
     const nonReader = new TimedReader(Number.POSITIVE_INFINITY);
     const fixture = fixtureWith([nonReader]);
     const { pausedMs, maxCharacters } = saturate(fixture, [nonReader], 600);
@@ -757,14 +757,14 @@ long.describe('watches of a saturated node', () => {
     expect(fixture.store.history.characters).to.be.at.most(HISTORY.characters);
   });
 
-  it('a client that stops reading causes at most one short pause', () => {
+  it('a client that stops reading pauses the state machine at most once, briefly', () => {
     const reader = new TimedReader(1);
     const fixture = fixtureWith([reader]);
     saturate(fixture, [reader], 100);
     expect(saturate(fixture, [], 400).pausedMs).to.be.within(1, MAX_PAUSE_MS + 1);
   });
 
-  it('a slow client causes few pauses, and ends with SLOW_CONSUMER', () => {
+  it('a slow client rarely pauses the state machine, and its watch ends with SLOW_CONSUMER', () => {
     const slow = new TimedReader(100);
     const fixture = fixtureWith([slow]);
     const { pausedMs } = saturate(fixture, [slow], 600);
@@ -772,7 +772,7 @@ long.describe('watches of a saturated node', () => {
     expect(slow.closed).to.include({ code: 'SLOW_CONSUMER' });
   });
 
-  it('however many clients are behind, the node applies 4 MB a second', () => {
+  it('the node applies at least 4 MB per second, however many watchers lag', () => {
     const readers = Array.from({ length: 20 }, (_, index) => new TimedReader(6 + index / 4));
     const fixture = fixtureWith(readers);
     const { pausedMs } = saturate(fixture, readers, 200);
@@ -780,7 +780,7 @@ long.describe('watches of a saturated node', () => {
   });
 
   for (const waiter of ['a write at the leader', 'a read at a follower']) {
-    it(`pauses hold back ${waiter} only for a limited time`, () => {
+    it(`pauses for slow watchers delay ${waiter} only for a limited time`, () => {
       const reader = new TimedReader(2.5);
       const fixture = fixtureWith([reader]);
       if (waiter.includes('leader')) fixture.core.state.role = 'leader';
@@ -790,7 +790,7 @@ long.describe('watches of a saturated node', () => {
     });
   }
 
-  it('a follower catches up at the pace of its watcher, while no request waits', () => {
+  it('a follower catches up at its watcher’s pace as long as no request is waiting', () => {
     const reader = new TimedReader(2.5);
     const fixture = fixtureWith([reader]);
     saturate(fixture, [reader], 1_000, 1_000);
@@ -798,7 +798,7 @@ long.describe('watches of a saturated node', () => {
     expect(reader.received.length).to.be.greaterThan(950);
   });
 
-  it('a follower does not fall further and further behind the leader for a watcher', () => {
+  it('a slow watcher cannot make a follower’s lag grow without bound', () => {
     const pacing = new WatchPacing();
     const pausesAt = (step: number) =>
       pacing.pause(
@@ -809,7 +809,7 @@ long.describe('watches of a saturated node', () => {
     expect([0, 1, 2, 3].map(pausesAt)).to.deep.equal([true, true, false, false]);
   });
 
-  it('the watches of one connection share its capacity', () => {
+  it('the watches of one connection share that connection’s send capacity', () => {
     const fixture = new WatchFixture();
     const reader = new Reader(0);
     for (let count = 0; count < 2; count += 1) fixture.request(reader, watchAll);
@@ -856,7 +856,7 @@ describe('finding the watches of a changed key', () => {
     expect(affectedGroups(groups, events).concerned.size).to.equal(0);
   });
 
-  it('the search is split into short steps, however many prefixes are watched', () => {
+  it('the watch lookup runs in short steps, however many prefixes are watched', () => {
     const groups = new WatchGroups();
     for (let length = 0; length < 1_000; length += 1)
       groups.getOrCreate({ key: undefined, prefix: `${'a'.repeat(length)}b`, prev: false });

@@ -37,7 +37,7 @@ function setUp() {
 }
 
 describe('writes that a follower forwards', () => {
-  it('a pipeline keeps its order when a write of another client waits for a leader', () => {
+  it('pipelined writes keep their order while another client’s write waits for a leader', () => {
     const { state, writes, inFlight, submit, rejectAsDeposed } = setUp();
     const pipeline = { rev: 0 };
     submit('/other');
@@ -51,7 +51,7 @@ describe('writes that a follower forwards', () => {
     expect([...inFlight.keys()]).to.deep.equal(['/other', '/first', '/second']);
   });
 
-  it('a pipeline keeps its order when the leader steps down with writes that are not in its log yet', () => {
+  it('pipelined writes keep their order when the leader steps down before appending them', () => {
     const { state, writes, inFlight, submit } = setUp();
     const pipeline = { rev: 0 };
     Object.assign(state, { role: 'leader', leader: 'n1' });

@@ -56,7 +56,7 @@ describe('the time and author of a revision', () => {
     return reader.finish();
   }
 
-  it('the history has the time and the user of each revision, and nothing of what an earlier version wrote', () => {
+  it('the history records each revision’s time and user, except for writes by earlier versions', () => {
     const store = storeWithHistory();
     expect(attributions(store)).to.deep.equal(EXPECTED);
     expect(attributions(new Store(store)), 'a copy').to.deep.equal(EXPECTED);
@@ -111,7 +111,7 @@ describe('the time and author of a revision', () => {
     },
   );
 
-  it('the time and the user of a write have no effect on the hash of the state, or on a repeated write', () => {
+  it('a write’s timestamp and user affect neither the state hash nor retry deduplication', () => {
     const [first, other] = [new Store(), new Store()];
     const set = { op: 'set', key: '/a', value: 'x', session: 1, seq: 1, at: 2_000 } as const;
     for (const store of [first, other]) apply(store, { op: 'session', at: 1_000 });
@@ -161,7 +161,7 @@ describe('the user of a write, from the client to the history', function () {
     await client.close();
   }
 
-  it('a write has the user of its connection, whichever node received it', async () => {
+  it('a write is attributed to its connection’s user, whichever node received it', async () => {
     await cluster.request(leader, { op: 'set-user', user: 'ann', hash: cheapHash('ann'), all: true });
     const login = { op: 'auth', user: 'ann', password: 'ann' };
     const set = { op: 'set', key: '/a', value: 'x' };
@@ -204,7 +204,7 @@ describe('the user of a write, from the client to the history', function () {
     await app.close();
   });
 
-  it('raftline history shows the time in local time and the user, in a pipe only with --who', async () => {
+  it('raftline history shows the local time and the user, but in piped output only with --who', async () => {
     await requestAs(leader, 'app', { op: 'set', key: '/told', value: 'x' }, { op: 'remove', key: '/told' });
     const tls = ['--tls-ca', 'ca.crt', '--tls-cert', 'app.crt', '--tls-key', 'app.key'];
     const flags = tls.map(word => (word.startsWith('--') ? word : certificates.path(word)));

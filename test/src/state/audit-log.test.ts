@@ -33,7 +33,7 @@ describe('the audit log of permission changes', () => {
     });
   }
 
-  it('the log keeps the latest 1,000 records, or fewer if they are long', () => {
+  it('the audit log keeps the latest 1,000 records, or fewer if they are large', () => {
     const retentionOf = (description: string | undefined) => {
       const notes = Array.from(
         { length: 1_200 },
@@ -45,7 +45,7 @@ describe('the audit log of permission changes', () => {
     expect([retentionOf(undefined), retentionOf('x'.repeat(124))]).to.deep.equal([1_000, 480]);
   });
 
-  it('rejected logins of one user are merged for less than a minute', () => {
+  it('a user’s rejected logins are merged into one record for a minute after the first', () => {
     const attempts: [user: string, date: number | undefined][] = [
       ['ann', 1_000_000],
       ['', 1_000_001],
@@ -68,7 +68,7 @@ describe('the audit log of permission changes', () => {
     ]);
   });
 
-  it('records are ordered by revision and date, and move with the revisions of a restored cluster', () => {
+  it('audit records are ordered by revision and date, and their revisions are rebased on restore', () => {
     const recordAt = (rev: number, date: number) =>
       ({ rev, date, user: undefined, op: 'auth', name: 'n' }) as const;
     const log = new AccessLog(
@@ -140,7 +140,7 @@ describe('pagination of changes', () => {
     ]);
   });
 
-  it('a page ends before it exceeds a line, but has at least one change', () => {
+  it('a page stays within the maximum line length, but has at least one change', () => {
     const store = storeAfter(
       ...['/a', '/b', '/c'].map(key => set(key, 'x'.repeat(400_000))),
       set('/c', 'y'.repeat(900_000)),
@@ -154,7 +154,7 @@ describe('pagination of changes', () => {
     expect(pagesOf(store, { key: '/a' })).to.deep.equal(['1.32768', '']);
   });
 
-  it('an event has a lease, a time and a user only if there was one', () => {
+  it('an event omits its lease, time and user fields when they have no value', () => {
     const store = fill(storeAfter({ op: 'grant', ttl: 5, at: 0 }, set('/a')), 1, 'x', 1);
     const event = { type: 'set', value: 'x', version: 1, prev: null };
     expect(read(store, { op: 'changes' }).changes).to.deep.equal([

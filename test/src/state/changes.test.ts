@@ -50,7 +50,7 @@ const set = (key: string, value = 'x') => ({ op: 'set', key, value });
 const revs = (items: readonly Item[]) => items.map(({ rev }) => rev);
 
 describe('the list of changes', () => {
-  it('the list has each change of the keys, removals too, with its time and its previous value', () => {
+  it('the list includes every key change, removals too, with its time and previous value', () => {
     const timed = new TimedStore();
     timed.do(set('/a/1', 'old'), set('/b'), set('/a/1', 'new'), { op: 'remove', prefix: '/' });
     expect(timed.list({ prefix: '/a/' })).to.deep.equal([
@@ -85,7 +85,7 @@ describe('the list of changes', () => {
     ]);
   });
 
-  it('pages together have every change once, however small they are', () => {
+  it('pagination returns every change exactly once, at any page size', () => {
     const timed = new TimedStore();
     timed.do(
       // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
@@ -113,7 +113,7 @@ describe('the list of changes', () => {
     expect(revs(largeStore.list())).to.deep.equal([1, 2, 3, 4, 5]);
   });
 
-  it('users see changes of the keys that they may read, and only those with all permissions see changes of permissions', () => {
+  it('users see changes to keys they may read, and only users with all permissions see permission changes', () => {
     const timed = new TimedStore();
     timed.do(
       { op: 'set-role', role: 'web', read: ['/app/'] },

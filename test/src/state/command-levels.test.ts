@@ -13,8 +13,8 @@ import { Store } from '../../../src/state/store.ts';
 import type { WriteRequest } from '../../../src/wire/ops.ts';
 import { set, storeAfter, txn, write } from './stores.ts';
 
-describe('classifying the entries of the log', () => {
-  it('writes and the commands of the leader are for the state machine, and nothing else is', () => {
+describe('classifying log entries', () => {
+  it('only writes and the leader’s internal commands count as state machine commands', () => {
     const commands = ['set', 'time', 'refused', 'upgrade'].map(op => ({ op }));
     const others = [null, 'set', {}, { op: 'configure' }, { op: 'get' }];
     expect([...commands, ...others].filter(isCommand)).to.deep.equal(commands);
@@ -31,7 +31,7 @@ describe('classifying the entries of the log', () => {
     }
   });
 
-  it('a node reports whether the feature level, the command or a field is unknown to it', () => {
+  it('a node reports whether it is the feature level, the command or a field that it does not know', () => {
     const upgrade = (level: number) => ({ op: 'upgrade', level, version: '9.0.0' });
     expect(describeUnknownCommand(upgrade(MAX_FEATURE_LEVEL + 1))).to.include(
       'which raftline 9.0.0 supports',
@@ -45,7 +45,7 @@ describe('classifying the entries of the log', () => {
     );
   });
 
-  it('a held feature level lists the operations and fields that it rejects, without those of sessions', () => {
+  it('the features above a held level are listed as operations and fields, excluding session fields', () => {
     expect(featuresAboveLevel(MAX_FEATURE_LEVEL)).to.deep.equal([]);
     expect(featuresAboveLevel(2)).to.include('set-user');
     expect(featuresAboveLevel(3)).to.include('set-role limits').and.not.include('set-user');

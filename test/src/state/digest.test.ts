@@ -15,7 +15,7 @@ function hex(hash: Hash): string {
 }
 
 describe('the hash functions of the state', () => {
-  it('every hash function gives the result of release 0.3.0', () => {
+  it('every hash function gives the same result as in release 0.3.0', () => {
     const entry = { value: 'v', create: 2 ** 32 + 1, mod: 2 ** 33 + 2, version: 3 };
     const longValue = 'é😀x'.repeat(256);
     const hashes = [

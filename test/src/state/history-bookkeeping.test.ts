@@ -20,7 +20,7 @@ function extend(history: History, last: number): History {
 const sixtyRevisions = () => extend(new History({ revisions: 60, characters: 1_000_000 }), 100);
 
 describe('the bookkeeping of the history', () => {
-  it('the size after a revision is the sum of the retained later revisions', () => {
+  it('the history size after a given revision is the total size of the later retained revisions', () => {
     const history = sixtyRevisions();
     const sumAfter = (rev: number) => (100 * 101 - rev * (rev + 1)) / 2;
     for (let rev = 0; rev <= 140; rev += 1)
@@ -43,7 +43,7 @@ describe('the bookkeeping of the history', () => {
     expect(dates).to.deep.equal([undefined, undefined, 400, 410, 1_000, undefined, undefined]);
   });
 
-  it('a history that retains nothing still has the timestamp of its last revision', () => {
+  it('an empty history still has the timestamp of the last revision', () => {
     const emptied = new History(UNBOUNDED_HISTORY, sixtyRevisions());
     emptied.setWatchProgress(0);
     emptied.setBounds(NO_HISTORY);
@@ -55,7 +55,7 @@ describe('the bookkeeping of the history', () => {
     }
   });
 
-  it('a copy compacts exactly like its original', () => {
+  it('a copy of a history compacts exactly like the original', () => {
     const describeState = (history: History) => [
       history.compacted,
       history.inherited,

@@ -24,7 +24,7 @@ describe('the history of revisions', () => {
     }
   });
 
-  it('the history keeps a limited number of characters, and drops a revision that exceeds it alone', () => {
+  it('the history has a size limit in characters, and drops a single revision that exceeds the limit', () => {
     const history = new History({ revisions: 1_000, characters: 10_000 });
     for (let rev = 1; rev <= 100; rev += 1) history.add([event('/a', 'x'.repeat(900))]);
     expect(history.lastRev - history.compacted).to.be.within(9, 11);
@@ -34,7 +34,7 @@ describe('the history of revisions', () => {
     expect(history.at(102)?.[0]?.key).to.equal('/b');
   });
 
-  it('revisions that watches still need are kept up to twice the limit, plus one of any size', () => {
+  it('revisions that watches still need are retained up to twice the size limit, plus one oversized revision', () => {
     const history = new History({ revisions: 1_000, characters: 10_000 });
     history.add([event('/a')]);
     history.setWatchProgress(1);
@@ -48,7 +48,7 @@ describe('the history of revisions', () => {
     expect(history.lastRev - history.compacted).to.be.within(9, 11);
   });
 
-  it('a watch that is catching up extends both limits, but does not delay an explicit compaction', () => {
+  it('a watch that is catching up extends the count and size limits, but does not delay an explicit compaction', () => {
     const history = new History({ revisions: 10, characters: 10_000 });
     history.setWatchProgress(Number.POSITIVE_INFINITY, 0);
     for (let rev = 1; rev <= 25; rev += 1) history.add([event('/a')]);
@@ -59,7 +59,7 @@ describe('the history of revisions', () => {
     expect(history.compacted).to.equal(15);
   });
 
-  it('the latest revision is retained until it is dispatched, even after a larger one', () => {
+  it('the latest revision is retained until it is dispatched, even if it follows a larger revision', () => {
     const history = new History({ revisions: 10, characters: 10_000 });
     history.setWatchProgress(0);
     for (const size of [90_000, 50_000]) history.add([event('/a', 'x'.repeat(size))]);
@@ -79,7 +79,7 @@ describe('the history of revisions', () => {
     expect(apply(store, { op: 'compact', rev: 101 })).to.have.nested.property('error.code', 'FUTURE_REV');
   });
 
-  it('revisions younger than the configured time are kept beyond the limit on their number', () => {
+  it('revisions within the retention time are kept beyond the revision count limit', () => {
     const history = new History({ revisions: 50, characters: 100_000, time: 60_000 });
     for (let rev = 1; rev <= 500; rev += 1) history.add([event('/a')], rev * 1_000);
     expect(history.lastRev - history.compacted, 'whole pieces').to.be.within(60, 60 + 32);
@@ -91,7 +91,7 @@ describe('the history of revisions', () => {
     expect(history.lastRev - history.compacted).to.be.within(99, 105);
   });
 
-  it('a previous value counts towards the size only if no kept revision has it', () => {
+  it('a previous value counts towards the history size only if no retained revision holds it', () => {
     const value = 'x'.repeat(900);
     const entry = (mod: number) => ({ value, create: 1, mod, version: 1 });
     const history = new History({ revisions: 1_000, characters: 10_000 });

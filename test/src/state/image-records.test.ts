@@ -89,7 +89,7 @@ describe('malformed records of a snapshot', () => {
 });
 
 describe('the records of a snapshot', () => {
-  it('a snapshot at feature level 1 has no field that the first release lacks', () => {
+  it('a snapshot at feature level 1 contains only fields that the first release knows', () => {
     const store = write(new Store(), set('/a'), set('/a', 'y'));
     const records = [...serializeStore(store)];
     expect(records).to.deep.equal([
@@ -104,7 +104,7 @@ describe('the records of a snapshot', () => {
     expect([featureLevelOfImage(records[0]), featureLevelOfImage({ level: 5 })]).to.deep.equal([1, 5]);
   });
 
-  it('a timestamp is written only for a revision whose timestamp differs from the previous one', () => {
+  it('a revision’s timestamp is written only if it differs from that of the previous revision', () => {
     const timedSet = (key: string, time: number) => set(key, 'x', { at: time, epoch: 5_000 });
     const records = [
       ...serializeStore(storeAfter(timedSet('/a', 100), timedSet('/b', 150), timedSet('/c', 200))),
@@ -129,7 +129,7 @@ describe('the records of a snapshot', () => {
     expect(history.compacted).to.equal(32);
   });
 
-  it('a snapshot needs the feature level of string lease ids even if only its history contains one', () => {
+  it('a snapshot needs the feature level for string lease ids even if such an id occurs only in its history', () => {
     const granted = () =>
       storeAfter(
         { op: 'grant', lease: STRING_LEASE, ttl: 5, at: 0 },
@@ -144,7 +144,7 @@ describe('the records of a snapshot', () => {
     expect(stores.map(store => reload(store).leases.hasStringIds)).to.deep.equal([false, true, true]);
   });
 
-  it('a loaded history shares each entry between its events and the current key', () => {
+  it('a loaded history shares entry objects between its events and the current keys', () => {
     const store = reload(write(new Store(), set('/a'), set('/a'), { op: 'remove', key: '/a' }, set('/a')));
     const [first, second, third, fourth] = [1, 2, 3, 4].map(rev => store.history.at(rev)?.[0]);
     expect(second?.prev).to.equal(first?.entry).and.include({ mod: 1 });

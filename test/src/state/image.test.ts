@@ -73,7 +73,7 @@ describe('the image of a store, as in snapshots and backups', () => {
       }));
   }
 
-  it('a node with less memory than the writer of an image loads only the latest history', () => {
+  it('a node with less memory than the image’s writer loads only the most recent history', () => {
     const store = new Store();
     for (let rev = 1; rev <= 1_000; rev += 1)
       apply(store, { op: 'set', key: '/a', value: `${rev}`.padEnd(934) });
@@ -90,7 +90,7 @@ describe('the image of a store, as in snapshots and backups', () => {
     expect(read(lines(store)).lastBackupAt).to.equal(1_700_000_005_000);
   });
 
-  it('an image has each value once, unless earlier versions must be able to read it', () => {
+  it('an image stores each value once, unless it must be readable by earlier versions', () => {
     const store = new Store();
     store.raiseFeatureLevel(FEATURE_LEVEL.historyReferences - 1);
     for (const value of ['first', 'second', 'third']) apply(store, { op: 'set', key: '/a', value });
@@ -171,7 +171,7 @@ describe('the image of a store, as in snapshots and backups', () => {
     expect(pastRevisions[1]?.prev).to.equal(pastRevisions[0]?.entry);
   });
 
-  it('a restored history respects the limits of its node', () => {
+  it('a restored history respects the limits of the node that loads it', () => {
     const store = new Store(undefined, { revisions: 100, characters: 1_000_000 });
     for (let step = 0; step < 250; step += 1) apply(store, { op: 'set', key: '/a', value: String(step) });
     const copy = read(lines(store));

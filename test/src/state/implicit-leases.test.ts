@@ -28,7 +28,7 @@ describe('implicit leases', () => {
     expect([store.size, store.leases.size]).to.deep.equal([0, 0]);
   });
 
-  it('an implicit lease ends with its last key, however that is removed', () => {
+  it('an implicit lease is revoked with its last key, however the key is removed', () => {
     const store = storeAt();
     for (let index = 0; index < 3_000; index += 1) apply(store, expiring(`/many/${index}`));
     apply(store, { op: 'set', key: '/second', value: '', lease: 1 });
@@ -38,7 +38,7 @@ describe('implicit leases', () => {
     expect(store.leases.size).to.equal(0);
   });
 
-  it('a failed transaction keeps the leases of the keys that it has overwritten', () => {
+  it('a failed transaction restores the implicit leases of the keys that it overwrote', () => {
     const store = storeAt();
     apply(store, expiring('/a'));
     const { hash } = store;
@@ -60,7 +60,7 @@ describe('implicit leases', () => {
     expect(restored.leases.size).to.equal(0);
   });
 
-  it('below its feature level, the lease of an add outlives its key', () => {
+  it('below the feature level for implicit leases, a lease created by `add` outlives its key', () => {
     const store = storeAt(FEATURE_LEVEL.implicitLeases - 1);
     apply(store, { op: 'add', key: '/a', by: 1, ttl: 10 });
     apply(store, { op: 'remove', key: '/a' });

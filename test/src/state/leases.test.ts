@@ -48,7 +48,7 @@ function restored(store: Store): Store {
 }
 
 describe('leases', () => {
-  it('a key shows its lease, and loses the lease when it is set without one', () => {
+  it('a key reports its lease, and is detached from the lease by a set without a lease', () => {
     const store = populatedStore();
     apply(store, set('/a', 1));
     apply(store, set('/b', 1));
@@ -114,7 +114,7 @@ describe('leases', () => {
     expect(store.leases.nextExpiry).to.equal(undefined);
   });
 
-  it('revoking a lease without keys keeps the revision', () => {
+  it('revoking a lease without keys does not advance the revision', () => {
     const store = populatedStore();
     expect(apply(store, { op: 'revoke', lease: 1 })).to.include({ rev: 0, removed: 0 });
   });
@@ -148,7 +148,7 @@ describe('leases', () => {
     expect(codeOf(apply(store, { op: 'renew', lease: 1, at: 30 * SECOND }))).to.equal('ok');
   });
 
-  it('cluster time never goes back, so that an old time does not shorten a lease', () => {
+  it('cluster time never goes backwards, so an old timestamp does not shorten a lease', () => {
     const store = populatedStore();
     apply(store, { op: 'time', at: 5 * SECOND });
     apply(store, { op: 'time', at: 3 * SECOND });
@@ -167,7 +167,7 @@ describe('leases', () => {
     expect(store.history.at(4)?.[0]?.key).to.equal('/ten');
   });
 
-  it('a time entry with a limit expires one batch of leases, each with all its keys, and the next entry continues', () => {
+  it('a time entry with a limit expires one batch of leases with all their keys, and the next entry continues', () => {
     const store = populatedStore();
     for (let lease = 2; lease <= 10; lease += 1) apply(store, { op: 'grant', ttl: 10, at: lease });
     for (let key = 0; key < 5; key += 1) apply(store, set(`/first/${key}`, 1));

@@ -12,7 +12,7 @@ function levelOfText(text: string): number {
 }
 
 describe('feature levels: which version supports which command', () => {
-  it('this version knows the feature level of every command that a log may have', () => {
+  it('this version knows the feature level of every command that can appear in a log', () => {
     const knownCommands = [
       'null',
       '{"op":"set","key":"/a","value":"x","if":[{"key":"/b","absent":true},{"mod":1}],"lease":1,"session":1,"seq":1,"at":1}',
@@ -24,7 +24,7 @@ describe('feature levels: which version supports which command', () => {
     for (const text of knownCommands) expect(levelOfText(text), text).to.be.within(1, MAX_FEATURE_LEVEL);
   });
 
-  it('an unknown command, field or condition has a feature level beyond this version', () => {
+  it('an unknown command, field or condition needs a higher feature level than this version supports', () => {
     const unknown = [
       '{"op":"rename","key":"/a","to":"/b"}',
       '{"op":"constructor"}',
@@ -49,7 +49,7 @@ describe('feature levels: which version supports which command', () => {
     expect(levelOfText('{"op":"revoke","lease":"9007199254740993"}')).to.equal(5);
   });
 
-  it('the state hash is the one of earlier versions until the feature level is raised', () => {
+  it('the state hash matches that of earlier versions until the feature level is raised', () => {
     const store = new Store();
     apply(store, { op: 'set', key: '/a', value: '1' });
     expect(store.hash, 'as version 0.1.0 had it').to.equal('8107ba17c16b2dc9-1');
@@ -58,7 +58,7 @@ describe('feature levels: which version supports which command', () => {
     expect([store.level, store.rev]).to.deep.equal([2, 1]);
   });
 
-  it('long values use the new hash from its feature level on, even after a snapshot', () => {
+  it('long values use the fast hash from the feature level that introduced it, even after a snapshot', () => {
     const store = new Store();
     const send = senderTo(store);
     const [longValue, other] = ['x'.repeat(5_000), `${'x'.repeat(4_999)}y`];
@@ -84,7 +84,7 @@ describe('feature levels: which version supports which command', () => {
     expect([store.level, restored(store).hash]).to.deep.equal([FEATURE_LEVEL.fastHash, store.hash]);
   });
 
-  it('a store without long values can be downgraded below the feature level of the new hash', () => {
+  it('a store without long values can be downgraded below the feature level of the fast hash', () => {
     const store = new Store();
     apply(store, { op: 'upgrade', level: FEATURE_LEVEL.fastHash, version: '' });
     apply(store, { op: 'set', key: '/a', value: 'short' });
@@ -92,7 +92,7 @@ describe('feature levels: which version supports which command', () => {
     expect([store.level, restored(store).hash]).to.deep.equal([1, store.hash]);
   });
 
-  it('a permission change is rejected if its sender has not seen the latest one, even after a snapshot', () => {
+  it('a permission change based on a stale permissions revision is rejected, even after a snapshot', () => {
     const store = new Store();
     apply(store, { op: 'set-role', role: 'web', read: ['/a/'] });
     // Snapshots at this feature level do not record who changed which permissions.
@@ -169,7 +169,7 @@ describe('feature levels: which version supports which command', () => {
     expect(store.hash, 'as version 0.1.0 had it').to.equal('615ee0d3e7dff1c6-1');
   });
 
-  it('cached errors of an add keep their wording, since it is a part of the state hash', () => {
+  it('cached errors of `add` keep their wording, since it is a part of the state hash', () => {
     const store = new Store();
     apply(store, { op: 'set', key: '/text', value: 'pg' });
     const send = senderTo(store);

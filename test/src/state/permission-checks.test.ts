@@ -33,7 +33,7 @@ describe('permissions for requests that do not enter the log', () => {
       name => accessWith(permissions).checkPermission(login, requests[name] as Request) === undefined,
     );
 
-  it('each permission of a role allows its own requests, and no others', () => {
+  it('each role permission allows only the requests that it covers', () => {
     const basic = allowed({}, ANN_LOGIN);
     expect(basic).to.deep.equal(['hello', 'status', 'cluster watch', 'one lease']);
     const additionallyAllowed = (permissions: object) =>
@@ -50,7 +50,7 @@ describe('permissions for requests that do not enter the log', () => {
     expect(allowed({ all: true })).to.deep.equal(['hello']);
   });
 
-  it('a connection acts as a node, as its login, or as the user in its certificate', () => {
+  it('a connection is authenticated as a peer node, as a logged-in user, or by its certificate', () => {
     const identities = [
       { node: 'n2', login: ANN_LOGIN },
       { login: ANN_LOGIN, user: 'root' },
@@ -95,7 +95,7 @@ describe('the number of users and roles', () => {
     return next instanceof Access ? 'ok' : next.code;
   };
 
-  it('a cluster with 1,000 roles can change them, but add none', () => {
+  it('at the limit of 1,000 roles, existing roles can be changed but none can be added', () => {
     const access = new Access();
     for (let index = 0; index < 1_000; index += 1)
       access.restoreRole(`r${index}`, { read: [], write: [], cluster: false, all: false });

@@ -236,7 +236,7 @@ describe('users, roles and permissions', () => {
     );
   });
 
-  it('commands with users need feature level 3 of the cluster', () => {
+  it('commands that involve users need feature level 3', () => {
     for (const command of [
       { op: 'set', key: '/a', value: '1', by: 1 },
       { op: 'set-user', user: 'app', hash: HASH },
@@ -247,7 +247,7 @@ describe('users, roles and permissions', () => {
     expect(MAX_FEATURE_LEVEL).to.be.at.least(3);
   });
 
-  it('the backup permission needs feature level 4, and older versions cannot read a store that has it', () => {
+  it('the backup permission needs feature level 4, and makes a store unreadable for older versions', () => {
     expect(requiredFeatureLevel({ op: 'set-role', role: 'nightly', backup: true })).to.equal(4);
     const { store, ...logins } = new StoreWithUsers();
     apply(store, { op: 'upgrade', level: 4, version: '0.3.0' });
@@ -269,7 +269,7 @@ describe('users, roles and permissions', () => {
     expect(reader.finish().hash).to.equal(store.hash);
   });
 
-  it('a leadership transfer whose permissions were checked is forwarded if the leader has changed meanwhile', () => {
+  it('an authorised leadership transfer is forwarded if the leader changed during the permission check', () => {
     const { store, root } = new StoreWithUsers();
     const state = { id: 'n1', role: 'leader', leader: 'n1', configuration: { nodes: { n2: 'n2:1' } } };
     const confirmations: (() => void)[] = [];

@@ -59,7 +59,7 @@ class StoreWithQuotas {
 const KEY_QUOTA_ERROR = 'LIMIT_REACHED keys';
 
 describe('the quotas of a role', () => {
-  it('a user who reaches a quota gets an error that names it, and other users can still write', () => {
+  it('a user who reaches a quota gets an error that names the quota, and other users can still write', () => {
     const fixture = new StoreWithQuotas({ keys: 2 });
     expect([1, 2].map(key => fixture.set('noisy', `/noisy/${key}`))).to.deep.equal(['ok', 'ok']);
     const { hash } = fixture.store;
@@ -161,7 +161,7 @@ describe('the quotas of a role', () => {
     expect(fixture.holds('noisy'), 'a new cluster has no session').to.include({ sessions: 0 });
   });
 
-  it('a quota that is set later counts existing usage, and a lowered one only forbids growth', () => {
+  it('a new quota counts existing usage, and a lowered quota only forbids growth', () => {
     const fixture = new StoreWithQuotas();
     for (const key of ['/a', '/b', '/c']) fixture.set('noisy', key);
     fixture.as('root', { op: 'set-role', role: 'limited', limits: { keys: 2 } });
@@ -171,7 +171,7 @@ describe('the quotas of a role', () => {
     expect(fixture.set('noisy', '/d'), 'no limit any more').to.equal('ok');
   });
 
-  it('quotas and permissions change independently, and so does each quota', () => {
+  it('a role’s permissions and each of its quotas can be changed independently', () => {
     const fixture = new StoreWithQuotas({ keys: 2, leases: 3 });
     const role = () => {
       const login = fixture.store.access.user('root')?.login;
@@ -187,7 +187,7 @@ describe('the quotas of a role', () => {
     expect(role()).to.deep.equal(permissions);
   });
 
-  it('the largest quota of a user’s roles applies, and a role without one has no effect', () => {
+  it('the largest quota among a user’s roles applies, and roles without that quota are ignored', () => {
     const fixture = new StoreWithQuotas({ keys: 1 });
     fixture.as('root', { op: 'set-role', role: 'generous', limits: { keys: 2 } });
     fixture.as('root', { op: 'set-user', user: 'root', roles: ['limited', 'generous'], all: true });
@@ -257,7 +257,7 @@ describe('the quotas of a role', () => {
     });
   });
 
-  it('until every node supports quotas, the log has none, and keys have no owners', () => {
+  it('until every node supports quotas, no quota enters the log and keys have no owners', () => {
     const { level } = OPS['set-role'].optional.limits;
     const fixture = new StoreWithQuotas({}, level - 1);
     expect(requiredFeatureLevel({ op: 'set-role', role: 'web', limits: { keys: 1 } })).to.equal(level);
@@ -282,7 +282,7 @@ describe('the per-user rate limit of a node', () => {
     return times.map(now => rates.checkRate(store.access, login, request, now)?.wait ?? 0);
   }
 
-  it('a user gets as many requests per second as the limit allows, and each rejected one gets its own retry time', () => {
+  it('a user’s requests per second are limited, and each rejected request gets its own retry time', () => {
     expect(waitTimes(4, [0, 0, 0, 0, 0, 0, 0, 0, 0, 0])).to.deep.equal([
       ...[0, 0, 0, 0],
       ...[250, 500, 750, 1_000, 1_000, 1_000],

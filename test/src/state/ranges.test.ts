@@ -226,7 +226,7 @@ describe('ranges and nested transactions', () => {
     expect(store.get('/a')).to.equal(undefined);
   });
 
-  it('a condition on many keys, and the removal of a large range, run in steps', () => {
+  it('a condition on many keys and a large range removal both run incrementally', () => {
     const wholeRange = { key: '/k/', to: '/k0' };
     const removal = { op: 'remove', ...wholeRange } as const;
     const inner = txn([removal], { if: [{ key: '/k/1', exists: true }] });

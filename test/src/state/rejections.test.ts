@@ -38,19 +38,25 @@ function messageOf(reply: Outcome): string {
 describe('the errors of the state machine', function () {
   this.timeout(120_000);
 
-  long.it('below feature level 7, the hash is that of version 0.3.0, however messages are worded', () => {
-    expect(withOtherWording(() => run(6)).store.hash).to.equal(RELEASED_HASH);
-  });
+  long.it(
+    'below feature level 7, the state hash matches version 0.3.0, however error messages are worded',
+    () => {
+      expect(withOtherWording(() => run(6)).store.hash).to.equal(RELEASED_HASH);
+    },
+  );
 
-  long.it('from feature level 7 on, rewording every message changes the replies and no hash', () => {
-    const baseline = run(FEATURE_LEVEL.errorCodes);
-    const reworded = withOtherWording(() => run(FEATURE_LEVEL.errorCodes));
-    expect(new Set(reworded.errors.map(({ message }) => message))).to.deep.equal(new Set(['reworded']));
-    expect(reworded.store.hash).to.equal(baseline.store.hash);
-    expect(withOtherWording(() => reload(baseline.store)).hash).to.equal(baseline.store.hash);
-  });
+  long.it(
+    'from feature level 7 on, rewording error messages changes the replies but not the state hash',
+    () => {
+      const baseline = run(FEATURE_LEVEL.errorCodes);
+      const reworded = withOtherWording(() => run(FEATURE_LEVEL.errorCodes));
+      expect(new Set(reworded.errors.map(({ message }) => message))).to.deep.equal(new Set(['reworded']));
+      expect(reworded.store.hash).to.equal(baseline.store.hash);
+      expect(withOtherWording(() => reload(baseline.store)).hash).to.equal(baseline.store.hash);
+    },
+  );
 
-  long.it('feature level 7 changes no code and no field of an error', () => {
+  long.it('feature level 7 changes no error code or error field', () => {
     const fieldsAt = (level: number) =>
       run(level).errors.map(({ message, ...fields }) => JSON.stringify(fields));
     expect(fieldsAt(FEATURE_LEVEL.errorCodes)).to.have.length(44).and.to.deep.equal(fieldsAt(6));

@@ -20,11 +20,11 @@ function increment(session: number, time: number): Command {
   return { op: 'txn', then, session, seq: 1, at: time };
 }
 
-describe('the results that all sessions retain together', function () {
+describe('the total size of cached session results', function () {
   this.timeout(300_000);
 
   long.it(
-    'from feature level 7 on, the least recently used sessions lose large results, and no write is repeated',
+    'from feature level 7 on, large results are evicted from least recently used sessions, and no write is reapplied',
     () => {
       const store = new Store();
       apply(store, { op: 'upgrade', level: 6, version: '' });

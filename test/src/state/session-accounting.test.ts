@@ -43,7 +43,7 @@ describe('the size of the results that a session retains', () => {
     expect(copy).to.include({ characters: 2_200, evictableCharacters: 2_100, bytes: 400 + 4 * 220 + 2_200 });
   });
 
-  it('a restored result counts like one that was just retained', () => {
+  it('a result restored from a snapshot is accounted for like a newly cached result', () => {
     const [live, restored] = [new Sessions(new QuotaUsage()), new Sessions(new QuotaUsage())];
     live.retainResult(live.open(60, 0), 1, resultOf(600), 0, 7);
     restored.restore({ id: 1, ttl: 60, used: 0, floor: 0 });

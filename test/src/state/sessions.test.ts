@@ -114,7 +114,7 @@ describe('sessions', () => {
     expect([store.rev, store.get('/a')?.value]).to.deep.equal([1, '1']);
   });
 
-  it('a conflict is cached, so that the retried write is not applied either', () => {
+  it('a CONFLICT result is cached, so a retry of the write is not applied either', () => {
     const store = populatedStore();
     const conflicting = set(1, { if: [{ exists: true }] });
     const first = apply(store, conflicting);
@@ -230,7 +230,7 @@ describe('sessions', () => {
     expect(store.sessions.size).to.equal(1);
   });
 
-  it('the state hash with sessions is the same in every version', () => {
+  it('the state hash of a store with sessions is stable across versions', () => {
     const store = populatedStore();
     apply(store, { op: 'grant', ttl: TTL, at: 0 });
     apply(store, set(1, { lease: 1 }));

@@ -44,7 +44,7 @@ describe('the estimated size of a reply', () => {
     });
   }
 
-  it('a get is estimated by its own value once any value is large', () => {
+  it('once the store holds a large value, a get is estimated from the requested key’s value', () => {
     const store = storeAfter(set('/a', 'x'.repeat(100)), set('/b', 'x'.repeat(4_096)));
     expect(estimate(store, { op: 'get', key: '/a' })).to.equal(100);
   });
@@ -53,7 +53,7 @@ describe('the estimated size of a reply', () => {
     expect(estimate(fill(storeAfter(), 10), { op: 'list' }, 500)).to.equal(500);
   });
 
-  it('a large range is extrapolated from its first 1,024 keys', () => {
+  it('the size of a large range is extrapolated from its first 1,024 keys', () => {
     const store = write(fill(storeAfter(), 1_024, 'x'.repeat(30)), set('/large', 'x'.repeat(9_000)));
     const range = { op: 'range', ...ALL };
     const requests = [range, { ...range, limit: 10_000 }, { ...range, limit: 10_001 }, txn(range, range)];
@@ -62,7 +62,7 @@ describe('the estimated size of a reply', () => {
     ]);
   });
 
-  it('keys are counted only for an unlimited range whose reply may exceed a page', () => {
+  it('the estimate counts keys only for an unlimited range whose reply may exceed a page', () => {
     const store = fill(storeAfter(), 3_000, 'x'.repeat(30));
     const count = store.count.bind(store);
     let counts = 0;
@@ -81,7 +81,7 @@ describe('the estimated size of a reply', () => {
 });
 
 describe('the size of a page', () => {
-  it('a page of names ends at its byte limit, but has at least one', () => {
+  it('a page of key names stops at its byte limit, but has at least one name', () => {
     const store = fill(storeAfter(GRANT), 3, 'x', 1);
     // A name takes 9 bytes, with its quotes and a comma.
     const sizes = (query: object) =>
@@ -90,7 +90,7 @@ describe('the size of a page', () => {
     expect(sizes({ op: 'leases', lease: 1 })).to.deep.equal([undefined, 1, 2]);
   });
 
-  it('a page of a list with values counts each value as JSON', () => {
+  it('a list page with values counts each value at its JSON-encoded size', () => {
     const store = fill(storeAfter(), 3, '\n'.repeat(5_000));
     const sizes = [20_000, 21_000].map(
       bytes => read(store, { op: 'list', values: true }, undefined, bytes).entries.length,
@@ -113,7 +113,7 @@ describe('the size of a page', () => {
     }
   });
 
-  it('a page of roles ends before it exceeds a line', () => {
+  it('a page of roles stays within the maximum line length', () => {
     const prefixes = Array.from({ length: 40 }, (_, index) => `/${index}`.padEnd(1_000, 'x'));
     const store = storeAfter(
       ...Array.from({ length: 30 }, (_, index) => ({
@@ -136,7 +136,7 @@ describe('the size of a page', () => {
   });
 });
 
-describe('the memory that a store accounts for', () => {
+describe('memory accounting of a store', () => {
   it('memory accounting covers keys, leases, sessions and history, also in copies and snapshots', () => {
     const store = storeAfter(
       GRANT,

@@ -15,7 +15,7 @@ const EXPIRY = { op: 'time', at: 10_000 };
 const stepsOf = (store: Store, command: object) => startLongCommand(store, command as Command);
 const isStepped = (store: Store, command: object) => stepsOf(store, command) !== undefined;
 
-describe('which commands run in steps', () => {
+describe('which commands run incrementally', () => {
   it('a command that affects 2,048 keys or more is applied incrementally', () => {
     const commands = [
       { op: 'remove', prefix: '/' },
@@ -40,7 +40,7 @@ describe('which commands run in steps', () => {
     expect(singleStep.filter(command => isStepped(store, command))).to.deep.equal([]);
   });
 
-  it('a transaction runs in steps if it has more than 256 operations, or works on stored values', () => {
+  it('a transaction runs incrementally if it has more than 256 operations, or processes stored values', () => {
     const txnOfSets = (count: number) => txn(...Array(count).fill(set('/a')));
     const comparesValues = {
       ...txn(),
@@ -89,7 +89,7 @@ describe('which commands run in steps', () => {
   });
 });
 
-describe('the length of a step', () => {
+describe('the amount of work per incremental step', () => {
   it('an incremental removal deletes 256 keys per step', () => {
     const yields = (command: object) =>
       yieldsOf(stepsOf(fill(storeAfter(GRANT), LARGE_COUNT, 'x', 1), command));
@@ -97,7 +97,7 @@ describe('the length of a step', () => {
     expect(yields({ op: 'remove', prefix: '/' }), 'a last step finds the range empty').to.equal(9);
   });
 
-  it('a step rolls back 256 keys of a failed transaction, and commits 1,024', () => {
+  it('one step rolls back 256 keys of a failed transaction, or commits 1,024 keys', () => {
     const yields = (last: object) =>
       yieldsOf(stepsOf(fill(storeAfter(), LARGE_COUNT), txn({ op: 'remove', prefix: '/' }, last)));
     expect(yields(set('/a', 'x', { lease: 9 }))).to.equal(9 + 8);
@@ -139,7 +139,7 @@ describe('the length of a step', () => {
     ]);
   });
 
-  it('a bounded work meter rejects the first key or character beyond its limits, and an unbounded one rejects nothing', () => {
+  it('a bounded work meter rejects the first key or character over its limits, and an unbounded meter never rejects', () => {
     const reasons = (meter: WorkMeter) =>
       [
         meter.chargeKeys(MAX_SCANNED_KEYS),

@@ -30,7 +30,7 @@ describe('the size of the results of a transaction', () => {
     });
   });
 
-  it('a range or a removal whose keys exceed the rest of the page fails the transaction, and changes nothing', () => {
+  it('a range or removal whose result overflows the page fails the transaction without effect', () => {
     for (const op of [
       { op: 'range', key: '/', to: '0' },
       { op: 'remove', prefix: '/', prev: true },
@@ -43,7 +43,7 @@ describe('the size of the results of a transaction', () => {
     }
   });
 
-  it('the ranges of a transaction are its reads and conditions that have a range end', () => {
+  it('only the reads and conditions that have a range end count as a transaction’s ranges', () => {
     const request = {
       ...txn(
         { op: 'range', key: '/a', to: '/b' },
@@ -58,8 +58,8 @@ describe('the size of the results of a transaction', () => {
   });
 });
 
-describe('the edges of ranges', () => {
-  it('a range without an end includes the last key, even if it starts there', () => {
+describe('range boundaries', () => {
+  it('a range without an end includes the last key, even if the range starts at that key', () => {
     const store = storeAfter(set('/a'), set('/b'));
     expect(read(store, { op: 'range', key: '/b', to: '', only: 'count' }).count).to.equal(1);
     expect(apply(store, { op: 'remove', key: '/b', to: '' })).to.include({ removed: 1 });
@@ -84,7 +84,7 @@ describe('the edges of ranges', () => {
     expect(store.size).to.equal(100);
   });
 
-  it('a failed transaction releases the leases that it granted, and no lease whose id it skipped', () => {
+  it('a failed transaction revokes the leases that it granted, but not existing leases whose ids it skipped', () => {
     const store = storeAfter(
       { op: 'grant', lease: 1, ttl: 9, at: 0 },
       { op: 'grant', lease: 3, ttl: 9, at: 0 },

@@ -47,7 +47,7 @@ function expectRejected(store: Store, ops: readonly KeyOp[], limit: number): voi
   expect([store.hash, store.size]).to.deep.equal(before);
 }
 
-describe('the work of a transaction', function () {
+describe('the work limit of a transaction', function () {
   this.timeout(120_000);
   const sortByValue = { op: 'range', ...ALL, by: 'value', limit: 1, only: 'keys' } as const;
 
@@ -58,7 +58,7 @@ describe('the work of a transaction', function () {
     expect(steps).to.be.at.least(128 * 7);
   });
 
-  it('sorting by value is bounded by the characters of the values', () => {
+  it('sorting by value counts the characters of the values towards the work limit', () => {
     const store = storeWith(times(64, index => String(index).padEnd(2 ** 19, '.')));
     const allowed = MAX_VALUE_CHARACTERS / (64 * 2 ** 19);
     expect(apply(store, txn(times(allowed, () => sortByValue))).ok).to.equal(true);
@@ -69,20 +69,17 @@ describe('the work of a transaction', function () {
     );
   });
 
-  long.it(
-    'conditions on the values of a range count towards the same bound, also in nested transactions',
-    () => {
-      const value = 'b'.repeat(2 ** 13);
-      const store = storeWith(times(2 ** 13, () => `a${value}`));
-      const inner: NestedTxn = { ...txn([]), if: times(2, () => ({ ...ALL, is: '<', value })) };
-      expect(apply(store, txn(times(32, () => inner))).ok).to.equal(true);
-      expectRejected(
-        store,
-        times(33, () => inner),
-        MAX_VALUE_CHARACTERS,
-      );
-    },
-  );
+  long.it('value conditions on a range count towards the work limit, also in nested transactions', () => {
+    const value = 'b'.repeat(2 ** 13);
+    const store = storeWith(times(2 ** 13, () => `a${value}`));
+    const inner: NestedTxn = { ...txn([]), if: times(2, () => ({ ...ALL, is: '<', value })) };
+    expect(apply(store, txn(times(32, () => inner))).ok).to.equal(true);
+    expectRejected(
+      store,
+      times(33, () => inner),
+      MAX_VALUE_CHARACTERS,
+    );
+  });
 
   it('a set that keeps a large value counts towards the work limit of a transaction', () => {
     const store = storeWith(['x'.repeat(2 ** 19)]);
@@ -106,7 +103,7 @@ describe('the work of a transaction', function () {
     expect(apply(storeWith([], 6), txn([...creates, ...scans(allowed + 1)])).ok).to.equal(true);
   });
 
-  it('a count-only range is charged one sixteenth of its keys, from feature level 7 on', () => {
+  it('from feature level 7 on, a count-only range is charged for one sixteenth of its keys', () => {
     const creates = times(8_192, (index): KeyOp => ({ op: 'set', key: `/k${index}`, value: '' }));
     // These scans are charged in full but stop at once, and leave the cost of 16 counts.
     const scan = { op: 'range', ...ALL, minMod: 1, limit: 1 } as const;

@@ -97,7 +97,7 @@ describe('transactions', () => {
     ]);
   });
 
-  it('a transaction without a write keeps the revision', () => {
+  it('a transaction without a write does not advance the revision', () => {
     const store = populatedStore();
     expect(apply(store, txn([get('/a'), remove('/none')]))).to.deep.include({ ok: true, rev: 3 });
     expect(apply(store, txn([]))).to.deep.equal({ ok: true, rev: 3, succeeded: true, results: [] });
@@ -128,7 +128,7 @@ describe('transactions', () => {
     }
   });
 
-  it('a transaction has the same result as its operations one by one, but only one revision', () =>
+  it('a transaction has the same result as its operations run separately, but uses one revision', () =>
     withSeed(random => {
       for (let game = 0; game < 300; game += 1) {
         const store = new Store();

@@ -80,7 +80,7 @@ describe('lists of nodes', () => {
     ]);
   });
 
-  it('a list whose commas PowerShell has replaced by spaces is the same list', () => {
+  it('a node list parses the same after PowerShell has replaced its commas with spaces', () => {
     expect(parseNodes('n1=a:1 n2=b:2')).to.deep.equal(parseNodes('n1=a:1,n2=b:2'));
   });
 

@@ -3,7 +3,7 @@ import { ERRORS, failure, RaftlineError } from '../../../src/wire/errors.ts';
 import { encodeReply, failed, outcomeOfError } from '../../../src/wire/reply.ts';
 
 describe('errors', () => {
-  it('there are exactly the error codes of the contract', () => {
+  it('the error codes are exactly those of the protocol specification', () => {
     expect(Object.keys(ERRORS)).to.have.members([
       ...[
         'BAD_JSON',
@@ -65,7 +65,7 @@ describe('encoding replies', () => {
     );
   });
 
-  it('a reply is encoded as JSON.stringify would do it', () => {
+  it('a reply is encoded exactly as by JSON.stringify', () => {
     const noLease: { lease?: number } = {};
     for (const outcome of [
       { ok: true, rev: 7, key: 'é"', value: null, create: 0, mod: 0, version: 0 },

@@ -37,7 +37,7 @@ describe('explaining invalid JSON', () => {
       expect(fault?.reason).to.include(reason);
     });
 
-  it('a fault is found exactly where JSON.parse fails', () =>
+  it('a syntax error is found exactly where JSON.parse fails', () =>
     withSeed(random => {
       const parts = [
         '{',

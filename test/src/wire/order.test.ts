@@ -28,7 +28,7 @@ const text = (random: Random) => random.text(ALPHABET, 4);
 const TIMES = RUNS_LONG_TESTS ? 20_000 : 4_000;
 
 describe('the order of keys', () => {
-  it('keys are ordered by code point, unlike strings in JavaScript', () => {
+  it('keys are ordered by code point, unlike JavaScript strings', () => {
     expect('\uff5e' > '\u{1f600}').to.equal(true);
     expect(byCodePoint('\uff5e', '\u{1f600}')).to.be.lessThan(0);
     expect(byCodePoint('a\u{1f600}', 'a\uff5e')).to.be.greaterThan(0);
@@ -63,7 +63,7 @@ describe('the order of keys', () => {
       }
     }));
 
-  it('a prefix of the last character has no end, and surrogates are skipped', () => {
+  it('a prefix made of U+10FFFF has no range end, and range ends skip surrogates', () => {
     expect(prefixEnd('')).to.equal(undefined);
     expect(prefixEnd('\u{10ffff}\u{10ffff}')).to.equal(undefined);
     expect(prefixEnd('a\u{10ffff}')).to.equal('b');
@@ -72,7 +72,7 @@ describe('the order of keys', () => {
     expect(prefixEnd('/app/')).to.equal('/app0');
   });
 
-  it('the fast comparison gives the same order for any keys', () =>
+  it('the fast key comparison gives the same order for any keys', () =>
     withSeed(random => {
       for (let game = 0; game < TIMES / (RUNS_LONG_TESTS ? 60 : 300); game += 1) {
         const order = new KeyOrder();

@@ -112,7 +112,7 @@ describe('reading PEM files', () => {
 });
 
 describe('a certificate and its key', () => {
-  it('a certificate matches its key wherever it is in its file, and TLS gets it first', async () => {
+  it('a certificate matches its key at any position in the file, and is passed to TLS first', async () => {
     const root = await issueCertificate('root', { isAuthority: true });
     const intermediate = await issueCertificate('middle', { isAuthority: true, issuer: root });
     const leaf = await issueCertificate('leaf', { issuer: intermediate });
@@ -150,7 +150,7 @@ describe('the chain of a certificate', () => {
     ).to.equal(undefined);
   });
 
-  it('the chain uses the authority certificate that expires last, if two have the same key', async () => {
+  it('of two CA certificates with the same key, the chain uses the one that expires last', async () => {
     const old = await issueCertificate('root', { isAuthority: true, from: -9, to: -1 });
     const renewed = await issueCertificate('root', { isAuthority: true, keys: old.keys });
     const leaf = await issueCertificate('leaf', { issuer: old });

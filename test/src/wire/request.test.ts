@@ -20,7 +20,7 @@ describe('recognising HTTP requests', () => {
     }
   });
 
-  it('a line of the protocol is not taken for an HTTP request', () => {
+  it('a line-protocol request is not mistaken for an HTTP request', () => {
     for (const line of [
       'ping',
       '{"op":"set","key":"GET / HTTP/1.1","value":"GET / HTTP/1.1"}',
@@ -43,7 +43,7 @@ describe('recognising HTTP requests', () => {
 describe('reading request lines', () => {
   const read = (line: string, stage = 0) => parseRequestLine(line, stage);
 
-  it('a line gives its request and id, with conditions as a list', () => {
+  it('a line parses into a request and its id, with conditions normalised to a list', () => {
     const line = '{"op":"set","id":"a","key":"/k","value":"v","if":{"mod":1},"timeout":5}';
     expect(read(line)).to.deep.equal({
       id: 'a',
@@ -61,7 +61,7 @@ describe('reading request lines', () => {
     }
   });
 
-  it('a rejected line keeps its id if that is valid', () => {
+  it('the error for a rejected line keeps the request id if the id is valid', () => {
     expect(read('{"op":"nope","id":5}').id).to.equal(5);
     expect(read('{"op":"nope"}').id).to.equal(undefined);
     expect(read('{"op":"ping","id":{}}').id).to.equal(null);
@@ -69,14 +69,14 @@ describe('reading request lines', () => {
     expect(read('{').id).to.equal(null);
   });
 
-  it('an unknown field is rejected first, with a list of the valid ones', () => {
+  it('an unknown field is reported before other errors, with a list of the valid fields', () => {
     const rejected = read('{"op":"get","zzzzzz":1}');
     if (!('failure' in rejected)) throw new Error('expected a rejection');
     expect(rejected.failure).to.include({ code: 'BAD_REQUEST', field: 'zzzzzz' });
     expect(rejected.failure.message).to.contain('op, id, key, read, timeout, forward');
   });
 
-  it('an operation in a transaction has a name and fields of its own', () => {
+  it('an operation in a transaction needs a valid op name, and accepts only that op’s fields', () => {
     const parseThen = (op: string) => read(`{"op":"txn","then":[${op}]}`, 8);
     for (const op of ['{"key":"/k"}', '{"op":"constructor"}', '{"op":"watch"}', '{"op":["get"],"key":"/k"}'])
       expect(parseThen(op), op).to.have.nested.property('failure.field', 'then[0].op');
@@ -140,7 +140,7 @@ describe('reading request lines', () => {
     }
   });
 
-  it('a write that fits its line but not a log record is rejected', () => {
+  it('a write within the line length limit is rejected if it exceeds the log record limit', () => {
     const condition = '{"key":"/a","mod":9e15,"create":9e15,"version":9e15}';
     const op = `{"op":"set","key":"/a","value":"","if":[${Array(128).fill(condition).join()}]}`;
     const line = (count: number) => `{"op":"txn","then":[${Array(count).fill(op).join()}]}`;
@@ -160,7 +160,7 @@ describe('reading request lines', () => {
     expect(checkRequest(txnWithOps(1), 4)).to.have.property('op', 'txn');
   });
 
-  it('reading never throws, for random lines', () =>
+  it('parsing random lines never throws', () =>
     withSeed(random => {
       const parts = [
         '{',

@@ -6,7 +6,7 @@ import { freeAddresses } from '../../../tools/shared/free-ports.ts';
 import { withTempDirectory } from '../../released/release.ts';
 import { runInProcess } from '../../shared/program.ts';
 
-describe('reading a file that should be small', () => {
+describe('reading a file with a size limit', () => {
   it('the limit is inclusive', () =>
     withTempDirectory(async directory => {
       const file = join(directory, 'file');
@@ -16,11 +16,11 @@ describe('reading a file that should be small', () => {
       expect(() => readSmallFile(file, 99_999)).to.throw('exceeds the size limit of 99999 bytes');
     }));
 
-  it('a device without an end is read only up to the limit', () => {
+  it('an endless device is read only up to the limit', () => {
     expect(() => readSmallFile('/dev/zero')).to.throw('/dev/zero exceeds the size limit');
   });
 
-  it('a huge file in an option is rejected by its name', () =>
+  it('an oversized file named in an option is rejected with an error that gives its path', () =>
     withTempDirectory(async directory => {
       const file = join(directory, 'huge');
       writeFileSync(file, '');

@@ -81,7 +81,7 @@ describe('decoding text that arrives in chunks', () => {
       }
   });
 
-  it('an invalid character is rejected with its line, in whichever chunk it is', async () => {
+  it('an invalid character is rejected with its line number, whichever chunk contains it', async () => {
     for (const [bytes, message] of [
       [Buffer.from('a\nb\nGrö\nc', 'latin1'), 'a.conf, line 3, has bytes that are not UTF-8'],
       [Buffer.from('a\nö').subarray(0, 3), 'a.conf, line 2, has bytes that are not UTF-8'],
@@ -112,7 +112,7 @@ describe('decoding text that arrives in chunks', () => {
     expect((await textLines(open(), 'it').next()).value).to.equal('pw');
   });
 
-  it('a line without an end is rejected before it fills the memory', async () => {
+  it('an unterminated line is rejected before it exhausts memory', async () => {
     async function* endless() {
       for (;;) yield Buffer.alloc(1_048_576, 'x');
     }

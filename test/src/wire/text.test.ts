@@ -30,7 +30,7 @@ describe('string helpers', () => {
     for (const text of ['', 'Größe 😀 עברית', '/app/日本']) expect(escapeInvisible(text)).to.equal(text);
   });
 
-  it('long strings become the same JSON as with JSON.stringify', () => {
+  it('long strings are encoded exactly as by JSON.stringify', () => {
     const longText = 'configuration '.repeat(200);
     for (const value of [longText, `${longText}\n"é"`, `${longText}\ud800`]) {
       const request = { op: 'set', 'a "key"': value, ttl: undefined, if: [{ mod: 3 }, undefined], on: true };
@@ -45,7 +45,7 @@ describe('string helpers', () => {
     }
   });
 
-  it('text is quoted as JSON.stringify does it', () =>
+  it('strings are quoted exactly as by JSON.stringify', () =>
     withSeed(random => {
       for (let unit = 0; unit < 0x300; unit += 1) {
         const text = `a${String.fromCharCode(unit)}`;

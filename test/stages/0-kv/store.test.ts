@@ -228,7 +228,7 @@ describe('the store', () => {
       }
     }));
 
-  it('copies of a store change independently, and each hash fits its content', () =>
+  it('copies of a store change independently, and each copy’s hash matches its content', () =>
     withSeed(random => {
       for (let game = 0; game < (RUNS_LONG_TESTS ? 20 : 4); game += 1) {
         const pairs = [{ store: new Store(), model: new Model() }];
@@ -274,7 +274,7 @@ describe('the store', () => {
     }),
   );
 
-  it('equal commands give equal outcomes and equal stores', () =>
+  it('the same commands produce the same outcomes and the same store', () =>
     withSeed(random => {
       const [first, other] = [new Store(), new Store()];
       for (let step = 0; step < 2_000; step += 1) {

@@ -52,7 +52,7 @@ describe('the client', () => {
     expect((await client.get('/a')).rev, 'nothing was written').to.equal(0);
   });
 
-  it('an option of another call is ignored, unless it is a condition', async () => {
+  it('an option that belongs to another method is ignored, unless it is a condition', async () => {
     const sharedOptions = {
       timeout: 5_000,
       failFast: true,
@@ -148,7 +148,7 @@ describe('the client', () => {
     await server.close();
   });
 
-  it('keys and values come back code point for code point', async () => {
+  it('keys and values round-trip with every code point intact', async () => {
     for (const text of ['', '__proto__', 'a\nb\r\0', '\u2028', 'z\u0301 — 語 🦫', '"{}\\']) {
       await client.set(`/t/${text}`, text);
       expect((await client.get(`/t/${text}`)).value).to.equal(text);

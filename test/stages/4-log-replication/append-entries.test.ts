@@ -51,7 +51,7 @@ describe('stage 4: the consistency check of AppendEntries (§5.3)', () => {
     );
   });
 
-  it('an AppendEntries from before the base of the log gets one reply, which acknowledges the commit index', () => {
+  it('an AppendEntries from before the log base gets one reply, which acknowledges the commit index', () => {
     const state = new State({ ...initialState(), ...AFTER_SNAPSHOT });
     expect(repliesTo(state, { prevIndex: 2, prevTerm: 1 })).to.deep.equal([
       { type: 'appended', term: 1, match: 5 },
@@ -67,7 +67,7 @@ describe('stage 4: where a leader resumes replication', () => {
     expect([...state.progress.keys()]).to.deep.equal(['n2', 'n3']);
   });
 
-  it('a late rejection of the last acknowledged entry does not interrupt the stream', () => {
+  it('a late rejection of the last acknowledged entry does not interrupt pipelined replication', () => {
     const node = leader(3);
     node.acknowledge('n2');
     node.receive('n2', { type: 'append-refused', prevIndex: 3, hint: 0, hintTerm: 0 });

@@ -57,7 +57,7 @@ describe('stage 4: the log in memory', () => {
     expect(() => logOf(3, 10).compact(4)).to.throw('index 4 is past the end of the log');
   });
 
-  it('the search for a common entry ends at the base, even if that has a later term', () => {
+  it('the search for a matching entry stops at the log base, even if the base has a later term', () => {
     const log = new Log({ index: 5, term: 3 }, [{ index: 6, term: 4, command: null, size: 32 }]);
     expect(log.findConflictByTerm(6, 1)).to.equal(5);
   });
@@ -74,7 +74,7 @@ describe('stage 4: the log in memory', () => {
     expect([belowLimit.cachedBytes, overLimit.cachedBytes]).to.deep.equal([124, 100]);
   });
 
-  it('replicated entries are evicted from the cache only when it holds 256 KiB', () => {
+  it('replicated entries are evicted only once the cache holds 256 KiB', () => {
     const [belowLimit, atLimit] = [logOf(255, KIB), logOf(256, KIB)];
     for (const log of [belowLimit, atLimit]) log.evictThrough(200);
     expect([belowLimit.firstCachedIndex, atLimit.firstCachedIndex]).to.deep.equal([1, 201]);

@@ -10,7 +10,7 @@ function entry(index: number, term: number, size = 10): Entry {
 describe('stage 4: the log', () => {
   const terms = [1, 1, 1, 2, 4, 4, 7, 7, 7];
 
-  it('the log knows the term of each of its entries, and of no other', () => {
+  it('the log returns the term of each entry that it holds, and of no other index', () => {
     const log = new Log({ index: 0, term: 0 }, diskWith(terms).entries);
     expect(terms.map((_, index) => log.termAt(index + 1))).to.deep.equal(terms);
     expect([log.termAt(0), log.termAt(-1), log.termAt(10)]).to.deep.equal([0, undefined, undefined]);
@@ -76,7 +76,7 @@ describe('stage 4: the log', () => {
     expect(log.cachedEntries(3, 3, 100).map(({ term }) => term)).to.deep.equal([8]);
   });
 
-  it('the cache evicts entries that every node has, once they are a large part of it', () => {
+  it('the cache evicts fully replicated entries once they make up a large part of it', () => {
     const log = new Log({ index: 0, term: 0 }, diskWith(terms, { size: 100_000 }).entries);
     log.evictThrough(3);
     expect(log.firstCachedIndex).to.equal(1);

@@ -26,7 +26,7 @@ describe('stage 4: the progress of a follower', () => {
     expect(progress).to.include({ inFlight: 1, inFlightBytes: 7, nextIndex: 31, ticksWithoutProgress: 0 });
   });
 
-  it('entries that the host has read from the disk count as in flight, and the stream resumes', () => {
+  it('entries that the host has read from disk count as in flight, and replication resumes', () => {
     const progress = streaming();
     progress.isWaiting = true;
     progress.onStoredEntriesSent(40, 1_000);

@@ -41,7 +41,7 @@ describe('stage 4: what a Ready asks the host to persist', () => {
     expect(state.ready().entries).to.deep.equal([entry(4, 'kept')]);
   });
 
-  it('a node clears its leader in a new term, but not when it votes in the same term', () => {
+  it('a node clears the known leader in a new term, but not when it votes in the same term', () => {
     const state = node();
     state.leader = 'n1';
     state.setTermAndVote(3, 'n1');

@@ -18,7 +18,7 @@ describe('stage 4: the errors that stop a node', () => {
       expect(String(error)).to.match(RegExp(`^${error.constructor.name}: n1 is stopping`));
   });
 
-  it('the error for a diverged node advises rejoining only if a majority has the other state', () => {
+  it('the error for a diverged node advises rejoining only if a majority agrees on another state', () => {
     expect(new StateDivergedError('n1', 7, true).message).to.include('raftline remove-node');
     expect(new StateDivergedError('n1', 7, false).message)
       .to.include('raftline recover')

@@ -95,7 +95,7 @@ describe('stage 4: the invariants of a node', () => {
     expect(state.ready().committed).to.deep.equal([]);
   });
 
-  it('a replaced entry counts as durable only when its replacement is', () => {
+  it('an overwritten log index counts as durable only once the new entry is synced', () => {
     const state = new State(initialState({ vote: { term: 4, votedFor: null } }));
     state.append([{ index: 4, term: 3, command: 'old', size: 64 }]);
     const { mark: old } = state.ready();

@@ -30,7 +30,7 @@ describe('stage 5: what a node learns from heartbeats', () => {
     expect(node.runReady()).to.deep.equal([{ type: 'heartbeat-answer', term: 1, round: 4, full: true }]);
   });
 
-  it('a leader considers a follower out of memory until a reply omits the flag', () => {
+  it('a leader treats a follower as out of memory until a heartbeat reply clears the flag', () => {
     const node = start('n1');
     node.receive('n2', { type: 'heartbeat-answer', round: 1, full: true });
     expect(node.state.progress.get('n2')?.isFull).to.equal(true);
@@ -44,7 +44,7 @@ describe('stage 5: what a node learns from heartbeats', () => {
     expect([...node.state.progress.values()].map(({ wasActive }) => wasActive)).to.deep.equal([true, false]);
   });
 
-  it('a read that arrives just before the quorum is lost is dropped with the others', () => {
+  it('a read that arrives just before the quorum is lost is dropped like all pending reads', () => {
     const node = start('n1');
     node.tick(2 * electionTicks - 1);
     node.raft.heartbeats.requestReadIndex(1);

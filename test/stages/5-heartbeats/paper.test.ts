@@ -117,7 +117,7 @@ describe('stage 5: lost messages', () => {
     expect(cluster.applied('n2')).to.deep.equal(['a', 'b']);
   });
 
-  it('a leader learns of a lost acknowledgement from the next one', () => {
+  it('a leader recovers from a lost acknowledgement when the next acknowledgement arrives', () => {
     const cluster = clusterWithLeader();
     cluster.propose('n1', 'a');
     cluster.deliverRound();
@@ -171,7 +171,7 @@ describe('stage 5: linearizable reads (§8, thesis §6.4)', () => {
     expect(cluster.grantedReads('n1')).to.deep.equal([{ number: 1, index: 0 }]);
   });
 
-  it('a round that started before a read does not confirm it', () => {
+  it('a heartbeat round that started before a read does not confirm that read', () => {
     const cluster = clusterWithLeader();
     cluster.read('n1', 1);
     cluster.deliverRound();
@@ -180,7 +180,7 @@ describe('stage 5: linearizable reads (§8, thesis §6.4)', () => {
     expect(cluster.grantedReads('n1').map(({ number }) => number)).to.deep.equal([1]);
   });
 
-  it('a reply to a later round also confirms earlier reads', () => {
+  it('a reply to a later heartbeat round also confirms earlier reads', () => {
     const cluster = clusterWithLeader();
     cluster.read('n1', 1);
     cluster.drop('n1', 'n2');

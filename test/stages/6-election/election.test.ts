@@ -39,7 +39,7 @@ describe('stage 6: votes and terms', () => {
     expect(node.state.role).to.equal('follower');
   });
 
-  it('a RequestVote from a rival candidate does not erase that rival’s rejection', () => {
+  it('a candidate still counts a rival’s rejection after receiving that rival’s RequestVote', () => {
     const node = start().campaign();
     node.receive('n2', { type: 'vote', pre: false, granted: false });
     node.receive('n2', REQUEST);
@@ -59,14 +59,14 @@ describe('stage 6: the election timer', () => {
     expect(start(initialState(), () => 0.999).raft.election.timer.timeout).to.equal(2 * electionTicks);
   });
 
-  it('the only voter waits for its timeout while it follows a leader', () => {
+  it('a sole voter that follows a leader waits for its election timeout before campaigning', () => {
     const node = start(initialState([], { voters: ['n1'] }));
     node.receive('n2', { ...HEARTBEAT, term: 1 });
     node.tick(electionTicks - 1);
     expect(node.state).to.include({ role: 'follower', leader: 'n2' });
   });
 
-  it('a leader that won a slow election ignores vote requests like any other (thesis §4.2.3)', () => {
+  it('a leader that won a slow election still ignores vote requests (thesis §4.2.3)', () => {
     const node = start(initialState(), () => 0.999).campaign();
     node.tick(electionTicks);
     node.receive('n2', { type: 'vote', pre: false, granted: true });
@@ -117,7 +117,7 @@ describe('stage 6: leader state is reset between terms', () => {
     expect(node.state).to.include({ role: 'leader', term: 3 });
   });
 
-  it('a transfer waits until the whole log is committed, even if its target has it (thesis §3.10)', () => {
+  it('a leadership transfer waits until the whole log is committed, even if the target is caught up (thesis §3.10)', () => {
     const node = start(initialState([], { voters: ['n1', 'n2', 'n3', 'n4', 'n5'] })).lead();
     node.propose();
     node.raft.election.transferLeadership('n2');

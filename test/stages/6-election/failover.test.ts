@@ -71,7 +71,7 @@ for (const [transport, { stage, kills }] of Object.entries(RUNS))
     if (transport !== 'lines') return;
 
     long.it(
-      'a cluster of five works without two nodes, and replies with NO_LEADER without three',
+      'a five-node cluster tolerates two failed nodes, and replies with NO_LEADER after three fail',
       async () => {
         const leader = await leaderOf(cluster.ids, request);
         const [second, third, fourth] = cluster.ids.filter(id => id !== leader);

@@ -253,7 +253,7 @@ describe('stage 6: elections (§5.2)', () => {
     expect(cluster.queue('n1')).to.have.length(2);
   });
 
-  it('a candidate counts its own vote when that is durable (Figure 2, persistent state)', () => {
+  it('a candidate counts its own vote only once the vote is durable (Figure 2, persistent state)', () => {
     const raft = onlyVoter();
     raft.onDurable(0); // the vote is not even written yet
     expect(raft.state.role).to.equal('candidate');
@@ -452,7 +452,7 @@ describe('stage 6: pre-votes (thesis §9.6)', () => {
     expect(cluster.core('n1').state).to.include({ term: 7, role: 'leader' });
   });
 
-  it('a node with the longer log wins, although another one is in a later term', () => {
+  it('the node with the longer log wins, even if another node is in a later term', () => {
     const cluster = clusterOf({ n1: diskWith([1, 1]), n2: diskWith([1], { term: 9 }) }, ['n1', 'n2']);
     for (let ticks = 0; ticks < 80; ticks += 1) {
       cluster.tickAll();

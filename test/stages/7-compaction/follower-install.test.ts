@@ -17,12 +17,12 @@ function follower(): State {
 }
 
 describe('stage 7: installing a snapshot at a follower (§7)', () => {
-  it('a node needs no snapshot that ends at its commit index', () => {
+  it('a node skips a snapshot that ends at its commit index', () => {
     const snapshots = new Snapshots(follower());
     expect([1, 2].map(index => snapshots.needsSnapshot({ index, term: 1 }))).to.deep.equal([false, true]);
   });
 
-  it('a log with the last entry of the snapshot keeps the entries after it (§7)', () => {
+  it('a log that contains the snapshot’s last entry keeps the entries after it (§7)', () => {
     const state = follower();
     state.restore({ index: 2, term: 1 }, configurationWithVoters(THREE_NODES));
     expect(state.log.last).to.include({ index: 3, term: 1 });
@@ -48,7 +48,7 @@ describe('stage 7: installing a snapshot at a follower (§7)', () => {
     expect(state.quorum.voters).to.deep.equal(THREE_NODES);
   });
 
-  it('the log on disk restarts after the snapshot, unless the disk has the last entry of the snapshot', () => {
+  it('the on-disk log is reset to the snapshot index, unless it contains the snapshot’s last entry', () => {
     const isWritten = follower();
     expect(isWritten.restore({ index: 3, term: 1 }, configurationWithVoters(THREE_NODES))).to.equal(true);
     expect(isWritten.ready().resetTo).to.equal(undefined);

@@ -69,7 +69,7 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
   }
 
   describe(`stage ${stage}: when a follower gets a snapshot (§7)`, () => {
-    it('a follower that acknowledges an entry before the base gets the snapshot, without a retry', () => {
+    it('a follower that acknowledges an entry before the log base gets the snapshot without a retry', () => {
       const node = compactedLeader();
       node.receive('n3', { type: 'appended', match: 3 });
       expect(chunks(node)).to.deep.equal(['5 from 0']);
@@ -97,7 +97,7 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
       expect(chunks(node)).to.deep.equal(['5 from 100']);
     });
 
-    it('a follower that has installed a snapshot gets the next one if the log has moved on', () => {
+    it('a follower that has installed a snapshot gets a newer snapshot if the log was compacted meanwhile', () => {
       const node = sendingLeader();
       compactPastN3(node);
       node.receive('n3', { type: 'appended', match: 5 });
@@ -105,7 +105,7 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
       expect(chunks(node)).to.deep.equal(['8 from 0']);
     });
 
-    it('a corrupt snapshot in flight is replaced by the newest, and the corruption of another one is ignored', () => {
+    it('a corrupt in-flight snapshot is replaced by the newest, and corruption of other snapshots is ignored', () => {
       const node = sendingLeader();
       compactPastN3(node);
       node.raft.snapshots.onSnapshotCorrupt({ index: 4, term: 2 });
@@ -116,7 +116,7 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
       expect([...chunks(node), ...chunks(node)]).to.deep.equal(['8 from 0']);
     });
 
-    it('a finished snapshot transfer releases its file and the log, and ignores late replies', () => {
+    it('a finished snapshot transfer unpins the snapshot file and the log, and ignores late replies', () => {
       const node = sendingLeader();
       node.acknowledge('n3');
       takeSnapshot(node, 3);
@@ -135,7 +135,7 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
   });
 
   describe(`stage ${stage}: the chunks of a snapshot`, () => {
-    it('the next chunk waits until the host has sent the previous one of the same snapshot', () => {
+    it('the next chunk waits until the host has sent the previous chunk of the same snapshot', () => {
       const node = sendingLeader();
       expect(chunks(node)).to.deep.equal(['5 from 100']);
       node.raft.snapshots.onChunksSent('n3', 4, 200);
@@ -159,7 +159,7 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
       expect(chunks(node)).to.deep.equal(['5 from 0']);
     });
 
-    it('only a new offset of the same snapshot counts as progress', () => {
+    it('only an acknowledgement of a new offset in the same snapshot counts as progress', () => {
       const node = sendingLeader();
       node.tick(3);
       confirm(node, 0);

@@ -20,7 +20,7 @@ describe('stage 7: the snapshot of a leader', () => {
     expect(state.ready().messagesAfterSync[0]?.message).to.include({ type: 'appended', match: 3 });
   });
 
-  it('a follower gets a newer snapshot at once if the log was compacted beyond the first one', () => {
+  it('a follower gets a newer snapshot at once if the log was compacted past the snapshot in flight', () => {
     const makeCore: MakeCore = (initialState, timing, random) => new Raft(initialState, timing, random);
     const cluster = new CoreCluster({ nodes: ['n1', 'n2', 'n3'], make: makeCore });
     cluster.timeOut('n1');

@@ -42,7 +42,7 @@ describe('stage 7: the invariants of compaction (§7)', () => {
     expect(() => state.compactLog(3)).to.throw('past the snapshot');
   });
 
-  it('compacting the log keeps the configuration in force at the new base, and the later ones', () => {
+  it('log compaction keeps the configuration in effect at the new base, and all later configurations', () => {
     const state = follower();
     state.append([5, 6, 7].map(index => entry(index, 3, MEMBERS)));
     state.commitTo(7);
@@ -55,7 +55,7 @@ describe('stage 7: the invariants of compaction (§7)', () => {
     expect(() => state.configurationAt(5)).to.throw('entry 5 is compacted');
   });
 
-  it('a compacted entry matches any term up to that of the log base, and the base only its own term', () => {
+  it('a compacted entry matches any term up to the base’s term, and the base matches only its own term', () => {
     const state = follower();
     state.compact({ index: 3, term: 2 });
     state.compactLog(3);
@@ -100,7 +100,7 @@ describe('stage 7: the state after a snapshot is installed (§7)', () => {
     expect(configurationIndexes(state)).to.deep.equal([6, 7]);
   });
 
-  it('unwritten entries are written only if they follow a matching snapshot', () => {
+  it('unwritten entries after a snapshot are persisted only if the log matches the snapshot', () => {
     const writtenAfter = (term: number) => {
       const state = follower();
       state.append([entry(5, 2), entry(6, 2), entry(7, 2)]);
@@ -111,7 +111,7 @@ describe('stage 7: the state after a snapshot is installed (§7)', () => {
     expect(writtenAfter(3)).to.deep.equal([]);
   });
 
-  it('a matching snapshot makes its entries durable, even while their own sync is pending', () => {
+  it('entries covered by a matching snapshot count as durable, even while their sync is pending', () => {
     const state = follower();
     state.append([entry(5, 2), entry(6, 2)]);
     state.ready();
@@ -119,7 +119,7 @@ describe('stage 7: the state after a snapshot is installed (§7)', () => {
     expect(state.durableIndex).to.equal(5);
   });
 
-  it('a late sync of a discarded log makes nothing after the snapshot durable', () => {
+  it('a late sync of a discarded log does not advance the durable index past the snapshot', () => {
     const state = follower();
     state.append([entry(5, 2), entry(6, 2)]);
     const { mark } = state.ready();

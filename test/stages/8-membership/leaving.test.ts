@@ -172,14 +172,17 @@ describe('stage 8: changing the voters', function () {
     });
   }
 
-  long.it('a change to the current voters succeeds at once, without a log entry', async () => {
-    // Entries from the bootstrap or an election may intervene once, but not every time.
-    await eventually('the change appends no entry', async () => {
-      const { last } = (await cluster.status(await cluster.leader())).log;
-      expect((await cluster.setVoters(['n3', 'n2', 'n1'])).ok).to.equal(true);
-      return (await cluster.status(await cluster.leader())).log.last === last;
-    });
-  });
+  long.it(
+    'a membership change that lists the current voters succeeds at once, without a log entry',
+    async () => {
+      // Entries from the bootstrap or an election may intervene once, but not every time.
+      await eventually('the change appends no entry', async () => {
+        const { last } = (await cluster.status(await cluster.leader())).log;
+        expect((await cluster.setVoters(['n3', 'n2', 'n1'])).ok).to.equal(true);
+        return (await cluster.status(await cluster.leader())).log.last === last;
+      });
+    },
+  );
 
   long.it('a change that leaves no reachable majority is rejected, unless it is forced', async () => {
     const leader = await cluster.leader();

@@ -40,12 +40,12 @@ function deposeWith(node: Node, command: Configuration): Node {
 }
 
 describe('stage 8: what a node derives from its configurations', () => {
-  it('a follower stays connected to the members of every configuration from the committed one on', () => {
+  it('a follower stays connected to the members of the committed configuration and of all later ones', () => {
     const node = startWith([configurationWithVoters(['n1', 'n2']), configurationWithVoters(['n1', 'n4'])], 1);
     expect(node.raft.membership.peerAddresses).to.have.all.keys('n2', 'n4');
   });
 
-  it('the membership of a node dates from the latest configuration that names it', () => {
+  it('a node’s `memberSince` is the index of the latest configuration that includes it', () => {
     expect(startWith([FOUR_VOTERS, THREE_VOTERS, WITHOUT_N1], 0).raft.membership.memberSince).to.equal(2);
   });
 
@@ -54,7 +54,7 @@ describe('stage 8: what a node derives from its configurations', () => {
     expect([0, 1].map(isRemoved)).to.deep.equal([false, true]);
   });
 
-  it('a node that no configuration names is removed only if it once was a member', () => {
+  it('a node that is in no configuration counts as removed only if it was once a member', () => {
     const isRemoved = (wasMember: boolean) =>
       start({ configuration: WITHOUT_N1, wasMember }).raft.membership.isRemoved;
     expect([false, true].map(isRemoved)).to.deep.equal([false, true]);
@@ -109,7 +109,7 @@ describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
     expect(node.sent('append', 'n4').map(({ prevIndex }) => prevIndex)).to.deep.equal([2]);
   });
 
-  it('a learner that was slow must also get the entries that were appended meanwhile', () => {
+  it('a learner that caught up too slowly needs another catch-up round before promotion', () => {
     const node = promotingLeader();
     node.tick(electionTicks, ['n2', 'n4']);
     node.acknowledge('n4');
@@ -197,7 +197,7 @@ describe('stage 8: removing a member (thesis §4.2.2)', () => {
     expect(node.state.progress.has('n4')).to.equal(true);
   });
 
-  it('a removed leader waits for its successor to catch up, for one election timeout', () => {
+  it('a removed leader waits at most one election timeout for its successor to catch up', () => {
     const node = retiringLeader();
     node.tick(electionTicks - 1, ['n2', 'n3']);
     expect(node.state.role).to.equal('leader');

@@ -126,7 +126,7 @@ describe('stage 8: one change at a time (§6, thesis §4.1)', () => {
     expect(cluster.core('n1').membership?.changeBlocker).to.equal(undefined);
   });
 
-  it('a membership change starts only when the final configuration of the last one is committed (§6)', () => {
+  it('a membership change starts only when the previous change’s final configuration is committed (§6)', () => {
     const cluster = clusterWithLeader();
     cluster.changeMembership('n1', ['n1', 'n2'], ['n1', 'n2']);
     const { state, membership } = cluster.core('n1');
@@ -308,7 +308,7 @@ describe('stage 8: votes and candidates (thesis §4.1, §4.2)', () => {
 });
 
 describe('stage 8: a leader that removes itself (§6, thesis §4.2.2)', () => {
-  it('a removed leader does not count itself for its own removal', () => {
+  it('a removed leader does not count itself in the majority that commits its removal', () => {
     const cluster = clusterWithLeader();
     cluster.changeMembership('n1', ['n2', 'n3'], ['n2', 'n3', 'n4']);
     for (const id of ['n2', 'n3']) {

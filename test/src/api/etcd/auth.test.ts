@@ -56,7 +56,7 @@ describe('etcd Auth: users and roles', function () {
     await role.delete();
   });
 
-  long.it('parallel grants to one role are all kept, whichever nodes get them', async () => {
+  long.it('concurrent grants to one role are all kept, whichever nodes receive them', async () => {
     const role = await client.role('many').create();
     const prefixes = ['/a/', '/b/', '/c/', '/d/', '/e/', '/f/'];
     const ranges = prefixes.map(prefix => client.range({ prefix }));
@@ -66,7 +66,7 @@ describe('etcd Auth: users and roles', function () {
     await role.delete();
   });
 
-  it('a permission that no role of raftline can express is rejected, and changes nothing', async () => {
+  it('an etcd permission that raftline roles cannot express is rejected without effect', async () => {
     const role = await client.role('exact').create();
     expect(await messageOf(grant('exact', '/app/db', '', 'Read'))).to.include('single key');
     expect(await messageOf(grant('exact', '/a', '/c', 'Read'))).to.include('not a prefix');
@@ -136,7 +136,7 @@ describe('etcd Auth: users and roles', function () {
         Promise.all(['n1', 'n2', 'n3'].map(id => request(id, token, name)));
       const onAllNodes = (reply: string) => [reply, reply, reply];
 
-      it('every node accepts a token, until the user has a new password', async () => {
+      it('every node accepts a token until the user’s password changes', async () => {
         const { token } = await client.auth.authenticate({ name: 'ann', password: 'first' });
         expect(await callOnAllNodes(token)).to.deep.equal(onAllNodes('answered'));
         await root.auth.userChangePassword({ name: 'ann', password: 'second' });
@@ -146,7 +146,7 @@ describe('etcd Auth: users and roles', function () {
         expect(await callOnAllNodes(secondLogin.token)).to.deep.equal(onAllNodes('answered'));
       });
 
-      it('a call without a token, with a wrong one or without permission gets etcd’s error', async () => {
+      it('a call with a missing or invalid token, or without permission, gets etcd’s error', async () => {
         const { token } = await client.auth.authenticate({ name: 'root', password: 'secret' });
         expect(await callOnAllNodes()).to.deep.equal(onAllNodes('3 etcdserver: user name is empty'));
         expect(await callOnAllNodes('lol')).to.deep.equal(onAllNodes('16 etcdserver: invalid auth token'));
@@ -158,7 +158,7 @@ describe('etcd Auth: users and roles', function () {
         expect(await messageOf(root.user('root').delete())).to.include('etcdserver: invalid auth management');
       });
 
-      it('users see themselves and their own roles, and no others', async () => {
+      it('users can view only their own user record and roles', async () => {
         for (const role of ['own', 'other']) await root.role(role).create();
         await root.user('ann').addRole('own');
         const ann = etcdClient('n3', { auth: { username: 'ann', password: 'second' } });

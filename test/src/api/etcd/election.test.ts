@@ -47,7 +47,7 @@ describe('the election service of etcd', () => {
     await first.resign();
   });
 
-  it('the candidates win one after the other, each when the one before resigns', async () => {
+  it('candidates are elected in turn, each when its predecessor resigns', async () => {
     const first = await campaign('boss', 'one');
     const leader = await first.won;
     expect(String(leader.key)).to.equal(`boss/${first.lease.toString(16)}`);
@@ -72,7 +72,7 @@ describe('the election service of etcd', () => {
     expect(await detailsOf(elections.call('Proclaim', { value: 'x' }))).to.include('"leader" field');
   });
 
-  it('a candidate that gives up leaves no key behind, and one whose key was removed does not win', async () => {
+  it('a cancelled campaign leaves no key behind, and a candidate whose key was removed does not win', async () => {
     const leader = await (await campaign('gone', 'one')).won;
     const [cancelled, removed] = [await campaign('gone', 'two'), await campaign('gone', 'three')];
     await eventually('both candidates are queued', async () => (await candidates('gone')) === 3);
@@ -84,7 +84,7 @@ describe('the election service of etcd', () => {
     await elections.call('Resign', { leader });
   });
 
-  it('an observer sees each leader and each of its values', async () => {
+  it('an observer sees each leader and each proclaimed value', async () => {
     const observed: string[] = [];
     const observer = elections.stream('Observe', { name: 'seen' });
     observer.on('data', ({ kv }) => observed.push(String(kv.value))).on('error', () => {});

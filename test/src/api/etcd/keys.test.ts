@@ -75,7 +75,7 @@ describe('the etcd KV service', () => {
     }
   });
 
-  long.it('a large range is one reply at one revision, and does not block other requests', async () => {
+  long.it('a large range read is one reply at one revision, and does not block other requests', async () => {
     const keys = Array.from({ length: 10_000 }, (_, index) => `long/${String(index).padStart(5, '0')}`);
     for (let index = 0; index < keys.length; index += 100) {
       const success = keys.slice(index, index + 100).map(key => put(key));
@@ -127,7 +127,7 @@ describe('the etcd KV service', () => {
     });
   });
 
-  it('a key that is not UTF-8 is rejected, and a range may end within a character', async () => {
+  it('a non-UTF-8 key is rejected, but a range end may split a UTF-8 character', async () => {
     const { code, error } = (await client.call('Put', { key: '\xff' })) as { code: number; error: string };
     expect(code).to.equal(3);
     expect(error).to.include('the key is not valid UTF-8');
@@ -167,7 +167,7 @@ describe('the etcd KV service', () => {
     });
   });
 
-  it('both branches of a nested transaction may write a key, and a later one may remove what an earlier one wrote', async () => {
+  it('both branches of a nested transaction may put the same key, and a later operation may delete it', async () => {
     const branches = { requestTxn: { success: [put('x')], failure: [put('x')] } };
     const { responses } = (await client.call('Txn', { success: [branches, txn(remove('x'))] })) as {
       responses: [];
@@ -191,7 +191,7 @@ describe('the etcd KV service', () => {
     expect((await node.request({ op: 'status' })).commit).to.equal(commit);
   });
 
-  it('lease ids stay exact, and can be compared', async () => {
+  it('lease ids keep their full precision, and can be compared', async () => {
     const lease = '7587862094990313479';
     const { kv } = node.client();
     await node.request({ op: 'grant', ttl: 600, lease });
@@ -213,7 +213,7 @@ describe('the etcd KV service', () => {
     expect((await kv.range({ key: Buffer.from('owned') })).kvs[0]?.lease).to.equal(lease);
   });
 
-  it('after a compaction its revision is the first that can be watched and read', async () => {
+  it('the compaction revision is the oldest revision that can be watched and read', async () => {
     const { revision: before } = (await client.call('Put', { key: 'c', value: '1' })) as { revision: number };
     const revision = before + 1;
     await client.call('Put', { key: 'c', value: '2' });
@@ -240,14 +240,14 @@ describe('the etcd KV service', () => {
     });
   });
 
-  it('the current revision can be read, whatever was compacted', async () => {
+  it('the current revision stays readable after the history is compacted up to it', async () => {
     const { revision: rev } = (await client.call('Put', { key: 'p', value: '1' })) as { revision: number };
     await node.request({ op: 'compact', rev });
     const { kvs } = (await client.call('Range', { key: 'p', revision: rev })) as Range;
     expect(kvs).to.have.length(1);
   });
 
-  it('a range may be longer than a line', async () => {
+  it('a Range reply may exceed the line protocol’s maximum line length', async () => {
     const value = 'v'.repeat(500_000);
     for (const key of ['l1', 'l2', 'l3']) await client.call('Put', { key, value });
     const { kvs, more } = (await client.call('Range', { key: 'l', rangeEnd: 'm' })) as Range;
@@ -265,7 +265,7 @@ describe('the etcd KV service', () => {
     expect(rejected.error).to.include('read them separately');
   });
 
-  it('a range that is too long for a reply is rejected if the client has set no limit', async () => {
+  it('a Range request without a limit is rejected if its reply would be too large', async () => {
     const reply = { rev: 1, entries: [], count: 2, more: true };
     const full = { send: async () => reply, header: () => ({}) } as unknown as Parameters<
       typeof createKvService
@@ -284,7 +284,7 @@ describe('the etcd KV service', () => {
     expect(await read(...key).catch(error => error.message)).to.include('with a limit');
   });
 
-  it('a sorted range with a limit has no more bytes than a reply can have', async () => {
+  it('a sorted Range reply with a key limit is truncated at the maximum reply size', async () => {
     const value = 'v'.repeat(1_000_000);
     const entries = Array.from({ length: 100 }, (_, index) => ({ key: `k${index}`, value }));
     const node = {

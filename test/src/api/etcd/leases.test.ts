@@ -26,7 +26,7 @@ describe('the etcd Lease service', () => {
       ({ code, details, message }) => (code === undefined ? message : `${code} ${details}`),
     );
 
-  it('a lease has the id that the client chooses, up to 63 bits, or else one that the node assigns', async () => {
+  it('a lease id is chosen by the client (up to 63 bits) or assigned by the node', async () => {
     const client = node.client().leaseClient;
     const { ID, TTL } = await client.leaseGrant({ TTL: 30, ID: MAX_INT64 });
     expect([ID, TTL]).to.deep.equal([MAX_INT64, '30']);
@@ -59,7 +59,7 @@ describe('the etcd Lease service', () => {
     expect(await detailsOf(secondRevoke)).to.equal('5 etcdserver: requested lease not found');
   });
 
-  it('keep-alives of many clients share one log entry, and one for an expired lease returns TTL 0', async () => {
+  it('keep-alives from many clients share log entries, and an unknown lease gets TTL 0', async () => {
     const ids = [];
     for (let count = 0; count < 20; count += 1) ids.push((await leases.call('LeaseGrant', { TTL: 30 })).ID);
     const replies: unknown[] = [];

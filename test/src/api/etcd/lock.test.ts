@@ -75,7 +75,7 @@ long.describe('the lock service of etcd', function () {
     expect(await keysOf('jobs')).to.deep.equal([]);
   });
 
-  it('a client that holds the lock gets it again at once', async () => {
+  it('a repeated Lock call by the holder succeeds at once', async () => {
     const lease = await grant();
     const first = await lock('twice', lease);
     const second = await lock('twice', lease, 'n2');
@@ -83,7 +83,7 @@ long.describe('the lock service of etcd', function () {
     await unlock(first.key);
   });
 
-  it('a waiter that gives up leaves no key behind', async () => {
+  it('a cancelled Lock call leaves no key behind', async () => {
     const { key } = await lock('left', await grant());
     const waiter = lock('left', await grant(), 'n2');
     await eventually('the client is queued', async () => (await keysOf('left')).length === 2);
@@ -119,7 +119,7 @@ long.describe('the lock service of etcd', function () {
     await unlock(key);
   });
 
-  it('an unknown lease is rejected, and without one the lock has a new lease', async () => {
+  it('Lock rejects an unknown lease, and grants a new lease if none is given', async () => {
     const rejected = await lock('none', 999).catch(error => error);
     expect([rejected.code, rejected.details]).to.deep.equal([2, 'etcdserver: requested lease not found']);
     const { key } = await lock('none', 0);
@@ -127,7 +127,7 @@ long.describe('the lock service of etcd', function () {
     await unlock(key);
   });
 
-  long.it('the first of the waiters gets the lock when the holder and the leader were killed', async () => {
+  long.it('the first waiter gets the lock after the holder and the leader are killed', async () => {
     const leader = await fixture.leader();
     const [first = '', other = ''] = fixture.cluster.ids.filter(id => id !== leader);
     // The lease must last until both wait, also on a busy machine.

@@ -5,7 +5,7 @@ import { byCodePoint } from '../../../../src/wire/key-order.ts';
 import { withSeed } from '../../../../tools/shared/random.ts';
 
 describe('etcd byte ranges as string ranges', () => {
-  it('a byte bound and the first string at or after it select the same keys', () =>
+  it('converting a byte bound to a string bound selects the same keys', () =>
     withSeed(random => {
       const alphabet = [
         '\0',
@@ -38,7 +38,7 @@ describe('etcd byte ranges as string ranges', () => {
       }
     }));
 
-  it('the end of a prefix may lie within a character', () => {
+  it('the range end of a prefix may split a UTF-8 character', () => {
     // etcd's clients add one to the last byte: п is D0 BF, and D0 C0 is not valid UTF-8.
     expect(rangeBetween(Buffer.from('п'), Buffer.from([0xd0, 0xc0]))).to.deep.equal({ key: 'п', to: 'р' });
     expect(rangeBetween(Buffer.from('a/'), Buffer.from('a0'))).to.deep.equal({ key: 'a/', to: 'a0' });

@@ -26,7 +26,7 @@ describe('requests recorded against etcd', () => {
     rmSync(directory, { recursive: true, force: true });
   });
 
-  it('JSON over HTTP, as APISIX sends it, gets the recorded replies of etcd', async function () {
+  it('JSON requests as APISIX sends them get the replies recorded from etcd', async function () {
     if (spawnSync('curl', ['--version']).error) skip(this, 'needs curl');
     const output = await runScript('apisix.sh', { ENDPOINT: node.address, DIR: directory });
     expect(output).to.deep.equal(readFileSync(RECORDED, 'utf8').trimEnd().split('\n'));

@@ -245,7 +245,7 @@ describe('watches of etcd clients', () => {
   });
 
   long.it(
-    'a revision of very many keys arrives whole: as one message, filtered, or in fragments',
+    'a revision with very many keys is delivered completely: as one message, filtered, or in fragments',
     async () => {
       await setMany(20_001, '/many/');
       const stream = open();
@@ -270,7 +270,7 @@ describe('watches of etcd clients', () => {
   );
 
   long.it(
-    'a watch that resumes at a revision too large for a default client is cancelled as compacted',
+    'a watch that resumes at a revision over the default message size limit is cancelled as compacted',
     async () => {
       await setMany(20_001, '/many/', 'x'.repeat(200));
       const { rev } = await node.request({ op: 'remove', prefix: '/many/' });
@@ -284,7 +284,7 @@ describe('watches of etcd clients', () => {
     },
   );
 
-  long.it('a watch without events can be resumed after many changes of other keys', async () => {
+  long.it('an idle watch can be resumed after many writes to other keys', async () => {
     const stream = open();
     const key = Buffer.from('/idle');
     stream.create({ key });
@@ -296,7 +296,7 @@ describe('watches of etcd clients', () => {
     expect(await stream.next()).to.deep.equal({ rev: last, watchId: 1, created: true });
   });
 
-  it('a canceled watch gets nothing more, and its id can be reused', async () => {
+  it('a cancelled watch gets no further events, and its id can be reused', async () => {
     const stream = open();
     const create = { key: Buffer.from('/canceled'), watchId: 3 };
     stream.create(create);
@@ -371,7 +371,7 @@ describe('watches of etcd clients', () => {
     expect(events).to.deep.equal(Array.from({ length: count }, (_, index) => first + index));
   });
 
-  it('a watch needs permission for its keys, and is cancelled when that is revoked', async () => {
+  it('a watch needs permission for its keys, and is cancelled when the permission is revoked', async () => {
     const secured = await EtcdNode.start();
     const clients: Stream[] = [];
     try {

@@ -63,7 +63,7 @@ describe('peer calls over gRPC', () => {
     expect(await LineClient.request(node.address, 'ping')).to.include({ ok: true });
   }
 
-  it('a connection is closed when the process at its other end has exited', async () => {
+  it('the node closes an HTTP/2 connection when the remote side closes its end', async () => {
     const { host, port } = parseAddress(node.address);
     const socket = connect({ host, port });
     const settings = Buffer.from([0, 0, 0, 4, 0, 0, 0, 0, 0]);
@@ -73,7 +73,7 @@ describe('peer calls over gRPC', () => {
     await once(socket, 'end');
   });
 
-  it('a node that speaks gRPC rejects a peer that uses lines, and says to start both with the same --transport', async () => {
+  it('a gRPC node rejects a line-protocol peer, and advises using the same --transport', async () => {
     const lines = await LineClient.connect(node.address);
     lines.send({ op: 'peer', ...GREETING });
     const { error } = JSON.parse(await lines.readLine());
@@ -145,7 +145,7 @@ describe('peer calls over gRPC', () => {
     }
   });
 
-  it('a forwarded request is answered on the call that brought it', async () => {
+  it('a forwarded request gets its reply on the same gRPC call', async () => {
     const { received, stream } = call({ greeting: GREETING });
     stream.write({
       messages: [{ forward: { number: 7, patience: 1_000, request: { list: { values: true } } } }],
@@ -155,7 +155,7 @@ describe('peer calls over gRPC', () => {
     stream.cancel();
   });
 
-  it('a new call from a node replaces its previous one', async () => {
+  it('a new gRPC call from a peer replaces that peer’s previous call', async () => {
     const first = call({ greeting: GREETING });
     await eventually('the first handshake is accepted', () => first.received.length > 0);
     const second = call({ greeting: GREETING });
@@ -203,7 +203,7 @@ describe('a gRPC link to another node', () => {
   allowWarnings('refused');
   const dial = dialGrpc(undefined, NO_SECURITY);
 
-  it('a link connects once, and rejects a message that the schema lacks', async () => {
+  it('a link connects once, and rejects a message that is not in the schema', async () => {
     const node = await startNode(3, { nodes: NODES });
     const peer = { id: 'n1', address: node.address };
     const events = { ups: 0, downs: 0 };
@@ -231,37 +231,40 @@ describe('a gRPC link to another node', () => {
     }
   });
 
-  long.it('a link sends one request to a slow proxy, and connects when the proxy responds', async () => {
-    const node = await startNode(3, { nodes: NODES });
-    const proxySockets: Socket[] = [];
-    const proxy = createServer().on('connect', (_, socket) => proxySockets.push(socket as Socket));
-    await once(proxy.listen(0, '127.0.0.1'), 'listening');
-    const { port } = proxy.address() as AddressInfo;
-    const viaProxy = dialGrpc(`http://n2@127.0.0.1:${port}`, NO_SECURITY);
-    const peer = { id: 'n1', address: node.address };
-    const events = { onUp: () => {}, onDown: () => {}, onReply: () => {} };
-    const link = viaProxy(peer, { op: 'peer', ...GREETING } as never, events);
-    try {
-      await eventually('the link contacts the proxy', () => proxySockets.length > 0);
-      // Longer than an attempt may take without a proxy.
-      await new Promise(resolve => setTimeout(resolve, 3_000));
-      link.redial();
-      const [socket] = proxySockets as [Socket];
-      const { host, port: target } = parseAddress(node.address);
-      const upstream = connect(target, host, () => socket.write('HTTP/1.1 200 OK\r\n\r\n'));
-      upstream
-        .on('error', () => {})
-        .pipe(socket.on('error', () => {}))
-        .pipe(upstream);
-      await eventually('the link is up', () => link.isUp);
-      expect(proxySockets).to.have.length(1);
-    } finally {
-      link.close();
-      await node.close();
-      for (const socket of proxySockets) socket.destroy();
-      proxy.close();
-    }
-  });
+  long.it(
+    'a link sends a slow proxy only one CONNECT request, and connects when the proxy responds',
+    async () => {
+      const node = await startNode(3, { nodes: NODES });
+      const proxySockets: Socket[] = [];
+      const proxy = createServer().on('connect', (_, socket) => proxySockets.push(socket as Socket));
+      await once(proxy.listen(0, '127.0.0.1'), 'listening');
+      const { port } = proxy.address() as AddressInfo;
+      const viaProxy = dialGrpc(`http://n2@127.0.0.1:${port}`, NO_SECURITY);
+      const peer = { id: 'n1', address: node.address };
+      const events = { onUp: () => {}, onDown: () => {}, onReply: () => {} };
+      const link = viaProxy(peer, { op: 'peer', ...GREETING } as never, events);
+      try {
+        await eventually('the link contacts the proxy', () => proxySockets.length > 0);
+        // Longer than an attempt may take without a proxy.
+        await new Promise(resolve => setTimeout(resolve, 3_000));
+        link.redial();
+        const [socket] = proxySockets as [Socket];
+        const { host, port: target } = parseAddress(node.address);
+        const upstream = connect(target, host, () => socket.write('HTTP/1.1 200 OK\r\n\r\n'));
+        upstream
+          .on('error', () => {})
+          .pipe(socket.on('error', () => {}))
+          .pipe(upstream);
+        await eventually('the link is up', () => link.isUp);
+        expect(proxySockets).to.have.length(1);
+      } finally {
+        link.close();
+        await node.close();
+        for (const socket of proxySockets) socket.destroy();
+        proxy.close();
+      }
+    },
+  );
 
   it('a link without a connection rejects messages, and reconnects on its own', async () => {
     const listen = { host: '127.0.0.1', port: await freePort() };

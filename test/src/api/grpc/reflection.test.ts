@@ -84,7 +84,7 @@ describe('gRPC server reflection', () => {
     return loadFileDescriptorSetFromBuffer(Buffer.from(set), options);
   }
 
-  it('reflection lists the services for clients, and not the one between nodes', async () => {
+  it('reflection lists the client services, but not the peer service', async () => {
     expect(await services()).to.have.members([
       'raftline.v1.Kv',
       'raftline.v1.Cluster',
@@ -122,7 +122,7 @@ describe('gRPC server reflection', () => {
     expect(fields.find(field => field.name === 'if')?.proto3Optional ?? false).to.equal(false);
   });
 
-  it('reflection names the entries of a map as strict clients require', async () => {
+  it('reflection names map entry types as strict clients require', async () => {
     const [file] = await filesOf('grpc.health.v1.Health');
     const nested = (file?.messageType ?? []).flatMap((message: IDescriptorProto) => message.nestedType ?? []);
     expect(nested.map(({ name }) => name)).to.deep.equal(['StatusesEntry']);

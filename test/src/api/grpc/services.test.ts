@@ -104,7 +104,7 @@ describe('the gRPC services for clients', () => {
     expect(reply.error).to.include({ code: 'BAD_ENCODING', field: 'value' });
   });
 
-  it('a field that the schema lacks is rejected, not skipped', async () => {
+  it('a field that is not in the schema is rejected, not skipped', async () => {
     const { reply } = await client.callEncoded(
       'Get',
       Buffer.concat([keyOf(0x61), Buffer.from([0x98, 0x06, 1])]),
@@ -112,7 +112,7 @@ describe('the gRPC services for clients', () => {
     expect(reply.error?.message).to.match(/GetRequest has no field number 99: its fields are key, read/);
   });
 
-  it('bytes that are no valid message are rejected, and the server continues', async () => {
+  it('bytes that decode to no valid message are rejected, and the server keeps running', async () => {
     const malformed = [
       [0x0a, 5, 0x61],
       [0x0a],
@@ -154,7 +154,7 @@ describe('the gRPC services for clients', () => {
     expect(error.code).to.equal(status.UNIMPLEMENTED);
   });
 
-  it('status counts gRPC connections together with the others', async () => {
+  it('status includes gRPC connections in its connection count', async () => {
     const { reply } = await client.call('Status');
     expect(reply.connections).to.equal(1);
     expect(await LineClient.request(node.address, 'status')).to.include({ connections: 2 });
@@ -286,7 +286,7 @@ describe('a call over gRPC', () => {
     expect(remainingMs).to.be.within(0, performance.now() - startedAt + timeout);
   });
 
-  it('a call ends after its timeout field, with the error of the line protocol', async () => {
+  it('a call with a timeout field times out with the same error as over the line protocol', async () => {
     const { reply, code } = await client.call('Set', { key: '/a', value: '1', timeout: 200 });
     expect(code).to.equal(status.DEADLINE_EXCEEDED);
     expect(reply.error).to.include({ code: 'TIMEOUT', definite: false, retry: true });
@@ -296,7 +296,7 @@ describe('a call over gRPC', () => {
     });
   });
 
-  it('a call whose connection has already closed is treated as one from another machine', () => {
+  it('a call whose connection has already closed is treated as remote', () => {
     const call = Object.assign(new EventEmitter(), {
       request: { size: 0, fields: { op: 'set', key: '/a', value: '1' } },
       metadata: new Metadata(),
@@ -344,7 +344,7 @@ describe('a call over gRPC', () => {
     expect((await ping).code).to.equal(0);
   });
 
-  it('a node that stops completes its pending calls first', async () => {
+  it('a node completes its pending calls before it shuts down', async () => {
     const get = client.call('Get', { key: '/a' });
     await eventually('the request reaches the service', () => service.pending.length === 1);
     const closed = service.server.close();
@@ -357,7 +357,7 @@ describe('a call over gRPC', () => {
     lateClient.close();
   });
 
-  describe('calls that have not arrived completely', () => {
+  describe('partially received calls', () => {
     let session: ClientHttp2Session;
     const streams: ClientHttp2Stream[] = [];
 

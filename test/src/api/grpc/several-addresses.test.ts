@@ -23,7 +23,7 @@ describe('a link over gRPC to a host name with several addresses', function () {
     rmSync(data, { recursive: true, force: true });
   });
 
-  it('a gRPC link returns to the right address after a wrong one has refused the connection', async () => {
+  it('a gRPC link falls back to the working address after another address refuses the connection', async () => {
     data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     // It waits for a cluster, and rejects every handshake temporarily.
     node = await startNode(8, { id: 'n2', data: join(data, 'n2'), transport: 'grpc' });

@@ -207,7 +207,7 @@ describe('the HTTP port', () => {
     expect(header).to.equal('HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n');
   });
 
-  it('?wait= returns at the next change of a key or prefix after that revision', async () => {
+  it('?wait=REV returns at the first change to a key or prefix after REV', async () => {
     const first = await set('/wait/a', '1');
     const lateWait = get(`/keys/wait/a?wait=${first}`);
     const prefixWait = get(`/keys/wait/?wait=${first}`);
@@ -256,7 +256,7 @@ describe('the HTTP port', () => {
     expect(text, 'what is kept here').to.not.include('/app');
   });
 
-  it('a web page that rebinds its DNS name to this machine can read no key', async () => {
+  it('a web page cannot read keys through DNS rebinding', async () => {
     const { status, text } = await get('/keys/app/db', { host: 'evil.example:80' });
     expect(status).to.equal(421);
     expect(text).to.include('localhost');

@@ -29,7 +29,7 @@ describe('the memory and connection limits of a server', function () {
   });
 
   long.it(
-    'partial lines share a budget: a client beyond it gets BUSY, and short lines still pass',
+    'partial lines share a memory budget: a client that exceeds it gets BUSY, but short lines are accepted',
     async () => {
       await start({ maxReceivedBytes: 16 * MEBIBYTE });
       const half = `{"op":"ping","id":1${' '.repeat(MEBIBYTE - 1_000)}`;
@@ -95,7 +95,7 @@ describe('the memory and connection limits of a server', function () {
   });
 
   long.it(
-    'unsent replies have a limit, beyond which the clients that have not read for longest are disconnected',
+    'when unsent replies exceed their limit, the longest-stalled clients are disconnected',
     async () => {
       await start({ maxUnsentChars: 4 * MEBIBYTE });
       const reader = await connect();

@@ -43,7 +43,7 @@ describe('a client connection whose handler replies late', () => {
     await service.server.close();
   });
 
-  it('writes without an id are executed at once, and answered in the order sent', async () => {
+  it('pipelined writes without an id run concurrently, and their replies keep the request order', async () => {
     const client = await start();
     client.send(set('a'), set('b'), set('c'));
     await waitForPending(3);
@@ -54,7 +54,7 @@ describe('a client connection whose handler replies late', () => {
     expect((await client.readReplies(2)).map(reply => reply.rev)).to.deep.equal([1, 2]);
   });
 
-  it('a connection that is dropped frees its receive budget, whenever its requests are answered', async () => {
+  it('a dropped connection frees its receive budget, regardless of when its requests complete', async () => {
     const client = await start();
     client.send(set('a'), set('b'));
     await waitForPending(2);
@@ -68,7 +68,7 @@ describe('a client connection whose handler replies late', () => {
     expect(server.received.reserved).to.equal(0);
   });
 
-  it('a connection that is destroyed executes no more lines of the same packet', async () => {
+  it('a destroyed connection executes none of the remaining lines of a packet', async () => {
     const client = await start();
     const received: string[] = [];
     service.server.peers = {
@@ -105,7 +105,7 @@ describe('a client connection whose handler replies late', () => {
     expect((await client.readReplies(5)).map(reply => reply.rev)).to.deep.equal([1, 2, 3, 4, 5]);
   });
 
-  it('requests with an id are answered as they complete, requests without one in the order sent', async () => {
+  it('requests with an id get replies as they complete, and requests without an id in request order', async () => {
     const client = await start();
     client.send(set('a'), 'no json', { ...get, id: 'x' }, { op: 'nope', id: 'y' });
     await waitForPending(2);
@@ -117,7 +117,7 @@ describe('a client connection whose handler replies late', () => {
     expect((await client.readReply()).error?.code).to.equal('BAD_JSON');
   });
 
-  it('a long push respects backpressure, and later replies keep their order', async () => {
+  it('a large server push respects backpressure, and later replies keep their order', async () => {
     const client = await start();
     client.send(get, set('a'));
     await waitForPending(1);
@@ -142,7 +142,7 @@ describe('a client connection whose handler replies late', () => {
     expect(reader?.isFull).to.equal(false);
   });
 
-  it('a client that reads nothing of a long push is disconnected after the idle timeout', async () => {
+  it('a client that does not read a large server push is disconnected after the idle timeout', async () => {
     const client = await start({ partialLineTimeoutMs: 300 });
     client.send(get);
     await waitForPending(1);
@@ -163,7 +163,7 @@ describe('a client connection whose handler replies late', () => {
     expect((await client.readReply()).id).to.equal(2);
   });
 
-  it('a write that times out has an unknown outcome, a read that times out a definite one', async () => {
+  it('a timeout is an indefinite error for a write, and a definite error for a read', async () => {
     const client = await start();
     client.send(set('a', { id: 'c', timeout: 100 }), { ...get, id: 'r', timeout: 100 });
     const replies = await client.readReplies(2);
@@ -197,7 +197,7 @@ describe('a client connection whose handler replies late', () => {
     expect(await client.readUntilClosed()).to.have.length(2);
   });
 
-  it('a connection has at most 1,024 pending requests, and loses none of the lines after them', async () => {
+  it('a connection has at most 1,024 pending requests, and further requests wait instead of being lost', async () => {
     const client = await start();
     const count = 3_000;
     client.send(...Array.from({ length: count }, (_, n) => set(n, { id: n })));

@@ -9,7 +9,7 @@ import { eventually } from '../../../shared/cluster.ts';
 import { wrongTypeTests } from '../../../shared/hostile/wrong-types.ts';
 import { startNode } from '../../../shared/nodes.ts';
 
-describe('the leader of stage 6', function () {
+describe('request fields of the wrong type, sent to a stage 6 leader', function () {
   this.timeout(60_000);
   let node: RunningNode;
   let data: string;
