@@ -20,7 +20,7 @@ interface PendingWrite {
 
 /**
  * An application with a session and leases. It retries each write until it gets a reply, so the session must deduplicate
- * it.
+ * the retries.
  */
 export class AppClient {
   readonly #options: SimClientOptions;
@@ -73,7 +73,7 @@ export class AppClient {
     this.#sendWithRetries({ ...common, request: { ...request, ...sessionFields } }, MAX_ATTEMPTS);
   }
 
-  /** Every other write acknowledges the replies received so far. */
+  /** Writes with an even `seq` acknowledge the replies received so far. */
   #ackField(): { readonly answered?: number } {
     const [lowest = this.#seq] = this.#pendingSeqs;
     const supportsAck = this.#options.nodes.some(
@@ -99,7 +99,7 @@ export class AppClient {
       );
     };
     this.attempts.send(request, onResult, { minRev });
-    // Sometimes it resends a write while the first attempt is still pending.
+    // Occasionally resend a write while the first attempt is still pending.
     if (rng.chance(0.03)) this.attempts.send(request, () => {}, { minRev });
   }
 

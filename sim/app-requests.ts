@@ -15,7 +15,7 @@ interface HeldLease {
 const TIMEOUTS_MS = [300, 1_000, 3_000];
 /** Keys that only transactions change. */
 const TXN_KEYS = ['/t/1', '/t/2', '/t/3', '/t/4'];
-/** Keys that only `add` changes, and leases. */
+/** Keys that change only through `add`, or when their lease ends. */
 const COUNTER_KEYS = ['/l/count/1', '/l/count/2'];
 
 /** Generates the requests of an application: single-key writes, transactions, and leases with their keys. */
@@ -68,13 +68,13 @@ export class AppRequests {
     this.#leases.set(Number(outcome.lease), { ttl, renewUntil, renewAt: now + (ttl * 1_000 * MS) / 2 });
   }
 
-  /** Adds a mark to a transaction. Without a session, the mark identifies it in the log. */
+  /** Adds a mark (see `markOf`) that identifies a sessionless transaction in the log. */
   withMark(request: RequestOf<'txn'>): RequestOf<'txn'> {
     this.#count += 1;
     return { ...request, if: [...(request.if ?? []), markCondition(`${this.#name}.${this.#count}`)] };
   }
 
-  /** Usually a lease of this application; sometimes another's, or one that does not exist. */
+  /** Usually picks a lease of this application, and sometimes a foreign or nonexistent lease. */
   #pickLease(): number {
     const rng = this.#rng;
     const leaseIds = [...this.#leases.keys()];
@@ -122,7 +122,7 @@ export class AppRequests {
     if (roll < 0.35) return { op: 'remove', prefix: '/t/' };
     if (roll < 0.4) return this.#addOp(rng.chance(0.2) ? key : rng.pick(COUNTER_KEYS));
     const value = this.#nextValue();
-    // Some transactions fail in the middle. Then no part of them may have an effect.
+    // Some transactions fail partway through, and must then be rolled back completely.
     if (roll < 0.47) return { op: 'set', key, value, if: [{ absent: true }] };
     if (roll < 0.55) return { op: 'set', key, value, lease: this.#pickLease() };
     return rng.chance(0.2) ? { op: 'set', key, value, prev: true } : { op: 'set', key, value };

@@ -15,7 +15,7 @@ export interface ClientContext {
   /** Runs checks, and records a violation instead of throwing it. */
   readonly guard: (checks: () => void) => void;
   readonly trace: (text: () => string) => void;
-  /** Used by clients of the next version. */
+  /** Lets clients use the next version's new operation during a rolling upgrade. */
   readonly rewriteRequest: (request: Request) => Request;
 }
 
@@ -24,7 +24,7 @@ export type AttemptResult =
   | { readonly kind: 'answered'; readonly outcome: Outcome }
   | { readonly kind: 'lost' | 'refused'; readonly outcome?: undefined };
 
-/** One request on its way to a node and back. */
+/** One attempt of a request: its delivery to a node, and the delivery of the reply. */
 export class Attempt {
   readonly #context: ClientContext;
   readonly #request: Request;
@@ -136,7 +136,7 @@ export class RequestSender {
     attempt.send(login);
   }
 
-  /** Pending requests still complete. */
+  /** Stops sending new requests. Pending requests still complete. */
   stop(): void {
     this.isStopped = true;
   }

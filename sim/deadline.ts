@@ -11,8 +11,8 @@ let measuredAt = Number.NEGATIVE_INFINITY;
 let factor = 1;
 
 /**
- * How many times slower this machine is now than an idle one; at least 1. The load average shows the last minute (Windows has
- * none). The fixed work shows the current moment, and whether the processor is slow.
+ * How many times slower this machine is now than an idle one; at least 1. The load average covers the last minute (except on
+ * Windows), and the calibration hash detects momentary load and slow processors.
  */
 export function slowdownFactor(): number {
   const startedAt = performance.now();

@@ -15,8 +15,8 @@ interface FileCursor {
 }
 
 /**
- * The durable data of a node: the entries of its log, its snapshots, and all its votes. This class reads them from the
- * simulated disk with its own code. So it shows what the node may promise, even if the node has a bug.
+ * The durable data of a node: its log entries, snapshots and votes. They are parsed from the simulated disk independently of
+ * the production code, so a bug in the node cannot hide an acknowledgement of unsynced data.
  */
 export class DurableLog {
   readonly #disk: SimDisk;
@@ -94,7 +94,7 @@ export class DurableLog {
     }
   }
 
-  /** A snapshot counts when its name and its whole file are durable. */
+  /** A snapshot counts only when its directory entry and its whole content are durable. */
   #listSnapshots(snapshots: SimDirectory): void {
     if (this.#snapshots === snapshots && this.#snapshotsVersion === snapshots.version) return;
     this.#snapshots = snapshots;

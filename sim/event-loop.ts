@@ -15,9 +15,9 @@ export interface EventLoopOptions {
 }
 
 /**
- * The event loop of one simulated process. Callbacks run one at a time. Callbacks of `soon` run together a little later, as
- * after a poll in Node.js. A paused process loses no callback: they run when it continues. As in Node.js, its timers run
- * before it reads its sockets, and each timer runs once, however often it was due.
+ * The event loop of one simulated process. Callbacks run one at a time, and `soon` batches them like `setImmediate`. A
+ * paused process defers its callbacks until it resumes. As in Node.js, timers then run before socket reads, and each timer
+ * fires once, however often it was due.
  */
 export class EventLoop {
   readonly clock: Clock;
@@ -60,7 +60,7 @@ export class EventLoop {
     this.isPaused = true;
   }
 
-  /** Continues after a pause: with the timers, some events, the callbacks of `soon`, and the other events. */
+  /** Resumes after a pause. Runs the timers, some I/O events, the `soon` callbacks, and then the remaining events. */
   resume(): void {
     if (!this.isPaused || this.isStopped) return;
     this.isPaused = false;

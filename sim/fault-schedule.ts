@@ -29,7 +29,7 @@ export type Fault = keyof typeof FAULT_WEIGHTS;
 export const ALL_FAULTS = Object.keys(FAULT_WEIGHTS) as Fault[];
 
 /**
- * Injects the faults of a run in bursts, with quiet periods in between. Half of them target the leader. Each seed has its
+ * Injects faults in bursts, with quiet periods in between. Half of the faults target the leader. Each seed has its
  * own mix of faults.
  */
 export class FaultSchedule {
@@ -37,7 +37,7 @@ export class FaultSchedule {
   readonly #world: World;
   readonly #rng: Rng;
   readonly #mix: readonly Fault[];
-  /** Between two faults of a burst. */
+  /** The mean interval between two faults of a burst. */
   readonly #meanIntervalMs: number;
   #isStopped = false;
 

@@ -15,7 +15,7 @@ export interface OutcomeCounts {
 /** All operations of a run, as their clients saw them. */
 export class History {
   readonly #operations: Operation[] = [];
-  /** The marks of writes with an unknown outcome. */
+  /** The marks (see `markOf`) of writes with an unknown outcome. */
   readonly #marks = new Map<Operation, string>();
 
   add(operation: Operation, mark: string | undefined): void {
@@ -24,9 +24,9 @@ export class History {
   }
 
   /**
-   * Checks that the history is linearizable, with a checker that knows nothing of logs. The ledger provides the outcomes that
-   * clients never learnt. Without them the search would be too long, because such an operation could have happened at any
-   * time. If the search takes too many steps, the check fails. Returns the number of steps.
+   * Checks that the history is linearizable, and returns the number of search steps. The checker is independent of the log, but
+   * the ledger resolves unknown outcomes first: such operations could take effect at any time, which would make the search too
+   * long. The check fails if the search exceeds its step limit.
    */
   check(ledger: Ledger): number {
     const verdict = checkLinearizable(

@@ -19,9 +19,9 @@ interface TrackedNode {
   term: number;
   commit: number;
   applied: number;
-  /** The term of every entry of its log; that of index n is at n - 1. */
+  /** The term of every entry in the node's log. Entry n is at position n - 1. */
   readonly terms: number[];
-  /** The term that it leads, and the end of its log; 0 while it does not lead. */
+  /** The term in which the node is the leader; 0 while it is not. */
   leaderTerm: number;
 }
 
@@ -34,11 +34,11 @@ interface EntryFingerprint {
 }
 
 /**
- * Checks the safety rules of Raft after every callback: the five properties of Figure 3, and some more. It reads the disk of a
- * node instead of asking the node, and computes the members itself from the logs. So a bug in a node cannot hide itself.
+ * Checks Raft's safety properties after every callback: the five of Figure 3, and some more. It reads each node's disk
+ * directly, and derives the membership from the logs, so a buggy node cannot hide a violation by misreporting its state.
  */
 export class Invariants {
-  /** The number of elections, of logs that a snapshot replaced, and of committed configurations. */
+  /** Counts of elections, of logs replaced by a snapshot, and of committed configurations. */
   elections = 0;
   restores = 0;
   configurations = 0;
@@ -48,9 +48,9 @@ export class Invariants {
   readonly #tracked = new Map<string, TrackedNode>();
   readonly #leaders = new Map<number, string>();
   readonly #fingerprints = new Map<number, EntryFingerprint>();
-  /** The indexes at which there is a configuration in some log, in order. */
+  /** The indexes at which any node's log has a configuration entry, in ascending order. */
   #configIndexes: readonly number[] = [];
-  /** The committed configuration up to an index. */
+  /** The latest committed configuration as of index `last`. */
   #committed = { last: 0, configuration: NO_CONFIGURATION };
   readonly #newConfigEntries: Entry[] = [];
   readonly #hashes = new Map<number, string>();
@@ -168,7 +168,7 @@ export class Invariants {
     }
   }
 
-  /** The configuration in a log with these terms: the latest that it has, committed or not (§6). */
+  /** The latest configuration, committed or not, in the log whose entries have these terms (§6). */
   #configurationIn(terms: readonly number[]): Configuration {
     return this.#configurationAt(this.#latestConfigIndex(terms), terms) ?? NO_CONFIGURATION;
   }

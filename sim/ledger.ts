@@ -16,12 +16,12 @@ export interface CommittedEntry {
 export interface CommittedWrite {
   readonly index: number;
   readonly effect: Effect;
-  /** When it was first known to be committed. */
+  /** When the write was first known to be committed. */
   readonly at: number;
 }
 
 export interface LedgerOptions {
-  /** Microseconds of true time. */
+  /** The simulation's drift-free time in microseconds. */
   readonly now: () => number;
   /** The rate of the fastest node clock; 1 means no drift. */
   readonly maxClockRate: number;
@@ -34,7 +34,7 @@ export class Ledger {
   readonly #entries: CommittedEntry[] = [];
   /** The terms of committed entries. */
   readonly terms = new Set<number>();
-  /** When each entry was first in a log, by its index and its term. */
+  /** When each entry was first appended to any log, keyed by index and term. */
   readonly #appendedAt = new Map<number, number>();
   /** The effects of each write. A write in a session can have several entries. */
   readonly #writesByMark = new Map<string, CommittedWrite[]>();
@@ -67,7 +67,7 @@ export class Ledger {
     return this.#writesByMark.get(mark) ?? [];
   }
 
-  /** The effects of all entries that a write may be: those with its mark, or else those with its payload. */
+  /** The effects of all entries that may belong to a write, matched by its mark, or else by its payload. */
   candidatesFor(write: WriteRequest): readonly CommittedWrite[] {
     const mark = markOf(write);
     return mark === undefined ? (this.#writesByPayload.get(payloadOf(write)) ?? []) : this.commitsOf(mark);
@@ -165,7 +165,7 @@ function checkDenied(mark: string, { reply }: Effect): void {
     );
 }
 
-/** Other entries are no-ops or configurations. */
+/** Entries that are not commands are no-ops or configurations. */
 function isCommand(command: unknown): command is Command {
   const op = (command as { op?: unknown } | null)?.op;
   return typeof op === 'string' && op !== 'configure';
@@ -190,7 +190,7 @@ export function markCondition(mark: string): { readonly key: string; readonly ab
   return { key: `${MARK_PREFIX}${mark}`, absent: true };
 }
 
-/** The mark that identifies a write: its number in a session, or its condition. Undefined if it has neither. */
+/** The unique tag that identifies a write in the log: its session and `seq`, or its `markCondition`. Undefined without either. */
 export function markOf({ session, seq, if: conditions }: MarkableWrite): string | undefined {
   if (session !== undefined) return `session ${session} seq ${seq}`;
   for (const { key } of conditions ?? [])

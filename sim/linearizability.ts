@@ -4,7 +4,7 @@ export type Verdict =
   | { readonly ok: true; readonly steps: number }
   | {
       readonly ok: false;
-      /** Of the keys whose histories cannot be explained, the one with the fewest operations. */
+      /** The key with the shortest non-linearizable history. */
       readonly key: string;
       /** The search took too many steps. This counts as a failure. */
       readonly isUndecided: boolean;
@@ -16,10 +16,10 @@ export type Verdict =
 const DEFAULT_MAX_STEPS = 2_000_000;
 
 /**
- * Checks whether a history is linearizable. Then there is an order of all operations that explains every result, and each
- * operation takes effect at one moment between its invocation and its return.
+ * Checks whether a history is linearizable: whether some order of all operations explains every result, with each
+ * operation taking effect at one moment between its invocation and its return.
  *
- * This is the search of Wing and Gong, with Lowe's cache. It tries every operation that may be next, and goes back if none
+ * This is the search of Wing and Gong, with Lowe's cache. It tries every operation that may be next, and backtracks if none
  * fits. The cache has each set of completed operations with its state, so that none is tried twice. Keys are independent, so
  * each has its own search. An operation with an unknown outcome may happen at any later time, or never.
  */
@@ -44,7 +44,7 @@ export function checkLinearizable(history: readonly Operation[], options: { step
   return { ok: true, steps };
 }
 
-/** An operation that was tried, the state before it, and the other candidates. */
+/** A backtracking point: the operation that was tried, the state before it, and the remaining candidates. */
 interface Choice {
   readonly chosen: number;
   readonly register: Register;
@@ -53,19 +53,19 @@ interface Choice {
 }
 
 class Search {
-  /** In the order of their invocation. */
+  /** Sorted by invocation time. */
   readonly operations: readonly Operation[];
   readonly #maxSteps: number;
   readonly #remaining: RemainingList;
   readonly #visited = new Set<string>();
   readonly #choices: Choice[] = [];
-  /** The number of operations that must still happen. */
+  /** The number of required operations that are not linearized yet. */
   #requiredCount: number;
   /** The completed operation that was invoked last. */
   #lastDone = -1;
   #register: Register = EMPTY_REGISTER;
   steps = 0;
-  /** The longest sequence that fits, the register after it, and what could have come next. */
+  /** The longest linearizable prefix found, the register after it, and the candidates at that point. */
   longest: readonly number[] = [];
   longestRegister: Register = EMPTY_REGISTER;
   longestNext: readonly number[];
@@ -126,7 +126,7 @@ class Search {
     return after !== undefined && after.mod === mod && after.floor === floor;
   }
 
-  /** Revisions only grow. So an operation cannot come before another candidate that has shown a lower revision. */
+  /** Revisions only grow, so an operation cannot precede a candidate that observed a lower revision. */
   #withLowestRevision(required: readonly number[]): readonly number[] {
     const revision = (index: number) => revisionIn(this.#operation(index)) ?? 0;
     const revisions = required.map(revision).filter(mod => mod > 0);
@@ -183,7 +183,7 @@ class Search {
   }
 }
 
-/** The operations that have not happened yet, in order. A removed operation can be restored to its place. */
+/** A linked list of the operations that are not linearized yet. Removals can be undone for backtracking. */
 class RemainingList {
   readonly #next: number[];
   readonly #previous: number[];
@@ -217,7 +217,7 @@ class RemainingList {
   }
 }
 
-/** The revision of the key that an operation has shown, if any. */
+/** The key's revision that an operation observed, if any. */
 function revisionIn({ result }: Operation): number | undefined {
   return result.kind === 'ok' || result.kind === 'conflict' ? result.mod : undefined;
 }
@@ -231,7 +231,7 @@ function isReadOnly({ action, result }: Operation): boolean {
   return result.kind === 'ok' && (action.op === 'get' || result.removed === 0);
 }
 
-/** Whether an operation matters. One that certainly had no effect and returned nothing does not. */
+/** False for an operation that definitely had no effect and returned nothing, which the search can skip. */
 function isSignificant({ action, result }: Operation): boolean {
   return result.kind !== 'failed' && !(result.kind === 'unknown' && action.op === 'get');
 }

@@ -21,7 +21,7 @@ so a seed that fails can be repeated exactly.
   --plant WORDS              the same, only for mutants whose name contains WORDS
   --help                     shows this help`;
 
-/** For a mutant that no scenario catches. */
+/** The number of seeds to try against a mutant that no scenario catches. */
 const SEEDS_PER_MUTANT = 150;
 
 const print = (text: string) => process.stdout.write(`${text}\n`);

@@ -5,7 +5,7 @@ import { violated } from './violation.ts';
 
 /**
  * Checks each message when it leaves its node. A vote or an acknowledgement must not depend on data that the disk could still
- * lose, and a commit index must be true.
+ * lose, and a commit index must cover only committed entries.
  */
 export class MessageChecker {
   readonly #nodeOf: (id: string) => SimNode | undefined;
@@ -18,7 +18,7 @@ export class MessageChecker {
     this.#ledger = ledger;
   }
 
-  /** The candidate that a node has sent its vote to in a term. The vote was checked when it left. */
+  /** The candidate to which a node sent its vote in a term. That vote was already checked for durability. */
   voteOf(node: string, term: number): string | undefined {
     return this.#votes.get(`${node} ${term}`);
   }
@@ -48,7 +48,7 @@ export class MessageChecker {
     if (earlierVote !== candidate)
       violated('one vote a term', `${id} voted for ${earlierVote} and ${candidate} in term ${term}`);
     this.#votes.set(key, candidate);
-    // When a higher term is on the disk, the node can no longer vote in this one.
+    // Once a higher term is durable, the node can no longer vote in this term.
     if (durable.voteIn(term) === candidate || durable.term > term) return;
     violated(
       'no vote before its fsync',
@@ -71,7 +71,7 @@ export class MessageChecker {
         `${id} acknowledged entry ${match}, but its disk ends at ${durable.highestIndex}`,
       );
     }
-    // Or it has replaced the entry on the disk, and the higher term is about to become durable.
+    // Or that leader has already replaced the entry on disk, and its higher term is about to become durable.
     if (raft === undefined || raft.state.term > term || match === 0) return;
     if (match <= durable.snapshot || durable.entryAt(match)?.term === raft.state.log.termAt(match)) return;
     violated(

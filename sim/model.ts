@@ -13,25 +13,25 @@ import { WorkBudget } from './model/work.ts';
 
 export interface Effect {
   readonly reply: ExpectedReply;
-  /** The revision afterwards. */
+  /** The store revision after the command. */
   readonly rev: number;
 }
 
 /** The reads that the model can answer. It does not record dates and authors, which `changes` reports. */
 export type ModelRead = Exclude<ReadRequest, { op: 'changes' }>;
 
-/** How long leases and sessions outlive their ttl. */
+/** The grace period by which leases and sessions outlive their TTL. */
 const EXPIRY_GRACE_MS = 250;
 const DEFAULT_SESSION_TTL_SECONDS = 3_600;
 const DEFAULT_PAGE_LIMIT = 1_000;
 /** The feature levels that change what existing commands do. */
 const FEATURE_LEVEL = { keyOwners: 4, seen: 6, workBudget: 7, implicitLeases: 7 };
-/** Fields that a node adds to a request or takes from it on its way into the log. */
+/** Fields that a node adds to a request, or strips from it, before appending it to the log. */
 const ENVELOPE_FIELDS = ['id', 'timeout', 'forward', 'at', 'epoch', 'who', 'login'];
 
 /** What a write does, as a string: equal for a request, its log entry and all its retries. */
 export function payloadOf(write: WriteRequest): string {
-  // A password hash has a random salt. `by` is a login, except in an `add`.
+  // Ignore the password hash, whose salt is random, and `by`, which is the login except in an `add`.
   const ignored = [...ENVELOPE_FIELDS, 'session', 'seq', 'answered', 'hash', write.op === 'add' ? '' : 'by'];
   return JSON.stringify(Object.entries(write).filter(([name]) => !ignored.includes(name)));
 }

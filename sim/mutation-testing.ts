@@ -14,7 +14,7 @@ export interface MutantResult {
   readonly mutant: Mutant;
   readonly killedBy?: Task;
   readonly finding?: Finding | undefined;
-  /** Real time, and the number of scenarios and seeds that were run. */
+  /** The wall-clock time, and the number of scenarios and seeds that were run. */
   readonly elapsedMs: number;
   readonly runs: number;
 }
@@ -32,12 +32,12 @@ async function withMutant<T>(mutant: Mutant, use: (tree: string) => Promise<T>):
   }
 }
 
-/** Whether a check of the simulator caught the bug. An exception does not count, since it needs no check. */
+/** Whether one of the simulator's checks caught the bug. A plain exception does not count, since it tests no check. */
 function isKill({ finding }: TaskResult): boolean {
   return finding !== undefined && finding.property !== NO_EXCEPTION_PROPERTY;
 }
 
-/** The unmutated code. A test that already fails there kills nothing. */
+/** Runs tests on the unmutated code. A test that already fails there does not count as a kill. */
 class Baseline {
   readonly #worker = new TaskWorker();
   readonly #results = new Map<string, Promise<TaskResult>>();
@@ -63,7 +63,7 @@ class Baseline {
   }
 }
 
-/** Runs a unit test in a thread of its own: a file defines its tests only when a thread loads it for the first time. */
+/** Runs a unit test in a new thread, because a test file registers its tests only when it is first loaded. */
 async function runInFreshWorker(task: Task): Promise<TaskResult> {
   const worker = new TaskWorker();
   try {
@@ -88,7 +88,7 @@ function testMutant(
 ): Promise<MutantResult> {
   return withMutant(mutant, async tree => {
     const startedAt = performance.now();
-    // Without flags it reads no source maps, which takes a fifth of the time. Nobody reads a stack trace of this code.
+    // Disable source maps, whose loading takes a fifth of the time. Stack traces of mutants are not needed.
     const worker = new TaskWorker(pathToFileURL(join(tree, 'sim/worker.js')), { execArgv: [] });
     let runs = 0;
     try {

@@ -22,7 +22,7 @@ export class NetworkPath {
   /** The messages that wait while the network is cut, if they are not lost. */
   #held: (() => void)[] | undefined;
   #lastArrival = 0;
-  /** The arrival time of the last message that must arrive once and in order, as over a connection. */
+  /** The arrival time of the last reliable message. Reliable messages arrive once and in order, as over TCP. */
   #lastInOrder = 0;
   /** Breaks the connection that uses this path, if there is one. */
   breakConnection: () => void = () => {};

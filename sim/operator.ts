@@ -12,15 +12,15 @@ const ACTION_WEIGHTS = { add: 4, change: 5, remove: 2, 'turn off': 2, lose: 1, w
 export type OperatorAction = keyof typeof ACTION_WEIGHTS;
 export const ALL_OPERATOR_ACTIONS = Object.keys(ACTION_WEIGHTS) as OperatorAction[];
 
-/** Limits on the machines at one time, and in the whole run. */
+/** Limits on the number of machines that run at once, and that a whole run creates. */
 const MAX_RUNNING_NODES = 7;
 const MAX_TOTAL_NODES = 14;
 const MAX_ATTEMPTS = 6;
 const ATTEMPT_TIMEOUT_MS = 12_000;
 
 /**
- * An operator, who adds, removes and loses machines during the faults. Every configuration in any log keeps a majority. A
- * machine that some node has not met yet is not replaced, because that node could not notice the new data directory.
+ * Simulates an operator who adds, removes and loses machines during the faults. Every configuration in any log keeps a
+ * majority. A disk is wiped only after all nodes know its data-directory id, since they could not detect the wipe otherwise.
  */
 export class Operator {
   readonly counts = new Map<OperatorAction, number>();
@@ -29,7 +29,7 @@ export class Operator {
   readonly #actionMix: readonly OperatorAction[];
   readonly #meanIntervalMs: number;
   #isStopped = false;
-  /** The time until which a change may be pending. */
+  /** A membership change may be pending until this time. */
   #busyUntil = 0;
 
   constructor(world: World, rng: Rng) {
@@ -72,7 +72,7 @@ export class Operator {
   #perform(action: OperatorAction): void {
     const rng = this.#rng;
     const { configuration } = this.#world.invariants;
-    // Until some log has the members, it is unknown which machines are needed.
+    // Until some log has a configuration, it is unknown which machines are needed.
     if (configuration.voters.length === 0) return;
     const members = this.#intactNodes.filter(({ id }) => Object.hasOwn(configuration.nodes, id));
     switch (action) {
@@ -121,7 +121,7 @@ export class Operator {
     });
   }
 
-  /** Turns off a machine that is not a member, or loses one that may be a member. */
+  /** `turn off` retires a non-member. `lose` destroys any machine that can be spared, and `wipe` erases its disk. */
   #removeMachine(action: 'turn off' | 'lose' | 'wipe'): void {
     const world = this.#world;
     const node = this.#rng.pick(this.#intactNodes);
@@ -137,7 +137,7 @@ export class Operator {
       world.wipe(node);
   }
 
-  /** Every configuration that may become valid. */
+  /** Every configuration that is in effect or may still take effect. */
   get #configurations(): readonly Configuration[] {
     return [this.#world.invariants.configuration, ...this.#world.invariants.uncommittedConfigurations];
   }

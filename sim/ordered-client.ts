@@ -8,7 +8,7 @@ import type { SimNode } from './sim-node.ts';
 import { violated } from './violation.ts';
 
 const ONE_WAY_DELAY_US = 200;
-/** Milliseconds within which a follower reaches the revisions that its client has seen. */
+/** How long a follower may wait to catch up with the revisions that its client has seen. */
 const MAX_FOLLOWER_LAG_MS = 1_500;
 /** The client disconnects after this. */
 const REPLY_TIMEOUT_MS = 6_000;
@@ -32,7 +32,7 @@ export class OrderedConnection {
   readonly #incarnation: number;
   readonly #connection: SimConnection | undefined;
   readonly #pending: PendingRequest[] = [];
-  /** The marks of its writes, in the order in which they were sent. */
+  /** The marks of this connection's writes, in send order. */
   readonly #marks: string[] = [];
   #rev = 0;
 

@@ -6,7 +6,7 @@ import type { Task, TaskResult } from './worker.ts';
 
 const WORKER_URL = new URL('./worker.js', import.meta.url);
 
-/** On an idle machine. */
+/** Applies to an idle machine, and is scaled up under load. */
 const TASK_TIMEOUT_MS = 120_000;
 
 /** A seed allocates many short-lived objects. With a larger young generation, fewer of them survive a collection. */

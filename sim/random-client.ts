@@ -15,7 +15,7 @@ export interface RandomClientOptions extends GeneratorOptions {
 
 const MAX_PENDING_REQUESTS = 4;
 const MAX_ATTEMPTS = 4;
-/** These writes are larger than one frame together, so the leader must split them. */
+/** Together, the writes of a burst exceed one frame, so the leader must split them. */
 const WRITES_PER_BURST = 18;
 
 /**
@@ -27,7 +27,7 @@ export class RandomClient {
   readonly #world: ClientContext;
   readonly #model: Model;
   readonly #generator: RequestGenerator;
-  /** The latest session that it opened with each login. */
+  /** The latest session that this client opened with each login. */
   readonly #sessions = new Map<Login, { readonly id: number; lastSeq: number }>();
 
   constructor(world: ClientContext, model: Model, options: RandomClientOptions) {
@@ -83,7 +83,7 @@ export class RandomClient {
       } else if (outcome?.ok === false && outcome.error.code === 'SESSION_EXPIRED') {
         if (this.#sessions.get(login)?.id === write.session) this.#sessions.delete(login);
       }
-      // It also retries a few completed writes, as if the reply had been lost.
+      // Also retry a few completed writes, as if the reply had been lost.
       const shouldRetry = outcome === undefined || (!outcome.ok && outcome.error.retry) || rng.chance(0.1);
       if (!shouldRetry || attemptsLeft === 1) return;
       timeline.after(20 * MS + rng.exponential(200 * MS), () => {

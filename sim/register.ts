@@ -11,9 +11,9 @@ export type Result =
   | Success
   /** The condition failed; `mod` is the key's actual mod revision. */
   | { readonly kind: 'conflict'; readonly mod?: number }
-  /** It had no effect and never will. */
+  /** The operation had no effect and never will. */
   | { readonly kind: 'failed' }
-  /** It may take effect at any time after it was invoked, or never. */
+  /** The operation may take effect at any time after its invocation, or never. */
   | { readonly kind: 'unknown' };
 
 export interface Success {
@@ -37,13 +37,13 @@ export interface Operation {
   readonly result: Result;
 }
 
-/** A key between two operations. */
+/** The state of one key between two operations. */
 export interface Register {
   /** Null while the key is absent. */
   readonly value: string | null;
   /** Undefined if no client observed it; it is then some number above `floor`. */
   readonly mod: number | undefined;
-  /** Revisions only grow: every later one is above this. */
+  /** A lower bound: every later revision is greater than this. */
   readonly floor: number;
   /** The last write has an unknown outcome, and no operation has observed it since. */
   readonly isUnobserved: boolean;
@@ -51,7 +51,7 @@ export interface Register {
 
 export const EMPTY_REGISTER: Register = { value: null, mod: 0, floor: 0, isUnobserved: false };
 
-/** The register after an operation, or undefined when it cannot have happened here with this result. */
+/** The register after an operation, or undefined if the operation's result is impossible in this state. */
 export function applyOperation(register: Register, { action, result }: Operation): Register | undefined {
   switch (result.kind) {
     case 'failed':

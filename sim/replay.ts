@@ -37,7 +37,7 @@ export class Replay implements SceneSource, TimeControl {
   pace = 0.1;
   readonly end: number;
   readonly violation: string | undefined;
-  /** What is shown, and how it ends. */
+  /** A description of the run and its outcome. */
   readonly description: string;
   readonly #frames: Frame[] = [];
   readonly #messages: SentMessage[] = [];
@@ -46,7 +46,7 @@ export class Replay implements SceneSource, TimeControl {
   /** How much of the recording the scene has received. */
   #cursor = { frames: 0, messages: 0, reports: 0 };
 
-  /** `duration`: milliseconds with faults, as for `simulate`. */
+  /** `duration` is the length of the fault phase in milliseconds, as for `simulate`. */
   constructor(seedOrScenario: number | string, options: Pick<SimulateOptions, 'duration'> = {}) {
     let finish = () => 0;
     const watch = (world: World) => {
@@ -65,7 +65,7 @@ export class Replay implements SceneSource, TimeControl {
     this.end = finish();
   }
 
-  /** Records what happens. The returned function adds the last frame, and returns its moment. */
+  /** Starts recording. The returned function adds the final frame, and returns its time. */
   #record(world: World): () => number {
     const lastFingerprints = new Map<string, string>();
     const now = () => world.timeline.now / MS;
@@ -156,7 +156,7 @@ function processOf({ isDecommissioned, process }: SimNode): ProcessState {
   return process.loop.isPaused ? 'paused' : 'running';
 }
 
-/** The facts that a frame shows of a node. They are cheap to compare, and a new frame is made only if they change. */
+/** A cheap summary of a node's visible state. A new frame is recorded only when it changes. */
 function fingerprintOf(node: SimNode): string {
   const { state, election } = node.raft ?? {};
   const { term, role, leader, votedFor, commitIndex, log } = state ?? {};

@@ -20,8 +20,8 @@ const STORE_ERROR_CODES: ReadonlySet<string> = new Set([
 
 /**
  * Checks each reply of a node against the ledger. Every reply has a revision, and the ledger knows the state at each
- * revision. A reply is right if it shows that state, if the revision is committed, and if the revision is not lower than
- * one that any client knew when the request was sent. The last rule is linearizability, checked at once.
+ * revision. A reply is correct if it shows that state, the revision is committed, and the revision is not lower than any
+ * that a client had seen when the request was sent. The last rule is an online check of linearizability.
  */
 export class ReplyChecker {
   readonly #ledger: Ledger;
@@ -42,7 +42,7 @@ export class ReplyChecker {
   checkReply(node: string, request: Request, outcome: Outcome, minRev: number): number {
     if (!outcome.ok && outcome.error.code === 'INTERNAL')
       violated(NO_EXCEPTION_PROPERTY, `${node}: ${outcome.error.message}`);
-    // The operation that only the next version has.
+    // Skip the operation that only the next version has.
     if (!Object.hasOwn(OPS, request.op)) return 0;
     if (isOfKind(request, 'change')) return this.#checkWrite(node, request, outcome, minRev);
     const readsKeys = request.op === 'get' || request.op === 'list' || request.op === 'range';
@@ -77,7 +77,7 @@ export class ReplyChecker {
   #checkWrite(node: string, request: WriteRequest, outcome: Outcome, minRev: number): number {
     const mark = markOf(request);
     if (!outcome.ok && outcome.error.code === 'UNAUTHENTICATED') {
-      // It was rejected before it was in the log, or when it was applied. In both cases it has no effect.
+      // The write was rejected either before it was appended or when it was applied. Either way it has no effect.
       if (mark !== undefined && request.session === undefined) this.#ledger.deny(mark);
       return 0;
     }

@@ -17,8 +17,8 @@ interface UserLifetime {
 }
 
 /**
- * A user who changes a key, and is removed and created again while writes are pending. After the revision that removes the
- * user, none of those writes may have an effect.
+ * A client whose user is repeatedly removed and recreated while its writes are pending. None of those writes may take
+ * effect after the revision that removes the user.
  */
 export class RevokedUserClient {
   readonly #context: ClientContext;

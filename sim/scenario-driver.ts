@@ -22,7 +22,7 @@ export interface Scenario extends Omit<ScenarioDriverOptions, 'trace'> {
   /** The rule that the scenario proves, as a sentence. */
   readonly name: string;
   readonly play: (driver: ScenarioDriver) => void;
-  /** Otherwise all faults are repaired after `play`, and the cluster must converge. */
+  /** Skips the final recovery, in which all faults are repaired and the cluster must converge. */
   readonly isUnrecoverable?: boolean;
 }
 
@@ -44,9 +44,9 @@ export interface RequestHandle {
 export interface HeldMessages {
   readonly count: () => number;
   readonly some: (test: (message: NodeMessage) => boolean) => boolean;
-  /** Delivers the messages, and delays no more. */
+  /** Delivers the held messages, and stops holding new ones. */
   readonly release: () => void;
-  /** Delivers copies of the messages: of all, or of the first ones. */
+  /** Delivers copies of the first `maxCount` held messages; of all by default. */
   readonly deliverCopies: (maxCount?: number) => void;
 }
 
@@ -212,7 +212,7 @@ export class ScenarioDriver {
     return handle.outcome?.ok === true ? Number(handle.outcome[description]) : 0;
   }
 
-  /** `login`: the login of the user. Without it, everything is allowed. */
+  /** Without `login`, the request has all permissions. */
   request(node: SimNode, request: Request, login?: number): RequestHandle {
     const handle: RequestHandle = { outcome: undefined };
     const onReply = (outcome: Outcome) => {

@@ -26,7 +26,7 @@ export type KeyRequest = RequestOf<'get'> | KeyWrite;
 
 export const LARGE_VALUE_CHARS = 100_000;
 
-/** For an operation that failed without an effect. */
+/** The retry limit for an operation that failed definitely. */
 const MAX_ATTEMPTS = 3;
 
 /** A client that sends many operations in parallel to random nodes, and records their outcomes. */
@@ -34,7 +34,7 @@ export class SimClient {
   readonly #options: SimClientOptions;
   readonly attempts: RequestSender;
   #count = 0;
-  /** The last revision that it saw of each key, for conditions. */
+  /** The last mod revision that this client saw for each key, for use in conditions. */
   readonly #modRevisions = new Map<string, number>();
 
   constructor(options: SimClientOptions) {
@@ -114,7 +114,7 @@ export const COUNTER_BY_RESULT = {
   unknown: 'unknown',
 } as const;
 
-/** What the reply proves, for the linearizability checker. */
+/** Converts a reply to a result for the linearizability checker. */
 export function resultOf(request: KeyRequest, outcome: Outcome | undefined): Result {
   if (outcome === undefined) return { kind: 'unknown' };
   if (!outcome.ok) {

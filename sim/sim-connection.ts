@@ -13,8 +13,8 @@ export interface SimConnectionOptions {
 }
 
 /**
- * A client's connection at a node, for requests without ids. It uses the pipeline of the production code. While that would not
- * read its socket, lines wait here.
+ * The server side of a client connection, for requests without ids. It uses the production request pipeline, and buffers
+ * incoming lines while the pipeline applies backpressure.
  */
 export class SimConnection implements Client {
   readonly pipeline: Pipeline;

@@ -1,10 +1,10 @@
 import type { Rng } from './core/rng.ts';
 import type { SimFile } from './sim-file.ts';
 
-/** A change of names in a directory. A removed name is undefined. */
+/** A change to the entries of a directory. A removed entry maps to undefined. */
 type DirectoryChange = ReadonlyMap<string, SimFile | SimDirectory | undefined>;
 
-/** A directory of a simulated disk: its current names, and those that would survive a power loss. */
+/** A directory of a simulated disk: its current entries, and those that would survive a power loss. */
 export class SimDirectory {
   readonly names = new Map<string, SimFile | SimDirectory>();
   /** The durable names, in order. */
@@ -33,7 +33,7 @@ export class SimDirectory {
     this.version += 1;
   }
 
-  /** After a power loss, a random number of the first changes since the last sync survive. */
+  /** Simulates a power loss: only a random prefix of the unsynced changes survives. */
   losePower(rng: Rng): void {
     for (const change of this.#unsynced.slice(0, rng.below(this.#unsynced.length + 1))) {
       apply(this.durable, change);

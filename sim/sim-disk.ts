@@ -15,7 +15,7 @@ interface OpenFile {
   readonly item: SimFile | SimDirectory;
 }
 
-/** A path with slashes. On Windows, the code that is simulated writes it with backslashes. */
+/** Converts the backslashes that the production code uses on Windows to slashes. */
 function toPosixPath(path: string): string {
   return path.replaceAll('\\', '/');
 }
@@ -27,7 +27,7 @@ export function systemError(code: string, call: string): NodeJS.ErrnoException {
 /** The disk of a simulated machine. When a process exits, its writes stay. Only a power loss destroys unsynced data. */
 export class SimDisk {
   readonly root = new SimDirectory();
-  /** Approximate. */
+  /** The approximate duration of a sync. */
   syncLatencyUs = 400;
   /** Syncs of files for which this returns true wait for `unstall`. */
   stalls: (path: string) => boolean = () => false;
@@ -36,14 +36,14 @@ export class SimDisk {
   freeBytes = Number.POSITIVE_INFINITY;
   readonly #world: DiskWorld;
   #stalled: { readonly path: string; readonly start: () => void }[] = [];
-  /** Counts power losses. A sync that started before one never completes. */
+  /** Counts power losses. A sync that started before a power loss never completes. */
   #generation = 0;
 
   constructor(world: DiskWorld) {
     this.#world = world;
   }
 
-  /** All processes must have exited. */
+  /** Call this only after all processes on this disk have exited. */
   losePower(): void {
     this.#generation += 1;
     this.#stalled = [];
@@ -175,7 +175,7 @@ export class SimDisk {
     return file;
   }
 
-  /** The parent directory of a path, and the last name. */
+  /** Splits a path into its parent directory and its base name. */
   #splitPath(path: string): [SimDirectory, string] {
     const slashIndex = path.lastIndexOf('/');
     return [this.#directory(path.slice(0, slashIndex)), path.slice(slashIndex + 1)];

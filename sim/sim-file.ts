@@ -37,7 +37,7 @@ export class SimFile {
     this.size = length;
   }
 
-  /** From this position on, the disk no longer has the current content. */
+  /** Marks the content from this position on as unsynced. */
   #invalidateFrom(position: number): void {
     if (position < this.synced) {
       this.#oldDurableBytes ??= Buffer.from(this.#bytes.subarray(0, this.synced));

@@ -14,7 +14,7 @@ import { messageOf, violated } from './violation.ts';
 /** One end of a link: a process, or nothing while its machine is down. */
 export interface LinkEnd {
   readonly id: string;
-  /** The number of processes that have run here. */
+  /** Incremented each time the node starts. */
   readonly incarnation: number;
   readonly isRunning: boolean;
   /** Called when a socket has data. */
@@ -43,7 +43,7 @@ export interface LinkOptions {
   readonly deliversStaleMessages: boolean;
 }
 
-/** As in the real link. */
+/** The same limit as in the production link. */
 const MAX_QUEUED_CHARS = 16_777_216;
 
 interface FramedMessage {
@@ -93,7 +93,7 @@ export class SimLink implements PeerLink {
   /** The number of connections so far. */
   #epoch = 0;
   #queuedChars = 0;
-  /** Closes the other end of this connection. */
+  /** The session at the receiving node, kept in order to close it. */
   #session: PeerSession | undefined;
 
   constructor(options: LinkOptions) {
@@ -179,7 +179,7 @@ export class SimLink implements PeerLink {
     this.reset();
   }
 
-  /** Breaks the connection. Both ends notice it, and this one reconnects. */
+  /** Breaks the connection. Both ends notice, and the dialling end reconnects. */
   reset(): void {
     const { from, timeline, path, events } = this.#options;
     const wasUp = this.#isUp;
@@ -220,7 +220,7 @@ export class SimLink implements PeerLink {
     if (to !== undefined) onSend(from.id, to.id, message);
     const text = frameText(frame);
     const epoch = this.#epoch;
-    // Only messages of the core may arrive twice. A forwarded request would take effect twice.
+    // Only Raft messages may be duplicated. A duplicate of a forwarded request would take effect twice.
     const { type } = frame.header;
     const isForwarding = type === 'forward' || type === 'forwarded';
     this.#queuedChars += text.length;

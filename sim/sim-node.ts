@@ -30,7 +30,7 @@ import { SimFile } from './sim-file.ts';
 import { type LinkEnd, simCodec } from './sim-link.ts';
 
 const DATA_DIR = '/data';
-/** As in a real server. */
+/** The same interval as in the production server. */
 const SWEEP_INTERVAL_MS = 50;
 /** The part of the server that `status` needs. */
 const STUB_SERVER = { connections: 0, uptime: 0, security: NO_SECURITY } as LineServer;
@@ -53,7 +53,7 @@ export interface NodeSettings {
   readonly limits?: CompactionLimits | undefined;
   /** The history that nodes keep for watches; everything by default. */
   readonly history?: HistoryBounds | undefined;
-  /** The times for heartbeats and elections; those of production by default. */
+  /** Heartbeat and election timing; the production values by default. */
   readonly timing?: Timing | undefined;
 }
 
@@ -88,7 +88,7 @@ export class SimNode implements LinkEnd {
   readonly id: string;
   readonly address: string;
   readonly disk: SimDisk;
-  /** The version of the production code for its next start. */
+  /** The version of the production code that the node runs from its next start. */
   build = CURRENT_BUILD;
   /** Unlimited, unless a scenario sets a limit. */
   readonly memory = { ...UNLIMITED_MEMORY };
@@ -144,8 +144,8 @@ export class SimNode implements LinkEnd {
   }
 
   /**
-   * Returns the entries of a range. A node that starts from a snapshot may have the entries before the end of the snapshot
-   * only on its disk.
+   * Returns the entries in an index range. After a start from a snapshot, entries that the snapshot covers may be
+   * only on the node's disk.
    */
   entries(from: number, to: number): readonly Entry[] {
     const log = this.raft?.state.log;

@@ -28,12 +28,12 @@ const IDLE_TIMEOUT_MS = 7_000;
 const MEAN_CONNECTION_LIFETIME_MS = 8_000;
 
 /**
- * A client that watches a prefix at one node after the other, and always resumes after its last revision. It compares the
+ * A client that watches a prefix, fails over between nodes, and always resumes after its last revision. It compares the
  * events with the ledger: it must receive each revision once, complete, in order, and only after the commit.
  */
 export class SimWatcher {
   readonly #options: SimWatcherOptions;
-  /** The last revision that is complete; undefined before the watch has begun, or if it must start again. */
+  /** The last fully received revision; undefined before the watch has started, or if it must restart. */
   #lastRev: number | undefined;
   #connection: Connection | undefined;
   #candidateNodes: () => readonly SimNode[];
@@ -48,7 +48,7 @@ export class SimWatcher {
     this.#connectLater(100);
   }
 
-  /** Whether it has received all committed changes. */
+  /** Whether the watcher has received all committed changes. */
   get isCaughtUp(): boolean {
     const { rev } = this.#options.ledger.model;
     return this.#lastRev !== undefined && this.#firstMissedRev(this.#lastRev, rev + 1) === undefined;
@@ -121,7 +121,7 @@ export class SimWatcher {
     this.#reconnect(connection);
   }
 
-  /** The history that it needs was compacted, so it starts over, like a client that re-reads all keys. */
+  /** Restarts the watch after its history was compacted, like a client that re-reads all keys. */
   #restart(compacted: number): void {
     if (this.#lastRev !== undefined && this.#lastRev >= compacted) {
       violated(
@@ -162,7 +162,7 @@ export class SimWatcher {
     this.#lastRev = Math.max(lastRev, rev);
   }
 
-  /** The first revision between two others that changes a watched key. */
+  /** The first revision between `after` and `before` that changes a watched key. */
   #firstMissedRev(after: number, before: number): number | undefined {
     for (let rev = after + 1; rev < before; rev += 1) if (this.#expectedEvents(rev).length > 0) return rev;
     return undefined;
@@ -210,7 +210,7 @@ class Connection implements Client {
     if (context.rng.chance(0.2)) this.#pauseReading();
   }
 
-  /** Sometimes the client does not read for a while. */
+  /** Simulates a client that occasionally stops reading. */
   #pauseReading(): void {
     const { timeline, rng } = this.#context;
     this.#isSlow = true;

@@ -7,17 +7,17 @@ import { RollingUpgrades } from './upgrades.ts';
 import { Violation } from './violation.ts';
 import { World } from './world.ts';
 
-/** Milliseconds with faults, and the milliseconds that the cluster has to recover afterwards. */
+/** The length of the fault phase, and the time limit for the recovery afterwards. */
 const DEFAULT_FAULT_DURATION_MS = 60_000;
 const RECOVERY_TIMEOUT_MS = 10_000;
 /** The random client deletes ranges without an end, so its keys come after those of all other clients. */
 const RANDOM_ROOT = '/z/';
 
 export interface SimulateOptions {
-  /** Milliseconds with faults; a minute by default. */
+  /** The length of the fault phase in milliseconds; a minute by default. */
   readonly duration?: number;
   readonly trace?: (line: string) => void;
-  /** Receives the world before it begins. */
+  /** Called with the world before the simulation starts. */
   readonly onWorld?: (world: World) => void;
 }
 
@@ -121,7 +121,7 @@ export function simulate(
   };
 }
 
-/** After all faults are repaired, the cluster must accept writes within a time limit, and all nodes must become equal. */
+/** After all faults are repaired, the cluster must accept writes within a time limit, and all nodes must converge. */
 function recover(world: World, faultSchedule: FaultSchedule): void {
   faultSchedule.stopAndHeal();
   for (const watcher of world.watchers) watcher.restrictTo(() => world.members);

@@ -69,7 +69,7 @@ export function taskName(task: Task): string {
   return task.kind === 'scenario' ? task.name : `${task.file}: ${task.title}`;
 }
 
-/** The address at which `npm run site -- --serve` shows a seed or a scenario, a little before this second. */
+/** The URL at which `npm run site -- --serve` replays a seed or a scenario, starting shortly before the given time. */
 export function replayUrl(seedOrScenario: number | string, seconds = 0): string {
   const name =
     typeof seedOrScenario === 'number'
@@ -78,7 +78,7 @@ export function replayUrl(seedOrScenario: number | string, seconds = 0): string 
   return `http://127.0.0.1:7080/#${name}&at=${Math.max(0, seconds - REPLAY_LEAD_SECONDS).toFixed(1)}s`;
 }
 
-/** Describes a violation, and how to repeat it. */
+/** Describes a violation, and how to reproduce it. */
 export function describeFinding({ task, finding, run }: TaskResult): string {
   const flags = task.kind === 'seed' ? `--seed ${task.seed}` : `--scenario "${taskName(task)}"`;
   const lines = [

@@ -23,7 +23,7 @@ export class RollingUpgrades {
       node.build = this.#isFinishing || rng.chance(0.6) ? nextBuild() : CURRENT_BUILD;
     };
     world.onOutdated = (node, error) => {
-      // A node that was downgraded before it learnt of the new feature level finds it in the log, or in a snapshot.
+      // A node that was downgraded before it learnt of the new feature level meets that level in the log or in a snapshot.
       const isInSnapshot =
         error.message.includes('a snapshot') && world.ledger.model.level > MAX_FEATURE_LEVEL;
       if (isInSnapshot || error.message.includes('upgrade to feature level')) this.#upgrade(node);

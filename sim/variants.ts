@@ -43,7 +43,7 @@ export function makeVariant(root: string, directories: readonly string[], patche
   for (const patch of patches) {
     const file = join(tree, patch.file);
     const text = applyPatch(readFileSync(file, 'utf8'), patch);
-    unlinkSync(file); // it is a hard link to the original
+    unlinkSync(file); // the file is a hard link to the original
     writeFileSync(file, text);
   }
   return tree;

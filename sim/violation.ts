@@ -12,7 +12,7 @@ export function violated(property: string, details: string): never {
   throw new Violation(property, details);
 }
 
-/** Violated by any exception, which needs no check to be noticed. */
+/** The property that any uncaught exception violates. */
 export const NO_EXCEPTION_PROPERTY = 'no node throws an exception';
 
 /** The names of the errors with which a node reports lost data (see `src/raft/safety-errors.ts`). */

@@ -9,8 +9,8 @@ function permissionError(call: string, reason: string): NodeJS.ErrnoException {
 }
 
 /**
- * Rejects what Windows rejects, so that tests on every system find code that works only elsewhere. `files` are the calls of
- * one process.
+ * Wraps the file system calls of one process to reject what Windows rejects, so that tests on any system find
+ * non-portable code.
  *
  * - A sync needs a descriptor that is open for writing (FlushFileBuffers). Directories are the exception here, since only
  *   Windows opens them like that: see `DIRECTORY_OPEN_FLAGS`.

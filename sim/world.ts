@@ -33,7 +33,7 @@ export interface WorldOptions extends NodeSettings {
   readonly trace?: ((line: string) => void) | undefined;
 }
 
-/** For all nodes in one run. The busiest runs need a tenth of this. */
+/** The limit for all nodes of one run together. The busiest runs need a tenth of this. */
 const MAX_CALLBACKS = 2_000_000;
 
 export type MessageFilter = (from: string, to: string, message: NodeMessage) => boolean;
@@ -60,7 +60,7 @@ export class World {
   onFatal: (node: SimNode, error: Error) => void = (node, error) => {
     this.fail(new Violation('no disk fails by itself', `${node.id}: ${error.message}`));
   };
-  /** Called when a node stops because its version does not know an entry. */
+  /** Called when a node stops because its version does not support a log entry. */
   onOutdated: (node: SimNode, error: Error) => void = (node, error) => {
     this.fail(
       new Violation('no member gets an entry that its version does not know', `${node.id}: ${error.message}`),
@@ -135,7 +135,7 @@ export class World {
     );
   }
 
-  /** The committed members that still exist. */
+  /** The members of the committed configuration whose machines still exist. */
   get members(): readonly SimNode[] {
     const { nodes } = this.invariants.configuration;
     return this.nodes.filter(
@@ -199,7 +199,7 @@ export class World {
     }
   }
 
-  /** The other nodes notice at once, since the kernel closes its sockets. */
+  /** Kills a node's process. Its peers notice at once, since the kernel closes its sockets. */
   kill(node: SimNode): void {
     if (!node.isRunning) return;
     this.report(`${node.id} is killed`);

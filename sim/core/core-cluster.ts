@@ -12,15 +12,15 @@ import {
   type ModelSnapshot,
 } from './model-disk.ts';
 
-/** The core of one node, with the chapters that its stage has. */
+/** The Raft core of one node, with only the chapters (feature modules) that its stage includes. */
 type Core = LogCore & Partial<Chapters>;
 
-/** Makes the core of one node, as the wiring of a stage does. */
+/** Creates the Raft core of one node for a given stage. */
 export type MakeCore = (initialState: InitialState, timing: Timing, random: () => number) => Core;
 
 export interface CoreClusterOptions {
   readonly nodes: readonly string[];
-  /** The first voters, if not all nodes vote. The other nodes start without a cluster. */
+  /** The initial voters; all nodes by default. The other nodes start outside the cluster. */
   readonly members?: readonly string[];
   readonly make: MakeCore;
   /** The disk of each node before its first start. */
@@ -42,7 +42,7 @@ interface Node {
 
 const CHUNKS_PER_SNAPSHOT = 3;
 
-/** Beyond this the nodes are in a livelock. */
+/** After this many deliveries, the nodes are assumed to be in a livelock. */
 const MAX_DELIVERIES = 20_000;
 
 /**
@@ -98,7 +98,7 @@ export class CoreCluster {
     return this.entries(id).map(({ term }) => term);
   }
 
-  /** All entries that a node has applied. This is a new list after a snapshot replaced them. */
+  /** All entries that a node has applied. Installing a snapshot replaces the array. */
   history(id: string): readonly Entry[] {
     return this.#node(id).applied;
   }
@@ -157,7 +157,7 @@ export class CoreCluster {
     throw new Error(`${id} did not start an election: it is a ${state.role}`);
   }
 
-  /** Proposes commands. One that starts with `large` fills a message by itself while the leader is probing. */
+  /** Proposes commands. A command that starts with `large` fills a whole probe message. */
   propose(id: string, ...commands: unknown[]): number {
     const sizeOf = (command: unknown) => (String(command).startsWith('large') ? 5_000 : 64);
     const index = this.core(id).propose(commands.map(command => ({ command, size: sizeOf(command) })));
@@ -260,7 +260,7 @@ export class CoreCluster {
     const { configuration = founding, base = { index: 0, term: 0 } } = snapshot ?? {};
     const initialState = { id, configuration, base, ...durable, ...(snapshot && { snapshot }) };
     node.applied = this.#history.slice(0, snapshot?.index ?? 0);
-    // Each node has a fixed election timeout, which grows with its position. So nothing is random.
+    // Each node's election timeout is fixed and grows with its position in the list, so runs are deterministic.
     const fraction = (nodes.indexOf(id) + 1) / (nodes.length + 1);
     node.core = make(initialState, this.timing, () => fraction);
     this.#processReady(id);
@@ -437,7 +437,7 @@ export class CoreCluster {
 
   #grantRead(node: Node, grant: ReadGrant): void {
     const minIndex = this.#minReadIndexes.get(`${node.id} ${grant.number}`);
-    // A grant may arrive twice. After a retry, the grant for the first request belongs to no read.
+    // Ignore grants that match no read: duplicates, and grants for a request that has since been retried.
     if (minIndex === undefined) return;
     if (grant.index < minIndex)
       throw new Error(

@@ -8,7 +8,7 @@ interface LastChecked {
   readonly role: string;
   readonly commit: number;
   readonly entries: readonly Entry[];
-  /** The last entry and the base of its log. If both are the same objects, the log has not changed. */
+  /** The last entry and the base of the node's log. While both objects stay identical, the log is unchanged. */
   readonly last: Position;
   readonly base: Position;
 }
@@ -28,11 +28,11 @@ function assertProperty(isTrue: boolean, property: string, details: string): ass
  */
 export class CoreInvariants {
   readonly #leaders = new Map<number, string>();
-  /** By node and term. */
+  /** The candidate that each node voted for in each term. */
   readonly #votes = new Map<string, string>();
   /** All entries that were ever in any log, by index and term. */
   readonly #entries = new Map<string, { readonly text: string; readonly prevTerm: number }>();
-  /** By index: the term of the committed entry, and the term in which the commit was first known. */
+  /** For each committed index: the entry's term, and the term in which a node first knew that it was committed. */
   readonly #committed = new Map<number, { readonly term: number; readonly committedInTerm: number }>();
   readonly #applied = new Map<number, string>();
   readonly #lastChecked = new Map<string, LastChecked>();
@@ -91,7 +91,7 @@ export class CoreInvariants {
     this.#lastChecked.set(id, { term, role, commit, entries, last, base });
   }
 
-  /** If two logs have an entry with the same index and term, it is the same entry, and the entries before it have equal terms. */
+  /** Log Matching: entries with the same index and term are equal, and so are the terms of the preceding entries. */
   #checkLog({ id, log }: State, entries: readonly Entry[], before: readonly Entry[]): void {
     for (const [offset, entry] of entries.entries()) {
       if (entryAt(before, entry.index) === entry) continue;
@@ -159,7 +159,7 @@ export class CoreInvariants {
     this.#applied.set(index, text);
   }
 
-  /** A message that is sent at once must not depend on data that a crash could lose. */
+  /** A message that is sent without waiting for a sync must not depend on unsynced data. */
   checkSent(id: string, { message }: Envelope): void {
     const isVote = message.type === 'vote' && message.granted && !message.pre;
     const isDurable = !isVote && message.type !== 'appended' && !isCandidacy(message);

@@ -1,13 +1,13 @@
 import type { State } from '../../src/raft/state.ts';
 import type { DecisionStack } from './scene.ts';
 
-/** The methods of `State` with which a chapter makes a decision for its own node. */
+/** The `State` methods through which the Raft core changes its own node's state. */
 const DECISION_METHODS = ['setTermAndVote', 'truncate', 'commitTo', 'compact', 'restore'] as const;
 const SEND_METHODS = ['send', 'sendWhenDurable'] as const;
 
 /**
- * Finds the line of code behind each decision. When a chapter calls one of these methods, the stack has the line. So the page
- * can show it, and no list of lines has to be kept up to date.
+ * Finds the source line behind each Raft decision by capturing the stack in `DECISION_METHODS`. The web page can then
+ * show that line without a manually maintained list.
  */
 export class DecisionTracer {
   /** Set while nothing is displayed, because capturing a stack costs more than the decision. */

@@ -65,7 +65,7 @@ export class MemoryStorage implements Storage<Store> {
   #sync(): void {
     if (this.#isSyncing || this.#unsyncedBatches.length === 0) return;
     this.#isSyncing = true;
-    // What is written during the sync is the next batch.
+    // Writes that arrive during this sync go into the next batch.
     const batches = this.#unsyncedBatches;
     this.#unsyncedBatches = [];
     this.#schedule(SYNC_LATENCY_MS, () => {
@@ -128,7 +128,7 @@ export class MemoryStorage implements Storage<Store> {
       const { index, term } = snapshot.head;
       const { base, entries } = durable;
       const logTerm = index === base.index ? base.term : entries[index - base.index - 1]?.term;
-      // A snapshot from the leader may be durable before the log begins after it.
+      // The node may have crashed after storing the leader's snapshot, but before resetting its log.
       if (logTerm !== term) Object.assign(durable, { base: { index, term }, entries: [] });
       durable.commit = Math.max(durable.commit, index);
     }
@@ -184,7 +184,7 @@ class MemorySnapshots implements SnapshotStorage<Store> {
     return [...this.#files.values()].sort((a, b) => b.extent.index - a.extent.index)[0];
   }
 
-  /** Snapshots are never corrupted here, so the log need not reach back to the previous one. */
+  /** Snapshots are never corrupted here, so no entries are retained for falling back to the previous snapshot. */
   get logRetentionIndex(): number {
     return this.latest?.index ?? 0;
   }
@@ -212,7 +212,7 @@ class MemorySnapshots implements SnapshotStorage<Store> {
     this.#writeGeneration += 1;
     const generation = this.#writeGeneration;
     this.#schedule(SYNC_LATENCY_MS, () => {
-      // Cancelled, since the leader has sent a newer one.
+      // Cancel the write if the leader has sent a newer snapshot meanwhile.
       if (generation !== this.#writeGeneration) done(undefined);
       else done(this.#storeFile(head, lines));
     });
@@ -302,7 +302,7 @@ function encodeSnapshot(head: SnapshotHeader, records: Iterator<unknown>): strin
   return [...lines, JSON.stringify({ lines: lines.length })];
 }
 
-/** The state of a snapshot; undefined while lines are missing. */
+/** Decodes a snapshot. Returns undefined while lines are missing. */
 function read(lines: readonly string[]): SnapshotReceiver<Store>['loaded'] {
   const [head, ...records] = lines.map(line => JSON.parse(line));
   const { lines: count } = records.pop() ?? {};

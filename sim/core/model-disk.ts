@@ -53,7 +53,7 @@ export interface DiskOptions {
   readonly term?: number;
   readonly vote?: string | null;
   readonly commit?: number;
-  /** Bytes of each entry. */
+  /** The size of each entry in bytes. */
   readonly size?: number;
 }
 
@@ -62,7 +62,7 @@ export class ModelDisk {
   #durable: DurableState;
   #mark = 0;
   #pending: Ready[] = [];
-  /** The commit index, durable or not. No entry up to there may be replaced. */
+  /** The commit index, durable or not. Entries up to this index must never be replaced. */
   #committed: number;
 
   constructor(durable: DurableState) {
@@ -116,12 +116,12 @@ export class ModelDisk {
     };
   }
 
-  /** A snapshot is durable at once, since a node does not use it before it is. */
+  /** Snapshots are durable immediately here, because a node never uses a snapshot before it is synced. */
   saveSnapshot(snapshot: ModelSnapshot): void {
     this.#durable = { ...this.#durable, snapshot };
   }
 
-  /** What a node reads when it starts: its snapshot, and the entries after it. */
+  /** Reduces the disk to what a node reads on startup: its snapshot, and the entries after it. */
   recover(): void {
     const { snapshot, entries, commit } = this.#durable;
     if (snapshot === undefined) return;

@@ -23,7 +23,7 @@ import { MemoryStorage } from './memory-storage.ts';
 import { configurationWithVoters } from './model-disk.ts';
 import type { AnyMessage, NodeEnvironment, Nodes, ReplyCallback } from './nodes.ts';
 
-/** The log is compacted early, so that people see it. */
+/** The limits are low, so that compaction is visible on the page. */
 const COMPACTION_LIMITS: CompactionLimits = { entries: 30, tail: 8, piece: 1_000 };
 const MEMBERSHIP_RETRY_MS = 250;
 const CLUSTER_ID = 'sandbox';
@@ -37,15 +37,15 @@ interface Node {
 interface Process {
   readonly replica: Replica;
   readonly startedAt: number;
-  /** The nodes that this one is connected to. */
+  /** The peers that this node is connected to. */
   readonly links: Set<string>;
   readonly pending: Set<ReplyCallback>;
   readonly client: Client;
 }
 
 /**
- * The nodes from stage 4 on. Each is the replica of the production code, with a disk in memory, and with the time and the
- * network of the simulated world.
+ * The simulated nodes from stage 4 on. Each runs the production `Replica` with an in-memory disk, a simulated clock and a
+ * simulated network.
  */
 export class RaftNodes implements Nodes {
   readonly #stage: RaftStage;
@@ -55,7 +55,7 @@ export class RaftNodes implements Nodes {
   /** Nodes that will become voters, and nodes that will be removed. */
   readonly #joining = new Set<string>();
   readonly #leaving = new Set<string>();
-  /** The next attempt to change the members, which the leader makes. */
+  /** The earliest time of the next attempt at a membership change. */
   #nextChangeAt = 0;
 
   constructor(ids: readonly string[], stage: RaftStage, world: NodeEnvironment) {
@@ -354,7 +354,7 @@ class WorldClock implements Clock {
         scheduleTick(milliseconds);
         run();
       });
-    // No two clocks tick at the same moment.
+    // Start at a random phase, so that the nodes do not tick in lockstep.
     scheduleTick(this.#world.random() * milliseconds);
     return {
       stop: () => {

@@ -10,13 +10,13 @@ interface NodeSummary {
   readonly leader: string | null;
   readonly log: string;
   readonly commit: number;
-  /** The voters and learners, if they have changed since the beginning. */
+  /** The voters and learners, if they differ from the initial configuration. */
   readonly members: string;
 }
 
 type Arguments = readonly string[];
 
-/** The commands that print nothing but the changes that they cause. */
+/** Commands whose only output is the state changes that they cause. */
 const SILENT_COMMANDS: Readonly<Record<string, (cluster: CoreCluster, ...args: string[]) => unknown>> = {
   tick: (cluster, id, count = '1') =>
     id === 'all' ? cluster.tickAll(Number(count)) : cluster.tick(id, Number(count)),
@@ -46,8 +46,8 @@ const SILENT_COMMANDS: Readonly<Record<string, (cluster: CoreCluster, ...args: s
 };
 
 /**
- * A scenario: a text with one command in each line. Lines that begin with `#` are for the reader. The trace repeats each
- * command, and lists below it what has changed.
+ * Runs a scenario script, which has one command per line. Lines that start with `#` are comments. The trace echoes each
+ * command, followed by the state changes that it caused.
  *
  *   cluster n1 n2 n3 [+ n4 n5]        starts nodes, those after the + without a cluster; `disk` lines before it set their disks
  *   disk n1 log 1x3,4x2 term 4 vote n1 commit 2 size 64
@@ -88,7 +88,7 @@ export class Scenario {
     return [`> ${line.trim()}`, ...[...output, ...this.#describeChanges()].map(text => `  ${text}`)];
   }
 
-  /** The cluster, once its line has run. */
+  /** Undefined until the `cluster` command has run. */
   get cluster(): CoreCluster | undefined {
     return this.#startedCluster;
   }

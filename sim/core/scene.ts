@@ -1,14 +1,14 @@
 import type { LogView, MessageView, NodeView } from '../../src/replica/view.ts';
 
-/** As the lab's `status` prints it. */
+/** The process states that the lab's `status` command prints. */
 export type ProcessState = 'starting' | 'running' | 'paused' | 'stopping' | 'stopped' | 'killed' | 'ended';
 
 export interface SceneNode {
   readonly id: string;
   readonly process: ProcessState;
-  /** Its last report; undefined before the first one. */
+  /** The node's last reported state; undefined before its first report. */
   readonly view: NodeView | undefined;
-  /** The time of the last timer report. The arc of the timer continues from there. */
+  /** When the node last reported its election timer. The timer animation extrapolates from this time. */
   readonly seenAt: number;
 }
 
@@ -17,9 +17,9 @@ export interface InFlightMessage extends MessageView {
   readonly to: string;
   readonly sent: number;
   readonly arrives: number;
-  /** The link is cut, so the message ends at the gap. */
+  /** The link is cut, so the message is drawn only as far as the cut. */
   readonly isLost?: boolean;
-  /** The line of code that decided to send it. Known only if the core runs in this browser. */
+  /** The source line that sent the message. Known only if the core runs in this browser. */
   readonly rule?: DecisionStack | undefined;
 }
 
@@ -48,16 +48,16 @@ export interface SceneEvent {
   readonly text: string;
   readonly node?: string | undefined;
   readonly rule?: DecisionStack | undefined;
-  /** The term of the election that it belongs to. */
+  /** The term of the election that this event belongs to. */
   readonly election?: number | undefined;
 }
 
-/** The events of an election, in the order in which Raft lets them happen. */
+/** The events of an election, in causal order. */
 const ELECTION_EVENT_ORDER: readonly EventKind[] = ['stands', 'vote', 'leader'];
 
-/** Where the picture comes from: a simulation, a scenario, or a lab. */
+/** The data source that the page displays: a simulation, a scenario, or a live lab. */
 export interface SceneSource {
-  /** The current scene. It is a new object after time was turned back. */
+  /** The current scene. Rewinding replaces the object. */
   readonly scene: Scene;
   /** The speed of the cluster's time: 1 is real time, 0.1 a tenth of it. */
   pace: number;
@@ -65,18 +65,18 @@ export interface SceneSource {
   advance(milliseconds: number): void;
   /** Runs a command of the lab, and resolves with the text to print. Never rejects. */
   execute?(line: string): Promise<string>;
-  /** Present if time can be stopped and turned back. */
+  /** Present if the source can be paused and rewound. */
   readonly history?: TimeControl;
   /** Whether single messages can be seen at any speed, as in a scenario. */
   readonly isScenario?: boolean;
 }
 
-/** A history that can be shown forwards and backwards. */
+/** A timeline that can be played forwards and backwards. */
 export interface TimeControl {
   /** The latest time that was shown. */
   readonly end: number;
   goTo(time: number): void;
-  /** Goes to the next event, and to the previous one. */
+  /** Steps to the next or the previous event. */
   stepForward(): void;
   stepBack(): void;
 }
@@ -87,13 +87,13 @@ const MAX_IN_FLIGHT_MESSAGES = 400;
 const RATE_WINDOW_MS = 1_000;
 
 /**
- * The content of the picture, for every kind of source: cores in this browser, a scenario, a simulated seed, or the real nodes
- * of a lab. A source reports states, and the scene compares them to find the events. Times are milliseconds of the cluster's
- * own time since it began.
+ * The display model for every kind of source: cores in this browser, a scenario, a simulated seed, or the real nodes of a
+ * lab. A source reports node states, and the scene derives events by diffing them. Times are milliseconds of cluster time
+ * since the start.
  */
 export class Scene {
   readonly stage: number;
-  /** Milliseconds of a tick. */
+  /** The duration of a tick in milliseconds. */
   tick: number;
   now = 0;
   readonly nodes = new Map<string, SceneNode>();
@@ -104,7 +104,7 @@ export class Scene {
   inFlight: InFlightMessage[] = [];
   /** The load in writes per second. */
   load = 0;
-  /** Why nothing is known about the nodes at present; undefined if they report. */
+  /** Why no node states are available; undefined while the nodes report. */
   noReportsReason: string | undefined;
   /** Labels that replace a node's role. */
   remarks: ReadonlyMap<string, string> = new Map();
@@ -112,7 +112,7 @@ export class Scene {
   readonly events: SceneEvent[] = [];
   /** Incremented on every visible change, so that unchanged frames are not redrawn. */
   version = 0;
-  /** The times at which messages left, by link, for the rates. */
+  /** Message counts per link, from which the rates are computed. */
   readonly #linkRates = new Map<string, { from: number; count: number; before: number }>();
 
   constructor(stage: number, tick: number) {
@@ -183,8 +183,8 @@ export class Scene {
   }
 
   /**
-   * Nodes report independently, so a vote may be reported before the request that it answers. This finds the request's
-   * position.
+   * Nodes report independently, so a vote may be reported before its RequestVote. Returns the index of the first recent event
+   * that must follow an event of this kind, or -1.
    */
   #findLaterElectionEvent(kind: EventKind, election: number): number {
     const order = ELECTION_EVENT_ORDER.indexOf(kind);
@@ -206,7 +206,7 @@ export class Scene {
   }
 }
 
-/** Says which node leads. Two nodes may believe that they lead, but never in the same term. */
+/** Describes which node leads. Two nodes may both consider themselves leader, but never in the same term. */
 export function describeLeadership({ noReportsReason, stage, leaders }: Scene): string {
   if (noReportsReason !== undefined) return noReportsReason;
   const [first, ...others] = [...leaders].sort((a, b) => b.term - a.term);
@@ -253,7 +253,7 @@ function* diffLogs(id: string, before: LogView, after: LogView, isLeader: boolea
   if (after.snapshot <= before.snapshot) return;
   const isInstalled = after.snapshot > before.commit && after.base === after.snapshot;
   if (isInstalled) yield { kind: 'snapshot', text: `${id} is sent a snapshot up to entry ${after.snapshot}` };
-  // All nodes make snapshots, about equally often. Only those of the leader are shown.
+  // All nodes take snapshots about equally often, so only the leader's are shown.
   else if (isLeader) yield { kind: 'snapshot', text: `${id} makes a snapshot up to entry ${after.snapshot}` };
 }
 

@@ -17,7 +17,7 @@ import { Timeline } from './timeline.ts';
 const { tick: TICK_MS } = DEFAULT_TIMING;
 /** One millisecond in microseconds. */
 const MS = 1_000;
-/** The delay and its jitter. They are long, so that messages are visible. */
+/** The message delay and its jitter, exaggerated so that messages are visible. */
 const MESSAGE_DELAY_MS = 36;
 const MESSAGE_JITTER_MS = 14;
 const CLIENT_TIMEOUT_MARGIN_MS = 1_000;
@@ -47,7 +47,7 @@ export interface TimedOptions {
 
 interface NodeSlot {
   process: ProcessState;
-  /** The number of processes that have run here. */
+  /** Incremented each time the node starts. */
   incarnation: number;
   /** The events that wait while the node is paused. */
   deferred: (() => void)[];
@@ -124,7 +124,7 @@ export class TimedCluster {
   }
 
   /**
-   * Replays time up to a moment, with the same actions. This is much faster than the first time, because nothing has to be
+   * Fast-forwards to a time by replaying the recorded actions. This is much faster than the original run, because nothing is
    * recorded for the scene.
    */
   replay(to: number, actions: readonly RecordedAction[], previousScene: Scene): void {
@@ -241,7 +241,7 @@ export class TimedCluster {
     return extraDelayMs + MESSAGE_DELAY_MS + this.#rng.next() * MESSAGE_JITTER_MS;
   }
 
-  /** Connects two nodes again. Both notice it. */
+  /** Reconnects two nodes, and notifies both. */
   #connect(a: string, b: string): void {
     if (this.#isCut(a, b) || this.#isCut(b, a) || !this.#nodes.isRunning(b)) return;
     const notify = (id: string, peer: string) =>
@@ -404,7 +404,7 @@ export class TimedCluster {
     const isNodeRequest = isOfKind(request, 'node') && this.processOf(id) === 'running';
     if (isNodeRequest) onOutcome(this.#nodes.handleNodeRequest(id, request));
     else this.#after(id, 0, () => this.#nodes.sendRequest(id, request, onOutcome));
-    // A paused node cannot answer that the request has timed out.
+    // A paused node cannot send its own timeout error, so the client needs a timer.
     this.#timeline.after((timeoutOf(request) + CLIENT_TIMEOUT_MARGIN_MS) * MS, () => onOutcome(undefined));
   }
 

@@ -1,4 +1,4 @@
-/** An event at a simulated time. Without `run`, it was cancelled. */
+/** An event at a simulated time. Cancelling it clears `run`. */
 export interface ScheduledEvent {
   readonly at: number;
   readonly order: number;
@@ -12,7 +12,7 @@ export interface ScheduledEvent {
 export class Timeline {
   #now = 0;
   #order = 0;
-  /** A binary heap: the parent of the item at n is at (n - 1) / 2, and never later than it. */
+  /** A binary min-heap, ordered by time. */
   readonly #heap: ScheduledEvent[] = [];
 
   get now(): number {

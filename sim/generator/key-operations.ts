@@ -7,7 +7,7 @@ import type { Model } from '../model.ts';
 
 type OpOf<Name extends KeyOp['op']> = Extract<KeyOp, { op: Name }>;
 
-/** Few enough that operations collide. The last ones sort differently by code point and by UTF-16 unit. */
+/** There are few keys, so that operations collide. The last ones sort differently by code point and by UTF-16 unit. */
 const KEY_NAMES = ['a', 'a/', 'a/1', 'a/2', 'a/2/x', 'a0', 'b/1', 'b/2', 'b/"\\\n', 'n', 'é', '\ufffd', '😀'];
 const PREFIXES = ['', 'a', 'a/', 'a/', 'a/2', 'b/', 'b/', 'bulk/', '😀'];
 const RANGE_BOUNDS = ['a', 'a/', 'a/1\0', 'a0', 'b/', 'b0', 'bulk/', 'bulk0', 'z', '\ufffd', '😁'];
@@ -15,10 +15,10 @@ const SHORT_VALUES = ['', 'x', 'y', 'é', '\ufffd', '😀', '"\\\n\0\u2028', '-0
 const EXTREME_INTEGERS = [LIMITS.integer, -LIMITS.integer, LIMITS.integer - 1];
 const DATA_URL_HEADER = 'data:application/octet-stream;base64,';
 const BULK_KEYS = 3_000;
-/** A transaction takes two levels of JSON, and a condition of its innermost operation two more. */
+/** Each transaction adds two levels of JSON nesting, and a condition of the innermost operation adds two more. */
 const MAX_TXN_DEPTH = Math.floor((LIMITS.nesting - 3) / 2);
 
-/** Spreads into an object: the fields with a probability, and otherwise nothing. */
+/** Returns the optional fields with the given probability, and otherwise nothing. Meant for object spreads. */
 export function sometimes<const T extends object>(
   rng: Rng,
   probability: number,
@@ -27,7 +27,7 @@ export function sometimes<const T extends object>(
   return rng.chance(probability) ? fields() : undefined;
 }
 
-/** Calls one of the functions, each in proportion to its weight. */
+/** Calls one of the functions, chosen at random by weight. */
 export function weighted<T>(rng: Rng, choices: readonly (readonly [weight: number, make: () => T])[]): T {
   let remaining = rng.next() * choices.reduce((sum, [weight]) => sum + weight, 0);
   for (const [weight, make] of choices) {
@@ -46,7 +46,7 @@ export function listOf<T>(length: number, make: () => T): T[] {
  * often as they fail. It writes only keys that start with `root`, or sort after it.
  */
 export class KeyOperations {
-  /** The number of values that may still be large. A request has room for one. */
+  /** How many more large values may be generated. Only one fits in a request. */
   largeValues = 0;
   readonly #rng: Rng;
   readonly #model: Model;
@@ -67,19 +67,19 @@ export class KeyOperations {
     return this.#root + this.#rng.pick(PREFIXES);
   }
 
-  /** Mostly a recent revision. It may lie in the future. */
+  /** Usually a recent revision, and sometimes a future revision. */
   revision(): number {
     const rng = this.#rng;
     return rng.chance(0.05) ? 0 : Math.max(0, this.#model.rev + 1 - rng.exponential(rng.pick([2, 30])));
   }
 
-  /** Mostly a lease that exists. */
+  /** Usually the id of an existing lease. */
   lease(): LeaseId {
     const ids = [...this.#model.leases.keys()];
     return ids.length > 0 && this.#rng.chance(0.9) ? this.#rng.pick(ids) : this.newLease();
   }
 
-  /** An id that a client may choose. Some lie just ahead of the ids that the store assigns. */
+  /** A client-chosen lease id. Some are just above the ids that the store has assigned, to provoke collisions. */
   newLease(): LeaseId {
     const rng = this.#rng;
     if (rng.chance(0.3))
@@ -193,7 +193,7 @@ export class KeyOperations {
     return { op: 'txn', if: listOf(LIMITS.conditions, () => this.#txnCondition()), then: sets, else: sets };
   }
 
-  /** Nested transactions that repeat an expensive operation about as often as the limits on work allow. */
+  /** Nested transactions that repeat an expensive operation until they are near the work limit. */
   heaviestTxn(): OpOf<'txn'> {
     const rng = this.#rng;
     const key = `${this.#root}heavy/`;
@@ -214,7 +214,7 @@ export class KeyOperations {
     return { op: 'txn', then: [clear, ...nested, clear] };
   }
 
-  /** Transactions within each other, as deep as the protocol allows. */
+  /** Transactions nested to the maximum depth that the protocol allows. */
   deepestTxn(depth = 1): OpOf<'txn'> {
     const inner = depth === MAX_TXN_DEPTH ? this.set() : this.deepestTxn(depth + 1);
     // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
@@ -274,7 +274,7 @@ export class KeyOperations {
     return this.retryUntilSupported(make, condition => ({ op: 'txn', if: [condition] }));
   }
 
-  /** The tests of a condition, with operands at or next to those of the key. */
+  /** The comparisons of a condition. Their operands equal the key's current fields, or are slightly off. */
   #tests(key: string): Condition {
     const rng = this.#rng;
     const { value, mod, create, version, lease = 0 } = this.#model.keys.get(key);
@@ -320,7 +320,7 @@ export class KeyOperations {
     ]);
   }
 
-  /** Up to the limit in bytes of JSON. Values differ only at their end, which makes them expensive to compare. */
+  /** A value up to the size limit. Such values differ only at their end, which makes them expensive to compare. */
   #largeValue(): string {
     const rng = this.#rng;
     const bytes = rng.pick([70_000, 400_000, 700_000, LIMITS.value, LIMITS.value]);

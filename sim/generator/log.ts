@@ -65,7 +65,7 @@ export class LogGenerator {
     if (usableSessions.length === 0 && rng.chance(0.9))
       return this.#asCommand({ op: 'session', ttl: 10 }, login);
     const session = usableSessions.length === 0 ? rng.between(1, 20) : rng.pick(usableSessions)[0];
-    // Some numbers are skipped and arrive late, and some are used twice.
+    // Some sequence numbers are skipped and arrive late, and some are reused.
     const last = this.#lastSeq.get(session) ?? 0;
     const seq = Math.max(1, last + rng.pick([1, 1, 1, 1, 1, 1, 3, 0, -1]));
     this.#lastSeq.set(session, Math.max(last, seq));
@@ -94,7 +94,7 @@ export class LogGenerator {
     } as Command;
   }
 
-  /** A third of these come at the very millisecond when a lease or a session expires, or one before. */
+  /** A third of the time entries fall on the exact millisecond when a lease or a session expires, or 1 ms earlier. */
   #timeEntry(): Command {
     const rng = this.#rng;
     const { leases, sessions, time } = this.#model;
@@ -119,7 +119,7 @@ export class LogGenerator {
     return { op: 'refused', logins, ...this.#timestamp() };
   }
 
-  /** The time of a new leader can be slightly behind. */
+  /** A new leader's clock can be slightly behind its predecessor's. */
   #timestamp(): { readonly at: number; readonly epoch?: number } {
     const rng = this.#rng;
     const stamp = Math.max(0, this.#model.time + rng.pick([0, 0, -20, rng.below(60)]));

@@ -8,7 +8,7 @@ import type { Model, ModelRead } from '../model.ts';
 import { KeyOperations, listOf, sometimes, weighted } from './key-operations.ts';
 
 export interface GeneratorOptions {
-  /** Only keys from this prefix on are written. */
+  /** Only keys that start with this prefix, or sort after it, are written. */
   readonly root: string;
   /** The share of writes that have a large value or condition. */
   readonly largeShare?: number;
@@ -22,7 +22,7 @@ export interface GeneratorOptions {
 
 const USERS = ['ann', 'bob', 'c'.repeat(LIMITS.name)];
 const ROLES = ['dev', 'ops', 'web'];
-/** The user whom the generator mostly leaves with all permissions, since access control needs one. */
+/** Access control requires a user with all permissions, so the generator rarely restricts this user. */
 const ADMIN = 'admin';
 const MAX_BATCHED_RENEWALS = 1_000;
 
@@ -114,7 +114,7 @@ export class RequestGenerator {
     ]);
   }
 
-  /** The login for a request: mostly that of a user with fewer permissions than the owner, and sometimes one that has ended. */
+  /** Picks the login for a request: usually a restricted user's, and sometimes a revoked login. */
   login(request: WriteRequest | ModelRead): Login {
     const rng = this.#rng;
     const users = [...this.#model.accounts.users.values()];
@@ -189,7 +189,7 @@ export class RequestGenerator {
     };
   }
 
-  /** Quotas that are low enough to be reached. 0 removes one. */
+  /** Quotas that are low enough to be reached. A value of 0 removes the quota. */
   #limits(): RoleLimits {
     const rng = this.#rng;
     return {

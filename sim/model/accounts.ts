@@ -15,7 +15,7 @@ export type Login = number | undefined;
 export interface ModelUser {
   readonly name: string;
   readonly id: number;
-  /** The login of the current password; 0 without a password. */
+  /** The login id that belongs to the current password; 0 without a password. */
   readonly login: number;
   readonly roles: readonly string[];
   readonly all: boolean;
@@ -61,12 +61,12 @@ export class Accounts {
     return [...this.users.values()].find(user => user.id === login || user.login === login);
   }
 
-  /** Whether a lease or a session of the user `owner` exists for a login. */
+  /** Whether a login may use a lease or a session that belongs to the user `owner`. */
   canUse(login: Login, owner: number | undefined): boolean {
     return this.#isUnrestricted(login) || (owner !== undefined && this.userOf(login)?.id === owner);
   }
 
-  /** Rejects a write that leaves a user with `amount` of a resource, if that is more than all the user's roles allow. */
+  /** Rejects a write if the resulting usage, `amount`, exceeds the quota of every role of the user. */
   checkQuota(login: Login, resource: keyof RoleLimits, amount: number): void {
     const user = this.userOf(login);
     if (!this.isOn || user === undefined) return;
@@ -189,7 +189,7 @@ export class Accounts {
   }
 }
 
-/** Whether every key that could be selected starts with a prefix. */
+/** Whether every key that the selector could match starts with the `granted` prefix. */
 function covers(granted: string, { key, to, prefix = '' }: Selector): boolean {
   if (!(key ?? prefix).startsWith(granted)) return false;
   if (to === undefined || granted === '') return true;

@@ -8,9 +8,9 @@ import { checkRangeSizes, type WorkBudget } from './work.ts';
 
 type OpOf<Name extends KeyOp['op']> = Extract<KeyOp, { op: Name }>;
 
-/** The work that each character of a kept value counts as. */
+/** The work charged per character of a value that a `set` with `keep` preserves. */
 const KEPT_VALUE_COST = 8;
-/** The work of a key in a range that neither filters nor sorts. */
+/** The work charged per key of a range read that neither filters nor sorts. */
 const COUNTED_KEY_COST = 1 / 16;
 
 export interface WriteContext {
@@ -22,7 +22,7 @@ export interface WriteContext {
   readonly grant: (ttl: number) => LeaseId;
 }
 
-/** The branch that a transaction takes. Those of nested transactions are also chosen before the first write. */
+/** The branch that a transaction takes. The branches of nested transactions are also chosen before the first write. */
 interface Plan {
   readonly op: 'plan';
   readonly succeeded: boolean;
@@ -38,7 +38,7 @@ export function execute(context: WriteContext, op: KeyOp | Plan, maxBytes = MAX_
       return readKeys(keys, op, keys.rev + 1, maxBytes);
     case 'range':
       chargeRange(context, op);
-      // In a transaction a range is never cut: one that does not fit fails the transaction.
+      // A range read in a transaction is never truncated: if the result is too large, the transaction fails.
       return readKeys(keys, op, keys.rev + 1, Number.POSITIVE_INFINITY);
     case 'set':
       return set(context, op);

@@ -1,6 +1,6 @@
 import type { LeaseId } from '../../src/wire/fields.ts';
 
-/** A key as a read shows it. */
+/** The state of a key, as a read returns it. */
 export interface KeyState {
   readonly value: string | null;
   readonly create: number;
@@ -31,7 +31,7 @@ export interface Selector {
 interface Version {
   readonly rev: number;
   readonly state: KeyState;
-  /** The id of the user who wrote it. */
+  /** The id of the user who wrote this version. */
   readonly owner: number | undefined;
 }
 

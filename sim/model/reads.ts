@@ -2,10 +2,10 @@ import type { RequestOf } from '../../src/wire/ops.ts';
 import { compareStrings, type KeyEntry, type VersionedKeys } from './keys.ts';
 import type { Fields } from './replies.ts';
 
-/** The payload of a reply: a line of 1 MiB, less the space that is reserved for its other fields. */
+/** The maximum payload of a reply: the 1 MiB line limit, minus the space reserved for the other fields. */
 export const MAX_PAYLOAD_BYTES = 1_048_576 - 16_384;
 const DEFAULT_LIST_LIMIT = 1_000;
-/** What `list` charges for an entry besides its key and its value. */
+/** The bytes that `list` counts per entry in addition to its key and value. */
 const LIST_ENTRY_OVERHEAD_BYTES = 128;
 
 export type KeyRead = RequestOf<'get'> | RequestOf<'list'> | RequestOf<'range'>;

@@ -31,7 +31,7 @@ export function replyOf(run: () => Fields): ExpectedReply {
   }
 }
 
-/** Runs the operation at `index` of a transaction. A rejection gets that index. */
+/** Runs the operation at `index` of a transaction, and adds the index to any rejection. */
 export function atIndex<T>(index: number, run: () => T): T {
   try {
     return run();

@@ -5,15 +5,15 @@ const MAX_REPLY_CHARACTERS = 8_388_608;
 /** An upper bound for the part of a reply that the model does not know, such as the message of an error. */
 const UNKNOWN_CHARACTERS = 1_000;
 
-/** What leases and sessions have in common. */
+/** The fields that leases and sessions share. */
 export interface Expiring {
   readonly ttl: number;
-  /** The id of the user who opened it. */
+  /** The id of the user who created the lease or session. */
   readonly owner: number | undefined;
-  /** When it was last renewed: in cluster time, and in the true time of the simulation. */
+  /** The last renewal, in cluster time and in the simulation's drift-free time. */
   renewedAt: number;
   trulyRenewedAt: number;
-  /** A lease that a write has granted for the TTL of its key. */
+  /** Set for a lease that was granted implicitly by a write with a TTL. */
   readonly isImplicit?: boolean;
 }
 
@@ -27,7 +27,7 @@ interface CachedReply {
 /** The replies that a client session has cached, by `seq`. */
 export class ReplyCache {
   readonly replies = new Map<number, CachedReply>();
-  /** Every `seq` up to this one is evicted. */
+  /** The replies up to and including this `seq` have been evicted. */
   floor = 0;
 
   evictThrough(seq: number): void {
@@ -36,7 +36,7 @@ export class ReplyCache {
     for (const cached of this.replies.keys()) if (cached <= seq) this.replies.delete(cached);
   }
 
-  /** The reply to a `seq` that was used before; undefined for a new one. */
+  /** Returns the reply to a repeated `seq`, or undefined if the `seq` is new. */
   replay(seq: number, payload: string): ExpectedReply | undefined {
     const cached = this.replies.get(seq);
     if (cached === undefined) return seq <= this.floor ? { code: 'SESSION_EXPIRED', fields: {} } : undefined;
@@ -50,12 +50,12 @@ export class ReplyCache {
     let total = 0;
     for (const cached of this.replies.values()) total += cached.characters;
     if (total <= MAX_REPLY_CHARACTERS) return;
-    // Which replies are evicted depends on the length of error messages, so the model allows any of them to be.
+    // Eviction depends on the length of error messages, which the model does not know, so any reply may be evicted.
     for (const cached of this.replies.values()) cached.reply = droppable(cached.reply);
   }
 }
 
-/** A reply of which the session may retain only that its write was applied. */
+/** Also accepts the SESSION_EXPIRED error with which a session reports that a write was applied but its reply evicted. */
 function droppable(reply: ExpectedReply): ExpectedReply {
   if (reply.code !== undefined) return reply;
   return {

@@ -21,7 +21,7 @@ export class WorkBudget {
   }
 }
 
-/** Rejects a transaction whose ranges, in all branches together, hold too many keys before it starts. */
+/** Rejects a transaction up front if the ranges of all its branches together cover too many keys. */
 export function checkRangeSizes(keys: VersionedKeys, txn: TxnBranches): void {
   const ranges = rangesOf({ op: 'txn', ...txn }).filter(({ to }) => to !== undefined);
   if (ranges.length * keys.everWritten <= MAX_KEYS_IN_RANGES) return;

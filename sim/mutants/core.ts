@@ -206,7 +206,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     file: ELECTION_FILE,
     find: "role === 'candidate' && isVoteDurable",
     replace: 'isVoteDurable',
-    // Only a single voter can be elected by its own vote, and no scenario has another leader beside it.
+    // Only a sole voter can win with its own vote alone, and no scenario runs a second leader at the same time.
     caughtBy: {
       file: 'test/stages/6-election/paper.test.js',
       title: 'a candidate that has become a follower does not count its own vote any more',

@@ -35,7 +35,7 @@ function createManyKeys(driver: ScenarioDriver, leader: SimNode): void {
 export const APPLICATION_SCENARIOS: Scenario[] = [];
 const scenario = scenarioDeclarer(APPLICATION_SCENARIOS);
 
-/** A transaction fails after two of its writes. Neither takes effect. */
+/** A transaction fails after two of its writes. Neither write takes effect. */
 scenario('a transaction is applied completely or not at all', driver => {
   const [leader] = driver.startWithLeader();
   driver.expectOk(driver.set(leader, '/b', 'there'), 'a write');
@@ -47,7 +47,7 @@ scenario('a transaction is applied completely or not at all', driver => {
   for (const node of driver.nodes) driver.requestOk(node, { op: 'get', key: '/a' }, 'a read');
 });
 
-/** A session write is sent three times: its reply is lost, and then its leader. */
+/** A session write is sent three times: first its reply is lost, then the leader is. */
 scenario('a write in a session is applied once, however often it is sent', driver => {
   const [leader, other] = driver.startWithLeader();
   const session = driver.openSession(leader, 3_600);
@@ -59,7 +59,7 @@ scenario('a write in a session is applied once, however often it is sent', drive
   driver.requestOk(other, request, 'a retry at the next leader');
 });
 
-/** A client acknowledges some replies. The session evicts those, and retains the one that was lost. */
+/** A client acknowledges some replies. The session evicts those, and retains the reply that was lost. */
 scenario('a session evicts only the results that its client has received', driver => {
   const [leader, other] = driver.startWithLeader();
   const session = driver.openSession(leader, 3_600);
@@ -121,7 +121,7 @@ scenario(
   },
 );
 
-/** A lease is renewed at one leader, and expires on time at the next, whose process has been up much longer. */
+/** A lease is renewed under one leader, and expires on time under the next leader, whose uptime is much longer. */
 scenario('a lease expires on time under a new leader', driver => {
   const [leader, other] = [driver.node(1), driver.node(2)];
   const { world } = driver;
@@ -304,7 +304,7 @@ scenario('with full memory, a cluster rejects new data and still accepts removal
   for (const handle of rejected) driver.expectRejected(handle, 'NO_SPACE', 'what adds');
   driver.requestOk(leader, { op: 'get', key: '/a' }, 'a read');
   driver.expectOk(driver.write(n3, { op: 'remove', key: '/a' }), 'a removal');
-  // The client library opens a session before its first write, whatever that is.
+  // The client library opens a session before its first write, even if that write is a removal.
   const session = driver.openSession(n3, 60);
   const removal = { op: 'remove', key: '/b', session, seq: 1 } as const;
   driver.requestOk(n3, removal, 'a removal under a new session');
@@ -313,7 +313,7 @@ scenario('with full memory, a cluster rejects new data and still accepts removal
   driver.expectOk(driver.set(n3, '/c', 'there'), 'a write when memory is free again');
 });
 
-/** A node with less memory than the others falls behind but keeps running, and catches up when it gets more. */
+/** A node with less memory than the others falls behind but keeps running, and catches up once it has more memory. */
 scenario('a node without free memory accepts no entries, and keeps running', driver => {
   const [leader, , small] = driver.startWithLeader();
   driver.expectOk(driver.set(leader, '/a', 'there'), 'a write');

@@ -2,7 +2,7 @@ import { DEFAULT_TIMING, type Timing } from '../../src/raft/core.ts';
 import { type Scenario, scenarioDeclarer } from '../scenario-driver.ts';
 import { lastIndexOf, sentBy, sentTo } from './entries.ts';
 
-/** The timing that is recommended for such links. */
+/** The timing that is recommended for high-latency links. */
 const HIGH_LATENCY_TIMING: Timing = { ...DEFAULT_TIMING, electionTicks: 2_000 / DEFAULT_TIMING.tick };
 
 export const CLIENT_SCENARIOS: Scenario[] = [];
@@ -121,7 +121,7 @@ scenario('a leader that was paused during an election returns no stale reads', d
   driver.expect(read.outcome !== undefined && !read.outcome.ok, 'the read at the old leader fails');
 });
 
-/** The same, but the responses to its last heartbeat round arrive after it resumes. */
+/** A leader is paused during an election, and the responses to its last heartbeat round arrive after it resumes. */
 scenario('replies to an earlier heartbeat round do not confirm a read', driver => {
   const [oldLeader, newLeader] = driver.startWithLeader();
   driver.expectOk(driver.set(oldLeader, '/a', 'old'), 'a write');
@@ -154,7 +154,7 @@ scenario('replies in a later term do not confirm a read of an earlier one', driv
   driver.dropMessages((_from, to) => to === n1.id);
   driver.establishLeader(n2);
   driver.requestOk(n2, { op: 'get', key: '/a' }, 'a read that shows the change');
-  // It resumes, and gets a read and then the first message of the new leader, which has committed nothing yet.
+  // n1 resumes and gets a read, then the first message of the new leader, which has committed nothing yet.
   n1.process?.loop.resume();
   const read = driver.request(n1, { op: 'get', key: '/a' });
   driver.elapse(5);
@@ -243,7 +243,7 @@ scenario('a write that timed out and is committed later did not get a definite e
   driver.establishLeader(newLeader);
 });
 
-/** A node proposes, is deposed and is re-elected. Its new proposal gets the index of the old one. */
+/** A leader proposes a write, is deposed and is re-elected. Its next proposal gets the same index as the first. */
 scenario('a write whose entry is replaced still gets a reply', driver => {
   const [n1, n2] = driver.startWithLeader();
   driver.elapse(300);

@@ -21,7 +21,7 @@ scenario('an entry of an earlier term is not committed by counting (Figure 8)', 
   driver.dropMessages((_from, to, message) => to !== s2.id && hasEntriesAfter(message, index - 1));
   driver.set(s1, '/a', LARGE_VALUE);
   driver.waitUntil(() => s2.durable.last === index, 'S2 gets the entry');
-  // (b) S1 crashes; S5 leads and has an entry of its own at that index, which nobody gets.
+  // (b) S1 crashes; S5 leads and appends its own entry at that index, but replicates it to no other node.
   world.kill(s1);
   driver.elapse(20);
   driver.clearFilters();
@@ -29,7 +29,7 @@ scenario('an entry of an earlier term is not committed by counting (Figure 8)', 
   driver.elect(s5);
   driver.waitUntil(() => s5.durable.last === index, 'S5 has written its no-op');
   world.kill(s5);
-  driver.elapse(20); // what it sent is still on its way, and must be lost too
+  driver.elapse(20); // messages still in flight must be lost too
   // (c) S1 restarts, leads, and replicates the old entry to S3, so a majority has it. Its no-op reaches only S2, because
   // S3 receives only the probe.
   driver.clearFilters();

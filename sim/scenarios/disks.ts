@@ -27,7 +27,7 @@ scenario(
     driver.start();
     driver.establishLeader(driver.node(1));
     driver.expectOk(driver.set(driver.node(1), '/a', 'before'), 'a write before the disk is full');
-    for (const node of driver.nodes) node.disk.freeBytes = 30; // a part of a record: the write is short
+    for (const node of driver.nodes) node.disk.freeBytes = 30; // less than one record, which causes a short write
     const stuck = driver.set(driver.node(1), '/a', 'does not fit');
     driver.waitUntil(() => stuck.outcome !== undefined, 'the write that fills the disk gets a reply', 3_000);
     const { error } = (stuck.outcome ?? {}) as { error?: Failure };
@@ -60,7 +60,7 @@ scenario('a leader whose disk is full lets another lead', driver => {
   leader.disk.freeBytes = Number.POSITIVE_INFINITY;
 });
 
-/** A node's disk is full when it must record its peers for the first time. They wait, and it keeps running. */
+/** A node's disk is full when it must first record its peers. The peers wait, and the node keeps running. */
 scenario('a node with a full disk does not stop when other nodes connect to it', driver => {
   driver.start();
   for (const node of driver.nodes) node.disk.freeBytes = 20;
@@ -131,7 +131,7 @@ scenario('nothing is lost when all nodes lose power, again and again', { segment
   const { world } = driver;
   for (let round = 0; round < 100; round += 1) {
     driver.start();
-    // Until the leader has committed its no-op, some writes wait, and are not written yet. That is tried as well.
+    // Also test before the leader's no-op commits, when some writes are still queued and not in the log.
     const isReady = () => world.leader !== undefined && (round % 2 === 0 || isEstablished(world.leader));
     driver.waitUntil(isReady, 'a node leads');
     for (let count = 0; count < 5; count += 1) {
@@ -158,7 +158,7 @@ scenario('replaced entries do not come back after a restart', driver => {
   driver.restart(oldLeader);
 });
 
-/** Another leader replaces entries of a leader, which then leads again. Its next entry has an old index, and is not durable. */
+/** A leader's entries are overwritten, and it is re-elected. Its next entry reuses a synced index, but is not durable yet. */
 scenario('a new entry in the place of a replaced one is not durable before it is written', driver => {
   const [leader, other, follower] = [driver.node(1), driver.node(2), driver.node(3)];
   for (const isWritten of [true, false]) {
@@ -260,7 +260,7 @@ scenario('no vote is lost in a file that a killed process created', driver => {
   }
 });
 
-/** A power loss tears a large record, and smaller ones overwrite it. No remnant may be left after them. */
+/** A power loss tears a large record, and smaller records overwrite it. No bytes of the torn record may remain. */
 scenario('nothing remains of a record that was torn by a power loss', { segmentBytes: 500 }, driver => {
   const { world } = driver;
   const [leader, torn] = [driver.node(1), driver.node(3)];

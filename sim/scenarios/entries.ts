@@ -25,6 +25,6 @@ export function hasEntriesAfter(message: NodeMessage, index: number): boolean {
   return isAppend(message) && message.entries.some(entry => entry.index > index);
 }
 
-/** The files of the log, and the vote file, in a data directory. */
+/** Match the paths of the log segments and of the vote file in a data directory. */
 export const isLogFile = (path: string): boolean => path.includes('/log/');
 export const isVoteFile = (path: string): boolean => path.includes('/vote');

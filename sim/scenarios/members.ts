@@ -13,7 +13,7 @@ function isMember(node: SimNode, observer: SimNode): boolean {
 export const MEMBER_SCENARIOS: Scenario[] = [];
 const scenario = scenarioDeclarer(MEMBER_SCENARIOS);
 
-/** A learner has every entry and the other voter does not. That is not a majority of two voters. */
+/** A learner has every entry, but the second of two voters does not. The leader and the learner are not a majority. */
 scenario('a learner does not count for a majority', { size: 2 }, driver => {
   const [leader, other] = driver.startWithLeader();
   driver.joinLearner(leader);
@@ -36,7 +36,7 @@ scenario('a learner without a leader does not ask for votes', driver => {
   }
 });
 
-/** All old voters have the joint configuration, but none of the new ones. */
+/** The joint configuration reaches all old voters, but none of the new voters. */
 scenario('the old voters alone cannot commit a joint configuration', driver => {
   const [leader, ...oldVoters] = driver.startWithLeader();
   const newVoters = [driver.joinLearner(leader), driver.joinLearner(leader)];
@@ -50,7 +50,7 @@ scenario('the old voters alone cannot commit a joint configuration', driver => {
   driver.expectOk(change, 'the change');
 });
 
-/** All new voters have the joint configuration, but only one of the old ones. */
+/** The joint configuration reaches all new voters, but only one of the old voters. */
 scenario('the new voters alone cannot commit a joint configuration', driver => {
   const [leader, ...oldVoters] = driver.startWithLeader();
   const newVoters = [driver.joinLearner(leader), driver.joinLearner(leader)];
@@ -91,7 +91,7 @@ scenario('a new leader rejects a change whose majority needs a voter that is dow
   driver.requestOk(second, { op: 'remove-node', node: first.id }, 'the removal of the failed voter');
 });
 
-/** The voter still counts as active when the request arrives. */
+/** A voter that the change needs has just failed, and still counts as active when the request arrives. */
 scenario('a change is rejected if its majority needs a voter that has just failed', driver => {
   const [leader, second, third] = driver.startWithLeader();
   driver.elapse(300);
@@ -223,7 +223,7 @@ scenario('a new leader completes the joint configuration of its predecessor', dr
   driver.expect(!isMember(leader, second), 'the leader that died is no longer a member');
 });
 
-/** A new leader knows that the joint configuration is committed, but still waits for its no-op before it leaves it. */
+/** A new leader knows that the joint configuration is committed, but must commit its no-op before completing the change. */
 scenario('a new leader commits its no-op before it completes a joint configuration', driver => {
   const [leader, second, third] = driver.startWithLeader();
   const newNode = driver.joinLearner(leader);

@@ -19,7 +19,7 @@ function writeKeys(driver: ScenarioDriver, node: SimNode, count: number): void {
 /** After this the leader considers an isolated node inactive. */
 const INACTIVE_AFTER_MS = 3_000;
 
-/** Takes a follower away and compacts the entries that it lacks, so that it will need a snapshot. */
+/** Makes a follower miss entries and compacts them, so that the follower will need a snapshot. */
 function compactPastFollower(driver: ScenarioDriver, leader: SimNode, disconnect: () => void): void {
   driver.start();
   driver.establishLeader(leader);
@@ -30,7 +30,7 @@ function compactPastFollower(driver: ScenarioDriver, leader: SimNode, disconnect
   compact(driver, leader);
 }
 
-/** The chunks of snapshots that come to a node from now on. */
+/** Records the snapshot chunks that a node receives from now on. */
 function recordChunksTo(driver: ScenarioDriver, node: SimNode): NodeMessage[] {
   const chunks: NodeMessage[] = [];
   driver.dropMessages((_from, to, message) => {
@@ -40,7 +40,7 @@ function recordChunksTo(driver: ScenarioDriver, node: SimNode): NodeMessage[] {
   return chunks;
 }
 
-/** Compacts twice while a follower is slow. Returns how far the follower has got. */
+/** Compacts twice while a follower is slow. Returns the follower's progress. */
 function compactWithSlowFollower(driver: ScenarioDriver, leader: SimNode, node: SimNode): number {
   driver.start();
   driver.establishLeader(leader);
@@ -125,7 +125,7 @@ scenario('a node does not install a snapshot that it already has', driver => {
   driver.waitForConvergence();
 });
 
-/** While a received snapshot is being synced, another leader's log brings the node past it. */
+/** While a node syncs a received snapshot, entries from another leader advance its log beyond the snapshot. */
 scenario('a snapshot that is behind the log is not installed', driver => {
   const [leader, other, node] = [driver.node(1), driver.node(2), driver.node(3)];
   compactPastFollower(driver, leader, () => driver.isolate(node));
@@ -144,7 +144,7 @@ scenario('a snapshot that is behind the log is not installed', driver => {
   driver.expect((node.raft?.state.log.base.index ?? 0) < index, 'the snapshot is not installed');
 });
 
-/** A stale snapshot reaches a node that is past it, and is ignored. */
+/** A node ignores a stale snapshot that its log has already passed. */
 scenario('an old snapshot changes nothing', driver => {
   const [leader, node] = [driver.node(1), driver.node(3)];
   compactPastFollower(driver, leader, () => driver.world.kill(node));
@@ -240,7 +240,7 @@ scenario("a node that was down gets old entries from the leader's disk", driver 
   driver.expect(node.raft?.state.snapshot.index === 0, 'the follower needs no snapshot');
 });
 
-/** A leader restarts from a snapshot. The entries that the snapshot covers are then only on its disk, and a node lacks them. */
+/** A leader restarts from a snapshot. A follower then needs earlier entries, which are only on the leader's disk. */
 scenario(
   'a leader that has restarted from a snapshot sends the entries before it from its disk',
   { limits: { ...MANUAL_COMPACTION, tail: 100 } },
@@ -279,7 +279,7 @@ scenario(
   },
 );
 
-/** A node that was away gets the new voters with a snapshot. Two nodes are a majority of the old three, not of the five. */
+/** A lagging node learns of the new voters from a snapshot. Two nodes are a majority of the old three, not of the new five. */
 scenario('the voters of an installed snapshot count at once', driver => {
   const [leader, second, isolated] = driver.startWithLeader();
   const newVoters = [driver.joinLearner(leader), driver.joinLearner(leader)];
@@ -317,7 +317,7 @@ scenario('a snapshot stores the configuration of its last entry, not a later one
   driver.waitForConvergence();
   driver.restart(old);
   driver.establishLeader(old);
-  driver.isolate(third); // with the lost voters, nothing would be committed without this one
+  driver.isolate(third); // under the uncommitted configuration, nothing would commit without this node
   writeKeys(driver, old, 1);
 });
 

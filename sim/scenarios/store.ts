@@ -25,7 +25,7 @@ scenario('a batched renewal extends each of its leases', driver => {
   driver.requestOk(leader, { op: 'list' }, 'a read');
 });
 
-/** A user fills a quota while a follower is down. The follower learns of it only from a snapshot. */
+/** A user exhausts a quota while a follower is down. The follower learns the usage only from a snapshot. */
 scenario(
   'a follower enforces quotas after it installs a snapshot',
   { segmentBytes: 500, limits: { entries: 100_000, bytes: 67_108_864, tail: 0, catchUp: 0 } },
@@ -54,7 +54,7 @@ scenario(
   },
 );
 
-/** The writes are small, but their conditions exceed a frame together. */
+/** The values are small, but the conditions of the writes together exceed one frame. */
 scenario('a follower catches up on entries with large conditions', { segmentBytes: 67_108_864 }, driver => {
   const leader = startAtLatestLevel(driver);
   driver.world.kill(driver.node(3));
