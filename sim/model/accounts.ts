@@ -66,7 +66,7 @@ export class Accounts {
     return this.#isUnrestricted(login) || (owner !== undefined && this.userOf(login)?.id === owner);
   }
 
-  /** Rejects a write if the resulting usage, `amount`, exceeds the quota of every role of the user. */
+  /** Rejects a write if the resulting usage, `amount`, exceeds the highest quota among the user's roles. */
   checkQuota(login: Login, resource: keyof RoleLimits, amount: number): void {
     const user = this.userOf(login);
     if (!this.isOn || user === undefined) return;

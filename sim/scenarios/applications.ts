@@ -47,7 +47,7 @@ scenario('a transaction is applied completely or not at all', driver => {
   for (const node of driver.nodes) driver.requestOk(node, { op: 'get', key: '/a' }, 'a read');
 });
 
-/** A session write is sent three times: first its reply is lost, then the leader is. */
+/** A session write is sent three times: to the leader, to a follower, and to the next leader. */
 scenario('a write in a session is applied once, however often it is sent', driver => {
   const [leader, other] = driver.startWithLeader();
   const session = driver.openSession(leader, 3_600);
