@@ -19,7 +19,7 @@ import { poll } from './poll.ts';
 import { arePortsFree, etcdPortFor, type PortBlock, portBlocks, randomFirstPort } from './ports.ts';
 import { Switchboard } from './switchboard.ts';
 
-/** Blocks of ports that are tried before giving up. */
+/** How many port blocks are tried before giving up. */
 const MAX_PORT_BLOCKS = 100;
 
 const POLL_TIMEOUT_MS = 500;
@@ -34,9 +34,9 @@ export interface ClusterOptions extends Pick<ProcessOptions, 'program' | 'onEnd'
   readonly stage?: number;
   /** The number of nodes; by default `defaultClusterSize` of the stage. Their ids are n1, n2, … */
   readonly nodes?: number;
-  /** How many of the nodes, the last ones, start without a cluster and wait to be added. */
+  /** The last this many nodes start outside the cluster and wait to be added. */
   readonly waiting?: number;
-  /** The directory that gets a data directory for each node, at the stages that keep data. */
+  /** The parent of the nodes' data directories, at the stages that persist data. */
   readonly data?: string;
   /** The first port to try; by default any free ports. */
   readonly firstPort?: number;
@@ -47,7 +47,7 @@ export interface ClusterOptions extends Pick<ProcessOptions, 'program' | 'onEnd'
   readonly flagsOf?: (id: string) => readonly string[];
   /** Flags for Node.js in the process of a node. */
   readonly nodeFlags?: (id: string) => readonly string[];
-  /** Receives the reports of nodes while the cluster is watched. Slow motion needs it, too. */
+  /** Receives the nodes' reports while `isWatched` is set. Also required for slow motion. */
   readonly onReport?: NonNullable<ProcessOptions['onReport']>;
 }
 
@@ -65,7 +65,7 @@ export class Cluster implements LabCluster {
   readonly #nodes: Map<string, NodeProcess>;
   readonly #switchboard: Switchboard;
   readonly #options: ClusterOptions;
-  /** The ids of removed nodes. No other node gets one of them. */
+  /** The ids of removed nodes, which are never reused. */
   readonly #removed = new Set<string>();
   readonly #load = new LoadGenerator(() => this.nodes);
   #pace = 1;
@@ -78,7 +78,7 @@ export class Cluster implements LabCluster {
     this.#options = options;
   }
 
-  /** Starts the nodes, and resolves when all of them listen. If one fails, the others are stopped. */
+  /** Starts the nodes, and resolves when all of them listen. If any node fails to start, the others are stopped. */
   static async start(options: ClusterOptions = {}): Promise<Cluster> {
     const stage = findStage(options.stage);
     const size = options.nodes ?? defaultClusterSize(stage);
@@ -136,8 +136,8 @@ export class Cluster implements LabCluster {
   }
 
   /**
-   * Waits until a node leads and is connected to all others, and resolves with it. Undefined when that takes longer
-   * than `timeout` milliseconds. Before that, a write may be rejected, and early stages do not retry it.
+   * Resolves with the leader once it is connected to all other nodes, or with undefined after `timeout` milliseconds.
+   * Until then a write may be rejected, and the early stages do not retry writes.
    */
   waitForLeader(timeout = 10_000): Promise<NodeProcess | undefined> {
     return poll(async () => {
@@ -170,8 +170,8 @@ export class Cluster implements LabCluster {
   }
 
   /**
-   * Divides the network: nodes reach only the nodes of their own group. Nodes without a group form one more group.
-   * Earlier cuts end. Clients still reach every node.
+   * Partitions the network, so that nodes reach only their own group. Unlisted nodes form one more group.
+   * Earlier cuts are healed. Clients still reach every node.
    */
   partition(groups: readonly (readonly string[])[]): void {
     const seen = new Set<string>();
@@ -196,7 +196,7 @@ export class Cluster implements LabCluster {
     this.#switchboard.reset(this.node(a).id, this.node(b).id);
   }
 
-  /** Ends all cuts, and delivers the bytes that were held back. Delays stay. */
+  /** Heals all cuts, and delivers the buffered bytes. Delays remain in effect. */
   heal(): void {
     this.#switchboard.heal();
   }
@@ -215,7 +215,7 @@ export class Cluster implements LabCluster {
     return this.#pace;
   }
 
-  /** Slow motion: the timers of the nodes and their links take longer by the same factor. */
+  /** Slow motion: scales the nodes' timers and the link delays by the same factor. */
   set pace(pace: number) {
     if (this.#options.onReport === undefined)
       throw new Error('the nodes of this cluster cannot be slowed down');
@@ -232,7 +232,7 @@ export class Cluster implements LabCluster {
     this.#load.rate = rate;
   }
 
-  /** Whether the nodes report what they do. */
+  /** Turns the nodes' state reports on or off. */
   set isWatched(isWatched: boolean) {
     this.#isWatched = isWatched;
     this.#configureReporting();
@@ -248,7 +248,7 @@ export class Cluster implements LabCluster {
     return { raftline: 'look', every: intervalMs, isDetailed: isSlow, pace: this.#pace };
   }
 
-  /** Milliseconds that a message from one node to another takes now. */
+  /** The current one-way delay between two nodes, in milliseconds. */
   delayOf(from: string, to: string): number {
     const { delay, slowMotionDelay } = this.#switchboard.link(from, to);
     return delay + slowMotionDelay;

@@ -6,7 +6,7 @@ export interface Exit {
   readonly signal: string | null;
 }
 
-/** A predicate to follow the node's name: `exited with status 1`. */
+/** Describes an exit in words that follow the node's name: `exited with status 1`. */
 export function describeExit({ status, signal }: Exit): string {
   return signal === null ? `exited with status ${status}` : `was killed by ${signal}`;
 }
@@ -22,7 +22,7 @@ export class NoReplyError extends Error {
   }
 }
 
-/** A node for the commands: a process on this machine, or a simulated node in a browser. */
+/** The node interface that the lab's commands use: a local process, or a simulated node in a browser. */
 export interface LabNode {
   readonly id: string;
   readonly address: string;
@@ -38,13 +38,13 @@ export interface LabNode {
   request(line: string, timeout: number): Promise<string>;
 }
 
-/** A cluster for the commands: that of the lab, or a simulated one in a browser. */
+/** The cluster interface that the lab's commands use: local processes, or a simulation in a browser. */
 export interface LabCluster {
   readonly ids: readonly string[];
   readonly nodes: readonly LabNode[];
   readonly cuts: readonly (readonly [from: string, to: string])[];
   readonly delays: readonly (readonly [id: string, milliseconds: number])[];
-  /** The speed of its time: 1 is real time, 0.1 a tenth of it. */
+  /** The speed of cluster time: 1 is real time, and 0.1 is ten times slower. */
   pace: number;
   /** Background writes per second; 0 for none. */
   load: number;
@@ -74,7 +74,7 @@ export interface LabCommand {
   readonly matches?: (cluster: LabCluster, args: string) => boolean;
 }
 
-/** Does the same to each named node, in turn. */
+/** Runs an action on each named node in turn. */
 function forEachNamedNode(
   doneMessage: string,
   action: (node: LabNode) => Promise<void> | void,
@@ -314,7 +314,7 @@ function sidesOf({ ids, cuts }: LabCluster): string[] | undefined {
   return isPartition ? [...new Set(ids.map(sideOf))] : undefined;
 }
 
-/** Slow motion and load, which last until a command ends them. */
+/** Describes the slow motion and background load that are in effect. */
 function describePaceAndLoad({ pace, load }: LabCluster): string[] {
   return [
     ...(pace < 1 ? [`slow motion, 1/${Math.round(1 / pace)} of real speed: speed 1 ends it`] : []),

@@ -27,7 +27,7 @@ import { type ExternalCommands, KV_COMMANDS, Session } from './session.ts';
 
 const FIRST_PORT = 7_001;
 const LEADER_TIMEOUT_MS = 5_000;
-/** A second signal within this window is taken to be the first one, forwarded by npm. */
+/** A second signal within this window counts as a duplicate of the first, forwarded by npm. */
 const DUPLICATE_SIGNAL_WINDOW_MS = 1_000;
 /** The limit is low because each node is a process. */
 const MAX_NODES = 25;
@@ -155,7 +155,7 @@ async function runLab(
   }
 }
 
-/** The file by which commands without an address find the nodes. Only one lab can have the usual ports. */
+/** The file from which CLI commands without an address discover the nodes. Only one lab can use the default ports. */
 class AddressFile {
   readonly #cluster: Cluster;
   #addresses = '';
@@ -258,8 +258,8 @@ function formatBanner(
 const EXAMPLES = ['{"op":"set","key":"/app/db","value":"pg"}', '{"op":"get","key":"/app/db"}'] as const;
 
 /**
- * How the nodes are reached from another terminal. `certificate`: the variables that name it, if clients need one. Windows has no
- * `nc`, and cmd and PowerShell set variables in different ways, so there a prompt gets the same settings as flags.
+ * Example commands for connecting from another terminal. `certificate` holds the environment variables for TLS, if any. Windows
+ * has no `nc`, and cmd and PowerShell set variables differently, so its example uses flags instead.
  */
 export function connectionExamples(
   addresses: readonly string[],

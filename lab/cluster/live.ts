@@ -43,7 +43,7 @@ export class LiveCluster implements LiveFeed {
       if (this.#watchers.size > 0) return;
       clearInterval(this.#timer);
       this.#timer = undefined;
-      this.#views.clear(); // nobody reports until the next page opens
+      this.#views.clear(); // the nodes stop reporting until the next page opens
       this.#cluster.isWatched = false;
     };
   }
@@ -68,7 +68,7 @@ export class LiveCluster implements LiveFeed {
 
   report({ id }: NodeProcess, { view, messages, counts }: NodeReport): void {
     if (view !== undefined) {
-      this.#pollState(); // so that a page knows of the process before it hears from it
+      this.#pollState(); // a page must learn of the process before it gets the node's first report
       this.#views.set(id, view);
       this.#broadcast({ type: 'view', node: id, view });
     }

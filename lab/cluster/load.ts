@@ -4,7 +4,7 @@ const KEY_COUNT = 4;
 const WRITE_TIMEOUT_MS = 5_000;
 const MAX_IN_FLIGHT = 100;
 
-/** Writes keys continuously, each time through another node. Errors are ignored. */
+/** Writes keys continuously, round-robin across the running nodes. Errors are ignored. */
 export class LoadGenerator {
   readonly #nodes: () => readonly LabNode[];
   #rate = 0;

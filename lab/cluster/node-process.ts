@@ -16,7 +16,7 @@ const START_TIMEOUT_MS = 30_000;
 const STOP_TIMEOUT_MS = 12_000;
 const STDERR_TAIL_LINES = 20;
 
-/** `raftline` as it is installed. */
+/** The path of the installed `raftline` executable. */
 export const PROGRAM = join(PACKAGE.directory, 'dist', 'raftline.cjs');
 
 /** `stopped` and `killed`: by the lab. `ended`: the process exited by itself, or was killed from outside. */
@@ -36,7 +36,7 @@ export class StartFailure extends Error {
 }
 
 export interface ProcessOptions {
-  /** The program that the node runs; by default that of this package. */
+  /** The executable that the node runs; by default this package's `raftline`. */
   readonly program?: string;
   readonly flags: readonly string[];
   /** Flags for Node.js itself. */
@@ -96,7 +96,7 @@ export class NodeProcess implements LabNode {
     return this.#child !== undefined && this.#exit === undefined;
   }
 
-  /** Starts the node, and resolves when it listens. Rejects with a `StartFailure` when it ends before. */
+  /** Starts the node, and resolves when it listens. Rejects with a `StartFailure` if it exits first. */
   async start(): Promise<void> {
     if (this.#isAlive) throw new Error(`${this.id} is already running`);
     this.#exit = undefined;
@@ -147,10 +147,10 @@ export class NodeProcess implements LabNode {
     if (this.#reportSettings !== undefined) this.configureReporting(this.#reportSettings);
   }
 
-  /** Asks the node to report what it does, from now on and after each start; needs `onReport`. */
+  /** Configures the node's state reports, now and after each restart. Requires `onReport`. */
   configureReporting(settings: ReportRequest): void {
     this.#reportSettings = settings;
-    // A node that is just ending no longer receives this.
+    // A node that is exiting may miss this message.
     if (this.#child?.connected) this.#child.send(settings, () => {});
   }
 
@@ -259,18 +259,18 @@ const SELF_PAUSE_FLAGS = [
         readSync(${PAUSE_PIPE_FD}, Buffer.alloc(1));
       } catch {} // the end of a pipe can be an error on Windows
     });
-    process.channel.unref(); // it must not keep the process running
+    process.channel.unref(); // the IPC channel must not keep the process alive
   `)}`,
 ];
 
-/** The environment of this process without the settings of `serve`: five nodes cannot share one HTTP port. */
+/** This process's environment without the `serve` settings, since the nodes cannot share values such as an HTTP port. */
 function environmentOfNode(): NodeJS.ProcessEnv {
   const isSetting = (name: string) => name.startsWith('RAFTLINE_') && name !== 'RAFTLINE_TRANSPORT';
   return Object.fromEntries(Object.entries(process.env).filter(([name]) => !isSetting(name)));
 }
 
 /**
- * Starts a process that resumes a paused node when this process exits, which would otherwise stay paused forever. The
+ * Starts a guard process that resumes a paused node when this process exits, so that the node is not paused forever. The
  * resumed node sees that its standard input is closed, and stops.
  */
 function spawnResumeGuard(pid: number): ChildProcess {
@@ -310,7 +310,7 @@ export function requestOnce(address: string, line: string, timeout: number): Pro
       clearTimeout(deadline);
       fail('connection closed without a reply');
     });
-    // If the node ends in the middle of a line, that is not a reply.
+    // If the node exits in the middle of a line, the partial line is not a reply.
     let replyCount = 0;
     socket.pipe(split2(), { end: false }).on('data', (reply: string) => {
       replyCount += 1;

@@ -18,11 +18,11 @@ const CONTENT_TYPES: Readonly<Record<string, string>> = {
   '.map': 'application/json',
   '.txt': 'text/plain; charset=utf-8',
 };
-/** For the events queued to one page. */
+/** The limit on the events buffered for one page. */
 const MAX_BUFFERED_BYTES = 8_388_608;
 const MAX_COMMAND_BYTES = 1_048_576;
 
-/** What the server offers to a page that watches the lab. */
+/** The lab's event stream and command interface, as the server exposes them to a page. */
 export interface LiveFeed {
   /** Calls back with every event as text, until the returned function is called. */
   watch(listener: (event: string) => void): () => void;
@@ -35,7 +35,7 @@ interface PageServerOptions {
   readonly port?: number;
   /** The lab. Without it, the page can only show clusters that it simulates itself. */
   readonly live?: LiveFeed;
-  /** Needed for everything about the lab. */
+  /** The token that the lab's endpoints require. */
   readonly token?: string;
 }
 
@@ -105,7 +105,7 @@ export class PageServer {
     const encoding = /\bbr\b/.test(String(request.headers['accept-encoding'])) ? 'br' : 'gzip';
     if (name === 'index.html') response.setHeader('content-security-policy', "frame-ancestors 'none'");
     const compressed = await this.#compress(`${encoding} ${name}`, content, encoding);
-    // The first view has a hundred small files, so each is sent with few headers.
+    // The first page load fetches about a hundred small files, so the headers are kept minimal.
     response.sendDate = false;
     response.removeHeader('connection');
     response.writeHead(200, {
@@ -131,8 +131,8 @@ export class PageServer {
 
   async #serveLab(url: URL, request: IncomingMessage, response: ServerResponse): Promise<void> {
     const { live, token } = this.#options;
-    // The lab's responses are for its own page. Static files are not secret, and these headers would add a tenth to the
-    // first view.
+    // Only the lab's endpoints get security headers. Static files are public, and the headers would add a tenth to the
+    // first page load.
     response.setHeader('x-content-type-options', 'nosniff');
     response.setHeader('cross-origin-resource-policy', 'same-origin');
     if (live === undefined || token === undefined) return sendError(response, 404, 'no lab is running');

@@ -6,11 +6,11 @@ const PORTS_PER_BLOCK = 10;
 /** A block of ports: some for nodes, and one that the lab keeps open to reserve the block. */
 export interface PortBlock {
   readonly ports: readonly number[];
-  /** This port is open as long as the cluster exists, even while nodes are down. So two clusters never share a block. */
+  /** This port stays open as long as the cluster exists, even while nodes are down, so two clusters never share a block. */
   readonly claim: number;
 }
 
-/** The blocks from a port upwards, each with room for this many nodes. */
+/** Yields consecutive port blocks from `first` upwards, each large enough for this many nodes. */
 export function* portBlocks(first: number, nodes: number): Generator<PortBlock> {
   const size = Math.ceil((nodes + 1) / PORTS_PER_BLOCK) * PORTS_PER_BLOCK;
   for (let port = first; port + size <= 65_536; port += size) {
@@ -22,7 +22,7 @@ export function* portBlocks(first: number, nodes: number): Generator<PortBlock> 
 }
 
 /**
- * A random first port. It lies below the range that systems use for outgoing connections. Otherwise such a connection
+ * A random first port below the ephemeral port range. Otherwise an outgoing connection
  * could take the port of a node that is down, or even connect to itself.
  */
 export function randomFirstPort(): number {

@@ -8,10 +8,10 @@ import { COMMANDS, type LabCluster, type LabNode, NoReplyError } from './command
 /** Slightly longer than the node's own timeout. */
 const DEFAULT_TIMEOUT_MS = 5_000;
 const TIMEOUT_MARGIN_MS = 1_000;
-/** Longer replies are pretty-printed. A member in `status` fits in this. */
+/** Longer replies are pretty-printed. One member's entry in `status` still fits on a line. */
 const MAX_LINE_CHARS = 100;
 
-/** The password in a line of JSON. Nobody else who watches the lab should see it. */
+/** Matches the password in a JSON line, which must be hidden from others who watch the lab. */
 const PASSWORD_PATTERN = /("password"\s*:\s*)"(?:[^"\\]|\\.)*"/g;
 
 /** The `raftline` commands that the lab does not implement itself, such as `watch`. They print their own output. */
@@ -178,7 +178,7 @@ function splitCommand(line: string): [name: string, rest: string] {
   return [name, rest];
 }
 
-/** How long to wait for the reply to a line: its own time limit, and a little more. */
+/** How long to wait for the reply to a line: the request's own timeout, plus a margin. */
 function timeoutOf(line: string): number {
   try {
     const { timeout } = JSON.parse(line);
@@ -189,7 +189,7 @@ function timeoutOf(line: string): number {
   return DEFAULT_TIMEOUT_MS + TIMEOUT_MARGIN_MS;
 }
 
-/** Formats JSON. A value that is too long for one line gets a line for each of its parts. */
+/** Formats JSON. An object or array that is too long for one line gets one line per member. */
 function formatJson(json: string, indent = ''): string {
   const value: unknown = JSON.parse(json);
   if (typeof value !== 'object' || value === null || indent.length + json.length <= MAX_LINE_CHARS)

@@ -4,10 +4,10 @@ import { type AddressInfo, connect, type Socket } from 'node:net';
 import { formatAddress, parseAddress } from '../../src/wire/address.ts';
 import { MAX_TIMER_MS } from '../../src/wire/limits.ts';
 
-/** Bytes that a caller may send before it is connected. */
+/** The bytes that a dialling node may send before its tunnel is established. */
 const MAX_EARLY_BYTES = 65_536;
 
-/** Milliseconds of the cluster's time that a message takes in slow motion, so that it can be seen. */
+/** The delay of a message in slow motion, in milliseconds of cluster time, so that the message is visible. */
 const VISIBLE_DELAY_MS = 30;
 /** The longest delay in slow motion. With a longer one, nodes would treat the connection as broken. */
 const MAX_SLOW_MOTION_DELAY_MS = 900;
@@ -18,7 +18,7 @@ interface PendingConnect {
   readonly to: string;
   readonly socket: Socket;
   readonly early: Buffer[];
-  /** When it may be answered: the request and the response each take the delay of their link. */
+  /** The earliest time of the response, after the link delays in both directions. */
   readonly due: number;
 }
 
@@ -32,7 +32,7 @@ interface Tunnel {
  * The network between the nodes of a lab. It is an HTTP proxy, through which the nodes dial each other. So it knows
  * both ends of each tunnel, and can cut, delay or break each direction.
  *
- * A cut looks like a broken network, not like a closed socket. Bytes are held back, the end of a connection is not
+ * A cut looks like a broken network, not like a closed socket. Bytes are buffered, a close is not
  * reported, and a new CONNECT gets no reply until the cut ends.
  */
 export class Switchboard {
@@ -40,7 +40,7 @@ export class Switchboard {
   readonly #idsByAddress = new Map<string, string>();
   readonly #links = new Map<string, Link>();
   readonly #delays = new Map<string, number>();
-  /** The delays of single links, by their names. They are added to the delays of the nodes. */
+  /** Per-link delays, keyed by link name. They are added to the per-node delays. */
   readonly #linkDelays = new Map<string, number>();
   readonly #sockets = new Set<Socket>();
   readonly #pendingConnects = new Set<PendingConnect>();
@@ -111,7 +111,7 @@ export class Switchboard {
   }
 
   /**
-   * Cuts all links between nodes of different groups, and ends all other cuts. Nodes without a group form one more
+   * Cuts all links between nodes of different groups, and heals all other links. Unlisted nodes form one more
    * group.
    */
   partition(groups: readonly (readonly string[])[]): void {
@@ -123,7 +123,7 @@ export class Switchboard {
     this.#connectPending();
   }
 
-  /** Ends all cuts. Delays stay. */
+  /** Heals all cuts. Delays remain in effect. */
   heal(): void {
     for (const link of this.#links.values()) link.isCut = false;
     this.#connectPending();
@@ -194,7 +194,7 @@ export class Switchboard {
     const roundTrip = this.link(from, to).delay + this.link(to, from).delay;
     const pending = { from, to, socket, early: [head], due: performance.now() + roundTrip };
     this.#pendingConnects.add(pending);
-    // The socket is read meanwhile, since otherwise its end would not be noticed.
+    // Keep reading the socket meanwhile, or a close would go unnoticed.
     let earlyBytes = head.length;
     socket.on('data', bytes => {
       earlyBytes += bytes.length;
@@ -209,7 +209,7 @@ export class Switchboard {
     this.#connectPending();
   }
 
-  /** Connects the callers whose delay is over, if neither direction is cut. */
+  /** Establishes the pending tunnels whose delay has elapsed, unless either direction is cut. */
   #connectPending(): void {
     for (const pending of this.#pendingConnects) {
       const { from, to, due } = pending;
@@ -260,7 +260,7 @@ function userOf(request: IncomingMessage): string | undefined {
   return encoded && Buffer.from(encoded, 'base64').toString('utf8').split(':')[0];
 }
 
-/** Bytes that one direction of a tunnel holds back. Beyond that, its source is not read. */
+/** The bytes that one direction of a tunnel buffers before it stops reading its source. */
 const MAX_BUFFERED_BYTES = 4_194_304;
 
 /**
@@ -273,9 +273,9 @@ export class Link {
   readonly to: string;
   readonly #flows = new Set<Flow>();
   #isCut = false;
-  /** Milliseconds that each byte takes. A new delay applies to later bytes. */
+  /** The latency in milliseconds. A change affects only the bytes that are sent afterwards. */
   delay = 0;
-  /** Milliseconds that slow motion adds. The handshake of a connection is not delayed, since nodes do not wait longer for it. */
+  /** The extra latency of slow motion, in milliseconds. Handshakes are exempt, since their timeout is not scaled. */
   slowMotionDelay = 0;
 
   constructor(from: string, to: string) {
@@ -300,13 +300,13 @@ export class Link {
   }
 }
 
-/** Some bytes, or the end of the source, and when they may arrive. */
+/** Buffered bytes, or the end of the stream, with the earliest delivery time. */
 interface Chunk {
   readonly content: Buffer | 'end' | 'reset';
   readonly due: number;
 }
 
-/** One direction of one tunnel. It passes bytes on in order, when their delay is over. */
+/** One direction of one tunnel. It forwards bytes in order once their delay has elapsed. */
 class Flow {
   readonly #link: Link;
   readonly #source: Socket;

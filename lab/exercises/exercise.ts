@@ -11,15 +11,15 @@ export const PROJECT_ROOT = fileURLToPath(new URL('../../..', import.meta.url));
 /** Tests that judge an exercise: all tests of a file, or some of them, or a scenario of the simulator. */
 export type TestSelection =
   | {
-      /** Below `test`, without its ending: `stages/6-election/paper`. */
+      /** The path below `test`, without the extension: `stages/6-election/paper`. */
       readonly file: string;
-      /** Parts of the titles of the tests to run; without them, all run. */
+      /** Substrings of the titles of the tests to run; all tests by default. */
       readonly titles?: readonly string[];
     }
   | { readonly scenario: string };
 
 interface BaseExercise {
-  /** The stage, and a word for the rule: `6/up-to-date`. */
+  /** The stage number and a short name for the rule: `6/up-to-date`. */
   readonly name: string;
   /** The task, in one line. */
   readonly title: string;
@@ -27,18 +27,18 @@ interface BaseExercise {
   readonly paper: string;
   /** The situation, in a few sentences. */
   readonly story: string;
-  /** A bug is also judged by the scenario that catches it. */
+  /** A bug exercise also runs the scenario that catches its mutant. */
   readonly tests: readonly TestSelection[];
   /** Hints, revealed one at a time. The last one nearly gives the answer. */
   readonly hints: readonly string[];
-  /** What production does, and why. Shown when the exercise is done. */
+  /** What the production code does, and why. Shown when the exercise is solved. */
   readonly production: string;
 }
 
 /** An exercise in which a rule is removed from the source, and the learner rewrites it. */
 export interface RuleExercise extends BaseExercise {
   readonly kind: 'write the rule';
-  /** The source with the rule. */
+  /** The source file that contains the rule. */
   readonly file: string;
   /** The rule in words. The learner's file has it as a comment in place of the code. */
   readonly rule: string;
@@ -106,7 +106,7 @@ function withBug(source: string, exercise: BugExercise): string {
   return applyPatch(source, { file, find: found, replace: replace.trim() });
 }
 
-/** The relative imports of a module, as they have to be when it moves from one directory of the project to another. */
+/** Rewrites the relative imports of a module that moves to another directory of the project. */
 export function rebaseImports(text: string, from: string, to: string): string {
   return text.replace(
     /(\bfrom\s*|\bimport\s*)(["'])(\.{1,2}\/[^"'\n]+)\2/g,
@@ -122,7 +122,7 @@ export function testsOf(exercise: Exercise): readonly TestSelection[] {
   return typeof scenario === 'string' ? [{ scenario }, ...exercise.tests] : exercise.tests;
 }
 
-/** The scenario of the simulator that shows what is wrong, if there is one. */
+/** The simulator scenario that demonstrates the exercise's bug, if there is one. */
 export function scenarioOf(exercise: Exercise): string | undefined {
   return testsOf(exercise).find(selection => 'scenario' in selection)?.scenario;
 }

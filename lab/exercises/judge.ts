@@ -22,7 +22,7 @@ export function isPassed({ tests, failures, error }: Verdict): boolean {
 
 /** The directories of compiled code that any test of an exercise may need. */
 const COMPILED_DIRECTORIES = ['src', 'stages', 'sim', 'client', 'cli', 'lab', 'tools/shared', 'test/shared'];
-/** The copies of the program that this process makes. `npm run learn` removes the directory when it ends. */
+/** Holds this process's temporary copies of the build. `npm run learn` removes the directory on exit. */
 export const BUILD_COPIES_DIR = join(PROJECT_ROOT, '.raftline', 'learn', String(process.pid));
 const WORKER_URL = new URL('./test-worker.js', import.meta.url);
 /** On an idle machine. After this, the learner's code is assumed to hang. */
@@ -34,13 +34,13 @@ const SCHEDULES = '15';
 
 let copyCount = 0;
 
-/** The learner's file, and the directory of the project that its imports are written for. */
+/** The learner's file, and the project directory that its imports are relative to. */
 export interface Attempt {
   readonly text: string;
   readonly directory: string;
   /** The path that error messages show. */
   readonly path: string;
-  /** The directory with its tsconfig.json. Without it, types are not checked. */
+  /** The directory of the tsconfig.json for the learner's file. Without it, types are not checked. */
   readonly tsconfigDir?: string;
 }
 
@@ -64,7 +64,7 @@ export async function withAttempt<T>(
     // Some tests read scenario files from the source tree.
     symlinkSync(join(PROJECT_ROOT, 'test'), join(root, 'test'), 'junction');
     const target = join(tree, fileOf(exercise).replace(/\.ts$/, '.js'));
-    rmSync(target); // it is linked to the file of the project, which must stay as it is
+    rmSync(target); // the target is a link to the project's own file, which must not be overwritten
     writeFileSync(target, code);
     return await use(tree);
   } finally {
@@ -124,7 +124,7 @@ function checkTypes({ tsconfigDir, path }: Attempt): Promise<string | undefined>
   });
 }
 
-/** The tests run in a thread, which can be stopped when the learner's code does not end. */
+/** Runs the tests in a worker thread, which can be terminated if the learner's code hangs. */
 function runInWorker(job: WorkerJob, signal: AbortSignal | undefined): Promise<Verdict> {
   return new Promise(resolve => {
     const worker = new Worker(WORKER_URL, { workerData: job, env: { ...process.env, SCHEDULES } });

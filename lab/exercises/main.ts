@@ -28,7 +28,7 @@ const POLL_INTERVAL_MS = 150;
 const MAX_FAILURES_SHOWN = 3;
 const MAX_MESSAGE_CHARS = 300;
 
-// The tests have a directory of their own.
+// Tests override the workspace directory with this variable.
 const workspace = new Workspace(process.env.RAFTLINE_EXERCISES);
 const print = (text = '') => console.log(text);
 const printParagraph = (text: string, indent = '') => {
@@ -98,7 +98,7 @@ function printVerdict(exercise: Exercise, verdict: Verdict): void {
   if (failures.length > shownFailures.length) print(`\n  and ${failures.length - shownFailures.length} more`);
 }
 
-/** The beginning of a message, without the dump of two objects that an assertion may add. */
+/** The first lines of an error message, without the object dumps that an assertion may append. */
 function firstLines(message = ''): string {
   return truncateText(message.split('\n', 2).join(' '), MAX_MESSAGE_CHARS);
 }
@@ -165,7 +165,7 @@ async function watchAndJudge(exercise: Exercise): Promise<void> {
       try {
         verdict = await judge(exercise, workspace.readAttempt(exercise), controller.signal);
       } catch (error) {
-        // An editor may be replacing the file. The next save is judged.
+        // An editor may be replacing the file right now. The next save triggers another run.
         if (workspace.has(exercise)) print(`\nYour file could not be judged: ${messageOf(error)}`);
         return;
       }

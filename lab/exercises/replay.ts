@@ -9,7 +9,7 @@ import { type Attempt, BUILD_COPIES_DIR, withAttempt } from './judge.ts';
 
 const MAX_VIOLATION_CHARS = 300;
 
-/** A run of the simulator in which the learner's code breaks a rule, on the page. */
+/** Serves the page with a replay of a simulator run in which the learner's code violates a rule. */
 export interface ReplayServer {
   readonly address: string;
   /** The rule that is broken. */
@@ -49,13 +49,13 @@ export function serveReplay(exercise: Exercise, attempt: Attempt): Promise<Repla
   });
 }
 
-/** A violation in sentences for the page, without the stack of an exception. */
+/** Formats a violation for the page, without a stack trace. */
 function describeViolation(violation: string): string {
   const [, rule, details = ''] = /^(.+?): (.*)/.exec(violation) ?? [];
   return `One second from now they break the rule “${rule}”: ${truncateText(details, MAX_VIOLATION_CHARS)}.`;
 }
 
-/** The sandbox of the page runs the learner's code, too. And the lines that the page shows are the learner's. */
+/** Copies the learner's module into the site, so that the page's sandbox runs it and displays its source. */
 function copyLearnerModule(site: string, tree: string, path: string): void {
   if (!existsSync(join(site, path))) return; // the page does not use this module
   const text = readFileSync(join(tree, path), 'utf8');

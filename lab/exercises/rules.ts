@@ -25,7 +25,7 @@ const RULES: readonly (readonly [property: string, rule: string])[] = [
   ['leaders at the end: ', 'When all faults are over, one leader is elected, and stays (§5.2).'],
 ];
 
-/** The rule that a failure names, in one sentence; undefined when it names none of the paper's. */
+/** States the Raft rule that a failed test violated; undefined if the failure names no rule from the paper. */
 export function ruleOf({ message = '' }: TestResult): string | undefined {
   return RULES.find(([property]) => message.includes(property))?.[1];
 }

@@ -8,13 +8,13 @@ import type { TestSelection } from './exercise.ts';
 export interface WorkerJob {
   readonly tree: string;
   readonly tests: readonly TestSelection[];
-  /** The learner's file, as stacks name it. */
+  /** The path of the learner's file, as it appears in stack traces. */
   readonly path: string;
 }
 
 export interface TestResult {
   readonly title: string;
-  /** Where the test is; undefined for a scenario of the simulator. */
+  /** The test's file; undefined for a simulator scenario. */
   readonly file: string | undefined;
   /** Why it failed; undefined if it passed. */
   readonly message: string | undefined;

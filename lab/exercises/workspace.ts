@@ -46,7 +46,7 @@ export class Workspace {
     return join(PROJECT_ROOT, this.pathOf(exercise));
   }
 
-  /** The line where the rule is missing; undefined when there is no mark. */
+  /** The line number of `RULE_MARKER` in the learner's file; undefined if there is no marker. */
   lineOf(exercise: Exercise): number | undefined {
     const lines = readFileSync(this.fileOf(exercise), 'utf8').split('\n');
     const index = lines.findIndex(line => line.includes(RULE_MARKER));
@@ -124,7 +124,7 @@ export function tsconfigFor(...files: readonly string[]): string {
   const { compilerOptions } = JSON.parse(readFileSync(join(PROJECT_ROOT, 'tsconfig.json'), 'utf8'));
   const { composite, tsBuildInfoFile, outDir, rootDir, declaration, sourceMap, inlineSources, ...options } =
     compilerOptions;
-  // A rule that is missing leaves variables unused.
+  // Removing a rule can leave variables unused.
   Object.assign(options, { noEmit: true, noUnusedLocals: false, noUnusedParameters: false });
   return `${JSON.stringify({ compilerOptions: options, files }, undefined, 2)}\n`;
 }

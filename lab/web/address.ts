@@ -9,10 +9,10 @@ export type Route =
   | { readonly show: 'votes' }
   | { readonly show: 'sandbox'; readonly stage: number; readonly seed: number | undefined }
   | { readonly show: 'tour'; readonly stage: number }
-  /** The history of a seed, or of a scenario of the simulator. */
+  /** The replay of a simulator seed or scenario. */
   | { readonly show: 'film'; readonly of: number | string; readonly at: number | undefined }
   | { readonly show: 'election'; readonly name: Election }
-  /** A scenario of the tests. */
+  /** A scenario script from the test suite. */
   | { readonly show: 'story'; readonly name: string }
   | { readonly show: 'nothing'; readonly name: string };
 

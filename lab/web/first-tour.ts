@@ -24,7 +24,7 @@ const uncommittedEntry = (scene: Scene, id: string) => {
   return log !== undefined && log.last > log.commit ? log.entries.at(-1)?.[1] : undefined;
 };
 
-/** Whether the nodes that run have committed all that is in their logs. */
+/** Whether every running node has committed its whole log. */
 const isSettled = (scene: Scene) =>
   runningNodes(scene).every(({ id }) => uncommittedEntry(scene, id) === undefined);
 
@@ -35,8 +35,8 @@ const minority = (scene: Scene) => {
 };
 
 /**
- * The first tour, for people who have never heard of Raft. It uses no word before it has explained it. Each chapter has a cluster of
- * its own.
+ * The introductory tour, for people who have never heard of Raft. It explains every term before using it. Each chapter has its
+ * own cluster.
  */
 export const FIRST_TOUR: readonly Tour[] = [
   {
@@ -258,7 +258,7 @@ export const ELECTION_TOURS: Readonly<Record<Election, Tour>> = {
   },
 };
 
-/** Whether there is a new term in which several nodes have asked for votes, one has given up, and nobody leads. */
+/** Whether a new term has several candidates and no leader, and one candidate has given up. */
 function hasSplitVote(scene: Scene, { term }: Baseline): boolean {
   const nodes = runningNodes(scene);
   const latestTerm = Math.max(...nodes.map(({ view }) => view?.term ?? 0));

@@ -1,4 +1,4 @@
-/** The words of Raft that every text of the page may use. The first tour explains each where it first appears. */
+/** The Raft terms that the page's texts may use. The first tour explains each term where it first appears. */
 export const GLOSSARY: Readonly<Record<string, string>> = {
   term: 'Term: the time from one election to the next. Terms are numbered, and a term has at most one leader.',
   vote: 'Vote: each computer has one in each term. It gives its vote to the first that asks and has all committed changes.',
@@ -7,7 +7,7 @@ export const GLOSSARY: Readonly<Record<string, string>> = {
   commit: 'Committed: a majority has the change on disk. It can no longer be lost.',
 };
 
-/** A piece of a text. A word of the glossary has its entry. */
+/** A segment of a text, with its definition if it is a glossary term. */
 interface TextSegment {
   readonly text: string;
   readonly entry?: string;
@@ -15,7 +15,7 @@ interface TextSegment {
 
 const TERM_PATTERN = /\b(term|vote|majorit|quorum|commit)(?:s|d|y|ies|ted)?\b/gi;
 
-/** Divides a text at the words of the glossary. Each entry is found once, where it first appears. */
+/** Splits a text at glossary terms. Only the first occurrence of each term is marked. */
 export function splitAtGlossaryTerms(text: string): readonly TextSegment[] {
   const segments: TextSegment[] = [];
   const seenTerms = new Set<string>();

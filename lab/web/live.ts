@@ -32,7 +32,7 @@ export interface Connection {
   execute(line: string): Promise<string>;
 }
 
-/** The real nodes of a lab. Their time is real, so it cannot be stopped or turned back. */
+/** The real nodes of a lab. They run in real time, so they cannot be paused or rewound. */
 export class LiveLab implements SceneSource {
   readonly scene: Scene;
   readonly #connection: Connection;
@@ -67,7 +67,7 @@ export class LiveLab implements SceneSource {
     }
   }
 
-  /** Called when the connection to the lab is lost. What the nodes do is unknown until the lab answers again. */
+  /** Called when the connection to the lab is lost. The nodes' states are unknown until the page reconnects. */
   onDisconnect(): void {
     if (this.scene.noReportsReason !== undefined) return;
     this.scene.noReportsReason = 'The lab does not respond. It may have ended.';

@@ -12,12 +12,12 @@ import { Session } from '../cluster/session.ts';
 /** Caps the time that passes in one frame, so that a page that was in the background does not catch up. */
 const MAX_FRAME_MS = 100;
 const MAX_STEP_MS = 2_000;
-/** For stepping back. */
+/** The limit on the checkpoints that are kept for stepping back. */
 const MAX_CHECKPOINTS = 5_000;
 
 /**
- * A simulated cluster in this browser, with the commands of the lab. A seed and the list of actions determine its history. So
- * time can be turned back, and continues in the same way until there is a new action.
+ * A simulated cluster in this browser, with the lab's commands. A seed and the list of actions determine its history, so it
+ * can be rewound, and then replays identically until the user takes a new action.
  */
 export class Sandbox implements SceneSource, LabCluster, TimeControl {
   pace = 0.1;
@@ -26,7 +26,7 @@ export class Sandbox implements SceneSource, LabCluster, TimeControl {
   readonly #session = new Session(this);
   #cluster: TimedCluster;
   #pastActions: RecordedAction[] = [];
-  /** The actions that are still in the future, after time was turned back. */
+  /** The recorded actions that lie ahead after a rewind. */
   #futureActions: RecordedAction[] = [];
   #checkpoints: number[] = [];
   end = 0;
@@ -56,7 +56,7 @@ export class Sandbox implements SceneSource, LabCluster, TimeControl {
     this.#advanceTo(this.#cluster.now + Math.min(milliseconds, MAX_FRAME_MS) * this.pace);
   }
 
-  /** Lets time pass up to a moment, and repeats the recorded actions. */
+  /** Advances to a time, replaying the recorded actions on the way. */
   #advanceTo(timeMs: number): void {
     for (;;) {
       const [next] = this.#futureActions;
@@ -173,7 +173,7 @@ export class Sandbox implements SceneSource, LabCluster, TimeControl {
     };
   }
 
-  /** There is no timeout here, because the simulated node uses simulated time for it. */
+  /** No real timer is needed, because the request times out in simulated time. */
   #request(id: string, line: string): Promise<string> {
     if (this.#cluster.processOf(id) !== 'running' && this.#cluster.processOf(id) !== 'paused')
       return Promise.reject(new NoReplyError('connection refused', true));

@@ -7,7 +7,7 @@ import type { Message } from '../../src/raft/messages.ts';
 import { messageViewOf, viewOf } from '../../src/replica/view.ts';
 import { Store } from '../../src/state/store.ts';
 
-/** Milliseconds of a step, and the part of it in which messages move. */
+/** The duration of a step, and how long messages move within it. */
 const STEP_MS = 1_000;
 const FLIGHT_SHARE = 0.85;
 
@@ -19,7 +19,7 @@ interface StoryLine {
 }
 
 /**
- * Shows a scenario of the tests as a picture. If a command delivers messages in several rounds, each round is a step, so that
+ * Animates a scenario script from the tests. If a command delivers messages in several rounds, each round is a step, so that
  * people can see the messages. The result is the same as in the test.
  */
 export class ScenarioPlayer implements SceneSource, TimeControl {
@@ -119,7 +119,7 @@ export class ScenarioPlayer implements SceneSource, TimeControl {
     }
   }
 
-  /** Shows messages that leave. Returns false if there are none. */
+  /** Starts the animation of outgoing messages. Returns false if there are none. */
   #launchMessages(
     scene: Scene,
     cluster: CoreCluster,

@@ -1,6 +1,6 @@
 import type { Scene, SceneNode } from '../../sim/core/scene.ts';
 
-/** The nodes as they are when a step begins, for its commands. */
+/** The roles of the nodes at the start of a step, from which the step builds its commands. */
 export interface NodeRoles {
   readonly leader: string;
   /** The nodes that run and do not lead. */
@@ -11,7 +11,7 @@ export interface NodeRoles {
   readonly majority: readonly string[];
 }
 
-/** The cluster at the beginning of a step or of the whole tour. Conditions are about what has changed since. */
+/** The cluster state at the start of a step or of the tour. Conditions compare the current state with it. */
 export interface Baseline extends NodeRoles {
   readonly at: number;
   readonly term: number;
@@ -39,17 +39,17 @@ export interface TourStep {
   /** The speed at which the step can be followed. */
   readonly pace?: number;
   readonly commands: (roles: NodeRoles) => readonly string[];
-  /** Whether the result that `seen` describes has occurred. */
+  /** Whether the step's expected outcome has occurred. */
   readonly until: Condition;
   /** Replaces `until` at the next stage, if the step ends differently there. */
   readonly untilAtNextStage?: Condition;
   readonly outcome: string;
 }
 
-/** Some steps with one cluster. The tour of a stage shows what it can do, and the problem that the next stage solves. */
+/** A sequence of steps on one cluster. A stage's tour shows what the stage can do, and the problem that the next stage solves. */
 export interface Tour {
   readonly stage: number;
-  /** The number of nodes, if it is not the usual one. */
+  /** The number of nodes, if it differs from the default. */
   readonly size?: number;
   readonly title: string;
   /** The commands before the first step. */
@@ -57,7 +57,7 @@ export interface Tour {
   readonly intro: string;
   readonly steps: readonly TourStep[];
   readonly why?: string;
-  /** The same commands at a later stage. `until` gets the beginning of the tour. */
+  /** Repeats the same commands at a later stage. `until` receives the baseline from the start of the tour. */
   readonly next?: {
     readonly stage: number;
     readonly until: Condition;

@@ -8,7 +8,7 @@ export const HEAD_START_MS = 1_000;
 /** The timeout for that election, in milliseconds. */
 const ELECTION_TIMEOUT_MS = 10_000;
 
-/** Creates the cluster of a tour, with everything that is done before the first step. The same seed gives the same cluster. */
+/** Creates a tour's cluster, and runs its setup commands. The same seed gives the same cluster. */
 export function clusterFor(
   { stage, size = CLUSTER_SIZE, setup = [] }: Tour,
   runAtStage = stage,
@@ -25,9 +25,9 @@ export function clusterFor(
 
 export class TourProgress {
   readonly tour: Tour;
-  /** Whether the steps run by themselves at the next stage, to show that nothing breaks there. */
+  /** Whether the steps are replayed automatically at the next stage, to show that it solves the problem. */
   readonly isNextStage: boolean;
-  /** The index of the current step. After the last step, the tour explains the reason. */
+  /** The index of the current step. After the last step, the tour shows its explanation. */
   stepIndex = 0;
   phase: 'to do' | 'waiting' | 'seen' = 'to do';
   /** The index of the answer that the reader has chosen for this step. */
@@ -59,7 +59,7 @@ export class TourProgress {
     return this.guess !== undefined;
   }
 
-  /** Runs the commands of the step. It can be repeated, if something else has happened to the cluster meanwhile. */
+  /** Runs the step's commands. A step can be rerun if the user has disturbed the cluster meanwhile. */
   runStep(): void {
     const { scene } = this.#source;
     const commands = this.commands(scene);

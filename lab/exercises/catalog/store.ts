@@ -1,6 +1,6 @@
 import type { Exercise } from '../exercise.ts';
 
-/** Stages 0 to 3: a server, its client, copies without a log, and messages in protobuf. */
+/** Stages 0 to 3: a server, its client, replication without a log, and protobuf messages. */
 export const STORE_EXERCISES: readonly Exercise[] = [
   {
     name: '0/get',

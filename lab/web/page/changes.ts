@@ -10,8 +10,8 @@ interface Change {
 }
 
 /**
- * The logs for beginners: each box is a new value. Entries without one, and the terms, are left out. A node without a log has one
- * box, with its present value. A node that has failed gives no reply, which does not mean that its disk is empty.
+ * A simplified log view for beginners, with one box per written value. Other entries and terms are hidden. A node without a log
+ * shows only its current value. A failed node is shown as not replying, because its disk is not empty.
  */
 export class ChangesPane {
   readonly #table = html('table');

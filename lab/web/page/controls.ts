@@ -16,7 +16,7 @@ function icon(name: keyof typeof ICONS): SVGSVGElement {
   return svg('svg', { viewBox: '0 0 24 24', 'aria-hidden': 'true', class: 'icon' }, path);
 }
 
-/** The controls for time: stop, step, back, the slider for the history, and slow motion. */
+/** The playback controls: pause, step, rewind, the history slider, and slow motion. */
 export class TimeBar {
   isStopped = false;
   readonly #source: () => SceneSource;
@@ -107,7 +107,7 @@ export class TimeBar {
   }
 }
 
-/** The buttons. Each of them types a command. */
+/** The action buttons. Each runs a lab command. */
 export class ActionBar {
   readonly #bar = elementById('actions');
   readonly #run: (line: string) => void;

@@ -3,7 +3,7 @@ type Attributes = Readonly<Record<string, string | number | boolean | undefined>
 
 const SVG_NAMESPACE = 'http://www.w3.org/2000/svg';
 
-/** An HTML element with attributes and children. A child that is a string becomes text, whatever is in it. */
+/** Creates an HTML element with attributes and children. String children become text nodes, and are never parsed as HTML. */
 export function html<Tag extends keyof HTMLElementTagNameMap>(
   tag: Tag,
   attributes: Attributes = {},

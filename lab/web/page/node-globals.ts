@@ -11,7 +11,7 @@ Object.assign(globalThis, {
   process: { env: {} },
 });
 
-/** A node in this page writes no messages: its events are in the picture. */
+/** Simulated nodes do not log, because the page displays their events. */
 export function writeSync(): void {}
 export function format(): void {}
 

@@ -42,7 +42,7 @@ async function connect(secret: string): Promise<void> {
   events.onerror = () => lab?.onDisconnect();
 }
 
-/** A history of the simulator. Only the static site has the simulator. */
+/** The replay of a simulator run. Only the static site includes the simulator. */
 interface Replay extends SceneSource {
   readonly description: string;
 }

@@ -115,7 +115,7 @@ function describeLog(id: string, { base, last, commit, entries }: LogView): stri
 }
 
 const CHAR_WIDTH_PX = 7;
-/** The part of the table that the names of the keys take. */
+/** The share of the table's width that the key column takes. */
 const KEY_COLUMN_SHARE = 0.26;
 
 interface KeyRow {
@@ -184,19 +184,19 @@ export class KeysPane {
   }
 }
 
-/** The command that reads a key. Unusual names need JSON, and of a long key only the beginning is known. */
+/** The command that reads a key. Unusual names need a JSON request, and for a long key only its prefix is known. */
 function commandFor(key: string): string {
   if (key.endsWith('…')) return JSON.stringify({ op: 'list', prefix: key.slice(0, -1), values: true });
   return /^[\w/.-]+$/.test(key) ? `get ${key}` : JSON.stringify({ op: 'get', key });
 }
 
-/** Gives an element this many children. */
+/** Adds or removes children until an element has `count` of them. */
 function resize(parent: Element, count: number, make: () => Element): void {
   while (parent.children.length > count) parent.lastElementChild?.remove();
   while (parent.children.length < count) parent.append(make());
 }
 
-/** Draws the values of a key; undefined where a node is down. Equal neighbours share a cell if the value needs the room. */
+/** Draws a key's value at each node (undefined: the node is down). Equal neighbours share a cell if the value is too wide. */
 function drawRow(
   { row, name, cells }: KeyRow,
   key: string,
@@ -231,7 +231,7 @@ function mostCommon(values: readonly (string | undefined)[]): string | undefined
 }
 
 interface EventActions {
-  /** Turns time back to a moment; undefined if the source does not support this. */
+  /** Rewinds to a time; undefined if the source does not support this. */
   readonly goTo: ((time: number) => void) | undefined;
   show(event: SceneEvent): void;
 }
@@ -242,7 +242,7 @@ export class EventsPane {
   #renderedEvents: readonly SceneEvent[] = [];
 
   constructor() {
-    setAttributes(this.#list, { tabindex: 0 }); // it scrolls, so the keyboard has to reach it
+    setAttributes(this.#list, { tabindex: 0 }); // the list scrolls, so it must be focusable
   }
 
   draw({ events }: Scene, actions: EventActions): void {

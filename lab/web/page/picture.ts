@@ -40,7 +40,7 @@ interface ShowOptions {
   readonly isBeginnerMode?: boolean;
 }
 
-/** The picture of a cluster, with all panes and controls. It shows one source at a time. */
+/** The cluster view, with all panes and controls. It displays one `SceneSource` at a time. */
 export class Picture {
   #source: SceneSource;
   #onRefresh = () => {};
@@ -97,11 +97,11 @@ export class Picture {
     const { classList } = document.body;
     classList.toggle('guided', tables !== undefined);
     classList.toggle('calm', this.#isBeginnerMode);
-    // Beginners act with the buttons of the text. A link that they cut by accident would change the story.
+    // Beginners use only the guide's buttons, since an accidentally cut link would derail the tour.
     elementById('ring').parentElement?.toggleAttribute('inert', this.#isBeginnerMode);
     classList.toggle('plain', this.#isBeginnerMode && this.#source.scene.stage < 4);
     for (const table of TABLES) classList.toggle(`with-${table}`, tables?.includes(table) === true);
-    this.#version = -1; // a table that appears has another width
+    this.#version = -1; // force a redraw, since the pane widths may have changed
   }
 
   get isStopped(): boolean {
@@ -139,7 +139,7 @@ export class Picture {
     if (text === undefined) return;
     const content = `${head}\n${text}`;
     this.#showReply(content);
-    // A short answer disappears by itself. A table stays until it is closed.
+    // A short reply disappears automatically. A table stays until it is closed.
     const hide = () => {
       if (elementById('answer').textContent === content) this.#showReply('');
     };

@@ -7,11 +7,11 @@ const LAYOUT_BOX = { left: 76, right: 444, top: 78, bottom: 372 };
 const NODE_RIM_PX = 46;
 /** Each link has a lane for each direction. This is the distance of a lane from the centre line. */
 const LANE_OFFSET_PX = 6;
-/** The shortest line that divides the cluster. */
+/** The minimum length of a drag that partitions the cluster. */
 const MIN_STROKE_PX = 60;
-/** The maximum ticks by which the arc of a timer continues without a new report of the node. */
+/** How many ticks the timer animation may extrapolate beyond the node's last report. */
 const MAX_TICKS_AHEAD = 4;
-/** The part of the way that a message travels on a cut link. */
+/** The fraction of a cut link that a message travels before it is dropped. */
 const CUT_LINK_FRACTION = 0.44;
 /** At this speed and above, single messages are too fast to see, so the links show rates. */
 export const MIN_PACE_FOR_RATES = 0.4;
@@ -103,7 +103,7 @@ export class Ring {
     return this.#positions.get(id) ?? { x: 0, y: 0 };
   }
 
-  /** Many nodes are drawn smaller. */
+  /** Nodes are drawn smaller in large clusters. */
   get #scale(): number {
     return this.#positions.size > 6 ? 0.84 : 1;
   }
@@ -216,7 +216,7 @@ export class Ring {
     const lane = this.#lanes.get(name) ?? this.#makeLane(from, to);
     this.#lanes.set(name, lane);
     const isCut = scene.cuts.has(name);
-    // Both directions are one line, unless one alone is cut.
+    // Both directions are drawn as one line, unless only one of them is cut.
     const isSymmetric = isCut === scene.cuts.has(`${to} ${from}`);
     const [a, b] = this.#laneEndpoints(from, to, isSymmetric ? 0 : LANE_OFFSET_PX);
     const pointAt = (part: number) => ({ x: a.x + (b.x - a.x) * part, y: a.y + (b.y - a.y) * part });
@@ -364,7 +364,7 @@ function roleOf({ id, process, view }: SceneNode): string {
   return members.includes(id) ? 'learner' : 'waits for a cluster';
 }
 
-/** Draws the time until a node asks for votes, as an arc that gets shorter. */
+/** Draws the election timer as a shrinking arc. */
 function drawTimer(
   timer: SVGCircleElement,
   scene: Scene,

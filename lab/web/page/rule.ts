@@ -2,7 +2,7 @@ import type { DecisionStack, EventKind, SceneEvent } from '../../../sim/core/sce
 import { DEFAULT_RULE_LOCATIONS } from '../usual-rules.ts';
 import { elementById, html } from './dom.ts';
 
-/** Lines of source that are shown before and after the line of the decision. A high page shows more. */
+/** The source lines shown before and after the line of the decision. A tall window shows more. */
 const CONTEXT_LINES = 2;
 const TALL_CONTEXT_LINES = 8;
 const TALL_PAGE_PX = 900;
@@ -33,7 +33,7 @@ export class RulePane {
     this.#shownEvent = event;
     const { rule, kind, text } = event;
     const location = (await locationFromStack(rule)) ?? (await defaultLocationOf(kind));
-    if (this.#shownEvent !== event || location === undefined) return; // or there is a newer event by now
+    if (this.#shownEvent !== event || location === undefined) return; // a newer event may have been selected meanwhile
     const { file, line, lines } = location;
     const directory = /^stages\/([^/]+)\//.exec(file)?.[1];
     const contextLines = innerHeight >= TALL_PAGE_PX ? TALL_CONTEXT_LINES : CONTEXT_LINES;
@@ -52,7 +52,7 @@ export class RulePane {
   }
 }
 
-/** The innermost line of a chapter in a stack; undefined if there is none. */
+/** The innermost stack frame that is in a chapter of the Raft core; undefined if there is none. */
 async function locationFromStack(rule: DecisionStack | undefined): Promise<SourceLocation | undefined> {
   const frame = /(\S*\/stages\/[^/]+\/[\w-]+\.js):(\d+):(\d+)/.exec(rule?.stack ?? '');
   if (frame === null) return undefined;
@@ -66,7 +66,7 @@ async function locationFromStack(rule: DecisionStack | undefined): Promise<Sourc
   return { file, line: lineNumber, lines };
 }
 
-/** The usual line for an event. The nodes of a lab send no stack. */
+/** The default source line for a kind of event, used because real nodes send no stack trace. */
 async function defaultLocationOf(kind: EventKind): Promise<SourceLocation | undefined> {
   const [file, snippet] = DEFAULT_RULE_LOCATIONS[kind] ?? [];
   if (file === undefined || snippet === undefined) return undefined;

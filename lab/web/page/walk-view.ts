@@ -27,7 +27,7 @@ export function startStageTour(picture: Picture, stage: number, isNextStage = fa
   const cluster = clusterFor(tour, isNextStage ? tour.next?.stage : undefined);
   if (isNextStage) cluster.pace = NEXT_STAGE_PACE;
   const restartTour = (next: boolean) => startStageTour(picture, stage, next);
-  // The commands of a tour are shown like all others.
+  // A tour's commands are displayed as if the user had typed them.
   const createWalk = () => new TourProgress(tour, cluster, line => picture.run(line), isNextStage);
   showWalk(picture, cluster, createWalk, (walk, makeButton) => [
     renderHeader(tour),
@@ -62,7 +62,7 @@ function showWalk(
     if (content.length === 0) return;
     showGuide(...content);
     picture.showTables(tablesOf(walk));
-    // Time stands still while beginners read.
+    // The simulation is paused while beginners read.
     if (isBeginnerMode) picture.isStopped = walk.phase !== 'waiting';
   };
   picture.show(source, { onRefresh: refresh, tables: [], isBeginnerMode });
@@ -152,7 +152,7 @@ export function startFirstTour(picture: Picture, chapter = 0): void {
   startReading(picture, tour, { stepsBefore, totalSteps, onEnd: () => startFirstTour(picture, chapter + 1) });
 }
 
-/** An election that the game refers to. It ends where the game begins. */
+/** Starts an election tour that the voting game links to, and returns to the game afterwards. */
 export function startElection(picture: Picture, name: Election): void {
   const tour = ELECTION_TOURS[name];
   const toVotes = () => {
@@ -162,7 +162,7 @@ export function startElection(picture: Picture, name: Election): void {
 }
 
 interface ReadingProgress {
-  /** The number of steps before this tour, and of all steps. */
+  /** The number of steps in earlier chapters, and in all chapters together. */
   readonly stepsBefore: number;
   readonly totalSteps: number;
   readonly onEnd: () => void;
@@ -219,7 +219,7 @@ function renderOutcome({ question, outcome }: TourStep, { guess }: TourProgress)
   return text;
 }
 
-/** What the first tour has shown, and the question that it leaves open. */
+/** Shows the first tour's summary and closing question. */
 function showEnd(picture: Picture): void {
   picture.showTables([]);
   const points = [
