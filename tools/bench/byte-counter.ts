@@ -18,12 +18,12 @@ export class ByteCounter {
     return this.#listen(server);
   }
 
-  /** Resolves with an address that leads to `target`. */
+  /** Resolves with the address of a proxy that forwards to `target`. */
   proxyTo(target: string): Promise<string> {
     return this.#listen(createServer(socket => this.#relay(socket, target)));
   }
 
-  /** Open connections end with their nodes. */
+  /** Stops listening. Open connections close when their nodes exit. */
   close(): void {
     for (const server of this.#servers) server.close();
   }

@@ -55,7 +55,7 @@ export function measureLeases(directory: string, count: number): Promise<number>
       return (performance.now() - startedAt) / 1_000;
     };
     await batch(1);
-    // All leases expire together, so the last must be granted well before then.
+    // All leases must expire together, so the TTL must be well above the time it takes to grant them all.
     const ttlSeconds = 10 + (2 * (await batch(1)) * count) / SETUP_CONCURRENCY;
     const end = performance.now() + ttlSeconds * 1_000;
     for (let granted = 0; granted < count; granted += SETUP_CONCURRENCY)
@@ -85,7 +85,7 @@ export function measureHandover(directory: string, waiterCount: number): Promise
       const queue = new EventEmitter();
       const nextLock = next.lock('bench', { ttl: 600, onWait: () => queue.emit('waiting') });
       await once(queue, 'waiting');
-      // The entries that further waiting clients would add to the queue.
+      // Simulate further waiters by adding their keys to the lock's queue.
       const { lease } = await client.grant(600);
       await Promise.all(
         Array.from({ length: waiterCount }, (_, n) => client.set(`/locks/bench/${n}`, 'x', { lease })),

@@ -25,7 +25,7 @@ const FILE_SYSTEM_NAMES: ReadonlyMap<number, string> = new Map([
   [0x01021994, 'tmpfs'],
   [0x858458f6, 'ramfs'],
 ]);
-/** File systems in memory. An fsync costs nothing there, so a measurement would prove nothing. */
+/** In-memory file systems. An fsync costs nothing there, so a measurement would be meaningless. */
 const IN_MEMORY_FILE_SYSTEMS: ReadonlySet<string> = new Set(['tmpfs', 'ramfs']);
 const SYNC_SAMPLES = 50;
 

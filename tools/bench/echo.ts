@@ -3,7 +3,7 @@ import { LISTEN_BACKLOG } from '../../src/net/client-limits.ts';
 import { disablePretenuring } from '../../src/net/heap.ts';
 import { valueOfSize } from './requests.ts';
 
-// A node sets the same flag. It keeps V8 from making one of the two servers slow by chance.
+// A real node sets the same V8 flag. Without it, pretenuring would randomly slow down one of the two servers.
 disablePretenuring();
 
 /**

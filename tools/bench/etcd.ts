@@ -40,7 +40,7 @@ const goOutput = (name: string) => fileURLToPath(new URL(`../../../.raftline/go/
 export const ETCD_LOAD_PROGRAM = goOutput('etcd-load');
 
 /**
- * Builds a package that is in the Go module in this directory, or that the module requires. Returns the path of the program, or
+ * Builds a Go package from the module in `moduleDir`, or from one of its dependencies. Returns the path of the binary, or
  * undefined if it cannot be built.
  */
 export function buildWithGo(moduleDir: string, source: string, name: string): string | undefined {

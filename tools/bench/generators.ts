@@ -5,7 +5,7 @@ import { fileURLToPath } from 'node:url';
 import { ETCD_LOAD_PROGRAM } from './etcd.ts';
 import type { ClientKind, GeneratorCommand, GeneratorReply, LoadResult, Task } from './requests.ts';
 
-/** The load generators. Each kind of client has its own process, so that they do not share garbage and compiled code. */
+/** The load generators. Each kind of client has its own process, so that they share no heap and no JIT state. */
 export class LoadGenerators {
   readonly #processes = new Map<ClientKind, ChildProcess>();
 

@@ -2,7 +2,7 @@
 const BUCKETS_PER_DOUBLING = 32;
 const MIN_DURATION_MS = 0.001;
 
-/** A histogram of durations in milliseconds. The buckets grow with the duration. */
+/** A histogram of durations in milliseconds, with logarithmic buckets. */
 export class Histogram {
   readonly #counts = new Uint32Array(BUCKETS_PER_DOUBLING * 28);
   #total = 0;
@@ -25,7 +25,7 @@ export class Histogram {
     this.#total = 0;
   }
 
-  /** The duration that this share of all durations did not exceed; 0 if there are none. */
+  /** The quantile for a fraction between 0 and 1; 0 if the histogram is empty. */
   percentile(fraction: number): number {
     let remaining = Math.ceil(this.#total * fraction);
     for (const [bucket, count] of this.#counts.entries()) {

@@ -41,7 +41,7 @@ export async function openLineCallers(task: Task, latencies: Histogram): Promise
   return opened;
 }
 
-/** The lines that a caller sends in turn. `ring` has all of them twice, so any consecutive lines are one slice. */
+/** The request lines that a caller cycles through. `ring` holds them twice, so any run of consecutive lines is one slice. */
 interface RequestRing {
   readonly ring: Buffer;
   readonly count: number;

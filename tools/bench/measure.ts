@@ -21,7 +21,7 @@ export interface Spread {
 export interface Measurement extends Load {
   readonly row: string;
   readonly opsPerSecond: Spread;
-  /** The rate, divided by that of the row that it is compared with in the same round. */
+  /** The throughput relative to the baseline row in the same round. */
   readonly ratio?: Spread;
   readonly goal?: number;
   /** Latencies in milliseconds, each the median of the rounds. */
@@ -36,7 +36,7 @@ export interface Measurement extends Load {
 /** The load of the warm-up: enough that V8 compiles all code, and low enough that some requests arrive alone. */
 const WARM_UP_LOAD: Load = { callers: 16, depth: 1 };
 
-/** With values of this many characters, all callers may wait longer for their first reply than a quick round takes. */
+/** With values this large, a quick round may end before any caller gets its first reply. */
 const LARGE_VALUE_CHARS = 65_536;
 const MIN_LARGE_VALUE_DURATION_MS = 600;
 
@@ -78,7 +78,7 @@ export async function measureTable(
     const results = await generators.run({ ...taskFor(row, load), ...(rate && { rate }) });
     return { ...results, serverCpu: (cpuTimeMs(pids) - before) / (performance.now() - startedAt) };
   };
-  /** The request rate of each row in an open loop: this share of the rate that the row reaches in a closed loop. */
+  /** Finds each row's open-loop request rate: `share` times its closed-loop throughput. */
   const calibrate = async (load: Load, share: number) => {
     const rates = new Map<string, number>();
     for (const row of rows.filter(({ rateOf }) => rateOf === undefined)) {
@@ -101,7 +101,7 @@ export async function measureTable(
       const rates = load.share === undefined ? undefined : await calibrate(load, load.share);
       const results = new Map<string, Round[]>(rows.map(({ name }) => [name, []]));
       for (let round = 0; round < plan.rounds; round += 1) {
-        // Every other round goes backwards, so that a row does not always follow the same neighbour.
+        // Odd rounds run in reverse order, so that a row does not always follow the same neighbour.
         for (const row of round % 2 ? rows.toReversed() : rows)
           results.get(row.name)?.push(await measureRound(row, load, rates?.get(row.rateOf ?? row.name)));
       }

@@ -3,14 +3,14 @@ import { once } from 'node:events';
 import { closeSync, openSync, readFileSync } from 'node:fs';
 
 export interface RunningSubject {
-  /** The address for requests: that of the leader in a cluster. */
+  /** The address for requests; in a cluster, the leader's. */
   readonly address: string;
   readonly pids: readonly number[];
   stop(): Promise<void>;
 }
 
 const STOP_TIMEOUT_MS = 30_000;
-/** Linux counts CPU time in ticks. This is their number in a second. */
+/** The unit of the CPU times in /proc (USER_HZ). */
 const TICKS_PER_SECOND = 100;
 
 /** The CPU time of these processes so far, in milliseconds; NaN if the system does not report it. */
@@ -29,7 +29,7 @@ export function cpuTimeMs(pids: readonly number[]): number {
   }
 }
 
-/** Starts a process that ends with this one. Resolves with the process and the first line that it prints. */
+/** Starts a child that exits with this process. Resolves with the child and the first line that it prints. */
 export async function startProcess(
   command: string,
   args: readonly string[],

@@ -42,7 +42,7 @@ function connectEtcd3(address: string): PromiseClient {
   };
 }
 
-/** How many keys are written at the same time before a measurement. All large values at once would exceed the time limit. */
+/** The concurrent writes that fill the store before a measurement. Writing all large values at once would time out. */
 const WRITER_COUNT = 64;
 
 /** Writes every key once, for the reads that follow. */

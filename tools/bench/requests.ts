@@ -1,4 +1,4 @@
-/** The operation that a caller repeats, on one key after the other. */
+/** The operation that a caller repeats, cycling through the keys. */
 export type Operation = 'get' | 'set';
 
 const KEY_COUNT = 1_000;
@@ -31,7 +31,7 @@ export interface Task {
   readonly address: string;
   readonly clientKind: ClientKind;
   readonly op: Operation;
-  /** Characters of a value. */
+  /** The length of a value in characters. */
   readonly size: number;
   readonly callers: number;
   /** Pending requests of each caller. */
@@ -62,7 +62,7 @@ export interface Callers {
   stop(): Promise<void>;
 }
 
-/** Measure, or write all keys for the reads that follow. */
+/** A command for a load generator: run a measurement, or write all keys for the reads that follow. */
 export type GeneratorCommand = { readonly run: Task } | { readonly prepare: Task };
 
 export type GeneratorReply = { readonly seen?: LoadResult } | { readonly error: string };

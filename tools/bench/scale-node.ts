@@ -24,7 +24,7 @@ process.on('message', query => {
   const stall = delay.max / 1e6;
   if (query === 'memory') globalThis.gc?.();
   const stats: ProcessStats = { stall, heap: process.memoryUsage().heapUsed };
-  // The time of this report does not count, nor does its garbage collection.
+  // Exclude this report's own duration, including its garbage collection, from the stall measurement.
   setTimeout(() => {
     delay.reset();
     process.send?.(stats);

@@ -4,7 +4,7 @@ import { withNode } from './subjects.ts';
 
 /** Concurrent calls, all through one client. */
 const CALLER_COUNT = 64;
-/** Operations in one transaction, and transactions at the same time, while a store is filled. */
+/** The operations per transaction, and the concurrent transactions, while the store is filled. */
 const OPS_PER_TXN = 100;
 const CONCURRENT_TXNS = 8;
 /** A limit that no log reaches, so that a node takes snapshots only on request. */
@@ -64,14 +64,14 @@ async function fill(client: Client, keys: number, value: string): Promise<void> 
   await Promise.all(Array.from({ length: CONCURRENT_TXNS }, filler));
 }
 
-/** What a snapshot costs the requests that are served meanwhile. */
+/** The impact of a snapshot on concurrent requests. */
 export interface SnapshotMeasurement {
   readonly ratio: Spread;
   readonly quietPause: Spread;
   readonly pause: Spread;
 }
 
-/** Compares writes while a snapshot is written with those just before it. */
+/** Compares the write latency during a snapshot with the latency just before it. */
 export function measureSnapshots(
   directory: string,
   { keys, size, rounds }: { readonly keys: number; readonly size: number; readonly rounds: number },

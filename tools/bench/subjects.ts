@@ -49,7 +49,7 @@ export const stageZero: Subject = {
   start: () => startNodes(1, undefined, () => ['--stage', '0']),
 };
 
-/** A cluster whose nodes and clients speak TLS. */
+/** A cluster whose nodes and clients use TLS. */
 export function encrypted(size: number): Subject {
   return {
     name: `${size} nodes with TLS`,
@@ -93,7 +93,7 @@ export function withAccessControl({ name, start }: Subject): Subject {
   };
 }
 
-/** The port for etcd's clients at the leader of a cluster. */
+/** A cluster that is measured through its leader's etcd port. */
 export function etcdPort(size: number): Subject {
   return {
     name: `${size} nodes with etcd's client`,

@@ -11,14 +11,14 @@ import {
   withAccessControl,
 } from './subjects.ts';
 
-/** How many requests arrive at the same time. */
+/** The concurrency of a measurement. */
 export interface Load {
   readonly callers: number;
   /** Pending requests of each caller. */
   readonly depth: number;
   /**
-   * Makes this an open loop: requests come at a fixed rate, however slow the replies are. The rate is this share of what the
-   * same callers reach in a closed loop.
+   * Makes this an open loop: requests are sent at a fixed rate, however slow the replies are. The rate is this share of the
+   * same callers' closed-loop throughput.
    */
   readonly share?: number;
 }
@@ -28,13 +28,13 @@ export interface Row {
   readonly subject: Subject;
   readonly clientKind: ClientKind;
   readonly op: Operation;
-  /** Characters of a value. */
+  /** The length of a value in characters. */
   readonly size: number;
-  /** The row whose rate it is compared with, round by round. */
+  /** The row that this row's throughput is compared with, round by round. */
   readonly baseline?: string;
   /** In an open loop, the row whose rate is used. The default is this row itself. */
   readonly rateOf?: string;
-  /** For each load, the lowest ratio of the rates that meets the goal. */
+  /** For each load, the minimum throughput relative to the baseline that meets the goal. */
   readonly goals?: readonly number[];
 }
 
@@ -68,7 +68,7 @@ function rowsOf(subject: Subject, clientKind: ClientKind, size = DEFAULT_VALUE_C
   }));
 }
 
-/** The same rows, each compared with the row of another subject that has the same operation. */
+/** Sets each row's baseline to the row of subject `other` that has the same operation. */
 function comparedWith(other: string, rows: readonly Row[]): Row[] {
   return rows.map(row => ({ ...row, baseline: `${OP_LABELS[row.op]}, ${other}` }));
 }
@@ -213,7 +213,7 @@ function valuesTable(etcd: Etcd | undefined): Table {
   };
 }
 
-/** Compares this version with another one. A new version should not be slower. */
+/** Compares this version with another raftline version, to detect performance regressions. */
 export function comparisonTables(program: string): Table[] {
   const otherVersion = (size: number) => cluster(size, [], ' of the other version', program);
   const goals = [0.97, 0.97, 0.97, 0.97];

@@ -109,7 +109,7 @@ function headOf(modules) {
 }
 
 /**
- * Copies a module and its imports, minified and with source maps. Returns the modules that the first view needs: those behind
+ * Copies a module and its imports, minified and with source maps. Returns the modules that the first page load needs: those behind
  * a dynamic `import()` are copied, but not returned.
  * @param {string} dist
  * @param {string} page

@@ -11,7 +11,7 @@ const { PageServer } = await load('lab/cluster/page-server.js');
 /** @type {typeof import('../../test/lab/web/browser.ts')} */
 const { openBrowser } = await load('test/lab/web/browser.js');
 
-/** With this seed the same nodes lead in every picture. */
+/** A fixed seed, so that every screenshot shows the same leaders. */
 const SEED = 7;
 const [file = join(root, 'docs', 'picture.webp')] = process.argv.slice(2);
 

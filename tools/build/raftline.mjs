@@ -180,7 +180,7 @@ async function install() {
 }
 
 const wantedSources = () => sources.flatMap(files).filter(file => file.endsWith('.ts'));
-/** The types that are written by hand. The compiler does not copy them. */
+/** The handwritten `.d.ts` files, which the compiler does not copy. */
 const declarations = () => files('client').filter(file => file.endsWith('.d.cts'));
 const outputOf = (/** @type {string} */ file) => at('dist', file.replace(/(?<!\.d)\.ts$/, '.js'));
 
@@ -205,7 +205,7 @@ async function build(isForced) {
   const wanted = wantedSources();
   // Without its stamp, a build counts as unfinished. So an interrupted build is repeated.
   rmSync(stamp, { force: true });
-  // With its old build information, the compiler would not write files again that were deleted from dist.
+  // With a stale .tsbuildinfo, the compiler would not re-emit files that were deleted from dist.
   if (isForced || !wanted.every(file => existsSync(outputOf(file))))
     for (const buildInfo of ['.tsbuildinfo', '.tsbuildinfo-page'])
       rmSync(at('dist', buildInfo), { force: true });
@@ -250,17 +250,17 @@ async function bundle() {
       format: 'cjs',
       packages: 'external',
       plugins: [parts],
-      // CommonJS, because the loader of ES modules would search each file once more.
+      // Emit `require` for dynamic imports, because the ES module loader would scan each file again.
       supported: { 'dynamic-import': false },
       define: { 'import.meta.url': 'fileUrl' },
       banner: { js: "const fileUrl = require('node:url').pathToFileURL(__filename).href;" },
       minifyWhitespace: true,
-      // The modules of the library are in the package, too.
+      // The client bundle needs no source map, since the package also has its unbundled modules.
       sourcemap: !file.startsWith('client/'),
       logLevel: 'warning',
     });
   }
-  chmodSync(at('dist', 'raftline.cjs'), 0o755); // npm does so only when it first links it
+  chmodSync(at('dist', 'raftline.cjs'), 0o755); // npm sets the mode only when it first links the binary
   const { status, stdout } = spawnSync(process.execPath, [at('dist', 'raftline.cjs'), '--man']);
   if (status === 0) writeFileSync(at('dist', 'raftline.1'), stdout);
 }
@@ -277,10 +277,10 @@ async function ensureBuilt(isForced) {
   release();
 }
 
-/** Takes the lock, and resolves with a function that releases it. The end of this process releases it, too. */
+/** Takes the build lock, and resolves with a function that releases it. The lock is also released on exit. */
 async function takeLock() {
   mkdirSync(dirname(lock), { recursive: true });
-  // A link is created together with its content. So no process reads a lock without a process id.
+  // A hard link creates the lock file atomically with its content, so no process reads a lock without a process id.
   const mine = `${lock}.${process.pid}`;
   writeFileSync(mine, String(process.pid));
   for (let isFirst = true; ; isFirst = false) {
@@ -303,14 +303,14 @@ async function takeLock() {
   };
 }
 
-/** Whether the process with the lock still runs. After ten minutes, another process may have its id. */
+/** Whether the lock's owner is still running. After ten minutes, its process id may have been reused. */
 function isHeld() {
   try {
     if (Date.now() - statSync(lock).mtimeMs > 600_000) return false;
     process.kill(Number(readFileSync(lock, 'utf8')), 0);
     return true;
   } catch (error) {
-    // A lock that has just been released is not removed here: by now it may be that of another process.
+    // A lock that has just been released must not be removed here, since another process may have taken it.
     return codeOf(error) === 'EPERM' || codeOf(error) === 'ENOENT';
   }
 }
@@ -325,7 +325,7 @@ async function runInProcess(program, args) {
   await load(program);
 }
 
-/** Ends this process when npm ends, since npm does not always forward signals. `raftline` itself does this already. */
+/** Exits when npm exits, since npm does not always forward signals. `raftline` itself already does this. */
 async function endWithNpm() {
   /** @type {typeof import('../../cli/program/npm.ts')} */
   const npm = await load(at('dist/cli/program/npm.js'));
@@ -352,7 +352,7 @@ function slowestFirst(specs) {
 
 /**
  * Node reads the certificates of NODE_EXTRA_CA_CERTS at each start, which can take longer than the start itself, and
- * tests start hundreds of processes. Only npm needs them there, and it has a setting of its own.
+ * tests start hundreds of processes. Only npm needs these certificates, so they are passed through npm's own setting.
  */
 function leaveCertificatesToNpm() {
   const { NODE_EXTRA_CA_CERTS: file } = process.env;
@@ -465,8 +465,8 @@ const usage = `usage: node tools/build/raftline.mjs COMMAND
   build [--force]           compiles what has changed`;
 
 /**
- * Flags that npm takes as its own if there is no `--` before them. Then `npm start --secure` would start a cluster that is not
- * secure. npm sets a variable for each such flag.
+ * Flags that npm consumes unless `--` precedes them, so that `npm start --secure` would silently start an insecure
+ * cluster. They are detected through the environment variable that npm sets for each.
  */
 const FLAGS = [
   'secure',
@@ -494,7 +494,7 @@ const FLAGS = [
 ];
 
 /**
- * Fails if npm is about to install this source, which is not built, as a package. That happens with a directory, and with a
+ * Fails if npm is about to install the unbuilt source as a package. That happens when installing from a directory, and with a
  * global install from git: npm passes --global on to the install that should fetch the compiler.
  */
 function rejectInstallWithoutProgram() {
@@ -542,7 +542,7 @@ if (!Object.hasOwn(commands, command)) {
 const lost = FLAGS.find(flag => process.env[`npm_config_${flag}`]);
 if (lost !== undefined) {
   const line = ['start', 'test'].includes(command) ? `npm ${command}` : `npm run ${command}`;
-  const dashes = isWindows ? '"--"' : '--'; // PowerShell keeps a -- without quotes for itself
+  const dashes = isWindows ? '"--"' : '--'; // PowerShell strips an unquoted --
   fail(
     `npm took --${lost} as a flag of its own: write ${dashes} before it, as in ${line} ${dashes} --${lost}`,
     2,

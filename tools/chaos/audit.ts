@@ -11,15 +11,15 @@ export interface AuditTimes {
   readonly acknowledged: ReadonlyMap<WriteId, number>;
 }
 
-/** The number of a write to a file. A record is durable when a sync covers this write. */
+/** A file write, identified by its sequence number. A record is durable once a sync covers its write. */
 interface FileWrite {
   readonly path: string;
   readonly number: number;
 }
 
 /**
- * Checks the writes, syncs and messages of one node, in their order. When a node acknowledges an entry or grants a vote, a
- * sync must have covered that record: it began after the write, and has ended.
+ * Audits the order of one node's writes, syncs and messages. Before the node acknowledges an entry or grants a vote, a sync
+ * that started after the record's write must have completed.
  */
 export class Audit {
   readonly #node: string;

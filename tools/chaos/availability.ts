@@ -3,13 +3,13 @@ import { isOk, NodeConnection } from './node-connection.ts';
 
 const PROBE_INTERVAL_MS = 50;
 const PROBE_TIMEOUT_MS = 1_000;
-/** Milliseconds without service that do not count as a disturbance. */
+/** The longest gap in service that does not count as an outage. */
 const MAX_TOLERATED_GAP_MS = 500;
 /** How often this process checks whether it was itself delayed. */
 const STALL_CHECK_INTERVAL_MS = 20;
 
 /**
- * Measures when the cluster serves its clients. It sends small writes to every node all the time. Every acknowledged
+ * Measures the cluster's availability by continuously sending small writes to every node. Every acknowledged
  * write counts as service, including those of other clients.
  */
 export class AvailabilityMonitor {
@@ -20,7 +20,7 @@ export class AvailabilityMonitor {
   #maxGapMs = 0;
   #maxGapSinceResetMs = 0;
   #resetAt = performance.now();
-  /** When service was back after the last fault; undefined during a fault. */
+  /** When service resumed after the last fault; undefined during a fault. */
   #stableSince: number | undefined = performance.now();
   #waiters: (() => void)[] = [];
   #stallCheckedAt = performance.now();
@@ -63,7 +63,7 @@ export class AvailabilityMonitor {
     this.#stableSince = isDisturbed ? undefined : performance.now();
   }
 
-  /** Whether there was no fault, and no gap in service, since then. */
+  /** Whether there has been no fault and no gap in service since `time`. */
   isStableSince(time: number): boolean {
     return this.#stableSince !== undefined && this.#stableSince < time;
   }
@@ -85,7 +85,7 @@ export class AvailabilityMonitor {
   async waitForRecovery(timeoutMs: number): Promise<number | undefined> {
     const startedAt = performance.now();
     const timedOut = pause(timeoutMs, 'late', { ref: false });
-    // The first acknowledgement may belong to an earlier request. The second one proves that there is service now.
+    // The first acknowledgement may belong to an earlier request. Only the second proves that service has resumed.
     const next = () => new Promise<void>(resolve => this.#waiters.push(resolve));
     const outcome = await Promise.race([next().then(next), timedOut]);
     return outcome === 'late' ? undefined : performance.now() - startedAt;

@@ -12,7 +12,7 @@ export interface WatchRecord {
     number,
     ReadonlyMap<string, { readonly type: string; readonly value: unknown }>
   >;
-  /** The revision before the first one, and the last one. */
+  /** The range of revisions that the watcher covered: after the first value, up to and including the second. */
   readonly range: readonly [after: number, last: number];
 }
 
@@ -177,9 +177,9 @@ export interface AgreedState {
 }
 
 /**
- * Checks that a restart of all nodes did not change their state. A leader begins its term with a no-op. If there is one
- * new term and one new entry, the entry is this no-op. Otherwise there may be other entries, such as the time for leases,
- * which change the hash: a term can also pass without a leader and without a no-op.
+ * Checks that restarting all nodes did not change their state. If there is exactly one new term and one new entry, that entry
+ * is the leader's no-op, and the hash must be unchanged. Otherwise other entries, such as lease time entries, may have changed
+ * the hash, because a term can also pass without a leader and without a no-op.
  */
 export function checkRestart(before: AgreedState, after: AgreedState, verdicts: Verdicts): void {
   if (after.term !== before.term + 1 || after.applied !== before.applied + 1) return;

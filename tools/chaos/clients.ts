@@ -28,7 +28,7 @@ export const INSERTED_PREFIX = '/inserted/';
 export function contender(options: ClientOptions): WorkloadClient {
   const { name, rng, keys, history, availability } = options;
   const connection = new FailoverConnection(options.addresses, rng);
-  /** The last revision that this client saw of each key, for its conditions. */
+  /** The last mod revision that this client saw for each key, for use in conditions. */
   const mods = new Map<string, number>();
   let count = 0;
   const step = async () => {

@@ -4,7 +4,7 @@ import type { NodeProcess } from '../../lab/cluster/node-process.ts';
 /** Milliseconds that each process has waited for a CPU, by its process id. Only Linux reports them. */
 export type CpuWaits = ReadonlyMap<number, number>;
 
-/** How long these nodes have been ready to run, but had to wait because the machine was busy. */
+/** How long each node has been runnable but waiting for a CPU. */
 export function readCpuWaits(nodes: readonly NodeProcess[]): CpuWaits {
   const waits = new Map<number, number>();
   for (const { pid } of nodes) {

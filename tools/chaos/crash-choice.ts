@@ -1,6 +1,6 @@
 import type { Random } from '../shared/random.ts';
 
-/** In a run of equal operations on one file up to this long, each is tried. Of a longer run, only the ends and a sample. */
+/** A run of identical operations on one file is tested exhaustively up to this length, and beyond it at both ends and a sample. */
 const MAX_EXHAUSTIVE_RUN = 8;
 
 /** A random sample of these points, in order. */

@@ -36,7 +36,7 @@ const CRASH_KINDS: readonly CrashKind[] = [
 
 /** A single node waits for no peer, so short timeouts are safe and save time. */
 const FAST_TIMING = ['--tick', '5', '--heartbeat', '10', '--election-timeout', '40'];
-/** The id of the cluster comes from this list. So the list stays the same, although each start uses another port. */
+/** The cluster id is derived from this list, so the list stays fixed although each start uses a different port. */
 const NODE_LIST = 'n1=127.0.0.1:9';
 const VOTE_FILE_MAX_BYTES = 65_536;
 /** Bytes of a large value, and how many such values nearly fill a segment of the log. */
@@ -242,7 +242,7 @@ async function retryUntilReply(
   }
 }
 
-/** Ports that no other test takes, and how many times one of them was used. */
+/** The ports reserved for this process, and how many have been handed out. */
 let reservedPorts: Promise<readonly number[]> | undefined;
 let portUses = 0;
 

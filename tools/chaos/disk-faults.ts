@@ -6,11 +6,11 @@ export interface DiskFaults {
   readonly stalled?: boolean;
   /** Every sync fails, as after an I/O error. */
   readonly failing?: boolean;
-  /** The disk lies: an asynchronous sync succeeds at once, but is never made. */
+  /** An asynchronous sync reports success at once, without syncing anything. */
   readonly lying?: boolean;
   /** The disk is full: the next write is cut short, and later ones fail. */
   readonly full?: boolean;
-  /** Power is lost now: the process exits, and a random part of what was not synced is lost. This is the seed. */
+  /** Simulates a power loss with this seed: the process exits, and a random part of the unsynced data is lost. */
   readonly powerCut?: number;
   /** With `powerCut`: everything that was not synced is lost. */
   readonly isAllLost?: boolean;

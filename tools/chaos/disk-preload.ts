@@ -41,7 +41,7 @@ function isInDataDirectory(path: unknown): path is string {
 function crash(seed: number | undefined, isAllLost = false): void {
   if (seed !== undefined) unsynced.simulatePowerLoss(seed, isAllLost);
   process.kill(process.pid, 'SIGKILL');
-  // Nothing may happen until the signal arrives.
+  // Block until the signal terminates the process.
   for (;;) sleep(1_000);
 }
 

@@ -28,7 +28,7 @@ export class Disks {
     return disks;
   }
 
-  /** The first line of a process is the id of its node. */
+  /** Each process sends its node id as the first line. */
   #accept(socket: Socket): void {
     socket.on('error', () => {});
     socket.pipe(split2()).once('data', (id: string) => this.#controlSockets.set(id, socket));

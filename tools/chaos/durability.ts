@@ -50,7 +50,7 @@ export async function withWorld(
   try {
     const leader = await world.cluster.waitForLeader(30_000);
     if (leader === undefined) throw new Error('no leader was elected');
-    // The first leader gives the cluster its origin.
+    // The first leader appends the cluster's origin id, which must not disturb the measurement.
     await waitUntilIdle(world, runDir);
     await body(world, leader.id);
   } finally {
@@ -79,7 +79,7 @@ export function writeWithId(connection: NodeConnection, writeId: string): Promis
   return connection.request({ op: 'set', id: writeId, key: `/audit/${writeId}`, value: writeId });
 }
 
-/** Every sync takes 200 ms longer. So every acknowledgement must take that long, too. */
+/** Delays every sync by 200 ms, and checks that every acknowledgement takes at least as long. */
 async function checkSlowSyncs(options: DurabilityOptions, nodes: number): Promise<void> {
   options.print(`${nodes} nodes: every fsync takes ${SYNC_DELAY_MS} ms longer`);
   const { verdicts } = options;
@@ -114,7 +114,7 @@ async function checkSlowSyncs(options: DurabilityOptions, nodes: number): Promis
   });
 }
 
-/** Every sync fails. So no write may be acknowledged, and every node must stop with an error. */
+/** Fails every sync, and checks that no write is acknowledged and that every node stops with an error. */
 async function checkFailingSyncs(options: DurabilityOptions, nodes: number): Promise<void> {
   options.print(`${nodes} nodes: every fsync fails`);
   const { verdicts } = options;

@@ -32,7 +32,7 @@ export class FailoverConnection {
   }
 }
 
-/** Whether to try another node: the request was not answered, or failed for another reason than its condition. */
+/** Whether to fail over: the request got no reply, or failed for a reason other than its condition. */
 function shouldChangeNode(reply: RequestOutcome): boolean {
   return typeof reply === 'string' || (!reply.ok && reply.error?.code !== 'CONFLICT');
 }

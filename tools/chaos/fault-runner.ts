@@ -6,7 +6,7 @@ import { describePlan, type Episode, type ScheduledFault } from './schedule.ts';
 import type { Workload } from './workload.ts';
 import type { World } from './world.ts';
 
-/** How often a kind of fault happened, and how often it was impossible when its time came. */
+/** How often a kind of fault was injected, and how often it had to be skipped. */
 export interface FaultCount {
   started: number;
   skipped: number;
@@ -34,7 +34,7 @@ export async function runFaultSchedule(
     await world.findLeader();
     const description = faults.map(describePlan).join(' + ');
     print(`${index + 1} of ${schedule.length}: ${description}`);
-    // With an odd number of nodes, one side of every split has a majority, and so have all nodes but one.
+    // With an odd number of nodes, a majority remains after any two-way partition, and after the loss of any one node.
     const isSafe = world.founders.length > 2 && world.founders.length % 2 === 1;
     const leavesMajority =
       isSafe && faults.length === 1 && faults.every(({ kind }) => FAULTS[kind].leavesMajority);

@@ -4,17 +4,17 @@ import { runCommand } from './command.ts';
 import { maxCpuWait, readCpuWaits } from './cpu-wait.ts';
 import type { World } from './world.ts';
 
-/** Once writes have failed, or a member has made no progress, for this long, the nodes must say why. */
+/** Once writes have failed, or a member has made no progress, for this long, the nodes must report the cause. */
 export const REPORT_WITHIN_MS = 10_000;
 /** The cluster counts as serving while the last write was acknowledged at most this long ago. */
 const SERVING_MS = 2_000;
 const POLL_INTERVAL_MS = 250;
 const REQUEST_TIMEOUT_MS = 5_000;
-/** How long a fault may take to show a symptom, and the reports may take to end after its repair. */
+/** How long a symptom may take to appear, and how long its reports may persist after the repair. */
 const GIVE_UP_MS = 40_000;
-/** `raftline status` gives a member 1.5 s, so on a busy machine one attempt is not enough. */
+/** `raftline status` waits only 1.5 s for each member, so on a busy machine one attempt is not enough. */
 const MIN_ATTEMPTS = 3;
-/** A problem that returns before it was logged as solved is not logged again, so earlier warnings count too. */
+/** A problem that recurs before it was logged as resolved is not logged again, so earlier warnings count too. */
 const LOG_LOOKBACK_MS = 60_000;
 
 export const HEALTH_CHECKS = {
@@ -28,12 +28,12 @@ export const HEALTH_CHECKS = {
 /** What clients can see of a fault: writes fail, or they succeed while some members make no progress. */
 type Symptom = { readonly kind: 'outage' } | { readonly kind: 'members'; readonly ids: readonly string[] };
 
-/** The outcome of a check, with what was found for the report. */
+/** The result of a check, with details for the report. */
 type Finding = readonly [name: string, holds: boolean, found: string];
 
 /**
- * Checks that the cluster reports the fault that is in effect. The symptom is found from acknowledged writes and applied
- * indexes alone, without anything that the nodes say about their health. `cause` must match what `status` and the log say.
+ * Checks that the cluster reports the current fault. The symptom is detected from acknowledged writes and applied
+ * indexes alone, independently of the nodes' health reports. `cause` must match the output of `status` and the log.
  * `msSinceLastWrite` returns the time since any client's write was acknowledged.
  */
 export async function checkFaultIsReported(
@@ -85,7 +85,7 @@ export async function checkStallsEnd(world: World, faults: string): Promise<void
 async function awaitSymptom(world: World, msSinceLastWrite: () => number): Promise<Symptom | undefined> {
   const startedAt = performance.now();
   const progress = new Map(world.ids.map(id => [id, { applied: 0, at: startedAt }]));
-  // A new leader has to time its members from the start.
+  // A new leader restarts its stall timers for all members.
   let election = { term: 0, at: startedAt };
   while (performance.now() - startedAt < GIVE_UP_MS) {
     const statuses = await Promise.all(
@@ -96,7 +96,7 @@ async function awaitSymptom(world: World, msSinceLastWrite: () => number): Promi
       const applied = statuses[index]?.applied;
       const term = statuses[index]?.term ?? 0;
       if (term > election.term) election = { term, at: now };
-      // A node that runs, and was too slow to reply, may well have made progress.
+      // A running node that was too slow to reply may still have made progress.
       const isUnknown = applied === undefined && world.node(id).state === 'running';
       const last = progress.get(id)?.applied ?? 0;
       if (isUnknown || applied > last) progress.set(id, { applied: applied ?? last, at: now });
@@ -115,7 +115,7 @@ function runningIds(world: World): string[] {
   return world.ids.filter(id => world.node(id).state === 'running');
 }
 
-/** Whether the lines name the cause, and for each affected member in a line about that member. */
+/** Whether the lines name the cause. For stalled members, each must have its own matching line. */
 function explains(lines: readonly string[], symptom: Symptom, cause: RegExp): boolean {
   const reasons = lines.filter(line => cause.test(line));
   if (symptom.kind === 'outage') return reasons.length > 0;
@@ -144,7 +144,7 @@ function examineLog(world: World, symptom: Symptom, cause: RegExp, startedAt: nu
   return [HEALTH_CHECKS.log, explains(warnings, symptom, cause), warnings.join('\n') || 'no warning'];
 }
 
-/** The conditions are those of the rules in examples/alerts.yaml, which test/examples/alerts.test.ts evaluates. */
+/** Checks the metrics against the alert conditions of examples/alerts.yaml (see test/examples/alerts.test.ts). */
 async function examineMetrics(world: World, symptom: Symptom): Promise<Finding> {
   const replies = await Promise.all(runningIds(world).map(id => httpGet(world, id, '/metrics')));
   const samples = replies.flatMap(({ text }) =>
@@ -176,7 +176,7 @@ async function examineProbes(world: World, symptom: Symptom): Promise<Finding> {
   ];
 }
 
-/** The status is 0 if the request fails. */
+/** Returns HTTP status 0 if the request fails. */
 async function httpGet(world: World, id: string, path: string): Promise<{ status: number; text: string }> {
   try {
     const signal = AbortSignal.timeout(REQUEST_TIMEOUT_MS);

@@ -15,7 +15,7 @@ export interface Insertion {
   readonly returned: number;
 }
 
-/** A revision that a client saw: that of its write, or that of the store in a linearizable read. */
+/** A revision that a client observed: its write's revision, or the store revision in a linearizable read. */
 export interface RevisionObservation {
   readonly kind: 'change' | 'read';
   readonly invoked: number;
@@ -78,7 +78,7 @@ export function isOutcomeKnown(reply: RequestOutcome): boolean {
   return reply !== 'unknown' && (reply === 'unsent' || reply.ok || reply.error?.definite === true);
 }
 
-/** What the reply to an operation on one key proves, for the linearizability check. */
+/** Converts the reply to a single-key operation to a result for the linearizability checker. */
 export function resultOf(action: Action, reply: RequestOutcome): Result {
   if (reply === 'unsent') return { kind: 'failed' };
   if (reply === 'unknown') return { kind: 'unknown' };

@@ -61,7 +61,7 @@ export async function sendHostileLines(world: World, lines: number, seed: number
   return { lines, codes: Object.fromEntries(counts), growth: Object.fromEntries(growth) };
 }
 
-/** Corrupt lines. Lines that happen to be a valid removal of keys that other clients check are left out. */
+/** Generates corrupt lines, except those that happen to be valid removals of keys that other clients check. */
 function harmlessLines(rng: Random, count: number): Buffer[] {
   const lines: Buffer[] = [];
   while (lines.length < count) {
@@ -93,7 +93,7 @@ class FuzzConnection {
     this.#socket.pipe(split2(), { end: false }).on('data', (line: string) => this.#onLine(line));
   }
 
-  /** Resolves when the valid request at the end is answered; with false if the connection was closed before. */
+  /** Sends the lines, then a valid request. Resolves when it is answered, or with false if the connection closes first. */
   async send(lines: readonly Buffer[], verdicts: Verdicts): Promise<boolean> {
     this.#batch += 1;
     let timer: NodeJS.Timeout | undefined;

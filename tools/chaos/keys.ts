@@ -1,6 +1,6 @@
 import type { Random } from '../shared/random.ts';
 
-/** For each key: operations that are pending, or whose outcome is unknown. */
+/** The per-key limit on operations that are pending or have an unknown outcome. */
 export const MAX_OPEN_OPERATIONS = 8;
 /** The number of unknown outcomes after which a key is no longer used. */
 const MAX_UNKNOWN_OUTCOMES = 4;
@@ -16,7 +16,7 @@ class KeySlot {
 
 /**
  * The keys that several clients read and change. Each unknown outcome multiplies the possible orders that the
- * linearizability check has to try. So a key with a few of them is replaced by a new key.
+ * linearizability check has to try, so a key is retired after a few unknown outcomes.
  */
 export class ContendedKeys {
   readonly #slots: readonly KeySlot[];

@@ -19,7 +19,7 @@ import {
 import { runWithMounts } from './small-disk.ts';
 
 const LAST_STAGE = STAGES.at(-1)?.number ?? 0;
-/** The first stage with elections: before it, a cluster stops when its leader does. */
+/** The first stage with elections. In earlier stages, a cluster is unavailable when its leader fails. */
 const FIRST_ELECTION_STAGE = OPS['transfer-leader'].stage;
 
 const USAGE = `usage: npm run chaos -- [FLAGS]
@@ -136,7 +136,7 @@ async function main(): Promise<number> {
   return result.verdicts.allPassed ? 0 : 1;
 }
 
-/** The flags that repeat the fault schedule of this run. Real processes never behave exactly the same. */
+/** The flags that reproduce this run's fault schedule. The timing of real processes still varies. */
 function flagsToRepeat(
   { seed: _, json: __, ...flags }: Readonly<Record<string, unknown>>,
   seed: number,

@@ -20,7 +20,7 @@ export class MembershipDriver {
     this.#cluster = cluster;
   }
 
-  /** Makes these nodes the voters. Returns false if `shouldStop` says so first. */
+  /** Makes these nodes the voters. Returns false if `shouldStop` returns true first. */
   async setVoters(voters: readonly string[], shouldStop: () => boolean): Promise<boolean> {
     while (!shouldStop()) {
       const members = await this.#fetchMemberIds();

@@ -10,7 +10,7 @@ export function isOk(outcome: RequestOutcome): outcome is Reply & { readonly ok:
   return typeof outcome !== 'string' && outcome.ok;
 }
 
-/** Milliseconds that the client waits after the timeout of the request. */
+/** How much longer than the request's own timeout the client waits. */
 const TIMEOUT_MARGIN_MS = 1_000;
 const DEFAULT_TIMEOUT_MS = 5_000;
 
@@ -96,7 +96,7 @@ export class NodeConnection {
         for (const settle of [...this.#pending.values()]) settle('unknown');
         resolve(false);
       });
-      // If the node stops in the middle of a line, the rest without a newline is not a line.
+      // If the node stops in the middle of a line, the partial line is discarded.
       socket.pipe(split2(), { end: false }).on('data', (line: string) => this.#onLine(line));
     });
   }

@@ -4,12 +4,12 @@ import { NodeConnection } from './node-connection.ts';
 
 const READ_INTERVAL_MS = 40;
 const READ_TIMEOUT_MS = 5_000;
-/** Bounds the reads at a node that does not respond. */
+/** Bounds the pending reads at a node that does not respond. */
 const MAX_IN_FLIGHT = 100;
 
 /**
- * Reads at one node all the time, without waiting for the replies. So some reads always arrive when the node has lost its
- * leadership and does not know it yet. Each reply has the revision of the store. It must not be lower than a revision that
+ * Reads continuously at one node without waiting for replies, so that some reads reach a deposed leader that has not
+ * noticed yet. Each reply carries the store revision, which must not be lower than a revision that
  * any client saw before the read began.
  */
 export function pinnedReader({ name, history }: ClientOptions, address: string): WorkloadClient {

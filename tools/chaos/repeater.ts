@@ -52,7 +52,7 @@ export function repeater(options: ClientOptions): WorkloadClient {
     const invoked = history.now();
     const reply = await retryUntilReply(line);
     const isDone = isOk(reply);
-    // A conflict would mean that an earlier attempt was applied, and that the session did not recognise this one.
+    // A conflict would mean that an earlier attempt was applied, and that the session failed to deduplicate the retry.
     const isExpected = isDone || typeof reply === 'string';
     verdicts.check(
       'a retried write is applied once',

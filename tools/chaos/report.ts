@@ -8,7 +8,7 @@ import type { Verdict } from './verdicts.ts';
 
 const formatSeconds = (milliseconds: number) => `${(milliseconds / 1_000).toFixed(1)} s`;
 
-/** The report of a run, on one page. `flags` repeat its faults. */
+/** Formats the one-page report of a run. `flags` reproduce its fault schedule. */
 export function formatReport(result: RunResult, flags = ''): string {
   const { title, seed, nodes, milliseconds, faults, outcomes, notes, verdicts } = result;
   const parts = [

@@ -16,7 +16,7 @@ export interface RunOptions {
   readonly seed: number;
   readonly nodes: number;
   readonly stage: number;
-  /** How nodes talk to each other; `lines` by default. */
+  /** The peer transport; `lines` by default. */
   readonly transport?: string;
   /** The directory for all files of the run. It is kept if a check fails. */
   readonly directory: string;
@@ -55,7 +55,7 @@ async function runWithReport(
   try {
     findings = await body(verdicts);
   } catch (error) {
-    // The report must still show what was found before.
+    // Record the exception as a failed check, so that the report still shows the earlier findings.
     verdicts.check('the run ends without an exception', false, (error as Error).stack ?? String(error));
   }
   if (verdicts.allPassed) rmSync(directory, { recursive: true, force: true });
@@ -72,8 +72,8 @@ async function runWithReport(
 }
 
 /**
- * The number of entries after which a node compacts its log (stage 7). It is low, so that nodes compact all the time. But in
- * a long run the snapshots grow, and a node must not be busy with nothing else.
+ * The number of entries after which a node compacts its log (stage 7). It is low, so that nodes compact often, but it grows
+ * with the run's length: snapshots get larger, and must not take all of a node's time.
  */
 function compactEntries(durationMs: number): number {
   return 1_000 + 500 * Math.floor(durationMs / 60_000);

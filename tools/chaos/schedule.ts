@@ -10,7 +10,7 @@ export interface ScheduledFault extends FaultPlan {
   readonly hold: number;
 }
 
-/** Faults that overlap. When all of them have ended, some quiet milliseconds follow. */
+/** A group of overlapping faults, followed by a quiet period. */
 export interface Episode {
   readonly faults: readonly ScheduledFault[];
   readonly quiet: number;
@@ -44,7 +44,7 @@ export function drawSchedule({ seed, length, ids, kinds }: ScheduleOptions): Epi
       const hold = isAlone ? 1_000 + rng.below(4_000) : 500 + rng.below(2_500);
       return { kind, after, hold, ...FAULTS[kind].draw(rng, ids) };
     });
-    // What the nodes report can only be checked if it has one cause.
+    // A fault whose reports are checked runs alone, so that there is only one cause to report.
     const groups = faults.some(({ kind }) => isLasting(kind)) ? faults.map(fault => [fault]) : [faults];
     for (const group of groups) {
       if (remainingMs <= 0) break;

@@ -35,7 +35,7 @@ export interface SuccessorsOptions {
   readonly print: (line: string) => void;
 }
 
-/** The current cluster: its number, and which application wrote under each fence of the lock. */
+/** The current cluster's number, and the application that wrote under each fencing token. */
 interface Generation {
   number: number;
   readonly holders: Map<number, string>;
@@ -64,7 +64,7 @@ export async function replaceClusters(options: SuccessorsOptions): Promise<void>
       print(`cluster ${generation.number + 1} is ${mode}`);
       const backup = join(directory, `${generation.number}.ndjson`);
       await runOrThrow(['backup', backup, '--address', cluster.addresses.join()]);
-      // These writes are not in the backup. The next cluster must not use their revisions and fences for other writes.
+      // These writes are not in the backup. The next cluster must not reuse their revisions and fencing tokens.
       for (const application of applications) application.startWork();
       await pause(rng.below(SHORT_WORK_MS));
       const running = survivor === undefined ? cluster.nodes : [survivor];
@@ -111,7 +111,7 @@ async function runOrThrow(args: readonly string[]): Promise<void> {
   if (status !== 0) throw new Error(err);
 }
 
-/** A program that writes its own key, competes for a lock, and has a watch and a cache. */
+/** An application that writes its own key, competes for a lock, and keeps a watch and a cache. */
 class Application {
   readonly #name: string;
   readonly #addresses: readonly string[];
@@ -192,7 +192,7 @@ class Application {
     await lock.release().catch(() => {});
   }
 
-  /** Checks that the watch and the cache of this application have what the current cluster has. */
+  /** Checks that this application's watch and cache match the current cluster's state. */
   async checkConvergence(): Promise<void> {
     this.#count += 1;
     const [key, value] = [`/jobs/${this.#name}`, `${this.#count}`];

@@ -29,7 +29,7 @@ interface PendingRename {
 }
 
 /**
- * Records what a power loss would destroy: bytes that were written and not synced, and new or changed names in a directory
+ * Records what a power loss would destroy: unsynced bytes, and new or renamed entries in a directory
  * that was not synced. `kill -9` alone loses nothing, since the page cache outlives the process.
  */
 export class UnsyncedTracker {
@@ -54,7 +54,7 @@ export class UnsyncedTracker {
     tail.written = length;
   }
 
-  /** The end of what a sync that begins now will cover. */
+  /** The offset up to which a sync that starts now makes the file durable. */
   writtenEnd(path: string): number {
     return this.#tails.get(path)?.written ?? 0;
   }

@@ -36,7 +36,7 @@ export class Watcher implements WorkloadClient {
     this.#running = this.#run();
   }
 
-  /** The revision before the first one that was received, and the last one. */
+  /** The range of received revisions: after the first value, up to and including the second. */
   get range(): readonly [after: number, last: number] {
     return [this.#startRev ?? this.#lastRev, this.#lastRev];
   }
@@ -55,7 +55,7 @@ export class Watcher implements WorkloadClient {
     const { rng, history } = this.#options;
     while (!this.#isStopped) {
       const connection = new NodeConnection(rng.pick(this.#options.addresses()), push => this.#onPush(push));
-      // The first watch begins now, and each later one after the last revision.
+      // The first watch starts at the current revision, and later watches resume after the last received revision.
       const from = this.#startRev === undefined ? {} : { from: this.#lastRev + 1 };
       this.#isOpen = true;
       this.#earlyPushes = [];
@@ -65,7 +65,7 @@ export class Watcher implements WorkloadClient {
       else this.#onWatchStarted(reply);
       while (this.#isOpen && connection.isUp && !this.#isStopped) {
         await pause(RETRY_INTERVAL_MS);
-        // Sometimes it fails over without a reason.
+        // Occasionally fail over even though the connection is healthy.
         if (rng.chance(0.003)) break;
       }
       connection.close();

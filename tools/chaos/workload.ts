@@ -35,7 +35,7 @@ const WATCHERS = 3;
 const CONTENDED_KEYS = 4;
 /** A period without faults at the end of a run, in which every lease must expire on time. */
 const FINAL_QUIET_MS = 5_000;
-/** Milliseconds within which service must be back, and after which the run no longer waits for it. */
+/** The time within which service must resume, and the time after which the run stops waiting. */
 const MAX_RECOVERY_MS = 3_000;
 const RECOVERY_TIMEOUT_MS = 30_000;
 const CONVERGE_TIMEOUT_MS = 20_000;
@@ -103,7 +103,7 @@ export class Workload {
     this.#cpuWaitSinceFault = this.#startCpuWaitTimer();
   }
 
-  /** Called after such a fault. Service may have stopped only for as long as it takes to replace a leader. */
+  /** Called after a fault that left a majority working. The outage may last only as long as a leader failover. */
   endFault(description: string): void {
     const outageMs = this.#availability.takeMaxGap();
     const cpuWaitMs = this.#cpuWaitSinceFault();
@@ -112,7 +112,7 @@ export class Workload {
     this.#world.check('service is back within 3 s while a majority works', hasRecovered, message);
   }
 
-  /** Returns a function that says how many milliseconds the nodes or this process have waited for a CPU since now. */
+  /** Returns a function that reports how many milliseconds the nodes or this process have waited for a CPU since this call. */
   #startCpuWaitTimer(): () => number {
     const stalled = this.#availability.stalledMs;
     const before = readCpuWaits(this.#world.cluster.nodes);
@@ -208,7 +208,7 @@ export class Workload {
   }
 
   /**
-   * Reads every key at one node, and adds the reads to the history. So the history shows a write that this node has lost.
+   * Reads every key at one node, and adds the reads to the history, which exposes any write that this node has lost.
    * Returns false if the node does not answer.
    */
   async #readAll(id: string): Promise<boolean> {

@@ -29,7 +29,7 @@ export interface WorldOptions {
   readonly heap?: number;
   /** Flags of `serve` for every node. */
   readonly flags?: readonly string[];
-  /** The program that the nodes run; by default that of this package. */
+  /** The executable that the nodes run; by default this package's `raftline`. */
   readonly program?: string;
   /** Whether each node records the events for an audit of durability. */
   readonly isTraced?: boolean;
@@ -37,7 +37,7 @@ export interface WorldOptions {
 
 let nextProgramPath: string | undefined;
 
-/** Creates the program of the next version. It is removed when this process exits. */
+/** Creates a temporary build of the next version, which is removed when this process exits. */
 function createNextProgram(): string {
   const root = join(DIST_DIR, 'next', `${process.pid}`);
   process.once('exit', () => rmSync(root, { recursive: true, force: true }));
@@ -115,7 +115,7 @@ export class World {
     return this.verdicts.check(name, holds, message);
   }
 
-  /** Reserves these nodes for a fault. Returns those that run and that no other fault has reserved. */
+  /** Reserves nodes for a fault. Returns the targets that are running and not reserved by another fault. */
   reserve(targets: readonly Target[]): string[] {
     const ids = targets.map(target => (target === LEADER ? this.#leader : target));
     const free = [...new Set(ids)].filter(id => !this.#reserved.has(id) && this.node(id).state === 'running');
@@ -130,7 +130,7 @@ export class World {
   /** The last known leader. */
   #leader = 'n1';
 
-  /** Finds the leader. If two nodes say that they lead, the one with the higher term does. */
+  /** Finds the leader. If two nodes claim leadership, the higher term wins. */
   async findLeader(): Promise<string | undefined> {
     const statuses = await Promise.all(this.ids.map(id => this.request(id, { op: 'status' }, 400)));
     const leaders = statuses.filter(status => status?.role === 'leader');
@@ -246,7 +246,7 @@ export class World {
     }
   }
 
-  /** The lines that a node has logged during the whole run, each after its time. */
+  /** The timestamped lines that a node has logged during the whole run. */
   logOf(id: string): string[] {
     const path = join(this.#directory, `${id}.log`);
     return existsSync(path) ? readFileSync(path, 'utf8').split('\n') : [];
@@ -279,7 +279,7 @@ export class World {
     this.#isMembershipChanged = !isSettled;
   }
 
-  /** The links that a fault affects. If its plan says so, the leader is swapped with another node. */
+  /** The links that a fault affects, after applying the plan's `swapLeaderWith`. */
   linksOf({ links = [], swapLeaderWith }: FaultPlan): readonly DirectedLink[] {
     if (swapLeaderWith === undefined) return links;
     const leader = this.#leader;

@@ -1,5 +1,5 @@
-# The calls that APISIX makes, and its library lua-resty-etcd: JSON over HTTP. `npm run compat -- apisix` runs this at etcd
-# and at raftline, and compares the output. The variables ENDPOINT and DIR are set: the server, and a directory for files.
+# The JSON-over-HTTP calls of APISIX and its library lua-resty-etcd. `npm run compat -- apisix` runs this against etcd
+# and raftline, and compares the output. ENDPOINT is the server, and DIR is a scratch directory.
 exec 2>&1
 
 text() { printf %s "$1" | base64 | tr -d '\n'; }
@@ -66,7 +66,7 @@ post /kv/deleterange "{\"key\":\"$(text /apisix/)\",\"range_end\":\"$(text /apis
 
 echo '# errors'
 post /kv/put "{\"value\":\"$value\"}"
-# The texts about bad JSON differ.
+# The error messages for invalid JSON differ.
 post /kv/put 'no JSON' | tail -1
 post /kv/range '{"key":"no base64!"}' | tail -1
 post /kv/range "{\"key\":\"$one\",\"unknown\":1}"

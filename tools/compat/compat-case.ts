@@ -22,7 +22,7 @@ export interface CompatOptions {
 
 export interface PreparedCase {
   readonly requirements?: ServerRequirements;
-  /** What the clients saw, line by line. `directory` is an empty one. */
+  /** Resolves with the clients' output, line by line. `directory` is an empty scratch directory. */
   run(server: Server, directory: string): Promise<readonly string[]>;
 }
 
@@ -40,7 +40,7 @@ export function buildGoProgram(source: string, name: string): string {
   return program;
 }
 
-/** The directory with all of these programs: one on PATH, or a private one that micromamba fills once from conda-forge. */
+/** Finds a directory with all of these programs: on PATH, or else installed once from conda-forge with micromamba. */
 export function findPrograms(name: string, programs: readonly string[], packages: readonly string[]): string {
   const home = fileURLToPath(new URL(`../../../.raftline/${name}`, import.meta.url));
   const directories = [join(home, 'bin'), ...(process.env.PATH ?? '').split(':')];
@@ -67,7 +67,7 @@ export interface ProgramOptions {
   readonly cwd?: string;
   /** Milliseconds that the program may take. */
   readonly timeout: number;
-  /** Whether an exit status other than 0 is no error. */
+  /** Whether a non-zero exit status is acceptable. */
   readonly mayFail?: boolean;
 }
 

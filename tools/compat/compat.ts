@@ -90,7 +90,7 @@ async function main(): Promise<void> {
   if (counts.failed > 0) process.exitCode = 1;
 }
 
-/** What the clients saw at a new etcd, and at a new raftline. */
+/** Runs a case against a fresh etcd and a fresh raftline, and returns both outputs. */
 async function runAgainstBoth(
   { requirements = {}, run }: PreparedCase,
   etcd: Etcd,

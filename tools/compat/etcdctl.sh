@@ -1,5 +1,5 @@
-# What people do with etcdctl. `npm run compat -- etcdctl` runs this at etcd and at raftline, and compares the output.
-# The variables ETCDCTL_ENDPOINTS and DIR are set: the server, and a directory for files.
+# Typical etcdctl usage. `npm run compat -- etcdctl` runs this against etcd and raftline, and compares the output.
+# ETCDCTL_ENDPOINTS is the server, and DIR is a scratch directory.
 exec 2>&1
 
 # Shows a command, and then its output and status. Some commands would wait for ever.
@@ -146,7 +146,7 @@ echo '# cluster'
 run member list
 run member list --write-out=table
 run endpoint health
-# Sizes, versions and positions in the log differ. What remains is whether it leads, is a learner, and has errors.
+# Sizes, versions and log positions differ, so compare only the leader, learner and error columns.
 etcdctl endpoint status | cut -d, -f9,10,14-
 etcdctl endpoint status --cluster --write-out=table | head -2
 run alarm list

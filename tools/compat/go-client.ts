@@ -6,10 +6,10 @@ import { buildGoProgram, type CompatCase, runForLines } from './compat-case.ts';
 
 /** The package and binary name of our test programs that use etcd's Go client. */
 const GO_CLIENTS = ['.', 'compat-clients'] as const;
-/** Milliseconds that all recipes may take together, and that a cluster has to serve again after a failure. */
+/** The timeouts for all recipes together, and for the cluster's recovery after a failure. */
 const RECIPES_TIMEOUT_MS = 300_000;
 const RECOVERY_TIMEOUT_MS = 60_000;
-/** How often the leader is killed, and the puts before and after that. */
+/** How often the leader is killed, and the number of puts before and after each kill. */
 const LEADER_KILLS = 2;
 const PUTS_PER_PHASE = 500;
 

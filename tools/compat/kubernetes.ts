@@ -9,10 +9,10 @@ import { type CompatCase, findPrograms, runForLines } from './compat-case.ts';
 
 const PROGRAMS = ['kube-apiserver', 'kube-controller-manager', 'kube-scheduler', 'kubectl'];
 const PACKAGES = ['kubernetes-server=1.34.3', 'kubernetes-client=1.34.3'];
-/** Milliseconds for one command of kubectl, and for what the control plane does by itself. */
+/** The timeouts for one kubectl command, and for the control plane's reconciliation. */
 const KUBECTL_TIMEOUT_MS = 30_000;
 const CONVERGE_TIMEOUT_MS = 90_000;
-/** The objects that are created while the leader is killed. */
+/** The number of objects that are created during the leader failover. */
 const FAILOVER_OBJECT_COUNT = 30;
 
 /** A Node object without a kubelet, so that the scheduler has somewhere to put pods. */
@@ -36,7 +36,7 @@ const DEPLOYMENT = {
       spec: {
         containers: [{ name: 'web', image: 'web' }],
         tolerations: [{ operator: 'Exists' }],
-        terminationGracePeriodSeconds: 0, // otherwise the machine would have to confirm that they have ended
+        terminationGracePeriodSeconds: 0, // otherwise deletion would wait for a kubelet's confirmation
       },
     },
   },
@@ -45,7 +45,7 @@ const DEPLOYMENT = {
 /** Our example manifest for running raftline on Kubernetes. */
 const RAFTLINE_MANIFEST = fileURLToPath(new URL('../../../examples/deploy/kubernetes.yaml', import.meta.url));
 
-/** Events have a lease, so this one expires. */
+/** Kubernetes stores events with a lease, so this event expires. */
 const EVENT = {
   apiVersion: 'v1',
   kind: 'Event',
@@ -170,7 +170,7 @@ async function startControlPlane(binDir: string, endpoints: readonly string[], d
     daemon('kube-controller-manager', controllers, [`--kubeconfig=${config}`]),
     daemon('kube-scheduler', scheduler, [`--kubeconfig=${config}`]),
   ];
-  /** Runs a command of kubectl, and resolves with the lines that it prints, also those of an error. */
+  /** Runs kubectl, and resolves with its output lines, including error output. */
   const kubectl = (...args: string[]) => {
     const command = ['-c', '"$0" "$@" 2>&1', join(binDir, 'kubectl'), `--kubeconfig=${config}`, ...args];
     return runForLines('/bin/sh', command, { timeout: KUBECTL_TIMEOUT_MS, mayFail: true });

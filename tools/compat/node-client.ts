@@ -4,8 +4,8 @@ import { type CompatCase, MissingDependencyError, runForLines } from './compat-c
 import type { Certificate } from './servers.ts';
 
 /**
- * Elections depend on the order of events most, so their tests run this many times at raftline. On a busy machine, one may
- * fail at etcd, too.
+ * The election tests are the most timing-sensitive, so they run this many times against raftline. On a busy machine, they can
+ * also fail against etcd.
  */
 const ELECTION_TEST_RUNS = 20;
 const SUITE_TIMEOUT_MS = 600_000;
@@ -63,7 +63,7 @@ export const etcd3: CompatCase = {
   },
 };
 
-/** Copies the built tests, so that they find the certificates of this server where they look for their own. */
+/** Copies the built tests, and puts this server's certificates where the tests expect them. */
 function copyTests(checkout: string, directory: string, { cert, key, authority }: Certificate): void {
   for (const path of ['lib', 'proto', 'package.json', '.mocharc.js'])
     cpSync(join(checkout, path), join(directory, path), { recursive: true });

@@ -130,7 +130,7 @@ export const patroni: CompatCase = {
           result.push(`patronictl history: ${changes.map(change => change['New Leader']).join(', ')}`);
           return result;
         } finally {
-          // The replica first, so that no node becomes the leader once more.
+          // Stop the replica first, to avoid another failover.
           for (const { daemon } of [second, first]) await daemon.stop();
         }
       },
@@ -196,7 +196,7 @@ function installPatroni(): string {
   const binDir = join(home, 'bin');
   if (existsSync(join(binDir, 'patroni'))) return binDir;
   console.error('installing Patroni with pip, once: this can take a minute');
-  // The Python of the system, since another user has to run it.
+  // Prefer the system's Python, since another user must be able to run it.
   const python = existsSync('/usr/bin/python3') ? '/usr/bin/python3' : 'python3';
   for (const [command, args] of [
     [python, ['-m', 'venv', home]],
@@ -211,7 +211,7 @@ function installPatroni(): string {
   return binDir;
 }
 
-/** PostgreSQL refuses to run as root. Then this is the user to run it; otherwise undefined. */
+/** The user to run PostgreSQL as, since it refuses to run as root. Undefined if this process is not root. */
 function unprivilegedUser(): { readonly uid: number; readonly gid: number } | undefined {
   if (process.getuid?.() !== 0) return undefined;
   for (const name of ['postgres', 'nobody']) {

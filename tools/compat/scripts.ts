@@ -47,10 +47,10 @@ function normalizeLine(line: string): string {
       .replace(/"\d+\.\d+\.\d+"/g, '"VERSION"')
       .replace(/(\w+:\/\/)?127\.0\.0\.1:\d+/g, 'ADDRESS')
       .replace(/\b([0-9a-f]{12,16}|\d{15,20})\b/g, 'ID')
-      // At raftline, the id of a lease is a small number.
+      // raftline's lease ids are small numbers.
       .replace(/^(\/lock\/|\/leader\/)[0-9a-f]+$|("(?:ID|lease)":")\d+/g, '$1$2ID')
       .replace(/(raft_term":"?|RaftTerm" : |AuthRevision: |took = )[\w.]+/g, '$1N')
-      // The headers inside of a transaction have only a revision at etcd, and all fields at raftline.
+      // Headers nested in a transaction have only a revision in etcd, but all fields in raftline.
       .replace(
         /(?<="response_\w+":\{"header":\{)"cluster_id":"ID","member_id":"ID",(.*?),"raft_term":"N"/g,
         '$1',

@@ -19,11 +19,11 @@ export interface ServerRequirements {
 /** An etcd or raftline cluster that serves etcd clients. */
 export interface Server {
   readonly name: 'etcd' | 'raftline';
-  /** The addresses for these clients, such as `127.0.0.1:2379`; one for each node. */
+  /** The etcd client address of each node, such as `127.0.0.1:2379`. */
   readonly endpoints: readonly string[];
-  /** With TLS: the certificate of the server with its key, and of the authority. */
+  /** With TLS: the server's certificate and key, and the CA certificate. */
   readonly certificate?: Certificate;
-  /** Writes a key. At raftline, this is the line that a person sends with `nc`. */
+  /** Writes a key. For raftline, this uses the line protocol instead of the etcd port. */
   set(key: string, value: string): Promise<void>;
   /** Kills the leader with SIGKILL. Resolves with a function that restarts it. */
   killLeader(): Promise<() => Promise<void>>;

@@ -8,7 +8,7 @@ import { type CompatCase, findPrograms } from './compat-case.ts';
 /** Milliseconds that Vault has to start, and to take over from an instance that was killed. */
 const TIMEOUT_MS = 60_000;
 
-/** Two instances of Vault keep their encrypted secrets in the server, and one of them is active. */
+/** Two Vault instances, one active and one standby, use the server as their storage backend. */
 export const vault: CompatCase = {
   name: 'vault',
   description: 'two instances of HashiCorp Vault: secrets, and an active instance that is killed',
@@ -48,7 +48,7 @@ export const vault: CompatCase = {
           for (const vaultInstance of instances) {
             vaultInstance.token = token;
             await vaultInstance.request('PUT', 'sys/unseal', { key: keys[0] });
-            // The first one becomes active before the second one is there.
+            // Let the first instance become active before the second starts.
             await vaultInstance.waitUntilOk('sys/leader');
             await until('it knows the active one', async () => (await first.isActive()) === true, TIMEOUT_MS);
           }

@@ -8,9 +8,9 @@ import { DELETED, replacementsFor } from './operators.ts';
 const SWITCHES_URL = new URL('switches.js', import.meta.url).href;
 
 export interface Mutant {
-  /** The number that activates it. */
+  /** The id that activates this mutant. */
   readonly id: number;
-  /** The function and the change. It is unique in its file, and does not depend on line numbers. */
+  /** Describes the function and the mutation. The name is unique in its file, and does not depend on line numbers. */
   readonly name: string;
   /** The position in the compiled file, counted from 0. */
   readonly line: number;
@@ -77,7 +77,7 @@ export function instrument(source: string, firstId: number): Instrumented {
   return { code: imports + rewrite(program, program, [], false), mutants };
 }
 
-/** Whether the code inside a node runs later than the loading of the module. */
+/** Whether the code inside an AST node runs after the module has loaded. */
 function defers(node: AnyNode): boolean {
   return node.type.includes('Function') || (node.type === 'PropertyDefinition' && !node.static);
 }
@@ -89,7 +89,7 @@ function nameOf(node: AnyNode, isDeferred: boolean, source: string): string | un
   return name ? source.slice(name.start, name.end) : undefined;
 }
 
-/** The children in source order. Of two that start together, the longer one comes first. */
+/** The child nodes in source order. If two start at the same position, the longer comes first. */
 function childrenOf(node: AnyNode): AnyNode[] {
   return Object.values(node)
     .flat()

@@ -1,5 +1,5 @@
 /**
- * What instrumented code calls. It selects the active mutant, records coverage, and stops endless loops by counting steps
+ * The runtime that instrumented code calls. It selects the active mutant, records coverage, and stops endless loops by counting steps
  * instead of time, so that a slow machine never kills a mutant.
  */
 
@@ -10,7 +10,7 @@ let steps = 0;
 let maxSteps = Number.POSITIVE_INFINITY;
 let reached: Set<number> | undefined;
 
-/** One step: the code reaches the place of `count` mutants. Returns whether one of them is active. */
+/** Counts one step at a site that has `count` mutants. Returns whether one of them is active. */
 export function reach(first: number, count: number): boolean {
   steps += 1;
   if (steps > maxSteps) throw new Error(`the test took more than ${maxSteps} steps`);

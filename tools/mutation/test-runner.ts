@@ -5,10 +5,10 @@ import type { Profile, Setup, Trial, TrialResult } from './worker.ts';
 
 /** A mutant runs its shortest tests, up to this many steps in total. Longer ones might kill it, so the score is a lower bound. */
 const MAX_STEPS_PER_MUTANT = 8_000_000;
-/** A mutant is endless if a test takes this many times its usual steps, and `MIN_STEP_LIMIT` more. */
+/** A mutant counts as an endless loop if a test takes this many times its usual steps, plus `MIN_STEP_LIMIT`. */
 const STEP_LIMIT_FACTOR = 20;
 const MIN_STEP_LIMIT = 500_000;
-/** For loops that take no steps, or ever slower ones. It is CPU time, which does not grow with the load of the machine. */
+/** A backstop for loops that the step limit misses. It counts CPU time, which does not grow with the machine's load. */
 const MAX_TRIAL_CPU_MICROS = 120_000_000;
 const CPU_CHECK_INTERVAL_MS = 1_000;
 const MAX_HEAP_MB = 2_048;
@@ -63,7 +63,7 @@ export class TestRunner {
     await worker?.terminate();
   }
 
-  /** The choice depends only on steps, so it is the same on every machine. The order is by CPU time, cheapest first. */
+  /** Selects tests by step count, so the selection is the same on every machine, and orders them by CPU time, cheapest first. */
   #testsFor(mutant: number): Profile[] {
     const tests: Profile[] = [];
     let steps = 0;
@@ -75,7 +75,7 @@ export class TestRunner {
     return tests.sort((a, b) => a.cpuMicros - b.cpuMicros);
   }
 
-  /** Moves the test that killed the previous mutant forward, behind the cheapest tests of the same total cost. */
+  /** Moves the test that killed the previous mutant forward. Only cheap tests that together cost no more than it run first. */
   #inOrder(tests: readonly Profile[]): readonly Profile[] {
     const lastKiller = this.#lastKiller;
     if (lastKiller === undefined || !tests.includes(lastKiller)) return tests;

@@ -13,7 +13,7 @@ export interface Setup {
   readonly maxTestSteps: number;
 }
 
-/** What a test does without a mutant. */
+/** A test's coverage and cost without a mutant. */
 export interface Profile {
   readonly index: number;
   readonly title: string;

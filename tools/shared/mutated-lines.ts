@@ -23,7 +23,7 @@ export function mutatedLine(random: Random): Buffer {
   let codePoints = Array.from(random.pick(VALID_LINES));
   for (let times = 1 + random.below(3); times > 0; times -= 1) codePoints = applyMutation(codePoints, random);
   const bytes = Buffer.from(`${codePoints.join('').replaceAll('\n', '')}\n`);
-  // Most lines stay UTF-8, or the connection would be closed before anything else is looked at.
+  // Most lines stay valid UTF-8, because invalid UTF-8 closes the connection before the line is parsed.
   if (random.chance(0.01)) bytes[random.below(bytes.length - 1)] = 128 + random.below(128);
   return bytes;
 }

@@ -51,7 +51,7 @@ type response struct {
 	Error string      `json:"error,omitempty"`
 }
 
-// clients has one client for each server, as a program would have it.
+// clients has one client per server, as a real application would.
 var clients = map[string]*clientv3.Client{}
 
 func clientOf(address string) (*clientv3.Client, error) {

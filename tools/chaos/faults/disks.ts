@@ -39,7 +39,7 @@ export const diskFaults = {
   'full-disk': {
     leavesMajority: true,
     description: 'the disk of one node is full',
-    // If a small disk could be mounted, the first node has it.
+    // The small disk, if it could be mounted, belongs to the first node.
     draw: (rng, ids) => ({ on: [rng.chance(0.5) ? LEADER : (ids[0] ?? '')] }),
     begin: onOneNode(async (world, id) => {
       const freeSpace = await world.disks.fill(id);

@@ -13,8 +13,8 @@ export interface Fault {
   /** A majority of the nodes still works during this fault, so service must be back before the fault ends. */
   readonly leavesMajority?: boolean;
   /**
-   * What `status` and the log must say about this fault. A fault that has it happens alone, and lasts until that was
-   * checked.
+   * The pattern that `status` and the log must match during this fault. A fault with a `cause` runs alone, and lasts until
+   * the reports have been checked.
    */
   readonly cause?: RegExp;
   /** The minimum stage and cluster size for this fault. */
@@ -22,7 +22,7 @@ export interface Fault {
   readonly nodes?: number;
 }
 
-/** A fault of the one node that its plan names. It is skipped if that node is down, or reserved by another fault. */
+/** A fault that affects the single node named in its plan. It is skipped if that node is down, or reserved by another fault. */
 export function onOneNode(
   inject: (world: World, id: string, plan: FaultPlan) => ReturnType<Fault['begin']>,
 ): Fault['begin'] {
@@ -32,7 +32,7 @@ export function onOneNode(
   };
 }
 
-/** Runs a fault in the background. Healing asks it to end, and waits until it has. */
+/** Runs a fault in the background. The returned heal function signals it to stop, and waits until it has stopped. */
 export function inBackground(run: (isHealed: () => boolean) => Promise<void>): Heal {
   let isHealed = false;
   const running = run(() => isHealed);
@@ -42,7 +42,7 @@ export function inBackground(run: (isHealed: () => boolean) => Promise<void>): H
   };
 }
 
-/** The leader, half of the time, or any node. */
+/** Picks the leader half of the time, and otherwise a random node. */
 export function pickOneNode(rng: Random, ids: readonly string[]): FaultPlan {
   return { on: [rng.chance(0.5) ? LEADER : rng.pick(ids)] };
 }
@@ -58,7 +58,7 @@ export function linksBetween(ids: readonly string[]): DirectedLink[] {
   return ids.flatMap(from => ids.filter(to => to !== from).map((to): DirectedLink => [from, to]));
 }
 
-/** A random choice of at least one. */
+/** A random non-empty subset. */
 export function randomSubset<T>(rng: Random, items: readonly T[], probability: number): T[] {
   const chosen = items.filter(() => rng.chance(probability));
   return chosen.length > 0 ? chosen : [rng.pick(items)];

@@ -23,7 +23,7 @@ export const fileFaults = {
       await world.node(id).kill();
       const rng = new Random(amount);
       const path = lastSegment(world.disks.pathOf(id));
-      // The record must be longer than the shortest one. Otherwise an incomplete record before it could become complete.
+      // Use a record above the minimum length, or its bytes could complete an earlier torn record.
       const record = encodeRecord([1, 1, { op: 'set', key: '/torn', value: 'x'.repeat(rng.below(200)) }]);
       const endsWithWholeRecord =
         readFileSync(path, 'utf8').endsWith('\n') || readFileSync(path).length === 0;
@@ -83,7 +83,7 @@ export const fileFaults = {
         flipRandomBit(bytes, new Random(amount));
         writeFileSync(path, bytes);
         await world.checkReportsCorruptSnapshot(id, path);
-        // If the older snapshot was corrupt before, the node cannot start without this one.
+        // If the older snapshot is already corrupt, the node cannot start without the newer snapshot.
         if (world.node(id).state === 'running') {
           rmSync(intactCopy);
           world.release(id);

@@ -3,7 +3,7 @@ import { type Fault, linksBetween, onOneNode, pickAllNodes, pickOneNode } from '
 import { networkFaults } from './network.ts';
 import { LEADER } from './plan.ts';
 
-/** Reserves those of these nodes that do not lead. */
+/** Reserves the given nodes, except for the leader. */
 function reserveFollowers(world: World, ids: readonly string[]): string[] {
   const leaders = world.reserve([LEADER]);
   const followers = world.reserve(ids);

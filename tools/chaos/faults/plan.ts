@@ -10,7 +10,7 @@ export interface FaultPlan {
   readonly links?: readonly DirectedLink[];
   /** When the fault starts, this node and the leader are swapped in `links`, so that the fault hits the leader. */
   readonly swapLeaderWith?: string;
-  /** Milliseconds, or the seed for what is decided when the fault begins. */
+  /** A duration in milliseconds, or a seed for the random choices made when the fault starts. */
   readonly amount?: number;
 }
 

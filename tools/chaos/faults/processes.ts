@@ -6,7 +6,7 @@ import type { World } from '../world.ts';
 import { type Fault, inBackground, onOneNode, pickAllNodes, pickOneNode, randomSeed } from './fault.ts';
 import { type FaultPlan, LEADER } from './plan.ts';
 
-/** Characters of a large value, how many such values are written while a node is down, and milliseconds between two. */
+/** The length of a large value, how many are written while a node is down, and the interval between those writes. */
 const LARGE_VALUE_CHARS = 100_000;
 const MISSED_WRITES = 100;
 const WRITE_INTERVAL_MS = 25;
@@ -145,7 +145,7 @@ export const processFaults = {
         await missed;
         const stopWriting = inBackground(isHealed => writeLargeValues(world, isHealed));
         await world.restartNodes([id]);
-        // Another fault may prevent this. The checks at the end show whether the node caught up at last.
+        // Another fault may keep the node from catching up. The final checks verify that it eventually does.
         await poll(async () => {
           const [ownStatus, ...others] = await Promise.all(
             [id, ...world.ids].map(nodeId => world.request(nodeId, { op: 'status' })),

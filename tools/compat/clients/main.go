@@ -1,5 +1,5 @@
-// Command compat-clients does with etcd's own Go client what programs do with it, and prints what it saw. A line never
-// contains what differs between two servers, such as ids and absolute revisions. So the output of two servers can be
+// Command compat-clients runs typical application code with etcd's Go client, and prints the results. The output omits
+// server-specific values, such as ids and absolute revisions, so the output of two servers can be
 // compared line by line.
 //
 // It is run as: compat-clients recipes ENDPOINT, or: compat-clients writer ENDPOINT…
@@ -29,7 +29,7 @@ import (
 // partTimeout only matters if a request hangs.
 const partTimeout = 30 * time.Second
 
-// part is one subject, such as mutexes. It works on keys of its own.
+// part tests one feature, such as mutexes, on its own keys.
 type part struct {
 	name string
 	run  func(context.Context, *clientv3.Client) error
@@ -83,7 +83,7 @@ func main() {
 
 func say(format string, words ...any) { fmt.Printf(format+"\n", words...) }
 
-// show describes keys, with their revisions after `base`.
+// show formats keys, with their revisions relative to `base`.
 func show(kvs []*mvccpb.KeyValue, base int64) string {
 	texts := make([]string, len(kvs))
 	for at, kv := range kvs {
@@ -101,7 +101,7 @@ func show(kvs []*mvccpb.KeyValue, base int64) string {
 	return "[" + strings.Join(texts, "; ") + "]"
 }
 
-// now is the revision of the store.
+// now returns the current store revision.
 func now(ctx context.Context, client *clientv3.Client) (int64, error) {
 	reply, err := client.Get(ctx, "/none")
 	if err != nil {
@@ -148,7 +148,7 @@ func keys(ctx context.Context, client *clientv3.Client) error {
 	}
 	got, err := client.Get(ctx, "/keys/a", clientv3.WithSerializable())
 	say("put at +%d, now %s", put.Header.Revision-base, show(got.Kvs, base))
-	// Keys need no slash, and keep each character.
+	// Keys need no leading slash, and are stored verbatim.
 	for _, key := range []string{"plain", "//", "/keys/", "/keys//b", "ü key", "a\x00b"} {
 		if _, err := client.Put(ctx, key, key); err != nil {
 			say("put %q: %v", key, err)
@@ -315,7 +315,7 @@ func history(ctx context.Context, client *clientv3.Client) error {
 	say("compacted in the future: %v", err)
 	lost := <-client.Watch(ctx, "/h/a", clientv3.WithRev(base+1))
 	say("a watch from a compacted revision: %v", lost.Err())
-	// The server says from where on it still has all events. They can come in one message or in several.
+	// The server reports its compact revision. The events may arrive in one message or in several.
 	for seen := range client.Watch(ctx, "/h/a", clientv3.WithRev(lost.CompactRevision)) {
 		if err := seen.Err(); err != nil {
 			return err
@@ -392,7 +392,7 @@ func leases(ctx context.Context, client *clientv3.Client) error {
 		isListed = isListed || lease.ID == granted.ID
 	}
 	say("is in the list: %t", isListed)
-	// The put without a lease takes the key from it.
+	// A put without a lease detaches the key from its lease.
 	if _, err := client.Put(ctx, "/l/b", "free"); err != nil {
 		return err
 	}
@@ -405,7 +405,7 @@ func leases(ctx context.Context, client *clientv3.Client) error {
 	}
 	say("after the revoke: %d key, %s", got.Count, got.Kvs[0].Key)
 
-	// A lease that nobody keeps alive ends with its keys.
+	// A lease that is not kept alive expires, and its keys are deleted.
 	short, err := client.Grant(ctx, 1)
 	if err != nil {
 		return err
@@ -493,7 +493,7 @@ func mutex(ctx context.Context, client *clientv3.Client) error {
 		return err
 	}
 	say("the second locks after the first: %v", <-locked)
-	// The end of a session unlocks.
+	// Closing a session releases its lock.
 	go func() { locked <- one.Lock(ctx) }()
 	if err := second.Close(); err != nil {
 		return err
@@ -585,7 +585,7 @@ func election(ctx context.Context, client *clientv3.Client) error {
 	return elections[1].Resign(ctx)
 }
 
-// stm moves amounts between accounts at the same time. Their sum must stay.
+// stm runs concurrent transfers between accounts. The total must stay constant.
 func stm(ctx context.Context, client *clientv3.Client) error {
 	for name, level := range map[string]concurrency.Isolation{
 		"serializable snapshot": concurrency.SerializableSnapshot,

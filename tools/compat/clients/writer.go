@@ -12,7 +12,7 @@ import (
 	"go.etcd.io/etcd/client/v3"
 )
 
-// writers is how many callers write at the same time, each to keys of its own.
+// writers is the number of concurrent writers, each with its own keys.
 const writers = 8
 
 // write puts numbers until standard input ends, while a watch follows them. For each line of standard input, it prints the
