@@ -30,7 +30,7 @@ export class DurableLog {
   #logVersion = 0;
   #snapshots: SimDirectory | undefined;
   #snapshotsVersion = 0;
-  /** The last entry in the newest snapshot; 0 without one. */
+  /** The last index that the newest snapshot covers; 0 without a snapshot. */
   snapshot = 0;
   #vote: FileCursor | undefined;
   /** The highest index that was ever durable. */

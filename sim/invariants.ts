@@ -246,7 +246,7 @@ export class Invariants {
   #checkCompleteness(id: string, term: number, terms: readonly number[]): void {
     for (let index = 1; index <= this.#ledger.lastIndex; index += 1) {
       const committed = this.#ledger.entryAt(index);
-      // A late vote may elect a leader of an old term. It need not have what later terms committed.
+      // A delayed vote may elect a leader for an old term. That leader need not have entries committed in later terms.
       if (committed === undefined || committed.committedInTerm >= term) continue;
       if (terms[index - 1] === committed.term) continue;
       violated('Leader Completeness (Figure 3)', `${id} leads term ${term} without committed entry ${index}`);

@@ -19,7 +19,7 @@ export class NetworkPath {
   readonly #timeline: Timeline;
   readonly #rng: Rng;
   isCut = false;
-  /** The messages that wait while the network is cut, if they are not lost. */
+  /** The messages that are buffered while the path is cut. */
   #held: (() => void)[] | undefined;
   #lastArrival = 0;
   /** The arrival time of the last reliable message. Reliable messages arrive once and in order, as over TCP. */

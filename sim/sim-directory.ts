@@ -7,7 +7,7 @@ type DirectoryChange = ReadonlyMap<string, SimFile | SimDirectory | undefined>;
 /** A directory of a simulated disk: its current entries, and those that would survive a power loss. */
 export class SimDirectory {
   readonly names = new Map<string, SimFile | SimDirectory>();
-  /** The durable names, in order. */
+  /** The directory entries that survive a power loss, in order. */
   readonly durable = new Map<string, SimFile | SimDirectory>();
   /** The changes since the last sync, in order. */
   #unsynced: DirectoryChange[] = [];

@@ -10,7 +10,7 @@ export class SimFile {
   size = 0;
   /** The number of durable bytes at the beginning of the file. */
   synced = 0;
-  /** The old content of the disk where the file was truncated or overwritten since the last sync. */
+  /** The previous durable content, kept if the file was truncated or overwritten since the last sync. */
   #oldDurableBytes: Buffer | undefined;
   readonly #pendingSyncs = new Set<PendingSync>();
 

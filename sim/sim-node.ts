@@ -154,7 +154,7 @@ export class SimNode implements LinkEnd {
     if (from >= firstCachedIndex) return log.range(from, to);
     const lastStored = Math.min(to, firstCachedIndex - 1);
     const stored = this.process.storage.read(from, lastStored, Number.POSITIVE_INFINITY);
-    // The storage returns entries that wait for their write one at a time.
+    // The storage returns entries that are not written yet one at a time, so recurse for the rest.
     return [...stored, ...this.entries(from + stored.length, to)];
   }
 

@@ -87,7 +87,7 @@ export class NodeProcess implements LabNode {
     return this.#exit;
   }
 
-  /** The last lines of its standard error. */
+  /** The last lines of the node's standard error. */
   get stderr(): readonly string[] {
     return this.#stderr;
   }
