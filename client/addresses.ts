@@ -13,10 +13,10 @@ import { type ClientTls, resolveTls } from './tls.ts';
 /** A trailing `s` selects TLS. */
 const SCHEME_PATTERN = /^\s*(raftline|grpc)(s?):\/\//i;
 
-/** Spaces too, because PowerShell turns commas into spaces before they reach a script that npm installed. */
+/** Includes spaces, because PowerShell turns commas into spaces when it calls a script installed by npm. */
 export const ADDRESS_SEPARATORS = /[\s,]+/;
 
-/** Nodes, and whether the client speaks gRPC or lines to them. */
+/** The node addresses, and the protocol to use: gRPC or the line protocol. */
 export interface Targets {
   readonly addresses: readonly Address[];
   readonly isGrpc: boolean;
@@ -33,8 +33,8 @@ export interface Credentials {
 }
 
 /**
- * Parses addresses. With `grpc://` the client speaks gRPC, otherwise lines. With `grpcs://` or `raftlines://` it uses
- * TLS. An address can name the user, as in `raftline://app@host:7001`. The options take precedence.
+ * Parses addresses. The scheme `grpc://` selects gRPC instead of the line protocol, and `grpcs://` or `raftlines://`
+ * enables TLS. An address can name the user, as in `raftline://app@host:7001`. The options take precedence.
  */
 export function parseTargets(input: string | readonly string[], credentials: Credentials = {}): Targets {
   // A JavaScript caller may pass an unset environment variable.
@@ -102,7 +102,7 @@ function toDialTarget(address: Address, configured = address): DialTarget {
 }
 
 export interface AddressListOptions {
-  /** Looks up names; by default the system does. */
+  /** Resolves host names. Default: the system's resolver. */
   readonly find?: Lookup | undefined;
   /** Uses the addresses in random order. */
   readonly shuffle?: boolean;
@@ -117,7 +117,7 @@ export class AddressList {
   readonly #shuffle: boolean;
   readonly #lookup: Lookup | undefined;
   readonly #hasHostNames: boolean;
-  /** The addresses of names may have changed since they were looked up. */
+  /** Whether host names must be resolved again, since their addresses may have changed. */
   #needsLookup: boolean;
   #targets: readonly DialTarget[];
   #currentIndex = 0;
@@ -149,7 +149,7 @@ export class AddressList {
   async #resolveAll(): Promise<void> {
     const resolved = await Promise.all(this.#configured.map(configured => this.#resolveTargets(configured)));
     const targets = new Map(resolved.flat().map(target => [target.name, target]));
-    // Known addresses keep their order, so that the rotation reaches each. A name server may change the order each time.
+    // Known addresses keep their order, so that the rotation reaches all of them even if DNS reorders its records.
     const retained = this.#targets.filter(({ name }) => targets.has(name));
     for (const { name } of retained) targets.delete(name);
     const next = this.#targets[this.#currentIndex]?.name;
@@ -208,8 +208,8 @@ export class AddressList {
   }
 
   /**
-   * How long a connection may be silent before another one is opened, as a multiple of the limit in the first round. It
-   * grows, so that a node that hangs does not collect connections.
+   * The silence timeout, after which another connection is opened, as a multiple of its value in the first round. It
+   * grows, so that connections to a hung node do not pile up.
    */
   get silenceTimeoutFactor(): number {
     return this.#timeoutFactor(this.#silentConnections);
@@ -225,7 +225,7 @@ export class AddressList {
     this.#leaderHint = undefined;
   }
 
-  /** Dials the leader that a node named next. */
+  /** Makes the address from a leader hint the next one to dial. */
   preferLeader(text: string): void {
     let address: Address;
     try {
@@ -292,7 +292,7 @@ function shuffled<T>(items: readonly T[]): T[] {
   return result;
 }
 
-/** The addresses of a name in random order, but first all of the IP family that the system prefers. */
+/** Shuffles resolved addresses, but keeps those of the system's preferred IP family first. */
 function shuffleWithinIpFamilies(addresses: readonly Address[]): Address[] {
   const families = [...new Set(addresses.map(({ host }) => isIP(host)))];
   return families.flatMap(family => shuffled(addresses.filter(({ host }) => isIP(host) === family)));
@@ -300,7 +300,7 @@ function shuffleWithinIpFamilies(addresses: readonly Address[]): Address[] {
 
 const LOOKUP_TIMEOUT_MS = 1_000;
 
-/** Finds every address that a name has, of either family. */
+/** Resolves a host name to all of its IPv4 and IPv6 addresses. */
 export type Lookup = (name: string) => Promise<readonly string[]>;
 
 const systemLookup: Lookup = async name => {
@@ -309,8 +309,8 @@ const systemLookup: Lookup = async name => {
 };
 
 /**
- * The addresses to dial for an address. A name may have several: those of all nodes, as with a headless service in
- * Kubernetes, or one of each IP family. A name with a single address stays as it is. Empty when the lookup fails.
+ * Resolves an address to the addresses to dial. A host name may have one per node (as with a headless service in
+ * Kubernetes) or one per IP family. A name with a single address is kept unresolved. Empty if the lookup fails.
  */
 export async function resolveAddress(
   address: Address,
@@ -325,6 +325,6 @@ export async function resolveAddress(
   const resolved = await Promise.race([find(host).catch(() => []), timedOut]);
   clearTimeout(timer);
   const hosts = [...new Set(resolved)];
-  // The name of a single address is kept, since it reads better in messages.
+  // Keep the host name if it has only one address, since the name reads better in messages.
   return hosts.length === 1 && find === systemLookup ? [address] : hosts.map(ip => ({ host: ip, port }));
 }

@@ -93,7 +93,7 @@ export async function* streamBackup(
         continue;
       }
       if (message.ok === true) return message as unknown as BackupReply;
-      // A failed login is the real cause.
+      // If the login failed, report that as the cause.
       const { error } = message;
       const reason = error?.code === 'UNAUTHENTICATED' ? (loginError ?? error) : error;
       if (reason !== undefined) throw replyError(reason, 'backup', name, line);
@@ -117,7 +117,7 @@ function destroyWhenSilent(socket: Socket): void {
     silentChecks = 0;
   });
   const checkTimer = setInterval(() => {
-    // Before it is open it has a time limit of its own, and while it is paused the caller is the slow one.
+    // Connecting has its own timeout, and a paused socket is silent only because the caller reads slowly.
     if (socket.connecting || socket.isPaused()) return;
     silentChecks += 1;
     if (silentChecks > MAX_SILENT_CHECKS) socket.destroy(new Error('backup stream timed out'));

@@ -12,7 +12,7 @@ const MAX_ENVELOPE_BYTES = 128;
 /** The properties of an operation that decide how it may be sent. */
 interface OpTraits {
   readonly quotedName: string;
-  /** Whether it is idempotent. */
+  /** Whether the operation is idempotent. */
   readonly isSafe: boolean;
   /** Whether it can carry a session sequence number, so that the cluster deduplicates it. */
   readonly isNumberable: boolean;
@@ -66,7 +66,7 @@ export interface SessionStamp {
 export interface CallRequest {
   readonly op: string;
   readonly fields: Fields;
-  /** Milliseconds. */
+  /** The timeout in milliseconds. */
   readonly timeout: number;
   /** A longer timeout that applies once the request is sent. Until then, an unresponsive node is detected as usual. */
   readonly sentTimeout?: number | undefined;
@@ -84,9 +84,9 @@ export class Call {
   readonly needsSessionStamp: boolean;
   /** The caller manages its own session, and has set `session` and `seq`. */
   readonly #hasCallerSession: boolean;
-  /** On the clock of `performance.now`. */
+  /** A `performance.now()` timestamp. */
   deadline: number;
-  /** Milliseconds. */
+  /** The timeout in milliseconds. */
   timeout: number;
   readonly #sentTimeout: number | undefined;
   readonly fields: Fields;
@@ -147,8 +147,8 @@ export class Call {
   }
 
   /**
-   * Whether it contains revisions, a lease or a session of its cluster. These mean something else to another cluster,
-   * so it must not be sent there.
+   * Whether the request refers to revisions, a lease or a session. These are valid only in the cluster that issued
+   * them, so the request must not be sent to another cluster.
    */
   get isClusterBound(): boolean {
     return this.#traits.isBound || this.sessionStamp !== undefined || this.#hasCallerSession;
@@ -163,7 +163,7 @@ export class Call {
     this.#onSettled = callback;
   }
 
-  /** The line for the next attempt, with the time that is left. */
+  /** Encodes the request line for the next attempt, with the remaining time as its timeout. */
   encodeAttempt(id: number, now: number): string {
     this.id = id;
     this.attempts += 1;
@@ -172,7 +172,7 @@ export class Call {
       this.timeout = this.#sentTimeout;
       this.deadline = now + this.timeout;
     }
-    // Rounding can leave a fraction more than the timeout.
+    // Clamp the remaining time, because rounding can make it slightly exceed the timeout.
     const remainingMs = Math.max(1, Math.min(this.timeout, Math.ceil(this.deadline - now)));
     const { sessionStamp } = this;
     const ackField = sessionStamp?.answered === undefined ? '' : `,"answered":${sessionStamp.answered}`;

@@ -12,7 +12,7 @@ import {
 import type { Dial, Link, Reply } from './link.ts';
 import { warn } from './recipes/context.ts';
 
-/** Why a connection must be left: the cluster used so far still works at `otherAddress`, or two clusters do. */
+/** Why to abandon a connection: the original cluster still runs at `otherAddress`, or two clusters accept writes. */
 export interface ClusterConflict {
   readonly kind: 'return' | 'reject';
   readonly otherAddress: string;
@@ -25,9 +25,9 @@ interface HeldReply {
   readonly line: string;
 }
 
-/** Before the client adopts the cluster of its current connection, checks that no other address leads to a second one. */
+/** Before the client adopts the connected node's cluster, checks that no other address leads to a different cluster. */
 export class ClusterCheck {
-  /** Replies to reads that came before the check was done. */
+  /** Read replies that are held back until the check completes. */
   readonly heldReplies: HeldReply[] = [];
   readonly #addresses: AddressList;
   readonly #dial: Dial;
@@ -44,7 +44,7 @@ export class ClusterCheck {
     return this.#survey !== undefined;
   }
 
-  /** Whether the current connection may lead to one of two clusters. */
+  /** Whether the current connection has yet to pass the check. */
   get isPending(): boolean {
     return this.#survey !== undefined || (!this.#hasPassed && !this.#addresses.hasSingleAddress);
   }
@@ -67,8 +67,8 @@ export class ClusterCheck {
       pass();
       return;
     }
-    // A silent address must not use up a short timeout. But the time that a call has left does not count: after an
-    // outage one is always about to expire, and the survey would end before any address could reply.
+    // An unresponsive address must not use up a short timeout. The limit is based on full timeouts, not remaining time:
+    // after an outage some call is always about to expire, which would end the survey before any reply.
     const calls = [...queued, ...link.inFlight.values()];
     const timeoutMs = calls.reduce((min, { timeout }) => Math.min(min, timeout / 2), SURVEY_TIMEOUT_MS);
     this.#survey = new ClusterSurvey(others, this.#dial, Math.ceil(timeoutMs), sightings => {
@@ -90,7 +90,7 @@ export class ClusterCheck {
     return isSameCluster(known, own) ? [] : this.#addresses.except([link.name]);
   }
 
-  /** The check will not finish. Returns the reads whose replies waited for it, which must be sent again. */
+  /** Cancels the check. Returns the reads whose replies were held back, which must be resent. */
   cancel(): Call[] {
     this.#survey?.cancel();
     this.#survey = undefined;

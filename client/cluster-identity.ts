@@ -3,7 +3,7 @@ import { FEATURE_LEVEL } from '../src/wire/feature-levels.ts';
 import type { Success } from '../src/wire/reply.ts';
 import type { ClientError } from './errors.ts';
 
-/** From this stage on every cluster has an `origin`. A node without one does not know it yet. */
+/** From this stage on, every cluster has an `origin`, so a node that reports none has not learned it yet. */
 export const FIRST_STAGE_WITH_ORIGIN = 8;
 
 /** The cluster that a node belongs to, from its reply to `status`. */
@@ -74,7 +74,7 @@ export class ClusterIdentity {
     return isSame;
   }
 
-  /** Aborts the signal with a reason, and makes a new one. */
+  /** Aborts the `clusterReplaced` signal with `reason`, and creates a fresh signal. */
   markReplaced(reason: ClientError): void {
     const previousController = this.#clusterReplaced;
     this.#clusterReplaced = newReplacementController();

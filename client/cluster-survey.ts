@@ -22,8 +22,8 @@ export function sightingOf(address: string, status: Reply): Sighting | undefined
 }
 
 /**
- * The addresses at which another cluster may respond, given the status of one node. The node vouches for its members
- * unless it has a notice, which it does if one of them rejects it. So a client of one healthy cluster opens no extra
+ * The addresses that may lead to another cluster, given one node's status. Its fellow members are excluded unless the
+ * status has a `notice`, as it does when a member rejects the node. A client of a healthy cluster thus opens no extra
  * connection.
  */
 export function unvouchedAddresses(
@@ -46,7 +46,7 @@ export type Verdict =
   | { readonly kind: 'warn'; readonly other: Sighting }
   /** The cluster that the client has used so far still works at another address. */
   | { readonly kind: 'return'; readonly other: Sighting }
-  /** Two clusters accept writes, and nothing says which one is meant. */
+  /** Two clusters accept writes, and the client cannot tell which is the intended one. */
   | { readonly kind: 'reject'; readonly other: Sighting };
 
 /** `knownCluster`: the cluster that the client has used so far. */

@@ -62,7 +62,7 @@ export async function rethrowWithCallerStack(error: Error, callSite?: Error): Pr
   throw error;
 }
 
-/** The same error, with the stack of the function that is about to throw it. */
+/** Replaces the error's stack with that of the function that is about to throw it. */
 export function withCurrentStack(error: ClientError): ClientError {
   Error.captureStackTrace(error, withCurrentStack);
   return error;
@@ -94,9 +94,9 @@ export function replyError(error: unknown, op: string, address: string, line: st
 /** The properties of a request that the errors below need. */
 interface PendingRequest {
   readonly op: string;
-  /** Milliseconds. */
+  /** The timeout in milliseconds. */
   readonly timeout: number;
-  /** Whether it is idempotent. */
+  /** Whether the request is idempotent. */
   readonly isSafe: boolean;
   readonly lastError: ClientError | undefined;
   /** The last node that was sent the request and did not reply. */
@@ -175,7 +175,7 @@ export function clusterReplacedError(op: string, address: string): ClientError {
   return localError('CLUSTER_MISMATCH', `${message}; ${advice}`, { op, address }, { definite: true });
 }
 
-/** The error of a call that must be sent only to its own cluster, when the node does not know its cluster yet. */
+/** The error for a cluster-bound call when the connected node does not know its cluster yet. */
 export function noClusterError(call: PendingRequest, address: string, isUninitialised: boolean): ClientError {
   const errorContext = { op: call.op, address };
   if (isUninitialised)
@@ -232,7 +232,7 @@ export function isTruncatedLine(
   return line.startsWith('{') && (socket.readableEnded || socket.destroyed);
 }
 
-/** The `describe…` functions return a predicate that follows the address in an error message. */
+/** The `describe…` functions return the phrase that follows the node's address in an error message. */
 export function describeProtocolMismatch(line: string): string {
   if (HTTP2_SETTINGS_FRAME.test(line))
     return 'speaks gRPC, not the line protocol: put grpc:// before its address';

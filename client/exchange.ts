@@ -31,7 +31,7 @@ import { clearInterval, performance, setImmediate, setInterval } from './timers.
 
 /** One timer checks all deadlines, dials and backoffs. */
 const SWEEP_INTERVAL_MS = 20;
-/** A node's reply still counts this long after the deadline, because it is more informative than a timeout. */
+/** How long past the deadline to wait for a node's reply, which is more informative than a local timeout. */
 const DEADLINE_GRACE_MS = 250;
 /**
  * Reads are flushed once this many are queued, so that the node can start on them early. Writes are flushed at the end
@@ -60,7 +60,7 @@ const FAILOVER_CODES = new Set(['NOT_LEADER', 'NO_LEADER', 'NO_QUORUM', 'NOT_INI
 const NEEDS_OPERATOR_CODES: ReadonlySet<string> = new Set(['NOT_INITIALISED', 'NODE_UNREACHABLE']);
 
 export interface ExchangeOptions {
-  /** Opens a connection, with lines or with gRPC. */
+  /** Opens a connection, using the line protocol or gRPC. */
   readonly dial: Dial;
   /** Rejects a request before its deadline once every address has failed, or if only an operator can fix the error. */
   readonly failFast: boolean;
@@ -69,7 +69,7 @@ export interface ExchangeOptions {
   readonly find?: Lookup;
   readonly shuffle?: boolean;
   readonly monitor?: ConnectionMonitor;
-  /** Milliseconds between two checks of a node that a stream uses; 2,000 by default. */
+  /** Milliseconds between liveness checks of a node that serves streams. Default: 2,000. */
   readonly checkEvery?: number;
 }
 
@@ -90,7 +90,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   /** The connection that new requests use, open or still opening. */
   #link: Link | undefined;
   readonly #cluster = new ClusterIdentity();
-  /** Whether the node of that connection has named its cluster, and the pending request for that. */
+  /** Whether the connected node has reported its cluster id, and the pending status probe that asks for it. */
   #isClusterVerified = false;
   #statusProbe: Call | undefined;
   readonly #check: ClusterCheck;
@@ -165,7 +165,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     call.fail(errorForCall(call, error));
   }
 
-  /** Rejects the pending requests, closes every connection, and resolves when nothing is left. */
+  /** Rejects the pending requests, and resolves once every connection is closed. */
   close(): Promise<void> {
     this.#closing ??= new Promise(resolve => {
       this.#onAllLinksClosed = resolve;
@@ -225,7 +225,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   }
 
   #sendStatusProbe(link: Link): void {
-    // Requests that wait for the probe fail over from a silent node as early as they would without it.
+    // Use the waiting requests' timeouts for the probe, so that it does not delay their failover from a silent node.
     const waiting = this.#check.isPending ? this.#outbox.calls : [];
     const timeout = waiting.reduce((min, call) => Math.min(min, call.timeout), SILENCE_TIMEOUT_MS);
     this.#statusProbe = new Call({ op: 'status', fields: {}, timeout, isOwn: true });
@@ -293,7 +293,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     this.#scheduleFlush();
   }
 
-  /** A node that does not know its cluster yet may become part of another one. */
+  /** Rejects cluster-bound calls, because a node that does not know its cluster yet may join a different one. */
   #rejectClusterBoundCalls(link: Link, isUninitialised: boolean): void {
     for (const call of this.#outbox.takeQueue()) {
       if (call.isSettled) continue;
@@ -328,7 +328,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
       if (call.isClusterBound && !call.isSettled) call.fail(staleClusterError(call, link.name));
     for (const call of pending) {
       if (call.isSettled) continue;
-      // The new cluster can grant a lease as well.
+      // A `grant` does not depend on the old cluster, so it is retried in a new session.
       if (call.op === 'grant') call.resetSession();
       if (call.isClusterBound || !(call.isSafe || call.unansweredBy === undefined))
         call.fail(staleClusterError(call, link.name));
@@ -403,7 +403,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     const { wait: retryAfterMs = 0 } = error.failure as { readonly wait?: number };
     const delayMs = retriesAtOnce ? 0 : Math.max(retryAfterMs, backoffMs(call.attempts));
     const mayRetry = isSessionRenewed || (error.retry && (error.definite || call.isRepeatable));
-    // Callers can proceed without the client's own request.
+    // An internal request need not be retried, since the caller's requests can proceed without it.
     const shouldGiveUp = !mayRetry || (call.isOwn && isQuotaExceeded(error)) || this.needsOperator(error);
     if (shouldGiveUp || now + delayMs >= call.deadline) {
       call.fail(call.unansweredBy === undefined ? error : withUncertainOutcome(call, error));
@@ -564,7 +564,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     this.#closeLinkIfIdle(link);
   }
 
-  /** Milliseconds that the node may be silent before a request is sent again. */
+  /** How many milliseconds the node may stay silent before the request is resent. */
   #silenceTimeoutFor({ timeout }: Call): number {
     const baseTimeoutMs = Math.max(MIN_SILENCE_TIMEOUT_MS, Math.min(SILENCE_TIMEOUT_MS, timeout / 2));
     return Math.ceil(baseTimeoutMs * this.#addresses.silenceTimeoutFactor);

@@ -34,13 +34,13 @@ const MAX_DEADLINE_MS = 2_147_483_000;
 /** The keep-alive ping interval, which is also its timeout. */
 const KEEPALIVE_INTERVAL_MS = 10_000;
 const KEEPALIVE_TIMEOUT_MS = 5_000;
-/** Requests are checked as for the last stage. A node of an earlier stage rejects what it does not support. */
+/** Requests are validated against the last stage. A node of an earlier stage rejects what it does not support. */
 const ANY_STAGE = Number.POSITIVE_INFINITY;
 
 // The client reports connection errors itself.
 setLogVerbosity(logVerbosity.NONE);
 
-/** A request with the fields of a line. */
+/** A request with the fields of the line protocol. */
 export type Request = Fields & { readonly op: string; readonly timeout?: number };
 
 export interface CallsOwner {
@@ -100,13 +100,13 @@ export class GrpcCalls {
     this.#client.waitForReady(Number.POSITIVE_INFINITY, error => {
       if (error === undefined) owner.opened();
     });
-    // A gRPC channel does not say why it has no connection, but a call that fails because of that does.
+    // A gRPC channel does not report why it cannot connect, so make a call, whose error gives the reason.
     this.#callUnary(methodOf({ op: 'ping' }), {}, Number.POSITIVE_INFINITY, error => {
       if (error !== null && failureOf(error) === undefined) owner.lost(withSystemCode(error));
     });
   }
 
-  /** Sends one request. `answered` is not called when the connection is lost, or when the call takes too long. */
+  /** Sends one request. `onReply` is not called if the connection is lost or the call times out. */
   sendUnary(request: Request, onReply: (outcome: Outcome) => void): void {
     const call = prepareCall(request);
     if ('failure' in call) {
@@ -229,7 +229,7 @@ function failureOf({ code, details, metadata }: ServiceError): Failure | undefin
   );
 }
 
-/** The connection error with its code. gRPC has the code only in the message. */
+/** Adds the system error code to a connection error. gRPC reports that code only in the message. */
 function withSystemCode(error: Error): Error {
   const [, reason] = /Last error: (?:Error: )?(.*certificate.*)/i.exec(error.message) ?? [];
   if (reason !== undefined) return new Error(reason);
@@ -267,7 +267,7 @@ function prepareCall(request: Request): PreparedCall {
   }
 }
 
-/** Converts a reply to the fields of a line. Protobuf omits empty lists, so the request decides which lists there are. */
+/** Converts a reply to line-protocol fields. Protobuf omits empty lists, so they are restored based on the request. */
 function decodeReply({ reply }: Method, message: Message, request: Request): Fields {
   const fields = fromMessage(reply, message);
   if (request.op === 'list') delete fields[request.values === true ? 'keys' : 'entries'];

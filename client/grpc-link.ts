@@ -15,7 +15,7 @@ const MAX_IN_FLIGHT_CALLS = 1_024;
 
 /** Why gRPC could not be loaded, as text that follows the address. */
 function describeLoadFailure({ code, message }: NodeJS.ErrnoException): string {
-  // The package with the client alone does not install gRPC.
+  // The client-only package does not depend on gRPC.
   if (code?.endsWith('MODULE_NOT_FOUND') && message.includes('@grpc/'))
     return 'cannot be contacted, because gRPC is not installed: run npm install @grpc/grpc-js @grpc/proto-loader';
   const hint = 'if a bundler has built this program, make raftline an external package there';
@@ -32,7 +32,7 @@ export class GrpcLink implements Link {
   readonly name: string;
   readonly inFlight = new InFlightCalls();
   readonly streams = new Map<number, LinkStream>();
-  /** Longer than for lines, since HTTP/2 needs one more round trip. */
+  /** Longer than for the line protocol, since HTTP/2 needs one more round trip. */
   readonly connectTimeoutMs = 2_000;
   readonly #owner: LinkOwner;
   readonly #watchCancellers = new Map<number, () => void>();
@@ -51,7 +51,7 @@ export class GrpcLink implements Link {
     this.#dial(address, login, tls).catch(error => this.destroy(`failed: ${error}`));
   }
 
-  /** The time at which gRPC was loaded. Loading takes long, and must not count as a slow node. */
+  /** When gRPC finished loading. Loading is slow, and must not count towards the connect timeout. */
   get dialledAt(): number {
     return this.#dialledAt ?? performance.now();
   }
@@ -108,7 +108,7 @@ export class GrpcLink implements Link {
     else this.#calls?.sendUnary(request, outcome => this.#handleReply(id, outcome));
   }
 
-  /** On gRPC every watch has its own call, and so the same number. Here each gets a different one. */
+  /** Over gRPC, each watch has its own call and all get the same watch id, so the link assigns unique ids. */
   #openWatch(id: number, request: Request): void {
     this.#lastWatchId += 1;
     const watch = this.#lastWatchId;
@@ -124,7 +124,7 @@ export class GrpcLink implements Link {
     if (this.#isClosed) return;
     this.lastReceivedAt = performance.now();
     const call = this.inFlight.takeForReply(id, outcome.ok);
-    // The reply to a call that is no longer waited for.
+    // Ignore a late reply to an abandoned call.
     if (call === undefined) return;
     const reply = { id, ...outcome };
     this.#owner.onReply(this, call, reply, encodeReply(id, outcome));
@@ -146,7 +146,7 @@ export class GrpcLink implements Link {
   }
 }
 
-/** Converts a push to the fields of a line. A message also has the lists and numbers that a line omits. */
+/** Converts a push to line-protocol fields, dropping the default values that protobuf fills in. */
 function toPushFields({ rev, events, progress, ...rest }: Fields, { cluster }: Request): Fields {
   if (progress === true) return { rev, ...rest, progress };
   return cluster === true ? { ...rest, events } : { rev, ...rest, events };

@@ -16,7 +16,7 @@ import type { Login } from './login.ts';
 import { performance, setTimeout } from './timers.ts';
 import { type ClientTls, openSocket } from './tls.ts';
 
-/** More than a node ever sends in one reply. */
+/** Larger than any reply that a node sends. */
 const MAX_REPLY_BYTES = 4_194_304;
 /** A revision arrives as one line, however many keys it removed. */
 const MAX_PUSH_BYTES = 268_435_456;
@@ -64,7 +64,7 @@ export class LineLink implements Link {
     this.#login = login;
     const socket = openSocket(address, tls, () => {
       this.#isOpen = true;
-      // The login leaves in one write with the first requests of the owner.
+      // Send the login and the first requests in a single socket write.
       socket.cork();
       this.#logIn();
       owner.onOpen(this);
@@ -117,7 +117,7 @@ export class LineLink implements Link {
     let reply: Reply & { id?: unknown };
     try {
       reply = JSON.parse(line);
-      // In the other order, the minifier of webpack 5.114 drops the assignment above.
+      // Keep the operands in this order: otherwise the minifier of webpack 5.114 drops the assignment above.
       if (typeof reply !== 'object' || reply === null) throw new SyntaxError('not an object');
     } catch {
       const isTruncated = this.#socket.destroyed && line.startsWith('{');
@@ -141,7 +141,7 @@ export class LineLink implements Link {
         this.#closeReason ??= `closed the connection: ${message}`;
         return;
       }
-      // The node accepts no request on this connection, and has read none.
+      // The node has rejected the whole connection without reading any request.
       if (code === 'TLS_REQUIRED' || code === 'UNAUTHENTICATED') {
         for (const [sentId, call] of [...this.inFlight]) {
           this.inFlight.delete(sentId);
@@ -156,7 +156,7 @@ export class LineLink implements Link {
       return;
     }
     const call = this.inFlight.takeForReply(id as number, ok);
-    // The reply to a call that is no longer waited for.
+    // Ignore a late reply to an abandoned call.
     if (call === undefined) return;
     if (!reply.ok) reply = { ok: false, error: this.#withLoginContext(reply.error, id as number) };
     this.#owner.onReply(this, call, reply, line);
@@ -220,10 +220,10 @@ const NEWLINE = 0x0a;
 /** Splits received bytes into lines. A partial line is kept as bytes, so each byte is decoded only once. */
 class LineBuffer {
   #pendingChunks: Buffer[] = [];
-  /** The bytes of the line whose end has not come yet. */
+  /** The size of the buffered partial line. */
   pendingBytes = 0;
 
-  /** The lines that end in this chunk. */
+  /** Returns the lines that this chunk completes. */
   pushChunk(chunk: Buffer): string[] {
     const end = chunk.lastIndexOf(NEWLINE);
     const rest = chunk.subarray(end + 1);

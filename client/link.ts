@@ -11,9 +11,9 @@ export type Reply = Success | { readonly ok: false; readonly error: unknown };
 /** A connection to one node, with the calls that wait for replies, and the streams. */
 export interface Link {
   readonly name: string;
-  /** The calls without a reply, by the id of the attempt. */
+  /** The calls awaiting a reply, by attempt id. */
   readonly inFlight: InFlightCalls;
-  /** The streams, by the number that the node gave them. */
+  /** The open streams, by the id that the node assigned. */
   readonly streams: Map<number, LinkStream>;
   readonly dialledAt: number;
   /** Milliseconds that the connection may take to open before the next address is tried. */
@@ -24,7 +24,7 @@ export interface Link {
   readonly writeCapacity: number;
   readonly lastReceivedAt: number;
   write(text: string): void;
-  /** Closes the connection. `reason` is a predicate that follows the address in messages. */
+  /** Closes the connection. `reason` is the phrase that follows the node's address in error messages. */
   destroy(reason: string): void;
 }
 
@@ -32,7 +32,7 @@ export interface LinkOwner {
   onOpen(link: Link): void;
   onDrain(link: Link): void;
   onReply(link: Link, call: Call, reply: Reply, line: string): void;
-  /** The last event, which comes once. */
+  /** Called exactly once, as the last event of the connection. */
   onClose(link: Link, reason: string): void;
 }
 
@@ -64,7 +64,7 @@ export class LinkStream implements Stream {
     this.#listener.onOpen(reply);
   }
 
-  /** `address` is that of the node that pushed it. */
+  /** `address` identifies the node that sent the push. */
   handlePush(push: Push, size: number, address: string): void {
     if (this.#isFinished) return;
     if (push.closed === undefined) this.#listener.onPush(push, size);
@@ -84,7 +84,7 @@ export class LinkStream implements Stream {
   }
 }
 
-/** A stream changes nothing, and can be requested again. */
+/** Opening a stream has no side effects, so an unknown error counts as definite and retryable. */
 const UNKNOWN_ERROR_TRAITS = { definite: true, retry: true };
 
 /**
@@ -109,7 +109,7 @@ export interface Push {
 export interface StreamListener {
   /** The node has accepted the request. This reply comes before the first push. */
   onOpen(reply: Success): void;
-  /** `size`: characters of the line. */
+  /** `size` is the length of the pushed line in characters. */
   onPush(push: Push, size: number): void;
   /**
    * The last event: the request was rejected, the node closed the stream, or the connection was lost or abandoned. If
@@ -132,7 +132,7 @@ export class InFlightCalls {
   readonly #sequential = new IndexedQueue<Call>();
   /** The few other calls: the client's own requests, which have negative ids, and calls that have waited very long. */
   readonly #outOfSequence = new Map<number, Call>();
-  /** Calls that were also sent to another node because this one is silent. It may only be slow. */
+  /** Calls that were resent to another node because this node is silent. It may just be slow, and still reply. */
   readonly #resent = new Map<number, Call>();
 
   get size(): number {
@@ -149,8 +149,8 @@ export class InFlightCalls {
   }
 
   /**
-   * Removes and returns the call of a reply, if the reply counts. For a call that was sent to another node, too, only
-   * a final result counts.
+   * Removes and returns the call that a reply belongs to, or undefined if the reply should be ignored. For a call that
+   * was resent to another node, only a final result is accepted.
    */
   takeForReply(id: number, isSuccess: boolean): Call | undefined {
     const call = this.get(id);
@@ -163,7 +163,7 @@ export class InFlightCalls {
     return isSuccess && resent?.isSettled === false ? resent : undefined;
   }
 
-  /** A call is sent to another node. A reply on this connection still counts if it comes. */
+  /** Records that a call was resent to another node. A late reply on this connection is still accepted. */
   markResent(id: number, call: Call): void {
     this.delete(id);
     this.#resent.set(id, call);
@@ -175,7 +175,7 @@ export class InFlightCalls {
       if (call.isSettled || call.deadline <= now) this.#resent.delete(id);
   }
 
-  /** Adds a call. Positive ids must only grow. */
+  /** Adds a call. Positive ids must be added in increasing order. */
   set(id: number, call: Call): void {
     if (id < 1) {
       this.#outOfSequence.set(id, call);
@@ -199,7 +199,7 @@ export class InFlightCalls {
     this.#resent.clear();
   }
 
-  /** The ids and their calls, without those that are deleted meanwhile. */
+  /** Yields each id with its call, skipping calls that are deleted during the iteration. */
   *[Symbol.iterator](): Generator<[number, Call], void, void> {
     yield* this.#sequential;
     yield* this.#outOfSequence;

@@ -15,7 +15,7 @@ const SCHEME_AND_USER = /^\s*(?:[a-z]+:\/\/)?(?:(.*)@)?/i;
 export function parseAddressUser(address: string): string | undefined {
   const user = SCHEME_AND_USER.exec(address)?.[1];
   if (user?.includes(':')) {
-    // Other users of the machine could see it in the list of processes.
+    // A password in an address would be visible to other users in the process list.
     const hint = 'set RAFTLINE_PASSWORD or RAFTLINE_PASSWORD_FILE, or give the option "password"';
     rejectRequest('BAD_REQUEST', `an address cannot contain a password: ${hint}`);
   }
@@ -45,7 +45,7 @@ export function resolveLogin(
       try {
         lastPassword = readPasswordFile(file);
       } catch {
-        // The file may be replaced at this moment. The earlier password is used meanwhile.
+        // The file may be in the middle of being replaced, so keep the previous password.
       }
       return lastPassword;
     };
@@ -55,7 +55,7 @@ export function resolveLogin(
   rejectRequest('BAD_REQUEST', `the password of the user ${user} is missing: ${hint}`);
 }
 
-/** The first line of a file, as editors and secret stores write it. */
+/** Reads only the first line, since editors and secret stores append a newline. */
 export function readPasswordFile(path: string): string {
   try {
     return decodeTextFile(readSmallFile(path), `the password file ${path}`).split(/\r?\n/, 1)[0] ?? '';

@@ -48,7 +48,7 @@ export class ConnectionMonitor {
 
   /** `isLast`: no other address is left to try in this round. */
   reportDisconnected(address: string, reason: string, isLast = true): void {
-    // The part after a colon may quote data from the server.
+    // Log only the text before the colon, because the rest may quote data from the server.
     this.#log?.(`disconnected from ${address}: it ${reason.replace(/: .*/s, '')}`);
     if (this.#address === null || (this.#address === undefined && !isLast)) return;
     this.#address = null;

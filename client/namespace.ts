@@ -46,7 +46,7 @@ export class Namespace implements ClientContext {
     const reply = this.#parent.request(op, this.#prefixFields(op, fields), options);
     return reply.then(replyFields => {
       const stripped = this.#stripPrefixes(fields, replyFields) as Success;
-      // For all other operations `next` is a key.
+      // Restore the `next` of `changes`, which is a cursor. Only in other operations is it a key.
       return op === 'changes' ? { ...stripped, next: replyFields.next } : stripped;
     });
   }
@@ -84,7 +84,7 @@ export class Namespace implements ClientContext {
   #prefixFields(op: unknown, fields: Fields): Fields {
     if (anchorOf(fields) !== undefined) return fields;
     const prefixed: Record<string, unknown> = { ...fields };
-    // Without a prefix, a list would have all keys of the store.
+    // Default the prefix, or the list would return keys outside the namespace.
     if (op === 'list') prefixed.prefix ??= '';
     for (const name of op === 'changes' ? ['key', 'prefix'] : ['key', 'prefix', 'after'])
       if (typeof prefixed[name] === 'string') prefixed[name] = this.#addPrefix(prefixed[name]);
@@ -105,7 +105,7 @@ export class Namespace implements ClientContext {
     return to === undefined ? prefixed : { ...prefixed, to: this.#prefixRangeEnd(key, to) };
   }
 
-  /** The end of a range that begins at `key`. No range leaves the namespace. */
+  /** Prefixes the end of a range that starts at `key`, and clamps it to the namespace. */
   #prefixRangeEnd(key: string, to: string): string {
     if (to !== '' && byCodePoint(to, key) <= 0) return this.#addPrefix(key);
     // `/a` and `a` are the same key here, so a range from `/a` that ends after all keys with a leading slash is
@@ -119,7 +119,7 @@ export class Namespace implements ClientContext {
     const stripPrefix = (key: unknown) => {
       if (typeof key !== 'string') return key;
       const name = key.slice(this.#prefix.length);
-      // A name that begins with a slash needs another one, since `#addPrefix` takes one away.
+      // A name that starts with a slash needs a second slash, since `#addPrefix` strips the first.
       return hasSlash || name.startsWith('/') ? `/${name}` : name;
     };
     const stripped: Record<string, unknown> = { ...replyFields };

@@ -125,7 +125,7 @@ export interface AddOptions extends ChangeOptions {
 }
 
 export interface ListOptions extends ReadOptions {
-  /** Levels of the tree below the prefix. Deeper keys are shown once, as their directory, which ends in `/`. */
+  /** How many path levels below the prefix to list. Deeper keys are collapsed into a directory that ends in `/`. */
   readonly depth?: number;
   /** True: entries with values and revisions, instead of the keys alone. */
   readonly values?: boolean;
@@ -182,8 +182,8 @@ type BasicField =
   | 'after';
 
 /**
- * An operation that 0.2.0 did not have. A program that has ruled out three of the four basic operations reads the fields
- * of the fourth, so these must be readable here too.
+ * Adds the basic fields to an operation that 0.2.0 did not have. Code written for 0.2.0 may narrow `TxnOp` by excluding
+ * three of the four basic operations and then read the fields of the fourth, which must still compile.
  */
 type WithBasicFields<Op> = Op & { readonly [Name in Exclude<BasicField, keyof Op>]?: Unchecked };
 

@@ -2,7 +2,7 @@ import type { Call } from './call.ts';
 import type { Link } from './link.ts';
 import { performance } from './timers.ts';
 
-/** Whether a call is harmless at the wrong cluster if its reply is discarded: it changes nothing, and opens no stream. */
+/** Whether a call is harmless at the wrong cluster if its reply is discarded: it is idempotent and opens no stream. */
 export function isDiscardable({ isSafe, op }: Call): boolean {
   return isSafe && op !== 'watch' && op !== 'backup';
 }
@@ -15,7 +15,7 @@ export class Outbox {
   /** The client's own requests have negative ids, so that the ids of the caller's requests have no gaps. */
   #nextInternalId = -1;
 
-  /** The number of calls to send now. */
+  /** The number of queued calls. */
   get size(): number {
     return this.#queue.length;
   }
@@ -24,17 +24,17 @@ export class Outbox {
     return this.#queue.length === 0;
   }
 
-  /** Whether there is nothing to send, now or later. */
+  /** Whether no call is queued or backing off. */
   get isIdle(): boolean {
     return this.isEmpty && this.#paused.size === 0;
   }
 
-  /** Whether all calls to send now could be retried if their replies were lost. */
+  /** Whether all queued calls could be retried if their replies were lost. */
   get isRepeatable(): boolean {
     return this.#queue.every(call => call.isRepeatable || call.isSettled);
   }
 
-  /** Whether all calls to send now may go to any cluster. */
+  /** Whether all queued calls may be sent to any cluster. */
   get isClusterIndependent(): boolean {
     return this.#queue.every(call => !call.isClusterBound || call.isSettled);
   }
@@ -43,7 +43,7 @@ export class Outbox {
     return this.#queue.every(call => isDiscardable(call) || call.isSettled);
   }
 
-  /** The calls to send now. */
+  /** The queued calls. */
   get calls(): readonly Call[] {
     return this.#queue;
   }
@@ -52,12 +52,11 @@ export class Outbox {
     this.#queue.push(call);
   }
 
-  /** Keeps a call until its `notBefore`. */
+  /** Holds a call back until its `notBefore` time. */
   pause(call: Call): void {
     this.#paused.add(call);
   }
 
-  /** An id for a request of the client itself. */
   nextInternalId(): number {
     const id = this.#nextInternalId;
     this.#nextInternalId -= 1;
@@ -82,7 +81,7 @@ export class Outbox {
     if (text !== '') link.write(text);
   }
 
-  /** Sends a request of the client itself, before the waiting ones. */
+  /** Sends an internal request ahead of the queued calls. */
   sendImmediately(call: Call, link: Link): void {
     link.write(this.#startAttempt(call, link, performance.now()));
   }
@@ -94,7 +93,7 @@ export class Outbox {
     return line;
   }
 
-  /** Removes and returns the calls whose pause is over. */
+  /** Removes and returns the calls whose backoff has ended. */
   takeResumed(now: number): Call[] {
     const resumed = [...this.#paused].filter(call => call.isSettled || call.notBefore <= now);
     for (const call of resumed) this.#paused.delete(call);
@@ -110,7 +109,7 @@ export class Outbox {
     this.#queue = this.#queue.filter(call => !call.isSettled);
   }
 
-  /** Removes and returns the calls to send now. */
+  /** Removes and returns the queued calls. */
   takeQueue(): Call[] {
     const queue = this.#queue;
     this.#queue = [];

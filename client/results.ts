@@ -58,7 +58,7 @@ export interface RemoveReply extends Success {
 /** The result of `range`. */
 export interface RangeReply extends Success {
   readonly entries: readonly Entry[];
-  /** The number of all keys in the range, whatever the other options are. */
+  /** The total number of keys in the range, regardless of `limit` and filters. */
   readonly count: number;
   /** Whether the result was truncated. */
   readonly more: boolean;
@@ -127,7 +127,7 @@ export interface HoldLevelReply extends Success {
 export interface TxnReply extends Success {
   /** True if all conditions held and `then` ran; false if `else` ran. */
   readonly succeeded: boolean;
-  /** One result for each operation, in order, with the fields that the same operation has alone. */
+  /** One result per operation, in order, with the same fields as outside a transaction. */
   readonly results: readonly Readonly<Record<string, unknown>>[];
 }
 
@@ -149,7 +149,7 @@ type TxnResults<Ops> = Ops extends readonly unknown[]
   ? { readonly [Index in keyof Ops]: TxnResult<Ops[Index]> }
   : TxnReply['results'];
 
-/** The reply to a `txn` with these operations. With conditions, `succeeded` says which results it has. */
+/** The reply type of a given `txn`. If it has conditions, `succeeded` narrows the type of `results`. */
 export type TxnReplyTo<Request extends Txn> = 'if' extends keyof Request
   ?
       | (TxnReply & { readonly succeeded: true; readonly results: TxnResults<Request['then']> })
@@ -280,7 +280,7 @@ export interface ChangesReply extends Success {
 export interface KeyHistory {
   /** The first revision covered: the requested one, or a later one if that was compacted. */
   readonly from: number;
-  /** The changes since, oldest first. */
+  /** The changes since `from`, oldest first. */
   readonly events: readonly HistoryEvent[];
 }
 
@@ -324,9 +324,9 @@ export interface UserStatus {
   readonly all: boolean;
   /** Whether the user has a password. */
   readonly password: boolean;
-  /** Keys that the user was the last to write. This and the next three only come with `usage`. */
+  /** The number of keys that the user wrote last. This field and the next three require the `usage` option. */
   readonly keys?: number;
-  /** Bytes of UTF-8 in these keys and their values. */
+  /** The total UTF-8 size of those keys and their values. */
   readonly bytes?: number;
   /** Leases that the user has opened. */
   readonly leases?: number;

@@ -74,7 +74,7 @@ export class Session {
     return this.#waiting.size === 0;
   }
 
-  /** The error of the node that was asked for a session. */
+  /** The node's error from the last attempt to open a session. */
   get openError(): ClientError | undefined {
     return this.#openRequest?.lastError;
   }
@@ -85,7 +85,7 @@ export class Session {
     this.advance();
   }
 
-  /** Numbers waiting writes, after others were settled. */
+  /** Assigns sequence numbers to waiting writes, once earlier writes have settled. */
   advance(): void {
     for (let call = this.#waiting.first; call !== undefined; call = this.#waiting.first) {
       if (!call.isSettled && !this.#isReady(call)) return;
@@ -171,7 +171,7 @@ export class Session {
     }
   }
 
-  /** The cluster does not know this session, or not any more. */
+  /** Handles a session that the cluster has expired or never knew. */
   handleExpired(session: number): void {
     if (this.#id === session) this.#id = undefined;
   }

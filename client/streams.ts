@@ -27,7 +27,7 @@ export class Streams {
   readonly #checkIntervalMs: number;
   /** Requested streams without a reply yet. */
   readonly #pending = new Map<Call, LinkStream>();
-  /** All streams, each with its connection and its number there, once the node has accepted it. */
+  /** All streams. Once a node has accepted a stream, its entry holds the connection and the watch id. */
   readonly #attachments = new Map<LinkStream, { readonly link: Link; readonly watch: number } | undefined>();
   #checkTimer: NodeJS.Timeout | undefined;
   #leaderlessChecks = 0;
@@ -54,7 +54,7 @@ export class Streams {
     return stream;
   }
 
-  /** A node has accepted a call, which may have asked for a stream. */
+  /** Attaches the stream that a call requested, if any, once the node has accepted the call. */
   handleAccepted(link: Link, call: Call, reply: Success): void {
     const stream = this.#pending.get(call);
     if (stream === undefined) return;
@@ -87,7 +87,7 @@ export class Streams {
 
   #removeStream(stream: LinkStream): void {
     const attachment = this.#attachments.get(stream);
-    // A stream that the node has ended is no longer on the connection.
+    // If the node ended the stream itself, it is already detached and needs no `unwatch`.
     if (attachment?.link.streams.delete(attachment.watch))
       this.#owner.unwatch(attachment.link, attachment.watch);
     this.#attachments.delete(stream);

@@ -48,7 +48,7 @@ export async function startStore(): Promise<TestStore> {
   } finally {
     await client.close();
   }
-  // In Bun, standard input has no such method, and does not keep the process running.
+  // In Bun, stdin has no `unref`, and does not keep the process alive.
   for (const handle of [child, ...child.stdio]) (handle as Partial<Socket>).unref?.();
   return { address, close, [Symbol.asyncDispose]: close };
 }

@@ -24,7 +24,7 @@ const PEM_PARTS = ['ca', 'cert', 'key'] as const;
 type Certificates = Pick<ConnectionOptions, (typeof PEM_PARTS)[number]>;
 type PemFiles = { -readonly [Part in keyof TlsOptions]?: NamedFile };
 
-/** Whether addresses without a protocol are reached over TLS, too. */
+/** Whether addresses without a scheme also use TLS. */
 let isTlsDefault = false;
 
 /**
@@ -70,7 +70,7 @@ export function resolveTls(
       try {
         lastLoaded = read();
       } catch {
-        // The file may be replaced at this moment. The earlier content is used meanwhile.
+        // The file may be in the middle of being replaced, so keep the previous contents.
       }
       const name = address.name ?? address.host;
       return {
@@ -94,7 +94,7 @@ function loadFromEnv(env: NodeJS.ProcessEnv): Certificates {
   return validatePemFiles(files, ENV_VARIABLES);
 }
 
-/** The options of a program. Further options of `node:tls`, which only JavaScript can pass, stay as they are. */
+/** Loads the application's TLS options. Extra `node:tls` options, which only JavaScript can pass, are preserved. */
 function loadFromOptions(tlsOptions: TlsOptions): Certificates {
   const files: PemFiles = {};
   for (const part of PEM_PARTS) {
@@ -106,7 +106,7 @@ function loadFromOptions(tlsOptions: TlsOptions): Certificates {
   return { ...(tlsOptions as Certificates), ...validatePemFiles(files, OPTION_NAMES) };
 }
 
-/** The same certificates and key in the form that OpenSSL reads. An error says which of them is wrong. */
+/** Validates the certificates and key, and normalises them for OpenSSL. An error names the invalid one. */
 function validatePemFiles(
   { ca, cert, key }: PemFiles,
   fields: Readonly<Record<keyof TlsOptions, string>>,
@@ -121,7 +121,7 @@ function validatePemFiles(
   };
 }
 
-/** Adds to an error which setting it is about. */
+/** Adds the name of the setting to any error that is thrown. */
 function withFieldInError<T>(field: string, read: () => T): T {
   try {
     return read();
@@ -139,9 +139,8 @@ function readFile(path: string): Buffer {
 }
 
 /**
- * The error if a certificate does not belong to the expected node. The authority of a cluster gives certificates with
- * node names only to nodes, so their address does not matter. With any other authority, the certificate has to name
- * the host.
+ * Returns an error if a certificate does not belong to the expected node. The cluster's own CA issues certificates with
+ * node names only to nodes, so their address is not checked. With any other CA, the certificate must name the host.
  */
 function checkNodeIdentity(
   certificate: PeerCertificate,

@@ -10,7 +10,7 @@ export interface CacheChange {
   readonly key: string;
   /** The new entry; undefined if the key was removed. */
   readonly entry: Entry | undefined;
-  /** The entry before; undefined if the key did not exist. */
+  /** The previous entry; undefined if the key did not exist. */
   readonly before: Entry | undefined;
   /** The revision of the cache after this change. */
   readonly rev: number;
@@ -53,7 +53,7 @@ export class Cached {
           resolveEnded();
         });
     });
-    // The program need not wait for it, since `failure` has the error, too.
+    // The application need not await `ready`, since `failure` also reports the error.
     this.#ready.catch(() => {});
   }
 
@@ -154,7 +154,7 @@ export class Cached {
     for (const entry of entries) {
       const before = removed.get(entry.key);
       removed.delete(entry.key);
-      // Another cluster may have the same revisions with other values.
+      // Revisions alone are not enough: a replaced cluster may have different values at the same revisions.
       const isSame = before?.mod === entry.mod && before.create === entry.create;
       if (!isSame || before.value !== entry.value || before.lease !== entry.lease) {
         this.#entries.set(entry.key, entry);

@@ -112,7 +112,7 @@ export async function getAt(
   if (current.value !== null && wasWrittenBy(current.mod, rev)) return entryOf(current);
   const { from, events } = await history(context, key, { ...options, from: rev + 1 });
   const [next] = events;
-  // The entry before the next change also existed at this revision, unless the history between them is lost.
+  // The next change's previous entry is the value at this revision, unless history between the two is missing.
   if (next?.prev && wasWrittenBy(next.prev.mod, rev)) return { key, ...next.prev };
   if (from <= rev + 1) return { key, value: null, create: 0, mod: 0, version: 0 };
   const message = `the value of ${key} at revision ${rev} has been compacted; history starts at revision ${from}`;
@@ -153,7 +153,7 @@ export async function* listAt(
     if (oldest.rev > rev) throw compactedError(when, oldest);
     for (const item of items) {
       if (item.type === 'access' || revertedKeys.has(item.key)) continue;
-      // A change without a timestamp may have been made before that time.
+      // A change without a timestamp may predate the requested time.
       if (typeof when !== 'number' && item.time === undefined) throw untimedError(when, item.rev);
       const { key, prev } = item;
       revertedKeys.add(key);
@@ -182,7 +182,7 @@ async function revisionAt(
     if (oldest.rev > when) throw compactedError(when, oldest);
     return when;
   }
-  // If the time of the revision is not known, it may be a later one.
+  // A revision without a timestamp may be later than the requested time.
   const isKnown =
     isInitialRevision(before.rev) || (before.time !== undefined && Date.parse(before.time) <= when.getTime());
   if (!isKnown) throw compactedError(when, oldest);

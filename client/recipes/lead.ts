@@ -29,7 +29,7 @@ export async function lead<T>(
   try {
     return await runWhileHolding(context, options.signal, () => elect(context, name, value, options), work);
   } catch (error) {
-    // What the work has awaited may wrap the reason for which its signal was aborted.
+    // An API that `work` awaited may have wrapped the signal's abort reason in its own error.
     const reason = error instanceof Error && error.name === 'AbortError' ? error.cause : error;
     if (reason instanceof ClientError && reason.code === 'SHUTTING_DOWN' && !reason.retry) return undefined;
     throw error;

@@ -42,7 +42,7 @@ export class Lease {
   #isStopped = false;
   /** A node has confirmed the revocation. */
   #isRevoked = false;
-  /** The timestamp by which it expires once renewals have stopped. */
+  /** The latest time at which the lease expires once renewals have stopped. */
   #expiresBy = 0;
   #isRetrying = false;
   #timer: NodeJS.Timeout | undefined;
@@ -196,7 +196,7 @@ export class Lease {
   }
 
   #stopRenewing(): void {
-    // A renewal may have been sent just now.
+    // Assume a full TTL, since a renewal may still be in flight.
     if (!this.#isStopped) this.#expiresBy = Date.now() + this.ttl * 1_000 + EXPIRY_MARGIN_MS;
     this.#isStopped = true;
     this.#clusterReplaced.removeEventListener('abort', this.#onClusterReplaced);
@@ -231,7 +231,7 @@ export async function setWithTtl(
   }
 }
 
-/** Whether revoking a lease may succeed later. It is also repeated when the caller was interrupted. */
+/** Whether a failed revocation is worth retrying. One that the caller aborted is retried too. */
 function isRetryable(error: unknown): error is ClientError {
   return error instanceof ClientError && (error.retry || !error.definite || error.name === 'AbortError');
 }

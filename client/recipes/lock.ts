@@ -31,9 +31,9 @@ interface HeldEntry {
    * A condition for writes (`if: lock.guard`), which then fail with CONFLICT once this client is no longer the holder.
    */
   readonly guard: Condition & { readonly key: string; readonly create: number };
-  /** Aborted when it is lost, with the reason. Not aborted by `release` or `resign`. */
+  /** Aborted, with the reason, when the lock or leadership is lost. Not aborted by `release` or `resign`. */
   readonly lost: AbortSignal;
-  /** Whether it is still held, according to this process's clock. */
+  /** Whether the lock or leadership is still held, according to this process's clock. */
   readonly isHeld: boolean;
   /**
    * Supports `await using`. Never rejects, so that it cannot mask an error from the block; an unconfirmed release is
@@ -104,7 +104,7 @@ export async function elect(
   // A candidate waits indefinitely, so ignore `wait` in options that are shared with a lock.
   const { wait: _, ...rest }: LockOptions = options;
   const campaign = () => waitForTurn(queue, subject, value, rest);
-  // A standby that has reached the cluster once outlasts later outages.
+  // Once a candidate has reached the cluster, it keeps retrying through later outages.
   const mayTimeOut = (): boolean => failsOnTimeout && !queue.hasEnqueued;
   const candidate = `a candidate in ${subject}`;
   const queueEntry = await startWithRetry(context, candidate, rest.signal, campaign, mayTimeOut);
@@ -128,7 +128,7 @@ async function waitForTurn(
   const onWait = (first: Leader) => {
     holder = first.value;
     options.onWait?.(first);
-    // Without time to wait, the first reply decides.
+    // With `wait: 0`, give up unless the first reply shows that this client is the holder.
     if (wait === 0) waitController.abort();
   };
   const { signal } = options;
@@ -425,7 +425,7 @@ export class QueueEntry {
     return !this.#isReleased && !this.#lostController.signal.aborted && this.#lease.isHeld;
   }
 
-  /** Rejects as the `revoke` of its lease does. */
+  /** Releases the entry. Rejects like `Lease.revoke`. */
   release(): Promise<void> {
     this.#isReleased = true;
     this.#stopController.abort();

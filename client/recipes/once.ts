@@ -36,9 +36,9 @@ export async function once(
   const record = new WorkRecord(context, `/${path}`, keep);
   const withStartRetry = <T>(step: () => Promise<T>) =>
     startWithRetry(context, `the work ${excerpt(path)}`, signal, step);
-  // Most instances that come late need no lock.
+  // Check the record first, so that an instance that arrives after completion need not take the lock.
   if (isDone(await withStartRetry(() => record.read(signal)))) return false;
-  /** Set once the work has finished here. If the lock is then lost, only the record remains to be written. */
+  /** Set once this instance has finished the work. If it then loses the lock, it only has to write the record. */
   let hasWorked = false;
   return runWhileHolding(
     context,
@@ -114,7 +114,7 @@ class WorkRecord {
     }
   }
 
-  /** The lease of the last write, if it has not expired. */
+  /** Renews and returns the lease of the last write; undefined if it has expired. */
   async #tryRenewLease(): Promise<number | undefined> {
     if (this.#lease === undefined) return undefined;
     try {

@@ -34,7 +34,7 @@ export class Services {
     this.#cache = new Cached(context, servicePrefix(service), failsOnTimeout);
   }
 
-  /** Resolves when the list is loaded. Rejects as `ready` of a cache does. */
+  /** Resolves when the list is loaded. Rejects like `Cached.ready`. */
   get ready(): Promise<void> {
     return this.#cache.ready;
   }
@@ -106,7 +106,7 @@ export function instanceKey(service: string, id: string): string {
   throw localError('BAD_REQUEST', 'the id of an instance must not be empty or contain a /', { op: 'set' });
 }
 
-/** Empty when the key is not an instance of this service, has another format, or has no lease that would remove it. */
+/** Parses an entry as an instance. Empty if the key belongs elsewhere, is malformed or has no lease. */
 function instanceOf(directory: string, { key, value, lease }: Entry): Instance[] {
   const id = key.slice(directory.length);
   if (id.includes('/') || lease === undefined) return [];
@@ -127,7 +127,7 @@ function parseInstance(id: string, value: string | null | undefined): Instance |
 /** Errors after which a new attempt can succeed: the lease has expired, or belonged to another cluster. */
 const RETRYABLE_CODES: ReadonlySet<string> = new Set(['LEASE_NOT_FOUND', 'CLUSTER_MISMATCH']);
 
-/** The known content of the key of an instance. */
+/** The last known state of an instance's key. */
 interface KeyState {
   readonly mod: number;
   readonly lease: number | undefined;
@@ -136,7 +136,7 @@ interface KeyState {
 
 /**
  * A service instance that this client keeps registered. If its lease expires during an outage, the client registers it
- * again. If another process registers the same id, that one replaces it (see `successor`) until it is gone.
+ * again. Another process that registers the same id takes over (see `successor`) until its registration ends.
  */
 export class Registration {
   readonly service: string;
@@ -306,7 +306,7 @@ export class Registration {
   #setKeyState(keyState: KeyState | undefined, rev: number): void {
     this.#keyState = keyState;
     this.#rev = rev;
-    // A removed key is written again at once. Only the result of that is reported.
+    // A removed key is rewritten at once, so listeners are notified only of the outcome of that write.
     if (keyState !== undefined) this.#notifyIfChanged();
   }
 

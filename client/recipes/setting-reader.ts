@@ -31,13 +31,13 @@ export interface SettingProblem {
  * default is an object, each property is read from a key below it, which is how `raftline import` stores a map.
  */
 export class SettingReader {
-  /** What the last `read` found. */
+  /** The problems found by the last `read`. */
   problems: SettingProblem[] = [];
   readonly #cache: Cached;
   readonly #name: string;
   readonly #defaultValue: unknown;
   readonly #validator: Validator<unknown> | undefined;
-  /** The last value of each key that could be parsed. */
+  /** The last successfully parsed value of each key. */
   readonly #lastParsed = new Map<string, unknown>();
   /** The names directly below each key. Built at most once per `read`. */
   #namesByParent: ReadonlyMap<string, ReadonlySet<string>> | undefined;

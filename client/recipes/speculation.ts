@@ -1,6 +1,6 @@
 import { sleep } from './context.ts';
 
-/** Longer values are not passed on, because the next transaction repeats the value in a condition. */
+/** Longer values are not read speculatively, because the reader must repeat the value in a condition. */
 const MAX_SPECULATED_VALUE_CHARS = 1_024;
 
 /** The value of a key if a transaction commits; null if absent, and undefined if unknown. */
@@ -32,7 +32,7 @@ export class Speculation {
 /** An attempt's position in the chain of a key. */
 interface ChainLink {
   readonly chain: Chain;
-  /** The predecessor's resulting value; undefined for the first. */
+  /** The key's value after the preceding transaction; undefined for the first transaction in the chain. */
   readonly before: Promise<ExpectedValue> | undefined;
   readonly own: Promise<ExpectedValue>;
   readonly pass: (value: ExpectedValue) => void;
@@ -55,7 +55,7 @@ export class SpeculativeReads {
     return this.#hasSpeculated;
   }
 
-  /** The value from the transaction before; undefined if the store must be asked. */
+  /** The key's value after the preceding transaction; undefined if it must be read from the store. */
   async read(key: string): Promise<ExpectedValue> {
     const { before } = this.#links.get(key) ?? this.#joinChain(key);
     if (before === undefined) return undefined;
@@ -80,7 +80,7 @@ export class SpeculativeReads {
     return link;
   }
 
-  /** The transaction is sent: the next ones can read from it. `valueAfter` gives the value of a key after it. */
+  /** Called once the transaction is sent, so that successors can read its results through `valueAfter`. */
   publishValues(valueAfter: (key: string) => ExpectedValue): void {
     for (const [key, { pass }] of this.#links) {
       const value = valueAfter(key);

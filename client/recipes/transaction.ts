@@ -14,7 +14,7 @@ const MAX_RETRY_DELAY_MS = 1_000;
 const READ_GRACE_MS = 500;
 const MIN_DEADLINE_CHECK_INTERVAL_MS = 25;
 
-/** What `work` can do in a transaction. */
+/** The operations available to the `work` function of a transaction. */
 export interface Transaction {
   /** Reads a key; null if it does not exist. Sees this transaction's own writes. */
   get(key: string): Promise<string | null>;
@@ -184,7 +184,7 @@ function contentionError(attempts: number): ClientError {
   return localError('CONFLICT', message, { op: 'txn' }, { retry: true });
 }
 
-/** A value that `work` has read, and the condition that it is still there. */
+/** A value that `work` has read, and the condition that checks at commit that it is unchanged. */
 interface RecordedRead {
   readonly value: string | null;
   readonly condition: Condition;
@@ -225,7 +225,7 @@ class Attempt implements Transaction {
     return valueAfter(writes, this.#isOverwritten(key) ? null : await this.#readStored(key));
   }
 
-  /** Whether the value after the writes does not depend on the one in the store. */
+  /** Whether the buffered writes determine the key's value, regardless of the stored one. */
   #isOverwritten(key: string): boolean {
     const [first] = this.#writes.get(key) ?? [];
     return (
@@ -266,7 +266,7 @@ class Attempt implements Transaction {
     return this.#pendingReads > 0;
   }
 
-  /** Whether the commit was sent, so that an error concerns it rather than `work`. */
+  /** Whether the commit was sent. If so, an error comes from the commit rather than from `work`. */
   get isSent(): boolean {
     return this.#isSent;
   }

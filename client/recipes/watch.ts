@@ -185,14 +185,14 @@ export async function* streamWatch(
  * the client fails fast or the start times out.
  */
 class WatchRetries {
-  /** How long a node may lag behind the revisions that the watch has seen. */
+  /** How long to wait for a node that is behind the last revision that the watch has delivered. */
   readonly #maxLagMs: number;
   readonly #failFast: boolean;
   readonly #timesOut: () => boolean;
   readonly #slowStartWarning: SlowStartWarning;
   /** Whether a node has ever accepted the watch. */
   #hasStarted = false;
-  /** When a node accepted the present stream. Undefined after it has failed. */
+  /** When a node accepted the current stream. Undefined once the stream has failed. */
   #streamStartedAt: number | undefined;
   #failures = 0;
   /** When nodes started to reply with FUTURE_REV. */

@@ -27,7 +27,7 @@ export function rejectOtherProtocols(
   const lastResponses = new WeakMap<Duplex, ServerResponse>();
   http.on('request', ({ socket }, response) => lastResponses.set(socket, response));
   http.on('clientError', (error: ClientError, socket: Duplex) => {
-    // Further input after a rejection.
+    // Ignore further input after a rejection.
     if (socket.writableEnded) return;
     const response = lastResponses.get(socket);
     // The rejection must not end up in the middle of another response.

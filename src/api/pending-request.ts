@@ -11,7 +11,7 @@ import type { Outcome } from '../wire/reply.ts';
 export abstract class PendingRequest implements Responder {
   readonly #server: Frontend;
   readonly #startedAt: number;
-  /** For a call whose request is invalid, only the operation. */
+  /** The request. If it was invalid, this holds only its operation. */
   request: Pick<Request, 'op' | 'timeout'>;
   /** The time at which the request times out, on the clock of the server. */
   deadline: number;

@@ -50,7 +50,7 @@ export async function loadBackup(backup: string, hint: string): Promise<LoadedBa
   }
 }
 
-/** The content of an input, which may be compressed with gzip. */
+/** Yields the input, decompressed if it is gzipped. */
 export async function* gunzipIfNeeded(input: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
   const { first: head, all: stream } = await peekStream(input, GZIP_MAGIC.length);
   const isGzip = head.subarray(0, GZIP_MAGIC.length).equals(GZIP_MAGIC);
@@ -58,7 +58,7 @@ export async function* gunzipIfNeeded(input: AsyncIterable<Buffer>): AsyncGenera
   yield* isGzip ? pipeline(Readable.from(stream), createGunzip(), () => {}) : stream;
 }
 
-/** A backup is in UTF-8. PowerShell saves what a program prints in UTF-16, and some editors add a byte-order mark. */
+/** Converts a backup to plain UTF-8: PowerShell redirects output as UTF-16, and some editors add a byte-order mark. */
 async function* transcodeToUtf8(input: AsyncIterable<Buffer>, name: string): AsyncGenerator<Buffer> {
   const { first: head, all: stream } = await peekStream(input, 2);
   const [firstByte = 0, secondByte = 1] = head;

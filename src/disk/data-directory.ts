@@ -25,8 +25,8 @@ export interface DirectoryIdentity {
   /** The cluster's id; null until the node is part of a cluster. */
   readonly cluster: string | null;
   /**
-   * Set if the cluster was not bootstrapped from this node's `--nodes`, because it was restored or joined later: the
-   * id that a cluster bootstrapped from that list would have.
+   * The cluster id derived from this node's `--nodes`. Set only if the cluster was not bootstrapped from that list,
+   * because it was restored or the node joined later.
    */
   readonly list?: string;
   /** The cluster that this node left when `recover` made it a cluster of its own. */
@@ -37,15 +37,15 @@ export interface DirectoryIdentity {
   readonly instance?: string;
   /** The data-directory ids of other nodes, from their first handshakes. */
   readonly peers?: Readonly<Record<string, string>>;
-  /** The node was removed from its cluster. Its log may no longer say so. */
+  /** The node was removed from its cluster. The log may no longer contain that membership change. */
   readonly removed?: boolean;
   /** The index at which this node's state diverged from the majority's. The node must not run on this data. */
   readonly outvoted?: number;
-  /** A cluster knows this node with another data directory. This one has no vote until a cluster has added it. */
+  /** A cluster knows this node by a different data directory, so the node may not vote until it is added again. */
   readonly lost?: boolean;
-  /** The node bootstrapped its cluster from a `--nodes` that lists only itself, so it could ask no other node first. */
+  /** The node bootstrapped its cluster from a `--nodes` that lists only itself, without consulting any peer. */
   readonly soleFounder?: boolean;
-  /** The node is a member of the cluster of this peer, and must not serve the second cluster that this directory has. */
+  /** A peer whose cluster has this node as a member. The node must not serve the other cluster in this directory. */
   readonly fencedBy?: NodeAddress;
   /** The founders that were down when `init --force` created the cluster. */
   readonly absent?: readonly string[];
@@ -153,10 +153,10 @@ export class DataDirectory {
       const message = `${this.path} belongs to node ${stored.node}, not to ${node}: give ${node} a directory of its own, or start it as ${stored.node}.`;
       throw new DataDirectoryError('foreign', message, this.node);
     }
-    // After `recover`, the flags may stay as they were.
+    // After `recover`, the node may still be started with the flags of its old cluster.
     const isSameCluster = [stored.cluster, stored.list, stored.left].includes(cluster ?? undefined);
     if (cluster !== null && stored.cluster !== null && !isSameCluster) {
-      // The operator may only have changed --nodes. The advice must not make them delete the data.
+      // The operator may only have changed --nodes, so the hint must not suggest deleting the data.
       const hint = `start ${node} without --nodes, or with the same list as before; to add or move members, use add-learner`;
       const message = `${this.path} belongs to cluster ${stored.cluster}, which was not created with these nodes (they would be cluster ${cluster}): ${hint}. If ${node} should belong to another cluster, keep this directory and give it another one.`;
       throw new DataDirectoryError('foreign', message, this.node);
@@ -208,7 +208,7 @@ export class DataDirectory {
     this.writeIdentity({ ...this.#currentIdentity(), outvoted });
   }
 
-  /** Also releases a hold of an earlier level. */
+  /** Stores the feature level, and releases any hold at an earlier level. */
   setLevel(level: number): void {
     const { hold, ...stored } = this.#currentIdentity();
     this.writeIdentity({ ...stored, level, ...(hold && hold.level >= level && { hold }) });
@@ -267,7 +267,7 @@ export class DataDirectory {
       this.#files.close(fd);
     }
     this.syncDirectory(this.log);
-    // These names must be durable before `node.json` exists, since that file means that the others exist, too.
+    // Sync these directory entries before writing `node.json`, whose presence implies that the other files exist.
     this.syncDirectory(this.path);
     this.syncDirectory(dirname(this.path));
   }
@@ -278,7 +278,7 @@ function isStringRecord(value: unknown): value is Readonly<Record<string, string
   return Object.values(value).every(id => typeof id === 'string');
 }
 
-/** The id of the cluster that starts with these nodes: the same at every node, whatever the order of the list. */
+/** Derives a cluster id from the founding nodes. Every node gets the same id, regardless of the list's order. */
 export function deriveClusterId(nodes: readonly NodeAddress[]): string {
   const text = nodes
     .map(({ id, address }) => `${id}=${address}`)
@@ -297,7 +297,7 @@ export interface DirectoryLock {
  * On Windows it is libuv's `UV_FS_O_EXLOCK`, and on macOS and the BSDs `O_EXLOCK | O_NONBLOCK`.
  */
 const EXCLUSIVE_LOCK_FLAGS = process.platform === 'win32' ? 0x10000000 : 0x20 | 0x4;
-/** The errors with which it fails. */
+/** The error codes of `open` when another process holds the lock. */
 const LOCK_CONFLICT_CODES = ['EBUSY', 'EAGAIN', 'EWOULDBLOCK'];
 
 /** The exit status of the program `flock` when another process has the lock. */

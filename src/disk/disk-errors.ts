@@ -11,7 +11,7 @@ type DataProblem = 'damaged' | 'foreign' | 'future' | 'in use' | 'unusable';
 export class DataDirectoryError extends Error {
   readonly problem: DataProblem;
   readonly file: string;
-  /** The byte of the file at which the corruption starts, if it is corrupt. */
+  /** The byte offset at which the corruption starts, if any. */
   readonly offset: number | undefined;
   /** The message without its hint. */
   readonly fault: string;

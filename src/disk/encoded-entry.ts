@@ -1,12 +1,12 @@
 import type { Entry } from '../raft/log.ts';
 import { decodeRecord } from './record.ts';
 
-/** The entry that was decoded last. Applying an entry reads its command several times. */
+/** Caches the last decoded entry, since applying an entry reads its command several times. */
 let latest: { readonly entry: EncodedEntry; readonly command: unknown } | undefined;
 
 /**
- * An entry that keeps its record in a buffer, outside the JavaScript heap, and decodes its command on demand. A starting
- * node holds its whole log since the last snapshot, which can be far larger than the heap that it had for it while running.
+ * An entry that keeps its record in a buffer outside the JavaScript heap, and decodes its command on demand. At startup
+ * a node loads its whole log since the last snapshot, which can take far more memory than the running node needed.
  */
 export class EncodedEntry implements Entry {
   readonly index: number;

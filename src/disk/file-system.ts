@@ -17,16 +17,16 @@ export interface FileSystem {
   truncate(fd: number, length: number): void;
   fdatasync(fd: number, done: DoneCallback): void;
   fsync(fd: number, done: DoneCallback): void;
-  /** Blocks the event loop. Only for rare moments, such as opening and closing. */
+  /** A synchronous fsync. It blocks the event loop, so use it only rarely, such as when opening or closing. */
   fsyncNow(fd: number): void;
-  /** Renames a file, and replaces one of this name. On Windows, blocks while another program has one of them open. */
+  /** Renames a file, replacing any existing target. On Windows, blocks while another program has either open. */
   rename(from: string, to: string): void;
   /** Renames a file. False if another program has it open on Windows: then it can be renamed later. */
   tryRename(from: string, to: string): boolean;
   /** Removes a file. False if another program has it open on Windows: then the file is still there, and can be removed later. */
   remove(path: string): boolean;
   list(path: string): string[];
-  /** Creates a directory and its parents, unless they exist. The names of all new ones are durable. */
+  /** Creates a directory and any missing parents, and makes the new directory entries durable. */
   makeDirectory(path: string): void;
 }
 
@@ -59,7 +59,7 @@ export const REAL_FILE_SYSTEM: FileSystem = {
 
 /** Windows sharing violations: another program has the file open. EPERM can also mean a missing permission. */
 export const FILE_IN_USE_CODES: readonly string[] = ['EBUSY', 'EPERM', 'EACCES'];
-/** How long such a call is retried. The Go tools wait for 2 s, and PostgreSQL for up to 30 s. */
+/** How long to retry after a sharing violation. The Go tools wait for 2 s, and PostgreSQL for up to 30 s. */
 const RETRY_TIMEOUT_MS = 10_000;
 
 interface ContendedCalls extends Pick<FileSystem, 'open' | 'rename'> {
@@ -75,7 +75,7 @@ export function withSharingRetries(
 ): Pick<FileSystem, keyof ContendedCalls | 'tryRename'> {
   const { open, rename, remove } = calls;
   return {
-    // Only a new file can have the name of a removed one. For others, EPERM is final.
+    // Only creating a file can collide with a pending deletion. For any other open, EPERM is final.
     open: (path, flags, mode) =>
       retryBlocking(() => open(path, flags, mode), flags.startsWith('w') ? FILE_IN_USE_CODES : ['EBUSY']),
     rename: (from, to) => retryBlocking(() => rename(from, to), FILE_IN_USE_CODES),
@@ -112,15 +112,15 @@ const FREE_INTERVAL_MS = 10;
 const unlinkedFds: number[] = [];
 
 /**
- * Removes a file. The disk frees its blocks when no descriptor is left, and that can take a millisecond for each megabyte. So
- * the last descriptor is closed later, in another thread.
+ * Unlinks a file while holding it open, and closes it later on the thread pool. The blocks are freed on the last close,
+ * which can take a millisecond per megabyte.
  */
 function remove(path: string): boolean {
   let fd: number | undefined;
   try {
     fd = fs.openSync(path, 'r');
   } catch {
-    // Without a descriptor, the blocks are freed at once.
+    // If the file cannot be opened, the unlink below frees its blocks synchronously.
   }
   try {
     fs.unlinkSync(path);
@@ -130,7 +130,7 @@ function remove(path: string): boolean {
   }
 }
 
-/** The names in a directory; none if it does not exist. */
+/** Lists a directory; empty if it does not exist. */
 export function listIfExists(files: FileSystem, directory: string): string[] {
   try {
     return files.list(directory);
@@ -150,7 +150,7 @@ export function removeIfExists(files: FileSystem, path: string): boolean {
   }
 }
 
-/** Closes one removed file after another: the other threads are needed for syncs. */
+/** Closes unlinked files one at a time, leaving the rest of the thread pool for syncs. */
 function closeNextUnlinked(): void {
   const [fd] = unlinkedFds;
   if (fd === undefined) return;
@@ -162,8 +162,8 @@ function closeNextUnlinked(): void {
 }
 
 /**
- * Makes the names of the files in a directory durable. A sync of the files does not do that. A directory that this user
- * may enter but not list cannot be opened for a sync, and is left as it is.
+ * Fsyncs a directory to make its entries durable, which syncing the files does not do. A directory without read
+ * permission cannot be opened for this, and is skipped.
  */
 export function syncDirectory(files: FileSystem, path: string): void {
   let fd: number;
@@ -197,7 +197,7 @@ export function makeDirectory(
     if (errorCodeOf(error) === 'EEXIST' && fs.statSync(path).isDirectory()) return;
     const parentPath = dirname(path);
     if (errorCodeOf(error) !== 'ENOENT' || parentPath === path || isLastAttempt) throw error;
-    // If the parent exists by now, another node has created it a moment ago.
+    // Another node may have created the parent concurrently.
     if (!fs.existsSync(parentPath)) makeDirectory(parentPath, mode, onCreated);
     makeDirectory(path, mode, onCreated, true);
   }
@@ -227,7 +227,7 @@ export const FILE_MODE = 0o600;
 /** The largest scratch buffer that is kept for reuse. Larger batches are rare. */
 const MAX_SCRATCH_BYTES = 4_194_304;
 
-/** Encodes what is to be written. All files share one buffer, since a new one for each batch would keep the collector busy. */
+/** Encodes output into one scratch buffer that all files share, to avoid an allocation per batch. */
 class Encoder {
   #buffer = Buffer.alloc(0);
 
@@ -250,7 +250,7 @@ class Encoder {
 
 const encoder = new Encoder();
 
-/** A file that lines are appended to. It knows how many of its bytes are durable. */
+/** An append-only file of lines that tracks how many of its bytes are durable. */
 export class AppendFile {
   readonly path: string;
   readonly fd: number;
@@ -295,10 +295,7 @@ export class AppendFile {
     return true;
   }
 
-  /**
-   * Makes all bytes durable that were written before this call. Bytes that are written during the sync need another
-   * one.
-   */
+  /** Makes all bytes written before this call durable. Bytes written during the sync need another sync. */
   sync(done: DoneCallback): void {
     const size = this.#size;
     this.#files.fdatasync(this.fd, error => {
@@ -360,8 +357,8 @@ export class SpareDescriptor {
 }
 
 /**
- * Reads the first bytes of an input: at least `length`, unless the input is shorter. `all` is the whole input, with
- * these bytes.
+ * Peeks at the first `length` bytes of a stream or more, unless it is shorter. `all` yields the whole stream, including
+ * the peeked bytes.
  */
 export async function peekStream(
   input: AsyncIterable<Buffer>,

@@ -26,9 +26,9 @@ import { SnapshotFiles } from './snapshot-files.ts';
 export interface JournalOptions {
   /** Creates the id of a new data directory; `newInstanceId` by default. */
   readonly newInstance?: () => string;
-  /** Bytes after which a segment is full. */
+  /** The size in bytes at which a log segment is rotated. */
   readonly segmentBytes?: number;
-  /** Bytes after which the vote file is replaced. */
+  /** The size in bytes at which the vote file is rewritten. */
   readonly voteFileBytes?: number;
   /** How much history to load from a snapshot; all by default. */
   readonly maxHistoryCharacters?: number;
@@ -42,7 +42,7 @@ export interface JournalOptions {
   readonly warn?: (message: string) => void;
 }
 
-/** A data directory that this process has locked, and what was in it. */
+/** A data directory that this process has locked, and the state recovered from it. */
 export interface OpenedJournal {
   readonly storage: Journal;
   /**
@@ -64,15 +64,15 @@ export interface OpenedJournal {
   readonly level: number;
   /** Set if an operator holds the level of the cluster. */
   readonly hold: LevelHold | undefined;
-  /** A cluster knows this node with another data directory. */
+  /** Whether this node has lost its data: a cluster knows it by a different data directory. */
   readonly isLost: boolean;
-  /** These three are described in `DirectoryIdentity`. */
+  /** This field and the next two are described in `DirectoryIdentity`. */
   readonly isSoleFounder: boolean;
   readonly fencedBy: NodeAddress | undefined;
   readonly absent: readonly string[];
 }
 
-/** The node that opens the directory, and the cluster of its `--nodes`, to which data in the directory must belong. */
+/** The node's id and the cluster id derived from its `--nodes`. Existing data must match both. */
 interface NodeIdentity {
   readonly node: string;
   readonly cluster?: string;
@@ -135,7 +135,7 @@ export function openLocked(
   return new JournalOpener(files, path, options).open(node, cluster ?? null, options.release ?? (() => {}));
 }
 
-/** Opens one data directory: reads it, repairs the traces of a crash, and creates the journal. */
+/** Opens a data directory: reads it, cleans up after any crash, and creates the journal. */
 class JournalOpener {
   readonly #files: FileSystem;
   readonly #directory: DataDirectory;
@@ -313,7 +313,7 @@ class JournalOpener {
         `${fault.path} is corrupt at byte ${fault.offset}: ${fault.reason}; it is not needed, and was renamed to ${quarantinePath}`,
       );
     }
-    // After `kill -9` the name of the newest snapshot may be only in the page cache, and the log is about to rely on it.
+    // After `kill -9`, the snapshot's directory entry may not be durable yet, and the log is about to rely on it.
     this.#directory.syncDirectory(snapshots);
   }
 

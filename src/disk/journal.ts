@@ -65,12 +65,12 @@ export class Journal implements Storage<Store> {
   /** The commit index as of the last written batch, and the highest commit index that the log file holds. */
   #commitIndex: number;
   #recordedCommitIndex: number;
-  /** The first batch of the queue, once its vote is durable. */
+  /** The head of the queue, once its vote is durable. */
   #batchWithVote: Batch | undefined;
-  /** What the first batch of the queue waits for, until `#unblock` is called. */
+  /** What the head of the queue is blocked on, until `#unblock` is called. */
   #blockedBy: 'vote' | 'segment' | 'space' | undefined;
 
-  /** The marks of the last batch that is written, and of the last that is reported as durable. */
+  /** The sequence numbers (marks) of the last written batch, and of the last batch reported as durable. */
   #writtenMark = 0;
   #durableMark = 0;
   /** The batch that reset the log to a snapshot. Once it is durable, the old segments are removed. */
@@ -152,7 +152,7 @@ export class Journal implements Storage<Store> {
     accepted.commit = Math.max(accepted.commit, commit);
   }
 
-  /** Writes the batches that need not wait, and starts a sync for them. */
+  /** Writes queued batches until one blocks, and starts a sync for them. */
   #drainQueue(): void {
     if (this.#isStopped) return;
     try {
@@ -168,7 +168,7 @@ export class Journal implements Storage<Store> {
     }
   }
 
-  /** Whether a batch can be written now. If not, starts what it has to wait for. */
+  /** Whether a batch can be written now. If not, starts the vote write or segment rotation that it waits for. */
   #prepare(batch: Batch): boolean {
     if (batch.vote !== undefined && this.#batchWithVote !== batch) {
       this.#blockedBy = 'vote';
@@ -227,7 +227,7 @@ export class Journal implements Storage<Store> {
   #sync(): void {
     if (this.#isSyncing) return;
     const mark = this.#writtenMark;
-    // If a batch waits although nothing blocks it, the segment is full, and must be durable to its end.
+    // A queued batch with no other blocker means that the segment is full, so the whole file must be synced.
     const isFullSegment = this.#queue.length > 0 && this.#blockedBy === undefined;
     if (isFullSegment ? !this.#log.isFullyDurable : !this.#log.isDurable) {
       this.#isSyncing = true;
@@ -255,7 +255,7 @@ export class Journal implements Storage<Store> {
     this.#checkIdle();
   }
 
-  /** Called when the first batch of the queue need no longer wait, or when the write that it waited for has failed. */
+  /** Called when the operation that blocked the head of the queue has completed or failed. */
   #unblock(error: Error | null): void {
     if (error !== null) this.#fail(error);
     this.#retryTimer?.stop();

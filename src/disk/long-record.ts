@@ -9,7 +9,7 @@ const QUOTE = 0x22;
 const BACKSLASH = 0x5c;
 const COLON = 0x3a;
 const NEWLINE = 0x0a;
-/** UTF-8 has at most this many bytes for a unit of UTF-16. */
+/** The maximum UTF-8 bytes per UTF-16 code unit. */
 const MAX_BYTES_PER_CODE_UNIT = 3;
 /** The largest scratch buffer that is kept for reuse. Larger records are rare. */
 const MAX_SCRATCH_BYTES = 2_097_152;

@@ -33,9 +33,9 @@ export function decodeRecord(line: string): unknown {
   return crc32(json) === expected ? parseJson(json) : undefined;
 }
 
-/** Thrown for one line of several. */
+/** Reports a corrupt line within a batch of lines. */
 export class CorruptLineError extends Error {
-  /** The byte at which the line starts. */
+  /** The byte offset at which the line starts. */
   readonly offset: number;
 
   constructor(reason: string, offset: number) {
@@ -102,7 +102,7 @@ export function encodeProposal(index: number, term: number, command: object): Pr
   return { command, size: Buffer.byteLength(line), line, bytes: undefined };
 }
 
-/** Only selects the faster of two encoders, which produce the same record. */
+/** A heuristic that selects the faster of two encoders. Both produce the same record. */
 function hasLongValue({ value, then }: { value?: string; then?: readonly object[] }): boolean {
   return value === undefined ? then?.some(hasLongValue) === true : value.length >= LONG_STRING_LENGTH;
 }
@@ -130,7 +130,7 @@ export function encodeEntries(entries: readonly Entry[]): EncodedRecords {
   return lastEncoded.records;
 }
 
-/** Whether some entry is so long that its record should be encoded only once. */
+/** Whether any entry is long enough for its encoded record to be worth caching. */
 export function hasLongEntry(entries: readonly Entry[]): boolean {
   return entries.some(({ size }) => size >= LONG_STRING_LENGTH);
 }
@@ -370,7 +370,7 @@ const SPACE = 0x20;
 /** Below this length `inlineCrc32` is faster than a call into zlib. */
 const MAX_INLINE_CRC_BYTES = 192;
 
-/** Four CRC-32 tables: for a single byte, and for a byte that one, two or three other bytes follow. */
+/** Slicing-by-4 lookup tables for CRC-32. */
 const CRC_TABLE = new Int32Array(1_024);
 for (let index = 0; index < CRC_TABLE.length; index += 1) {
   let crc = index < 256 ? index : (CRC_TABLE[index - 256] ?? 0);

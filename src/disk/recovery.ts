@@ -33,13 +33,13 @@ export interface RecoveredLog {
   readonly replay: LogReplay;
   /** The previous snapshot, kept as a fallback if the newest gets corrupted. */
   readonly previous: Position | undefined;
-  /** Newer snapshots that are corrupt. The node does not need them. */
+  /** Newer snapshots that are corrupt, and that the node can start without. */
   readonly faults: readonly (SnapshotFault & NamedSnapshot)[];
   /** Snapshot files that were still being written when the process exited. */
   readonly unfinished: readonly string[];
 }
 
-/** A shorter entry takes no more of the heap decoded than encoded. */
+/** Entries below this size stay decoded, since keeping them encoded would save no heap. */
 const MIN_ENCODED_BYTES = 256;
 
 const LOG_START: Position = { index: 0, term: 0 };
@@ -147,7 +147,7 @@ function replayLog(
 }
 
 interface ReplayStart {
-  /** The position just before the first entry, as the snapshot says. It is a little before the end of the snapshot. */
+  /** The log base recorded in the snapshot. It trails the snapshot's last entry. */
   readonly base: Position;
   /** The last entry that the snapshot includes; index 0 without a snapshot. */
   readonly snapshot: Position;
@@ -178,7 +178,7 @@ export class LogReplay {
   readonly entries: Entry[] = [];
   readonly index = new LogIndex();
   readonly segments: Segment[] = [];
-  /** Whether the log does not continue the snapshot. It is then empty here, and still has to be reset on disk. */
+  /** Whether the log fails to match the snapshot. If so, `entries` is empty and the log on disk must be reset. */
   isObsolete = false;
   /** Whether a torn record follows the last whole one. */
   isTorn = false;
@@ -293,7 +293,7 @@ export class LogReplay {
       const reader = new RecordReader(this.#files, fd, 0, undefined, end);
       const bytes = readRecords(reader, path, () => this.#readRecord(reader, first, path));
       const trailingBytes = reader.trailingBytes.length;
-      // The next segment was started only when everything in this one was durable.
+      // Only the last segment can be torn, since a segment is fully synced before the next one is created.
       if (trailingBytes > 0 && !isLast)
         throwCorruption(path, bytes, 'its last record is truncated, although another segment follows');
       this.isTorn = trailingBytes > 0;
@@ -332,7 +332,7 @@ export class LogReplay {
     this.#commitIndex = Math.max(this.#commitIndex, commit);
   }
 
-  /** The form in which an entry stays in memory. */
+  /** Returns an entry in the form that is kept in memory: decoded, encoded, or without its command. */
   #retained(entry: Entry, reader: RecordReader): Entry {
     if (!this.#keepsCommands) return { ...entry, command: null };
     if (entry.index <= this.#base.index) return entry; // dropped at once
@@ -364,7 +364,7 @@ export class LogReplay {
     this.#nextIndex = index + 1;
     const position = index - this.#base.index - 1;
     if (position < 0) {
-      // An entry before the base. If it replaced another, the entries after that one were replaced as well.
+      // This entry precedes the base, and supersedes any later entries that were already read.
       this.entries.length = 0;
       if (position === -1) this.#termAtBase = term;
       return undefined;

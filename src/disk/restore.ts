@@ -48,8 +48,8 @@ export async function restore({ backup, data, id, nodes }: RestoreOptions): Prom
   const { state } = loaded;
   state.rebaseForNewCluster(loaded.head.configuration.origin);
   const nodeListId = deriveClusterId(nodes);
-  // An earlier version of raftline continues with another revision. With the revision in the id, a member that such a
-  // version restores does not match the others, and is rejected.
+  // Earlier versions of raftline restore to a different revision. Including the revision in the id ensures that a
+  // member restored by such a version is rejected by the others.
   const idInput = `${loaded.hash} ${state.rev} ${nodeListId}`;
   const cluster = createHash('sha256').update(idInput).digest('hex').slice(0, 16);
   const { ancestor, firstMissing } = findExistingAncestor(target.path);
@@ -66,7 +66,7 @@ export async function restore({ backup, data, id, nodes }: RestoreOptions): Prom
     seedDirectory(staging, header, state);
     staging.writeIdentity({ node: id, cluster, list: nodeListId, level: state.level });
     chownRecursive(owner, firstMissing ?? staging.path);
-    // The directory itself may be a volume, which cannot be replaced.
+    // Move the files one by one, since the directory may be a mount point, which cannot be replaced.
     for (const part of RESTORED_PATHS) {
       REAL_FILE_SYSTEM.rename(staging[part], target[part]);
       target.syncDirectory(target.path);
@@ -96,7 +96,7 @@ function hasUnusedRestore(target: DataDirectory, staging: DataDirectory): boolea
   return existsSync(staging.path) && target.readIdentity()?.instance === undefined;
 }
 
-/** The staged `node.json` is removed last, so that this can be interrupted too. */
+/** Removes the staged `node.json` last, so that an interrupted cleanup can be repeated. */
 function removeInterruptedRestore(target: DataDirectory, staging: DataDirectory): void {
   if (existsSync(target.node)) {
     REAL_FILE_SYSTEM.rename(target.node, staging.node);

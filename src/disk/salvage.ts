@@ -11,9 +11,9 @@ import { listSegments } from './segmented-log.ts';
 export interface SalvageResult extends RecoveredLog {
   /** The latest configuration, committed or not. */
   readonly configuration: Configuration;
-  /** At least as high as the term of every vote and entry that can be read. */
+  /** An upper bound for the term of every readable vote and entry. */
   readonly term: number;
-  /** No entry that can be read has a higher index. Every segment starts at this index + 1 or before. */
+  /** An upper bound for the index of every readable entry. No segment starts after `end + 1`. */
   readonly end: number;
   readonly voteFault: DataDirectoryError | undefined;
   readonly loss: LogLoss | undefined;

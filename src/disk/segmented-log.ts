@@ -109,7 +109,7 @@ export class SegmentedLog {
     return { first, last: this.#lastIndex, bytes: first > this.#lastIndex ? 0 : this.#bytesFrom(first) };
   }
 
-  /** About how many bytes the entries from an index on take. */
+  /** The approximate size in bytes of the entries from `index` on. */
   #bytesFrom(index: number): number {
     const run = this.#options.index.find(index);
     if (run === undefined) return 0;
@@ -162,15 +162,15 @@ export class SegmentedLog {
   }
 
   /**
-   * Whether the next entries go to a new segment. After entries were replaced, the next index may be lower than the
-   * name of the current segment. Then no new segment starts until the log is past that name again. So names always
-   * increase, and each segment continues the one before it. A missing segment is noticed by this.
+   * Whether to rotate to a new segment. After entries were overwritten, the next index may be below the current
+   * segment's first index, and rotation waits until the log is past it. Segment names thus always increase, and each
+   * segment continues the previous one, so a missing segment can be detected.
    */
   get isSegmentFull(): boolean {
     return this.#file.size >= this.#options.segmentBytes && this.#lastIndex >= this.#currentFirstIndex;
   }
 
-  /** Starts a new segment. Everything must be durable before; false when the disk is full. */
+  /** Starts a new segment. The current one must be fully durable. Returns false if the disk is full. */
   startSegment(done: DoneCallback): boolean {
     const { files, spare, directory, directoryFd } = this.#options;
     const first = this.#lastIndex + 1;
@@ -241,7 +241,7 @@ export class SegmentedLog {
       throw new Error(
         `broken invariant: the segments would start at entry ${first}, but the log base is ${this.#base.index}`,
       );
-    // The oldest goes first, so that a crash in between leaves no gap. If one stays, the next compaction removes the rest.
+    // Remove oldest first, so that a crash leaves no gap. If a removal fails, the next compaction retries.
     const firstUnremoved = this.#closedSegments
       .slice(0, count)
       .findIndex(segment => !files.remove(segment.path));
@@ -269,12 +269,12 @@ function bytesOf(line: string, isAscii: boolean): number {
   return isAscii ? line.length : Buffer.byteLength(line);
 }
 
-/** What is written for an entry: the bytes that the followers got, too, or else its line. */
+/** The data to write for an entry: the bytes already encoded for followers, or else its line. */
 function chunksOf(entry: Entry): (string | Uint8Array)[] {
   return entry.bytes === undefined ? [encodeEntryLine(entry), '\n'] : [entry.bytes];
 }
 
-/** Bytes of a segment between two points of the index. At most this much is read to find an entry. */
+/** The distance in bytes between two points of the sparse index, which bounds the scan for an entry. */
 const INDEX_INTERVAL_BYTES = 65_536;
 /** Bytes that are read at a time, so that the next point of the index is usually within one read. */
 const READ_BUFFER_BYTES = 131_072;
@@ -318,13 +318,12 @@ interface IndexPoint {
   readonly segment: number;
   readonly offset: number;
   /**
-   * Whether the entry with the index before this one is elsewhere: in another segment, or before entries that were
-   * replaced.
+   * Whether the preceding entry is not adjacent on disk: it is in another segment, or overwritten entries lie between.
    */
   readonly isDiscontinuity: boolean;
 }
 
-/** Consecutive entries in one segment: from `index`, at `offset`, to before `until`. */
+/** Consecutive entries in one segment, from `index` (at byte `offset`) up to but excluding `until`. */
 interface EntryRun {
   readonly segment: number;
   readonly offset: number;

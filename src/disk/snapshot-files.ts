@@ -219,12 +219,12 @@ export class SnapshotFiles implements SnapshotStorage<Store> {
     return this.#incoming;
   }
 
-  /** Syncs the part of a snapshot that has arrived, so that little is left to do after its last chunk. */
+  /** Syncs the chunks received so far, so that the final sync is short. */
   #syncAhead(file: AppendFile, done: () => void): void {
     this.#pendingOperations += 1;
     file.sync(error => {
       this.#onOperationDone();
-      // A snapshot that was discarded meanwhile has a closed file.
+      // Ignore the error if the snapshot was discarded meanwhile, which closed its file.
       if (error !== null && this.#incoming?.file === file) this.#options.fatal(error);
       else done();
     });
@@ -283,7 +283,7 @@ const LINES_PER_DEADLINE_CHECK = 16;
 /** Syncing incrementally keeps a log sync from waiting behind much of this file. */
 const SYNC_INTERVAL_BYTES = 2_097_152;
 
-/** How writing a snapshot ended: `whole` when all of it is durable. */
+/** The outcome of writing a snapshot. `whole` means that it is complete and durable. */
 type WriteStatus = 'whole' | 'no room' | 'cancelled';
 
 /** Writes a snapshot to its file in short slices, and syncs it. */
@@ -349,7 +349,7 @@ class SnapshotWriter {
       });
       if (text !== '' && !this.#file.append(text)) return undefined;
       if (this.#source.hash !== undefined) return true;
-      // A block of large values has few lines, and takes long as well.
+      // Check the clock here too, since a block of large values is slow despite having few lines.
       if (isTimeUp || this.#clock.now() >= deadline) return false;
     }
   }

@@ -56,7 +56,7 @@ class LinesHash {
 export class SnapshotSource implements SnapshotStream {
   readonly #header: SnapshotHeader;
   readonly #records: Iterator<unknown>;
-  /** Read ahead, since the header needs the feature level in it. */
+  /** Read ahead, because the header needs the feature level from this record. */
   #firstRecord: unknown;
   readonly #hash = new LinesHash();
   #lineCount = 0;
@@ -67,7 +67,7 @@ export class SnapshotSource implements SnapshotStream {
     this.#records = records;
   }
 
-  /** The SHA-256 in the last line. */
+  /** The SHA-256 in the footer; undefined until the footer has been produced. */
   get hash(): string | undefined {
     return this.#finalHash;
   }
@@ -116,7 +116,7 @@ interface StateBuilder<State> {
   finish(): State;
 }
 
-/** For a snapshot that is only checked. */
+/** Discards the records, for a snapshot that is only validated. */
 export const NULL_STATE_BUILDER: StateBuilder<undefined> = { addRecord() {}, finish: () => undefined };
 
 /**
@@ -251,7 +251,7 @@ export function loadSnapshot(
   }
 }
 
-/** `isExact`: a fault names the line that is corrupt. */
+/** With `isExact`, every line's checksum is verified, so that a fault names the corrupt line. */
 function loadFrom(
   files: FileSystem,
   fd: number,
@@ -282,7 +282,7 @@ export async function readSnapshot(chunks: AsyncIterable<Buffer>, name: string):
     return line === '' ? undefined : addLines(name, { lines: Buffer.from(`${line}\n`), offset }, reader);
   };
   for await (const chunk of chunks) {
-    // The rest of the last chunk has no newline.
+    // Keep the bytes after the last newline for the next chunk.
     const newline = chunk.lastIndexOf('\n');
     if (newline === -1) {
       rest = Buffer.concat([rest, chunk]);
@@ -308,7 +308,7 @@ export async function readSnapshot(chunks: AsyncIterable<Buffer>, name: string):
   return finishLoad(name, reader, offset, addTrimmedLine(rest) === undefined ? 0 : rest.length);
 }
 
-/** Whether each line ends with the bracket of its record. */
+/** Whether every line ends with its record's closing bracket, without trailing white space. */
 function hasCleanLineEnds(lines: Buffer): boolean {
   for (let end = lines.indexOf('\n'); end !== -1; end = lines.indexOf('\n', end + 1)) {
     const last = lines[end - 1];

@@ -1,4 +1,4 @@
-// biome-ignore lint/style/noRestrictedImports: what it reads is code, as an import does
+// biome-ignore lint/style/noRestrictedImports: this loads code, like an import, and reads no data
 import { createRequire } from 'node:module';
 
 /**

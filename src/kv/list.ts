@@ -70,8 +70,8 @@ function pageOf(
 }
 
 /**
- * A page ends at the first value that does not fit, after measuring it. A transaction can have thousands of lists that
- * end at the same value, so a long one is measured only once.
+ * Caches the JSON size of long values. A page ends at the first value that does not fit, and a transaction can have
+ * thousands of lists that would each measure that same value.
  */
 const longValueBytes = new WeakMap<Entry, number>();
 

@@ -5,9 +5,9 @@ import type { OpName } from '../wire/ops.ts';
 
 /** Backpressure: a connection is not read while this many of its requests are pending. */
 export const MAX_PENDING_REQUESTS = 1_024;
-/** The same limit for `list` requests, since their replies are large. */
+/** Backpressure: a connection is not read while this many `list` requests, with large replies, are pending. */
 export const MAX_PENDING_LISTS = 8;
-/** The same limit for the characters of all pending request lines. */
+/** Backpressure: a connection is not read while its pending request lines total this many characters. */
 export const MAX_PENDING_CHARS = 2_097_152;
 
 /**

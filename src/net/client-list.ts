@@ -61,7 +61,7 @@ interface ListContext {
   readonly node: string;
   readonly rev: number;
   readonly access: Access;
-  /** Milliseconds on the clock of the records. */
+  /** The current time in milliseconds, on the same clock as the `ClientRecord`s. */
   readonly now: number;
   readonly watchesOf: (client: Client) => number;
 }

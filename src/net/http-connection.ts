@@ -143,7 +143,7 @@ export class HttpConnection implements Recipient, ConnectedClient, MemoryHolder 
     if (authorization.length > MAX_AUTHORIZATION_LENGTH)
       return service.isAccessControlOn ? OVERSIZED_CREDENTIALS : this.identity;
     const isRepeat = authorization === this.#acceptedAuthorization;
-    // A proxy may send guesses over the connection of a legitimate client. They must not be compared with its password.
+    // A proxy may send guesses over a legitimate client's connection, so a new credential is always throttled.
     if (!isRepeat) this.#acceptedAuthorization = undefined;
     const result = (await service.authenticate?.(authorization, this.identity.address ?? '', isRepeat)) ?? {};
     if ('code' in result) return result;

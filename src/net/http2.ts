@@ -115,7 +115,7 @@ export class Http2Session {
   #blockedBytes = 0;
   readonly #awaitingDrain = new Set<Stream>();
   #isGoingAway = false;
-  /** On the clock of `performance.now()`. */
+  /** A `performance.now()` timestamp. */
   lastReceivedAt = performance.now();
 
   /**
@@ -260,7 +260,7 @@ export class Http2Session {
       this.#consumed = 0;
     }
     const stream = this.#streams.get(id);
-    // The server may have ended the stream before the client knew it.
+    // Ignore frames that the client sent before it learned that the stream had ended.
     if (stream === undefined) return;
     if (stream.hasEnded) throw new ConnectionError('STREAM_CLOSED', 'DATA after END_STREAM');
     const isLast = (flags & END_STREAM) !== 0;

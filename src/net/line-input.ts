@@ -5,7 +5,7 @@ import type { Reservable } from './client-limits.ts';
 
 const NEWLINE = 0x0a;
 const EMPTY_BUFFER = Buffer.alloc(0);
-/** The start of each partial line is not charged, so an exhausted budget rejects only long lines. */
+/** The first bytes of each partial line are not charged, so an exhausted budget rejects only long lines. */
 const UNBUDGETED_BYTES = 16_384;
 
 /** Why a connection's input is no longer accepted. */

@@ -21,7 +21,7 @@ const MAX_TRACKED_ENTRIES = 10_000;
 const FAILURES_BEFORE_WARNING = 20;
 const MAX_WAITING_PER_ADDRESS = 32;
 const MAX_WAITING_ATTEMPTS = 1_024;
-/** Bounds the attempts that share a pending check, since their memory outlives their connections. */
+/** The memory charged per attempt that joins a pending check, since such attempts outlive their connections. */
 const JOINED_ATTEMPT_BYTES = 8_192;
 const MAX_JOINED_BYTES = 268_435_456;
 

@@ -14,7 +14,7 @@ const MIN_PROGRESS_CHARS = 65_536;
  */
 const STALL_SWEEPS = 40;
 
-/** What one client has not read. */
+/** The output that one client has not read yet. */
 interface UnreadOutput {
   size: number;
   /** The sweep at which the client last made progress, and what it has read since. */

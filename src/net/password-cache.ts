@@ -1,6 +1,6 @@
 import { timingSafeEqual } from 'node:crypto';
 
-/** The most entries of each table below. */
+/** The maximum number of entries in each table below. */
 const MAX_ENTRIES = 10_000;
 
 /** The rate limit for distinct wrong passwords. */
@@ -9,9 +9,9 @@ interface GuessRate {
   readonly intervalMs: number;
 }
 
-/** For one user from one address. */
+/** The limit for one user from one address. */
 const RATE_PER_ADDRESS: GuessRate = { burst: 10, intervalMs: 10_000 };
-/** For one user from all addresses from which that user has not logged in. */
+/** The combined limit for one user from all addresses that the user has never logged in from. */
 const RATE_PER_USER: GuessRate = { burst: 100, intervalMs: 1_000 };
 
 /**
@@ -24,9 +24,9 @@ const RATE_PER_USER: GuessRate = { burst: 100, intervalMs: 1_000 };
  */
 export class PasswordCache {
   readonly #fingerprints = new Map<number, Buffer>();
-  /** Each entry is a login, and an address from which its password has come. */
+  /** The pairs of login and address from which the correct password was received. */
   readonly #knownSources = new Set<string>();
-  /** Each entry is a login, and the fingerprint of a wrong password. */
+  /** The pairs of login and wrong-password fingerprint that were already counted. */
   readonly #misses = new Set<string>();
   readonly #perAddress = new LeakyBuckets(RATE_PER_ADDRESS);
   readonly #perUser = new LeakyBuckets(RATE_PER_USER);

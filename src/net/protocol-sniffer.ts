@@ -131,5 +131,5 @@ export class ProtocolSniffer {
 }
 
 function ignore(): void {
-  // `close` follows.
+  // Nothing to do, since a `close` event follows.
 }

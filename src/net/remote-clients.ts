@@ -18,7 +18,7 @@ export function serveRequest(
   const { isAccessControlOn = false } = service;
   // A `user` comes from a client certificate signed by the cluster's CA.
   const isUnprotected = !isAccessControlOn && !security.isInsecure && user === undefined;
-  // `auth` needs no permission, but logging in would not help here. The rejection explains what does.
+  // `auth` needs no permission, but is rejected too: a login would not help, and the error gives the fix.
   const isPublicOp = OPS[request.op].right === 'none' && request.op !== 'auth';
   if (isRemote && isUnprotected && node === undefined && !isPublicOp)
     rejectRemote(service, request, responder);

@@ -69,7 +69,7 @@ export class ReplyBudget {
     if (this.#waiting.length === 0 || this.#reserved < this.#maxBytes) return;
     for (const { recipient } of this.#holders)
       if (this.#backlog.isStalled(recipient)) recipient.disconnectSlowClient();
-    // A huge request may have been cancelled, with an ordinary one behind it.
+    // Reschedule, since a cancelled huge request may have been blocking an ordinary one.
     this.#schedule();
   }
 
@@ -127,7 +127,7 @@ export class ReplyQueue {
     return this.#reserved;
   }
 
-  /** The size of the first reservation that waits; 0 if none does. */
+  /** The size of the first waiting reservation; 0 if there is none. */
   get nextBytes(): number {
     const [next] = this.#waiting;
     return next?.bytes ?? 0;

@@ -28,7 +28,7 @@ export function parseSecretFile({ name, content }: NamedFile): readonly string[]
   if (text === undefined && looksBinary(bytes.toString()) && !lines.some(isProseComment)) {
     const secrets = lines.filter(line => line !== '');
     if (secrets.every(({ length }) => length >= MIN_SECRET_CHARS)) return secrets;
-    // Line feeds among the random bytes have left a short line. No earlier release accepts such a file.
+    // A random binary secret can contain line feeds that split it into short lines. No earlier release accepts that.
     if (bytes.length >= MIN_SECRET_CHARS) return [bytes.toString('base64')];
   }
 
@@ -44,7 +44,7 @@ export function parseSecretFile({ name, content }: NamedFile): readonly string[]
   }
   if (secrets.length > 0) return secrets;
 
-  // Next to another secret, such a line may be a revoked secret that was commented out.
+  // Only as a last resort: next to a real secret, a comment that looks generated may be a revoked secret.
   const generated = lines.filter(looksGenerated);
   if (generated.length === 0) rejectFile(name, `it has no secret; ${HINT}`);
   return generated;

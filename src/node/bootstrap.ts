@@ -15,19 +15,19 @@ const STARTUP_GRACE_MS = 3_000;
 
 /** What the last status response of another node in `--nodes` showed. */
 type PeerObservation =
-  /** It does not respond. */
+  /** The peer does not respond. */
   | { readonly is: 'away' }
-  /** It responds, but is the wrong node, or one of the two nodes rejects the other. */
+  /** The peer responds, but has the wrong id, or one of the two nodes rejects the other. */
   | { readonly is: 'rejected'; readonly reason: string }
-  /** It has no data either, and would start the same cluster. */
+  /** The peer is empty too, and would bootstrap the same cluster. */
   | { readonly is: 'ready'; readonly instance: string }
-  /** It has no data, and will not start this cluster. */
+  /** The peer is empty, and will not bootstrap this cluster. */
   | { readonly is: 'idle'; readonly reason: string }
-  /** It has lost its data. So another node may still have a copy. */
+  /** The peer has lost its data, so another node may still hold a copy. */
   | { readonly is: 'lost' }
   | {
       readonly is: 'member';
-      /** Undefined if its status requires authentication. */
+      /** Undefined if the peer requires authentication for `status`. */
       readonly cluster: string | undefined;
       readonly hasData: boolean;
       readonly hasLeader: boolean;
@@ -52,7 +52,7 @@ export interface BootstrapOptions {
   readonly startCluster: (peers: Readonly<Record<string, string>>) => void;
   /** Records durably that this node has lost its data. Returns false if the disk is full. */
   readonly saveDataLoss: () => boolean;
-  /** `notice` may have changed. */
+  /** Called when `notice` may have changed. */
   readonly onChange: () => void;
 }
 
@@ -213,12 +213,12 @@ export class Bootstrap {
   get #canStartCluster(): boolean {
     const { nodes = [], comparesDirectories } = this.#options;
     if (this.#isLost) return false;
-    // Without data-directory ids, nobody can tell whether this node is new. But a majority with data is enough.
+    // Without data-directory ids, peers cannot tell whether this node is new, so a majority with data suffices.
     const isWitness = (id: string) =>
       comparesDirectories ? this.#firstContactMembers.has(id) : this.#memberAt(id)?.cluster === this.cluster;
     if (this.#peers.filter(({ id }) => isWitness(id)).length * 2 > nodes.length) return true;
     return this.#peers.every(({ id }) => {
-      // A member that has never met another node can have committed nothing.
+      // A member that has never met another node cannot have committed anything.
       const isEmptyMember = this.#firstContactMembers.has(id) && this.#memberAt(id)?.hasData === false;
       return this.#observations.get(id)?.is === 'ready' || isEmptyMember;
     });

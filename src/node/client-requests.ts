@@ -27,7 +27,7 @@ export interface ServedNode {
   readonly replica: Replica | undefined;
   /** Whether the node is about to become a member, so that requests should wait for that. */
   readonly mayJoinSoon: boolean;
-  /** Whether it is about to bootstrap a cluster alone. All requests wait for that, as if the node were not up yet. */
+  /** Whether the node is about to bootstrap a single-node cluster. All requests wait until it has. */
   readonly isBootstrapping: boolean;
   readonly isShuttingDown: boolean;
   readonly status: NodeStatus;
@@ -133,7 +133,7 @@ export class ClientRequests implements Service {
 
   execute(request: Request, responder: Responder): void {
     const isNodeRequest = OPS[request.op].kind === 'node' && request.op !== 'auth';
-    // `localStatus` needs its reply synchronously.
+    // Never hold the request of `localStatus`, which needs its reply synchronously.
     const isHeld = this.#node.isBootstrapping && responder.identity?.node === undefined;
     const mustWait = isNodeRequest || request.op === 'init' ? isHeld : this.#node.mayJoinSoon;
     if (mustWait) this.#earlyRequests.wait(responder.deadline, () => this.#execute(request, responder));
@@ -289,7 +289,7 @@ export class ClientRequests implements Service {
     return createToken(this.#access, login, password);
   }
 
-  /** What a token stands for. Its login may not have reached this node yet, so the node catches up before a rejection. */
+  /** Decodes a token. Its login may not have replicated here yet, so the node catches up before rejecting it. */
   async #resolveToken(token: string): Promise<Credentials | Failure> {
     const credentials = decodeToken(this.#access, token);
     if (credentials !== undefined) return credentials;

@@ -27,7 +27,7 @@ export class EarlyRequests {
     this.#waiting.set(resume, this.#clock.after(Math.max(0, remainingMs), resume));
   }
 
-  /** This node is a member now, or will not become one soon. */
+  /** Lets all waiting requests proceed, because this node has joined a cluster or will not join one soon. */
   release(): void {
     const waiting = [...this.#waiting];
     this.#waiting.clear();

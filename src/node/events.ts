@@ -21,12 +21,12 @@ const ALL_UP: Connections = { isUp: () => true, isRejected: () => false };
 /** Derives log events from the differences between consecutive statuses of a node. */
 export class EventDetector {
   #lastStatus: NodeStatus | undefined;
-  /** The leader and the term of the last event about them. */
+  /** The leader and term that were last reported. */
   #leader: { readonly id: string | null; readonly term: number } = { id: null, term: 0 };
   /** When the leader was lost. NaN once this was reported. */
   #leaderlessSince = Number.POSITIVE_INFINITY;
   #snapshotReportedAt = Number.NEGATIVE_INFINITY;
-  /** The problems that were reported and are not solved, and when each was last there. */
+  /** The reported problems that are still unresolved, and when each was last observed. */
   readonly #problems = new Map<string, number>();
   #lastCheckAt = Number.NaN;
   /** Leader only: when each unresponsive member went silent. */
@@ -112,7 +112,7 @@ export class EventDetector {
     this.#lastCheckAt = now;
   }
 
-  /** The members that have not responded to this leader for a while, as problems. */
+  /** Returns a problem for each member that has not responded to this leader for a while. */
   #silentMembers({ node, role, members }: NodeStatus, now: number, connections: Connections): string[] {
     const silent = members.filter(({ active }) => role === 'leader' && active === false);
     for (const id of this.#silentSince.keys())

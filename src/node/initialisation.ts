@@ -12,13 +12,13 @@ import { hasClientData } from './bootstrap.ts';
 
 const PEER_TIMEOUT_MS = 1_500;
 
-/** A new cluster that an operator has asked for. */
+/** The parameters of an operator's `init` request. */
 export interface NewCluster {
   readonly id: string;
   readonly nodes: readonly NodeAddress[];
   /** Start even if some nodes do not respond, or have lost their data. */
   readonly force: boolean;
-  /** The data-directory ids that are known without asking, by node. */
+  /** The data-directory ids that are already known, by node id. */
   readonly instances: Instances;
 }
 
@@ -38,7 +38,7 @@ export function foundingOf(
   return { peers, absent: force ? unmet.filter(other => getOwn(instances, other) === undefined) : [] };
 }
 
-/** Rejects an `init` in which a node has another data directory than the one that this node knows. */
+/** Rejects an `init` that lists a different data-directory id for a node than the one recorded here. */
 export function checkInstances(instances: Instances, knownInstances: ReadonlyMap<string, string>): void {
   for (const [id, instance] of Object.entries(instances))
     if ((knownInstances.get(id) ?? instance) !== instance)
@@ -152,7 +152,7 @@ function throwAlreadyInitialised(
   );
 }
 
-/** Only some nodes may have started. The same `init` can be repeated. */
+/** Fails an `init` that may have reached only some nodes. It is safe to repeat. */
 function throwOutcomeUnknown({ message }: Failure): never {
   const errorMessage = `${message}; some nodes may be initialised already: send the same init again`;
   throw new RaftlineError(failure('NODE_UNREACHABLE', errorMessage, { definite: false }));

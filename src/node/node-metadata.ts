@@ -57,7 +57,7 @@ export class NodeMetadata {
     return this.#featureLevel;
   }
 
-  /** The latest hold of the cluster's level. */
+  /** The latest feature-level hold. */
   get hold(): LevelHold | undefined {
     return this.#hold;
   }
@@ -88,7 +88,7 @@ export class NodeMetadata {
     this.#directoryIds.set(node, directoryId);
   }
 
-  /** This node was removed. The log may lose that information. */
+  /** Records that this node was removed, since the log may not retain that fact. */
   saveRemoval(): void {
     this.#isRemoved ||= this.tryWrite(() => this.#directory.setRemoved());
   }

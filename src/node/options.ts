@@ -5,7 +5,7 @@ import type { NodeView } from '../replica/view.ts';
 import type { HistoryBounds } from '../state/history.ts';
 import type { Address, NodeAddress } from '../wire/address.ts';
 
-/** The transports between nodes. Clients can always use lines. */
+/** The transports between nodes. Clients can always use the line protocol. */
 export const TRANSPORTS = ['lines', 'grpc'] as const;
 export type TransportName = (typeof TRANSPORTS)[number];
 
@@ -66,7 +66,7 @@ export interface NodeInspector {
   view(): NodeView | undefined;
   /** Calls the listener with every outgoing peer message. Pass undefined to stop. */
   onSend(listener: ((to: string, message: { readonly type: string }) => void) | undefined): void;
-  /** 1 is normal. With 0.1 the timers of the node take ten times as long. */
+  /** Sets the speed of the node's timers: 1 is real time, and 0.1 is ten times slower. */
   setPace(pace: number): void;
 }
 

@@ -59,13 +59,13 @@ export interface RaftNodeOptions
   /** Opens the connections to other nodes. */
   readonly dial: Dial;
   readonly codec: Codec<NodeMessage>;
-  /** Asks a node that should be added for its status. */
+  /** Requests the status of a node that is about to be added. */
   readonly queryStatus: StatusQuery;
   /** The certificates and the secret, which `init` needs to reach the other nodes. */
   readonly security?: Security;
   /** The HTTP proxy for connections to other nodes, which `init` uses too. */
   readonly peerProxy?: string | undefined;
-  /** Whether to hold the level of the cluster, if the data directory is that of an earlier version. */
+  /** Whether to hold the cluster's feature level if an earlier version wrote the data directory. */
   readonly holdsLevel?: boolean | undefined;
   /** See `NodeOptions`. */
   readonly bootstrapDelayMs?: number | undefined;
@@ -107,10 +107,10 @@ export class RaftNode implements ServedNode, PeerAcceptor {
   readonly #metadata: NodeMetadata;
   /** Set while this node has no cluster. */
   #bootstrap: Bootstrap | undefined;
-  /** Set while the start of this node waits for its bootstrap. */
+  /** Rejects `waitForBootstrap`. Set only while that call is pending. */
   #failStart: ((error: unknown) => void) | undefined;
   readonly #guard: SplitBrainGuard;
-  /** Set once this node has stopped serving: a member of the cluster that it really belongs to. */
+  /** Set once this node is fenced: a member of the original cluster, to which this node really belongs. */
   #fencedBy: NodeAddress | undefined;
   /** The replica of a node that was just fenced. It runs until it has cancelled its watches and the fence is durable. */
   #fencedReplica: Replica | undefined;
@@ -181,7 +181,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
       nodes,
       isLost: journal.isLost,
       comparesDirectories: supportsMembershipChanges(stage),
-      // Requests must outlast the delay, and they wait only as long as for a leader.
+      // The delay must be shorter than the leader timeout, which limits how long early requests wait.
       delayMs: supportsMembershipChanges(stage) ? Math.min(bootstrapDelayMs, leaderTimeoutOf(timing) / 2) : 0,
       queryStatus,
       clock,
@@ -258,7 +258,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     emitEvent({ event: 'attention', level: 'error', message: fencedNotice(this.id, peer), node: this.id });
   }
 
-  /** Stops waiting for a cluster, since this node shuts down. */
+  /** Stops waiting for a cluster, because this node is shutting down. */
   stopWaiting(): void {
     this.isShuttingDown = true;
     this.#bootstrap?.stop();
@@ -278,7 +278,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     return this.#isInitialising || this.#bootstrap?.mayJoinSoon === true;
   }
 
-  /** Starts a cluster with these nodes. Each of them does the same. */
+  /** Bootstraps a cluster of these nodes. Every founding node does the same. */
   startCluster(nodes: readonly NodeAddress[], founding: Founding = {}): void {
     const { storage, recovered } = this.#options.journal;
     const cluster = deriveClusterId(nodes);
@@ -319,7 +319,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
       if (reply?.outcome.ok === false) this.#guard.inspect(handshake);
       return reply ?? { outcome: this.requests.notInitialised };
     } catch (error) {
-      // The data-directory id of a new node is written to disk, which may be full. The other node will try again.
+      // Storing a new peer's data-directory id fails if the disk is full. The peer will retry.
       const shortage = resourceShortageOf(error, this.#options.id);
       if (shortage === undefined) throw error;
       return { outcome: failed(shortage) };
@@ -368,7 +368,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
       isRemoved: membership.isRemoved,
       contacts: membership.peerAddresses,
       instance: journal.instance,
-      // For a node that was removed and added again, the id in the configuration counts.
+      // The id in the configuration takes precedence, since a node may have been removed and re-added.
       instances: { ...Object.fromEntries(this.#metadata.directoryIds), ...instances },
       origin: state.committedConfiguration.origin,
       etcd: this.#etcdUrl(true),

@@ -15,9 +15,9 @@ export interface LocalCluster {
   readonly cluster: string;
   /** Undefined until it is committed. */
   readonly origin: string | undefined;
-  /** It was created by `restore` or `recover`, and so is meant to replace another cluster. */
+  /** Whether the cluster was created by `restore` or `recover`, and so is meant to replace another. */
   readonly isSuccessor: boolean;
-  /** This node bootstrapped it from an empty directory without asking anyone, and is still its only voter. */
+  /** Whether this node bootstrapped the cluster without consulting any peer, and is still its only voter. */
   readonly isUnconfirmed: boolean;
 }
 
@@ -33,7 +33,7 @@ export interface SplitBrainGuardOptions {
   readonly fence: (peer: NodeAddress) => void;
 }
 
-/** A node of another cluster has called this node as a member of that cluster. */
+/** A handshake in which a node of another cluster treats this node as a member of that cluster. */
 interface Claim {
   readonly peer: NodeAddress;
   readonly cluster: string;
@@ -117,7 +117,7 @@ export class SplitBrainGuard {
   }
 }
 
-/** Whether the node at the caller's address is the caller, and has the node `id` in its cluster. */
+/** Whether the status from the caller's address confirms the caller's id, and lists `id` as a member. */
 function confirms(status: Outcome, { peer, cluster }: Claim, id: string): boolean {
   // Without a secret or certificates, a node that has users does not show its status to other nodes.
   if (!status.ok) return status.error.code === 'UNAUTHENTICATED';

@@ -25,7 +25,7 @@ import { resetUser } from './user-reset.ts';
 /** How long a shutdown waits for pending requests. */
 const SHUTDOWN_TIMEOUT_MS = 1_500;
 
-/** A shutdown waits for a new leader for the longer of these two. */
+/** A shutdown waits for a new leader for the longer of the next two limits. */
 const MIN_TRANSFER_WAIT_MS = 1_500;
 const TRANSFER_WAIT_ELECTION_TIMEOUTS = 3;
 
@@ -40,7 +40,7 @@ function createStatusQuery({ security, peerProxy: proxy }: NodeOptions): StatusQ
   };
 }
 
-/** A stage without elections must not continue a log of another leader, or a log with elections. */
+/** A stage with a fixed leader must not reuse a log that another leader, or a stage with elections, wrote. */
 function assertSameFixedLeader(data: string, { number, leader }: RaftStage, { term, votedFor }: Vote): void {
   if (leader === undefined) return;
   const hint = `run stage ${FIRST_STAGE_WITH_ELECTIONS} or later on it`;
@@ -88,7 +88,7 @@ async function runNode(
   journal: OpenedJournal,
   options: NodeOptions,
 ): Promise<RunningNode> {
-  /** Closes the connections, those of clients first. */
+  /** Closes the client connections first, and then the peer connections. */
   const disconnect = async () => {
     node.stopWaiting();
     await server.close();
@@ -101,7 +101,7 @@ async function runNode(
     node.start(addresses, options.nodes);
     await node.waitForBootstrap();
   } catch (error) {
-    // Otherwise the server would keep serving requests.
+    // Close the ports after a failed start, or the server would keep serving requests.
     await disconnect();
     throw error;
   }

@@ -93,7 +93,7 @@ export const raftCodec: Codec<NodeMessage> = {
   },
 };
 
-/** An append with long entries, which are encoded only in the form that the transport reads. */
+/** An AppendEntries frame with long entries. They are encoded lazily, in the form that the transport needs. */
 class LazyAppendFrame implements Frame {
   readonly payloadKind = 'entries';
   readonly header: Frame['header'];

@@ -163,7 +163,7 @@ export class RequestForwarder {
       this.#inbound.delete(responder);
       this.#transport.send(from, { type: 'forwarded', number, op: request.op, outcome });
     };
-    // A node of an earlier version sends no term.
+    // `term` is absent if the sender runs an earlier version.
     const responder: Responder = {
       deadline: this.#clock.now() + timeoutMs,
       term: term === 0 ? undefined : term,

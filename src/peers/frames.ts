@@ -1,7 +1,7 @@
 import type { Frame } from '../ports/transport.ts';
 
 const MAX_FRAME_LINES = 65_536;
-/** A leader's batches are far smaller, unless an entry has the maximum length. */
+/** Far larger than a leader's batch, unless that contains an entry of the maximum length. */
 const MAX_FRAME_CHARS = 8_388_608;
 
 /** A frame as lines, without the last newline. The first line is the header, which says how many lines follow. */

@@ -42,7 +42,7 @@ export interface MembershipView {
   readonly latestConfigIndex: number;
   readonly committedConfigIndex: number;
   readonly isRemoved: boolean;
-  /** The nodes that it keeps connections to. */
+  /** The addresses of the peers that this node stays connected to. */
   readonly contacts: Readonly<Record<string, string>>;
   /**
    * The data-directory id of this node, and those of other nodes. Another node's id is known from when it was added, or
@@ -112,7 +112,7 @@ export interface LocalNode {
   readonly membershipView?: MembershipView | undefined;
 }
 
-/** Checks that the caller has reached the node that it meant to. The functions below check the caller itself. */
+/** Checks that the caller has reached the node that it intended. The functions below validate the caller. */
 export function targetMismatch(handshake: RawFields, local: LocalNode): Failure | undefined {
   const { protocol, cluster, from, to, expects, member, origin } = handshake;
   if (protocol !== 1)
@@ -217,7 +217,7 @@ export function lostDataMessage(id: string): string {
   return `${id} has lost its data, and so its votes: ${hint}, and it can join again`;
 }
 
-/** Follows `lostDataMessage` for a node whose `--nodes` lists only itself, and so names no member to rejoin through. */
+/** The hint appended to `lostDataMessage` if `--nodes` lists only this node, and so no member to rejoin through. */
 export function soleFounderHint(id: string): string {
   return `to rejoin after that, restart ${id} with --join ADDRESS in place of --nodes (to abandon the old cluster instead, stop its nodes and run raftline init --force)`;
 }

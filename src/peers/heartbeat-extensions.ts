@@ -12,7 +12,7 @@ import type { Heartbeat, HeartbeatResponse } from '../raft/messages.ts';
 export interface StateHashCheck {
   readonly at: number;
   readonly hash?: string;
-  /** A majority of the voters has this hash. */
+  /** Set if a majority of the voters agrees on this hash. */
   readonly most?: boolean;
 }
 

@@ -17,8 +17,8 @@ const CONNECT_TIMEOUT_MS = 2_000;
 export const INITIAL_BACKOFF_MS = 25;
 export const MAX_BACKOFF_MS = 1_000;
 /**
- * The limit while the peer's machine is up and its port is closed. The peer may restart at any moment with an empty
- * disk, and must be reached before its `BOOTSTRAP_DELAY_MS` is over. Such an attempt costs two packets.
+ * The maximum backoff while the peer's host refuses connections. The peer may restart at any moment with an empty disk,
+ * and must be reached within its `BOOTSTRAP_DELAY_MS`. Such an attempt costs only two packets.
  */
 const MAX_CLOSED_PORT_WAIT_MS = 150;
 
@@ -44,12 +44,12 @@ export interface OutgoingConnection {
   readonly isReached: boolean;
   /** The attempt may have failed because the other node does not speak TLS. */
   readonly mayLackTls: boolean;
-  /** The attempt cannot be cancelled, and so is not repeated before it has a result. */
+  /** The attempt cannot be cancelled, so no new one starts until it completes. */
   readonly isStuck?: boolean;
   destroy(): void;
 }
 
-/** What happens to a connection. Events after `destroy` are ignored. */
+/** The callbacks of an outgoing connection. Events after `destroy` are ignored. */
 export interface OutgoingEvents<Encoded> {
   /** The handshake can begin. */
   onOpen(connection: OpenConnection<Encoded>): void;
@@ -94,7 +94,7 @@ export class Link<Encoded> implements PeerLink {
   /** Counts the attempts, so that events of earlier ones can be ignored. */
   #attempt = 0;
   #timer: NodeJS.Timeout | undefined;
-  /** This attempt uses no TLS, since the other node may not have it yet. */
+  /** Whether this attempt uses plaintext, because the peer may not have enabled TLS yet. */
   #isPlaintext = false;
   #isUp = false;
   isRejected = false;

@@ -68,15 +68,15 @@ export interface PeersOptions {
   readonly membershipView?: () => MembershipView;
   /** From stage 8: the data-directory id with which a node was added, as the latest configuration says. */
   readonly directoryIdOf?: (id: string) => string | undefined;
-  /** From stage 8: another member says that this node was removed. */
+  /** From stage 8: called when another member reports that this node was removed. */
   readonly onRemoved?: () => void;
 }
 
 interface InboundConnection {
   readonly connection: PeerConnection;
-  /** The log index of the configuration that made it a member, from its handshake; 0 if it is missing there. */
+  /** The log index of the configuration that made the peer a member, from its handshake; 0 if absent. */
   readonly member: number;
-  /** Its data-directory id, from its handshake. Undefined once it was added again with another one. */
+  /** The peer's data-directory id from its handshake. Undefined once it is re-added with a different id. */
   readonly instance: () => string | undefined;
 }
 

@@ -58,7 +58,7 @@ export class PacedClock implements Clock {
     this.soon = clock.soon.bind(clock);
   }
 
-  /** 1 is normal. With 0.1 every timer takes ten times as long. */
+  /** Sets the timer speed: 1 is real time, and 0.1 is ten times slower. */
   set pace(pace: number) {
     if (pace === this.#pace) return;
     this.#pace = pace;

@@ -1,7 +1,7 @@
 /** Tracks heap usage, so that a node can reject writes before V8 runs out of memory. */
 export interface MemoryMonitor {
   readonly isFull: boolean;
-  /** Whether the node can no longer apply anything. Even removing keys allocates first. */
+  /** Whether memory is too low to apply any entry. Even removing keys allocates first. */
   readonly isExhausted: boolean;
   /** Approximate bytes used outside the store, mostly by connections and watches. */
   readonly others: number;

@@ -69,7 +69,7 @@ export interface Service {
    * already has. `password` is the one that the client has just logged in with.
    */
   issueToken?(login: number, password: string): string | undefined;
-  /** Whether this node can tell at once that an identity or a token belongs to a user or a node. */
+  /** Whether this node recognises an identity or a token as a user's or a node's, without a password check. */
   recognizes?(credential: Identity | string): boolean;
   /**
    * Estimates the size of the reply to a request. `maxBytes` is its responder's `maxReplyBytes`. Missing in stages
@@ -171,7 +171,7 @@ export function routeOf(request: Request): 'log' | 'leader' | undefined {
 
 type Fields = Readonly<Record<string, unknown>>;
 
-/** A revision with more events is too large to encode in one go. */
+/** A revision with more events than this is encoded incrementally. */
 const MAX_EVENTS_PER_TURN = 20_000;
 
 export interface NotifiedRevision {

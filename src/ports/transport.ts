@@ -11,7 +11,7 @@ export interface Transport<Message> {
 
 export interface TransportListener<Message> {
   onMessage(from: string, message: Message): void;
-  /** A connection to a node, or from it, is open again. */
+  /** Called when a connection to or from a peer is (re-)established. */
   onLinkUp(to: string): void;
   /**
    * The connection to a node was lost. Unacknowledged messages may or may not have arrived. If `wasUp` is false, the

@@ -35,7 +35,7 @@ export interface LogCore {
   ready(): Ready;
 }
 
-/** The chapters of later stages that the host calls directly, each with the stage that adds it. */
+/** The Raft features ("chapters") that later stages add, and that the host calls directly. */
 export interface Chapters {
   /** Stage 5. */
   readonly heartbeats: HeartbeatsCore;

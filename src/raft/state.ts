@@ -125,7 +125,7 @@ export class State {
     return this.#latestConfiguration.configuration;
   }
 
-  /** The index of its log entry, or of the base. */
+  /** The log index of the latest configuration, or the base index if its entry was compacted. */
   get configurationIndex(): number {
     return this.#latestConfiguration.index;
   }

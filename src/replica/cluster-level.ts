@@ -141,7 +141,7 @@ export class ClusterFeatureLevel {
       reads.confirm(responder, () => {
         if (this.hold !== undefined) this.#replyWithLevel(responder);
         else if (store.level >= MAX_FEATURE_LEVEL) responder.reply(failed(alreadyUpgraded(store.level)));
-        // A new cluster has just reached the level of the earlier version, which is the one to hold.
+        // A new cluster has just risen to the earlier version's level, so hold that level instead.
         else this.holdEverywhere({}, responder, { reads, forwarding });
       });
     };

@@ -48,7 +48,7 @@ export class ClusterTime {
   #offsetMs = 0;
   #checkedAt = Number.NEGATIVE_INFINITY;
   #lastExpiryTime = Number.NEGATIVE_INFINITY;
-  /** The revision up to which the history has times. */
+  /** The last revision that has a timestamp in the history. */
   #timestampedRev = 0;
   /** The last timestamp that this node logged, and in which term. */
   #loggedTerm = 0;
@@ -65,11 +65,11 @@ export class ClusterTime {
     const { state, clock } = this.#context;
     if (isExpiryEntry) this.#lastExpiryTime = clusterTime;
     if (state.role === 'leader' && term === state.term) return; // its own entry, so the offset is still valid
-    // Always from the latest entry: if the leader's clock is slower than this one, an older offset would be ahead.
+    // Always use the latest entry: if the leader's clock runs slower, an older offset would put this node ahead.
     this.#offsetMs = clusterTime - clock.now();
   }
 
-  /** A snapshot has replaced the state. Its time continues from now. */
+  /** Called when a snapshot replaces the state. Cluster time resumes from the snapshot's time. */
   reset(): void {
     const { store, clock } = this.#context;
     this.#offsetMs = store.time - clock.now();

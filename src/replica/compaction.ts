@@ -51,8 +51,8 @@ const LOG_TO_SNAPSHOT_RATIO = 16;
 /** Bounds the log that a restart has to replay, unless the snapshot itself is large. */
 export const MAX_SNAPSHOT_INTERVAL_BYTES = 67_108_864;
 /**
- * With large values a snapshot soon exceeds that bound, and the disk would mostly write snapshots. The interval then
- * grows with this ratio, up to a second limit.
+ * With large values, a snapshot soon exceeds `MAX_SNAPSHOT_INTERVAL_BYTES`, and the disk would mostly write snapshots.
+ * The interval then grows with this ratio, up to a second limit.
  */
 const LOG_TO_LARGE_SNAPSHOT_RATIO = 4;
 const MAX_LARGE_SNAPSHOT_INTERVAL_BYTES = 6 * MAX_SNAPSHOT_INTERVAL_BYTES;
@@ -144,7 +144,7 @@ export class Compaction {
       this.#startSnapshot();
   }
 
-  /** Makes a snapshot the newest. The next is due after entries in proportion to its size. */
+  /** Makes a snapshot the newest, and sets the threshold for the next one in proportion to its size. */
   #promote(snapshotInfo: SnapshotInfo, isLocal: boolean): void {
     this.#snapshots.promote(snapshotInfo, isLocal);
     this.#thresholdBytes = this.#limits.bytes ?? this.#thresholdBytesAfter(snapshotInfo);
@@ -164,7 +164,7 @@ export class Compaction {
       this.#replyToRequests();
       return;
     }
-    // Only entries in memory count for the tail, since a thousand large entries would be too much.
+    // The retained tail is limited to cached entries, since a thousand large entries would be too much to keep.
     const tailStart = Math.max(index - this.#limits.tail, raftLog.firstCachedIndex - 1, raftLog.base.index);
     const base = this.#positionOf(Math.min(index, tailStart));
     const header = { ...this.#positionOf(index), configuration: this.#state.configurationAt(index), base };

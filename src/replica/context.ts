@@ -17,8 +17,8 @@ export interface LevelHoldStore {
 }
 
 /**
- * What the parts of a replica share. The constructor of each part names the members that it needs, so that a test can
- * leave out the rest.
+ * The dependencies that a replica's components share. Each constructor picks only the members that it needs, so that a
+ * test can omit the rest.
  */
 export interface ReplicaContext {
   readonly core: Core;

@@ -8,7 +8,7 @@ import { LatencyTimer, MemberTimer } from './stall-timers.ts';
 const STALL_TIMEOUT_MS = 5_000;
 /** Caps what one sample adds to a timer. A process that was paused or starved must not blame its peers or its disk. */
 const MAX_SAMPLE_MS = 250;
-/** How long the leader must report this node as stuck. After an outage, its first heartbeats always do. */
+/** How long the leader must keep reporting this node as stuck. Its first heartbeats after an outage always do. */
 const STUCK_CONFIRMATION_MS = 1_000;
 
 type Context = Pick<
@@ -40,7 +40,7 @@ export class Health {
 
   constructor(context: Context) {
     this.#context = context;
-    // Nodes that are far apart have a longer election timeout, and need longer for everything else too.
+    // Scale with the election timeout, which is longer for clusters with high latency.
     this.#timeoutMs = Math.max(STALL_TIMEOUT_MS, context.leaderTimeout);
     this.#sampledAt = context.clock.now();
     this.#diskTimer = new LatencyTimer(this.#timeoutMs);
@@ -56,7 +56,7 @@ export class Health {
     const isApplyWaiting = state.lastApplied === this.#lastApplied && state.lastApplied < state.commitIndex;
     this.#applyWaitedMs = isApplyWaiting ? this.#applyWaitedMs + elapsedMs : 0;
     this.#lastApplied = state.lastApplied;
-    // A stalled disk explains the leader's report, which lasts a moment longer than the stall.
+    // Disregard the leader's report if a disk stall explains it. The report outlasts the stall briefly.
     const isReportedStuck = this.#leaderReport?.stuck === true && !this.#diskTimer.isStalled;
     this.#reportedStuckMs = isReportedStuck ? this.#reportedStuckMs + elapsedMs : 0;
     if (state.role === 'leader') this.#sampleAsLeader(elapsedMs);
@@ -72,7 +72,7 @@ export class Health {
       awaitedVoters: [],
     };
     const { commits, members } = this.#currentTermTimers;
-    // A client gets its reply when the entry is applied.
+    // Measure up to `lastApplied`, since a client gets its reply only when the entry is applied.
     commits.sample(elapsedMs, lastApplied, log.last.index);
     const { overdue } = commits;
     if (overdue !== undefined) {
@@ -109,7 +109,7 @@ export class Health {
     if (heartbeat.term === this.#context.state.term) this.#heartbeat = heartbeat;
   }
 
-  /** At the leader: adds what a member cannot find out by itself. The heartbeats of a healthy cluster are unchanged. */
+  /** Leader only: adds the stall flags to a heartbeat. The heartbeats of a healthy cluster are unchanged. */
   annotate(to: string, heartbeat: ExtendedHeartbeat): ExtendedHeartbeat {
     const timer = this.#timerOf(to);
     const stuck = timer !== undefined && (timer.isStuck || timer.isSilent);
@@ -127,7 +127,7 @@ export class Health {
   get #isCommitStalled(): boolean {
     const timers = this.#leaderTimers;
     if (timers === undefined) return this.#leaderReport?.stalled === true;
-    // A leader with a full disk rejects writes, even if the others have committed all that it has.
+    // A leader with a full disk rejects writes, so it counts as stalled even if its whole log is committed.
     return timers.commits.isStalled || (this.#diskTimer.isStalled && this.#context.storage.isFull);
   }
 
@@ -192,8 +192,8 @@ export class Health {
 interface LeaderTimers {
   readonly term: number;
   readonly commits: LatencyTimer;
-  /** By `Progress`, so that a member which is removed and added again gets a new timer. */
+  /** Keyed by `Progress`, so that a member that is removed and re-added gets a new timer. */
   readonly members: WeakMap<Progress, MemberTimer>;
-  /** The voters that lacked the last overdue entry; empty if it was committed, and only not applied. */
+  /** The voters that lacked the last overdue entry; empty if the entry was committed but not yet applied. */
   awaitedVoters: readonly string[];
 }

@@ -17,7 +17,7 @@ export class LeaderEntries {
   readonly #time: ClusterTime;
   readonly #featureLevel: ClusterFeatureLevel;
   readonly #failedLogins: FailedLoginReports;
-  /** The last of these entries. The next one waits until it is applied. */
+  /** The last entry proposed here. No other is proposed until it is applied. */
   #lastProposed: Position = { index: 0, term: 0 };
 
   constructor(

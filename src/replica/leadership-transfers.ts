@@ -70,7 +70,7 @@ export class LeadershipTransfers {
     return { ok: true, rev: store.rev, leader: { id, address } };
   }
 
-  /** Called regularly. */
+  /** Checks pending transfers, and resigns if the disk or memory is full. Called periodically. */
   sweep(): void {
     this.#resignIfFull();
     const pending = this.#pending;

@@ -7,7 +7,7 @@ import { type Failure, failure } from '../wire/errors.ts';
 import { getOwn } from '../wire/get-own.ts';
 import type { Role } from '../wire/status.ts';
 
-/** A request waits for a leader for the longer of these two. */
+/** A request waits for a leader for the longer of the next two limits. */
 const MIN_LEADER_WAIT_MS = 2_000;
 const LEADER_WAIT_ELECTION_TIMEOUTS = 4;
 /** A waiting request fails this long before its deadline, so that the client learns the reason. */
@@ -17,7 +17,7 @@ const DEADLINE_MARGIN_MS = 200;
 export interface PendingRequest<Payload> {
   readonly request: Payload;
   readonly responder: Responder;
-  /** When it stops waiting for a leader. */
+  /** The time at which the request stops waiting for a leader. */
   readonly until: number;
 }
 

@@ -144,7 +144,7 @@ export class MembershipChanges {
     });
   }
 
-  /** The configuration with one more learner, or with another address of a member. */
+  /** Returns the configuration with a new learner, or with an existing member's new address. */
   #withNode({ id, address }: NodeAddress, instance: string): Configuration {
     const { instances, ...current } = this.#configuration;
     const isMember = Object.hasOwn(current.nodes, id);
@@ -338,7 +338,7 @@ function leadershipLost({ isInLog }: PendingChange): Failure {
   return failure('LEADER_LOST', message, { definite: false });
 }
 
-/** The configuration with other voters, and only with the nodes that stay. */
+/** Returns the configuration with the given voters, keeping only the nodes that remain members. */
 function filterMembers(
   { nodes, instances = {}, origin }: Configuration,
   voters: readonly string[],

@@ -33,12 +33,12 @@ export class RangeReads {
     this.#context = context;
   }
 
-  /** Replies, now or later, with the keys as they are at this moment. */
+  /** Replies, synchronously or later, with the keys as of this call. */
   execute(request: RequestOf<'range'>, responder: Responder): void {
     const readFrom = (store: Store) =>
       readRangeInSteps(store, request, responder.login, responder.maxReplyBytes);
     const liveStore = this.#context.store;
-    // Most ranges take one step, and need no copy. The others start over.
+    // Most ranges finish in one step on the live store. Longer ones restart on a copy.
     const { done, value } = readFrom(liveStore).next();
     if (done === true) {
       responder.reply(value);
@@ -91,12 +91,12 @@ export class RangeReads {
   }
 }
 
-/** After the deadline, the connection has replied with a timeout. */
+/** Whether the client still waits for this read. After the deadline, it has already been sent a timeout. */
 function isAwaited({ responder }: LongRead, now: number): boolean {
   return responder.deadline > now && responder.client?.isClosed !== true;
 }
 
-/** Requests of the etcd and HTTP APIs have no `client`, so their address stands for it. */
+/** Identifies a read's client. Requests of the etcd and HTTP APIs have no `client`, so their address is used. */
 function clientOf({ responder }: LongRead): Client | string | undefined {
   return responder.client ?? responder.identity?.address;
 }

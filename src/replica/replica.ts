@@ -191,7 +191,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
       holds,
       scheduleReadyCycle,
     };
-    // Requests that other nodes have forwarded.
+    // Handles requests that other nodes have forwarded.
     const service: Service = {
       stage: stage.number,
       estimateReply: request => estimateReplyBytes(this.store, request),
@@ -237,7 +237,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     scheduleReadyCycle();
   }
 
-  // Input.
+  // ---- Input ----
 
   onMessage(from: string, message: NodeMessage): void {
     if (message.type === 'forward' || message.type === 'forwarded') this.#forwarding.step(from, message);
@@ -278,7 +278,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     this.#scheduleReadyCycle();
   }
 
-  // The Ready cycle.
+  // ---- The Ready cycle ----
 
   readonly #scheduleReadyCycle = (): void => {
     if (this.#isCycleScheduled || this.#isStopped) return;
@@ -437,7 +437,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     const { isFull } = this.#memory;
     if (isFull === this.#state.isFull) return;
     this.#state.isFull = isFull;
-    // The history is shortened first, since removed keys would stay there.
+    // Shrink the history while memory is full, or it would keep removed keys alive.
     this.store.history.setBounds(isFull ? reducedHistoryBounds(history) : history);
   }
 
@@ -476,7 +476,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     return this.#forwarding.hasPendingReplies;
   }
 
-  // For `status` and `members`.
+  // ---- Status and membership ----
 
   get members(): readonly MemberStatus[] {
     return this.#cluster.members;
@@ -487,7 +487,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     return this.#state.role === 'leader' ? this.#featureLevel.notice : undefined;
   }
 
-  /** Set while an operator holds the level of the cluster. */
+  /** Set while an operator holds the cluster's feature level. */
   get hold(): LevelHold | undefined {
     return this.#featureLevel.hold;
   }
@@ -574,10 +574,10 @@ function reducedHistoryBounds(bounds: HistoryBounds): HistoryBounds {
   return { ...bounds, characters: bounds.characters / 16 };
 }
 
-/** Used where no level can be held. */
+/** The default for a replica that cannot hold its feature level. */
 const NO_HOLDS: LevelHoldStore = { latest: () => undefined, hold: () => false };
 
-/** Used where nodes cannot be added. */
+/** The default for a replica that cannot add members. */
 function unsupportedStatusQuery(): never {
   throw new Error('this replica cannot query other nodes');
 }

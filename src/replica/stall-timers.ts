@@ -1,11 +1,11 @@
 import type { Progress } from '../raft/progress.ts';
 
-/** How often the transfer of a snapshot may start over and still count as progress. */
+/** How many times a snapshot transfer may restart and still count as progress. */
 const MAX_SNAPSHOT_RESTARTS = 2;
 
 /**
- * Samples the latency of a queue whose items are numbered, such as writes that wait for an fsync. It follows the newest
- * item until that is done, and then the newest again. So a queue that moves, but too slowly, counts as stalled too.
+ * Samples the latency of a queue of numbered items, such as writes awaiting an fsync. It times the newest item until
+ * that completes, and then picks the newest again. A queue that advances too slowly thus also counts as stalled.
  */
 export class LatencyTimer {
   readonly #timeoutMs: number;
@@ -17,7 +17,7 @@ export class LatencyTimer {
     this.#timeoutMs = timeoutMs;
   }
 
-  /** True from the timeout on, until the queue is empty or an item is done in time. */
+  /** True once an item exceeds the timeout, until the queue is empty or an item completes in time. */
   get isStalled(): boolean {
     return this.#isStalled;
   }
@@ -39,7 +39,7 @@ export class LatencyTimer {
   }
 }
 
-/** At the leader: measures for how long a member has been silent, and for how long it has stored nothing that it lacks. */
+/** Leader only: measures how long a member has been silent, and how long it has lagged without making progress. */
 export class MemberTimer {
   readonly #timeoutMs: number;
   #silentMs = 0;

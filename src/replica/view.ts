@@ -10,7 +10,7 @@ const MAX_VIEW_CHARACTERS = 40;
 
 /** The tail of a log. */
 export interface LogView {
-  /** The entry just before the first of the log. */
+  /** The index just before the first log entry. */
   readonly base: number;
   /** The last entry that the newest snapshot includes. */
   readonly snapshot: number;

@@ -4,11 +4,11 @@ import type { Client } from '../ports/requests.ts';
 const READ_CHARACTERS_PER_MS = 8_192;
 /** The node allows one millisecond of pause for this many characters that it applies (4 MB/s). */
 const APPLIED_CHARACTERS_PER_MS = 4_096;
-/** What a notification counts beyond its text, since a client spends time on each one. */
+/** The fixed cost added to each notification's length, since a client spends time on each one. */
 const NOTIFICATION_OVERHEAD_CHARACTERS = 256;
-/** The most pause that a client, or the node, can save up. */
+/** The maximum pause credit that a client, or the node, can accumulate. */
 export const MAX_PAUSE_MS = 100;
-/** How often a pause checks whether it is over. Time beyond that went to other work, and does not count as pause. */
+/** The polling interval of a pause. Any excess time was spent on other work, and does not count as pause. */
 export const PAUSE_CHECK_INTERVAL_MS = 1;
 /** How long pauses may hold back the entries that were committed when the first of them started. */
 export const MAX_APPLY_DELAY_MS = 1_500;
@@ -17,14 +17,14 @@ export const MAX_APPLY_DELAY_MS = 1_500;
 interface Backlog {
   readonly commit: number;
   readonly applied: number;
-  /** Whether requests wait for them. Writes wait only at the leader. */
+  /** Whether any request is waiting for these entries. Writes wait only at the leader. */
   readonly isAwaited: boolean;
 }
 
 interface ReaderCredit {
   /** When the client last had capacity for a notification. */
   readonly readAt: number;
-  /** The value of `#pausedMs` at which its credit is used up. */
+  /** The value of `#pausedMs` at which the client's pause credit runs out. */
   readonly creditUntil: number;
 }
 
@@ -42,11 +42,11 @@ interface ReaderCredit {
 export class WatchPacing {
   readonly #readers = new WeakMap<Client, ReaderCredit>();
   #pausedMs = 0;
-  /** The pause that all clients together can still get, and the characters that were applied when it was updated. */
+  /** The pause budget left for all clients together, and the applied-character total at its last update. */
   #budgetMs = MAX_PAUSE_MS;
   #appliedCharacters = 0;
   #pausedAt: number | undefined;
-  /** The commit index up to which pauses hold entries back, since when, and the backlog if the hold was extended. */
+  /** The commit index that pauses are delaying, when the delay began, and the backlog if it was extended. */
   #hold = { commit: 0, since: 0, entries: 0 };
 
   get isPaused(): boolean {

@@ -28,7 +28,7 @@ interface Dispatcher {
   onAdd(watcher: Watcher): void;
   onRemove(watcher: Watcher): void;
   onDrain(): void;
-  /** Completes the revision that is being sent, and returns the last one that up-to-date watchers have. */
+  /** Finishes dispatching the current revision, and returns the last revision sent to up-to-date watchers. */
   finishRevision(): number;
 }
 
@@ -94,8 +94,8 @@ export class WatchRegistry {
 
   #watchKeys(client: Client, request: RequestOf<'watch'>, responder: Responder): void {
     const { store } = this.#context;
-    // A watch from now, or from a revision that this node has not applied, needs a read barrier. With access control
-    // on, every watch does, since this node may not know yet that a user was removed.
+    // A watch that starts at the current revision, or at one not yet applied here, needs a read barrier. With access
+    // control on, every watch does, since this node may not know yet that a user was removed.
     if (request.from === undefined || request.from > store.rev + 1 || store.access.isOn) {
       this.#reads.confirm(responder, () => this.#openWatch(client, request, responder));
     } else this.#openWatch(client, request, responder);
@@ -220,7 +220,7 @@ export class WatchRegistry {
     this.#watchesByClient.delete(client);
   }
 
-  /** Sends events to all watches of the cluster. */
+  /** Sends leader and membership events to all cluster watches. */
   onClusterChange(events: readonly object[]): void {
     if (this.#clusterWatchers.size === 0) return;
     const notification = new Notification({ events });

@@ -49,7 +49,7 @@ export class Watcher {
   isReplaying = true;
   /** The notification for `nextRev`, while it is being serialised or encoded. */
   notification: SharedNotification | undefined;
-  /** The size of the events that have accumulated for it since its last delivery while lagging. */
+  /** The size of the events that have accumulated since this lagging watcher's last delivery. */
   backlogCharacters = 0;
   behindSince = 0;
   notifiedAt: number;
@@ -166,7 +166,7 @@ export class WatchGroups {
         if (length > 0) hash = nextHash(hash, key.charCodeAt(length - 1));
         const groups = this.#byHash.get(hash);
         if (groups === undefined) continue;
-        // Strings of other groups can have the same hash.
+        // Compare the actual keys, since hashes can collide.
         for (const group of groups) {
           const { selection } = group;
           if (keyOrPrefixOf(selection).length === length && isSelected(selection, key))

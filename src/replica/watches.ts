@@ -183,7 +183,7 @@ export class Watches {
       return false;
     if (!this.#isPauseCheckDue) {
       this.#isPauseCheckDue = true;
-      // A timer, since spinning would take the processor from a client on the same machine.
+      // Use a timer, since busy-waiting would take CPU time from a client on the same machine.
       clock.after(PAUSE_CHECK_INTERVAL_MS, () => {
         this.#isPauseCheckDue = false;
         this.#updateWatchProgress();
@@ -315,7 +315,7 @@ export class Watches {
     if (done === true) this.#catchUpRound = undefined;
     else if (this.#catchUp(value)) {
       this.#mayCatchUp = true;
-      // Other watches of its connection go first next time. Otherwise this one could take all the capacity.
+      // Move this watcher to the back, so that it cannot starve the other watches of its connection.
       if (this.#laggingWatchers.delete(value)) this.#laggingWatchers.add(value);
     }
     return true;
@@ -362,7 +362,7 @@ export class Watches {
     }
     if (watcher.isReplaying && watcher.replayEndRev > 0) {
       if (this.#dispatchedRev < watcher.replayEndRev) return false;
-      // The client may want to know when it has got all earlier revisions.
+      // Notify the client once the replay of past revisions is complete.
       if (watcher.lastNotifiedRev < watcher.replayEndRev)
         watcher.notify(this.#progressNotification(), clock.now());
     }
@@ -421,7 +421,7 @@ export class Watches {
     return (yield* this.#serializer.notificationOf(rev, events, prev, attribution)) ?? tooLargeFailure(rev);
   }
 
-  /** A revision was compacted before the up-to-date watchers were sent it. */
+  /** Closes the up-to-date watchers when a revision was compacted before it could be sent to them. */
   #closeCompacted(rev: number): void {
     const { history } = this.#context.store;
     for (const watcher of [...this.#registry.allWatchers()]) {

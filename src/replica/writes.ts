@@ -37,7 +37,7 @@ import {
   shuttingDown,
 } from './leadership.ts';
 
-/** Lowered if the heap is small. */
+/** The limit for uncommitted entries. It is lowered if the heap is small. */
 const MAX_UNCOMMITTED_BYTES = 67_108_864;
 const MAX_STEPS_PER_CYCLE = 16;
 
@@ -88,9 +88,9 @@ export class Writes {
   /** Writes that are waiting for a leader, or for a leadership transfer to finish. */
   #awaitingLeader: PendingRequest<WriteRequest>[] = [];
   readonly #forwardQueues = new WeakMap<Pipeline, ForwardQueue>();
-  /** Across all pipelines. */
+  /** The number of unanswered forwarded writes, across all pipelines. */
   #forwardsInFlight = 0;
-  /** The queues that hold writes. */
+  /** The forward queues that have held writes. */
   readonly #blockedQueues = new Set<ForwardQueue>();
   readonly #proposed = new IndexedQueue<ProposedWrite>();
   #uncommittedBytes = 0;
@@ -236,7 +236,7 @@ export class Writes {
     if (!this.#blockedQueues.delete(queue)) return;
     const held = queue.held.splice(0).sort((a, b) => a.sequence - b.sequence);
     const { leader, term } = this.#state;
-    // The same leader would reject them again now. They wait for the next sweep.
+    // The same leader would reject the held writes again, so they wait for the next sweep.
     const isSameLeader = leader === queue.leader && term === queue.term;
     for (const { pending } of held) {
       if (pending.responder.deadline <= this.#clock.now()) continue; // the client has timed out
@@ -273,7 +273,7 @@ export class Writes {
     const toPropose = this.#toPropose;
     if (toPropose.length === 0) return;
     const state = this.#state;
-    // A new leader knows the time, the level and the first user only when its no-op is applied.
+    // Until its no-op is applied, a new leader may have a stale cluster time, feature level and user table.
     if (!this.#time.canPropose) return;
     this.#toPropose = [];
     const clusterTime = this.#time.now();
@@ -320,7 +320,7 @@ export class Writes {
   /** Applies an entry and replies to its client. Returns false if it is unfinished and needs another call. */
   apply({ index, term, command }: Entry): boolean {
     const proposed = this.#proposed.get(index);
-    // This node knows the commands that it has proposed itself.
+    // Skip the feature-level check for commands that this node proposed itself.
     if (proposed?.term !== term && requiredFeatureLevel(command) > MAX_FEATURE_LEVEL)
       throw new OutdatedVersionError(
         this.#state.id,
@@ -360,11 +360,11 @@ export class Writes {
   #commandOf(request: WriteRequest, { login, who }: Responder, clusterTime: number): object {
     const { id, timeout, forward, ...command } = request;
     const { store } = this.#context;
-    // Once there are users, every member knows the field.
+    // Once users exist, the feature level guarantees that every member supports the login field.
     if (login !== undefined && store.access.lastId > 0)
       Object.assign(command, { [loginField(request.op)]: login });
     if (who !== undefined && store.level >= FEATURE_LEVEL.auditLog) Object.assign(command, { who });
-    // Not `{ ...command, at }`, which would have a hidden class of its own each time.
+    // Avoid `{ ...command, at }`, for which V8 would create a new hidden class each time.
     return needsTime(request) ? Object.assign(command, { at: clusterTime }) : command;
   }
 

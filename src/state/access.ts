@@ -101,7 +101,7 @@ export class Access {
   /** The name of the user that each login belongs to. */
   readonly #logins: Tree<number, string>;
   readonly #digest: Digest;
-  /** A cache by login. */
+  /** Caches the merged account of each login. */
   readonly #accounts = new Map<number, Account>();
   /** A one-entry cache, since each write looks up its login several times. */
   #lastAccount: Account | undefined;

@@ -60,7 +60,7 @@ export function loginField(op: string): 'by' | 'login' {
 
 const { upgrades, logins, auditLog, batchedExpiry } = FEATURE_LEVEL;
 
-/** The feature level of each field of a command. `op` has that of the command itself. */
+/** The feature level of each field of a command. The `op` entry is the level of the command itself. */
 type LevelsOf<Content extends { readonly op: string }> = {
   readonly [Op in Content['op']]: {
     readonly [Field in keyof Extract<Content, { readonly op: Op }>]-?: number;
@@ -128,7 +128,7 @@ export const MAX_FEATURE_LEVEL = Math.max(
   ]),
 );
 
-/** The level of each command and field, as `set key`. A test compares them with what the last release knows. */
+/** The level of each command and field, keyed like `set key`. A test compares them with the last release. */
 export const COMMAND_LEVELS: Readonly<Record<string, number>> = Object.fromEntries([
   ...[...commandLevels].flatMap(([op, fieldLevels]) => qualifiedLevels(`${op}`, fieldLevels)),
   ...[...keyOpLevels].flatMap(([op, fieldLevels]) => qualifiedLevels(`txn ${op}`, fieldLevels)),

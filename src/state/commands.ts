@@ -211,7 +211,7 @@ function authorizeWrite(store: Store, command: WriteCommand): Failure | undefine
   return undefined;
 }
 
-/** Retains the result of a write in its session, and returns the reply. From then on the state hash covers the result. */
+/** Retains a write's result in its session, where the state hash covers it, and returns the reply. */
 function retainResult(store: Store, { session, seq, command }: SessionWrite, applied: ApplyResult): Outcome {
   const { sessions, time, level } = store;
   // A temporary error is not retained: the write was not applied, and may succeed when it is retried.
@@ -234,7 +234,7 @@ function resultOf(store: Store, command: WriteCommand, outcome: WriteResult['out
   return { fingerprint: isSmall(command) ? fingerprint : fingerprint(), outcome };
 }
 
-/** Only key writes are frequent enough to measure; all others count as large. */
+/** Whether a write is small. Only key writes are frequent enough to measure; all others count as large. */
 function isSmall(command: WriteCommand): boolean {
   if (command.op !== 'set' && command.op !== 'add' && command.op !== 'remove') return false;
   if (command.op === 'set' && command.value.length >= LONG_STRING_LENGTH) return false;
@@ -330,7 +330,7 @@ function applyAccessChange(store: Store, command: AccessRequest & WithLogin): Ap
 function* applyLongWrite(store: Store, command: Exclude<LongCommand, TimeCommand>): Work<ApplyResult> {
   if (command.op === 'revoke') return yield* revoke(store, command);
   const outcome = yield* command.op === 'txn' ? transact(store, command) : removeAll(store, command);
-  // A transaction has committed or rolled back its own writes.
+  // A transaction has already committed or rolled back, so this commits only other writes.
   if (store.hasChanged) store.commit();
   while (!store.leases.deleteVacated(LEASES_PER_STEP)) yield;
   return outcome;

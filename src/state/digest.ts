@@ -174,7 +174,7 @@ function fingerprintOfArray(items: readonly unknown[], useFastHash: boolean): Ha
   );
 }
 
-/** A sum, so the order does not matter. Undefined fields are ignored, since JSON omits them. */
+/** Sums the field hashes, so that field order is irrelevant. Undefined fields are ignored, as in JSON. */
 function fingerprintOfObject(
   fields: Readonly<Record<string, unknown>>,
   ignoredFields: ReadonlySet<string> | undefined,

@@ -10,9 +10,9 @@ import type { WorkMeter } from './work.ts';
 export class HistoricalKeys {
   readonly #store: Store;
   readonly #range: KeyRange;
-  /** The keys that have changed since, each with its entry at that revision. */
+  /** The keys that changed after the requested revision, each with its entry at that revision. */
   readonly #changed = new BTree<string, Entry | undefined>(undefined, byCodePoint);
-  /** The number of keys at that revision, minus the current number. */
+  /** The number of keys at the requested revision, minus the current number. */
   #countDelta = 0;
 
   private constructor(store: Store, range: KeyRange) {
@@ -26,7 +26,7 @@ export class HistoricalKeys {
       for (const { key, entry, prev } of this.#store.history.at(revision) ?? []) {
         if (meter.endsStep(1, key.length)) yield;
         if (byCodePoint(key, from) < 0 || (to !== undefined && byCodePoint(key, to) >= 0)) continue;
-        // A key's first later event has its entry at that revision.
+        // The `prev` of a key's first later event is its entry at the requested revision.
         this.#changed.setIfNotPresent(key, prev);
         this.#countDelta += Number(prev !== undefined) - Number(entry !== undefined);
       }

@@ -253,8 +253,8 @@ export class History {
   }
 
   /**
-   * The part of `charactersOf` for the previous value: nothing if an earlier revision in the history has that value. It
-   * stays uncounted when that revision is removed, so the history can hold up to its limit again in such values.
+   * The size charged for an event's previous value: 0 if an earlier retained revision holds that value. It stays
+   * uncharged after that revision is compacted, so such values can at most double the history's size.
    */
   prevCharactersOf({ prev }: KeyEvent): number {
     return prev === undefined || prev.mod > this.#compactedRev ? 0 : prev.value.length;

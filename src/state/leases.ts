@@ -8,11 +8,11 @@ import type { QuotaUsage } from './quota-usage.ts';
 /** A lease expires, and its keys are deleted, when it has not been renewed for its `ttl`. */
 export interface Lease {
   readonly id: LeaseId;
-  /** Seconds. */
+  /** The TTL in seconds. */
   readonly ttl: number;
   /** In milliseconds of cluster time. */
   readonly deadline: number;
-  /** The number of its keys. */
+  /** The number of attached keys. */
   readonly keys: number;
   /** The id of the user who owns the lease, if there was a login. */
   readonly user?: number | undefined;
@@ -40,7 +40,7 @@ export class Leases {
   readonly #skippedIds = new Set<LeaseId>();
   #hasStringIds: boolean;
   #implicitCount: number;
-  /** The implicit leases that the current write has left without keys at some point. */
+  /** The implicit leases that lost their last key during the current write, even if only temporarily. */
   readonly #vacatedIds: LeaseId[] = [];
 
   /** Creates an empty table, or a copy of `source` in O(1). */
@@ -138,7 +138,7 @@ export class Leases {
     this.#count(lease, -1);
   }
 
-  /** Ends implicit leases that a committed write has left without keys. Returns false if `limit` has cut that short. */
+  /** Deletes the implicit leases that a committed write left without keys. Returns false if it stopped at `limit`. */
   deleteVacated(limit = Number.POSITIVE_INFINITY): boolean {
     for (let count = 0; count < limit; count += 1) {
       const id = this.#vacatedIds.pop();

@@ -15,13 +15,13 @@ import { WorkMeter } from './work.ts';
 type RangeQuery = Extract<SingleOp, { op: 'range' }>;
 type RangeParams = Omit<RangeQuery, 'op'>;
 
-/** Does not apply to key order, which needs no sorting. */
+/** The limit for sorted ranges. It does not apply to key order, which needs no sorting. */
 const MAX_SORTED_KEYS = 65_536;
 /** A lower bound for the JSON of one entry. */
 const MIN_ENTRY_BYTES = 48;
 /** Placing a key in a sorted selection takes about as long as visiting this many keys. */
 const SORTING_COST = 4;
-/** Counting this many keys takes about as long as visiting one. It decides which transactions are rejected. */
+/** Counting this many keys costs about as much as visiting one. This affects which transactions are rejected. */
 const KEYS_COUNTED_PER_VISIT = 16;
 
 type KeyEntryPair = readonly [key: string, entry: Entry];
@@ -157,7 +157,7 @@ function pageOf(
   return { entries, more: false, isTruncatedBySize: false };
 }
 
-/** Each field is named, since `{ key, ...entry }` takes three times as long. */
+/** The fields are copied explicitly, since `{ key, ...entry }` takes three times as long. */
 function toRangeEntry(key: string, entry: Entry, isKeysOnly: boolean): RangeEntry {
   const { value, create, mod, version, lease } = entry;
   const item = { key, value: isKeysOnly ? null : value, create, mod, version };

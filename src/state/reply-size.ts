@@ -10,7 +10,7 @@ import type { Store } from './store.ts';
 const ENTRY_BYTES = 64;
 /** Values below this length are too small to need an exact estimate. */
 const SMALL_VALUE_LENGTH = 4_096;
-/** The remaining keys of a request are extrapolated from the sample. */
+/** At most this many keys are measured, and the size of the rest is extrapolated. */
 const MAX_SAMPLED_KEYS = 1_024;
 /** The assumed size of a page of leases, users, roles or clients. */
 const LISTING_BYTES = 65_536;
@@ -52,7 +52,7 @@ export function estimateReplyBytes(store: Store, request: Request, maxBytes = MA
 function resultBytes(store: Store, op: KeyOp, samples: number, maxBytes: number): number {
   switch (op.op) {
     case 'get':
-      // This saves the most frequent request a second lookup.
+      // Fast path: if all values are small, the most frequent request needs no second lookup.
       if (store.maxValueLength < SMALL_VALUE_LENGTH) return store.maxValueLength;
       return store.get(op.key)?.value.length ?? 0;
     case 'set':

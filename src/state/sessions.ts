@@ -206,8 +206,8 @@ const MAX_RESULTS_PER_SESSION = 1_024;
 /** Without this limit, large results could exhaust the memory of every node. */
 const MAX_CHARACTERS_PER_SESSION = 8_388_608;
 /**
- * The characters of evictable results in all sessions together. Results share their strings with the store, so the memory
- * limit does not bound them, but a snapshot spells out each one.
+ * The limit on evictable results across all sessions, in characters. Results share their strings with the store, so the
+ * memory limit does not bound them, but a snapshot serialises each one in full.
  */
 export const MAX_EVICTABLE_CHARACTERS = 2 ** 29;
 /** Results up to this size are never evicted. */
@@ -324,11 +324,11 @@ export class Sessions {
   }
 
   /**
-   * Retains the outcome of a write, and records the use. If there are too many results, the oldest are removed. If they are
-   * too large, the oldest are evicted: the session only retains that these writes were applied.
+   * Retains a write's outcome and marks the session as used. Over the count limit, the oldest results are removed. Over
+   * the size limit, the oldest are replaced by a marker that the write was applied.
    */
   retainResult(session: Session, seq: number, result: WriteResult, now: number, featureLevel: number): void {
-    // A total from before the limit need not shrink at once, which could take long. It only cannot grow.
+    // A total that predates the limit may not grow, but is not shrunk at once, which could take long.
     const maxEvictable = Math.max(MAX_EVICTABLE_CHARACTERS, this.#evictableCharacters);
     const writable = this.#copyOnWrite(session);
     this.#removeFromTotals(writable);
@@ -425,7 +425,7 @@ export class Sessions {
   }
 }
 
-/** What replaces a result that is too large to retain. */
+/** The placeholder for a result that is too large to retain. */
 function evictedResult(session: number, result: RetainedResult, featureLevel: number): WriteResult {
   const { seq, fingerprint, outcome } = result;
   const { rev } = outcome as Success;

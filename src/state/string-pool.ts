@@ -8,8 +8,8 @@ const MAX_NATIVELY_HASHED_LENGTH = 16_383;
 const MAX_POOLED_STRINGS = 4_194_304;
 
 /**
- * Shares equal strings while a snapshot is loaded. In a running node, any number of retained results refer to the same
- * key or value. A snapshot spells it out each time, so without sharing it could need far more memory than its writer had.
+ * Interns strings while a snapshot is loaded. In a running node, many retained results can share one key or value. A
+ * snapshot repeats the string each time, so without interning, loading could need far more memory than the writer had.
  */
 export class StringPool {
   readonly #strings = new Map<string | number, string>();

@@ -25,7 +25,7 @@ const MAX_RANGE_KEYS = 1_048_576;
 
 /** An operation takes about as long as visiting this many keys. */
 const KEYS_PER_OPERATION = 8;
-/** A value that a `set` keeps is hashed again, which takes about this many times as long as comparing it. */
+/** A `set` with `keep` rehashes the stored value, which costs about this many times as much as comparing it. */
 const HASHING_COST = 8;
 
 /** What all operations of a transaction share, including those of inner transactions. */

@@ -65,7 +65,7 @@ export const NODE_ID_RULE = '1 to 64 of A-Z a-z 0-9 . _ -, but neither . nor .. 
 
 /** Reads `n1=127.0.0.1:7001,n2=…`. Throws BAD_REQUEST that names the item that is wrong. */
 export function parseNodes(text: string): NodeAddress[] {
-  // PowerShell replaces each comma by a space before the scripts that npm installs get a list.
+  // Accept spaces too: PowerShell turns commas into spaces when it calls a script installed by npm.
   const items = text.trim().split(/\s*,\s*|\s+(?=[\w.-]+=)/);
   const nodes = items.map(item => {
     const separatorIndex = item.indexOf('=');
@@ -93,7 +93,7 @@ export function checkNodes(nodes: readonly NodeAddress[]): void {
   }
 }
 
-/** A DNS name of this form in a certificate says that its holder is a node of the cluster: `n1.node.raftline`. */
+/** A subject alternative name such as `n1.node.raftline` marks the certificate of a cluster node. */
 const NODE_SAN_PATTERN = /^DNS:([A-Za-z0-9._-]+)\.node\.raftline$/;
 
 /** The DNS name with which a certificate names a node. */

@@ -1,6 +1,6 @@
 /**
- * Every error code, with two promises to the client. `definite`: the request had no effect, and never will have one.
- * `retry`: the error is temporary, and the same request may succeed later.
+ * Every error code, with two guarantees to the client. `definite`: the request had no effect, and never will. `retry`:
+ * the error is temporary, and the same request may succeed later.
  */
 export const ERRORS = {
   BAD_JSON: { definite: true, retry: false },
@@ -46,7 +46,7 @@ export const ERRORS = {
 
 export type ErrorCode = keyof typeof ERRORS;
 
-/** The field `error` of a reply: the code with its promises, a message for people, and details. */
+/** The `error` field of a reply: the code, `definite`, `retry`, a human-readable message, and details. */
 export interface Failure {
   readonly code: ErrorCode;
   readonly message: string;

@@ -126,7 +126,7 @@ export const value: Field<string> = {
   },
 };
 
-/** Bytes that a value may have as JSON, so that it fits on a line together with its key and its revisions. */
+/** The maximum size of a value as JSON, so that it fits on a line together with its key and revisions. */
 const MAX_VALUE_JSON_BYTES = LIMITS.line - 16_384;
 
 /** Whether a value would not fit on a reply line once escaped: JSON writes some characters as six. */
@@ -164,14 +164,14 @@ export const prefixes = listOf(prefix, 'a list of strings');
 
 /** The quotas for each user of a role. */
 export interface RoleLimits {
-  /** Keys that the user was the last to write. */
+  /** The maximum number of keys that the user was the last to write. */
   readonly keys?: number;
-  /** Bytes of UTF-8 in these keys and their values. */
+  /** The maximum UTF-8 size of those keys and their values. */
   readonly bytes?: number;
   readonly leases?: number;
-  /** Each session can retain up to 8 MB of results. */
+  /** The maximum number of sessions, each of which can retain up to 8 MB of results. */
   readonly sessions?: number;
-  /** Watches at each node. */
+  /** The maximum number of watches per node. */
   readonly watches?: number;
   /** Requests per second at each node. */
   readonly rate?: number;
@@ -204,7 +204,7 @@ export const roleLimits: Field<RoleLimits> = {
   },
 };
 
-/** Errors never echo the input. */
+/** A password. Its validation errors never echo the input. */
 export const password: Field<string> = {
   type: `a string of 1 to ${LIMITS.password} bytes`,
   check: (input, name) => {
@@ -258,7 +258,7 @@ export const leaseId: Field<LeaseId> = {
   type: 'a positive integer (above 2^53-1 a decimal string, up to 2^63-1)',
   check: (input, name) => {
     const isNumber = typeof input === 'number' && input > 0 && Number.isSafeInteger(input);
-    // Each lease has only one form, so that equal ones are equal everywhere.
+    // Accept only the canonical form of a lease id, so that ids can be compared with `===`.
     if (isNumber || (typeof input === 'string' && parseLeaseId(input) === input)) return input;
     return rejectFieldType(name, leaseId.type, input);
   },
@@ -274,7 +274,7 @@ export const leaseOrNone: Field<LeaseId> = {
   check: (input, name, stage) => (input === 0 ? input : leaseId.check(input, name, stage)),
 };
 
-/** The number that `add` adds. */
+/** The increment of an `add`. */
 export const amount = integer('an integer within ±(2^53-1)', -LIMITS.integer, LIMITS.integer);
 export const revision = integer('a revision (a non-negative integer)', 0, LIMITS.integer);
 export const seconds = integer(`seconds (an integer from 1 to ${LIMITS.ttl})`, 1, LIMITS.ttl);
@@ -375,7 +375,7 @@ export function fromStage<F extends Field<unknown>>(stage: number, field: F): F 
   return { ...field, stage };
 }
 
-/** The same field, allowed in the log from a feature level on. */
+/** Returns the field with the minimum feature level at which it may be written to the log. */
 export function fromLevel<T>(featureLevel: number, field: Field<T>): LoggedField<T> {
   return { ...field, level: featureLevel };
 }
@@ -388,7 +388,7 @@ export function rejectWrongStage(name: string, firstStage: number, stage: number
 
 /** An operation that may be written to the log. */
 export interface LoggedOp {
-  /** The lowest feature level at which it may be (see `state/command-levels.ts`). */
+  /** The lowest feature level at which it may be written to the log (see `state/command-levels.ts`). */
   readonly level: number;
   /** While memory is full, only writes that add no data are accepted. */
   readonly addsData: boolean;

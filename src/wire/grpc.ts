@@ -84,7 +84,7 @@ export function messageTypeOf(name: string): MessageType {
   const byNumber = new Map<number, SchemaField>();
   const variants = new Map<string, SchemaField>();
   const messageType: MessageType = { name, fields, byJsonName, byNumber, discriminator, variants };
-  // A message can hold messages of its own type.
+  // Register the type before its fields, since a message type can be recursive.
   messageTypes.set(name, messageType);
   for (const { name: fieldName, number, label, type, typeName } of field) {
     const kind = FIELD_TYPES[type];
@@ -110,11 +110,11 @@ export function messageTypeOf(name: string): MessageType {
 
 /** A method of a gRPC service, and its operation. */
 export interface Method {
-  /** The name of the operation on a line. */
+  /** The name of the operation in the line protocol. */
   readonly op: OpName;
   readonly service: string;
   readonly name: string;
-  /** Fields that the line has in addition to those of the message. */
+  /** Line-protocol fields that the method implies, and that its message therefore omits. */
   readonly impliedFields: Readonly<Record<string, unknown>>;
   readonly definition: MethodDefinition<object, object>;
   readonly request: MessageType;
@@ -169,7 +169,7 @@ export function decodeInt64(content: unknown): unknown {
 
 /** A protobuf message as an object. */
 export type Message = Record<string, unknown>;
-/** The same as JSON fields, as on a line. */
+/** The same message as line-protocol fields. */
 export type Fields = Record<string, unknown>;
 
 /** Fields that a reply line always has. They are null when the message does not set them. */
@@ -196,7 +196,7 @@ const NULL_WHEN_UNSET: ReadonlySet<string> = new Set([
 const NULL_WHEN_EMPTY: ReadonlySet<string> = new Set(['Previous', 'Node']);
 /** Lists that a request line must have, even if they are empty. */
 const REQUIRED_LISTS: ReadonlySet<string> = new Set(['TxnRequest.then', 'TxnStep.then']);
-/** Fields that a reply line has only if there is something in them. */
+/** Fields that a reply line omits when they are empty or unset. */
 const OMITTED_WHEN_UNSET: ReadonlySet<string> = new Set([
   'InitRequest.instances',
   'RemoveReply.entries',
@@ -208,7 +208,7 @@ const OMITTED_WHEN_UNSET: ReadonlySet<string> = new Set([
   'StatusReply.stalled',
   'StatusReply.ancestors',
 ]);
-/** Messages with several variants. A line has no field for the variant: each variant has a field that the others lack. */
+/** Messages whose variants have no tag in JSON. Each variant is recognised by a field that the others lack. */
 const UNTAGGED_VARIANTS: ReadonlyMap<string, readonly (readonly [field: string, variant: string])[]> =
   new Map([
     [
@@ -225,7 +225,7 @@ const UNTAGGED_VARIANTS: ReadonlyMap<string, readonly (readonly [field: string, 
       ],
     ],
   ]);
-/** Lists of pairs that are objects in JSON, with names that the user chooses. */
+/** Repeated name-value pairs that are JSON objects with user-defined keys. */
 const MAP_FIELDS: ReadonlyMap<string, readonly [name: string, content: string]> = new Map([
   ['InitRequest.nodes', ['id', 'address']],
   ['InitRequest.instances', ['id', 'instance']],
@@ -327,7 +327,7 @@ function fromValue(field: SchemaField, content: unknown, isRequest: boolean): un
   return content.slice(enumPrefix.length).toLowerCase().replaceAll('_', '-');
 }
 
-/** The fields of an encoded message that has only messages, strings and bytes. */
+/** Iterates over an encoded message whose fields are all length-delimited: messages, strings or bytes. */
 export function* lengthDelimitedFields(
   bytes: Buffer,
 ): Generator<{ readonly number: number; readonly content: Buffer }> {
@@ -481,7 +481,7 @@ export function failureFromTrailers(
   try {
     details = JSON.parse(trailer('raftline-details') ?? '{}');
   } catch {
-    // The details are broken. The other fields are enough.
+    // Ignore malformed details, since the other fields are enough.
   }
   return {
     ...details,

@@ -5,7 +5,7 @@ export interface JsonFault {
   readonly reason: string;
 }
 
-/** What may come next. `first` follows an opening bracket, where the closing one is possible, too. */
+/** The token expected next. `first …` follows an opening bracket, where a closing bracket is valid too. */
 type Expected = 'value' | 'first value' | 'name' | 'first name' | 'colon' | 'comma';
 
 /** Opening quotes of other languages and of word processors. */
@@ -65,7 +65,7 @@ export function findJsonFault(text: string): JsonFault | undefined {
       position += 1;
     } else {
       const length = matchLengthAt(NUMBER, text, position) || matchLengthAt(LITERAL, text, position);
-      // After the 0 of 007 comes no comma, but the fault is in the number.
+      // In `007`, report an invalid number rather than a missing comma after the first 0.
       if (length === 0 || /[\w.+-]/.test(text[position + length] ?? ''))
         return { at: position, reason: describeOddCharacter(text, position) ?? describeBadValue(unit) };
       expected = 'comma';
@@ -122,7 +122,7 @@ function faultAtEnd(
   return { at: text.length, reason: `the text ends here, and ${missing} is missing` };
 }
 
-/** The index after a string, or its fault. */
+/** The index just past a string literal, or the syntax error within it. */
 function endOfString(text: string, start: number): number | JsonFault {
   const needsEscape = /["\\\u0000-\u001f]/g;
   needsEscape.lastIndex = start + 1;

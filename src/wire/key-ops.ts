@@ -30,7 +30,7 @@ import { isObject } from './json.ts';
 import { LIMITS } from './limits.ts';
 import { excerpt, truncateText } from './text.ts';
 
-/** How a condition compares what the key has with its own operand. */
+/** The operator with which a condition compares the key's state to its operand. */
 export type Comparison = '=' | '!=' | '<' | '>';
 
 /**
@@ -184,7 +184,7 @@ const SINGLE_OPS = {
   },
 } as const satisfies Record<string, LoggedOp & { readonly right: 'read' | 'write' }>;
 
-/** An operation on keys in a transaction, other than a transaction. */
+/** Any operation in a transaction, except a nested transaction. */
 export type SingleOp = {
   [Name in keyof typeof SINGLE_OPS]: { readonly op: Name } & CheckedFields<(typeof SINGLE_OPS)[Name]>;
 }[keyof typeof SINGLE_OPS];
@@ -196,7 +196,7 @@ export interface TxnBranches {
   readonly else?: readonly KeyOp[];
 }
 
-/** A transaction as an operation of another one. */
+/** A transaction nested in another. */
 export interface NestedTxn extends TxnBranches {
   readonly op: 'txn';
 }

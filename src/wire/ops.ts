@@ -55,18 +55,18 @@ export type OpKind = 'node' | 'read' | 'change' | 'watch' | 'backup' | 'cluster'
 export type Permission = 'none' | 'login' | 'read' | 'write' | 'parts' | 'cluster' | 'backup' | 'all';
 
 interface OpBase {
-  /** The first stage that has it. */
+  /** The first stage that supports the operation. */
   readonly stage: number;
   readonly right: Permission;
-  /** What it does, in one line. */
+  /** A one-line description for `help`. */
   readonly about: string;
-  /** A line to paste. */
+  /** An example request line for `help`. */
   readonly example: string;
 }
 
 interface WriteOp extends OpBase, LoggedOp {
   readonly kind: 'change';
-  /** Whether it always starts a TTL, so that the leader has to timestamp its log entry. */
+  /** Whether the operation always starts a TTL, so that the leader has to timestamp its log entry. */
   readonly needsTime: boolean;
 }
 
@@ -356,7 +356,7 @@ export const OPS = {
     stage: 6,
     right: 'login',
     level: 1,
-    // It does use memory. But clients open a session first, and must still be able to remove keys.
+    // A session does use memory, but clients need one before they can remove keys from a full store.
     addsData: false,
     needsTime: true,
     about:
@@ -388,7 +388,7 @@ export const OPS = {
     stage: 5,
     right: 'all',
     level: 3,
-    // It does use a little memory. But an operator must be able to change permissions while the store is full.
+    // This uses a little memory, but an operator must be able to change permissions while the store is full.
     addsData: false,
     needsTime: false,
     about:
@@ -585,7 +585,7 @@ export const OPS = {
 
 export type OpName = keyof typeof OPS;
 
-/** Names by which people know some operations from other stores. The command line accepts them, and errors explain them. */
+/** Operation names from other stores. The CLI accepts them, and error messages suggest the raftline name. */
 export const OP_ALIASES: ReadonlyMap<string, OpName> = new Map<string, OpName>([
   ['put', 'set'],
   ['rm', 'remove'],

@@ -172,8 +172,8 @@ function parsePemBlocks({ name, content }: NamedFile): PemBlock[] {
 }
 
 /**
- * A block with its usual line ends, since OpenSSL reads no other form. Spaces come from files that were cut out of YAML,
- * and the two characters `\n` from JSON.
+ * Restores the line breaks of a PEM block, which OpenSSL requires. Blocks copied from YAML contain spaces, and blocks
+ * copied from JSON contain a literal `\n`.
  */
 function normalizePem(text: string): string {
   const [, first, base64 = '', last] = /^(-----[^-]*-----)(.*)(-----[^-]*-----)$/s.exec(text) ?? [];
@@ -181,7 +181,7 @@ function normalizePem(text: string): string {
   return [first, ...lines, last, ''].join('\n');
 }
 
-/** Says what a file has instead of what was expected. */
+/** Rejects a file with the wrong kind of PEM block, naming the kind that was found. */
 function rejectWrongBlockType(name: string, [first]: readonly PemBlock[], expected: string): never {
   if (first === undefined)
     rejectFile(name, `it has no line such as -----BEGIN ${expected.toUpperCase()}-----`);

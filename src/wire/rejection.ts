@@ -3,7 +3,7 @@ import type { LeaseId, RoleLimits } from './fields.ts';
 import type { Comparison } from './key-ops.ts';
 import type { Success } from './reply.ts';
 
-/** The facts about each reason for which the state machine rejects a request. A message is rendered from them. */
+/** The parameters of each rejection reason, from which its message is rendered. */
 export interface RejectionFacts {
   comparisonFailed: {
     key: string;

@@ -56,12 +56,12 @@ export function isHttp(line: string): boolean {
   );
 }
 
-/** True for the bare word `help`: a person typed it, and wants lines to read and to paste. */
+/** Whether the line is the bare word `help`, which gets a plain-text reply for people instead of JSON. */
 export function isHelpWord(line: string): boolean {
   return line.length < 64 && trimJsonSpace(line) === 'help';
 }
 
-/** Whether a line starts like a JSON request. Then it is not blank, no word like `ping`, and not HTTP. */
+/** Whether a line starts like a JSON object, which rules out blank lines, bare words and HTTP. */
 export function startsLikeObject(line: string): boolean {
   return line.startsWith('{');
 }
@@ -103,7 +103,7 @@ function parseInput(line: string): Input {
   rejectRequest('BAD_REQUEST', `${message}; send help for a list of operations`);
 }
 
-/** What to do about a line that was not meant as JSON, such as `get /app/db`. */
+/** The hint for a line that was not meant as JSON, such as `get /app/db`. */
 function usageHint(line: string): string {
   const [word = ''] = /[a-z-]+/i.exec(line.slice(0, 40)) ?? [];
   const schema = OP_SCHEMAS.get(word.toLowerCase());

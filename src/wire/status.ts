@@ -1,10 +1,10 @@
 import type { NodeAddress } from './address.ts';
 
-/** What a node is in its cluster: `single` before stage 2, `uninitialised` while it belongs to no cluster. */
+/** A node's role: `single` before stage 2, and `uninitialised` while it belongs to no cluster. */
 export type Role = 'single' | 'uninitialised' | 'learner' | 'follower' | 'candidate' | 'leader';
 
 /**
- * What can make no progress although a node responds. `disk`: its writes do not become durable. `apply`: it does not apply
+ * The ways in which a responsive node can stall. `disk`: its writes do not become durable. `apply`: it does not apply
  * committed entries. `replication`: its leader sees no progress from it. `commit`: its leader cannot complete writes.
  */
 export const STALLS = ['disk', 'apply', 'replication', 'commit'] as const;
@@ -81,7 +81,7 @@ export interface Status {
   readonly watches: number;
   /** Seconds since the node was started. */
   readonly uptime: number;
-  /** At a node that waits to start a cluster with others: those that it waits for, and itself. */
+  /** The cluster's members or, while this node waits to bootstrap, the founding nodes including itself. */
   readonly members: readonly MemberStatus[];
 }
 

@@ -12,7 +12,7 @@ const SAMPLE_BYTES = 512;
 /** Longer than any command with the largest value, however it is escaped. */
 const DEFAULT_MAX_LINE_CHARS = 16 * 1_048_576;
 
-/** How a string was saved, and its bytes without the byte-order mark. */
+/** The encoding of a text, and its bytes without the byte-order mark. */
 interface EncodedText {
   readonly encoding: string;
   readonly content: Uint8Array;
@@ -92,7 +92,7 @@ function detectEncoding(bytes: Uint8Array, name: string): EncodedText {
   return { encoding, content };
 }
 
-/** Decodes whole characters, the first of which is on this line of the text. */
+/** Decodes a chunk of whole characters. The line number is used in error messages. */
 function decodeChunk(bytes: Uint8Array, encoding: string, name: string, line: number): string {
   try {
     return decode(bytes, encoding);

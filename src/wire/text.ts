@@ -21,8 +21,8 @@ export function truncateText(text: string, maxLength = 60): string {
 }
 
 /**
- * Escapes characters that a terminal does not show as they are: control characters, marks of direction, and characters
- * without width. So a key can neither begin a new line nor look like another key.
+ * Escapes control characters, direction marks and zero-width characters, so that a key printed to a terminal can
+ * neither start a new line nor look like another key.
  */
 export function escapeInvisible(text: string): string {
   return text.replace(INVISIBLE_CHARACTERS, escapeCharacter);
@@ -42,7 +42,7 @@ function escapeCharacter(character: string): string {
   return shortEscapes[character] ?? units.map(unit => `\\u${unit.toString(16).padStart(4, '0')}`).join('');
 }
 
-/** Control and format characters, separators of lines, and the letters that have no width or no ink. */
+/** Control and format characters, line separators, and letters that render as blank. */
 const INVISIBLE_CHARACTERS = /[\u034f\p{Cc}\p{Cf}\p{Cs}\p{Zl}\p{Zp}\u115f\u1160\u3164\uffa0]/gu;
 
 /** The start of user input, quoted and on one line, for an error message. */

@@ -28,7 +28,7 @@ import {
 /** etcd's superuser role. Here it is an ordinary role with all permissions. */
 const ROOT_NAME = 'root';
 
-/** The errors of etcd that only this service has. */
+/** The etcd errors that are specific to the Auth service. */
 const AUTH_ERRORS = {
   notEnabled: ['FAILED_PRECONDITION', 'authentication is not enabled'],
   wrongPassword: ['INVALID_ARGUMENT', 'authentication failed, invalid user ID or password'],
@@ -194,7 +194,7 @@ export function createAuthService(node: EtcdNode) {
 
   const UserDelete = serialized<NameRequest>(async ({ name: user }, call) => {
     await requireUser(user, call);
-    // After that read, this node's view of whether access control is on is current.
+    // The read above has brought `isAccessControlOn` up to date on this node.
     if (service.isAccessControlOn && user === ROOT_NAME) throw authError('lockOut');
     return writeAccess({ op: 'remove-user', user }, call);
   });

@@ -43,7 +43,7 @@ export class CallDispatcher {
     else this.#identify(connection, token).then(run, error => call.end(errorFromThrown(error)));
   }
 
-  /** True after longer than an election without a leader. Clients should then fail over to another node. */
+  /** True if this node has had no leader for longer than an election takes. Clients should then fail over. */
   get #isLeaderless(): boolean {
     return (
       this.#leaderCheckedAt - this.#leaderSeenAt >= NO_LEADER_TIMEOUT_MS && this.#node.status.leader === null
@@ -67,7 +67,7 @@ export class CallDispatcher {
 
   async #identify(connection: HttpConnection, token: string): Promise<Identity> {
     const rawToken = token.replace(/^Bearer +/i, '');
-    // The request keeps arriving while the password in the token is checked, and may be too large for an anonymous client.
+    // Lift the anonymous limit before the slow password check, during which a large request may keep arriving.
     if (connection.account.isAnonymous && this.#node.server.service.recognizes?.(rawToken))
       connection.account.logIn();
     const identity = await connection.identify(`Bearer ${rawToken}`);

@@ -11,9 +11,9 @@ import type { ResponseHeader } from './schema.ts';
 
 /** One call of an etcd client, over gRPC or over HTTP with JSON. */
 export interface Call {
-  /** From the client certificate and the auth token. */
+  /** The caller's identity, from the client certificate and the auth token. */
   readonly identity: Identity;
-  /** In milliseconds of `performance.now()`; infinite if the client has set none. */
+  /** A `performance.now()` timestamp; infinite if the client has set no deadline. */
   readonly deadline: number;
   /** The connection, for the list of clients and for backpressure. */
   readonly connection: HttpConnection;
@@ -40,7 +40,7 @@ export interface StreamCall<Request, Reply> extends Call {
   onEnd(listener: () => void): void;
   /** `shared` holds further fields that are also sent to other clients, and is encoded only once. */
   send(message: Reply, shared?: Partial<Reply>): void;
-  /** The name of the call's encoding. Calls with the same one can share what `encodeItems` returns. */
+  /** The name of the call's encoding. Calls with the same encoding can share the result of `encodeItems`. */
   readonly encoding: string;
   /** Encodes some items of a list in a message, for `sendWithItems`. */
   encodeItems(list: keyof Reply & string, items: readonly object[]): Buffer;
@@ -54,7 +54,7 @@ export interface StreamCall<Request, Reply> extends Call {
   end(error?: EtcdError): void;
 }
 
-/** Whatever it throws is sent to the client as an error. */
+/** A unary method. Any exception is sent to the client as an error. */
 export type UnaryMethod<Request, Reply> = (request: Request, call: UnaryCall) => Promise<Reply>;
 export type StreamingMethod<Request, Reply> = (call: StreamCall<Request, Reply>) => void;
 
@@ -70,7 +70,7 @@ export interface EtcdNode {
    * cancelled. `client` receives the notifications of a watch.
    */
   send(request: Request, call: Call, client?: Client): Promise<Success>;
-  /** Read without authentication, so it must not be exposed to anonymous clients. */
+  /** The node's status, read without authentication. It must not be exposed to anonymous clients. */
   readonly status: Status;
   /**
    * The next revision, if this node can determine it without the leader: it has applied every revision that this port
@@ -80,7 +80,7 @@ export interface EtcdNode {
   header(revision: number): ResponseHeader;
 }
 
-/** The same caller, for requests that must complete even if the call is cancelled. */
+/** A copy of the call that ignores cancellation, for requests that must complete. */
 export function withoutCancellation({ identity, connection }: Call): Call {
   return { identity, connection, deadline: Number.POSITIVE_INFINITY, onCancelled: () => () => {} };
 }

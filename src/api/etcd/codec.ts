@@ -8,9 +8,9 @@ import type { Int64 } from './schema.ts';
 
 /** A message field, as declared in `proto/etcd`. */
 export interface Field {
-  /** Its name in messages, such as `rangeEnd`. */
+  /** The camel-case name in decoded messages, such as `rangeEnd`. */
   readonly key: string;
-  /** Its name in the file, such as `range_end`, which JSON uses. */
+  /** The name in the .proto file, such as `range_end`, which JSON uses too. */
   readonly name: string;
   readonly kind: 'int64' | 'number' | 'boolean' | 'string' | 'bytes' | 'enum' | 'message';
   readonly isRepeated: boolean;
@@ -28,7 +28,7 @@ export interface MessageType {
 }
 
 export interface Method {
-  /** The path of its gRPC calls, such as `/etcdserverpb.KV/Range`. */
+  /** The gRPC path, such as `/etcdserverpb.KV/Range`. */
   readonly path: string;
   readonly request: MessageType;
   readonly reply: MessageType;
@@ -40,7 +40,7 @@ export interface Method {
   encode(reply: object, sharedLength?: number): Buffer;
   /** Encodes a large reply incrementally, as consecutive parts without the prefix. */
   encodeInSteps(reply: object): Work<readonly Buffer[]>;
-  /** Encodes some fields of a reply. The same object is encoded only once, however many replies have it. */
+  /** Encodes fields that several replies share. The result is cached per object. */
   encodeShared(fields: object): Buffer;
 }
 
@@ -53,7 +53,7 @@ const SCALAR_KINDS: Readonly<Record<string, Exclude<Field['kind'], 'enum' | 'mes
   bytes: 'bytes',
 };
 
-/** What an absent field is in a decoded message. An absent message is null. */
+/** The values of absent fields in a decoded message. An absent nested message is null. */
 const DEFAULT_VALUES = {
   int64: 0,
   number: 0,
@@ -64,7 +64,7 @@ const DEFAULT_VALUES = {
   message: null,
 };
 
-/** The names of the fields in the files, such as `range_end`. The types have `rangeEnd` in their place. */
+/** The original .proto field names, such as `range_end`, from before their conversion to camel case. */
 const protoFieldNames = new Map<protobuf.Field, string>();
 
 /** Records the original field names and renames the fields. Parsing the files twice would dominate startup. */
@@ -242,7 +242,7 @@ class MessageWriter extends protobuf.BufferWriter {
       const long = { low: Number(bits & 0xffff_ffffn), high: Number(bits >> 32n), unsigned: true };
       super.uint64(long as protobuf.Long);
     }
-    // A number of 32 bits has the same bytes, and is written faster.
+    // An unsigned 32-bit value has the same varint encoding, and is faster to write.
     else if (value >= 0 && value <= 0xffff_ffff) this.uint32(value);
     else super.uint64(value);
     return this;

@@ -17,12 +17,12 @@ export class EtcdError extends Error {
   }
 }
 
-/** The error for a request that no state of the store could make valid. */
+/** The error for a request that is invalid regardless of the store's state. */
 export function invalidArgument(message: string): EtcdError {
   return new EtcdError('INVALID_ARGUMENT', message);
 }
 
-/** etcd accepts any bytes where raftline requires UTF-8. */
+/** The error for bytes that are not UTF-8, which etcd accepts but raftline does not. */
 export class NotUtf8Error extends EtcdError {
   constructor(subject: string) {
     super('INVALID_ARGUMENT', `the ${subject} is not valid UTF-8, which raftline requires`);
@@ -95,7 +95,7 @@ const ETCD_ERRORS: Readonly<Record<ErrorCode, readonly [code: CodeName, text?: s
   LIMIT_REACHED: ['RESOURCE_EXHAUSTED'],
 };
 
-/** The error that etcd would have sent. */
+/** Converts a raftline failure to the equivalent etcd error. */
 export function errorFromFailure(failure: Failure): EtcdError {
   const [name, text = failure.message] = ETCD_ERRORS[failure.code];
   return new EtcdError(name, text, failure);

@@ -64,7 +64,7 @@ export class JsonServer {
     };
     this.#http = createServer(timeouts, (request, response) => this.#route(request, response));
     rejectOtherProtocols(this.#http, 'gRPC, and JSON over HTTP, for clients of etcd', requests.server);
-    // This server is handed its connections, but Node.js enforces timeouts only after `listening`.
+    // This server never listens itself, but Node.js enforces timeouts only after the `listening` event.
     this.#http.emit('listening');
   }
 
@@ -233,7 +233,7 @@ class JsonCall extends ServerCall {
     if (this.isFinished || this.endpoint === undefined) return;
     const { reply } = this.endpoint;
     const name = reply.fields.find(({ key }) => key === list)?.name ?? list;
-    // The list comes last, so the chunks go where its empty brackets are.
+    // The list is the last field, so its encoded chunks are spliced in between the empty brackets.
     const text = JSON.stringify({ result: { ...messageToJson(reply, message), [name]: [] } });
     const end = text.lastIndexOf(']');
     this.#writeText(text.slice(0, end));

@@ -50,7 +50,7 @@ function estimateBytes(keys: readonly { readonly key?: Bytes; readonly value?: B
 
 type RangeQuery = RequestOf<'range'>;
 type ReadQuery = RequestOf<'get'> | RangeQuery;
-/** Some keys of a range, and the revision of the store when they were read. */
+/** One page of a range, and the store's revision when it was read. */
 type Page = RangeResult & { readonly rev: number };
 /** Accumulates the size of a reply, and throws if it grows too large. */
 type ByteCounter = (bytes: number) => void;
@@ -197,7 +197,7 @@ export function createKvService(node: EtcdNode) {
       if (reserved !== undefined) await reserved;
       const reply = await read(query, call, () => {});
       const rev = clampToStoreRange(request.revision);
-      // The node can still read at its last compacted revision. etcd cannot, unless that is the current one.
+      // raftline can read at its last compacted revision, but etcd rejects that unless it is the current revision.
       if (rev !== 0 && rev !== reply.header?.revision && isCompacted(rev))
         throw new EtcdError('OUT_OF_RANGE', COMPACTED_MESSAGE);
       return reply;

@@ -88,7 +88,7 @@ function isValidLeaseId(id: Int64): boolean {
 }
 
 const RENEWAL_BATCH_WINDOW_MS = 20;
-/** The limit of one `renew` request. */
+/** The maximum number of leases in one `renew` request. */
 const MAX_RENEWALS_PER_BATCH = 1_000;
 
 interface Renewal {
@@ -119,7 +119,7 @@ class RenewalBatcher {
   async renew(lease: Int64, call: Call): Promise<Renewal> {
     // One invalid id would fail the whole batch.
     if (!isValidLeaseId(lease)) return { rev: (await this.#node.send({ op: 'ping' }, call)).rev, ttl: 0 };
-    // This fails immediately. In a batch, it would hold memory even after its connection has closed.
+    // Skip batching for an anonymous client: its request fails at once, and a batch would retain it after a disconnect.
     if (call.connection.account.isAnonymous) await this.#node.send({ op: 'renew', leases: [lease] }, call);
     const user = batchKeyOf(call.identity);
     let batch = this.#batches.get(user);

@@ -36,7 +36,7 @@ export interface QueueEntry {
  */
 export class WaitQueue {
   readonly #node: EtcdNode;
-  /** The range of all keys of the queue. The character after a slash is 0. */
+  /** The range of the queue's keys. It ends at `NAME0`, since `0` follows `/` in ASCII. */
   readonly #keys: { readonly key: string; readonly to: string };
   readonly #keyLostMessage: string;
 

@@ -67,7 +67,7 @@ export class RequestBridge implements EtcdNode {
       if (isEmpty) await this.#send({ op: 'txn', then }, call);
       this.#hasFirstRevision = (this.server.service.rev ?? 0) > 0;
     } catch {
-      // The request itself gets an error, too, or the next one tries again.
+      // Ignore the failure: either the caller's request fails too, or the next request retries the bootstrap.
     }
     this.#bootstrapping = undefined;
   }

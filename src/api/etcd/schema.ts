@@ -89,7 +89,7 @@ export interface Compare {
   readonly target: number;
   readonly key: Buffer;
   readonly rangeEnd: Buffer;
-  /** Which of the following the client has set. */
+  /** Names the operand field that the client has set. */
   readonly targetUnion?: 'version' | 'createRevision' | 'modRevision' | 'value' | 'lease';
   readonly version: Int64;
   readonly createRevision: Int64;
@@ -98,7 +98,7 @@ export interface Compare {
   readonly lease: Int64;
 }
 
-/** One of these is set. */
+/** Exactly one field is set. */
 export interface RequestOp {
   readonly requestRange: RangeRequest | null;
   readonly requestPut: PutRequest | null;
@@ -112,7 +112,7 @@ export interface TxnRequest {
   readonly failure: readonly RequestOp[];
 }
 
-/** One of these is set. */
+/** Exactly one field is set. */
 export interface ResponseOp {
   readonly responseRange?: RangeResponse;
   readonly responsePut?: PutResponse;
@@ -146,7 +146,7 @@ export interface WatchCreateRequest {
   readonly fragment: boolean;
 }
 
-/** One of these is set. */
+/** Exactly one field is set. */
 export interface WatchRequest {
   readonly createRequest: WatchCreateRequest | null;
   readonly cancelRequest: { readonly watchId: Int64 } | null;

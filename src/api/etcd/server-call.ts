@@ -15,7 +15,7 @@ import { MAX_REPLY_BYTES } from './requests.ts';
 import type { RangeResponse, TxnResponse } from './schema.ts';
 
 const MAX_KEYS_ENCODED_AT_ONCE = 2_048;
-/** What an anonymous client is charged per stream message. It is high, because rejecting each one takes time. */
+/** The bytes charged to an anonymous client per stream message. The charge is high because rejections cost time. */
 const MESSAGE_BYTES = 65_536;
 
 /** Whether a reply must be encoded incrementally. */
@@ -73,7 +73,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     this.#onMessage = undefined;
     try {
       const reply = await run(request, this);
-      // The client may have been disconnected over another reply in this same tick.
+      // Another reply in this tick may have caused the client to be disconnected.
       if (!this.connection.socket.destroyed) this.reply(reply);
     } catch (error) {
       this.end(errorFromThrown(error));
@@ -96,7 +96,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     return new Promise(start => this.reserveOutput(bytes, start));
   }
 
-  /** Calls `start` when these bytes are reserved, and releases them when the reply has left or the call is cancelled. */
+  /** Calls `start` once `bytes` are reserved, and releases them when the reply is sent or the call is cancelled. */
   protected abstract reserveOutput(bytes: number, start: () => void): void;
   /** Sends the only reply of a call, and ends it. */
   protected abstract reply(message: object): void;
@@ -152,7 +152,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     for (const listener of this.#cancelListeners) listener();
   }
 
-  /** This node cannot serve the call any longer. */
+  /** Ends a call that this node can no longer serve. */
   abort(error: EtcdError): void {
     if (this.#isFinished) return;
     this.end(error);

@@ -2,7 +2,7 @@ import type { Work } from '../../state/store.ts';
 import { byCodePoint } from '../../wire/key-order.ts';
 import type { Bytes, KeyValue } from './schema.ts';
 
-/** What clients sort by, besides the key itself. */
+/** The fields other than the key by which a range can be sorted. */
 export type SortField = 'version' | 'create' | 'mod' | 'value';
 
 type Comparator = (a: KeyValue, b: KeyValue) => number;
@@ -14,19 +14,16 @@ const COMPARATORS: Readonly<Record<SortField, Comparator>> = {
   value: (a, b) => compareBytes(a.value ?? '', b.value ?? ''),
 };
 
-/** The order of bytes. For texts it is that of their code points. */
+/** Compares in byte order, which for strings is code point order. */
 function compareBytes(a: Bytes, b: Bytes): number {
   if (typeof a === 'string' && typeof b === 'string') return byCodePoint(a, b);
   return Buffer.from(a).compare(Buffer.from(b));
 }
 
-/** Keys that one step sorts, and that one step merges. */
+/** The number of keys that one step sorts or merges. */
 const KEYS_PER_STEP = 2_048;
 
-/**
- * Sorts keys step by step: first a few thousand at a time, and then always two sorted lists become one. Keys that are equal in
- * this stay in the order that they have.
- */
+/** An incremental, stable merge sort: it sorts runs of `KEYS_PER_STEP` keys, and then merges the runs pairwise. */
 export function* sortInSteps(
   keys: readonly KeyValue[],
   sortField: SortField,

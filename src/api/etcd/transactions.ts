@@ -32,7 +32,7 @@ export function toTxnOp(request: TxnRequest): RequestOf<'txn'> {
 
 const tooManyOpsError = () => invalidArgument('etcdserver: too many operations in txn request');
 
-/** `maxOps` limits each list. Nested transactions get what is left of it. */
+/** `maxOps` limits each list of operations. A nested transaction gets the remainder of that limit. */
 function convertTxn({ compare, success, failure }: TxnRequest, maxOps: number): RequestOf<'txn'> {
   const remainingOps = maxOps - Math.max(compare.length, success.length, failure.length);
   if (remainingOps < 0) throw tooManyOpsError();
@@ -60,7 +60,7 @@ function toKeyOp(op: RequestOp, remainingOps: number): KeyOp {
   return toRangeOp(requestRange);
 }
 
-/** The comparisons by their numbers in etcd. */
+/** Indexed by etcd's `CompareResult` enum. */
 const COMPARISONS: readonly (Comparison | undefined)[] = ['=', '>', '<', '!='];
 /** Indexed by etcd's compare target: the condition's field, and the request field with the operand. */
 const COMPARE_TARGETS = [
@@ -93,7 +93,7 @@ function toCondition(compare: Compare): Condition {
   return condition;
 }
 
-/** What a list of operations may write. Keys are byte strings, whose order `<` gives. */
+/** The keys that a list of operations may write, as byte strings, so that `<` compares them in byte order. */
 interface WriteSet {
   readonly puts: ReadonlySet<string>;
   readonly deletions: readonly (readonly [from: string, end: string])[];

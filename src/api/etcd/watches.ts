@@ -20,16 +20,14 @@ import {
   type WatchResponse,
 } from './schema.ts';
 
-/** The number that stands for no watch, or for all watches of a stream. */
+/** The watch id of a response that concerns no watch, or all watches of the stream. */
 const NO_WATCH_ID = -1;
 /** Larger revisions are split for clients that set `fragment`. */
 const FRAGMENT_BYTES = 1_572_864;
 const EVENT_OVERHEAD_BYTES = 64;
 /** The largest message that a gRPC client accepts with its default settings. */
 const DEFAULT_MAX_MESSAGE_BYTES = 4_194_304;
-/**
- * An idle watch gets a progress notification after this many revisions, even unrequested, to stay within the history.
- */
+/** An idle watch gets an unrequested progress notification after this many revisions, so that it can resume. */
 const FORCED_PROGRESS_REVISIONS = 2_500;
 
 /** etcd's Watch service. A stream multiplexes any number of watches. */
@@ -226,7 +224,7 @@ class WatchStream implements Client {
   }
 
   #unwatch({ number }: Watch): void {
-    // The node may have ended it at the same time.
+    // Ignore errors, since the node may have closed the watch concurrently.
     this.#node.send({ op: 'unwatch', watch: number }, this.#call, this).catch(() => {});
   }
 
@@ -383,8 +381,8 @@ interface WatchedRange {
 const ZERO_BYTE = Buffer.of(0);
 
 /**
- * The keys from `key` up to `end`. Without `end` it is one key, and with one zero byte all keys from there on. The node
- * watches the longest prefix that all keys of the range have.
+ * Converts etcd's `key` and `range_end`. An empty `end` means a single key, and a single zero byte means no upper
+ * bound. The node watches the longest common prefix of the range.
  */
 function toWatchedRange(key: Buffer, end: Buffer): WatchedRange {
   if (end.length === 0) return { watched: { key: key.length === 0 ? '\0' : decodeUtf8(key, 'key') } };
@@ -393,7 +391,7 @@ function toWatchedRange(key: Buffer, end: Buffer): WatchedRange {
     return { watched: { prefix: '' }, includes: text => key.compare(Buffer.from(text)) <= 0 };
   }
   if (key.compare(end) >= 0) throw new EtcdError('INVALID_ARGUMENT', 'mvcc: watcher range is empty');
-  // The range of a prefix ends with the prefix whose last byte is one higher.
+  // A prefix range ends at the prefix with its last byte incremented.
   const stem = Buffer.from(end);
   stem[stem.length - 1] = (stem.at(-1) ?? 0) - 1;
   if (key.equals(stem) && isUtf8(key)) return { watched: { prefix: key.toString() } };
@@ -418,7 +416,7 @@ function createEventFilter(filters: readonly number[], includes: WatchedRange['i
   return ({ type = EVENT.PUT, kv }) => !isFilteredOut(type) && (includes?.(kv.key as string) ?? true);
 }
 
-/** What all watches of the same keys are sent for a revision. */
+/** The events of one revision, shared by all watches on the same keys. */
 type EventBatch = Required<Pick<WatchResponse, 'header' | 'events'>>;
 
 /** Converted once per notification, and shared by all streams. */
@@ -440,7 +438,7 @@ function toEtcdEvent({ prev, ...event }: NodeEvent, rev: number): Event {
   return { type: EVENT.DELETE, kv: { key, modRevision: rev }, ...before };
 }
 
-/** Splits the events of a revision so that each part is small enough for one message, if it has several events. */
+/** Splits a revision's events into fragments that each fit in one message. A single event is never split. */
 function splitIntoFragments(events: readonly Event[]): readonly (readonly Event[])[] {
   const fragments: Event[][] = [];
   let remainingBytes = 0;

@@ -60,7 +60,7 @@ export function readRequest(method: Method, bytes: Buffer): IncomingRequest {
 /** For a call whose connection has already closed. It counts as remote, since its address is no longer known. */
 const DISCONNECTED_IDENTITY: Identity = { isRemote: true };
 
-/** The checks that began before the request of their call was received. */
+/** Credential checks that started before their call's request arrived. */
 const earlyChecks = new WeakMap<Metadata, Promise<Identity | Failure>>();
 
 /** Starts to check the `authorization` of a call before its request is received. Undefined if it has none. */

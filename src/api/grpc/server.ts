@@ -45,7 +45,7 @@ const KEEP_ALIVE_INTERVAL_MS = 60_000;
 const KEEP_ALIVE_TIMEOUT_MS = 20_000;
 /** The same as for the line protocol. */
 const SHUTDOWN_TIMEOUT_MS = 3_000;
-/** The methods that are rejected over the connection limit. */
+/** The methods that are rejected when the connection limit is exceeded. */
 const CONNECTION_LIMITED_PATHS: ReadonlySet<string> = new Set(
   METHODS.filter(({ op }) => !ALWAYS_SERVED_OPS.has(op)).map(({ definition }) => definition.path),
 );
@@ -225,7 +225,7 @@ const SLOW_REQUEST_MS = 1_000;
 const MAX_SLOW_REQUESTS = 64;
 /** The same as the timeout for a partial line. */
 const REQUEST_TIMEOUT_MS = 30_000;
-/** What an anonymous client is charged for a message. The reply of the reflection service is about this large. */
+/** The bytes charged to an anonymous client per message: about the size of a reflection reply. */
 const MESSAGE_BYTES = 32_768;
 
 const BUSY_FAILURE = failure('BUSY', 'too many partially received requests; try again later');
@@ -272,7 +272,7 @@ class AdmissionControl {
       start: next =>
         next({
           onReceiveMetadata: (metadata, receive) => {
-            // Flow control holds the request back until its password is checked. It may be too large for an anonymous client.
+            // Delay reading the request until the password is verified, since it may exceed the anonymous limit.
             const check = isAnonymous ? identifyEarly(metadata, connection) : undefined;
             const proceed = () => calls.has(call) && receive(metadata);
             if (check === undefined) receive(metadata);
@@ -366,7 +366,7 @@ function reflectionSchema(): PackageDefinition {
   return { files: { fileDescriptorProtos: files.map(completeFile) } } as unknown as PackageDefinition;
 }
 
-/** Each type of a package holds all files of the package. */
+/** Every type definition carries the file descriptors of its whole package. */
 function filesOf(definitions: PackageDefinition): readonly Buffer[] {
   for (const definition of Object.values(definitions)) {
     if (Array.isArray(definition.fileDescriptorProtos)) return definition.fileDescriptorProtos as Buffer[];

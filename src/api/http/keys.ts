@@ -215,7 +215,7 @@ export class KeyRoutes {
   }
 }
 
-/** `client` is set for a watch. */
+/** An HTTP request that awaits the service's reply. `client` is set for a watch. */
 class HttpRequest extends PendingRequest {
   readonly identity: Identity;
   readonly client?: Client;

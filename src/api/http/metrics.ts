@@ -60,7 +60,7 @@ const GAUGES: GaugeTable<(status: Status, server: Frontend) => number> = {
   ],
 };
 
-/** Values that warn before something goes wrong (see examples/alerts.yaml). A value that is not known is NaN. */
+/** Early-warning gauges (see examples/alerts.yaml). An unknown value is NaN. */
 const VITALS_GAUGES: GaugeTable<(metrics: HealthMetrics) => number> = {
   raftline_heap_used_bytes: [
     'Bytes of the heap in use, without garbage; the memory counts as full at 65 % of the limit',

@@ -93,7 +93,7 @@ export class Connection
   #isClosing = false;
   /** Set when the client must disconnect: each further request gets this error. */
   #disconnecting: { readonly reason: Failure; readonly since: number } | undefined;
-  /** When this side was closed. Once `#isFlushed` is true: when the client had read everything. */
+  /** When this side closed the connection or, once `#isFlushed` is true, when the client finished reading. */
   #endedAt: number | undefined;
   #isFlushed = false;
   #lastActiveAt: number;
@@ -174,7 +174,7 @@ export class Connection
       if (isHttp(line)) {
         this.#server.log('closing %s: it sent an HTTP request', this.socket.remoteAddress);
         this.#isClosing = true;
-        // A browser gets no reply. A client that has sent valid requests before still gets theirs.
+        // Send no reply to a browser. A client that sent valid requests earlier still gets their replies.
         if (this.#isFirstLine) this.destroy();
         else this.#updateFlowControl();
         return;

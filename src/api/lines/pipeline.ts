@@ -68,9 +68,8 @@ export class LineRequest implements Responder {
 }
 
 /**
- * An unordered set of pending requests. Each request stores its index. When one is deleted, the last one takes its
- * index. A `Set` would rebuild its table all the time under this load, and only a full garbage collection would free
- * the old tables.
+ * An unordered set of pending requests, stored in an array with swap-remove; each request holds its own index. Under
+ * this churn, a `Set` would constantly rebuild its table, and only a full garbage collection would free the old tables.
  */
 export class PendingSet {
   readonly #items: LineRequest[] = [];

@@ -5,7 +5,7 @@ import { failed, type Outcome } from '../../wire/reply.ts';
 import { type AllFields, EMPTY_LOG, type Status } from '../../wire/status.ts';
 import { VERSION } from '../../wire/version.ts';
 
-/** The fields of `status` that the server of a node knows. `notice` is about certificates. */
+/** The `status` fields that the node's server supplies. Its `notice` concerns certificates. */
 type ServerStatus = Pick<Status, 'connections' | 'uptime'> & { readonly notice?: string | undefined };
 
 /** All other fields of `status`, in the order of the reply. */
