@@ -324,8 +324,8 @@ async function confirmPrefixRemoval(
   const message = `${formatCount(keys, 'key')} ${keys === 1 ? 'begins' : 'begin'} with ${quoteIfNeeded(prefix)}`;
   if (isAtTerminal && !isPrompt)
     return promptYesNo(`${message}. Remove ${keys === 1 ? 'it' : 'them all'}? [y/N] `);
-  const warning = isNamed ? '' : ', which contains no name: is a variable unset?';
-  throw new UsageError(`remove: ${message}${warning} Nothing was removed; add --yes to remove them`);
+  const warning = isNamed ? '' : ' (is a shell variable unset?)';
+  throw new UsageError(`remove: ${message}${warning}. Nothing was removed; add --yes to remove them`);
 }
 
 /** Anything but yes, including end of input, counts as no. */

@@ -108,7 +108,7 @@ describe('the command line', () => {
       if (prefix === '//') expect(status).to.equal(1);
       else {
         expect(status, prefix).to.equal(2);
-        expect(err).to.match(/: \d+ keys begin with ("")?\/?, which contains no name.* add --yes/);
+        expect(err).to.match(/: \d+ keys begin with ("")?\/? \(is a shell variable unset\?\).* add --yes/);
       }
     }
     expect((await run(['remove', '/many/', '--prefix'])).out).to.equal('12 keys removed\n');
