@@ -44,7 +44,8 @@ function hasClosingQuote(part: string, quote: string): boolean {
 /** In double quotes, dotenv expands only `\n` and `\r`. A shell keeps those, and removes other backslashes. */
 function checkEscapes(setting: string, line: number): void {
   const [, raw = ''] = /"((?:\\.|[^"\\])*)/s.exec(setting) ?? [];
-  const [ambiguous] = /\\["$\\]/.exec(raw) ?? (WINDOWS_PATH.test(raw) ? /\\[nr]/.exec(raw) : null) ?? [];
+  const [ambiguous] =
+    /\\["$\\]/.exec(raw) ?? (WINDOWS_PATH.test(raw) ? /\\[nr](?=\w)/.exec(raw) : null) ?? [];
   if (ambiguous !== undefined)
     rejectLine(
       line,

@@ -11,7 +11,8 @@ const TOKEN =
  */
 export function parse(text: string): ConfigDocument[] {
   try {
-    parseToml(text, { integersAsBigInt: true });
+    // TOML allows leap seconds, but the library does not.
+    parseToml(text.replace(/(?<=\d\d:\d\d:)60/g, '59'), { integersAsBigInt: true });
   } catch (error) {
     if (!(error instanceof TomlError)) throw error;
     // The other lines of the message quote the file, which may contain a password.

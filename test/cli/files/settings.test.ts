@@ -63,7 +63,17 @@ describe('reading settings from configuration files', () => {
     }
     for (const text of ['1.10', '1e3', '12345678901234567890', '-0', 'true'])
       expect(await read(`{"a":${text}}`, 'json')).to.deep.equal({ a: text });
-    for (const text of ['1.10', '1e3', '0x10', '1_000', '2024-01-02', '1979-05-27T07:32:00Z', 'true', '+1'])
+    for (const text of [
+      '1.10',
+      '1e3',
+      '0x10',
+      '1_000',
+      '2024-01-02',
+      '1979-05-27T07:32:00Z',
+      '1990-12-31T23:59:60Z',
+      'true',
+      '+1',
+    ])
       expect(await read(`a = ${text}`, 'toml')).to.deep.equal({ a: text });
   });
 
@@ -76,6 +86,7 @@ describe('reading settings from configuration files', () => {
       a: 'one\ntwo',
       b: 'C:\\new',
     });
+    expect(await read('A="^\\d+\\n"', 'env')).to.deep.equal({ A: '^\\d+\n' });
     expect(await read('A="one\ntwo" # no\nB=x y # no#no\n# C=1\nD=\'a # b\'\nE=', 'env')).to.deep.equal({
       A: 'one\ntwo',
       B: 'x y',
