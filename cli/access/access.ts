@@ -281,7 +281,7 @@ function describePermissions({ read, write, cluster, backup, all }: Omit<RoleSta
   return permissions.join(', ') || 'do nothing';
 }
 
-/** Reads a new password; empty if there is none. It never comes from the command line, which other users can see. */
+/** Reads a new password, or returns '' if none is given. Never taken from argv, which other users can see. */
 export async function readNewPassword(name: string, hint = ''): Promise<string> {
   if (!process.stdin.isTTY) return readFirstLine();
   const password = await promptSecret(`New password for ${escapeInvisible(name)}${hint && ` ${hint}`}: `);
@@ -291,7 +291,7 @@ export async function readNewPassword(name: string, hint = ''): Promise<string> 
 }
 
 async function readFirstLine(): Promise<string> {
-  // The loop ends after one line, and closes standard input: whoever writes it may keep it open.
+  // Leaving the loop after one line closes stdin, which the writer might otherwise keep open.
   for await (const line of textLines(process.stdin, 'standard input')) return line;
   return '';
 }
@@ -299,7 +299,7 @@ async function readFirstLine(): Promise<string> {
 /** Reads a line from the terminal without showing it. */
 export function promptSecret(question: string): Promise<string> {
   const { stdin, stderr } = process;
-  // Set before the question is printed. Otherwise the terminal could show what a fast user types.
+  // Disable echo before printing the prompt, or the terminal could echo what a fast user types.
   stdin.setRawMode(true);
   stdin.setEncoding('utf8');
   stdin.resume();
@@ -325,8 +325,8 @@ export function promptSecret(question: string): Promise<string> {
 }
 
 /**
- * Uses the user from the command line for this process and its child processes. Asks for the password at the terminal,
- * unless the environment has it.
+ * Sets the login user from the command line for this process and its children. Prompts for the password at the
+ * terminal, unless it is set in the environment.
  */
 export async function applyLogin({ flags }: Invocation): Promise<void> {
   const address = String(flags.address ?? process.env.RAFTLINE_ADDRESS ?? '');

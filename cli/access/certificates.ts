@@ -90,7 +90,7 @@ export async function makeCertificates(
     });
     await writeKeyPair(directory, subject.name, certificate, privateKey);
   }
-  // A new CA is written last, so that a run after an interruption starts over.
+  // A new CA is written last, so that an interrupted run is redone from the start.
   if (isNew) await writeKeyPair(directory, 'ca', authority.certificate, authority.key);
   return subjects.map(({ name }) => name);
 }
@@ -107,7 +107,7 @@ function subjectOfUser(name: string): Subject {
   return { name, names: [] };
 }
 
-/** Nodes check only the id. The address is there for other programs, and localhost for programs on the same machine. */
+/** Peers verify only the node id. The address is included for clients, and localhost for local clients. */
 function subjectOfNode({ id, address }: NodeAddress): Subject {
   const { host } = parseAddress(address);
   const hosts = new Set([host, 'localhost', '127.0.0.1', '::1']);
@@ -117,7 +117,7 @@ function subjectOfNode({ id, address }: NodeAddress): Subject {
   return { name: id, names };
 }
 
-/** A node and a user cannot have the same name, since the files would be the same. */
+/** A node and a user cannot share a name, because their certificate files would collide. */
 function assertNameAvailable(directory: string, { name, names }: Subject): void {
   const existing = readSubjects(directory).find(subject => subject.name === name);
   const isAuthority = name === 'ca' || existing?.isAuthority === true;
@@ -143,7 +143,7 @@ function readSubjects(directory: string): Subject[] {
     });
 }
 
-/** Reads a PEM file. `problem`: what the error says if the file cannot be used, before the reason. */
+/** Reads a PEM file. If the file is unusable, the error message starts with `problem`, followed by the reason. */
 function readPemFile<Content>(path: string, parse: (file: NamedFile) => Content, problem: string): Content {
   try {
     return parse({ name: path, content: readSmallFile(path) });

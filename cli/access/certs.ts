@@ -105,7 +105,7 @@ Then check the cluster:
   ${PROGRAM_NAME} status --address raftlines://${nodes[0]?.address} ${tlsFlags(directory, user)}`;
 }
 
-/** The commands that start further nodes. */
+/** The commands that start nodes which join an existing cluster. */
 function joinInstructions(directory: string, nodes: readonly NodeAddress[]): string {
   const commands = nodes.map(
     ({ id, address }) =>

@@ -41,7 +41,7 @@ With access control, this needs a role with --cluster. Exits with 3 if a member 
     let unreachableCount = 0;
     for (const member of selected) {
       try {
-        // The address that the user has given may be the only way to this node.
+        // Reuse the current connection: the node's advertised address may be unreachable from here.
         const fetched =
           member.id === node ? fetchClients(context) : fetchClientsAt(member.address, invocation, context);
         for (const client of await fetched) rows.push(client);

@@ -142,7 +142,7 @@ const FORCE_FLAG: Flag = {
   about: 'proceed even if a majority of the new voters is down, which stops the cluster until they return',
 };
 
-/** Sends a request whose reply has the members, and prints them. */
+/** Sends a request, and prints the member list from its reply. */
 async function requestMembers(
   context: CommandContext,
   op: string,
@@ -260,7 +260,7 @@ export const hello = clientCommand({
     if (invocation.flags.json) return 0;
     const { client } = context;
     if (node.node === undefined) {
-      // Without a login, the reply has no more fields than these.
+      // An unauthenticated client gets only these fields.
       await print(
         `${client.address}: ${node.name}, protocol ${node.protocol}, stage ${node.stage}, ${node.role}`,
       );

@@ -9,7 +9,7 @@ import { CONNECTION_FLAGS, type Command, type Invocation } from '../program/comm
 import { exitOnOutputError, print, printError } from '../program/output.ts';
 import { type JoinOptions, joinCluster } from './join.ts';
 
-/** The first argument has the address. */
+/** Omits --address, because the registry's address is the first positional argument. */
 const { address: _address, ...REGISTRY_FLAGS } = CONNECTION_FLAGS;
 
 export const discover: Command = {
@@ -52,8 +52,8 @@ export interface DiscoveryOptions
 }
 
 /**
- * Forms a new cluster through a running one, the registry. The node registers and waits until `size` nodes have done
- * so. Those bootstrap the cluster, each with the same list; later nodes join as learners. A node that already has data
+ * Forms a new cluster using a running cluster as the registry. The node registers and waits for `size` nodes in total.
+ * These founders bootstrap with the same member list; later nodes join as learners. A node that already has data
  * skips this. The node stays visible in the registry until `signal` is aborted, which resolves the promise.
  */
 export async function formCluster(options: DiscoveryOptions): Promise<void> {
@@ -89,7 +89,7 @@ async function bootstrapOrJoin(registry: Registry, instance: string, options: Di
   }
 }
 
-/** Each founder bootstraps itself, with the same list. */
+/** Each founder bootstraps itself with the same member list. */
 async function bootstrapCluster(
   founders: readonly RegisteredNode[],
   options: DiscoveryOptions,
@@ -107,15 +107,15 @@ async function bootstrapCluster(
 const INIT_TIMEOUT_MS = 5_000;
 const POLL_INTERVAL_MS = 250;
 const LIVENESS_TTL_SECONDS = 5;
-/** The prefix of all tokens in the keys of the registry. */
+/** The key prefix under which the registry stores all discovery tokens. */
 const DISCOVERY_PREFIX = '/raftline/discovery';
 
-/** A registered node. `instance` is the id of its data directory: a node that lost its data has a new one. */
+/** A registered node. `instance` is the id of its data directory, which changes if the node loses its data. */
 export interface RegisteredNode extends NodeAddress {
   readonly instance: string;
 }
 
-/** What a registry shows of a registered node. */
+/** A registered node with its role in the bootstrap and its liveness. */
 export interface DiscoveredNode extends NodeAddress {
   /** Whether the node is one of the initial voters. */
   readonly isFounder: boolean;
@@ -138,7 +138,7 @@ export class Registry {
     this.#tokenPrefix = `${DISCOVERY_PREFIX}/${token}`;
   }
 
-  /** Sets the number of founders. The first node that does so decides; for any other number this throws. */
+  /** Sets the number of founders. The first node to set it wins; a different number throws. */
   async agreeOnSize(size: number): Promise<void> {
     const key = `${this.#tokenPrefix}/size`;
     try {
@@ -152,7 +152,7 @@ export class Registry {
     }
   }
 
-  /** Registers a node idempotently. Rejects a second node with this id, and this node with a different data directory. */
+  /** Registers a node idempotently. Throws if the id is registered to another node or another data directory. */
   async register({ id, address, instance }: RegisteredNode): Promise<void> {
     const key = `${this.#tokenPrefix}/nodes/${id}`;
     const value = JSON.stringify({ address, instance });
@@ -182,7 +182,7 @@ export class Registry {
     return registrations.sort((a, b) => a.create - b.create).map(({ node }) => node);
   }
 
-  /** What the registry shows of each node, in the order in which they registered. */
+  /** All registered nodes with their status, in registration order. */
   async listWithStatus(): Promise<DiscoveredNode[]> {
     const nodes = await this.listNodes();
     const size = Number((await this.#client.get(`${this.#tokenPrefix}/size`)).value ?? 0);
@@ -214,7 +214,7 @@ export class Registry {
         }
       } catch (error) {
         if (!(error instanceof RaftlineError)) throw error;
-        // The registry may be unreachable for longer than the lease lasts. Then a new lease is opened.
+        // The lease may expire while the registry is unreachable. In that case, grant a new one.
         if (!error.retry) lease = undefined;
       }
       await wait((LIVENESS_TTL_SECONDS * 1_000) / 4, undefined, { signal }).catch(() => {});

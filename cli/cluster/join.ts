@@ -23,15 +23,15 @@ const CATCH_UP_TIMEOUT_MS = 60_000;
 const REPLY_GRACE_MS = 1_000;
 
 export interface JoinOptions {
-  /** This node, with the address at which the others connect to it. */
+  /** This node's id and advertised address. */
   readonly self: NodeAddress;
-  /** Any members of the cluster. */
+  /** Addresses of any existing members of the cluster. */
   readonly seeds: string | readonly string[];
-  /** The cluster that the data directory names, if any. This node is or was a member of it. */
+  /** The cluster id stored in the data directory, if this node is or was a member. */
   readonly cluster?: string | null | undefined;
-  /** Whether it should become a voter. Otherwise it stays a learner. */
+  /** Whether the node should be promoted to a voter. Otherwise it stays a learner. */
   readonly wantsVote: boolean;
-  /** Reports progress. The text follows the name of the node. */
+  /** Logs progress. The message is prefixed with the node's name. */
   readonly log: (text: string) => void;
   readonly signal: AbortSignal;
   readonly security?: Security | undefined;
@@ -49,14 +49,14 @@ export async function joinCluster(options: JoinOptions): Promise<void> {
   const client = connect(seeds, { failFast: true });
   const reportedCodes = new Set<string>();
   let isChecked = options.cluster != null;
-  // Clients use no proxy.
+  // The client library does not support proxies.
   const isDirect = !hasNodeCredentials(options) && proxy === undefined;
   const procedure = new JoinProcedure(isDirect ? userSender(client, options) : nodeSender(options), options);
   try {
     for (;;) {
       signal.throwIfAborted();
       try {
-        // The client library makes this check by itself.
+        // On the direct path, the client library performs this check itself.
         if (!isDirect && !isChecked) await rejectTwoClusters(options);
         isChecked = true;
         if (await procedure.advance()) return;
@@ -74,7 +74,7 @@ export async function joinCluster(options: JoinOptions): Promise<void> {
   }
 }
 
-/** Like `joinCluster`, but also retries after a rejection. Resolves when `signal` is aborted, too. */
+/** Like `joinCluster`, but also retries after a rejection, and resolves if `signal` is aborted. */
 export async function rejoinCluster(options: JoinOptions): Promise<void> {
   let lastMessage = '';
   while (!options.signal.aborted) {
@@ -97,7 +97,7 @@ export async function rejoinCluster(options: JoinOptions): Promise<void> {
  */
 type SendRequest = (op: string, fields?: Fields, timeout?: number) => Promise<Success>;
 
-/** Whether this node can prove to the members that it is a node. Otherwise it logs in as the user in the environment. */
+/** Whether this node has peer credentials. Otherwise it logs in as the user set in the environment. */
 function hasNodeCredentials({ security }: JoinOptions): boolean {
   return security?.tls !== undefined || security?.secret !== undefined;
 }
@@ -123,7 +123,7 @@ function nodeSender(options: JoinOptions): SendRequest {
         if (outcome.ok) return outcome;
         throw new RaftlineError(outcome.error);
       } catch (error) {
-        // A node that waits for a cluster itself cannot help, but the next one may.
+        // This seed may itself be uninitialised, so try the next one.
         if (!(error instanceof RaftlineError) || !TRY_NEXT_MEMBER_CODES.has(error.code)) throw error;
         lastError = error;
       }
@@ -132,7 +132,7 @@ function nodeSender(options: JoinOptions): SendRequest {
   };
 }
 
-/** Throws if the addresses to join through lead to two clusters that both have a leader. */
+/** Throws if the seed addresses belong to two different clusters that both have a leader. */
 async function rejectTwoClusters(options: JoinOptions): Promise<void> {
   const addresses = parseTargets(options.seeds).addresses.map(formatAddress);
   if (addresses.length < 2) return;
@@ -149,7 +149,7 @@ async function rejectTwoClusters(options: JoinOptions): Promise<void> {
   throw new RaftlineError(failure('CLUSTER_MISMATCH', message));
 }
 
-/** The status of the node at an address; undefined if it does not show it. */
+/** The status of the node at an address; undefined if the status is unavailable. */
 async function statusAt(address: string, options: JoinOptions): Promise<Success | undefined> {
   const { security, signal, self } = options;
   const user = hasNodeCredentials(options) ? undefined : parseTargets(options.seeds).login;
@@ -160,14 +160,14 @@ async function statusAt(address: string, options: JoinOptions): Promise<Success 
   return status.ok ? status : undefined;
 }
 
-/** Whether another attempt may succeed. A membership change that has not finished may always be repeated. */
+/** Whether another attempt may succeed. An unfinished membership change is always safe to retry. */
 function isRetryable({ retry, code }: RaftlineError): boolean {
   return retry || code === 'CONFLICT';
 }
 
 /** A membership request, and how to recognise that it was applied. */
 interface JoinStep {
-  /** The new state of this node, as text that follows its name. */
+  /** Describes this node's new state. It is logged after the node's name. */
   readonly message: string;
   isDone(ownMember: MemberStatus | undefined): boolean;
 }
@@ -178,8 +178,8 @@ class JoinProcedure {
   readonly #options: JoinOptions;
   #pendingStep: JoinStep | undefined;
   /**
-   * Whether this is the node that the cluster knows, and not one with the same id that has lost its data. Either its data
-   * directory names the cluster, or the cluster has accepted its data-directory id.
+   * Whether this is the member that the cluster knows, rather than a wiped node with the same id. True if its data
+   * directory records the cluster id, or if the cluster has accepted its data-directory id.
    */
   #isRecognised: boolean;
 
@@ -189,7 +189,7 @@ class JoinProcedure {
     this.#isRecognised = options.cluster != null;
   }
 
-  /** Does the next step. True when all are done. */
+  /** Performs the next join step. Returns true once joining is complete. */
   async advance(): Promise<boolean> {
     const { self, wantsVote } = this.#options;
     const { id, address } = self;
@@ -216,7 +216,7 @@ class JoinProcedure {
     return true;
   }
 
-  /** Asks to be added at this address. The leader rejects this if it knows this node with another data directory. */
+  /** Adds this node as a learner. The leader rejects this if it knows the id with another data directory. */
   async #addAsLearner(): Promise<void> {
     await this.#send('add-learner', { node: { ...this.#options.self } }, ADD_LEARNER_TIMEOUT_MS);
     this.#isRecognised = true;

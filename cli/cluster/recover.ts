@@ -105,7 +105,7 @@ async function lockAndRecover(path: string, id: unknown, isConfirmed: boolean): 
   }
 }
 
-/** The content of `node.json`, or what is wrong with it. */
+/** The parsed `node.json`, or a description of why it is unusable. */
 function tryReadIdentity(directory: DataDirectory): DirectoryIdentity | string {
   try {
     return directory.readIdentity() ?? `${directory.node} is missing`;
@@ -128,7 +128,7 @@ function inferIdentity({ nodes, voters }: Configuration, id: unknown): Directory
   return { node, cluster: deriveClusterId(founders) };
 }
 
-/** Prints what the node has and, if `isConfirmed`, makes it the only member of a new cluster. Returns the exit status. */
+/** Prints a summary of the node's data and, if `isConfirmed`, makes it a single-node cluster. Returns the exit status. */
 async function recoverDirectory(
   directory: DataDirectory,
   id: unknown,
@@ -184,8 +184,8 @@ async function recoverDirectory(
   const { list = cluster, left: previousCluster = list, ...retainedFields } = carriedOver;
   const newIdentity = { ...retainedFields, left: previousCluster, cluster: newClusterId };
   const corruptSegment = recovering?.corruptSegment ?? (loss && basename(loss.location.path));
-  // The following steps hide the faults that were found. If they are interrupted, the mark keeps the node from starting
-  // and makes the next run repeat them.
+  // The next steps erase the evidence of corruption. If they are interrupted, the `recovering` marker keeps the node
+  // from starting, and makes the next run repeat them.
   directory.writeIdentity({
     ...newIdentity,
     recovering: corruptSegment === undefined ? {} : { corruptSegment },
@@ -247,7 +247,7 @@ function rewriteAsSoleMember(
   address: string,
   id: string,
 ): void {
-  // A new origin: if two copies of a node are both recovered, the two clusters must not be confused.
+  // Use a new origin, so that clusters recovered from two copies of one node can be told apart.
   const origin = randomBytes(8).toString('hex');
   const configuration = configurationOf({ nodes: { [id]: address }, voters: [id], origin });
   const store = snapshot?.state ?? new Store();

@@ -31,7 +31,7 @@ async function printStatus(context: CommandContext, prefix: string): Promise<num
     seedStatus = await sendRequest<StatusReply>(context, 'status', {});
   } catch (error) {
     if (!(error instanceof ClientError) || error.code !== 'CLUSTER_MISMATCH') throw error;
-    // The addresses lead to two clusters, which is a finding and not a usage error.
+    // Report a cluster mismatch as a cluster fault, not as a usage error.
     reportError(error, 'status');
     return 1;
   }
@@ -109,18 +109,18 @@ async function fetchStatus(
 /** Errors from a member that is up, but denies this client its status. */
 const AUTH_ERROR_CODES: ReadonlySet<string> = new Set(['UNAUTHENTICATED', 'DENIED']);
 
-/** A member, with its status, or the reason why there is none. */
+/** A member with its status, or the reason why the status is unavailable. */
 export interface MemberProbe {
   readonly member: MemberStatus;
   readonly status?: StatusReply;
   readonly problem?: string;
-  /** It responds, but denies this client its status. */
+  /** The member responds, but denies this client access to its status. */
   readonly isUp?: true;
-  /** It responds only that it belongs to no cluster. */
+  /** The member responds with NOT_INITIALISED, so it belongs to no cluster. */
   readonly isOutside?: true;
 }
 
-/** Why the node at the address of a member is not that member; undefined if it is. */
+/** Why the node at a member's address is not the expected member; undefined if the identity matches. */
 function identityMismatch(seedStatus: StatusReply, { member, status }: MemberProbe): string | undefined {
   if (status === undefined) return undefined;
   if (status.node !== member.id) return 'another node';
@@ -189,7 +189,7 @@ function formatTable(seedStatus: StatusReply, probes: readonly MemberProbe[]): s
     const { member, status } = probe;
     const lag = leader?.members.find(({ id }) => id === member.id)?.lag;
     const mismatch = identityMismatch(seedStatus, probe);
-    // A single node has no log, and so no term and no indexes. Those of another cluster would mean nothing here.
+    // A standalone node has no term or log indexes, and those of another cluster are not comparable.
     const indexes =
       status === undefined || status.role === 'single' || mismatch !== undefined
         ? [EMPTY_CELL, EMPTY_CELL, EMPTY_CELL]
@@ -248,7 +248,7 @@ function stuckVoters({ members }: StatusReply, responding: readonly RespondingMe
     .map(({ id }) => id);
 }
 
-/** How many more voters may fail before writes stop. Below 0 they have stopped. */
+/** How many more voters can fail before the quorum is lost. Negative if it is already lost. */
 function spareVoters(leader: StatusReply, responding: readonly RespondingMember[]): number {
   return tolerableFailures(leader.members) - stuckVoters(leader, responding).length;
 }
@@ -263,7 +263,7 @@ function stuckVoterFindings(responding: readonly RespondingMember[], leader?: St
   return [`${subject}${spareCount === 0 ? NO_SPARE_VOTER_NOTE : ': the cluster cannot commit writes'}.`];
 }
 
-/** The members that belong to another cluster, and have data of it. */
+/** Members that belong to another cluster and already hold its data. */
 function conflictingClusters(seedStatus: StatusReply, probes: readonly MemberProbe[]): StatusReply[] {
   return probes.flatMap(probe => {
     const isConflicting =
@@ -277,7 +277,7 @@ function hasData({ rev, log, commit }: StatusReply): boolean {
   return rev > 0 || log.last > commit;
 }
 
-/** The problems and their effects, as sentences. Without problems, one sentence says so. */
+/** Describes each problem and its effect in a sentence. A healthy cluster yields one sentence that says so. */
 export function collectFindings(seedStatus: StatusReply, probes: readonly MemberProbe[]): string[] {
   if (seedStatus.role === 'single')
     return ['This is a single node with one copy of the data: no other node can take over when it fails.'];
@@ -310,7 +310,7 @@ export function collectFindings(seedStatus: StatusReply, probes: readonly Member
   return [healthyMessage, ...holdNotes, ...hiddenStatusFindings(probes), ...toleranceNotes];
 }
 
-/** What a node without a cluster waits for, and where there is data. */
+/** Explains what an uninitialised node is waiting for, and which members have data. */
 function uninitialisedFindings({ node, notice, lost }: StatusReply, probes: readonly MemberProbe[]) {
   const ownNotices =
     notice === undefined
@@ -328,13 +328,13 @@ function uninitialisedFindings({ node, notice, lost }: StatusReply, probes: read
   return [...ownNotices, ...dataHints].map(sentence => `${sentence}.`);
 }
 
-/** A node, its cluster, and how much data it has. */
+/** Describes a node's cluster and the amount of data that the node holds. */
 function describeData({ node, cluster, origin, rev, keys }: StatusReply): string {
   const originNote = origin === undefined ? '' : `, origin ${origin}`;
   return `${node} has revision ${rev} and ${formatCount(keys, 'key')} of cluster ${cluster}${originNote}`;
 }
 
-/** Two clusters have data, and only the operator knows which to keep. */
+/** Reports that two clusters hold data. Only the operator can decide which to keep. */
 function splitClusterFindings(seedStatus: StatusReply, probes: readonly MemberProbe[]): string[] {
   const others = conflictingClusters(seedStatus, probes);
   if (others.length === 0) return [];
@@ -345,7 +345,7 @@ function splitClusterFindings(seedStatus: StatusReply, probes: readonly MemberPr
   ];
 }
 
-/** Members that work, and show their status only to users with a login, or on their own machine. */
+/** Reports members that are up, but show their status only to authenticated or local clients. */
 function hiddenStatusFindings(probes: readonly MemberProbe[]): string[] {
   const ids = probes.flatMap(({ member, isUp }) => (isUp === true ? [member.id] : []));
   if (ids.length === 0) return [];
@@ -353,7 +353,7 @@ function hiddenStatusFindings(probes: readonly MemberProbe[]): string[] {
   return [`${ids.join(', ')} ${ids.length === 1 ? 'shows' : 'show'} no more from here: ${reason}.`];
 }
 
-/** Reports a held feature level and the operations that it blocks. Members of older versions do not know about it. */
+/** Reports a held feature level and the operations that it blocks. Older versions do not report holds. */
 function levelHoldFindings(responding: readonly RespondingMember[]): string[] {
   const { level, hold } = responding.find(({ status }) => status.hold !== undefined)?.status ?? {};
   if (hold === undefined) return [];
@@ -413,7 +413,7 @@ function isMajorityLost(probes: readonly MemberProbe[]): boolean {
   return voters - votersWithLostData(probes).length < needed;
 }
 
-/** The notices of the members for the operator. Several members may have the same one. */
+/** The members' operator notices. Several members may report the same notice. */
 function noticeFindings(seedStatus: StatusReply, probes: readonly MemberProbe[]): string[] {
   // Without a leader, no node can be removed. `quorumFindings` explains how to recover.
   const lost = isMajorityLost(probes) ? votersWithLostData(probes) : [];
@@ -507,8 +507,8 @@ function partitionFindings(responding: readonly RespondingMember[], leader?: Sta
 }
 
 /**
- * Members with different states after the same entry, which must never happen. Members that have applied different
- * entries cannot be compared.
+ * Reports members whose state hashes differ at the same applied index, which must never happen. Members at different
+ * indexes cannot be compared.
  */
 function divergenceFindings(responding: readonly RespondingMember[]): string[] {
   const byEntry = new Map<number, Map<string, string[]>>();

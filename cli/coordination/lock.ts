@@ -23,7 +23,7 @@ export const TTL_FLAG: Flag = {
 const DEFAULT_TTL_SECONDS = 10;
 /** A lock is reported lost a tenth of its TTL before another client can acquire it. The child must exit in that time. */
 const LOST_GRACE_MS_PER_TTL_SECOND = 100;
-/** The child's grace period if this process is killed. The lock outlasts it. */
+/** The child's grace period if this process is killed. It ends before the lock expires. */
 const ORPHAN_GRACE_MS_PER_TTL_SECOND = 300;
 /** The grace period of background processes that outlive the child. */
 const STOP_TIMEOUT_MS = 10_000;
@@ -89,7 +89,7 @@ until it is done and exit with 0. If it fails, the next one tries, up to 3 attem
   },
 });
 
-/** Throws at the prompt, since a command needs the terminal for itself. */
+/** Throws at the interactive prompt, because a child command needs exclusive use of the terminal. */
 export function rejectAtPrompt(commandName: string, { isPrompt }: CommandContext): void {
   if (!isPrompt) return;
   throw new UsageError(
@@ -97,7 +97,7 @@ export function rejectAtPrompt(commandName: string, { isPrompt }: CommandContext
   );
 }
 
-/** Waits for the lock. Resolves with an exit status if the wait was ended. */
+/** Waits for the lock. Resolves with an exit status instead if the wait times out or is cancelled. */
 async function acquireLock(
   name: string,
   invocation: Invocation,
@@ -143,7 +143,7 @@ async function runOnce(
     else stopSignal.addEventListener('abort', endWait);
   };
   const work = async ({ signal: lost, fence, guard }: Turn) => {
-    // From now on, signals are for the command.
+    // From here on, signals are forwarded to the child instead of cancelling the wait.
     stopSignal.removeEventListener('abort', endWait);
     status = await runWhileHeld(invocation, { key: guard.key, fence, lost }, stopSignal, labels);
     if (status === 0) {
@@ -186,7 +186,7 @@ async function runWhileHeld(
   stopSignal: AbortSignal,
   { commandName, subject }: MessageLabels,
 ): Promise<number> {
-  // The user has already stopped this program, before the command was started.
+  // A stop signal arrived before the child was started.
   if (stopSignal.aborted) return exitCodeForSignal(stopSignal.reason);
   const ttl = ttlOrDefault(flags.ttl);
   const env = { RAFTLINE_FENCE: String(handle.fence), RAFTLINE_LOCK_KEY: handle.key };

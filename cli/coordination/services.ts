@@ -59,8 +59,8 @@ instance; this process reports that, and registers again when the other one is g
     const registration = new ManagedRegistration(invocation, context.client);
     return runUntilStopped(context, async stopSignal => {
       try {
-        // Without a check, the instance is registered first, so that the command is not started in vain. With a check,
-        // the command must already run.
+        // Without a health check, register first, so that a failed registration starts no command. A health check
+        // needs the command to be running already.
         if (check === undefined) await registration.register(stopSignal);
         if (invocation.childArgv.length === 0) {
           await registration.maintain(stopSignal);
@@ -101,7 +101,7 @@ async function runRegistered(
   return status;
 }
 
-/** An instance that is registered, always or while its check passes. */
+/** Keeps an instance registered, either unconditionally or while its health check passes. */
 class ManagedRegistration {
   readonly #client: Client;
   readonly #service: string;
@@ -155,7 +155,7 @@ class ManagedRegistration {
     }
   }
 
-  /** Registers the instance. The command already runs, so if no node can be reached, the next check tries again. */
+  /** Registers the instance. If no node is reachable, the command keeps running and the next check retries. */
   async #tryRegister(signal: AbortSignal): Promise<void> {
     if (this.#registration !== undefined) return;
     try {
@@ -168,13 +168,13 @@ class ManagedRegistration {
     }
   }
 
-  /** Prints a problem, unless it was the last one printed. */
+  /** Prints a problem, suppressing consecutive duplicates. */
   #reportProblem(message: string): void {
     if (this.#lastProblem !== message) printError(`register: ${this.#name} ${message}`);
     this.#lastProblem = message;
   }
 
-  /** Removes the instance. If that fails, the client reports it when it is closed. */
+  /** Deregisters the instance. A failure is reported when the client is closed. */
   async deregister(): Promise<void> {
     const registration = this.#registration;
     this.#registration = undefined;
@@ -193,7 +193,7 @@ function runHealthCheck(check: string, timeout: number, signal: AbortSignal): Pr
         if (isWindows) killProcessTree(child);
         else if (child.pid !== undefined) process.kill(-child.pid, 'SIGKILL');
       } catch {
-        // The check has already ended.
+        // The health check process has already exited.
       }
     };
     const onTimeout = () => {
@@ -216,7 +216,7 @@ function runHealthCheck(check: string, timeout: number, signal: AbortSignal): Pr
   });
 }
 
-/** Why an instance is not registered, as text that follows its name. */
+/** Why an instance is not registered, as a phrase to print after its name. */
 function describeAbsence({ successor, failure }: Registration): string {
   if (successor !== undefined) {
     const successorAddress = quoteIfNeeded(successor.address);

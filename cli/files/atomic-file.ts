@@ -65,7 +65,7 @@ export class AtomicFile {
   #size = 0;
   #isOpen = true;
 
-  /** `mode` has the permissions of the file, as for `open`. */
+  /** `mode` is the file's permission bits, as for `open`. */
   constructor(path: string, mode: number, { mayOverwrite = false }: AtomicFileOptions = {}) {
     this.#path = resolveSymlinks(path);
     this.#mayOverwrite = mayOverwrite;
@@ -76,7 +76,7 @@ export class AtomicFile {
       fd = openSync(tempPath, 'wx', mode);
       this.isInTargetDirectory = true;
     } catch (error) {
-      // ENOENT means that the directory does not exist: the file is created here.
+      // When creating a file, ENOENT means that its directory is missing, so report the directory.
       const errorWithPath = Object.assign(error as Error, {
         path: errorCodeOf(error) === 'ENOENT' ? dirname(path) : path,
       });
@@ -117,7 +117,7 @@ export class AtomicFile {
 
   /** Renames the file into place. */
   commit({ isDurable = true }: CommitOptions = {}): void {
-    // A signal has come in the meantime.
+    // A signal handler has already discarded the file.
     if (!this.#isOpen) return;
     try {
       if (isDurable) fsyncSync(this.#fd);
@@ -189,7 +189,7 @@ export function replaceFile(
   }
 }
 
-/** Follows symbolic links, even to a file that does not exist yet. So the links stay, and their target is written. */
+/** Resolves symbolic links, even dangling ones, so that a write replaces the target and not the link. */
 function resolveSymlinks(path: string): string {
   let link: string;
   try {

@@ -176,7 +176,7 @@ async function fetchFromAny(
       const mayTryAnother =
         error instanceof ClientError && (error.retry || error.code === 'NODE_UNREACHABLE');
       if (!mayTryAnother || !output.restart()) throw error;
-      // Only the connection may have failed. Behind a load balancer, the next one may lead to another node.
+      // Retry the only address once: the connection may have dropped, or a load balancer may pick another node.
       if (hasSingleAddress && lastError === undefined && error.code === 'LEADER_LOST')
         candidates.push(address);
       // Prefer a node's reply over a connection error from another node.
@@ -187,7 +187,7 @@ async function fetchFromAny(
   throw lastError;
 }
 
-/** Throws if the addresses lead to two clusters. The download uses connections of its own, which do not check that. */
+/** Throws if the addresses belong to two clusters. The download uses separate connections, which skip this check. */
 async function rejectTwoClusters(invocation: Invocation): Promise<void> {
   const { addresses } = targetsOf(invocation);
   if ((await Promise.all(addresses.map(address => resolveAddress(address)))).flat().length < 2) return;
@@ -239,18 +239,18 @@ async function fetchFrom(
 
 const STDOUT_FD = 1;
 export interface BackupOutput {
-  /** Whether it is standard output. Then messages must go elsewhere. */
+  /** Whether the backup goes to standard output, in which case messages must go elsewhere. */
   readonly isStandardOutput: boolean;
   write(bytes: Buffer): Promise<void>;
-  /** Deletes what was written, to begin again. False if that is impossible. */
+  /** Discards what was written, so that the download can restart. Returns false if that is impossible. */
   restart(): boolean;
-  /** The backup is complete. */
+  /** Finalises the output after a successful download. */
   commit(): Promise<void>;
-  /** The backup has failed. */
+  /** Cleans up after a failed download. */
   discard(): void;
 }
 
-/** Throws a UsageError or a system error, before any node is contacted. */
+/** Opens the output before any node is contacted. Throws a UsageError or a system error. */
 function openOutput(path: string): BackupOutput {
   if (path === '' || path.endsWith('/') || path.endsWith(sep))
     throw new UsageError(`backup: ${quoteIfNeeded(path)} does not name a file`);
@@ -277,7 +277,7 @@ function isStandardOutput(file: BigIntStats | undefined): boolean {
   }
 }
 
-/** A file. It gets its name only when it is complete and durable. */
+/** A file output, which is renamed into place only once it is complete and durable. */
 class FileOutput implements BackupOutput {
   readonly isStandardOutput = false;
   readonly #file: AtomicFile;
@@ -321,7 +321,7 @@ class GzipOutput implements BackupOutput {
   }
 
   async write(bytes: Buffer): Promise<void> {
-    // An error of the output must end this wait, too.
+    // An error in the underlying output must also end this wait.
     const accepted = new Promise<void>(resolve => this.#gzip.write(bytes, () => resolve()));
     await Promise.race([accepted, this.#pumping]);
   }
@@ -357,7 +357,7 @@ class StreamOutput implements BackupOutput {
   constructor(stream: NodeJS.WritableStream, { isStandardOutput }: { readonly isStandardOutput: boolean }) {
     this.isStandardOutput = isStandardOutput;
     this.#stream = stream;
-    // The failed write reports the same error.
+    // Ignore the event, because the failed write reports the same error.
     stream.on('error', () => {});
   }
 

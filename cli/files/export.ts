@@ -104,10 +104,10 @@ async function exportFromBackup(invocation: Invocation): Promise<number> {
   });
 }
 
-/** A key as the library reads it, or as a backup has it. */
+/** A key-value entry, read through the client or from a backup. */
 type ExportedEntry = Omit<Entry, 'lease'> & { readonly lease?: LeaseId };
 
-/** Gives the keys that begin with a prefix, in order. */
+/** Yields the entries under a prefix, in key order. */
 type EntryReader = (prefix: string) => AsyncIterable<ExportedEntry>;
 
 async function exportAll(invocation: Invocation, read: EntryReader): Promise<number> {
@@ -128,7 +128,7 @@ async function exportAll(invocation: Invocation, read: EntryReader): Promise<num
   return 0;
 }
 
-/** Resolves with the number of keys that were left out. */
+/** Prints the keys as JSON lines. Resolves with the number of skipped keys. */
 async function printLines(
   { args: [prefix = ''], flags }: Invocation,
   read: EntryReader,
@@ -139,7 +139,7 @@ async function printLines(
   const exportedKeyOf = (key: string) =>
     as === undefined ? key : joinKey(String(as), key.slice(from.length));
   const lines = ndjson.stringify();
-  // On Windows, the library ends a line with CR LF, and PowerShell replaces letters that are not in ASCII.
+  // On Windows, the library ends lines with CRLF, and PowerShell corrupts non-ASCII characters.
   const windowsTransform = new Transform({
     objectMode: true,
     transform: (line: string, _, done) => {
@@ -166,7 +166,7 @@ async function printLines(
   return leasedCount;
 }
 
-/** Resolves with the number of keys that were left out. */
+/** Writes each key to a file. Resolves with the number of skipped keys. */
 async function writeFiles(
   directory: string,
   invocation: Invocation,

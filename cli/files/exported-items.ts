@@ -32,7 +32,7 @@ export async function* lineItems(lines: AsyncIterable<string>): AsyncGenerator<E
   }
 }
 
-/** The items of `raftline export` in a list, or as objects with line breaks. */
+/** The items of `raftline export`, reformatted as a JSON array or as pretty-printed objects. */
 export async function* objectItems(text: AsyncIterable<string>): AsyncGenerator<ExportedItem> {
   for await (const object of jsonObjects(text)) yield parseExportedItem(object.text, object.line);
 }
@@ -113,7 +113,7 @@ function parseExportedItem(text: string, line: number): ExportedItem {
 
 function decodeField(field: unknown, name: string, line: number): Buffer {
   const bytes = typeof field === 'string' ? decodeBase64(field) : undefined;
-  // Many words are valid base64 without padding, but then rarely that of text.
+  // Many plain words are valid unpadded base64, so accept unpadded input only if it decodes to UTF-8.
   const isPlausible =
     bytes !== undefined && (String(field).replace(/\s/g, '').length % 4 === 0 || isUtf8(bytes));
   if (isPlausible) return bytes;

@@ -177,7 +177,7 @@ interface SourceScan {
   readonly repeated: ReadonlyMap<string, number>;
 }
 
-/** Reads the whole source. Throws if it has something that cannot be written. */
+/** Validates the whole source before any write. Throws if an item cannot be written. */
 async function scanSource(
   source: KeySource,
   needsKeys: boolean,
@@ -255,7 +255,7 @@ async function* writesFromSource(source: KeySource, { repeated }: SourceScan): A
   }
 }
 
-/** Writes all batches, and returns the numbers of keys. */
+/** Writes all batches, and returns the counts of imported, unchanged and removed keys. */
 async function writeAll(
   sets: AsyncIterable<KeyWrite>,
   staleKeys: readonly string[],
@@ -283,8 +283,8 @@ async function writeAll(
         await apply(batch);
       } catch (error) {
         if (!isQuotaError(error) || staleKeys.length === 0) throw error;
-        // Removals come last, but a user at the quota needs their space now. A quota applies to a whole transaction,
-        // so old keys are removed only together with the new ones.
+        // Removals normally come last, but a user at the quota needs the space now. Quotas are checked per transaction,
+        // so each stale key is removed in the same transaction as a new key is written.
         const pairs = batch.map((op): KeyWrite[] => {
           const key = pendingRemovals.pop();
           return key === undefined ? [op] : [{ op: 'remove', key }, op];
@@ -344,7 +344,7 @@ async function effectiveWrites(
   });
 }
 
-/** Reads keys concurrently. Under a rate quota not all reads fit in one timeout, so the rest follow one by one. */
+/** Reads keys concurrently. Reads that fail because of the rate quota are retried sequentially. */
 async function readEntries(batch: readonly KeyWrite[], client: Client): Promise<GetReply[]> {
   const results = await Promise.allSettled(batch.map(({ key }) => client.get(key)));
   const entries: GetReply[] = [];

@@ -18,7 +18,7 @@ export type InputLayout =
   | { readonly kind: 'consul' }
   | ({ readonly kind: 'etcd' } & EtcdTotals);
 
-/** What an etcd response says about the keys in the requested range, of which it may contain only the first page. */
+/** The key totals of an etcd range response, which may contain only the first page. */
 export interface EtcdTotals {
   readonly count: number;
   readonly hasMore: boolean;
@@ -67,7 +67,7 @@ export async function detectLayout(
   // A file that is named like a configuration file may hold an export, as after `raftline export > prod.env`.
   const formats = format === undefined ? settingFormatsOf(from) : [];
   const start = head.startsWith('{') ? await readFirstObject(text()) : undefined;
-  // Content outranks a name that is only a hint: the properties parser would accept JSON in `app.properties.out`.
+  // Content takes precedence over the file name: the properties parser would accept JSON in `app.properties.out`.
   const isJson = JSON_LIST.test(head) || (formats.at(-1) === 'json' && JSON_OBJECT.test(head));
   if (formats.length > 0 && !isJson && !isExport(start, formats)) return { kind: 'settings', formats };
   if (head === '') return { kind: 'lines' };
@@ -114,7 +114,7 @@ async function readFirstObject(text: AsyncIterable<string>): Promise<FirstObject
       first = { ...first, fields, isOneLine: !object.text.includes('\n') };
     }
   } catch (error) {
-    // The reader of the detected format reports syntax errors. Comments are among them only in an export.
+    // Leave syntax errors to the parser of the detected format; comments are errors only in an export.
     if (!(error instanceof UsageError)) throw error;
   }
   return first;
@@ -125,11 +125,11 @@ function isExport(start: FirstObject | undefined, formatsByName: readonly Settin
   if (start.isFollowedByObject) return true;
   const { key, value, lease: _, ...others } = start.fields;
   if (typeof key !== 'string' || typeof value !== 'string') return false;
-  // One JSON object is also valid YAML, whose other settings must not be dropped.
+  // A single JSON object is also valid YAML, so treat it as an export only if it has no other fields.
   return formatsByName[0] !== 'yaml' || Object.keys(others).length === 0;
 }
 
-/** Tells an export from a JSON configuration file, which may have settings named "key" and "value". */
+/** Distinguishes an export from a JSON configuration file, which may have settings named "key" and "value". */
 function detectObjectLayout(from: string, start: FirstObject, kind: 'lines' | 'objects'): InputLayout {
   const { key, value } = start.fields;
   if (key === undefined || value === undefined) return JSON_SETTINGS;
@@ -174,7 +174,7 @@ function hasOnlyFields(value: unknown, names: readonly string[]): boolean {
   );
 }
 
-/** The first characters of a text after white space. */
+/** The start of the input, without leading whitespace. */
 async function readHead(text: AsyncIterable<string>): Promise<string> {
   let head = '';
   for await (const chunk of text) {
@@ -186,9 +186,9 @@ async function readHead(text: AsyncIterable<string>): Promise<string> {
 
 /**
  * Whether a list is from Consul, whose values are base64, or has the objects of `raftline export`, whose values are
- * plain strings. Consul gives each key `flags`, but scripts leave them out. Then the list is from Consul if every value
- * is the base64 of text. Values such as `true` and `8080` are base64 too, of other bytes: if the list has nothing else,
- * the user has to choose.
+ * plain strings. Consul adds `flags` to each key, but scripts may omit it. Without it, the list is from Consul if every
+ * value is base64-encoded text. Values such as `true` and `8080` are valid base64 too, but decode to binary data: if all
+ * values are like that, the user must choose the format.
  */
 async function detectListLayout(text: AsyncIterable<string>): Promise<'objects' | 'consul'> {
   let isEncoded = false;
@@ -205,7 +205,7 @@ async function detectListLayout(text: AsyncIterable<string>): Promise<'objects' 
       const bytes = Buffer.from(unwrapped, 'base64');
       if (bytes.toString('base64') !== unwrapped) return 'objects';
       if (unwrapped === value || WRAPPED_BASE64.test(value)) isAmbiguous ||= !isUtf8(bytes);
-      // A word with a newline, as `echo` writes it, is more likely than the base64 of unprintable bytes.
+      // A plain word with a trailing newline, as from `echo`, is more likely than base64-encoded binary data.
       else if (!isPrintable(bytes)) return 'objects';
     }
     isEncoded = true;

@@ -2,7 +2,7 @@ import { findJsonFault, lineAt } from '../../src/wire/json-fault.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { UsageError } from '../program/command-spec.ts';
 
-/** The longest object that holds one key. White space and escapes may double its size. */
+/** The maximum length of one key's JSON object. Whitespace and escapes may double its size. */
 export const MAX_OBJECT_CHARS = 2 * LIMITS.line;
 
 /** A parsed JSON object. */

@@ -70,8 +70,8 @@ function readKeyFile(file: string, size: number, asBytes: boolean): Omit<KeyFile
 }
 
 /**
- * Reads the value that a file stands for. UTF-8 keeps its byte-order mark, so that an export gives the same bytes.
- * UTF-16 is converted, and loses it.
+ * Reads a file as a value. A UTF-8 byte-order mark is kept, so that an export reproduces the same bytes.
+ * UTF-16 is converted to UTF-8 without a byte-order mark.
  */
 function readValue(file: string): string {
   const bytes = readFileSync(file);
@@ -79,7 +79,7 @@ function readValue(file: string): string {
   return isUtf8(bytes) ? bytes.toString() : text;
 }
 
-/** The first few problems as text, and the number of the others. */
+/** Formats the first few problems, followed by a count of the rest. */
 export function summariseProblems(problems: readonly string[]): string {
   const omittedCount = problems.length - MAX_LISTED_PROBLEMS;
   return (
@@ -107,7 +107,7 @@ interface WriteCounts {
   readonly written: number;
   readonly unchanged: number;
   readonly removed: number;
-  /** Files without a key that are still there. */
+  /** The number of files that have no corresponding key and were not pruned. */
   readonly left: number;
 }
 
@@ -159,7 +159,7 @@ export function writeKeyDirectory(
   return { written, unchanged: values.size - written, removed, left };
 }
 
-/** Whether a file has this text, in whichever encoding. Such a file is left as it was saved. */
+/** Whether a file already contains this text in any encoding, in which case it is not rewritten. */
 function hasText(file: string, text: string): boolean {
   try {
     return statSync(file).size <= MAX_TEXT_FILE_BYTES && readValue(file) === text;
@@ -169,7 +169,7 @@ function hasText(file: string, text: string): boolean {
   }
 }
 
-/** Why some keys cannot be files, or would have another name or value when they are imported again. */
+/** Describes the keys that cannot be written as files, or would not survive a round trip through import. */
 function findUnmappableKeys(values: ReadonlyMap<string, unknown>, prefix: string): string[] {
   const problems: string[] = [];
   for (const path of values.keys()) {

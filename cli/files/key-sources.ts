@@ -14,25 +14,25 @@ import { readKeyFiles } from './key-directory.ts';
 import { RepeatableInput } from './repeatable-input.ts';
 import { MAX_SETTINGS_CHARS, parseSettings, type SettingFormat } from './settings.ts';
 
-/** A key of a source, before it is written. */
+/** A key-value pair read from an import source. */
 export interface SourceItem {
   readonly key: string;
   /** Undefined if a file cannot be imported. */
   readonly value: string | undefined;
   /** Why the file cannot be imported. */
   readonly fault?: string;
-  /** A key that had a lease is left out, because nothing would remove it here. */
+  /** Leased keys are skipped, because their imported copies would never expire. */
   readonly isLeased?: boolean;
 }
 
-/** Keys to import. They can be read several times. Only those of a configuration file are kept in memory. */
+/** The keys to import, which can be iterated repeatedly. Only configuration files are held in memory. */
 export interface KeySource {
   readonly name: string;
-  /** The prefix below which the source has all keys, so that others can be removed; undefined for an export. */
+  /** The prefix that the source covers completely, within which --prune applies; undefined for an export. */
   readonly prefix: string | undefined;
-  /** True for a file or pipe without any content, which is what a failed command leaves. */
+  /** True for an empty file or pipe, which is typically the output of a failed command. */
   readonly isZeroBytes: boolean;
-  /** What the user should know about the input. Complete once it has been read. */
+  /** Warnings about the input. The set is complete only after the input has been read. */
   readonly warnings: ReadonlySet<string>;
   read(): AsyncIterable<SourceItem>;
   close(): Promise<void>;
@@ -114,7 +114,7 @@ async function fileSource(from: string, input: RepeatableInput, options: SourceO
   };
 }
 
-/** Parses a configuration file in the first format that fits. If none does, reports the error of the first. */
+/** Parses a configuration file with each candidate format in turn. If all fail, reports the first error. */
 async function readSettings(
   chunks: AsyncIterable<string>,
   name: string,

@@ -9,7 +9,7 @@ const MAX_COMPARE_ROUNDS = 10;
 const MAX_RECHECKED_KEYS = 1_000;
 const RECHECK_DELAY_MS = 200;
 
-/** What a mirror needs to know of a source key. */
+/** The fields of a source entry that a mirror uses. */
 export interface SourceEntry {
   readonly key: string;
   readonly value: string | null;
@@ -66,8 +66,8 @@ export async function compareWithEntries(
 }
 
 /**
- * The target entries whose revision also wrote the position. An entry that is older than the target's history has no
- * known writer, and is left out.
+ * The target entries that the mirror wrote, recognised by a checkpoint write in the same revision. Entries older than
+ * the target's history cannot be attributed, and are excluded.
  */
 async function filterWrittenByMirror(
   entries: readonly Entry[],
@@ -81,7 +81,7 @@ async function filterWrittenByMirror(
   return entries.filter(({ mod }) => mirrorRevisions.has(mod));
 }
 
-/** Compares a copy with its source. Both may change meanwhile: a key counts as equal if it is equal at one moment. */
+/** Compares the target with the source. Both may be changing, so a key counts as equal if it matches in any round. */
 export async function compareWithSource(
   source: Client,
   target: Client,

@@ -1,5 +1,5 @@
 /* Two mirrors whose target prefixes overlap would remove each other's keys at every resync. They find each other by
- * their positions in the target cluster. */
+ * their checkpoints in the target cluster. */
 
 import { type Client, ClientError, type Entry } from '../../client/client.ts';
 import { endsWithName } from '../keys/prefix.ts';
@@ -16,8 +16,8 @@ import {
 import { MIRRORS_PREFIX, PrefixMapping, prefixesOverlap, statePrefixOf } from './prefix-mapping.ts';
 
 /**
- * Throws if another mirror writes into the target prefix or around it, unless both give the same names to the same
- * keys. Resolves with false if the user may not read the positions of all mirrors that could.
+ * Throws if another mirror's target prefix overlaps this one's, unless both map the same source keys to the same
+ * target keys. Resolves with false if the user cannot read the checkpoints of all mirrors that might overlap.
  */
 export async function checkOverlap(
   target: Client,
@@ -43,15 +43,15 @@ export async function checkOverlap(
   return isComplete;
 }
 
-/** Whether two overlapping mappings copy the same source key to each name that they share. */
+/** Whether two overlapping mappings fill every shared target key from the same source key. */
 function mapSameKeys(first: PrefixMapping, other: PrefixMapping): boolean {
   const [outer, inner] = other.to.startsWith(first.to) ? [first, other] : [other, first];
   return outer.sourceKeyOf(inner.to) === inner.from;
 }
 
 /**
- * The target prefix of a position of version 0.3.0, whose key has only its `name`: the prefix without slashes at either
- * end. Where that is ambiguous, the result is the prefix that overlaps more.
+ * Infers the target prefix of a 0.3.0 checkpoint, whose key holds only `name`: the prefix without leading or trailing
+ * slashes. If that is ambiguous, returns the candidate that overlaps more.
  */
 function legacyTargetPrefix(name: string, { from }: MirrorPosition, ownMapping: PrefixMapping): string {
   if (statePrefixOf(from) === statePrefixOf(name) && prefixesOverlap(from, ownMapping.to)) return from;
@@ -59,7 +59,7 @@ function legacyTargetPrefix(name: string, { from }: MirrorPosition, ownMapping: 
   return leadingSlashes + (endsWithName(name) ? `${name}/` : name);
 }
 
-/** The keys of all mirrors. If the user may not read them all, those of the mirrors that could overlap this one. */
+/** Reads the state keys of all mirrors or, if that is denied, only of those that could overlap this mirror. */
 async function readMirrorState(
   target: Client,
   mapping: PrefixMapping,

@@ -21,11 +21,11 @@ export interface MirrorPosition {
   readonly ancestors?: readonly string[] | undefined;
   /** The copy has all changes up to this revision. */
   readonly rev: number;
-  /** The number of events of the next revision that it also has, if that is too large for one transaction. */
+  /** How many events of the next revision are already applied, if it is too large for one transaction. */
   readonly part?: number;
   /** A resync is in progress, and must restart if it is interrupted. */
   readonly comparing?: true;
-  /** When it was written, by the clock of the mirror. */
+  /** When the checkpoint was written, according to the mirror's clock. */
   readonly at: string;
 }
 
@@ -37,7 +37,7 @@ export function positionKeyOf(mapping: PrefixMapping): string {
   return mapping.statePrefix + POSITION_SUFFIX;
 }
 
-/** `mod` is the revision that wrote the position, or 0 if there is none. */
+/** Reads the checkpoint. `mod` is its mod revision, or 0 if there is no checkpoint. */
 export async function readPosition(
   target: Client,
   mapping: PrefixMapping,
@@ -69,9 +69,9 @@ export function isSameCluster(
 }
 
 /**
- * Whether the source is the cluster of a position, descends from it, or has a common ancestor with it. The last is the
- * case when the same backup is restored twice. An ancestor itself does not count: it may have outlived the restore or
- * the recovery, and lacks everything that was written since.
+ * Whether the source is the checkpoint's cluster, descends from it, or shares an ancestor with it, as when one backup
+ * is restored twice. An ancestor itself does not qualify: it may have kept running after the restore or
+ * recovery, and lacks everything written since.
  */
 export function sharesLineage(position: MirrorPosition, source: SourceIdentity): boolean {
   if (isSameCluster(position, source)) return true;
@@ -80,7 +80,7 @@ export function sharesLineage(position: MirrorPosition, source: SourceIdentity):
   return (source.ancestors ?? []).some(origin => lineage.includes(origin));
 }
 
-/** Whether the cluster of a position descends from the source. */
+/** Whether the cluster recorded in the checkpoint descends from the source. */
 export function descendsFrom({ ancestors = [] }: MirrorPosition, source: SourceIdentity): boolean {
   return ancestors.some(origin => origin === source.origin);
 }
@@ -89,7 +89,7 @@ export function hasSamePrefixes({ from, to }: MirrorPosition, mapping: PrefixMap
   return from === mapping.from && (to ?? mapping.to) === mapping.to;
 }
 
-/** Whether the changes after a position bring the copy up to date, without a resync. */
+/** Whether the mirror can catch up from the checkpoint without a resync. */
 export function canResume(position: MirrorPosition, source: SourceIdentity, mapping: PrefixMapping): boolean {
   return isSameCluster(position, source) && hasSamePrefixes(position, mapping) && position.comparing !== true;
 }

@@ -5,15 +5,15 @@ import { batchesOf } from '../keys/batches.ts';
 import { type MirrorPosition, positionKeyOf } from './mirror-position.ts';
 import type { MirrorWrite, PrefixMapping } from './prefix-mapping.ts';
 
-/** One operation of each transaction writes the position. */
+/** One operation in each transaction is reserved for the checkpoint. */
 const MAX_TOP_LEVEL_OPS = LIMITS.operations - 1;
 /**
- * The position is also saved after this many unrelated revisions, so that it is still within the source's history when
+ * The checkpoint is also saved after this many unrelated revisions, so that it is still within the source's history when
  * the mirror restarts.
  */
 const CHECKPOINT_INTERVAL_REVISIONS = 1_000;
 
-/** A transient failure: the mirror restarts from its saved position. */
+/** A transient failure: the mirror restarts from its last checkpoint. */
 export class TransientMirrorError extends Error {}
 
 export interface MirrorProgress {
@@ -24,7 +24,7 @@ export interface MirrorProgress {
 
 type Offset = Pick<MirrorPosition, 'rev' | 'part' | 'comparing'>;
 
-/** Writes that must be committed together, and how far the copy is after them. */
+/** Writes that must be committed together, and the checkpoint that they reach. */
 interface AtomicWrites {
   readonly writes: readonly MirrorWrite[];
   readonly offset: Offset;
@@ -34,15 +34,15 @@ interface WriterOptions {
   readonly target: Client;
   readonly mapping: PrefixMapping;
   readonly source: Pick<MirrorPosition, 'cluster' | 'origin' | 'ancestors'>;
-  /** The revision that wrote the position; 0 if there is none. */
+  /** The mod revision of the checkpoint key; 0 if there is none. */
   readonly positionMod: number;
   /** Updated after each transaction. */
   readonly progress: MirrorProgress;
 }
 
 /**
- * Writes to the copy. Each transaction also writes the position, and only if nobody else has written it since. So each
- * change is applied once, whatever is killed or retried.
+ * Writes to the target. Each transaction also updates the checkpoint with a compare-and-swap, so every change is
+ * applied exactly once despite crashes and retries.
  */
 export class MirrorWriter {
   readonly #options: WriterOptions;
@@ -60,7 +60,7 @@ export class MirrorWriter {
 
   /**
    * Replicates revisions, several in one transaction if they fit. Only a revision that is too large for a transaction of
-   * its own is split. `start` is the position from which the mirror resumed, possibly within such a revision.
+   * its own is split. `start` is the checkpoint from which the mirror resumed, possibly within such a revision.
    */
   async writeRevisions(updates: readonly EventsUpdate[], start: Offset | undefined): Promise<void> {
     await this.#allowWrites(updates.reduce((max, { events }) => Math.max(max, events.length), 0));
@@ -102,7 +102,7 @@ export class MirrorWriter {
 
   /**
    * Switches to nested transactions if `count` writes need them and the target supports them. Without nesting, not even
-   * a full transaction of the source fits alongside the position.
+   * a maximum-size source transaction fits alongside the checkpoint write.
    */
   async #allowWrites(count: number): Promise<void> {
     if (count <= this.#maxWrites) return;

@@ -1,5 +1,5 @@
-/* A mirror follows a watch of the source prefix, and writes each revision to the target together with its position
- * (`mirror-writer.ts`). If it has no usable position, it resyncs: it reads the source at one revision, compares the copy
+/* A mirror watches the source prefix, and writes each revision to the target together with a checkpoint, its position
+ * (`mirror-writer.ts`). Without a usable checkpoint, it resyncs: it reads the source at one revision, compares the target
  * with that (`mirror-compare.ts`), and writes the differences. A resync can remove keys, so the mirror first verifies
  * the lineage of the source (`mirror-position.ts`) and that no other mirror owns them (`mirror-overlap.ts`). */
 
@@ -93,7 +93,7 @@ export class Mirror {
     return this.#isActive;
   }
 
-  /** Copies until the signal is aborted. Of several mirrors for one copy, one is active and the others stand by. */
+  /** Copies until the signal is aborted. Mirrors with the same target elect one leader, and the others stand by. */
   async run(stopSignal: AbortSignal): Promise<void> {
     const { target, mapping, events } = this.#options;
     const stateClient = target.namespace(mapping.statePrefix);
@@ -174,7 +174,7 @@ export class Mirror {
     }
   }
 
-  /** Throws unless the copy may be made equal to this source. */
+  /** Throws unless it is safe to overwrite the target prefix from this source. */
   #checkSource(status: StatusReply, targetStatus: StatusReply, position: MirrorPosition | undefined): void {
     const { source, mapping, overwrites } = this.#options;
     const [from, to] = [quoteIfNeeded(mapping.from), quoteIfNeeded(mapping.to)];
@@ -199,8 +199,8 @@ export class Mirror {
 
   /**
    * The pages of a long list are read at different revisions, so the entries of a reset need the events up to the
-   * source's current revision. It is read before the watch continues: a new stream reports its progress up to that
-   * revision at once, but later ones only after 10 s if nothing changes under the prefix.
+   * source's current revision. That revision is read before the watch resumes, because a new stream reports progress
+   * immediately, whereas later progress reports take 10 s if nothing changes under the prefix.
    */
   async *#withMinRev(watch: AsyncIterable<WatchUpdate>): AsyncGenerator<SourceUpdate, void, void> {
     const { source, mapping } = this.#options;
@@ -289,7 +289,7 @@ async function* batchUpdates(
       if (result.done) return;
       group.push(result.value);
       next = updates.next();
-      // An error is thrown after the group is written.
+      // Defer an error until the current batch has been written.
       const nextOrError = next.catch(() => undefined);
       result =
         group.length < MAX_BATCHED_UPDATES
@@ -300,7 +300,7 @@ async function* batchUpdates(
   }
 }
 
-/** A linearizable read, for which the user needs no permission beyond the source prefix. */
+/** Gets the revision with a linearizable read that needs no permission beyond the source prefix. */
 async function currentRevision(source: Client, mapping: PrefixMapping): Promise<number> {
   return (await source.request('list', { prefix: mapping.from, limit: 1 })).rev;
 }
@@ -322,7 +322,7 @@ export async function countChangesSince(
   return changes;
 }
 
-/** Whether the mirror can retry. It rereads its position, so the outcome of a write need not be known. */
+/** Whether the error is retryable. Unknown write outcomes are safe, because a retry rereads the checkpoint. */
 function isRetryable(error: unknown): boolean {
   if (error instanceof TransientMirrorError) return true;
   return (

@@ -1,6 +1,6 @@
 import type { TxnOp, WatchEvent } from '../../client/client.ts';
 
-/** Where mirrors keep their positions and elections. These keys are never copied. */
+/** Where mirrors store their checkpoints and election keys. These keys are never copied. */
 export const MIRRORS_PREFIX = '/mirrors/';
 
 export type MirrorWrite = Extract<TxnOp, { readonly op: 'set' | 'remove' }> & { readonly key: string };
@@ -37,9 +37,9 @@ export class PrefixMapping {
   }
 
   /**
-   * The write that replicates an event of a watch with `prev`, if any. Leased keys are not copied, since nothing would
-   * remove their copies while the mirror is down. Only a key that had a copy causes a removal: otherwise a key of that
-   * name belongs to the target.
+   * The target write for a watch event (with `prev`), if any. Leased keys are not copied, since nothing would
+   * remove their copies while the mirror is down. A target key is removed only if its source key had been copied;
+   * otherwise the target owns it.
    */
   writeFor(event: WatchEvent): MirrorWrite | undefined {
     const key = this.targetKeyOf(event.key);

@@ -13,9 +13,9 @@ const READ_CHUNK_BYTES = 65_536;
  */
 export class RepeatableInput {
   readonly #path: string;
-  /** The copy of a pipe while it is small. */
+  /** Piped input, buffered in memory up to `MAX_IN_MEMORY_BYTES`. */
   #memoryCopy: Buffer[] | undefined;
-  /** The copy of a pipe when it is large. */
+  /** Piped input, spilled to disk once it exceeds that limit. */
   #spoolFile: FileHandle | undefined;
 
   private constructor(path: string) {
@@ -65,7 +65,7 @@ async function openUnlinkedTempFile(): Promise<FileHandle> {
   }
 }
 
-/** The whole file. A stream would close it at its end, but it is read again. */
+/** Reads the whole file without a stream, which would close the handle and prevent rereading. */
 async function* readChunks(file: FileHandle): AsyncGenerator<Buffer> {
   for (let offset = 0; ; ) {
     const { bytesRead, buffer } = await file.read(

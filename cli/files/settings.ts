@@ -31,9 +31,9 @@ const PARSERS: Readonly<Record<SettingFormat, () => Promise<{ parse: Parser }>>>
 
 /** Limited because the parsers need much more memory than the text. */
 export const MAX_SETTINGS_CHARS = 1_048_576;
-/** YAML aliases and the names of parents are repeated in the result, which can be far larger than the file. */
+/** Alias expansion and repeated parent paths can make the result far larger than the file. */
 const MAX_RESULT_CHARS = 64 * 1_048_576;
-/** Added for each name, so that the limit also bounds their number. */
+/** Charged per setting, so that the size limit also bounds the number of settings. */
 const NAME_OVERHEAD_CHARS = 128;
 const MAX_LISTED_ITEMS = 5;
 /** `"C:\new"` after its escape was expanded. */

@@ -30,7 +30,7 @@ its data URL, and the file is stored exactly as it was saved.
     const [key = ''] = invocation.args;
     const { value, mod, lease } = await client.get(key);
     const directory = mkdtempSync(join(tmpdir(), 'raftline-'));
-    // The file has the extension of the key, so that an editor knows the format.
+    // Keep the key's extension in the file name, so that the editor recognises the format.
     const file = join(directory, key.replace(/[^\w.-]+/g, '_').slice(-100));
     const original = value ?? '';
     const isBinary = invocation.flags.bytes === true;
@@ -66,7 +66,7 @@ function lacksFinalNewline(value: string): boolean {
   return value !== '' && !value.endsWith('\n');
 }
 
-/** The text of a saved file, without what editors add by themselves. */
+/** Decodes the saved file, and undoes the changes that editors make automatically. */
 function editedText(bytes: Buffer, file: string, original: string): string {
   // Drop a byte-order mark that the editor added, but keep one that was part of the value.
   const bom = original.startsWith('\ufeff') && bytes.toString().startsWith('\ufeff') ? '\ufeff' : '';
@@ -79,11 +79,11 @@ function editedText(bytes: Buffer, file: string, original: string): string {
 async function runEditor(file: string): Promise<void> {
   const isWindows = process.platform === 'win32';
   const editor = process.env.VISUAL || process.env.EDITOR || (isWindows ? 'notepad' : 'vi');
-  // The setting may contain flags, as in `code --wait`.
+  // The editor command may contain flags, as in `code --wait`.
   const child = isWindows
     ? spawn(`${editor} "${file}"`, { shell: true, stdio: 'inherit' })
     : spawn('sh', ['-c', `${editor} "$1"`, 'sh', file], { stdio: 'inherit' });
-  // Ctrl-C is for the editor, which shares the terminal.
+  // Ignore Ctrl-C here: it is meant for the editor, which shares the terminal.
   const ignore = () => {};
   process.on('SIGINT', ignore);
   const [status] = await once(child, 'exit');

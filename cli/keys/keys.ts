@@ -376,7 +376,7 @@ verbatim. With --depth, deeper keys are collapsed into their directory, which en
   },
 });
 
-/** False also if the user may not read the prefix. */
+/** Whether any key has this prefix. Returns false if the user may not read it. */
 async function hasKeys(prefix: string, client: Client): Promise<boolean> {
   try {
     for await (const _ of client.list(prefix, { depth: 1, limit: 1 })) return true;

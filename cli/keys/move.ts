@@ -15,7 +15,7 @@ import { endsWithName, keyPrefix } from './prefix.ts';
 
 /** Each key takes two operations: a set and a remove. */
 const MAX_KEYS_PER_TXN = LIMITS.operations / 2;
-/** Retries of a batch that conflicts with concurrent writes. */
+/** The maximum number of attempts for a batch that conflicts with concurrent writes. */
 const MAX_ATTEMPTS = 100;
 
 export const move = clientCommand({

@@ -18,13 +18,13 @@ const IGNORED_LINE = /^\s*(?:[#;].*|\[[^\]]*\]\s*(?:[#;].*)?)?$/;
 const SETTING_LINE = /^\s*(?:export\s+)?([\w-]+)\s*=(.*)$/;
 /** An odd number of backslashes at the end: the last one is not escaped. */
 const LINE_CONTINUATION = /(?<!\\)(?:\\\\)*\\$/;
-/** A backslash in a comment continues nothing. */
+/** A backslash at the end of a comment is not a line continuation. */
 const ENDS_IN_COMMENT = /\s[#;][^'"]*$/;
 /** What may follow the quotes around a value. */
 const TRAILING_COMMENT = String.raw`\s*(?:[#;].*)?$`;
 const SINGLE_QUOTED = new RegExp(`^'([^']*)'${TRAILING_COMMENT}`);
 const DOUBLE_QUOTED = new RegExp(String.raw`^"((?:[^"\\]|\\.)*)"${TRAILING_COMMENT}`);
-/** A space belongs to the value if more of the value follows. */
+/** Matches an unquoted value, including inner spaces but not trailing ones. */
 const UNQUOTED_VALUE = /^(?:\\.|[^\s\\]|\s+(?=[^\s#;]))*/;
 /** A Windows drive or UNC path. */
 const WINDOWS_PATH = /^(?:[A-Za-z]:|\\\\[\w.-]+)\\(?:\S|\s+(?=[^\s#;]))*/;
@@ -36,9 +36,9 @@ const WINDOWS_PATH = /^(?:[A-Za-z]:|\\\\[\w.-]+)\\(?:\S|\s+(?=[^\s#;]))*/;
  * - Quotes around a value are removed. A backslash escapes the next character, except between single quotes, and
  *   except a letter or a digit outside of quotes.
  * - A backslash at the end of a line continues it on the next.
- * - In a path that begins with a drive of Windows, a backslash is only a backslash: `C:\data\`.
+ * - In a Windows path that starts with a drive letter, backslashes are literal: `C:\data\`.
  *
- * Throws a UsageError with the name of the file and the line if the meaning is not clear.
+ * Throws a UsageError with the file name and line number if a line is ambiguous.
  */
 export function readConfig(bytes: Uint8Array, path: string): ConfigLine[] {
   const lines = decodeConfig(bytes, path).split(/\r\n?|\n/);
@@ -63,7 +63,7 @@ export function readConfig(bytes: Uint8Array, path: string): ConfigLine[] {
     if (name === undefined)
       throw new UsageError(`${location}: expected NAME = VALUE, where NAME is an option`);
     const raw = rest.trim();
-    // A comment may follow the equals sign directly after a space.
+    // In `name = # comment`, the value is empty.
     const value = /^\s+[#;]/.test(rest) ? '' : parseValue(raw, location);
     settings.push({ name, value, raw, location });
   }

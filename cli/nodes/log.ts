@@ -69,7 +69,7 @@ class LogPrinter {
     );
   }
 
-  /** One line about the snapshot, which replaces the beginning of the log. */
+  /** Prints a one-line summary of the snapshot that replaces the start of the log. */
   printSnapshot({ index, term, base }: SnapshotHeader): void {
     if (this.#isJson) return;
     const tail = base.index < index ? `; entries from ${base.index + 1} on are kept for followers` : '';
@@ -182,7 +182,7 @@ async function printLog(path: string, requestedFrom: number | undefined, isJson:
   if (head !== undefined) printer.printSnapshot(head);
   await printSegments(directory, from, printer);
   await printer.finish();
-  // A starting node checks more than single records, so its error is reported first.
+  // Startup verification checks more than individual records, so its error takes precedence.
   const corruption =
     catchCorruption(() => directory.assertNotOutvoted(identity)) ??
     catchCorruption(() => verifyStartup(directory)) ??
@@ -196,7 +196,7 @@ async function printSegments({ log }: DataDirectory, from: number, printer: LogP
   const segments = listSegments(REAL_FILE_SYSTEM, log);
   for (const [index, segment] of segments.entries()) {
     const next = segments[index + 1];
-    // Only the beginning of the next segment tells where this one ends.
+    // Skip a segment that ends before `from`, as shown by the first index of the next segment.
     if (next !== undefined && next.first <= from) continue;
     // A running node may have removed the segment in the meantime.
     await withOpenFile(segment.path, fd => printer.printSegment(segment.path, fd, next === undefined));

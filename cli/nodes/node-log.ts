@@ -18,7 +18,7 @@ export class NodeLog {
     this.#unsubscribe = addEventsListener(event => this.write(event));
   }
 
-  /** `text` follows the name of the node. */
+  /** Logs a state change. `text` is prefixed with the node's name. */
   announce(event: string, text: string): void {
     if (this.isJson)
       console.log(this.#toJsonLine({ event, level: 'info', message: `${this.#node} ${text}` }));

@@ -2,7 +2,7 @@ import type { NodeInspector } from '../../src/node/options.ts';
 import { messageViewOf } from '../../src/replica/view.ts';
 import type { NodeReport, ReportRequest } from '../../src/wire/status.ts';
 
-/** Further messages are only counted. */
+/** Messages beyond this limit are counted, but not included in a report. */
 const MAX_REPORTED_MESSAGES = 100;
 
 /** Sends reports about the node over the IPC channel while the parent process (the lab) requests them. */

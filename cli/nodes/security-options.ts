@@ -102,7 +102,7 @@ function rejectUnprotectedListener(address: string, hasPeers: boolean): never {
   );
 }
 
-/** What `--insecure` means for a node with this address, as text that follows its name. */
+/** Describes the risk of `--insecure` at this address, as a phrase to log after the node's name. */
 export function insecureWarning(address: string, hasPeers: boolean, { tls }: Security): string {
   const subject = `anyone who can reach ${address} can`;
   const exposure = 'read and change everything while access control is off';

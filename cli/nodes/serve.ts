@@ -125,7 +125,7 @@ interface StartupFailure {
   readonly status: number;
 }
 
-/** The message and the exit status for an expected error at the start; undefined for a bug. */
+/** The message and exit status for an expected startup error; undefined if the error is a bug. */
 function toStartupFailure(error: unknown): StartupFailure | undefined {
   if (error instanceof RaftlineError) return { message: error.message, status: 2 };
   if (error instanceof DataDirectoryError) return { message: error.message, status: 1 };
@@ -187,7 +187,7 @@ async function serveUntilStopped(
     else logEvent('fatal', 'error', `is stopping because of an internal error: ${format(error)}`);
     process.exit(1);
   });
-  // Listens from here on, so that a signal during the start is not lost.
+  // Install the signal handlers now, so that a signal during startup is not lost.
   const stopRequested = waitForStopRequest(stopWithStdin);
   let isStarting = true;
   void stopRequested.then(() => {
@@ -224,7 +224,7 @@ async function serveUntilStopped(
   let rejoining: Promise<void> | undefined;
   const logJoining = (text: string) => log.announce('joining', text);
   node.onMemberState?.(state => {
-    // `bootstrap` logs these steps itself, unless the node was removed. So does a node that is started with `--nodes`.
+    // Bootstrapping, rejoining and `--nodes` log these states themselves, unless the node had been removed.
     const isJoinStep = state === 'waiting' || state === 'member';
     const isLoggedElsewhere = (bootstrap ?? rejoining ?? options.nodes) !== undefined && isJoinStep;
     const isAlreadyLogged = isLoggedElsewhere && previousState !== 'removed';
@@ -252,7 +252,7 @@ async function serveUntilStopped(
   if (rejection !== undefined) throw rejection;
 }
 
-/** A node that has lost its data joins its cluster again, after an operator has removed it there. */
+/** Rejoins the cluster after this node has lost its data and an operator has removed it from the membership. */
 async function rejoin(
   { id, nodes = [], security, peerProxy: proxy }: NodeOptions,
   log: (text: string) => void,
@@ -266,8 +266,8 @@ async function rejoin(
 }
 
 /**
- * Tells systemd that the node listens (Type=notify). Node.js has no Unix datagram sockets, so this runs a program of
- * systemd.
+ * Notifies systemd that the node is listening (Type=notify). Node.js has no Unix datagram sockets, so this runs
+ * `systemd-notify`.
  */
 function notifySupervisor(): void {
   if (!process.env.NOTIFY_SOCKET) return;
@@ -282,7 +282,7 @@ function notifySupervisor(): void {
   child.on('exit', status => status !== 0 && warnFailure(`systemd-notify exited with status ${status}`));
 }
 
-/** The relation of a node to its cluster, as text that follows its name. */
+/** Describes a node's membership state, as a phrase to log after its name. */
 function describeMemberState(state: MemberState, { number }: Stage, { id, nodes }: NodeOptions): string {
   const canBeAdded = number >= OPS['add-learner'].stage;
   switch (state) {
@@ -306,7 +306,7 @@ function describeMemberState(state: MemberState, { number }: Stage, { id, nodes 
 /**
  * Resolves with the reason when the node has to stop: at the first signal, when the npm that started this process has
  * ended, or at the end of standard input if `stopWithStdin` is set. A second signal ends the process at once. SIGHUP
- * is ignored, because tools send it when files have changed; it stops the node only when its terminal was closed.
+ * is ignored, because tools send it to request a reload; it stops the node only when its terminal was closed.
  */
 function waitForStopRequest(stopWithStdin: boolean): Promise<string> {
   return new Promise(resolve => {
@@ -331,7 +331,7 @@ function waitForStopRequest(stopWithStdin: boolean): Promise<string> {
     }
     const hasTerminal = isatty(0);
     process.on('SIGHUP', () => {
-      // Windows sends it only when the console window was closed, and ends the process a few seconds later.
+      // Windows sends SIGHUP only when the console window is closed, and kills the process a few seconds later.
       if (process.platform === 'win32' || (hasTerminal && !isatty(0))) requestStop('its terminal was closed');
     });
     const onStdinEnd = () => requestStop('its standard input was closed');

@@ -11,7 +11,7 @@ interface Setting {
   readonly value: string;
   /** The value with its quotes and its comment, as it was written. */
   readonly raw: string;
-  /** How the source names the setting: the variable, or the file and the line. */
+  /** Where the setting came from: the environment variable, or the file and line. */
   readonly name: string;
 }
 
@@ -19,7 +19,7 @@ type SettingSource = ReadonlyMap<string, Setting>;
 
 /** The flags from all sources. */
 interface ResolvedInvocation extends Invocation {
-  /** What the operator should correct, as complete sentences. */
+  /** Configuration warnings for the operator, as complete sentences. */
   readonly notices: readonly string[];
 }
 
@@ -33,8 +33,8 @@ export function envVariableFor(flag: string): string {
 }
 
 /**
- * Adds the settings of the environment, and of the file that `--config` names, to those of the command line. The command
- * line comes first, and the file last. Throws a `UsageError` that names the variable, or the line of the file.
+ * Merges settings from the command line, the environment and the `--config` file, in that order of precedence.
+ * Throws a `UsageError` that names the invalid variable or line.
  */
 export function withSettings(
   command: Command,
@@ -68,8 +68,8 @@ export function withSettings(
 }
 
 /**
- * Versions before 0.3.0 took quotes and comments as a part of the value. A node that one of them has started must find its
- * data again.
+ * Versions before 0.3.0 treated quotes and comments as part of the value, so a node first started by such a version
+ * keeps its data at that literal path.
  */
 function usesLegacyDataPath({ value, raw }: Setting): boolean {
   const hasData = (directory: string) => existsSync(join(directory, 'node.json'));
@@ -95,7 +95,7 @@ function parseSetting(command: Command, flag: string, { value, name }: Setting):
   }
 }
 
-/** Other variables may have the same prefix: Kubernetes sets some for a service named raftline. */
+/** Ignores unknown RAFTLINE_ variables, because Kubernetes sets some for a service named raftline. */
 function readEnvSettings({ flags }: Command, env: NodeJS.ProcessEnv): SettingSource {
   const settings = new Map<string, Setting>();
   for (const flag of Object.keys(flags)) {
@@ -108,7 +108,7 @@ function readEnvSettings({ flags }: Command, env: NodeJS.ProcessEnv): SettingSou
   return settings;
 }
 
-/** The settings in a file. Names of variables are allowed as well, so that systemd can read the file, too. */
+/** Reads a settings file. Environment variable names are accepted too, so that systemd can read the same file. */
 function readFileSettings({ name: commandName, flags }: Command, path: string): SettingSource {
   let content: Buffer;
   try {

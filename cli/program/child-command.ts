@@ -37,7 +37,7 @@ const FORWARDED_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGBREAK']
 const MARKER_VARIABLE = 'RAFTLINE_COMMAND';
 /** Where `spawn` searches if PATH is not set. */
 const DEFAULT_PATH = '/usr/bin:/bin';
-/** Room for what is added to the arguments and variables of a command: its full path, its interpreter and the marker. */
+/** Allowance for what spawning adds to argv and the environment: the full path, the interpreter and the marker. */
 const SPAWN_OVERHEAD_BYTES = 4_096;
 
 export interface ChildCommandOptions {
@@ -49,9 +49,9 @@ export interface ChildCommandOptions {
   readonly input?: string;
   /** The child's grace period in milliseconds if this process is killed. Default: 10,000. */
   readonly stopTimeout?: number;
-  /** False: signals to this process are forwarded only after `forwardSignals` was called. */
+  /** If false, signals are not forwarded to the child until `forwardSignals` is called. */
   readonly forwardsSignals?: boolean;
-  /** True: the only argument is a command line for the system shell (cmd on Windows). */
+  /** If true, the only argument is a command line for the system shell (cmd on Windows). */
   readonly isShellLine?: boolean;
 }
 
@@ -71,7 +71,7 @@ export function exitCodeForSignal(name: NodeJS.Signals): number {
  * process tree at once.
  */
 export class ChildCommand {
-  /** Its exit status, as in a shell. If the command cannot be run, this is 126 or 127, and a message was printed. */
+  /** The child's exit status, as in a shell. If it cannot be run, this is 126 or 127, and an error was printed. */
   readonly status: Promise<number>;
   readonly #commandName: string;
   readonly #isAtTerminal = [0, 1, 2].some(fd => isatty(fd));
@@ -148,7 +148,7 @@ export class ChildCommand {
     this.#sendSignal(signal);
   }
 
-  /** Resolves with its exit status. Background processes that it has left behind continue. */
+  /** Resolves with the child's exit status. Its background processes keep running. */
   async waitForExit(): Promise<number> {
     const status = await this.status;
     if (process.pid === 1 && this.#signalTargets().length > 0) warnOfOrphans(this.#commandName);
@@ -185,7 +185,7 @@ export class ChildCommand {
     else for (const target of targets) tryKill(target, signal);
   }
 
-  /** The process ids to signal. A negative number stands for a process group. Empty if nothing of the command runs. */
+  /** The process ids to signal; a negative number is a process group. Empty if the whole tree has exited. */
   #signalTargets(): number[] {
     const { pid, exitCode = null, signalCode = null } = this.#child ?? {};
     if (pid === undefined) return [];
@@ -238,7 +238,7 @@ export function findSpawnProblem(
   return error?.code === 'E2BIG' ? describeSpawnError(command, error, variables) : undefined;
 }
 
-/** Undefined if the path is an executable file. */
+/** The error code that executing this path would give; undefined if it is an executable file. */
 function executionErrorCode(path: string): string | undefined {
   try {
     accessSync(path, fsConstants.X_OK);
@@ -280,11 +280,11 @@ function spawnWatchdog(stopTimeout: number): ChildProcess {
     while [ "$left" -gt 0 ] && kill -0 "$it"; do sleep 0.1; left=$((left - 1)); done; kill -KILL "$it"`;
   const args = ['-c', script, 'sh', String(Math.ceil(stopTimeout / 100))];
   const shell = spawn('sh', args, { stdio: ['pipe', 'ignore', 'ignore'], detached: true });
-  // Without a shell, everything else still works.
+  // If there is no shell, run without a watchdog.
   shell.on('error', () => {});
   shell.stdin.on('error', () => {});
   shell.unref();
-  // In Bun, standard input has no such method, and does not keep the process running.
+  // In Bun, the child's stdin has no `unref`, and does not keep this process alive.
   (shell.stdin as Partial<Socket>).unref?.();
   return shell;
 }

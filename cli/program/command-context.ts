@@ -17,7 +17,7 @@ export interface CommandContext {
   readonly signal: AbortSignal | undefined;
   /** True at the prompt, where stdin carries the following commands. */
   readonly isPrompt: boolean;
-  /** With `--json`, every reply is printed as it came. */
+  /** With `--json`, every reply is printed verbatim. */
   readonly isJson: boolean;
 }
 
@@ -80,7 +80,7 @@ export function clientFor(invocation: Invocation, command: Partial<ClientCommand
   return withAddresses(invocation, addresses => connect(addresses, options));
 }
 
-/** Calls `use` with the addresses. An error names where they came from, or the file that cannot be used. */
+/** Calls `use` with the node addresses. Errors name the source of an invalid address, or the unusable file. */
 function withAddresses<T>({ flags: { address } }: Invocation, use: (addresses: string) => T): T {
   const envAddress = process.env.RAFTLINE_ADDRESS || undefined;
   try {
@@ -116,7 +116,7 @@ export async function sendRequest<Reply>(
   }
 }
 
-/** The pages of a list. `cursor` is the field of the request that takes the `next` of the previous page. */
+/** Yields each page of a list. The request field named by `cursor` is set to the previous page's `next`. */
 export async function* pagesOf<Page extends { readonly next: unknown }>(
   context: CommandContext,
   op: string,

@@ -27,7 +27,7 @@ export interface Command {
   readonly name: string;
   /** One line for the list of commands. */
   readonly about: string;
-  /** The arguments, such as `get KEY`. */
+  /** The usage line, such as `get KEY`. */
   readonly usage: string;
   /** Paragraphs and examples for its own `--help`. */
   readonly details?: string;

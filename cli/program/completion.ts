@@ -142,7 +142,7 @@ ${lines.join('\n')}`;
 }
 
 function powershellScript(commands: readonly CompletionSpec[]): string {
-  // Windows PowerShell reads the script in another encoding.
+  // Keep the script ASCII, because Windows PowerShell does not read it as UTF-8.
   const text = (value: string) => `'${value.replaceAll('…', '...').replaceAll("'", "''")}'`;
   const table = (rows: readonly (readonly [string, string])[]) =>
     `[ordered]@{ ${rows.map(([name, value]) => `${text(name)} = ${value}`).join('; ')} }`;

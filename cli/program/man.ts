@@ -13,7 +13,7 @@ const ENV_VARIABLES: readonly (readonly [names: string, about: string])[] = [
   ['RAFTLINE_DATA, RAFTLINE_NODES, ...', 'Options of serve.'],
 ];
 
-/** Escapes text for troff: hyphens can be copied from the page, and no line begins like a command. */
+/** Escapes text for troff, so that hyphens stay ASCII and no line is parsed as a troff request. */
 function escapeTroff(text: string): string {
   return text
     .replaceAll('\\', '\\e')

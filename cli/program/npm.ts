@@ -19,8 +19,8 @@ export function endWithNpm(onNpmExit: () => void = () => process.kill(process.pi
   const npm = findNpmAncestor(parent);
   if (npm === undefined) return false;
   const pollTimer = setInterval(() => {
-    // A signal ends the shell, and so the parent changes. If npm is killed, the shell keeps waiting, so npm is
-    // checked, too.
+    // A signal kills the shell, which changes our parent pid. If npm itself is killed, the shell survives, so check
+    // npm as well.
     if (process.ppid === parent && isAlive(npm)) return;
     clearInterval(pollTimer);
     onNpmExit();

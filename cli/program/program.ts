@@ -79,8 +79,8 @@ function isConnectionFlag(arg: string): boolean {
 }
 
 /**
- * Whether all arguments are UTF-8. Node replaces invalid bytes with U+FFFD. Linux shows the original bytes. On other
- * systems, such arguments are accepted.
+ * Whether all arguments are valid UTF-8. Node replaces invalid bytes with U+FFFD, and only Linux exposes the original
+ * bytes. On other systems, such arguments are accepted.
  */
 function areUtf8(args: readonly string[]): boolean {
   if (!args.some(arg => arg.includes('\ufffd'))) return true;

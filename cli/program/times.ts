@@ -36,7 +36,7 @@ export function parseTime(text: string, now = new Date()): number | undefined {
   const [, withoutZone = normalised, zone] = ZONE_SUFFIX_PATTERN.exec(normalised) ?? [];
   const [first = '', second, ...extra] = withoutZone.split(/(?<=\d)t(?=\d)|\s+/);
   if (extra.length > 0) return undefined;
-  // "18:00" alone is today.
+  // A time without a date, such as "18:00", means today.
   const isTimeOnly = second === undefined && TIME_OF_DAY_PATTERN.test(first);
   const day = parseDay(isTimeOnly ? 'today' : first, now);
   const timeOfDay = isTimeOnly ? first : (second ?? '0:00');

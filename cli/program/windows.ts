@@ -56,9 +56,9 @@ function findExecutable(command: string, path: string): string | undefined {
 }
 
 /**
- * An argument that a batch file gets unchanged. cmd reads the line first, and the program in the batch file reads it again.
- * Doubled quotes mean the same to both, so no text can end its quotes and begin another command. A `%` would begin a variable:
- * the empty part `%cd:~,%` of a variable that always exists comes before it. The standard library of Rust does the same.
+ * Quotes an argument so that a batch file receives it unchanged. It is parsed twice, by cmd and by the called program.
+ * Both treat doubled quotes alike, which prevents command injection. To stop variable expansion, each `%` is followed by
+ * `%cd:~,%`, an empty substring of a variable that always exists. Rust's standard library does the same.
  */
 function quoteBatchArgument(text: string): string {
   if (/^[\w#$*+./:?@\\-]*[\w#$*+./:?@-]$/.test(text)) return text;

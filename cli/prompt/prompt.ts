@@ -105,7 +105,7 @@ export class Prompt {
       }
       const reply = await this.#rawConnection.send(line, this.#timeout, signal);
       await print(reply);
-      // The node then closes the connection, but this program may notice that only after it has sent the next line.
+      // The node closes the connection after `quit`. Close it now, or the next line could be sent on a dead socket.
       if (parseLine(line)?.op === 'quit') this.close();
       const { ok, error } = parseLine(reply) ?? {};
       return ok === true ? 0 : exitStatus(String(error?.code));

@@ -114,12 +114,12 @@ export async function complete(
   return [[], last];
 }
 
-/** The words that begin with `prefix`, each with a space at the end, since the next word follows. */
+/** The words that start with `prefix`, each with a trailing space for the next word. */
 function startingWith(prefix: string, words: readonly string[]): string[] {
   return words.filter(word => word.startsWith(prefix)).map(word => `${word} `);
 }
 
-/** The next level of keys. A directory is offered without a space, since its keys follow. */
+/** Completes the next level of keys. A directory gets no trailing space, so that completion can continue. */
 async function completeKeys(client: Client, prefix: string): Promise<string[]> {
   try {
     const fields = { prefix, depth: 1, limit: MAX_COMPLETED_KEYS };
@@ -156,7 +156,7 @@ export class History {
     }
   }
 
-  /** Adds a line, unless it has a password. Only the owner can read the file, since it contains values. */
+  /** Appends a line, unless it contains a password. The file is owner-only, since lines contain stored values. */
   add(line: string): void {
     if (!this.#isWritable || line.trim() === '' || /password/i.test(line)) return;
     try {

@@ -4,14 +4,14 @@ export type Completion = [candidates: string[], word: string];
 
 export interface LineHandler {
   readonly prompt: string;
-  /** Explains how to exit. Without it, Ctrl-C on an empty line exits. */
+  /** Printed on Ctrl-C at an empty line, to explain how to exit. If unset, that Ctrl-C exits. */
   readonly hint?: string;
   complete(line: string): Completion | Promise<Completion>;
   /** Called as soon as a line is entered, even if it is queued. */
   onTyped?(line: string): void;
   /** Executes a line. Resolves with false to exit. */
   run(line: string): Promise<boolean>;
-  /** Interrupts the running line. Returns false if that is impossible, which exits. */
+  /** Interrupts the running command. Returns false if it cannot be interrupted, and the terminal then exits. */
   interrupt(): boolean;
 }
 
@@ -42,7 +42,7 @@ export class Terminal {
     });
   }
 
-  /** Executes lines until one of them, Ctrl-C or Ctrl-D exits. */
+  /** Executes lines until a command, Ctrl-C or Ctrl-D ends the session. */
   async run(): Promise<void> {
     const closed = new Promise<false>(resolve => {
       this.#readline.on('close', () => {
@@ -87,7 +87,7 @@ export class Terminal {
     } else if (this.#readline.line === '' && hint === undefined) this.#readline.close();
     else {
       process.stdout.write(this.#readline.line === '' ? `^C (${hint})\n` : '^C\n');
-      // readline has no call that empties the line. So this goes to its end, and deletes everything before.
+      // readline has no method to clear the input, so simulate Ctrl-E and Ctrl-U.
       this.#readline.write(null, { ctrl: true, name: 'e' });
       this.#readline.write(null, { ctrl: true, name: 'u' });
       this.#showPrompt();

@@ -35,7 +35,7 @@ export function settleMsOf({ flags }: Invocation): number {
 /** The changes that have not been acted on. Times are those of `performance.now()`. */
 interface PendingChanges {
   readonly firstAt: number;
-  /** The longest quiet period that one of them requires. */
+  /** The longest quiet period that any pending change requires. */
   readonly periodMs: number;
   /** When the keys count as quiet, unless they change again. */
   readonly quietAt: number;

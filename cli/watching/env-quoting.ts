@@ -17,7 +17,7 @@ export function quoteForShell(value: string): string {
   return `'${value.replaceAll("'", "'\\''")}'`;
 }
 
-/** Undefined if dotenv parsers share no spelling of the value. Where possible, it is that of `quoteForShell`. */
+/** Undefined if no quoting works for all dotenv parsers. Matches `quoteForShell` where possible. */
 export function quoteForDotenv(value: string): string | undefined {
   if (PLAIN_VALUE.test(value)) return value;
   if (!UNSAFE_IN_SINGLE_QUOTES.test(value)) return `'${value}'`;

@@ -69,7 +69,7 @@ so that several machines do not restart at once.
     const variables = variablesOf(entries, prefix, isJson ? new Set() : RESERVED_VARIABLES);
     if (entries.length === 0) return reportNoResult(invocation, noKeysMessage(prefix, client));
     if (!hasCommand) return printVariables(variables, invocation);
-    // The connection is not needed any more, and the command may run for long.
+    // Close the connection, since the command may run for a long time.
     await client.close();
     return new ChildCommand(invocation.childArgv, { commandName: 'env', env: variables }).waitForExit();
   },
@@ -159,7 +159,7 @@ async function stopChildAndCheckShutdown(child: ChildCommand): Promise<boolean> 
   };
   for (const name of ['SIGINT', 'SIGTERM']) process.on(name, onSignal);
   await child.terminate(STOP_TIMEOUT_MS);
-  // A process that cannot be killed has no status.
+  // An unkillable process never reports an exit status, so limit the wait.
   const timerController = new AbortController();
   const status = await Promise.race([child.status, sleep(EXIT_STATUS_TIMEOUT_MS, timerController.signal)]);
   timerController.abort();

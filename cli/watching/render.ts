@@ -171,7 +171,7 @@ function reportRenderError(error: unknown, { args: [path = ''] }: Invocation): n
   return originalError instanceof MissingKeyError ? 1 : 2;
 }
 
-/** The error for a function of consul-template, which stands before its argument. */
+/** Matches the LiquidJS error caused by consul-template syntax, such as `{{ key "/a" }}`. */
 const CONSUL_TEMPLATE_ERROR =
   /^undefined variable: (?:key|keyOrDefault|keyExists|ls|tree|services?|range|with|end)$/;
 
@@ -315,7 +315,7 @@ class TemplateRenderer {
   }
 }
 
-/** Replaces each of these data URLs in a text with its bytes. The longest go first, since one may start with another. */
+/** Replaces each data URL in a text with its bytes, longest first, since one may be a prefix of another. */
 function replaceWithBytes(text: string, dataUrls: readonly string[]): Buffer {
   let parts: (string | Buffer)[] = [text];
   for (const dataUrl of [...new Set(dataUrls)].sort((a, b) => b.length - a.length))

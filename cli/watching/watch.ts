@@ -150,7 +150,7 @@ function printChanges(events: readonly HistoryEvent[], showsAttribution: boolean
   return printTable(['REVISION', 'TIME', 'USER', 'CHANGE', 'VALUE'], rows);
 }
 
-/** The name in a certificate can have any characters. */
+/** Quotes a name, since one taken from a certificate can contain any character. */
 function quotedName(name: string): string {
   return name === '' ? '' : quoteIfNeeded(name);
 }

@@ -23,7 +23,7 @@ export function parse(text: string): ConfigDocument[] {
       if (index === lines.length) rejectLine(line, 'has a quote that is not closed; close it');
     }
     const setting = lines.slice(line - 1, index + 1).join('\n');
-    // The library ignores what it does not understand, so it gets one setting at a time.
+    // dotenv silently skips invalid syntax, so parse one setting at a time.
     const value = parseDotenv(setting)[name];
     if (value === undefined) rejectLine(line, NOT_A_SETTING);
     if (quote && hasClosingQuote(value, quote))

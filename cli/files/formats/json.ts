@@ -12,7 +12,7 @@ import {
 
 /**
  * Parses JSON with the comments and trailing commas that .NET and TypeScript allow. `JSON.parse` would also lose the
- * digits of numbers, and all but the last of two equal names.
+ * spelling of numbers, and hide duplicate keys.
  */
 export function parse(text: string): ConfigDocument[] {
   const values: ConfigNode[] = [];

@@ -50,7 +50,7 @@ function parseNodes(text: string): Properties['nodes'] {
   try {
     return new Properties(text).nodes;
   } catch (error) {
-    // The library's only error has no position.
+    // The parser's only error, an invalid \u escape, has no position, so locate it here.
     const escapes = text.matchAll(/^[ \t\f]*[#!].*|\\\\|(\\u(?![\da-fA-F]{4}))/gm);
     for (const { 1: malformed, index } of escapes)
       if (malformed !== undefined)

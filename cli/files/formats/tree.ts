@@ -2,7 +2,7 @@ import { quoteIfNeeded } from '../../program/output.ts';
 
 /* The tree that the parser of each configuration format produces, and the errors that they share. */
 
-/** A number or boolean without quotes, as it is written. A YAML name without a value has the empty text. */
+/** An unquoted number or boolean, in its original spelling. A YAML key without a value has empty text. */
 export class Literal {
   readonly text: string;
 
@@ -41,7 +41,7 @@ const JSON_LITERAL = /^(?:true|false|-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][-+]?\d+)?
 /** Copying from a web page or joining files leaves these characters, which parsers do not treat as white space. */
 const INVISIBLE_AT_EDGE = /^(?! )[\p{Zs}\u200b\u2060\ufeff]|(?! )[\p{Zs}\u200b\u2060\ufeff]$/u;
 
-/** The node for a value without quotes. A spelling that JSON lacks, such as `007`, is a string. */
+/** The node for an unquoted value. Anything that is not a JSON literal, such as `007`, is a string. */
 export function unquotedValue(text: string): string | Literal {
   return JSON_LITERAL.test(text) ? new Literal(text) : text;
 }

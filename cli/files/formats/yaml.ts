@@ -45,7 +45,7 @@ const NULL = /^(?:~|null|Null|NULL)$/;
 const ENTRY_WITH_INVISIBLE_SPACE = /^(?:-|[^\s:]+:)(?! )\p{Zs}/u;
 /** Merge keys copy entries, so without a limit a small file could fill the heap. */
 const MAX_MERGED_ENTRIES = 500_000;
-/** The parser's syntax tree, measured on a list of one-digit numbers. */
+/** Heap used by the parser's syntax tree, measured on a list of one-digit numbers. */
 const HEAP_BYTES_PER_TOKEN = 300;
 
 export function parse(text: string): ConfigDocument[] {
