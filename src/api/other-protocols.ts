@@ -50,7 +50,7 @@ export function rejectOtherProtocols(
   });
 }
 
-/** HTTP methods are upper case, whereas a request line starts with `{` or a lower-case word. */
+/** HTTP methods are upper case, whereas a request of the line protocol starts with `{` or a lower-case word. */
 function isLineProtocol(bytes: Buffer | undefined): boolean {
   const [first = ''] = (bytes?.toString('latin1', 0, 1_024) ?? '').trimStart().split('\n', 1);
   return /^[a-z{]/.test(first) && !/ HTTP\/\d\.\d\r?$/.test(first);

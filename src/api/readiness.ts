@@ -13,7 +13,7 @@ const STALL_REASONS: Readonly<Record<Stall, (node: string) => string>> = {
   commit: () => 'the cluster cannot commit writes',
 };
 
-/** The current status of this node. The request is sent as a node, so that it needs no login. */
+/** The current status of this node. The request carries a node identity, so that it needs no login. */
 export function localStatus(service: Service): Status {
   let status: Outcome | undefined;
   const reply = (outcome: Outcome) => {

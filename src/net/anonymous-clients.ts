@@ -9,7 +9,7 @@ import type { MemoryBudget, Reservable } from './client-limits.ts';
 
 /** The baseline cost of an idle connection. */
 const CONNECTION_BYTES = 4_096;
-/** Eviction continues down to this fraction of the budget, so that connections are rarely sorted. */
+/** Eviction continues down to this fraction of the budget, so that the sort in `#shrink` is rarely needed. */
 const LOW_WATER_MARK = 0.875;
 /** How long a connection has to log in before it can lose its slot to a new one. */
 const LOGIN_GRACE_MS = 1_000;
@@ -82,7 +82,7 @@ export class AnonymousClients {
     if (this.isEnforced) for (const account of this.#accounts.keys()) this.measure(account);
   }
 
-  /** Frees a slot for a new client. Returns false if every connection is still within its grace period. */
+  /** Evicts the oldest anonymous connection to free a slot. Returns false if none is past its grace period. */
   evictOldest(): boolean {
     const [oldest] = this.#accounts.keys();
     if (!this.isEnforced || oldest === undefined) return false;
@@ -139,12 +139,12 @@ export class Account implements Reservable {
     this.#anonymous.remove(this);
   }
 
-  /** Call when the connection may have grown. If it is anonymous, this can evict it or others. */
+  /** Call when the connection's memory use may have grown. If it is anonymous, this can evict it or others. */
   check(): void {
     if (this.isAnonymous) this.#anonymous.measure(this);
   }
 
-  /** Anonymous clients are measured instead, so their reservations always succeed. */
+  /** Always succeeds for an anonymous client, whose memory is limited by `check` instead. */
   reserve(bytes: number): boolean {
     if (this.isAnonymous) return true;
     if (!this.#received.reserve(bytes)) return false;

@@ -38,8 +38,8 @@ interface OverflowHandler {
 
 /**
  * Connections beyond the client limit. They are accepted because they may come from a peer, or from an operator who
- * needs the status. A client is rejected when it sends any other request or stays too long. A new connection replaces
- * the oldest, so that idle clients cannot occupy these slots.
+ * needs the status. A client is rejected when it sends a request outside `ALWAYS_SERVED_OPS`, or stays too long. When
+ * these slots are full, a new connection replaces the oldest, so that idle clients cannot occupy them.
  */
 export class OverflowConnections {
   readonly rejection: Failure;

@@ -76,7 +76,7 @@ export class CredentialFiles {
       this.#loadedContents = contents;
       this.#notice = undefined;
     } catch (error) {
-      // `status` joins the notices of a node with semicolons.
+      // Avoid semicolons, which `status` uses to separate the notices of a node.
       const reason = (error as Error).message.replaceAll('; ', ': ');
       this.#notice = `${reason}. The earlier content stays in use at ${this.#node}`;
     }

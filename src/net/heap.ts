@@ -10,9 +10,9 @@ const MAX_YOUNG_GENERATION_BYTES = 192 * MEBIBYTE;
 /** At this heap limit and above, the young generation is too small to matter. */
 const LARGE_HEAP_BYTES = 4_096 * MEBIBYTE;
 const MEASURE_TIMEOUT_MS = 10_000;
-/** The minimum that a node needs in addition to the store. */
+/** The minimum heap that a node uses apart from the store. */
 const MIN_OVERHEAD_BYTES = 8_000_000;
-/** How many calls of `sample` may pass before the memory of deleted keys is freed. */
+/** The memory of deleted keys is assumed to be freed within this many calls of `sample`. */
 const STORE_SIZE_SAMPLES = 20;
 /**
  * Memory counts as full from `FULL_RATIO` until usage drops below `RECOVERED_RATIO`. V8 aborts a process that stays
@@ -20,7 +20,7 @@ const STORE_SIZE_SAMPLES = 20;
  */
 const FULL_RATIO = 0.65;
 const RECOVERED_RATIO = 0.6;
-/** Reached by a follower with less memory than the majority, since the cluster keeps accepting writes. */
+/** A follower with less memory than the majority can reach this ratio, since the cluster keeps accepting writes. */
 const EXHAUSTED_RATIO = 0.8;
 
 let capacity: number | undefined;

@@ -282,7 +282,7 @@ function encodeString(text: string): Buffer {
 const EMPTY_BUFFER = Buffer.alloc(0);
 /** The message must fit one frame, and a percent-encoded character can take nine bytes. */
 const MAX_ERROR_MESSAGE_CHARS = 1_024;
-/** Indexed forms of the response headers and trailers. */
+/** Indexed header fields (RFC 7541 §6.1). Index 62 is the newest entry of the dynamic table. */
 const STATUS_200 = 0x88;
 const INDEXED_REPLY_HEADERS = {
   newest: Buffer.from([STATUS_200, 0x80 | 62]),
@@ -295,10 +295,10 @@ const INDEXED_OK_TRAILERS = Buffer.from([0x80 | 62]);
  * take one byte each from then on (RFC 7541 §2.3.2).
  */
 export class ReplyHeaderEncoder {
-  /** The entries in the client's dynamic table: none, `content-type`, or also `grpc-status: 0`. */
+  /** The number of entries in the client's dynamic table. The first is `content-type`, the second `grpc-status: 0`. */
   #indexedCount = 0;
   #mayIndex = true;
-  /** Must come first in the next block. */
+  /** A pending table size update, which must come first in the next header block. */
   #prefix = EMPTY_BUFFER;
 
   /** Applies SETTINGS_HEADER_TABLE_SIZE. Anything below the default disables indexing. */

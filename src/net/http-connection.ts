@@ -13,7 +13,7 @@ import type { Security } from './security.ts';
 /** What an anonymous client is charged for its connection, and for each open call. */
 const SESSION_BYTES = 16_384;
 const CALL_BYTES = 16_384;
-/** Node.js keeps reading pipelined HTTP/1.1 requests regardless of backpressure. */
+/** A client that exceeds this is disconnected: Node.js keeps reading pipelined requests despite backpressure. */
 const MAX_PIPELINED_REQUESTS = 4_096;
 /** Longer credentials cannot be valid, and must not occupy the queue of password checks. */
 const MAX_AUTHORIZATION_LENGTH = 4_096;
@@ -130,7 +130,7 @@ export class HttpConnection implements Recipient, ConnectedClient, MemoryHolder 
     return this.#replies.reserve(bytes, start);
   }
 
-  /** Like `reserveReply`, for HTTP/1.1. A pipelined response must not take memory that earlier ones are waiting for. */
+  /** Like `reserveReply`, for HTTP/1.1. A pipelined response reserves only once those before it have been sent. */
   reserveResponse(response: ServerResponse, bytes: number, start: () => void): void {
     const reserve = () => response.once('close', this.reserveReply(bytes, start));
     if (response.socket === null) response.once('socket', reserve);
@@ -184,7 +184,7 @@ export class HttpConnection implements Recipient, ConnectedClient, MemoryHolder 
     return this.#unreadBytes === 0;
   }
 
-  /** HTTP/2 has no connection-level error message. Calls are rejected individually. */
+  /** Closes without a reason: HTTP can report an error only in reply to a call, and calls are rejected one by one. */
   rejectOverLimit(): void {
     this.socket.destroy();
   }

@@ -119,8 +119,8 @@ export class Http2Session {
   lastReceivedAt = performance.now();
 
   /**
-   * `onStream` returns the handler of a new stream, which is never invoked during that call. `onUnread` reports
-   * changes in the number of bytes that the client has not read.
+   * `onStream` returns the handler of a new stream; the handler is not invoked before it has returned. `onUnread`
+   * reports changes in the number of bytes that the client has not read.
    */
   constructor(
     socket: Socket,
@@ -377,7 +377,7 @@ export class Http2Session {
     this.#flushSoon();
   }
 
-  /** Called once per received chunk, which can contain thousands of WINDOW_UPDATE frames. */
+  /** Sends blocked data. Runs once per received chunk, since a chunk can contain thousands of WINDOW_UPDATE frames. */
   #sendBlocked(): void {
     this.#hasWindowGrown = false;
     if (this.#blockedBytes === 0) return;

@@ -139,7 +139,7 @@ export interface LineHandler {
 
 /**
  * Splits a connection's input into lines, and can pause between any two of them. Piping `WholeLineStream` into split2
- * would take less code, but costs a sixth of the time of a read when each client has one pending request.
+ * would take less code, but would cost a sixth of a read request's time when each client has one request pending.
  */
 export class LineInput {
   readonly #source: PausableSource;

@@ -49,7 +49,7 @@ export function decodeToken(access: Access, token: string): Credentials | undefi
   try {
     decipher.final();
   } catch {
-    return undefined; // It was not made with this key.
+    return undefined; // The token was altered, or encrypted with another key.
   }
   return { user, password: padded.toString('utf8', 2, 2 + padded.readUInt16BE()) };
 }
@@ -57,7 +57,7 @@ export function decodeToken(access: Access, token: string): Credentials | undefi
 /** Returns undefined if the login is no longer valid, or its user has no password. */
 function deriveTokenKey(access: Access, login: number): Buffer | undefined {
   const user = access.user(access.nameOf(login) ?? '');
-  // A user has a second login id for certificates, which needs no token.
+  // A user has a second login id for client certificates. No token is issued or accepted for that one.
   if (user === undefined || user.login !== login || user.hash === '') return undefined;
   return createHmac('sha256', user.hash).update(`raftline token ${login}`).digest();
 }

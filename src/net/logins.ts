@@ -29,11 +29,11 @@ const MAX_JOINED_BYTES = 268_435_456;
 type Verdict = boolean | undefined;
 
 interface LoginAttempt {
-  /** The address and the user name. Backoff applies per source. */
+  /** The address and the user name. Backoff applies to each such pair. */
   readonly source: string;
   readonly password: string;
   readonly hash: string;
-  /** Whether the password has been cached in the meantime, which saves the hash. */
+  /** Whether the password was cached while this attempt was queued, in which case it need not be hashed. */
   readonly isCached: () => boolean;
   readonly done: (isCorrect: Verdict) => void;
 }
@@ -65,8 +65,8 @@ export class PasswordVerifier {
   #waitingCount = 0;
   #joinedCount = 0;
   /**
-   * Pending checks by address, user and password, and `false` for recent failures. A client that keeps retrying an
-   * old password thus costs one hash, not one per attempt.
+   * Pending checks by address, user and password, and `false` for those that recently failed. A client that keeps
+   * retrying an old password thus costs one hash, not one per attempt.
    */
   readonly #checks = new Map<string, Promise<Verdict> | false>();
   readonly #failedLogins = new Map<string, FailedLogins>();
@@ -167,7 +167,7 @@ export class PasswordVerifier {
     void this.#checkNext();
   }
 
-  /** Dequeues the next attempt that is not backing off. If there is none, sets a timer. */
+  /** Dequeues the next attempt that is not backing off. If all are, sets a timer for the earliest. */
   #takeNextAttempt(): LoginAttempt | undefined {
     const now = performance.now();
     let earliest = Number.POSITIVE_INFINITY;
@@ -221,7 +221,7 @@ export class PasswordVerifier {
     this.#waitingCount = 0;
   }
 
-  /** Hashes a new password. These hashes are also computed one at a time. */
+  /** Hashes a new password. Such hashes run one at a time, in a queue separate from that of the password checks. */
   hash(password: string): Promise<string> {
     const hash = this.#hashQueue.then(() => hashPassword(password));
     this.#hashQueue = hash.catch(() => {});

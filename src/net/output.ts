@@ -9,8 +9,8 @@ export interface Recipient {
 /** A client makes progress when it reads this many characters, or everything. */
 const MIN_PROGRESS_CHARS = 65_536;
 /**
- * Two seconds without progress. Sweeps are counted rather than timed, so that a pause of this process is not blamed
- * on its clients.
+ * A client is stalled after this many sweeps (two seconds) without progress. Counting sweeps rather than time keeps a
+ * pause of this process from being blamed on its clients.
  */
 const STALL_SWEEPS = 40;
 
@@ -80,7 +80,7 @@ const MAX_CHARS_PER_TICK = 65_536;
 /** Output of this size is written before the iteration ends, so that the client can start processing it. */
 const FLUSH_THRESHOLD_CHARS = 16_384;
 const LONG_LINE_CHARS_PER_TICK = 524_288;
-/** The threshold for the first write of an iteration is lower, since every client is idle until then. */
+/** The threshold for the first write of an iteration is lower, since all clients are waiting until then. */
 const FIRST_FLUSH_THRESHOLD_CHARS = 8_192;
 
 /** Decides, across all connections, when replies are written before the event-loop iteration ends. */
@@ -146,7 +146,7 @@ export class ReplyWriter {
 
   /**
    * Adds a long line as parts, which other clients may share. Parts are written only as fast as the client reads, so
-   * the line needs little memory and never blocks the event loop.
+   * the line needs little memory and never blocks the event loop. The result has the same meaning as that of `add`.
    */
   addLongLine(parts: readonly string[]): boolean {
     if (this.isInLongLine) return this.add(parts.join(''));

@@ -37,7 +37,7 @@ export class PasswordCache {
     addBounded(this.#knownSources, `${login} ${address}`);
   }
 
-  /** The caller must rate-limit this check. */
+  /** Whether this is the cached fingerprint. Not rate-limited, so the caller must throttle guesses itself. */
   has(login: number, fingerprint: Buffer): boolean {
     const cached = this.#fingerprints.get(login);
     return cached !== undefined && timingSafeEqual(cached, fingerprint);

@@ -20,7 +20,7 @@ export interface ProtocolOptions {
   readonly tls: Tls | undefined;
   /** Whether the connection may be HTTP/2, which the first bytes show. */
   readonly acceptsHttp2: boolean;
-  /** The protocol that a client can choose in its TLS handshake. */
+  /** The ALPN protocols that this port offers in the TLS handshake. */
   readonly alpn: Alpn;
   readonly overflowConnections: OverflowConnections;
 }
@@ -54,7 +54,7 @@ export class ProtocolSniffer {
     return this.#firstByteAt;
   }
 
-  /** HTTP/2 and TLS clients send their first bytes immediately, so a silent client is rejected with a JSON line. */
+  /** HTTP/2 and TLS clients send their first bytes immediately, so a silent client gets the error as plain text. */
   rejectOverLimit(): void {
     this.#reject(this.#options.overflowConnections.rejection);
   }
@@ -105,7 +105,7 @@ export class ProtocolSniffer {
     this.#onReady(this.socket, matchesPreface ? 'http2' : 'lines');
   };
 
-  /** Puts the bytes back, and removes the listeners. */
+  /** Hands the socket on: pushes the sniffed bytes back, and removes this sniffer's listeners. */
   #releaseSocket(): void {
     if (this.#firstBytes.length > 0) this.socket.unshift(this.#firstBytes);
     this.socket.off('error', ignore);

@@ -5,8 +5,8 @@ import { failed } from '../wire/reply.ts';
 import type { Security } from './security.ts';
 
 /**
- * Passes a request to the service. While access control is off, only local clients are served, so that a node is never
- * exposed to the network by accident.
+ * Passes a request to the service. While access control is off, remote clients without a certificate are rejected
+ * unless `--insecure` is set, so that a node is never exposed to the network by accident.
  */
 export function serveRequest(
   service: Service,

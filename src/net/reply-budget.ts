@@ -1,7 +1,7 @@
 /*
- * Backpressure for large replies. A request reserves the estimated size of its reply before it is executed, and releases
- * it when the reply has left for the client. While its connection or the node has too much reserved, it waits. So replies
- * are built only as fast as clients read them. Estimates can be wrong: the hard limit for unread replies is the `ReplyBacklog`.
+ * Backpressure for large replies. A request reserves the estimated size of its reply before it is executed, and
+ * releases it once the reply is sent. It waits while its connection or the node has too much reserved, so replies are
+ * built only as fast as clients read them. Estimates can be wrong, so `ReplyBacklog` enforces the hard limit.
  */
 import type { Socket } from 'node:net';
 import type { Recipient, ReplyBacklog } from './output.ts';
@@ -39,7 +39,7 @@ export class ReplyBudget {
     this.maxConnectionBytes = Math.min(MAX_CONNECTION_BYTES, this.#maxBytes / 8);
   }
 
-  /** Whether a request may start without overtaking another. */
+  /** Whether the budget admits these bytes, and no other connection is waiting for it. */
   isAvailable(bytes: number): boolean {
     return this.#admits(bytes) && this.#waiting.length === 0;
   }
@@ -58,7 +58,7 @@ export class ReplyBudget {
     if (bytes < 0) this.#schedule();
   }
 
-  /** Calls the connection's `startNext` when it reaches the head of the queue. */
+  /** Queues a connection. Its `startNext` is called once the budget admits its next reservation. */
   enqueue(queue: ReplyQueue): void {
     this.#waiting.push(queue);
     this.#schedule();
@@ -80,11 +80,11 @@ export class ReplyBudget {
   }
 
   /**
-   * Alternates between the oldest and the newest connection. No request starves, and a new client need not wait until
-   * a thousand stalled ones have each timed out.
+   * Serves the oldest and the newest waiting connection alternately. No request starves, and a new client need not
+   * wait until a thousand stalled ones have each timed out.
    */
   readonly #startWaiting = (): void => {
-    // A connection rejoins only after this loop, so that the loop cannot block the event loop.
+    // Connections rejoin only after this loop, so that each starts at most one request per event-loop iteration.
     const requeued: ReplyQueue[] = [];
     const fits = (queue: ReplyQueue) => this.#admits(queue.nextBytes);
     while (this.#admits(0)) {

@@ -1,10 +1,10 @@
 /**
  * Parses the file of the cluster secret.
  *
- * During a rolling upgrade, nodes of earlier releases read the same file, so the secrets must be those that they
- * derive. 0.3.0 reads text and skips comments. 0.2.0 decodes any bytes as UTF-8, with U+FFFD for invalid sequences,
- * and has no comments. A file that 0.3.0 accepts is read as it does, and other files as 0.2.0 does, except that a
- * comment, which could be guessed, never becomes a secret.
+ * During a rolling upgrade, nodes of earlier releases read the same file and must get the same secrets from it. 0.3.0
+ * reads text and skips comments. 0.2.0 decodes any bytes as UTF-8, with U+FFFD for invalid sequences, and has no
+ * comments. This parser follows 0.3.0 for the files that 0.3.0 accepts, and 0.2.0 for all others, except that a
+ * comment that could be guessed never becomes a secret.
  */
 import { RaftlineError, rejectRequest } from '../wire/errors.ts';
 import { type NamedFile, rejectFile } from '../wire/pem.ts';
@@ -28,7 +28,7 @@ export function parseSecretFile({ name, content }: NamedFile): readonly string[]
   if (text === undefined && looksBinary(bytes.toString()) && !lines.some(isProseComment)) {
     const secrets = lines.filter(line => line !== '');
     if (secrets.every(({ length }) => length >= MIN_SECRET_CHARS)) return secrets;
-    // A random binary secret can contain line feeds that split it into short lines. No earlier release accepts that.
+    // Line feeds in a random binary secret can split it into short lines. Earlier releases reject that; use it whole.
     if (bytes.length >= MIN_SECRET_CHARS) return [bytes.toString('base64')];
   }
 
@@ -44,7 +44,7 @@ export function parseSecretFile({ name, content }: NamedFile): readonly string[]
   }
   if (secrets.length > 0) return secrets;
 
-  // Only as a last resort: next to a real secret, a comment that looks generated may be a revoked secret.
+  // Last resort: a generated secret may start with `#`. Next to a real secret, such a line may be a revoked one.
   const generated = lines.filter(looksGenerated);
   if (generated.length === 0) rejectFile(name, `it has no secret; ${HINT}`);
   return generated;

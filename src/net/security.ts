@@ -142,7 +142,7 @@ export class HandshakeInitiator {
   readonly #nonce = nonce();
   #hasSigned = false;
 
-  /** On an encrypted connection, certificates have already authenticated both sides. */
+  /** The secret is not used on an encrypted connection, where certificates have already authenticated both sides. */
   constructor(handshake: object, { secret, isInsecure }: Security, isEncrypted: boolean) {
     this.#handshake = { ...handshake };
     this.#secret = isEncrypted ? undefined : secret;
@@ -186,7 +186,7 @@ export class HandshakeInitiator {
 }
 
 export interface PeerConnection {
-  /** True if the peer uses the line transport while this node uses gRPC, and so could not reply. */
+  /** True if the peer uses the line transport while this node uses gRPC, so that this node could not reply. */
   readonly hasWrongTransport?: boolean;
   /** Its certificate, if any, names the peer. */
   readonly socket?: Socket | undefined;
@@ -273,7 +273,7 @@ export class PeerAuthenticator implements PeerAcceptor {
     if (handshake.op !== 'peer' || challenge === undefined || handshake.challenge !== challenge)
       return unauthenticated(`${caller} has not signed this handshake with ${id}`);
     const { nonce: callerNonce, from, to } = handshake;
-    // Otherwise an attacker who receives a node's request could relay its signature here and impersonate it.
+    // Check the addressee, or an attacker whom a node dials could relay the signed handshake here and impersonate it.
     if (handshake.asks === true && to !== undefined && to !== id)
       return unauthenticated(`this is ${id}, and ${caller} has signed a request for another node`);
     const reply = this.#admit(handshake, connection);

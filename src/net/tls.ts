@@ -34,7 +34,7 @@ export interface TlsOptions {
 /** The ALPN protocols of a port (RFC 7301): gRPC, HTTP, or both for the etcd port. */
 export type Alpn = 'h2' | 'http/1.1' | 'both';
 
-/** A client that offers both gets HTTP/1.1, because gRPC clients offer only HTTP/2. */
+/** HTTP/1.1 comes first: gRPC clients offer only HTTP/2, so a client that offers both is not a gRPC client. */
 const ALPN: Readonly<Record<Alpn, string[]>> = {
   h2: ['h2'],
   'http/1.1': ['http/1.1'],
@@ -112,7 +112,7 @@ export class Tls {
       rejectFile(certFile.name, `its certificate is for ${owner}, not for the node ${id}; ${hint}`);
     }
     const authorities = parseCertificates(caFile);
-    // Nodes with self-signed certificates may trust those of the others, and not their own.
+    // A self-signed certificate is accepted even if the CA file lists only those of the other nodes.
     const isSelfSigned = isSignedBy(certificate, certificate);
     const chain =
       trustChain([certificate], intermediates, authorities) ?? (isSelfSigned ? [certificate] : undefined);
@@ -137,8 +137,8 @@ export class Tls {
   }
 
   /**
-   * Never replaces a valid certificate with one that is expired or not yet valid. At startup there is no alternative,
-   * so it is accepted and reported in `notice`.
+   * Never replaces a valid certificate chain with one that is expired or not yet valid. At startup there is none to
+   * keep, so such a chain is accepted and reported in `notice`.
    */
   #rejectIfNotValidNow(chain: readonly X509Certificate[], certFile: NamedFile, caFile: NamedFile): void {
     if (this.#chain.length === 0 || this.#chain.some(x509 => describeInvalidPeriod(x509) !== undefined))

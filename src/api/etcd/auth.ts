@@ -74,8 +74,8 @@ export function createAuthService(node: EtcdNode) {
   let lastWrite: Promise<unknown> = Promise.resolve();
 
   /**
-   * Serialises writes, since each is a read-modify-write. A conflict with another node causes a retry. Below the
-   * feature level that supports the guard, the last write wins.
+   * Serialises this node's writes to users and roles, since each is a read-modify-write. If another node writes in
+   * between, the guard fails and the handler is retried. Below the guard's feature level, the last write wins.
    */
   function serialized<Request>(
     handler: (request: Request, call: Call, guard: RevisionGuard) => Promise<HeaderOnly>,
@@ -233,7 +233,7 @@ export function createAuthService(node: EtcdNode) {
 
   const RoleGet: UnaryMethod<RoleRequest, RoleGetResponse> = async ({ role }, call) => {
     const { rev, roles } = await node.send({ op: 'whoami' }, call);
-    // Users may see their own roles. Listing roles needs an administrator, so the node does it on their behalf.
+    // Users may see their own roles. Listing roles needs an administrator, so this uses the node's own identity.
     const isOwn = (roles as readonly string[]).includes(role);
     const caller = isOwn ? { ...withoutCancellation(call), identity: { node: '' } } : call;
     return { header: node.header(rev), perm: permissionsOf(await requireRole(role, caller)) };
@@ -275,7 +275,7 @@ export function createAuthService(node: EtcdNode) {
   };
 }
 
-/** An administrator without a role is reported with etcd's `root` role. */
+/** A user with `all` permissions is reported as having etcd's `root` role. */
 function rolesOf({ roles, all }: User): readonly string[] {
   return all && !roles.includes(ROOT_NAME) ? [...roles, ROOT_NAME].sort() : roles;
 }

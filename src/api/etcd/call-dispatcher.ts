@@ -73,7 +73,7 @@ export class CallDispatcher {
     const identity = await connection.identify(`Bearer ${rawToken}`);
     if ('code' in identity)
       throw identity.code === 'UNAUTHENTICATED' ? invalidToken() : errorFromFailure(identity);
-    // Without access control a token is ignored, but it may matter later, so it is not cached.
+    // Without access control, a token is ignored. Do not cache that result: access control may be enabled later.
     if (identity.login !== undefined) this.#tokenCache.set(connection, { token, identity });
     return identity;
   }

@@ -15,7 +15,7 @@ export interface Call {
   readonly identity: Identity;
   /** A `performance.now()` timestamp; infinite if the client has set no deadline. */
   readonly deadline: number;
-  /** The connection, for the list of clients and for backpressure. */
+  /** The connection that carries this call. It does the client statistics and the memory accounting. */
   readonly connection: HttpConnection;
   /**
    * Registers a listener for when the client cancels the call or disconnects. Returns a function that removes it, so
@@ -42,13 +42,13 @@ export interface StreamCall<Request, Reply> extends Call {
   send(message: Reply, shared?: Partial<Reply>): void;
   /** The name of the call's encoding. Calls with the same encoding can share the result of `encodeItems`. */
   readonly encoding: string;
-  /** Encodes some items of a list in a message, for `sendWithItems`. */
+  /** Encodes one chunk of the repeated field `list`, for `sendWithItems`. */
   encodeItems(list: keyof Reply & string, items: readonly object[]): Buffer;
-  /** Sends a message with a list that is too long to encode in one go. */
+  /** Sends `message` with its repeated field `list` made up of the chunks from `encodeItems`. */
   sendWithItems(message: Reply, list: keyof Reply & string, chunks: readonly Buffer[]): void;
   /** Backpressure: true while the client is behind on reading. */
   readonly isFull: boolean;
-  /** Calls the listener each time when `isFull` has become false. */
+  /** Calls the listener whenever `isFull` becomes false. */
   onDrain(listener: () => void): void;
   /** Ends the call, with an error if there is one. Messages that were sent before arrive first. */
   end(error?: EtcdError): void;

@@ -67,7 +67,7 @@ const DEFAULT_VALUES = {
 /** The original .proto field names, such as `range_end`, from before their conversion to camel case. */
 const protoFieldNames = new Map<protobuf.Field, string>();
 
-/** Records the original field names and renames the fields. Parsing the files twice would dominate startup. */
+/** Renames fields to camel case and records their original names. Parsing once per spelling would slow startup. */
 function camelCaseFields(namespace: protobuf.NamespaceBase): void {
   for (const nested of namespace.nestedArray) {
     if (nested instanceof protobuf.Type) {
@@ -142,7 +142,7 @@ export function methodsOf(service: string): ReadonlyMap<string, Method> {
 
 export const ITEMS_PER_STEP = 2_048;
 
-/** Repeated fields are encoded in batches. A nested message is encoded before its length prefix is known. */
+/** Yields after each batch of a repeated field. A nested message is encoded first, to learn its length prefix. */
 function* encodeParts(type: protobuf.Type, message: object): Work<Buffer[]> {
   const parts: Buffer[] = [];
   const remainingFields: Record<string, unknown> = { ...message };
@@ -185,8 +185,8 @@ function encodeSharedFields(type: protobuf.Type, fields: object): Buffer {
 const SEVEN_BYTE_VARINT_LIMIT = 2 ** 49;
 
 /**
- * Reads 64-bit integers as `Int64`, and rejects invalid UTF-8. protobufjs would repair it, which could make distinct
- * names equal.
+ * Reads 64-bit integers as `Int64`, and rejects invalid UTF-8. protobufjs would substitute U+FFFD, which could make
+ * distinct names equal.
  */
 class MessageReader extends protobuf.BufferReader {
   // @ts-expect-error: an `Int64` in place of a `Long`

@@ -28,7 +28,7 @@ export function createElectionService(node: EtcdNode) {
     return { header: node.header(queueEntry.rev), leader };
   };
 
-  /** Writes the leader's key, provided that it is still the key that its campaign created. */
+  /** Sets or removes the leader's key, provided that it still has the create revision from its campaign. */
   async function writeLeaderKey(
     leader: LeaderKey<Buffer> | null,
     op: 'set' | 'remove',

@@ -3,7 +3,7 @@ import { GRPC_STATUS } from '../../wire/grpc-status.ts';
 
 type CodeName = keyof typeof GRPC_STATUS;
 
-/** A gRPC status code with etcd's exact message. Clients match on both. */
+/** A gRPC status code and message. Clients match on both, so the message is etcd's own wherever etcd has one. */
 export class EtcdError extends Error {
   readonly code: number;
   /** The underlying failure, if the node rejected a request. */
@@ -29,7 +29,7 @@ export class NotUtf8Error extends EtcdError {
   }
 }
 
-/** `hint` names the alternative. */
+/** `hint` tells the user what to do instead. */
 export function unimplemented(feature: string, hint: string): EtcdError {
   return new EtcdError('UNIMPLEMENTED', `raftline does not support ${feature}: ${hint}`);
 }

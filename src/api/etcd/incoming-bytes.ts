@@ -26,7 +26,7 @@ export class IncomingBytes {
     return this.#buffer.subarray(0, size);
   }
 
-  /** Keeps what `append` returned, minus the first `consumed` bytes. Decoded messages may still reference those. */
+  /** Keeps what `append` returned, after the first `consumed` bytes. Decoded messages may use the old buffer. */
   keepRemainder(bytes: Buffer, consumed: number): void {
     if (consumed === 0 && this.#size > 0) return;
     this.#buffer = consumed === bytes.length ? EMPTY_BUFFER : Buffer.from(bytes.subarray(consumed));

@@ -8,7 +8,7 @@ function throwInvalidField(field: Field, expected: string): never {
   throw invalidArgument(`"${field.name}" must be ${expected}`);
 }
 
-/** Bounds the recursion. The deepest valid request has 128 nested transactions of two messages each. */
+/** Bounds the recursion. The deepest valid request nests 128 transactions, each of which adds two message levels. */
 const MAX_MESSAGE_DEPTH = 300;
 
 /**
@@ -105,7 +105,7 @@ export function* stringifyInSteps(messageType: MessageType, message: object): Wo
   return parts.length === 0 ? ['{}'] : [...parts, '}'];
 }
 
-/** Default values cannot be omitted inside a list. */
+/** The JSON form of each kind's default value, for list items, which cannot be omitted. */
 const EMPTY_VALUES: Readonly<Record<Field['kind'], unknown>> = {
   int64: '0',
   number: 0,

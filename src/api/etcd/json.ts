@@ -34,7 +34,7 @@ const VERSIONS = { etcdserver: ETCD_VERSION, etcdcluster: ETCD_VERSION, storage:
 
 const httpStatusOf = ({ code }: EtcdError) => HTTP_STATUS[code] ?? 500;
 
-/** Allows for the overhead of base64. */
+/** Higher than the limit for gRPC, to allow for the overhead of base64. */
 const MAX_REQUEST_BYTES = 3_145_728;
 /** Applies to the headers, and to the body of a unary call. */
 const REQUEST_TIMEOUT_MS = 30_000;
@@ -108,7 +108,7 @@ export class JsonServer {
   }
 }
 
-/** Replies at once. The rest of the request is not read. */
+/** Replies at once, and discards the rest of the request body. */
 function sendJson(request: IncomingMessage, response: ServerResponse, status: number, content: object): void {
   const body = Buffer.from(JSON.stringify(content));
   if (!request.complete && request.headers['content-length'] !== '0') request.resume();

@@ -4,7 +4,7 @@ import { type Call, type EtcdNode, withoutCancellation } from './call.ts';
 import type { Entry } from './entries.ts';
 import { EtcdError, errorFromFailure } from './errors.ts';
 
-/** A change of a key, as a watch pushes it. A removed key has only its name. */
+/** An event of a watch. A `remove` event has no value or metadata, only the key. */
 export interface KeyEvent extends Entry {
   readonly type: 'set' | 'remove';
 }
@@ -57,7 +57,7 @@ export class KeyEvents implements Client {
 
   push({ fields }: Notification): void {
     const { events = [], closed } = fields as { events?: readonly KeyEvent[]; closed?: Failure };
-    for (const event of events) this.#events.push(event); // too many for the arguments of one call
+    for (const event of events) this.#events.push(event); // `push(...events)` could overflow the stack
     if (closed === undefined) this.#wake?.();
     else this.#fail(errorFromFailure(closed));
   }

@@ -154,7 +154,7 @@ export function createKvService(node: EtcdNode) {
       total ||= page.count;
       found += page.entries.length;
       for (const entry of page.entries) kvs.push(keyValueOf(entry));
-      // Most clients want only the first key, so keep only the top `limit`.
+      // Small limits are common, and need only the best `limit` keys to be kept after each page.
       if (limit <= KEYS_PER_PAGE) kvs = await sortAndLimit(kvs);
       else size += estimateBytes(page.entries);
       if (size > MAX_REPLY_BYTES) return readUnpaged(query, call, countBytes);

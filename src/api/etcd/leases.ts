@@ -16,7 +16,7 @@ import type {
   LeaseTimeToLiveResponse,
 } from './schema.ts';
 
-/** etcd's minimum. Its clients rely on it: they would renew a one-second lease too late for a busy machine. */
+/** etcd's minimum TTL. Its clients rely on it: on a busy machine, they would renew a one-second lease too late. */
 const MIN_TTL_SECONDS = 2;
 
 /** A lease, as the operation `leases` lists it. */
@@ -119,7 +119,7 @@ class RenewalBatcher {
   async renew(lease: Int64, call: Call): Promise<Renewal> {
     // One invalid id would fail the whole batch.
     if (!isValidLeaseId(lease)) return { rev: (await this.#node.send({ op: 'ping' }, call)).rev, ttl: 0 };
-    // Skip batching for an anonymous client: its request fails at once, and a batch would retain it after a disconnect.
+    // An anonymous client's request is rejected, so send it at once: a batch would retain the call after a disconnect.
     if (call.connection.account.isAnonymous) await this.#node.send({ op: 'renew', leases: [lease] }, call);
     const user = batchKeyOf(call.identity);
     let batch = this.#batches.get(user);
@@ -146,7 +146,7 @@ class RenewalBatcher {
   }
 }
 
-/** Callers share a batch only if they have the same permissions. */
+/** A batch is sent with the identity of its first caller, so only callers with the same identity may share it. */
 function batchKeyOf({ login, user, node, isRemote }: Identity): string {
   return JSON.stringify([login, user, node, isRemote]);
 }

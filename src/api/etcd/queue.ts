@@ -13,7 +13,7 @@ const DEFAULT_TTL_SECONDS = 60;
 const MAX_LEAVE_ATTEMPTS = 50;
 const RETRY_DELAY_MS = 200;
 
-/** Errors of reads while a cluster elects a leader. */
+/** The errors with which a read fails while the cluster is electing a leader. */
 const LEADERLESS_CODES: ReadonlySet<string | undefined> = new Set([
   'NO_LEADER',
   'NO_QUORUM',
@@ -58,8 +58,8 @@ export class WaitQueue {
   async enter(lease: Int64, value: string, call: Call): Promise<QueueEntry> {
     const events = new KeyEvents(this.#node, call);
     const send = (request: Request) => this.#node.send(request, withoutCancellation(call));
-    // Undefined until this call has definitely joined. A client whose call failed earlier may retry with the same
-    // lease, and must find its position intact.
+    // Undefined until this call has definitely joined. If it fails before that, it must not remove the key of an
+    // earlier call with the same lease, since the client may retry and expects to keep its position.
     let leaveRequest: Request | undefined;
     try {
       let leaseId = lease;
@@ -68,8 +68,8 @@ export class WaitQueue {
         leaveRequest = { op: 'revoke', lease: leaseId };
       }
       const key = `${this.#keys.key}${BigInt(leaseId).toString(16)}`;
-      // The key is rewritten even if it exists. If an earlier call with the same lease is cancelled later, it sees
-      // that the key was taken over, and does not delete it.
+      // The key is rewritten even if it exists. If an earlier call with the same lease is cancelled afterwards, its
+      // conditional remove then fails on the new mod revision, and leaves the key in place.
       const { rev, results } = await send({
         op: 'txn',
         // biome-ignore lint/suspicious/noThenProperty: a field of the protocol

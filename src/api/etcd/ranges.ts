@@ -55,7 +55,7 @@ function validUtf8Length(bytes: Buffer): number {
   }
 }
 
-/** Skips the surrogates. */
+/** The character with this index among all code points other than surrogates. */
 function characterAt(index: number): string {
   return String.fromCodePoint(index < 0xd800 ? index : index + 0x800);
 }

@@ -12,7 +12,7 @@ import { type Call, type EtcdNode, withoutCancellation } from './call.ts';
 import { EtcdError, errorFromFailure, invalidToken, noLeader } from './errors.ts';
 import type { ResponseHeader } from './schema.ts';
 
-/** A stable member or cluster id. It has 48 bits, so that every client can represent it exactly. */
+/** Hashes a node or cluster name to an etcd id. It has 48 bits, so that every client can represent it exactly. */
 export function numericIdOf(name: string): number {
   return createHash('sha256').update(name).digest().readUIntBE(0, 6);
 }
@@ -26,7 +26,7 @@ export class RequestBridge implements EtcdNode {
   readonly #memberId: number;
   #clusterId = 0;
   readonly #pending = new Set<EtcdRequest>();
-  /** The leader may reply to a write before this node has applied it. */
+  /** The highest revision in any response header. It is ahead of this node if the reply came from the leader. */
   #highestRepliedRev = 0;
   #hasFirstRevision = false;
   #bootstrapping: Promise<void> | undefined;
@@ -44,7 +44,7 @@ export class RequestBridge implements EtcdNode {
     this.#bootstrapping ??= this.#ensureFirstRevision(withoutCancellation(call));
     return this.#bootstrapping.then(async () => {
       const reply = await this.#send(request, call, client);
-      // A stale read on a node that does not have revision 1 yet. Stages without a log have no leader to wait for.
+      // Fail a stale read while this node lacks revision 1, except in stages without a log, which have no leader.
       const hasLog = this.server.service.rev !== undefined;
       if (hasLog && reply.rev === 0 && OPS[request.op].kind !== 'node') throw noLeader();
       return reply;
@@ -58,7 +58,7 @@ export class RequestBridge implements EtcdNode {
   async #ensureFirstRevision(call: Call): Promise<void> {
     try {
       const { rev } = await this.#send({ op: 'ping' }, call);
-      // This node may merely be lagging.
+      // Confirm revision 0 with a linearizable read, since this node may merely be lagging.
       const isEmpty = rev === 0 && (await this.#send({ op: 'get', key: BOOTSTRAP_KEY }, call)).rev === 0;
       const then = [
         { op: 'set', key: BOOTSTRAP_KEY, value: '' } as const,

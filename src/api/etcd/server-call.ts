@@ -54,7 +54,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     return this.#isFinished;
   }
 
-  /** Starts the call. Input that arrived earlier has been buffered. */
+  /** Starts the method. The subclass buffers any input that arrives before this. */
   run(endpoint: Endpoint): void {
     if (this.#isFinished) return;
     this.endpoint = endpoint;
@@ -108,15 +108,15 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   /** Sends the final status. */
   protected abstract finish(error: EtcdError | undefined): void;
 
-  // ---- For the protocol, which receives the call ----
+  // ---- Called by the transport (gRPC or JSON) ----
 
-  /** Ends the call if the request budget is exhausted. */
+  /** Reserves memory for received bytes, or ends the call if the request budget is exhausted. */
   protected reserveBytes(bytes: number): void {
     if (this.connection.account.reserve(bytes)) this.#reservedBytes += bytes;
     else this.end(new EtcdError('RESOURCE_EXHAUSTED', 'etcdserver: too many requests'));
   }
 
-  /** Stream messages are released once delivered. A unary request stays reserved until its reply. */
+  /** On a stream, releases all reserved bytes but `bufferedBytes`. A unary request stays reserved until its reply. */
   protected releaseConsumed(bufferedBytes: number): void {
     if (this.endpoint?.isStreaming && !this.#isFinished)
       this.#releaseBytes(this.#reservedBytes - bufferedBytes);
@@ -127,7 +127,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     this.#reservedBytes -= bytes;
   }
 
-  /** Whether the method still waits for its only request. */
+  /** Whether this is a unary call whose request has not arrived yet. */
   protected get isAwaitingRequest(): boolean {
     return this.endpoint?.isStreaming === false && this.#onMessage !== undefined;
   }
@@ -164,7 +164,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     this.#releaseBytes(this.#reservedBytes);
   }
 
-  // ---- For the method ----
+  // ---- Called by the service method ----
 
   onMessage(listener: (message: object) => void): void {
     this.#onMessage = listener;

@@ -18,7 +18,7 @@ import {
 import { clampToStoreRange, toKeyRange } from './ranges.ts';
 import type { Compare, RequestOp, ResponseHeader, ResponseOp, TxnRequest, TxnResponse } from './schema.ts';
 
-/** Includes nested transactions. etcd limits only each individual list. */
+/** The limit for a whole transaction, including nested ones. etcd limits only each individual list. */
 const MAX_TOTAL_OPERATIONS = 1_024;
 
 /** Converts a Txn, after etcd's static checks. In particular, no path through it may write a key twice. */
@@ -32,7 +32,7 @@ export function toTxnOp(request: TxnRequest): RequestOf<'txn'> {
 
 const tooManyOpsError = () => invalidArgument('etcdserver: too many operations in txn request');
 
-/** `maxOps` limits each list of operations. A nested transaction gets the remainder of that limit. */
+/** `maxOps` limits each list. As in etcd, a nested transaction gets `maxOps` minus its parent's longest list. */
 function convertTxn({ compare, success, failure }: TxnRequest, maxOps: number): RequestOf<'txn'> {
   const remainingOps = maxOps - Math.max(compare.length, success.length, failure.length);
   if (remainingOps < 0) throw tooManyOpsError();
@@ -85,7 +85,7 @@ function toCondition(compare: Compare): Condition {
     if ((operator === '<' || operator === '>') && isDataUrl(condition.value))
       throw invalidArgument('< and > comparisons require a UTF-8 value; = and != accept any bytes');
   } else if (Number(compare[field]) < 0) {
-    // No number in the store is negative, so the comparison holds for all keys or for none.
+    // No stored number is negative, so the result is constant: substitute an always-true or always-false condition.
     condition.is = '<';
     condition.version = operator === '>' || operator === '!=' ? Number.MAX_SAFE_INTEGER : 0;
   } else if (name === 'lease') condition.lease = compare.lease;
@@ -101,8 +101,8 @@ interface WriteSet {
 
 /**
  * Rejects operations that would write a key twice, following etcd's rules. Only one branch of a nested transaction
- * runs, so both may write the same key. A key that a nested transaction deletes may be written by an earlier one, but
- * not by a later one. Unbounded deletions are not checked.
+ * runs, so both may write the same key. A key that a nested transaction deletes may be put by an earlier nested
+ * transaction, but not by a later one. Deletions without an upper bound are not checked.
  */
 function checkDuplicateWrites(ops: readonly RequestOp[]): WriteSet {
   const puts = new Set<string>();

@@ -22,7 +22,7 @@ import {
 
 /** The watch id of a response that concerns no watch, or all watches of the stream. */
 const NO_WATCH_ID = -1;
-/** Larger revisions are split for clients that set `fragment`. */
+/** For clients that set `fragment`, the events of a revision are split into messages of at most this size. */
 const FRAGMENT_BYTES = 1_572_864;
 const EVENT_OVERHEAD_BYTES = 64;
 /** The largest message that a gRPC client accepts with its default settings. */
@@ -39,11 +39,11 @@ interface Watch {
   readonly id: Int64;
   /** The node's id for this watch, which its notifications carry. */
   readonly number: number;
-  /** The first revision that the client wants. */
+  /** The start revision that the client requested; 0 if it named none. */
   readonly from: number;
-  /** The last revision that the client knows of. */
+  /** The revision of the last event or progress notification sent. Initially, the one before the watch's start. */
   lastSentRev: number;
-  /** The store's revision when the watch started. Reset by its first event. */
+  /** The store's revision when the watch started; events up to it are history. Set to 0 once an event is sent. */
   replaysUntil: number;
   /** The events of a large revision between `prepare` and `push`, in encoded chunks. */
   prepared: readonly Buffer[] | undefined;
@@ -163,9 +163,9 @@ class WatchStream implements Client {
   }
 
   /**
-   * The start revision of a watch that names none. The first watch of a stream asks the leader (0), so that no client
-   * stays on a lagging node. Later ones start at this node's next revision, as in etcd: clients create thousands of
-   * watches sequentially, and a round trip to the leader for each would take seconds.
+   * The start revision of a watch that names none. A stream's first watch uses 0, which makes the node consult the
+   * leader, so that no client stays on a lagging node. Later ones start at this node's next revision, as in etcd:
+   * clients create thousands of watches sequentially, and a round trip to the leader for each would take seconds.
    */
   get #defaultStartRev(): number {
     return this.#watches.size === 0 ? 0 : (this.#node.nextRevision ?? 0);
@@ -177,7 +177,7 @@ class WatchStream implements Client {
     return this.#nextId - 1;
   }
 
-  /** Retries if the start revision is in the future, or the user is rate-limited. */
+  /** If `first` is a future revision, watches from the next revision instead. If rate-limited, waits and retries. */
   async #startWatch(request: RequestOf<'watch'>, first: number): Promise<Success> {
     for (let from = first; ; ) {
       try {
@@ -195,7 +195,7 @@ class WatchStream implements Client {
   async #rejectWatch(id: Int64, error: EtcdError): Promise<void> {
     if (this.#isClosed) return;
     const { code, retry, compacted }: Partial<Failure> = error.failure ?? {};
-    // Clients fail over when the stream ends, but give up on a watch that is rejected.
+    // End the stream on a retryable error: clients then fail over, whereas they give up on a rejected watch.
     if (retry === true && code !== 'BUSY') {
       this.#end(new EtcdError('UNAVAILABLE', error.failure?.message ?? ''));
       return;
@@ -243,7 +243,7 @@ class WatchStream implements Client {
       this.#isProgressRequested = false;
       const reply = await this.#node.send({ op: 'progress' }, this.#call, this).catch(() => undefined);
       if (reply === undefined) continue; // the client reads too slowly, and can repeat its request
-      // A client resumes every watch from this revision, even one that starts at a later revision.
+      // A client resumes all watches from the reported revision, so send nothing while one starts at a later one.
       const isReached = [...this.#watches.values()].every(({ from }) => from <= reply.rev);
       if (isReached) this.#call.send({ header: this.#node.header(reply.rev), watchId: NO_WATCH_ID });
     }
@@ -280,7 +280,7 @@ class WatchStream implements Client {
     if (chunks.length === 0) return;
     const bytes = chunks.reduce((sum, { length }) => sum + length, 0);
     if (!wantsFragments && rev <= watch.replaysUntil && bytes > DEFAULT_MAX_MESSAGE_BYTES) {
-      // A client that cannot accept this message would reconnect and request it again forever.
+      // Report it as compacted: a client that cannot accept this message would reconnect and request it forever.
       this.#unwatch(watch);
       this.#onWatchClosed(watch, { code: 'COMPACTED', message: '', compacted: rev });
       return;
@@ -308,7 +308,7 @@ class WatchStream implements Client {
     if (closed !== undefined) this.#onWatchClosed(watch, closed);
     else if (rev < watch.from) return;
     else if (progress === undefined) this.#sendEvents(watch, this.#batchOf(notification, rev));
-    // A client resumes from the last revision that it received, which a busy store may have compacted.
+    // Send occasional progress even if unrequested: the client resumes from its last revision, which may get compacted.
     else if (watch.wantsProgress || rev - watch.lastSentRev >= FORCED_PROGRESS_REVISIONS) {
       watch.lastSentRev = rev;
       this.#call.send({ header: this.#node.header(rev), watchId: watch.id });

@@ -162,7 +162,7 @@ export class UnaryCall extends PendingRequest {
       return;
     }
     const remainingMs = this.deadline - this.#server.now();
-    // gRPC itself enforces the deadline of the call.
+    // Suspend the default timeout while waiting. gRPC itself still enforces the deadline of the call.
     if (request.timeout === undefined) this.deadline = Number.POSITIVE_INFINITY;
     this.#releaseReply = this.#connection?.reserveReply(bytes, () => {
       if (this.hasReplied) return;
@@ -241,7 +241,7 @@ export class StreamCall extends PendingRequest implements Client {
   identity: Identity;
   #isFinished = false;
   #unreadBytes = 0;
-  /** For a watch that replays history: the store's revision when it started. Reset by the first event. */
+  /** The store's revision when the watch started; events up to it are history. Set to 0 once an event is sent. */
   #replayEndRev = 0;
 
   constructor(
@@ -288,7 +288,7 @@ export class StreamCall extends PendingRequest implements Client {
     this.#call.end();
   }
 
-  /** Protobuf messages can be concatenated: their lists are joined, and the other fields are the same in each. */
+  /** Encodes a large revision chunk by chunk. Concatenated protobuf messages decode as one, with the lists joined. */
   *prepare(notification: Notification): Work<void> {
     const replyType = this.#method.reply;
     const chunks: Buffer[] = [];
@@ -321,7 +321,7 @@ export class StreamCall extends PendingRequest implements Client {
         encodedNotifications.set(notification, cached);
       }
       if (cached.bytes.length > DEFAULT_CLIENT_MAX_MESSAGE_BYTES && rev > 0 && rev <= this.#replayEndRev) {
-        // A client that cannot accept this message would reconnect and request it again forever.
+        // Report it as compacted: a client that cannot accept this message would reconnect and request it forever.
         const reason = `revision ${rev} is ${cached.bytes.length} bytes long, more than most gRPC clients accept`;
         const hint = 'list again, then watch from its rev + 1';
         this.#endWithError('COMPACTED', `${reason}; ${hint}`, {

@@ -84,7 +84,7 @@ class OutgoingCall implements OutgoingConnection {
     return this.#connectivityState === connectivityState.READY;
   }
 
-  /** A request to a proxy cannot be cancelled. Only keep-alive ends it. */
+  /** A pending CONNECT request to a proxy cannot be cancelled. Only keep-alive ends it. */
   get isStuck(): boolean {
     return this.#proxy !== undefined && this.#connectivityState === connectivityState.CONNECTING;
   }

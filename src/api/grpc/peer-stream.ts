@@ -44,7 +44,7 @@ const DECODE_ERROR = Symbol('fault');
 const FAILURE = messageTypeOf('Failure');
 const ANY_REPLY = messageTypeOf('AnyReply');
 
-/** Replies are sent on the stream that carried their request. */
+/** The message types that are sent back on the stream that carried their request. */
 const REPLY_TYPES: ReadonlySet<unknown> = new Set([
   'appended',
   'append-refused',
@@ -98,7 +98,7 @@ export function decodeFrame(message: Message): Frame {
   return { header, lines: (lines as string[] | undefined) ?? [] };
 }
 
-/** A reply has a type for each operation. All errors have one type, with the details as JSON. */
+/** Each operation's reply has its own protobuf type. All errors share one type, with their details as JSON. */
 function encodeForwarded({ number, op, outcome }: Readonly<Fields>): Message {
   const result = outcome as Outcome;
   if (result.ok) {

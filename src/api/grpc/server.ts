@@ -153,8 +153,8 @@ export class GrpcServer implements ProtocolListener {
   }
 
   /**
-   * Closes connections whose clients have read everything; otherwise a health watch would keep them open forever. A
-   * call's status is sent shortly after it ends, so this waits for two consecutive sweeps without calls.
+   * During shutdown, closes connections whose clients have read everything, which a health watch would otherwise keep
+   * open. A call's status is sent shortly after it ends, so this waits for two consecutive sweeps without calls.
    */
   #closeIdleConnections(): void {
     const wasIdle = this.#isIdle;
@@ -220,7 +220,7 @@ export class GrpcListener implements ProtocolListener {
 
 /** The limit on calls whose request is still being received, across all connections. */
 const MAX_RECEIVING_CALLS = 16_384;
-/** Requests that take this long to arrive count as slow. Few are allowed, since each may be large. */
+/** A request that takes this long to arrive counts as slow. Slow requests are limited, since each may be large. */
 const SLOW_REQUEST_MS = 1_000;
 const MAX_SLOW_REQUESTS = 64;
 /** The same as the timeout for a partial line. */

@@ -31,7 +31,7 @@ interface KeyQuery {
   readonly wantsBytes?: boolean;
 }
 
-/** All other URL parameters are strings. */
+/** URL parameters that are in neither of these sets are strings. */
 const NUMBER_PARAMETERS: ReadonlySet<string> = new Set(['depth', 'from', 'limit', 'timeout', 'wait']);
 const BOOLEAN_PARAMETERS: ReadonlySet<string> = new Set(['bytes', 'values']);
 
@@ -54,7 +54,7 @@ function parseKeyUrl({ basePath, path, query }: KeyUrl): KeyQuery {
   if (hasKeyInQuery && path !== '' && path !== '/')
     rejectRequest('BAD_REQUEST', 'name the key in the path or in the query, not in both');
   const selector = hasKeyInQuery ? {} : selectorFromPath(path);
-  // `changes` does not support `wait`, and the node rejects it as an unknown field.
+  // `changes` does not support `wait`, which is passed on so that the node rejects it as an unknown field.
   if (basePath === '/changes')
     return { fields: { ...selector, ...queryParameters, op: 'changes' }, wait: undefined, waitTimeout: 0 };
   const isList = 'prefix' in queryParameters || 'prefix' in selector;
@@ -199,7 +199,7 @@ export class KeyRoutes {
       const request = checkRequest({ op: 'watch', ...watched }, this.#server.service.stage);
       const outcome = await this.#execute(request, identity, longPoll);
       if (outcome.ok) return await longPoll.done;
-      // The revision is compacted or in the future, so the client gets the current keys.
+      // If the revision is compacted or in the future, skip the wait and return the current keys.
       return isOutsideHistory(outcome.error.code) ? undefined : outcome.error;
     } finally {
       clearTimeout(timer);

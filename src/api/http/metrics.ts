@@ -94,7 +94,7 @@ export class Metrics implements MetricsRecorder {
   readonly #diskFree: Gauge;
   readonly #diskSize: Gauge;
   readonly #dataDir: string | undefined;
-  /** The call of `statfs` that is under way. Scrapes share it, so that a hung disk blocks only one thread of the pool. */
+  /** The pending `statfs` call. Scrapes share it, so that a hung disk blocks only one thread of the pool. */
   #statfs: Promise<StatsFs | undefined> | undefined;
   readonly #requests: Counter;
   /** Replies since the last scrape, by operation and error code. A `Map` is ten times as fast as a `Counter`. */

@@ -88,7 +88,7 @@ export class HttpListener implements ProtocolListener {
       const message = 'the HTTP API is read-only: write keys with raftline, or over the line protocol\n';
       return sendText(response, 405, message);
     }
-    // A proxy may send the whole URL. It is not normalised: a key may have `..` in it.
+    // Strip the scheme and host that a proxy may send. The path is not normalised, since a key may contain `..`.
     const url = (request.url ?? '/').replace(/^https?:\/\/[^/?]*/i, '');
     const queryStart = url.indexOf('?');
     const path = queryStart === -1 ? url : url.slice(0, queryStart);

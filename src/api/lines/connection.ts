@@ -38,7 +38,7 @@ export interface ConnectionHost extends Frontend {
 
 /** How long a client has to close its side after reading the last reply. */
 const LINGER_MS = 2_000;
-/** How long a client that must disconnect keeps getting errors, so that it can close the connection itself. */
+/** Before a forced disconnect, requests are rejected for this long, so that the client can close first. */
 const DISCONNECT_GRACE_MS = 250;
 
 /** The final reply on a connection that is closed because of its input. */
@@ -86,14 +86,14 @@ export class Connection
   identity: Identity;
   /** Reading is paused during a login, because later requests must run as the new user. */
   #pendingLogins = 0;
-  /** A line is being handled; `#updateFlowControl` is called afterwards. */
+  /** True while `onLine` handles a request. It calls `#updateFlowControl` afterwards, so other methods need not. */
   #isHandlingLine = false;
   #isClosed = false;
   /** No further line is handled, and the connection closes after its last reply. */
   #isClosing = false;
-  /** Set when the client must disconnect: each further request gets this error. */
+  /** Set once the connection is to be closed after `DISCONNECT_GRACE_MS`. Each further request gets this error. */
   #disconnecting: { readonly reason: Failure; readonly since: number } | undefined;
-  /** When this side closed the connection or, once `#isFlushed` is true, when the client finished reading. */
+  /** When this side ended the connection or, once `#isFlushed` is true, when the last output was flushed. */
   #endedAt: number | undefined;
   #isFlushed = false;
   #lastActiveAt: number;
@@ -325,7 +325,7 @@ export class Connection
   }
 
   setListener(listener: ClientListener): void {
-    // A client that has closed its side still gets replies, but no notifications.
+    // A closing connection still gets its replies, but no notifications.
     if (this.#isClosing) listener.onClose();
     else this.#listener = listener;
   }

@@ -113,7 +113,7 @@ export interface PipelineOwner {
 /**
  * A connection's requests without an id. They take effect, and are replied to, in the order sent.
  *
- * Consecutive requests on the same route run concurrently. A request on a different route is blocked until all
+ * Consecutive requests on the same route (see `routeOf`) run concurrently. Any other request is blocked until all
  * earlier ones have their replies.
  */
 export class Pipeline {
@@ -159,7 +159,7 @@ export class Pipeline {
     this.#owner.execute(pending);
   }
 
-  /** Queues the reply to an invalid line behind the replies to earlier lines. */
+  /** Queues a reply that needs no execution, such as an error or the help text, behind those to earlier lines. */
   enqueueReply(reply: string): void {
     this.#slots.push({ replyLine: reply });
     this.advance();
