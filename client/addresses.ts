@@ -16,7 +16,7 @@ const SCHEME_PATTERN = /^\s*(raftline|grpc)(s?):\/\//i;
 /** Includes spaces, because PowerShell turns commas into spaces when it calls a script installed by npm. */
 export const ADDRESS_SEPARATORS = /[\s,]+/;
 
-/** The node addresses, and the protocol to use: gRPC or the line protocol. */
+/** The parsed node addresses, and how to connect to them: the protocol, the login and TLS. */
 export interface Targets {
   readonly addresses: readonly Address[];
   readonly isGrpc: boolean;
@@ -34,7 +34,7 @@ export interface Credentials {
 
 /**
  * Parses addresses. The scheme `grpc://` selects gRPC instead of the line protocol, and `grpcs://` or `raftlines://`
- * enables TLS. An address can name the user, as in `raftline://app@host:7001`. The options take precedence.
+ * enables TLS. An address can name the user, as in `raftline://app@host:7001`; `credentials.user` takes precedence.
  */
 export function parseTargets(input: string | readonly string[], credentials: Credentials = {}): Targets {
   // A JavaScript caller may pass an unset environment variable.
@@ -110,7 +110,7 @@ export interface AddressListOptions {
 
 /** Decides which address to dial next, and when, and remembers why the others failed. */
 export class AddressList {
-  /** The names of the addresses, in the order in which the user wrote them. */
+  /** The configured addresses as `host:port`, in the order in which the user wrote them. */
   readonly #configuredNames: readonly string[];
   /** The addresses in the order in which they are used. */
   readonly #configured: readonly Address[];
@@ -121,7 +121,7 @@ export class AddressList {
   #needsLookup: boolean;
   #targets: readonly DialTarget[];
   #currentIndex = 0;
-  /** The leader that a node has named, if its address is not in the list. */
+  /** The leader's address from a redirect, if it is not in the list. It is dialled next. */
   #leaderHint: Address | undefined;
   /** Consecutive failures since the last reply. */
   #failures = 0;
@@ -139,7 +139,7 @@ export class AddressList {
     this.#targets = this.#configured.map(address => toDialTarget(address));
   }
 
-  /** Looks up the names again if a new round of the addresses begins; otherwise returns undefined. */
+  /** Resolves the host names if a lookup is due. Returns undefined if none is, so that the caller can dial at once. */
   resolveIfStale(): Promise<void> | undefined {
     if (!this.#needsLookup || this.#leaderHint !== undefined) return undefined;
     this.#needsLookup = false;
@@ -159,8 +159,8 @@ export class AddressList {
   }
 
   /**
-   * If the lookup fails, the known addresses are kept. If there are none, the name itself is dialled, so that the error
-   * says why.
+   * If the lookup fails, the known addresses are kept. If the name has never resolved, it is dialled as it is, so that
+   * the connection error reports the DNS failure.
    */
   async #resolveTargets(configured: Address): Promise<readonly DialTarget[]> {
     const resolved = await resolveAddress(configured, this.#lookup);
@@ -199,17 +199,14 @@ export class AddressList {
     return rounds === 0 ? 0 : backoffMs(rounds);
   }
 
-  /**
-   * The time limit for a connection, as a multiple of the limit in the first round. It grows, since the nodes may be
-   * far away.
-   */
+  /** The multiplier for the connect timeout. It doubles after each failed round, since the nodes may be far away. */
   get connectTimeoutFactor(): number {
     return this.#timeoutFactor(this.#failures);
   }
 
   /**
-   * The silence timeout, after which another connection is opened, as a multiple of its value in the first round. It
-   * grows, so that connections to a hung node do not pile up.
+   * The multiplier for the silence timeout, after which another connection is opened. It doubles after each round
+   * without a reply, so that connections to a hung node do not pile up.
    */
   get silenceTimeoutFactor(): number {
     return this.#timeoutFactor(this.#silentConnections);
@@ -246,7 +243,7 @@ export class AddressList {
     this.advance();
   }
 
-  /** Records that a node did not respond. It may be waiting for a leader, so it stays in the rotation. */
+  /** Records that a node is silent. It may be waiting for a leader, so this does not count towards `isExhausted`. */
   recordSilence(name: string, reason: string): void {
     this.#failures = 0;
     this.#silentConnections += 1;

@@ -18,7 +18,7 @@ import { clearInterval, setInterval } from './timers.ts';
 import { type ClientTls, openSocket } from './tls.ts';
 
 const CONNECT_TIMEOUT_MS = 2_000;
-/** The node is pinged if nothing has arrived since the last check. */
+/** How often the connection is checked. If nothing has arrived since the last check, the node is pinged. */
 const LIVENESS_CHECK_INTERVAL_MS = 2_000;
 const MAX_SILENT_CHECKS = 5;
 const PING_ID = 'alive';

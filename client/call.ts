@@ -12,11 +12,11 @@ const MAX_ENVELOPE_BYTES = 128;
 /** The properties of an operation that decide how it may be sent. */
 interface OpTraits {
   readonly quotedName: string;
-  /** Whether the operation is idempotent. */
+  /** Whether the operation can be repeated without harm: it is a read, or it opens a session. */
   readonly isSafe: boolean;
   /** Whether it can carry a session sequence number, so that the cluster deduplicates it. */
   readonly isNumberable: boolean;
-  /** Whether it may contain revisions or leases, which mean something else to another cluster. */
+  /** Whether it may refer to revisions or leases, which are valid only in the cluster that issued them. */
   readonly isBound: boolean;
 }
 
@@ -68,7 +68,7 @@ export interface CallRequest {
   readonly fields: Fields;
   /** The timeout in milliseconds. */
   readonly timeout: number;
-  /** A longer timeout that applies once the request is sent. Until then, an unresponsive node is detected as usual. */
+  /** A longer timeout that replaces `timeout` once the request is sent. Until then, the shorter one applies. */
   readonly sentTimeout?: number | undefined;
   /** The caller wants the reply line unchanged, not its parsed fields. */
   readonly wantsLine?: boolean;

@@ -12,7 +12,10 @@ import {
 import type { Dial, Link, Reply } from './link.ts';
 import { warn } from './recipes/context.ts';
 
-/** Why to abandon a connection: the original cluster still runs at `otherAddress`, or two clusters accept writes. */
+/**
+ * Why to abandon a connection. `return`: the cluster that the client has used so far still runs at `otherAddress`.
+ * `reject`: the addresses lead to two clusters that both have a leader.
+ */
 export interface ClusterConflict {
   readonly kind: 'return' | 'reject';
   readonly otherAddress: string;
@@ -49,7 +52,7 @@ export class ClusterCheck {
     return this.#survey !== undefined || (!this.#hasPassed && !this.#addresses.hasSingleAddress);
   }
 
-  /** Checks the node that has replied with `status`. `done` is called at once if no other address has to be asked. */
+  /** Checks the node that sent `status`. Calls `done` synchronously if there is no other address to query. */
   run(
     link: Link,
     status: Reply,

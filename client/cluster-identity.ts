@@ -50,7 +50,7 @@ export class ClusterIdentity {
     return this.#featureLevel;
   }
 
-  /** Whether the feature level may still rise in a way that matters: after an upgrade, or soon after bootstrap. */
+  /** Whether the feature level is known and below the highest that this client uses, so that it is worth polling. */
   get canLevelRise(): boolean {
     return this.#featureLevel > 0 && this.#featureLevel < MAX_USED_FEATURE_LEVEL;
   }
@@ -84,7 +84,7 @@ export class ClusterIdentity {
 
 function newReplacementController(): AbortController {
   const clusterReplaced = new AbortController();
-  // Each lease adds a listener.
+  // Each lease adds a listener, so disable Node's warning about too many listeners.
   setMaxListeners(0, clusterReplaced.signal);
   return clusterReplaced;
 }

@@ -4,7 +4,7 @@ import { type ClusterId, clusterIdOf, isSameCluster } from './cluster-identity.t
 import type { Dial, DialledAddress, Link, LinkOwner, Reply } from './link.ts';
 import { clearInterval, performance, setInterval } from './timers.ts';
 
-/** How long requests wait for addresses that do not reply. */
+/** The longest time for which a survey delays requests while it waits for the other addresses to reply. */
 export const SURVEY_TIMEOUT_MS = 500;
 /** The timeout is counted in ticks, so that a stall of this process does not use it up before the replies are read. */
 const SURVEY_TICKS = 20;
@@ -22,9 +22,9 @@ export function sightingOf(address: string, status: Reply): Sighting | undefined
 }
 
 /**
- * The addresses that may lead to another cluster, given one node's status. Its fellow members are excluded unless the
- * status has a `notice`, as it does when a member rejects the node. A client of a healthy cluster thus opens no extra
- * connection.
+ * The addresses that may lead to another cluster, given one node's status. Members that a leader reports as active are
+ * excluded. A follower does not report activity, so all its members are excluded unless its status has a `notice`, as
+ * it does when a member rejects the node. A client of a healthy cluster thus opens no extra connection.
  */
 export function unvouchedAddresses(
   addresses: AddressList,
@@ -42,7 +42,7 @@ export function unvouchedAddresses(
 export type Verdict =
   /** No other cluster responds. */
   | { readonly kind: 'proceed' }
-  /** Another cluster responds, but at most one has a leader. That is normal after `restore` and `recover`. */
+  /** Another cluster responds, but it or the connected one has no leader, as after `restore` and `recover`. */
   | { readonly kind: 'warn'; readonly other: Sighting }
   /** The cluster that the client has used so far still works at another address. */
   | { readonly kind: 'return'; readonly other: Sighting }

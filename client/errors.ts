@@ -96,7 +96,7 @@ interface PendingRequest {
   readonly op: string;
   /** The timeout in milliseconds. */
   readonly timeout: number;
-  /** Whether the request is idempotent. */
+  /** Whether the request can be repeated without harm: it is a read, or it opens a session. */
   readonly isSafe: boolean;
   readonly lastError: ClientError | undefined;
   /** The last node that was sent the request and did not reply. */
@@ -133,7 +133,7 @@ export function outcomeUnknownError(call: PendingRequest, address: string, reaso
   return localError('LEADER_LOST', message, { op: call.op, address });
 }
 
-/** Errors that hold for all attempts of a write, not only for the last one. */
+/** Errors that prove that a write was not applied, not even by an earlier attempt that got no reply. */
 const CONCLUSIVE_CODES: ReadonlySet<string> = new Set([
   'CONFLICT',
   'KEY_NOT_FOUND',
@@ -154,7 +154,7 @@ export function withUncertainOutcome(call: PendingRequest, error: ClientError): 
   return new ClientError({ ...error.failure, message, definite: false }, { op, address, line });
 }
 
-/** Fails a queued call with `error`, which may be the reply to a different request. */
+/** Adapts `error`, which may be the reply to a different request, so that it can fail the queued `call`. */
 export function errorForCall(call: PendingRequest, error: ClientError): ClientError {
   const { address, line, failure } = error;
   const isUnknown = call.unansweredBy !== undefined && !error.definite;
@@ -215,7 +215,7 @@ export function isConnectionLimit({ code, failure }: ClientError): boolean {
   return code === 'BUSY' && failure.connections !== undefined;
 }
 
-/** Whether the cluster or the user has exhausted a quota, such as that for sessions, which may outlast any retry. */
+/** Whether a quota other than the rate limit is exhausted, such as that for sessions. This may outlast any retry. */
 export function isQuotaExceeded({ code, failure }: ClientError): boolean {
   if (code === 'LIMIT_REACHED') return failure.resource !== 'rate';
   return code === 'BUSY' && failure.limit !== undefined;
@@ -243,7 +243,7 @@ export function describeProtocolMismatch(line: string): string {
 export function describeGrpcFailure(error: Error): string {
   const reason = describeSocketError(error);
   const { code } = error as NodeJS.ErrnoException;
-  // The node accepts the connection, and closes it after the first bytes. HTTP/2 has no message for the reason.
+  // The node accepted the connection but closed it without giving a reason, so list the likely causes.
   const isDropped = code === 'EPIPE' || code === 'ECONNRESET';
   const hints =
     'if it serves only the line protocol, omit grpc://; if it uses TLS, use grpcs://, and --tls-cert if it requires a client certificate';

@@ -29,7 +29,7 @@ import { Session, type SessionOwner } from './session.ts';
 import { Streams, type StreamsOwner } from './streams.ts';
 import { clearInterval, performance, setImmediate, setInterval } from './timers.ts';
 
-/** One timer checks all deadlines, dials and backoffs. */
+/** The interval of the single timer that checks all request deadlines, connect timeouts and backoffs. */
 const SWEEP_INTERVAL_MS = 20;
 /** How long past the deadline to wait for a node's reply, which is more informative than a local timeout. */
 const DEADLINE_GRACE_MS = 250;
@@ -51,7 +51,7 @@ const IDLE_PROBE_AFTER_MS = 5_000;
 const LEVEL_POLL_INTERVAL_MS = 1_000;
 const MAX_LEVEL_POLL_INTERVAL_MS = 60_000;
 
-/** The pause before the client checks again whether its addresses still lead to two clusters. */
+/** The pause before the client checks again whether its addresses still lead to different clusters. */
 const TWO_CLUSTERS_PAUSE_MS = 250;
 
 const FAILOVER_CODES = new Set(['NOT_LEADER', 'NO_LEADER', 'NO_QUORUM', 'NOT_INITIALISED', 'SHUTTING_DOWN']);
@@ -90,11 +90,11 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   /** The connection that new requests use, open or still opening. */
   #link: Link | undefined;
   readonly #cluster = new ClusterIdentity();
-  /** Whether the connected node has reported its cluster id, and the pending status probe that asks for it. */
+  /** Whether the connected node has reported its cluster id in reply to a status probe. */
   #isClusterVerified = false;
   #statusProbe: Call | undefined;
   readonly #check: ClusterCheck;
-  /** The current connection, and earlier ones, which stay open until their last reply has come. */
+  /** The current connection, and earlier ones, which stay open until their last reply has arrived. */
   readonly #links = new Set<Link>();
   readonly #outbox = new Outbox();
   readonly #abortSignals = new AbortSignalRegistry((call, signal) => this.#abortCall(call, signal));
@@ -148,7 +148,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     return this.#streams.open(op, fields, timeout, listener);
   }
 
-  /** A write waits for its sequence number. Everything else can be sent. */
+  /** Dispatches a call. A write that needs a sequence number goes through the session first. */
   #enqueue(call: Call): void {
     if (this.#session !== undefined && call.needsSessionStamp && call.sessionStamp === undefined)
       this.#session.enqueue(call);
@@ -207,10 +207,10 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   }
 
   /**
-   * Whether the queued requests may be sent to this node. The client first probes each node for its cluster id.
-   * Requests that refer to revisions, leases or a session wait for the reply, because the cluster may have been
-   * replaced. So do writes that cannot be retried, for which an idle connection is probed again, because it may be
-   * dead. All other requests are pipelined with the probe.
+   * Sends a status probe if necessary, and returns whether the queued requests may be sent to this node now. Each new
+   * connection is probed for its cluster id, and an idle one is probed before a write that cannot be retried, because
+   * it may be dead. Such writes wait for the probe's reply. So do requests that refer to revisions, leases or a
+   * session, because the cluster may have been replaced. All other requests are pipelined with the probe.
    */
   #ensureVerified(link: Link): boolean {
     if (this.#check.isSurveying) return false;
@@ -232,9 +232,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     this.#outbox.sendImmediately(this.#statusProbe, link);
   }
 
-  /**
-   * A client that started together with its cluster, or before an upgrade, would otherwise never learn the new feature level.
-   */
+  /** Refreshes the feature level, which rises after bootstrap or an upgrade while the connection stays open. */
   #pollFeatureLevel(now: number): void {
     const link = this.#link;
     if (!this.#cluster.canLevelRise || now < this.#nextLevelPollAt || this.#statusProbe !== undefined) return;
@@ -378,7 +376,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     this.#closeLinkIfIdle(link);
   }
 
-  /** A settled call may also be in flight to another node, whose reply no longer counts. */
+  /** Removes a retried call from all connections, so that a reply to another attempt is ignored. */
   #removeFromInFlight(call: Call): void {
     for (const { inFlight } of this.#links) if (inFlight.get(call.id) === call) inFlight.delete(call.id);
   }
@@ -390,7 +388,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
       const hasLeaderHint = typeof leader?.address === 'string';
       if (hasLeaderHint) this.#addresses.preferLeader(leader.address as string);
       else this.#addresses.advance();
-      // Behind a load balancer, another connection to the same address may lead to another node.
+      // Without a leader hint, reconnect even to the same address: a load balancer may choose another node.
       if (!hasLeaderHint || this.#addresses.nextName !== link.name)
         this.#abandonLink(link, `answered ${error.code}`);
     }
@@ -403,7 +401,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     const { wait: retryAfterMs = 0 } = error.failure as { readonly wait?: number };
     const delayMs = retriesAtOnce ? 0 : Math.max(retryAfterMs, backoffMs(call.attempts));
     const mayRetry = isSessionRenewed || (error.retry && (error.definite || call.isRepeatable));
-    // An internal request need not be retried, since the caller's requests can proceed without it.
+    // An internal request is not retried against an exhausted quota, since the caller's requests work without it.
     const shouldGiveUp = !mayRetry || (call.isOwn && isQuotaExceeded(error)) || this.needsOperator(error);
     if (shouldGiveUp || now + delayMs >= call.deadline) {
       call.fail(call.unansweredBy === undefined ? error : withUncertainOutcome(call, error));
@@ -422,7 +420,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     return this.#failFast && NEEDS_OPERATOR_CODES.has(code) && !mayBeElsewhere;
   }
 
-  /** The session has expired. A write with no unanswered attempt was not applied, so it can get a new sequence number. */
+  /** Drops the expired session. True if the write can be renumbered, which requires that no attempt is unanswered. */
   #resetExpiredSession(call: Call): boolean {
     if (call.sessionStamp === undefined) return false;
     this.#session?.handleExpired(call.sessionStamp.session);
@@ -438,7 +436,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     this.#streams.endStreamsOn(link, reason);
   }
 
-  /** The next connection may be to a node of another stage, or of another cluster. */
+  /** Resets the per-connection state, since the next node may run another stage or belong to another cluster. */
   #detachCurrentLink(): void {
     this.#link = undefined;
     this.#isClusterVerified = false;
@@ -463,7 +461,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
       link.write(`{"id":${this.#outbox.nextInternalId()},"op":"unwatch","watch":${watch}}\n`);
   }
 
-  /** Closes an earlier connection when its last reply has come. */
+  /** Closes a connection that is no longer the current one, once no reply is pending on it. */
   #closeLinkIfIdle(link: Link): void {
     if (link !== this.#link && link.inFlight.isIdle) link.destroy('was left');
   }
@@ -478,7 +476,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     link.inFlight.clear();
     if (link === this.#link) {
       this.#detachCurrentLink();
-      // If a node closes a connection without open requests, that is not a failure.
+      // Losing an established connection with no requests in flight does not count as a failure of the address.
       if (unanswered.length > 0 || !link.wasOpen) this.#addresses.recordFailure(link.name, reason);
       this.#nextDialAt = performance.now() + this.#addresses.dialDelayMs();
       this.#monitor.reportDisconnected(link.name, reason, this.#addresses.isExhausted);
@@ -535,7 +533,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
       link.destroy(`did not respond within ${connectTimeoutMs} ms`);
     for (const [id, call] of link.inFlight) {
       const isOverdue = call.deadline + DEADLINE_GRACE_MS <= now;
-      // The node may have replied to other requests after this one was sent.
+      // Replies to other requests show that the node is alive, so measure the silence from the last data received.
       const silentMs = now - Math.max(call.sentAt, link.lastReceivedAt);
       const silenceTimeoutMs = this.#silenceTimeoutFor(call);
       const shouldResend = call.isRepeatable && silentMs > silenceTimeoutMs && now < call.deadline;
@@ -549,7 +547,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
         else this.#addresses.recordSilence(link.name, reason);
         this.#abandonLink(link, reason);
       }
-      // A late reply would start a watch on the old connection.
+      // Ignore late replies to overdue and internal calls, and to a watch, which would start on the old connection.
       if (isOverdue || call.isOwn || call.op === 'watch') link.inFlight.delete(id);
       else link.inFlight.markResent(id, call);
       if (!call.isSafe) call.unansweredBy = link.name;
@@ -570,7 +568,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     return Math.ceil(baseTimeoutMs * this.#addresses.silenceTimeoutFactor);
   }
 
-  /** A write that waits for its session also gets the grace period, because the node may still report a reason. */
+  /** Fails a write that has no sequence number by its deadline, after a grace period for the node to report why. */
   #sweepAwaitingSession(call: Call, now: number): void {
     const graceMs = this.#link?.isOpen ? DEADLINE_GRACE_MS : 0;
     if (call.isSettled || call.deadline + graceMs > now) return;

@@ -31,7 +31,6 @@ const DEADLINE_GRACE_MS = 1_000;
 const MAX_REPLY_BYTES = 268_435_456;
 /** gRPC rounds a deadline up to whole seconds, and a node would treat one that overflows a timer as already expired. */
 const MAX_DEADLINE_MS = 2_147_483_000;
-/** The keep-alive ping interval, which is also its timeout. */
 const KEEPALIVE_INTERVAL_MS = 10_000;
 const KEEPALIVE_TIMEOUT_MS = 5_000;
 /** Requests are validated against the last stage. A node of an earlier stage rejects what it does not support. */
@@ -106,7 +105,7 @@ export class GrpcCalls {
     });
   }
 
-  /** Sends one request. `onReply` is not called if the connection is lost or the call times out. */
+  /** Sends one request. `onReply` is not called if the connection is lost or the gRPC deadline passes. */
   sendUnary(request: Request, onReply: (outcome: Outcome) => void): void {
     const call = prepareCall(request);
     if ('failure' in call) {
@@ -153,7 +152,7 @@ export class GrpcCalls {
     };
   }
 
-  /** Yields the messages of a stream, and reads no faster than the caller takes them. Throws if the stream is rejected. */
+  /** Yields a stream's messages with backpressure. Yields `{ failure }` if it is rejected; throws if disconnected. */
   async *iterateStream(request: Request): AsyncGenerator<Fields, void, void> {
     const call = prepareCall(request);
     if ('failure' in call) {
@@ -212,11 +211,11 @@ export class GrpcCalls {
     );
   }
 
-  /** A call ended without a reply: the node rejected it, or there is no connection. */
+  /** Passes a node's rejection to `onFailure`, and reports a connection error to the owner. */
   #handleCallError(error: ServiceError, onFailure: (reason: Failure) => void): void {
     const reason = failureOf(error);
     if (reason !== undefined) onFailure(reason);
-    // The caller has already got a timeout.
+    // Ignore an exceeded gRPC deadline: the request's own, shorter timeout has already failed the call.
     else if (error.code !== status.DEADLINE_EXCEEDED) this.#owner.lost(withSystemCode(error));
   }
 }
@@ -252,8 +251,8 @@ function methodOf(request: Fields): Method {
 type PreparedCall = { readonly method: Method; readonly message: Message } | { readonly failure: Failure };
 
 /**
- * Converts a request to a message. The request is checked here first, as the node would check a line, since protobuf
- * cannot even encode some wrong requests.
+ * Converts a request to a protobuf message. It is validated first, as a node would validate a request line, since
+ * protobuf cannot even encode some invalid requests.
  */
 function prepareCall(request: Request): PreparedCall {
   try {
@@ -267,7 +266,7 @@ function prepareCall(request: Request): PreparedCall {
   }
 }
 
-/** Converts a reply to line-protocol fields. Protobuf omits empty lists, so they are restored based on the request. */
+/** Converts a reply to line-protocol fields. Decoding gives `list` both `keys` and `entries`, so one is removed. */
 function decodeReply({ reply }: Method, message: Message, request: Request): Fields {
   const fields = fromMessage(reply, message);
   if (request.op === 'list') delete fields[request.values === true ? 'keys' : 'entries'];

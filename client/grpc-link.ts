@@ -10,7 +10,7 @@ import { performance, setImmediate } from './timers.ts';
 import type { ClientTls } from './tls.ts';
 
 const WRITE_CAPACITY_BYTES = 1_048_576;
-/** The backpressure threshold. */
+/** With this many calls in flight, the link reports no write capacity until a reply arrives. */
 const MAX_IN_FLIGHT_CALLS = 1_024;
 
 /** Why gRPC could not be loaded, as text that follows the address. */

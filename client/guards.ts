@@ -1,7 +1,7 @@
 /*
  * The `key` of a lock's guard is relative to the namespace in which the lock was acquired. So that the guard also works
- * in other namespaces, it is anchored: a hidden property holds the key as the cluster knows it. Namespaces leave
- * anchored keys alone, and the root context substitutes them.
+ * in other namespaces, it is anchored: a hidden property holds its absolute key. Namespaces do not prefix an anchored
+ * key, and the root context replaces it with the absolute key before sending the request.
  */
 import type { Fields } from './call.ts';
 

@@ -20,7 +20,7 @@ import { type ClientTls, openSocket } from './tls.ts';
 const MAX_REPLY_BYTES = 4_194_304;
 /** A revision arrives as one line, however many keys it removed. */
 const MAX_PUSH_BYTES = 268_435_456;
-/** The backpressure threshold. */
+/** With this many bytes in the socket's write buffer, the link reports no write capacity until it drains. */
 const MAX_UNSENT_BYTES = 1_048_576;
 /** The id of the login request. The ids of calls are numbers. */
 const LOGIN_REQUEST_ID = 'login';
@@ -45,8 +45,8 @@ export class LineLink implements Link {
   #sentPassword = '';
   #isLoggingIn = false;
   /**
-   * The calls that were sent before the last login. The node may have checked them with the permissions of the earlier
-   * login.
+   * The calls that were in flight when the last login was sent. The node may have checked them against the previous
+   * login, so they are retried after UNAUTHENTICATED.
    */
   #idsBeforeLogin: ReadonlySet<number> = new Set();
   #loginError: Failure | undefined;
@@ -83,7 +83,7 @@ export class LineLink implements Link {
       this.#closeReason ??= describeSocketError(error);
     });
     socket.on('close', () => {
-      // An unterminated line shows that the server is not a node, or closed the connection early.
+      // Data without a final newline means that the server is not a node, or closed the connection mid-reply.
       this.#handleLine(lineBuffer.takePending());
       this.#handleClose();
     });
@@ -186,8 +186,8 @@ export class LineLink implements Link {
   }
 
   /**
-   * Adds login context to a node's error. If the login was rejected, returns that error instead. If the login was
-   * revoked and the password has changed since, request `id` becomes retryable.
+   * Adjusts an UNAUTHENTICATED error. If the login was rejected, returns the login's error instead. If the password has
+   * changed since the login, logs in again. The error becomes retryable if request `id` preceded the latest login.
    */
   #withLoginContext(error: unknown, id?: number): unknown {
     if ((error as Partial<Failure> | null)?.code !== 'UNAUTHENTICATED' || this.#login === undefined)

@@ -5,7 +5,7 @@ import type { Success } from '../src/wire/reply.ts';
 import type { Call } from './call.ts';
 import { type ClientError, replyError } from './errors.ts';
 
-/** A parsed reply line: a success, or an error that is not checked yet. */
+/** A parsed reply line: a success, or an error whose shape has not been validated yet. */
 export type Reply = Success | { readonly ok: false; readonly error: unknown };
 
 /** A connection to one node, with the calls that wait for replies, and the streams. */
@@ -105,7 +105,7 @@ export interface Push {
   readonly [field: string]: unknown;
 }
 
-/** Handles the events of a stream. It is not called after `close` of the stream. */
+/** Handles the events of a stream. No method is called after the stream's `close`. */
 export interface StreamListener {
   /** The node has accepted the request. This reply comes before the first push. */
   onOpen(reply: Success): void;
@@ -128,7 +128,7 @@ const MAX_ID_SPAN = 16_384;
 
 /** The calls that wait for replies on one connection, by the ids of their attempts. */
 export class InFlightCalls {
-  /** Ids are consecutive, and most calls end in the same order. */
+  /** Most calls. Their ids are consecutive and they usually complete in order, so a queue can index them. */
   readonly #sequential = new IndexedQueue<Call>();
   /** The few other calls: the client's own requests, which have negative ids, and calls that have waited very long. */
   readonly #outOfSequence = new Map<number, Call>();
@@ -150,7 +150,7 @@ export class InFlightCalls {
 
   /**
    * Removes and returns the call that a reply belongs to, or undefined if the reply should be ignored. For a call that
-   * was resent to another node, only a final result is accepted.
+   * was resent to another node, only a successful reply is accepted.
    */
   takeForReply(id: number, isSuccess: boolean): Call | undefined {
     const call = this.get(id);
@@ -169,7 +169,7 @@ export class InFlightCalls {
     this.#resent.set(id, call);
   }
 
-  /** Drops calls that were sent to another node and are settled or too old. */
+  /** Drops the resent calls that are settled or past their deadline. */
   pruneResent(now: number): void {
     for (const [id, call] of this.#resent)
       if (call.isSettled || call.deadline <= now) this.#resent.delete(id);

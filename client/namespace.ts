@@ -46,7 +46,7 @@ export class Namespace implements ClientContext {
     const reply = this.#parent.request(op, this.#prefixFields(op, fields), options);
     return reply.then(replyFields => {
       const stripped = this.#stripPrefixes(fields, replyFields) as Success;
-      // Restore the `next` of `changes`, which is a cursor. Only in other operations is it a key.
+      // In `changes`, `next` is an opaque cursor rather than a key, so keep it unchanged.
       return op === 'changes' ? { ...stripped, next: replyFields.next } : stripped;
     });
   }

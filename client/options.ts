@@ -4,8 +4,8 @@ import { excerpt } from '../src/wire/text.ts';
 import { localError } from './errors.ts';
 
 /**
- * The type of a field that programs for 0.2.0 read as one type, while programs for 0.3.0 assign a wider one. No other
- * type allows both. The nodes validate these fields.
+ * The type of a field that code written for 0.2.0 reads as a narrow type, while code for 0.3.0 assigns a wider one.
+ * Only `any` lets both compile. The nodes validate these fields.
  */
 // biome-ignore lint/suspicious/noExplicitAny: see above
 type Unchecked = any;
@@ -31,7 +31,7 @@ export interface ClientOptions {
   readonly user?: string;
   /**
    * The password of the user. Default: `RAFTLINE_PASSWORD`, or the first line of the file `RAFTLINE_PASSWORD_FILE`, which
-   * is read again when the password has changed.
+   * is reread for each login, so that the password can be rotated.
    */
   readonly password?: string;
   /**
@@ -322,7 +322,7 @@ type AnyOptions = ClientOptions &
   LockOptions &
   OnceOptions;
 
-/** The type makes the compiler report an option that is missing here. */
+/** All known option names. The type makes the compiler report one that is missing here. */
 const OPTION_NAMES: Readonly<Record<keyof AnyOptions, true>> = {
   attempts: true,
   by: true,

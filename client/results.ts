@@ -270,7 +270,7 @@ export interface ChangesReply extends Success {
   readonly changes: readonly Change[];
   /** The value of `after` for the next page, or null after the last one. */
   readonly next: string | null;
-  /** The revision before the first requested one, or before the first retained one. */
+  /** The revision just before the requested range of changes, or before the retained history if that starts later. */
   readonly before: RevisionTime;
   /** The oldest revision that the node can read at. */
   readonly oldest: RevisionTime;
@@ -324,7 +324,7 @@ export interface UserStatus {
   readonly all: boolean;
   /** Whether the user has a password. */
   readonly password: boolean;
-  /** The number of keys that the user wrote last. This field and the next three require the `usage` option. */
+  /** The number of keys last written by this user. This field and the next three require the `usage` option. */
   readonly keys?: number;
   /** The total UTF-8 size of those keys and their values. */
   readonly bytes?: number;

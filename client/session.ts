@@ -7,15 +7,15 @@ import { type ClientError, isQuotaExceeded } from './errors.ts';
 import { performance } from './timers.ts';
 
 /**
- * The number of results that the cluster retains per session. If more writes followed an unacknowledged one, its result
- * would be evicted and it could not be retried.
+ * The number of results that the cluster retains per session. The client never gets further ahead of its oldest
+ * unsettled write than this, or that write's result would be evicted and it could not be retried.
  */
 const MAX_UNACKED_WRITES = 1_024;
 
 /** Replies are acknowledged in batches, which keeps most requests shorter. */
 const ACK_BATCH_SIZE = 8;
 
-/** Replies to `session` from a stage without sessions. Writes are then sent without a sequence number. */
+/** Errors with which a stage without sessions rejects `session`. Writes are then sent without a sequence number. */
 const NO_SESSION_SUPPORT_CODES: ReadonlySet<string> = new Set(['WRONG_STAGE', 'UNKNOWN_OP', 'BAD_REQUEST']);
 
 /** The delay before trying again after the session limit was reached. */
@@ -23,9 +23,9 @@ const SESSION_LIMIT_RETRY_MS = 10_000;
 
 export interface SessionOwner {
   submit(call: Call, signal: undefined): void;
-  /** The call has its sequence number, or needs none. */
+  /** Sends a call that has its sequence number, or needs none. */
   dispatch(call: Call): void;
-  /** There is no session, so this call fails. */
+  /** Fails a call because no session could be opened. */
   rejectCall(call: Call, error: ClientError): void;
   /** Whether only an operator can fix this error, so that retrying is pointless. */
   needsOperator(error: ClientError): boolean;
@@ -55,7 +55,7 @@ export class Session {
   /** Until when writes are sent without a session: while the node does not support sessions, or the limit is reached. */
   #disabledUntil = 0;
   #openRequest: Call | undefined;
-  /** Writes that wait for a sequence number: there is no session yet, or the window is full. */
+  /** Writes that wait for a sequence number: there is no session yet, or `MAX_UNACKED_WRITES` is reached. */
   readonly #waiting = new IndexedQueue<Call>();
   /** Writes by sequence number. Settled ones stay until all earlier ones are settled. */
   readonly #numbered = new IndexedQueue<Call>();
@@ -85,7 +85,7 @@ export class Session {
     this.advance();
   }
 
-  /** Assigns sequence numbers to waiting writes, once earlier writes have settled. */
+  /** Numbers and dispatches the waiting writes in order, up to the first that must keep waiting. */
   advance(): void {
     for (let call = this.#waiting.first; call !== undefined; call = this.#waiting.first) {
       if (!call.isSettled && !this.#isReady(call)) return;
@@ -156,7 +156,7 @@ export class Session {
       return;
     }
     const now = performance.now();
-    // Going without a session matters only if a reply is lost, whereas waiting could time out the write.
+    // Write without a session: that matters only if a reply is lost, whereas waiting for one could time out the write.
     if (isQuotaExceeded(error)) {
       this.#disabledUntil = now + SESSION_LIMIT_RETRY_MS;
       return;
@@ -180,7 +180,7 @@ export class Session {
     this.#id = undefined;
   }
 
-  /** The connection is lost. The next node may run another stage. */
+  /** The next node may run a stage that supports sessions, so try to open one again. */
   handleDisconnect(): void {
     if (this.#disabledUntil === Number.POSITIVE_INFINITY) this.#disabledUntil = 0;
   }

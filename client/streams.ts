@@ -69,7 +69,7 @@ export class Streams {
     stream.handleOpen(reply);
   }
 
-  /** The connection is lost, or is no longer used: its streams end. Their owners can begin new ones elsewhere. */
+  /** Ends the streams of a lost or abandoned connection. Their owners can resume them on another node. */
   endStreamsOn(link: Link, reason: string): void {
     const streams = [...link.streams.values()];
     link.streams.clear();

@@ -61,7 +61,7 @@ export function resolveTls(
     return undefined;
   const read = () => (tlsOptions === undefined ? loadFromEnv(env) : loadFromOptions(tlsOptions));
   let lastLoaded = read();
-  // Validate now: at connection time, nobody could catch the error.
+  // Validate now, so that `connect` throws. Later, the error would occur in the background, with no caller to catch it.
   const [field, name] =
     tlsOptions === undefined ? [ENV_VARIABLES.cert, env[ENV_VARIABLES.cert]] : [OPTION_NAMES.cert];
   withFieldInError(field, () => secureContext(lastLoaded, name || field));
@@ -163,7 +163,7 @@ export function openSocket(address: DialledAddress, tls: ClientTls | undefined, 
   }
   const options = { ...tls.optionsFor(address), host, port };
   const socket = process.getBuiltinModule('node:tls').connect(options, onOpen);
-  // Before the connection is open, Windows would ignore or reject the delay (see uv__tcp_set_socket).
+  // Enable keep-alive only once connected: before that, Windows ignores or rejects the delay (see uv__tcp_set_socket).
   socket.once('connect', () => socket.setKeepAlive(true, KEEPALIVE_DELAY_MS));
   return socket.setNoDelay(true);
 }

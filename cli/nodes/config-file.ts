@@ -36,7 +36,7 @@ const WINDOWS_PATH = /^(?:[A-Za-z]:|\\\\[\w.-]+)\\(?:\S|\s+(?=[^\s#;]))*/;
  * - Quotes around a value are removed. A backslash escapes the next character, except between single quotes, and
  *   except a letter or a digit outside of quotes.
  * - A backslash at the end of a line continues it on the next.
- * - In a Windows path that starts with a drive letter, backslashes are literal: `C:\data\`.
+ * - In a Windows drive or UNC path, backslashes are literal: `C:\data\`.
  *
  * Throws a UsageError with the file name and line number if a line is ambiguous.
  */

@@ -241,7 +241,9 @@ async function newestSnapshotHeader({ snapshots }: DataDirectory): Promise<Snaps
   for (const { path } of listSnapshots(REAL_FILE_SYSTEM, snapshots).snapshots) {
     const head = await withOpenFile(path, fd => readSnapshotHeader(REAL_FILE_SYSTEM, fd));
     if (head !== undefined) return head;
-    printError(`log: ${path} has no valid snapshot header; the node starts without this file, if possible`);
+    printError(
+      `log: ${path} has no valid snapshot header; skipping it. At startup, the node tries to recover without it`,
+    );
   }
   return undefined;
 }

@@ -68,7 +68,7 @@ export function readTiming({ flags }: Invocation): Timing | undefined {
   return timing;
 }
 
-/** Without this check, the node would report that another process uses the address. */
+/** Rejects two listeners on one address. Otherwise the bind error would wrongly blame another process. */
 function assertDistinctAddresses(addresses: Readonly<Record<string, Address | undefined>>): void {
   const flags = new Map<string, string>();
   for (const [flag, address] of Object.entries(addresses)) {

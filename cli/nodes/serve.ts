@@ -106,8 +106,8 @@ Each option can also be set by an environment variable, such as RAFTLINE_ELECTIO
 };
 
 /**
- * Removes a directory when this process exits, unless by SIGKILL. On Windows, it remains if the node could not close
- * its files.
+ * Removes a directory when this process exits, unless it is killed by SIGKILL. On Windows, the directory remains if the
+ * node could not close its files.
  */
 function removeOnExit(directory: string | undefined): void {
   if (directory === undefined) return;
@@ -197,7 +197,7 @@ async function serveUntilStopped(
     setTimeout(exitIfStillStarting, STOP_DURING_START_TIMEOUT_MS).unref();
   });
   const { start } = await stage.load();
-  // Only after loading the modules: Node's built-in code cache expects the V8 flags that it started with.
+  // This changes V8 flags, which invalidates Node's built-in code cache, so do it only after loading the modules.
   disablePretenuring();
   const node: RunningNode = await start(options);
   isStarting = false;
@@ -237,7 +237,7 @@ async function serveUntilStopped(
       rejoining = undefined;
     });
   });
-  // A fenced directory can join no cluster.
+  // A fenced data directory belongs to another cluster, so the node must not join or bootstrap one.
   const joinOrBootstrap = isFenced ? undefined : bootstrap;
   const bootstrapping = joinOrBootstrap?.(self, logJoining, shutdownController.signal) ?? Promise.resolve();
   // If the cluster rejects the node permanently, exit as for an invalid option.

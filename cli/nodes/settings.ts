@@ -23,9 +23,9 @@ interface ResolvedInvocation extends Invocation {
   readonly notices: readonly string[];
 }
 
-/** The options that select how a node joins its cluster. If one source sets any of them, the others' are ignored. */
+/** The options that select how a node joins its cluster. They are all taken from the first source that sets any. */
 const BOOTSTRAP_FLAGS: readonly string[] = ['nodes', 'join', 'discovery', 'size'];
-/** RAFTLINE_TRANSPORT is not read here, since it is only a default, which stage 3 ignores. */
+/** `readOptions` reads RAFTLINE_TRANSPORT itself, because stage 3 ignores the variable but validates the option. */
 const FLAGS_WITHOUT_ENV: ReadonlySet<string> = new Set(['transport']);
 
 export function envVariableFor(flag: string): string {

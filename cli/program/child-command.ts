@@ -17,13 +17,13 @@ const SPAWN_ERROR_HINTS: Readonly<Record<string, string>> = {
   EACCES: 'permission denied; check that it is executable',
   E2BIG: 'argument list or environment too long',
   EFTYPE: NOT_EXECUTABLE_HINT,
-  UNKNOWN: NOT_EXECUTABLE_HINT, // the same on Windows before Node 22
+  UNKNOWN: NOT_EXECUTABLE_HINT, // how Windows reports EFTYPE before Node 22
 };
 /** The exit statuses that shells use for these failures. */
 export const EXIT_NOT_FOUND = 127;
 const EXIT_NOT_EXECUTABLE = 126;
 
-/** The grace period of the child if this process is killed. */
+/** If this process is killed, how long the watchdog waits between sending the child SIGTERM and SIGKILL. */
 const DEFAULT_STOP_TIMEOUT_MS = 10_000;
 const EXIT_POLL_INTERVAL_MS = 50;
 /** How long to wait after SIGKILL before giving up on a process. */
@@ -47,7 +47,7 @@ export interface ChildCommandOptions {
   readonly env?: Readonly<Record<string, string>>;
   /** Written to the child's stdin. Default: the child inherits stdin. */
   readonly input?: string;
-  /** The child's grace period in milliseconds if this process is killed. Default: 10,000. */
+  /** Milliseconds between the watchdog's SIGTERM and SIGKILL if this process is killed. Default: 10,000. */
   readonly stopTimeout?: number;
   /** If false, signals are not forwarded to the child until `forwardSignals` is called. */
   readonly forwardsSignals?: boolean;
@@ -98,8 +98,8 @@ export class ChildCommand {
       printError(`${commandName}: ${describeSpawnError(command, error, env)}`);
       return error.code === 'ENOENT' ? EXIT_NOT_FOUND : EXIT_NOT_EXECUTABLE;
     };
-    // Set up both before spawning, so that the child is supervised from the start and may signal us at once. Windows
-    // kills the child along with this process, but not its descendants (see uv_spawn).
+    // Set up the watchdog and signal forwarding before spawning, since the child may signal us at once. Windows gets no
+    // watchdog: it kills the child along with this process, though not its descendants (see uv_spawn).
     this.#watchdog = IS_WINDOWS ? undefined : spawnWatchdog(stopTimeout);
     if (forwardsSignals) this.forwardSignals();
     try {
@@ -114,7 +114,7 @@ export class ChildCommand {
           ...env,
           [MARKER_VARIABLE]: `${process.env[MARKER_VARIABLE] ?? ''} ${this.#marker}`.trim(),
         },
-        detached: !this.#isAtTerminal && !IS_WINDOWS, // a detached program has no console there
+        detached: !this.#isAtTerminal && !IS_WINDOWS, // on Windows, a detached process has no console
       });
     } catch (error) {
       // Some errors of `spawn` are thrown, and others are emitted.

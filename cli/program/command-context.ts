@@ -151,7 +151,7 @@ export async function runUntilStopped<T>(
 ): Promise<T> {
   const stopController = new AbortController();
   const stopNow = (name: NodeJS.Signals) => stopController.abort(name);
-  // The prompt handles Ctrl-C itself, and aborts the signal of the session.
+  // The prompt handles Ctrl-C itself, and aborts the context's `signal`.
   if (!isPrompt) for (const name of STOP_SIGNALS) process.on(name, stopNow);
   try {
     return await work(

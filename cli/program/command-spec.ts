@@ -12,7 +12,7 @@ export interface Flag {
   /** How the value is shown in help, such as `MS` or `A[,B…]`. */
   readonly value?: string;
   readonly about: string;
-  /** The smallest allowed integer, or number of seconds; 0 by default. For a duration, milliseconds; 1 by default. */
+  /** The minimum value. Default: 0 for `integer` and `seconds`, and 1 (ms) for `duration` and `milliseconds`. */
   readonly min?: number;
 }
 
@@ -34,7 +34,7 @@ export interface Command {
   readonly flags: Readonly<Record<string, Flag>>;
   /** The number of positional arguments. */
   readonly arity: readonly [min: number, max: number];
-  /** Set if options can also come from the environment or a config file, which `--flag=false` then overrides. */
+  /** Set if options can also come from the environment or a config file. `--flag=false` is then kept as an override. */
   readonly hasSettings?: true;
   /** Whether a child command can follow `--` (see `childArgv`). */
   readonly takesCommand?: boolean;

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 
-/** The program name for printed commands that users will paste. In a clone, only npx finds it. */
+/** The program name in suggested commands. Under npx, as in a clone, `raftline` alone may not be on the PATH. */
 export const PROGRAM_NAME = process.env.npm_command === 'exec' ? 'npx raftline' : 'raftline';
 
 const POLL_INTERVAL_MS = 250;
@@ -33,8 +33,8 @@ function findNpmAncestor(parent: number): number | undefined {
   const { npm_lifecycle_script: script, npm_execpath: npm } = process.env;
   if (script === undefined || process.platform === 'win32') return undefined;
   const { command, parentPid } = inspectProcess(parent);
-  // Some shells replace themselves with the program, so npm is the parent. npm also changes its process title to its
-  // own arguments.
+  // Some shells exec the program, which makes npm the direct parent. Its command line is either the process title
+  // that it sets (`npm run …`) or the original one, with the path of npm.
   if (command.startsWith('npm ') || (npm !== undefined && command.includes(` ${npm}`))) return parent;
   const isShell = command.includes(` -c ${script}`);
   const unquoted = command.replace(/'[^']*'|"[^"]*"/g, '');

@@ -99,7 +99,7 @@ export function strippedQuotesHint(text: string, platform = process.platform): s
   return isJson ? '; the shell has removed its quotes: write \\" for each' : '';
 }
 
-/** Windows PowerShell corrupts non-ASCII characters when it redirects a program's output. */
+/** Escapes non-ASCII characters in JSON, because Windows PowerShell corrupts them in redirected output. */
 export function escapeNonAscii(json: string): string {
   return json.replace(/[^\0-\x7f]/g, unit => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`);
 }

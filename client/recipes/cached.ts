@@ -168,7 +168,7 @@ export class Cached {
     return changes;
   }
 
-  /** Applies an event. Undefined for a key that was created and removed in one revision. */
+  /** Applies an event. Returns undefined if it removes an uncached key, such as one created in the same revision. */
   #applyEvent(event: WatchEvent, rev: number): CacheChange | undefined {
     const { key } = event;
     const before = this.#entries.get(key);

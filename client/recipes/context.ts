@@ -44,7 +44,7 @@ export interface ClientContext {
 
 /**
  * Warns once if a long-lived call has not started within the request timeout. Otherwise an application that does not
- * await it would run on its defaults without knowing why.
+ * await the call would get no sign of the problem, and might silently run with its default settings.
  */
 export class SlowStartWarning {
   readonly #timeout: number;
@@ -118,7 +118,7 @@ export function warn(message: string): void {
   process.emitWarning(message, 'RaftlineWarning');
 }
 
-/** The caller's signal was aborted while no write was in flight. */
+/** The AbortError for a signal that was aborted while no write was in flight, so that the outcome is definite. */
 export function interruptedError(op: string, signal: AbortSignal, message = 'interrupted'): ClientError {
   const details = { definite: true, retry: false };
   const error = localError('TIMEOUT', message, { op, cause: signal.reason }, details);

@@ -16,7 +16,7 @@ import type {
 import type { ClientContext } from './context.ts';
 import { entryOf, streamWatch, type WatchTarget } from './watch.ts';
 
-/** The server's maximum. */
+/** The largest page size that a node accepts. */
 const PAGE_SIZE = 10_000;
 
 export async function* changePages(

@@ -54,7 +54,7 @@ export async function runWhileHolding<T>(
   });
   const stopSignal = anySignal(signal, closeController.signal);
   try {
-    // The lost lease may still count towards the user's quota.
+    // Retry on an exceeded quota too, since the lost lease may count towards it until it expires.
     const isRetryable = (error: ClientError) => error.retry || isQuotaExceeded(error);
     for (
       let handle = await acquire();
@@ -77,7 +77,7 @@ export async function runWhileHolding<T>(
   }
 }
 
-/** Whether a write has failed because of its guard. That can happen just before the loss is reported. */
+/** Whether `error` means that the guard failed. A write can discover the loss before `lost` is aborted. */
 async function isGuardFailure(
   context: ClientContext,
   guard: Turn['guard'],

@@ -7,7 +7,7 @@ import type { LeaseReply, SetReply } from '../results.ts';
 import { clearTimeout, performance, setTimeout } from '../timers.ts';
 import { type ClientContext, ignoreUnhandled, sleep } from './context.ts';
 
-/** Two renewals can fail before the lease expires. */
+/** Renewing several times per TTL leaves time to retry a failed renewal before the lease expires. */
 const RENEWALS_PER_TTL = 3;
 /** The lease counts as held for this fraction of its TTL. The rest is a margin for clock drift. */
 const SAFE_TTL_FRACTION = 0.9;
@@ -164,7 +164,7 @@ export class Lease {
 
   async #renew(sentAt: number): Promise<void> {
     this.#isRenewing = true;
-    // The timeout ends before the next renewal is due. If this node hangs, the next renewal goes to another one.
+    // Time out by the time the next renewal is due, so that it can go to another node if this one hangs.
     const timeout = Math.ceil(
       Math.max(MIN_RENEW_TIMEOUT_MS, Math.min(this.#renewIntervalMs, this.#validUntil - sentAt)),
     );
@@ -225,7 +225,7 @@ export async function setWithTtl(
   try {
     return (await context.request('set', { ...fields, lease }, remaining())) as SetReply;
   } catch (error) {
-    // If the key may have been written, leave the lease to expire with it.
+    // Revoke the lease only if the write definitely failed. Otherwise the key may be attached to it.
     if ((error as ClientError).definite) context.request('revoke', { lease }).catch(() => {});
     throw error;
   }

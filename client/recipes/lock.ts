@@ -44,7 +44,7 @@ interface HeldEntry {
 
 /**
  * A lock that this client holds. If it is lost, `lost` is aborted before another client acquires it, unless this
- * process was paused. A write with `guard` is rejected even then.
+ * process was paused. Even after a pause, a write with `guard` is rejected once the lock is lost.
  */
 export interface Lock extends HeldEntry {
   readonly name: string;
@@ -77,7 +77,7 @@ export async function lock(context: ClientContext, name: string, options: LockOp
   return Object.assign(toHandle(context, queueEntry), { name, release: () => queueEntry.release() });
 }
 
-/** A failed release does not affect the result; it is retried in the background. */
+/** Runs `work` under the lock. A failed release does not affect the result; it is retried in the background. */
 export async function withLock<T>(
   context: ClientContext,
   name: string,
@@ -189,8 +189,8 @@ export const DEFAULT_TTL_SECONDS = 10;
 
 /**
  * A queue of clients for one lock or election. Each client has a key with a lease. The client whose key was created
- * first is the holder, and the others follow in the order of their keys. The revision that created a key is greater
- * than that of every earlier holder, so it is the fencing token.
+ * first is the holder, and the others follow in order of creation. A key's create revision is greater than that of
+ * every earlier holder's key, so it is the fencing token.
  */
 export class LockQueue {
   readonly #context: ClientContext;
@@ -222,7 +222,7 @@ export class LockQueue {
     }
   }
 
-  /** The key of the holder. */
+  /** The holder's entry; undefined if the queue is empty. */
   async currentHolder(options: CallOptions): Promise<Entry | undefined> {
     return (await this.#listNeighbours({ since: 0 }, options)).queued[0];
   }
@@ -251,7 +251,7 @@ export class LockQueue {
     }
   }
 
-  /** Waits until the entry is first in the queue; false if it is lost. */
+  /** Waits until the entry is first in the queue; false if it is lost. Releases the entry before throwing. */
   async #waitOrRelease(
     queueEntry: QueueEntry,
     signal: AbortSignal | undefined,
@@ -290,8 +290,8 @@ export class LockQueue {
   }
 
   /**
-   * The last two entries before a revision, or the first two since it, with the revision of the earliest read. The
-   * replies stay small however long the queue is.
+   * Lists the entries created `before` a revision, newest first, or `since` it, oldest first. Callers need only two, so
+   * it stops there if the cluster can list by age. `rev` is the revision of the first page.
    */
   async #listNeighbours(
     bound: { readonly since: number } | { readonly before: number },
@@ -317,7 +317,7 @@ export class LockQueue {
     }
   }
 
-  /** All entries of the queue, with the revision of the earliest read. */
+  /** All entries of the queue. `rev` is the revision of the first page. */
   async #listAll(options: CallOptions): Promise<{ entries: Entry[]; rev: number }> {
     const entries: Entry[] = [];
     let rev: number | undefined;
@@ -334,8 +334,8 @@ export class LockQueue {
 }
 
 /**
- * Deeper keys belong to other locks. Keys without a lease were set manually or copied, and are ignored because they
- * would never expire.
+ * Whether a listed key is part of the queue. A directory (null value) belongs to other locks. A key without a lease was
+ * set manually or copied, and is ignored because it would never expire.
  */
 function isQueueEntry({ value, lease }: Entry): boolean {
   return value !== null && lease !== undefined;
@@ -361,7 +361,7 @@ async function waitForRemoval(
   }
 }
 
-/** On failure, the lease keeps retrying, or expires. */
+/** Errors are ignored: the lease retries the revocation itself, or else expires. */
 function revokeInBackground(lease: Lease): void {
   lease.revoke().catch(() => {});
 }
@@ -399,7 +399,7 @@ export class QueueEntry {
         waitForRemoval(context, { key, create } as Entry, create, signal),
       );
     } catch {
-      // The watch has ended. A loss is then noticed through the lease.
+      // The watch was stopped or has failed permanently. A loss is then detected only through the lease.
       return;
     }
     revokeInBackground(this.#lease);

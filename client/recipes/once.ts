@@ -109,7 +109,7 @@ class WorkRecord {
     if (lease !== undefined) await this.#context.request('set', { ...fields, lease });
     else {
       await setWithTtl(this.#context, fields, this.#keepSeconds);
-      // The next write reuses the lease, which counts against a quota while the cluster is at an older feature level.
+      // Read the new lease's id so that the next write reuses it: at older feature levels, each counts against a quota.
       await this.read();
     }
   }

@@ -106,7 +106,7 @@ export function instanceKey(service: string, id: string): string {
   throw localError('BAD_REQUEST', 'the id of an instance must not be empty or contain a /', { op: 'set' });
 }
 
-/** Parses an entry as an instance. Empty if the key belongs elsewhere, is malformed or has no lease. */
+/** Parses an entry as an instance. Empty if the key is in a subdirectory, has no lease, or has a malformed value. */
 function instanceOf(directory: string, { key, value, lease }: Entry): Instance[] {
   const id = key.slice(directory.length);
   if (id.includes('/') || lease === undefined) return [];
@@ -310,7 +310,7 @@ export class Registration {
     if (keyState !== undefined) this.#notifyIfChanged();
   }
 
-  /** Registers the instance again, while neither it nor a successor is registered. */
+  /** Registers the instance again, retrying until it or a successor is registered. */
   async #reconcile(): Promise<void> {
     if (this.#isReconciling) return;
     this.#isReconciling = true;
@@ -325,7 +325,7 @@ export class Registration {
         const code = error instanceof ClientError ? error.code : undefined;
         if (code === 'LEASE_NOT_FOUND') this.#lease?.revoke().catch(() => {});
         if (code === 'CONFLICT') {
-          // The key has changed, and the watch will report it. Then this method is called again.
+          // The key has changed. If the watch has not reported that yet, stop: its update will rerun this method.
           if (this.#rev === rev) break;
         } else if (!this.#shouldRetry(error)) break;
         else {
@@ -338,7 +338,7 @@ export class Registration {
     this.#isReconciling = false;
   }
 
-  /** A permanent error ends the registration. An exceeded quota does not, because the lost lease may still count. */
+  /** Records a permanent error in `failure`. A quota error is retried: the lost lease may still use up the quota. */
   #shouldRetry(error: unknown): boolean {
     if (this.#stopController.signal.aborted) return false;
     if (

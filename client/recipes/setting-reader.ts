@@ -27,8 +27,8 @@ export interface SettingProblem {
 }
 
 /**
- * Derives the value of one setting from a cache. A setting has the key of its name. If that key does not exist and the
- * default is an object, each property is read from a key below it, which is how `raftline import` stores a map.
+ * Derives the value of one setting from a cache. It is stored at the prefix plus its name. If that key does not exist
+ * and the default is an object, each property is read from a key below it, which is how `raftline import` stores a map.
  */
 export class SettingReader {
   /** The problems found by the last `read`. */
@@ -52,7 +52,7 @@ export class SettingReader {
     this.#value = defaultValue;
   }
 
-  /** Returns the current value, or else the last valid one. */
+  /** Returns the stored value, the default if there is none, or the last valid value if the stored one is invalid. */
   read(): unknown {
     this.problems = [];
     this.#namesByParent = undefined;
@@ -83,7 +83,7 @@ export class SettingReader {
     return stored.length === 0 ? undefined : { value: Object.fromEntries([...declared, ...stored]) };
   }
 
-  /** The value to use instead of the default, if any. One invalid property does not affect the others. */
+  /** Returns the property's last valid stored value as a one-element array; empty if the default applies. */
   #readProperty(key: string, defaultValue: unknown): unknown[] {
     const result = this.#readKey(key, defaultValue);
     if (result === undefined) this.#lastParsed.delete(key);
@@ -92,7 +92,7 @@ export class SettingReader {
     return this.#lastParsed.has(key) ? [this.#lastParsed.get(key)] : [];
   }
 
-  /** An empty object as the default stands for a map of strings. Returns its properties. */
+  /** Reads all keys below `key` as a nested map of strings. Used when the default is an empty object. */
   #readMap(key: string): [name: string, value: unknown][] {
     this.#namesByParent ??= groupNamesByParent(this.#cache.entries());
     return [...(this.#namesByParent.get(key) ?? [])].map(name => {
@@ -165,7 +165,7 @@ function parseLikeDefault(text: string, defaultValue: unknown): ParseResult {
   } catch {
     return { problem: 'is not JSON' };
   }
-  // Check at least the JSON type. A null default accepts any.
+  // The value must have the same JSON type as the default, unless the default is null.
   const kind = kindOf(defaultValue);
   return kind === 'null' || kindOf(value) === kind
     ? { value }

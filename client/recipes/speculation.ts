@@ -80,7 +80,7 @@ export class SpeculativeReads {
     return link;
   }
 
-  /** Called once the transaction is sent, so that successors can read its results through `valueAfter`. */
+  /** Called once the commit is sent. Gives each successor the value that `valueAfter` returns for its key. */
   publishValues(valueAfter: (key: string) => ExpectedValue): void {
     for (const [key, { pass }] of this.#links) {
       const value = valueAfter(key);
@@ -91,7 +91,7 @@ export class SpeculativeReads {
   /** The attempt is over. If it failed, its chains end, because what its successors read will never be committed. */
   end(isCommitted: boolean): void {
     for (const [key, { chain, own, pass }] of this.#links) {
-      pass(undefined); // without effect if it was sent
+      pass(undefined); // unblocks successors; has no effect after `publishValues`
       const isChainFinished = !isCommitted || chain.last === own;
       if (isChainFinished && this.#chains.get(key) === chain) this.#chains.delete(key);
     }

@@ -78,7 +78,7 @@ export async function transaction<T>(
         lastAttempt = undefined;
         continue;
       }
-      // The last read timed out because of contention, so report that instead.
+      // If a retry ran out of time before its commit, the real cause is contention, so report CONFLICT, not TIMEOUT.
       const isTimeout =
         error instanceof ClientError && error.code === 'TIMEOUT' && error.name !== 'AbortError';
       const isContended =
@@ -96,8 +96,8 @@ export async function transaction<T>(
     const now = performance.now();
     const elapsedMs = now - startedAt;
     lastAttempt = { keys: attempt.keys, durationMs: elapsedMs };
-    // One of the contending clients succeeds per attempt, so the backoff is measured in attempt durations, scaled by
-    // the apparent number of contenders.
+    // Only one of the contending clients succeeds per attempt, so the backoff is the duration of an attempt times the
+    // number of attempts so far, which estimates the number of contenders.
     const delayMs = Math.random() * Math.min(elapsedMs * attemptNumber, MAX_RETRY_DELAY_MS);
     if (now + delayMs >= deadline) throw contentionError(attemptNumber);
     await sleep(delayMs, signal);
@@ -115,8 +115,8 @@ function speculationOf(context: ClientContext): Speculation {
 }
 
 /**
- * Commits an attempt. Undefined if the cluster was replaced since `work` read from it, so that nothing was written.
- * `work` is then rerun, unless the caller's conditions refer to revisions of the old cluster.
+ * Commits an attempt. Returns undefined, so that `work` is rerun, if the cluster was replaced since `work` read from it
+ * and nothing was written. With `guards` it throws instead, since they may refer to revisions of the old cluster.
  */
 async function commitUnlessReplaced(
   clusterReplaced: AbortSignal,
@@ -134,8 +134,8 @@ async function commitUnlessReplaced(
 }
 
 /**
- * Resolves with the result of `work`, or rejects when the deadline has passed or the signal is aborted. Then nothing
- * is written. A read that is still open has the same deadline, and its error is preferred, since it says more.
+ * Resolves with the result of `work`, or rejects when the deadline has passed or the signal is aborted, so that nothing
+ * is written. A pending read gets `READ_GRACE_MS` to fail first, since its error is more informative.
  */
 function withDeadline<T>(
   work: T | Promise<T>,
@@ -301,7 +301,7 @@ class Attempt implements Transaction {
     for (const key of this.#writes.keys()) if (key.startsWith(prefix)) this.#writes.delete(key);
   }
 
-  /** Whether nothing has to be sent: there are no writes, and at most one key was read, from the store. */
+  /** Whether the commit can be skipped: there are no writes or guards, and at most one, non-speculative, read. */
   needsNoCommit(guards: readonly Condition[]): boolean {
     const isConsistent = this.#readSet.size <= 1 && this.#speculativeReads?.hasSpeculated !== true;
     return this.#writes.size + this.#removedPrefixes.size === 0 && isConsistent && guards.length === 0;
@@ -327,8 +327,7 @@ class Attempt implements Transaction {
     checkCount('changes', writes.length, MAX_TXN_WRITES);
     // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
     const fields = { if: conditions, then: writes };
-    // If the transaction fails, it also reads the keys of the guards, to see whether a guard has failed or a key has
-    // changed.
+    // The `else` branch reads the guards' keys, to distinguish a failed guard from a conflict, which is retried.
     const guardReads = guards.map(guard =>
       anchor<TxnOp>({ op: 'get', key: guard.key ?? '' }, anchorOf(guard)),
     );
@@ -358,7 +357,7 @@ function checkCount(label: string, count: number, limit: number): void {
   throw localError('BAD_REQUEST', message, { op: 'txn' }, { limit });
 }
 
-/** The first guard that does not hold for the keys that the transaction has read. */
+/** The first guard that does not hold, judging by the entries that the `else` branch read. */
 function failedGuard(guards: readonly Condition[], { results }: TxnReply): Condition | undefined {
   return guards.find((guard, index) => !conditionHolds(guard, results[index] as unknown as Entry));
 }

@@ -44,7 +44,7 @@ interface WatchHooks {
  * leader is lost, a new stream continues after the last revision.
  *
  * If the cluster no longer has the next revision, a `reset` with all current entries comes instead. The same happens
- * when another cluster responds, since the earlier revisions are invalid there.
+ * when the cluster has been replaced, since its revisions are invalid in the new one.
  */
 export async function* watch(
   context: ClientContext,
@@ -109,7 +109,7 @@ export async function* watchCluster(
   failsOnTimeout = false,
 ): AsyncGenerator<ClusterEvent, void, void> {
   const retries = new WatchRetries(context, 'the cluster', () => failsOnTimeout);
-  /** The last event of each type. Each new stream begins with the current state, which may already be known. */
+  /** The last event of each type, for deduplication: each new stream starts by repeating the current state. */
   const lastEventByType = new Map<string, string>();
   for (;;) {
     const { clusterReplaced } = context;
@@ -159,7 +159,7 @@ function attributionOf({ time, user }: Attribution): Attribution {
   return { ...(time !== undefined && { time }), ...(user !== undefined && { user }) };
 }
 
-/** Yields the reply and all pushes of one stream, until the reader is too slow. */
+/** Yields the reply and the pushes of one stream. Returns if the buffer overflows, so that the caller can resume. */
 export async function* streamWatch(
   context: ClientContext,
   fields: Readonly<Record<string, unknown>>,
@@ -181,8 +181,8 @@ export async function* streamWatch(
 }
 
 /**
- * Decides whether a watch continues after an error. It survives all temporary errors, also before it has started, unless
- * the client fails fast or the start times out.
+ * Decides whether a watch continues after an error. Retryable errors never end a running watch. They end one that has
+ * not started yet only if the client fails fast or has an explicit timeout.
  */
 class WatchRetries {
   /** How long to wait for a node that is behind the last revision that the watch has delivered. */
@@ -211,7 +211,7 @@ class WatchRetries {
     this.#futureRevSince = undefined;
   }
 
-  /** Waits before the next attempt. Resolves with whether it has to begin with a reset, or throws a permanent error. */
+  /** Backs off, and resolves with whether the next attempt must start with a reset. Rethrows a permanent error. */
   async waitAfterError(error: unknown, signal: AbortSignal | undefined): Promise<boolean> {
     if (!(error instanceof ClientError)) throw error;
     if (error.code === 'COMPACTED') return true;
@@ -302,7 +302,7 @@ class StreamBuffer implements StreamListener {
       this.#onFull();
       return;
     }
-    // Only the latest progress matters.
+    // Replace a buffered progress notification with the newer one.
     if (push.progress === true && this.#pushes.at(-1)?.push.progress === true) this.#pushes.pop();
     else this.#size += size;
     this.#pushes.push({ push, size });
@@ -323,8 +323,8 @@ class StreamBuffer implements StreamListener {
   }
 
   /**
-   * The next push. Undefined when the buffer was full and is now empty. Rejects after the last push of an ended
-   * stream.
+   * The next push. Undefined once the buffer has overflowed and been drained. If the stream has ended, rejects with its
+   * error after the last push.
    */
   async nextPush(signal: AbortSignal | undefined): Promise<Push | undefined> {
     for (;;) {
@@ -357,8 +357,8 @@ class StreamBuffer implements StreamListener {
 export type WatchTarget = { readonly key: string } | { readonly prefix: string };
 
 /**
- * Reads all current entries. `rev` is the revision of the first page. Entries on later pages may be newer. The events
- * after `rev` must still be read.
+ * Reads all current entries. `rev` is the revision of the first page. Later pages may be newer, so the watch must
+ * resume after `rev` and drop the events that they already contain (see `ResetFilter`).
  */
 async function readState(
   context: ClientContext,
