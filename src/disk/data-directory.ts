@@ -29,7 +29,7 @@ export interface DirectoryIdentity {
    * because it was restored or the node joined later.
    */
   readonly list?: string;
-  /** The cluster that this node left when `recover` made it a cluster of its own. */
+  /** The id of the cluster that this node belonged to before `recover` made it a single-node cluster. */
   readonly left?: string;
   /** Set until `recover` has finished, with the file name of the first corrupt log segment, if there is one. */
   readonly recovering?: { readonly corruptSegment?: string };
@@ -37,7 +37,7 @@ export interface DirectoryIdentity {
   readonly instance?: string;
   /** The data-directory ids of other nodes, from their first handshakes. */
   readonly peers?: Readonly<Record<string, string>>;
-  /** The node was removed from its cluster. The log may no longer contain that membership change. */
+  /** The node was removed from its cluster. Stored here because that log entry may have been compacted. */
   readonly removed?: boolean;
   /** The index at which this node's state diverged from the majority's. The node must not run on this data. */
   readonly outvoted?: number;
@@ -45,7 +45,7 @@ export interface DirectoryIdentity {
   readonly lost?: boolean;
   /** The node bootstrapped its cluster from a `--nodes` that lists only itself, without consulting any peer. */
   readonly soleFounder?: boolean;
-  /** A peer whose cluster has this node as a member. The node must not serve the other cluster in this directory. */
+  /** A peer whose cluster lists this node as a member. While set, the node must not serve the cluster stored here. */
   readonly fencedBy?: NodeAddress;
   /** The founders that were down when `init --force` created the cluster. */
   readonly absent?: readonly string[];
@@ -54,14 +54,14 @@ export interface DirectoryIdentity {
    * not support it rejects the directory, even one that predates feature levels.
    */
   readonly level?: number;
-  /** Set while an operator holds the level. Earlier versions ignore this field, and drop it. */
+  /** Set while an operator pins the feature level. Earlier versions ignore this field, and drop it on rewrite. */
   readonly hold?: LevelHold;
 }
 
 /** What a founder records about the bootstrap of its cluster. */
 export type Founding = Pick<DirectoryIdentity, 'peers' | 'absent' | 'soleFounder'>;
 
-/** The directory in a data directory that a restore writes to. It is removed when the restore has ended. */
+/** The subdirectory of a data directory in which a restore stages its files. Removed when the restore completes. */
 export const RESTORE_STAGING_DIR = 'restoring';
 
 /**
@@ -169,7 +169,7 @@ export class DataDirectory {
     throw new DataDirectoryError('foreign', message, this.node);
   }
 
-  /** Writes `node.json`. Until it is durable, the directory counts as new. */
+  /** Atomically replaces `node.json`. A directory without this file counts as new. */
   writeIdentity({ level: format = 1, ...identity }: DirectoryIdentity): void {
     const temporary = `${this.node}.tmp`;
     const fd = this.#files.open(temporary, 'w', FILE_MODE);
@@ -227,8 +227,8 @@ export class DataDirectory {
   }
 
   /**
-   * Records the cluster that the node has joined. Repeated calls merge what is new. `peers`: the known data-directory
-   * ids of the other nodes. `list`: see `DirectoryIdentity`.
+   * Records the cluster that the node has joined, and clears `lost`. Repeated calls merge in new `peers`, the
+   * data-directory ids of the other nodes. For `list`, see `DirectoryIdentity`.
    */
   joinCluster(cluster: string, options: Founding & { readonly list?: string | undefined } = {}): void {
     const { peers = {}, list = cluster, absent = [], soleFounder } = options;
@@ -293,8 +293,8 @@ export interface DirectoryLock {
 }
 
 /**
- * The flag with which `open` fails if another process has locked the file, and locks it otherwise. Node has no constant for it.
- * On Windows it is libuv's `UV_FS_O_EXLOCK`, and on macOS and the BSDs `O_EXLOCK | O_NONBLOCK`.
+ * The flags that make `open` lock the file, or fail if another process has locked it. Node has no constant for them:
+ * `UV_FS_O_EXLOCK` from libuv on Windows, and `O_EXLOCK | O_NONBLOCK` on macOS and the BSDs.
  */
 const EXCLUSIVE_LOCK_FLAGS = process.platform === 'win32' ? 0x10000000 : 0x20 | 0x4;
 /** The error codes of `open` when another process holds the lock. */

@@ -21,18 +21,16 @@ export interface FileSystem {
   fsyncNow(fd: number): void;
   /** Renames a file, replacing any existing target. On Windows, blocks while another program has either open. */
   rename(from: string, to: string): void;
-  /** Renames a file. False if another program has it open on Windows: then it can be renamed later. */
+  /** Renames a file. Returns false, so the caller can retry later, if another program has it open on Windows. */
   tryRename(from: string, to: string): boolean;
-  /** Removes a file. False if another program has it open on Windows: then the file is still there, and can be removed later. */
+  /** Removes a file. Returns false, so the caller can retry later, if another program has it open on Windows. */
   remove(path: string): boolean;
   list(path: string): string[];
   /** Creates a directory and any missing parents, and makes the new directory entries durable. */
   makeDirectory(path: string): void;
 }
 
-/**
- * Opens a directory for a sync. Windows syncs only what is open for writing, and other systems do not open a directory for that.
- */
+/** The flags to open a directory for fsync. Windows requires write access, which other systems reject. */
 export const DIRECTORY_OPEN_FLAGS = process.platform === 'win32' ? 'r+' : 'r';
 
 /** The real disk: Node's own functions. */
@@ -181,8 +179,8 @@ export function syncDirectory(files: FileSystem, path: string): void {
 }
 
 /**
- * Like `mkdir -p`. Node's `recursive` option hangs where creation is impossible, as in /proc. Calls `onCreated` with
- * the parent of each new directory.
+ * Like `mkdir -p`. Avoids Node's `recursive` option, which hangs where creation is impossible, as in /proc. Calls
+ * `onCreated` with the parent of each new directory.
  */
 export function makeDirectory(
   path: string,
@@ -207,8 +205,8 @@ export function makeDirectory(
 export type Owner = Readonly<Pick<fs.Stats, 'uid' | 'gid'>>;
 
 /**
- * Like `chown -R`. Needed when root runs a command on a node's directory, since only the owner can read the files
- * (see `FILE_MODE`). Does nothing for other users.
+ * Like `chown -R`. Needed when root runs a command on a node's directory, since only the owner can read the files (see
+ * `FILE_MODE`). Does nothing unless this process runs as root.
  */
 export function chownRecursive({ uid, gid }: Owner, path: string): void {
   if (process.getuid?.() !== 0) return;
@@ -306,8 +304,8 @@ export class AppendFile {
 }
 
 /**
- * Opens files even when connections have used up all file descriptors of the process. One descriptor is kept in reserve,
- * and closed when a file is needed. No connection can get it in between, since all of this runs on one thread.
+ * Opens files even when connections have used up all file descriptors. One descriptor is held in reserve, and closed to
+ * make room for the file. No connection can take it in between, since the close and the open are synchronous.
  */
 export class SpareDescriptor {
   readonly #files: FileSystem;
@@ -357,8 +355,8 @@ export class SpareDescriptor {
 }
 
 /**
- * Peeks at the first `length` bytes of a stream or more, unless it is shorter. `all` yields the whole stream, including
- * the peeked bytes.
+ * Peeks at the start of a stream: `first` has at least `length` bytes, unless the stream is shorter. `all` yields the
+ * whole stream, including the peeked bytes.
  */
 export async function peekStream(
   input: AsyncIterable<Buffer>,

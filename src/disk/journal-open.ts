@@ -32,7 +32,7 @@ export interface JournalOptions {
   readonly voteFileBytes?: number;
   /** How much history to load from a snapshot; all by default. */
   readonly maxHistoryCharacters?: number;
-  /** Bytes of the log that are kept decoded in the heap at the start; all by default. */
+  /** How many bytes of log entries are kept decoded on the heap at startup; all by default. */
   readonly maxDecodedBytes?: number;
   readonly files?: FileSystem;
   readonly clock?: Clock;
@@ -45,10 +45,7 @@ export interface JournalOptions {
 /** A data directory that this process has locked, and the state recovered from it. */
 export interface OpenedJournal {
   readonly storage: Journal;
-  /**
-   * The state for the core. The node drops its entries once the core has them, since they take as much memory as the
-   * log.
-   */
+  /** The initial state for the Raft core. Mutable so that the node can release the entries once the core has them. */
   recovered: RecoveredState;
   /** The state in the newest snapshot; empty without a snapshot. */
   readonly state: Store;
@@ -62,7 +59,7 @@ export interface OpenedJournal {
   readonly peers: Readonly<Record<string, string>>;
   /** The feature level in `node.json`. */
   readonly level: number;
-  /** Set if an operator holds the level of the cluster. */
+  /** Set while an operator pins the cluster's feature level. */
   readonly hold: LevelHold | undefined;
   /** Whether this node has lost its data: a cluster knows it by a different data directory. */
   readonly isLost: boolean;
@@ -79,8 +76,8 @@ interface NodeIdentity {
 }
 
 /**
- * Opens the data directory of a node, and creates it if there is none. Everything is read and checked before anything is
- * changed. Throws a `DataDirectoryError` when the node must not run on the directory.
+ * Opens a node's data directory, creating it if necessary. Everything is read and checked before anything is changed.
+ * Throws a `DataDirectoryError` if the node must not run on the directory.
  */
 export async function openJournal(
   path: string,
@@ -101,8 +98,8 @@ export async function openJournal(
 }
 
 /**
- * Checks that this process may create files in the directory. Otherwise the node would stop only at the next
- * compaction. All nodes compact at about the same entry, so all would stop at about the same time.
+ * Checks that this process may create files in the directory. Otherwise the node would fail only at its next log
+ * compaction, and since all nodes compact at about the same index, the whole cluster could stop at once.
  */
 function assertWritable(path: string): void {
   const { log, snapshots } = new DataDirectory(REAL_FILE_SYSTEM, path);
@@ -318,8 +315,8 @@ class JournalOpener {
   }
 
   /**
-   * Resets the log to the snapshot, if the node stopped before it could do so. It warns, since a log that was
-   * truncated by hand looks the same.
+   * Resets the log to the snapshot, completing an installation that a crash interrupted. Warns, since a manually
+   * truncated log looks the same.
    */
   #resetLog(current: AppendFile, base: Position): void {
     this.#warn(

@@ -65,7 +65,7 @@ export class Journal implements Storage<Store> {
   /** The commit index as of the last written batch, and the highest commit index that the log file holds. */
   #commitIndex: number;
   #recordedCommitIndex: number;
-  /** The head of the queue, once its vote is durable. */
+  /** The queued batch whose vote has already been persisted, so that it is not written again. */
   #batchWithVote: Batch | undefined;
   /** What the head of the queue is blocked on, until `#unblock` is called. */
   #blockedBy: 'vote' | 'segment' | 'space' | undefined;
@@ -73,7 +73,7 @@ export class Journal implements Storage<Store> {
   /** The sequence numbers (marks) of the last written batch, and of the last batch reported as durable. */
   #writtenMark = 0;
   #durableMark = 0;
-  /** The batch that reset the log to a snapshot. Once it is durable, the old segments are removed. */
+  /** The mark and base of a log reset that is not durable yet. Once it is, the old segments are removed. */
   #pendingReset: { readonly mark: number; readonly base: Position } | undefined;
   #isSyncing = false;
   /** The journal is closed, or was stopped by a failure. Nothing more is written. */
@@ -238,8 +238,8 @@ export class Journal implements Storage<Store> {
         this.#onSynced(mark, error);
       });
     } else if (mark > this.#durableMark) {
-      // The batch had only a vote, which is already durable. `onDurable` must not be called during `write`, so it is
-      // called later.
+      // The batch added no entries, and its vote is already durable. Defer the notification, since `onDurable` must not
+      // be called from within `write`.
       this.#components.clock.soon(() => this.#onSynced(mark, null));
     }
   }
@@ -317,8 +317,8 @@ export class Journal implements Storage<Store> {
   }
 
   /**
-   * If batches wait because the disk is full, tries them once more, and then drops them. They were never reported as
-   * durable.
+   * Flushes the queue and closes all files. Batches blocked by a full disk are retried once and then dropped, which is
+   * safe because they were never reported as durable.
    */
   async close(): Promise<void> {
     await new Promise<void>(resolve => {

@@ -40,7 +40,7 @@ export function parseLong(json: Buffer): unknown {
     const closeQuote = json.indexOf(QUOTE, openQuote + 1);
     if (closeQuote === -1) break; // invalid JSON, which the parser will report
     if (closeQuote - openQuote > LONG_STRING_LENGTH && json[closeQuote + 1] !== COLON) {
-      // No other string can start with NUL, since that would need an escape.
+      // Substitute a placeholder that starts with NUL. No real string does, since this JSON has no escapes.
       skeleton += `${json.toString('latin1', consumed, openQuote)}"\\u0000${longStrings.length}"`;
       longStrings.push(json.toString('latin1', openQuote + 1, closeQuote));
       consumed = closeQuote + 1;

@@ -19,7 +19,7 @@ import { encodeLong, parseLong } from './long-record.ts';
  * `vote.ndjson`, `node.json` and the snapshots consist of the same records with other JSON.
  */
 
-/** The line of a record, without its newline. `isLong`: the content has a string of at least `LONG_STRING_LENGTH` characters. */
+/** Encodes a record, without its newline. `isLong` selects an encoder that is faster for long strings. */
 export function encodeRecord(content: unknown, isLong = false): string {
   const json = isLong ? (stringifyLong(content) ?? '') : JSON.stringify(content);
   return `${formatChecksum(crc32(json))} ${json}`;
@@ -149,8 +149,8 @@ function encodeLongRecord({ index, term, command }: Omit<Entry, 'size'>): Buffer
 }
 
 /**
- * Decodes an entry from its record; undefined if the line is not a valid record of an entry. `bytes`: the line with its
- * newline, if it is long and has only ASCII. The entry then keeps the bytes for the log.
+ * Decodes an entry from its record; undefined if the line is not a valid entry record. For a long ASCII line, pass it
+ * as `bytes` too, with its newline. The entry keeps them, so that they can be written to the log as they are.
  */
 export function parseEntry(line: string, bytes?: Buffer): Entry | undefined {
   const entry =
@@ -159,7 +159,7 @@ export function parseEntry(line: string, bytes?: Buffer): Entry | undefined {
       : entryFromRecord(decodeLong(bytes), line.length);
   if (entry === undefined) return undefined;
   if (bytes === undefined) entry.line = line;
-  // A small slice would keep its whole receive buffer alive.
+  // Copy a small slice, which would otherwise keep its whole receive buffer alive.
   else entry.bytes = bytes.length * 2 < bytes.buffer.byteLength ? Buffer.from(bytes) : bytes;
   return entry;
 }
@@ -284,10 +284,7 @@ export class RecordReader {
     return isValidRecord(this.#buffer, this.#lineStart, this.#lineEnd);
   }
 
-  /**
-   * Whether the line is the record of an entry. One byte is enough to see this, since all other records of the log are
-   * objects.
-   */
+  /** Whether the record is a JSON array, which in the log means an entry: all other log records are objects. */
   get isArray(): boolean {
     return this.#buffer[this.#lineStart + PREFIX_LENGTH] === OPENING_BRACKET;
   }
@@ -430,7 +427,7 @@ function inlineCrc32(bytes: Buffer, from: number, end: number): number {
   return (crc ^ -1) >>> 0;
 }
 
-/** The offset at which the checksum first matches, which is the end of a whole record; undefined if it never matches. */
+/** The length of the shortest prefix that is a record with a matching checksum; undefined if there is none. */
 function endOfRecord(bytes: Buffer): number | undefined {
   const expected = checksumAt(bytes, 0, bytes.length);
   if (expected === undefined) return undefined;

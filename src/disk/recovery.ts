@@ -45,8 +45,8 @@ const MIN_ENCODED_BYTES = 256;
 const LOG_START: Position = { index: 0, term: 0 };
 
 /**
- * Reads and checks everything that a node starts from, and changes nothing. Throws a `DataDirectoryError` when the node must not
- * start. The vote is read last: while another process runs the node, the vote is then never older than the entries.
+ * Reads and checks everything that a node starts from, and changes nothing. Throws a `DataDirectoryError` if the node
+ * must not start. The vote is read last, so that it is never older than the entries even if the node is running.
  */
 export function readStartupState(
   files: FileSystem,
@@ -57,7 +57,7 @@ export function readStartupState(
   return { ...start, vote: readVote(files, directory, start.replay.lastTerm) };
 }
 
-/** Reads the last vote. Throws when the file is missing or corrupt, or lacks the term of the last entry in the log. */
+/** Reads the last vote. Throws if the file is missing or corrupt, or if its term is below `lastTerm`. */
 export function readVote(files: FileSystem, { vote: path }: DataDirectory, lastTerm: number): SavedVote {
   let fd: number;
   try {
@@ -134,7 +134,7 @@ function replayLog(
     replay.read(log);
     return replay;
   } catch (error) {
-    // The log lacks entries only because the snapshot is corrupt. So the snapshot is reported, not the log.
+    // If a newer snapshot was corrupt, blame that snapshot: with it, the older part of the log would not be needed.
     if (fault === undefined || !(error instanceof DataDirectoryError)) throw error;
     const { snapshot } = start;
     const fallback = snapshot.index === 0 ? 'entry 1' : `the snapshot of entry ${snapshot.index}`;
@@ -147,7 +147,7 @@ function replayLog(
 }
 
 interface ReplayStart {
-  /** The log base recorded in the snapshot. It trails the snapshot's last entry. */
+  /** The log base recorded in the snapshot: the position before the first retained entry, at or before `snapshot`. */
   readonly base: Position;
   /** The last entry that the snapshot includes; index 0 without a snapshot. */
   readonly snapshot: Position;
@@ -160,7 +160,7 @@ interface ReplayOptions {
   readonly until?: LogLocation;
   /** How much history to load from the snapshot; all by default. */
   readonly maxHistoryCharacters?: number | undefined;
-  /** Bytes of entries whose commands are kept decoded; all by default. Later entries stay encoded until they are used. */
+  /** How many bytes of entries are kept decoded; all by default. Later entries stay encoded until they are used. */
   readonly maxDecodedBytes?: number | undefined;
 }
 
@@ -229,7 +229,7 @@ export class LogReplay {
       this.#shouldRead(path, position),
     );
     const firstNeededIndex = this.#snapshot.index + 1;
-    // The snapshot covers these segments. They are kept only as a fallback.
+    // Skip the segments that end at or before the log base. They stay on disk only for the fallback snapshot.
     const skipped = listed.filter(
       (_, position) => (listed[position + 1]?.first ?? Number.POSITIVE_INFINITY) <= this.#base.index + 1,
     );

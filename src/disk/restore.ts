@@ -36,8 +36,8 @@ interface RestoreResult {
 
 /**
  * Creates the data directory of one member of a new cluster from a backup: a snapshot and an empty log. Revisions
- * continue far above those of the backup (see `Store.rebaseForNewCluster`). The state and the cluster's id depend only on the
- * backup and the list of nodes. So they are the same at every member, and differ from those of the old cluster, whose
+ * continue far above those of the backup (see `Store.rebaseForNewCluster`). The state and the cluster id depend only on
+ * the backup and the node list, so all members compute the same. The id differs from that of the old cluster, so its
  * nodes are rejected.
  */
 export async function restore({ backup, data, id, nodes }: RestoreOptions): Promise<RestoreResult> {

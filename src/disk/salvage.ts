@@ -7,7 +7,7 @@ import { commitFromRecord, entryFromRecord, parseJson, RecordReader } from './re
 import { type LogLocation, type RecoveredLog, readVote, recoverLog } from './recovery.ts';
 import { listSegments } from './segmented-log.ts';
 
-/** What can be read of a data directory, corrupt or not: the newest good snapshot, and the log up to its first corruption. */
+/** What is readable in a possibly corrupt data directory: the newest valid snapshot, and the log up to any fault. */
 export interface SalvageResult extends RecoveredLog {
   /** The latest configuration, committed or not. */
   readonly configuration: Configuration;
@@ -28,12 +28,12 @@ export interface SalvageResult extends RecoveredLog {
 export interface LogLoss {
   readonly fault: DataDirectoryError;
   readonly location: LogLocation;
-  /** The last entry after the corruption, and the highest commit index that is recorded there; 0 without one. */
+  /** The highest entry index and commit index in the intact records after the corruption; 0 if there are none. */
   readonly last: number;
   readonly commit: number;
 }
 
-/** Reads what is left of a data directory, and changes nothing. Throws a `DataDirectoryError` when it cannot even find a state. */
+/** Reads what is left of a data directory, and changes nothing. Throws a `DataDirectoryError` if no state remains. */
 export function salvage(files: FileSystem, directory: DataDirectory): SalvageResult {
   const { log, loss, lostTerm = 0 } = readLog(files, directory);
   const { replay } = log;

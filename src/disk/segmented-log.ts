@@ -213,7 +213,7 @@ export class SegmentedLog {
     return batch.entries;
   }
 
-  /** The index after which the log holds at most `maxBytes`, in whole segments. The current segment always counts. */
+  /** The lowest index after which whole segments total at most `maxBytes`. The current one is included at any size. */
   indexWithinBytes(maxBytes: number): number {
     let first = this.#currentFirstIndex;
     let size = this.#file.size;
@@ -332,8 +332,8 @@ interface EntryRun {
 }
 
 /**
- * Finds entries on disk. This is a sparse index, with one point for each `INDEX_INTERVAL_BYTES` bytes. One point for each
- * entry would take more memory than small entries themselves.
+ * A sparse index from entry index to file offset, with one point per `INDEX_INTERVAL_BYTES`. A point per entry would
+ * take more memory than small entries themselves.
  */
 export class LogIndex {
   #points: IndexPoint[] = [];
@@ -349,7 +349,7 @@ export class LogIndex {
     this.#points.push({ index, segment, offset, isDiscontinuity });
   }
 
-  /** The run that holds an entry, from the last point before that entry; undefined for an entry that was never added. */
+  /** The run that holds an entry, starting at the last point at or before it; undefined if there is no such point. */
   find(index: number): EntryRun | undefined {
     let low = 0;
     let high = this.#points.length;

@@ -273,14 +273,14 @@ export class SnapshotFiles implements SnapshotStorage<Store> {
 }
 
 /**
- * While requests are being served, each short slice is followed by a pause of twice its length. That slows requests
- * by about 50% at most.
+ * While requests are being served, each slice of writing is followed by a pause twice as long. The snapshot thus takes
+ * at most a third of the time, which slows requests by about 50% at most.
  */
 const BUSY_SLICE_MS = 1;
 const BUSY_PAUSE_FACTOR = 2;
 const WRITE_BLOCK_CHARACTERS = 65_536;
 const LINES_PER_DEADLINE_CHECK = 16;
-/** Syncing incrementally keeps a log sync from waiting behind much of this file. */
+/** Sync after this many bytes, so that a log fsync never waits behind a large amount of unsynced snapshot data. */
 const SYNC_INTERVAL_BYTES = 2_097_152;
 
 /** The outcome of writing a snapshot. `whole` means that it is complete and durable. */

@@ -24,7 +24,7 @@ interface ParsedSnapshot<State> {
 
 export type LoadedSnapshot = ParsedSnapshot<Store>;
 
-/** The SHA-256 of all lines before the last. */
+/** Computes the footer's SHA-256, which covers all preceding lines. */
 class LinesHash {
   readonly #hash = createHash('sha256');
   #pending = '';
@@ -234,8 +234,8 @@ export type SnapshotLoadResult =
   | { readonly fault: SnapshotFault };
 
 /**
- * Reads a snapshot file and checks it. Throws only for a file that a later version wrote. `maxHistoryCharacters`: see
- * `ImageReader`.
+ * Reads and validates a snapshot file. Returns corruption as a fault, but throws if a later version wrote the file. For
+ * `maxHistoryCharacters`, see `ImageReader`.
  */
 export function loadSnapshot(
   files: FileSystem,
@@ -269,7 +269,7 @@ function loadFrom(
 }
 
 /**
- * Reads and checks a snapshot that arrives in chunks, for example from a pipe. The newline of the last line may be missing.
+ * Reads and validates a snapshot that arrives in chunks, for example from a pipe. The final newline may be missing.
  * `name` is used in errors.
  */
 export async function readSnapshot(chunks: AsyncIterable<Buffer>, name: string): Promise<SnapshotLoadResult> {
@@ -304,7 +304,7 @@ export async function readSnapshot(chunks: AsyncIterable<Buffer>, name: string):
       start = end;
     }
   }
-  // If the last line is cut off, `finishLoad` says that the snapshot ends too early, and not that a checksum is wrong.
+  // Ignore a fault in an unterminated last line, so that `finishLoad` reports truncation rather than a bad checksum.
   return finishLoad(name, reader, offset, addTrimmedLine(rest) === undefined ? 0 : rest.length);
 }
 

@@ -46,8 +46,8 @@ function conflictRejection(
 }
 
 /**
- * The first test of a condition that fails. An absent key has `mod`, `create`, `version` and `lease` 0. It has no value, so
- * every test of its value fails.
+ * The first test of a condition that fails. For an absent key, `mod`, `create`, `version` and `lease` are 0, and every
+ * test of `value` fails.
  */
 export function firstFailedTest(condition: Condition, entry: Entry | undefined): ConditionTest | undefined {
   const { mod = 0, create = 0, version = 0, lease = 0 } = entry ?? {};

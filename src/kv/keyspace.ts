@@ -118,7 +118,7 @@ export class Keyspace<S extends Slot = Slot> {
     return count;
   }
 
-  /** Completes a write. One that changed nothing is not committed, and uses no revision. */
+  /** Completes a write by advancing the revision. Callers skip this if the write changed nothing. */
   commit(): void {
     this.rev += 1;
   }

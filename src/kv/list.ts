@@ -11,7 +11,7 @@ import { ABSENT_ENTRY } from './replies.ts';
 export const MAX_PAGE_BYTES = LIMITS.line - 16_384;
 /** An upper bound for the JSON of an entry without its key and value. */
 const ENTRY_OVERHEAD_BYTES = 128;
-/** Listing by age scans every key with the prefix. */
+/** A limit is needed because listing by age scans every key with the prefix. */
 const MAX_KEYS_LISTED_BY_AGE = 65_536;
 
 /** One page of the keys with a prefix: in key order, or by age if the query has `since` or `before`. */

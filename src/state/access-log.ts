@@ -22,7 +22,7 @@ export type FailedLogins = readonly (readonly [user: string, count: number, addr
 
 /** Applies to permission changes and failed logins separately, so that neither can evict the other. */
 const MAX_RECORDS = 1_000;
-/** Both lists are part of one snapshot record, which must fit on one line. */
+/** Applies to each of the two lists. They share one snapshot record, which must fit on one line. */
 const MAX_LIST_BYTES = 480_000;
 /** Upper bounds for the JSON of a record without `about`, and of one character of `about`. */
 const RECORD_OVERHEAD_BYTES = 256;

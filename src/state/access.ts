@@ -23,7 +23,7 @@ export interface AccessPermissions {
   readonly write: readonly string[];
   /** Whether nodes and members may be managed. */
   readonly cluster: boolean;
-  /** Omitted rather than false, so that other roles keep the hash that older versions compute. */
+  /** Omitted rather than false, so that a role without this permission hashes as in older versions. */
   readonly backup?: true;
   /** Whether everything is allowed, including the management of users and roles. */
   readonly all: boolean;
@@ -42,7 +42,7 @@ export type UserLimits = {
 export interface User {
   /** Never reused: a user who is removed and created again gets a new id. */
   readonly id: number;
-  /** Changes with the password, which invalidates all earlier logins. 0 if there is no password. */
+  /** The login id of the current password; 0 without one. A new password gets a new id, invalidating earlier logins. */
   readonly login: number;
   /** The hash of the password; empty while there is none. */
   readonly hash: string;
@@ -74,7 +74,7 @@ interface Account {
 const ALL_PERMISSIONS: AccessPermissions = { read: [], write: [], cluster: true, all: true };
 const EMPTY_ROLE: AccessRole = { read: [], write: [], cluster: false, all: false };
 
-/** Users and roles take memory on every node. */
+/** Users and roles are limited because they take memory on every node. */
 const MAX_USERS = 10_000;
 const MAX_ROLES = 1_000;
 
@@ -166,7 +166,7 @@ export class Access {
     return login === undefined ? undefined : this.#logins.get(login);
   }
 
-  /** The id of the user, who owns the keys, leases and sessions of this login; undefined without a user. */
+  /** The user id behind a login, under which keys, leases and sessions are owned; undefined if it has no user. */
   idOf(login: number | undefined): number | undefined {
     return login === undefined ? undefined : this.#accountOf(login)?.id;
   }
@@ -227,7 +227,7 @@ export class Access {
     return limits.length === 0 ? permissions : { ...permissions, limits: Object.fromEntries(limits) };
   }
 
-  /** Whether a login may use a lease or a session. It belongs to the user who opened it. */
+  /** Whether a login may use a lease or session owned by user id `owner`. Only that user and administrators may. */
   mayUse(login: number | undefined, owner: number | undefined): boolean {
     if (!this.#isOn) return true;
     return this.permissionsOf(login)?.all === true || (owner !== undefined && this.idOf(login) === owner);
@@ -296,7 +296,7 @@ export class Access {
     return this.#lastId;
   }
 
-  /** Rejects a change after which nobody could manage users. An administrator may be logged in by certificate. */
+  /** Rejects a change that leaves no administrator with a password, unless the requester remains an administrator. */
   #checkLockout(login: number | undefined): Rejection | undefined {
     if (login !== undefined && login !== OWNER_LOGIN && this.permissionsOf(login)?.all === true)
       return undefined;
@@ -426,7 +426,7 @@ function missingForTransaction(
   return undefined;
 }
 
-/** A permission must cover the whole prefix or range. Otherwise a partial list would look complete. */
+/** One permitted prefix must cover the whole target. Results are never filtered, since they would look complete. */
 function missingForOperation(
   permissions: AccessPermissions,
   permission: 'read' | 'write',

@@ -9,7 +9,7 @@ import type { Store } from './store.ts';
 
 /** Bounds the work for one page, so a page may be empty without being the last. */
 const MAX_SCANNED_EVENTS = 32_768;
-/** A revision's audit records are numbered from here, after its events. */
+/** In a cursor, a revision's audit records are numbered from this offset, so that they sort after its events. */
 const AUDIT_ITEM_OFFSET = 1_000_000_000;
 
 /** A revision, and an index into its items. */

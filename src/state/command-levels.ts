@@ -39,9 +39,9 @@ export interface FailedLoginsCommand {
 interface CommandMetadata {
   /** The cluster time at which the leader appended the write. Omitted if the previous timestamp is recent enough. */
   readonly at?: number;
-  /** The wall-clock time at which cluster time was 0, in Unix milliseconds. It holds until another entry sets it. */
+  /** The wall-clock time, in Unix milliseconds, at which cluster time was 0. Stays in effect until set again. */
   readonly epoch?: number;
-  /** The name in the certificate of the client, if no user has this name. */
+  /** The name in the client's certificate. Set only if it is not the name of a user. */
   readonly who?: string;
 }
 
@@ -128,7 +128,7 @@ export const MAX_FEATURE_LEVEL = Math.max(
   ]),
 );
 
-/** The level of each command and field, keyed like `set key`. A test compares them with the last release. */
+/** The level of each command and field, keyed by strings such as "set key". A test compares them with releases. */
 export const COMMAND_LEVELS: Readonly<Record<string, number>> = Object.fromEntries([
   ...[...commandLevels].flatMap(([op, fieldLevels]) => qualifiedLevels(`${op}`, fieldLevels)),
   ...[...keyOpLevels].flatMap(([op, fieldLevels]) => qualifiedLevels(`txn ${op}`, fieldLevels)),
@@ -187,7 +187,7 @@ export function describeUnknownCommand(command: unknown): string {
 /** A file was written by a newer version. This version cannot read it, and must not modify it. */
 export class FutureFormatError extends Error {}
 
-/** The cluster has committed an entry that this version cannot apply. The node must stop, or its state would diverge. */
+/** The cluster has committed an entry that this version cannot apply. The node must stop, or it would diverge. */
 export class OutdatedVersionError extends Error {
   constructor(id: string, reason: string) {
     super(

@@ -37,7 +37,7 @@ const DEFAULT_SESSION_TTL_SECONDS = 3_600;
 /** Not configurable, for the same reason as `MAX_LEASES` in `lease-writes.ts`. */
 const MAX_SESSIONS = 100_000;
 const LEASES_PER_STEP = 256;
-/** A command that touches this many keys, leases or sessions runs in steps, so that it does not block other requests. */
+/** A command that touches this many keys, leases or sessions runs in steps, so as not to block other requests. */
 const LONG_COMMAND_ITEMS = 2_048;
 
 /** Whether the leader must timestamp a write, because it starts or extends a lease or a session. */
@@ -52,8 +52,8 @@ function mayGrantLease(op: { op: string; ttl?: number; window?: number }): boole
 
 /**
  * Applies one command. The outcome and the new state depend only on the old state and the command, so replicas that
- * apply the same log stay equal. Error messages are the exception: `renderOutcome` adds them on the way out, and from
- * `FEATURE_LEVEL.errorCodes` on the state never contains them.
+ * apply the same log stay equal. Only error messages may differ between versions: `renderOutcome` adds them to the
+ * reply, and from `FEATURE_LEVEL.errorCodes` on they are never stored in the state.
  */
 export function apply(store: Store, command: Command): Outcome {
   if (command.op === 'upgrade') {
@@ -134,7 +134,7 @@ function isLong(store: Store, command: LongCommand): boolean {
 
 /** Whether the operations and conditions of a transaction remove or read many keys. */
 function touchesManyKeys(store: Store, txn: TxnBranches): boolean {
-  // The ranges may also cover the keys that the transaction creates, which the store cannot count yet.
+  // Treat many operations as many keys: ranges may cover keys this transaction creates, which cannot be counted yet.
   if (operationsOf(txn).length > 2 * LIMITS.operations) return true;
   let keysLeft = LONG_COMMAND_ITEMS;
   for (const range of [...rangesIn(txn), ...removalsIn(txn)]) {
@@ -300,7 +300,7 @@ function applyWrite(
   }
 }
 
-/** The outcome does not depend on the history, since nodes may keep different amounts. */
+/** The outcome must not depend on how much history this node retains, since that differs between nodes. */
 function compact(store: Store, { rev }: RequestOf<'compact'>): ApplyResult {
   if (rev > store.rev) return rejection('FUTURE_REV', 'futureRevision', { rev, latest: store.rev }, { rev });
   store.history.compactThrough(rev);
@@ -320,7 +320,7 @@ function applyAccessChange(store: Store, command: AccessRequest & WithLogin): Ap
   const next = store.access.withChange(command, command.by);
   if (!(next instanceof Access)) return next;
   store.access = next;
-  // A permission change gets its own revision, from which on it applies.
+  // A permission change gets its own revision, and takes effect at that revision.
   const rev = store.commit();
   store.accessLog = store.accessLog.withAccessChange(command, rev, store.attribution);
   if (command.op !== 'set-user') return { ok: true, rev };
@@ -348,9 +348,9 @@ function openSession(store: Store, command: RequestOf<'session'> & WithLogin): A
 }
 
 /**
- * Expires leases and sessions. Only a `time` command does this, so they expire at the same index on every node. After
- * `maxExpiries`, the remaining leases and all sessions wait for the next `time` command, which lets client writes
- * through.
+ * Expires leases and sessions. Only a `time` command does this, so they expire at the same index on every node. Once
+ * `maxExpiries` leases and keys are deleted, any remaining leases and all sessions wait for the next `time` command, so
+ * that client writes can run in between.
  */
 function* expireLeasesAndSessions(store: Store, maxExpiries = Number.POSITIVE_INFINITY): Work<Outcome> {
   for (let expiriesLeft = maxExpiries; ; ) {

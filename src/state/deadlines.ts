@@ -30,7 +30,7 @@ export class Deadlines<Id extends LeaseId = number> {
         : source.#tree.clone();
   }
 
-  /** When the earliest deadline is due. */
+  /** The earliest deadline plus the grace period; undefined if there are no deadlines. */
   get next(): number | undefined {
     const first = this.#tree.minKey();
     return first === undefined ? undefined : first[0] + EXPIRY_SLACK_MS;

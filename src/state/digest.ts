@@ -74,7 +74,7 @@ export function hashOfNumbers(...numbers: readonly number[]): Hash {
   return { high, low };
 }
 
-/** `useFastHash` selects the algorithm that long strings have from `FEATURE_LEVEL.fastHash` on. */
+/** With `useFastHash` (from `FEATURE_LEVEL.fastHash` on), long strings are hashed with a faster algorithm. */
 export function hashOfText(text: string, useFastHash = false): Hash {
   if (useFastHash && isFastHashLength(text)) return fastHashOf(text);
   const { high, low } = extendHash(0x9e3779b9 ^ text.length, 0x85ebca6b, text);
@@ -149,7 +149,7 @@ function mixBits(bits: number): number {
   return h ^ (h >>> 16);
 }
 
-/** Hashes a JSON value regardless of field order. It tells a retry from a different request that reuses its `seq`. */
+/** Hashes a JSON value regardless of field order. Used to distinguish a retry from another write with its `seq`. */
 export function fingerprintOf(
   value: unknown,
   ignoredFields?: ReadonlySet<string>,

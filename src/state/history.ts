@@ -5,7 +5,7 @@ export interface KeyEvent {
   readonly key: string;
   /** The new entry; undefined if the key was deleted. */
   readonly entry: Entry | undefined;
-  /** The previous entry; undefined if the key was absent, even for a deletion if the same revision created the key. */
+  /** The entry before this revision; undefined if the key was absent, or was created and deleted in this revision. */
   readonly prev: Entry | undefined;
 }
 
@@ -74,12 +74,12 @@ export class History {
   /** See `setWatchProgress`. */
   #dispatchedRev = Number.POSITIVE_INFINITY;
   #deliveredRev = Number.POSITIVE_INFINITY;
-  /** The largest revision that watches still need. */
+  /** The largest revision that some watch has not received yet, and its size. */
   #largestRev = 0;
   #largestCharacters = 0;
   /** Revisions up to this one are compacted even if they are within the bounds. */
   #compactTargetRev = 0;
-  /** The time of the last revision. */
+  /** The cluster time of the last revision. */
   #time = 0;
   #attribution = UNATTRIBUTED;
   #compactedAttribution = UNATTRIBUTED;
@@ -140,8 +140,8 @@ export class History {
 
   /**
    * Records the progress of the watches: synced ones have every revision through `dispatchedRev`, and those that are
-   * catching up have every revision through `deliveredRev`. Later revisions are retained up to twice the bounds, plus
-   * one revision of any size.
+   * catching up have every revision through `deliveredRev`. To retain undelivered revisions, the history may grow to
+   * twice its bounds, plus one revision of any size.
    */
   setWatchProgress(dispatchedRev: number, deliveredRev = dispatchedRev): void {
     this.#dispatchedRev = dispatchedRev;
@@ -149,7 +149,7 @@ export class History {
     this.#compact();
   }
 
-  /** Compacts through `rev`, each revision as soon as it has been dispatched to the watches. */
+  /** Compacts through `rev`. A revision that has not been dispatched to the watches yet is compacted once it has. */
   compactThrough(rev: number): void {
     this.#compactTargetRev = Math.max(rev, this.#compactTargetRev);
     this.#compact();
@@ -161,8 +161,8 @@ export class History {
   }
 
   /**
-   * The last revision inherited from a predecessor cluster. Older ones can be listed but not watched, since a client may
-   * have seen revisions of that cluster that were lost.
+   * The last revision inherited from a predecessor cluster. Revisions up to it can be listed but not watched, since a
+   * client may have seen revisions of that cluster that were lost.
    */
   get inherited(): number {
     return this.#inheritedRev;
@@ -245,7 +245,7 @@ export class History {
     this.#compact();
   }
 
-  /** The characters that an event of the next revision takes. */
+  /** The size charged for an event of the next revision. */
   charactersOf(event: KeyEvent): number {
     return (
       EVENT_CHARACTERS + event.key.length + (event.entry?.value.length ?? 0) + this.prevCharactersOf(event)
@@ -270,7 +270,7 @@ export class History {
     this.#removedCharacters = this.#addedCharacters;
   }
 
-  /** The characters of the largest revision that watches need, or 0 once it is delivered or removed. */
+  /** The size of the largest undelivered revision; 0 once it is delivered or compacted. */
   get #largestNeededCharacters(): number {
     return this.#largestRev > Math.max(this.#compactedRev, this.#deliveredRev) ? this.#largestCharacters : 0;
   }

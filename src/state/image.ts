@@ -25,8 +25,8 @@ import { equalOr, StringPool } from './string-pool.ts';
  * 5. The history: `{history: rev}` with the last compacted revision, then each `{revision: rev}` with its events,
  *    `{set: [key, …]}` or `{removed: key}`, each followed by `{prev: […]}` if the key existed.
  *    With `includeAuditLog` (from level 4 on, and in every backup), `history` also has `epoch`, its `date`, the last
- *    revision of a predecessor cluster (`inherited`) and the `AccessLog`, and a revision has `date` and `user` where they
- *    change. Older versions ignore these fields.
+ *    revision of a predecessor cluster (`inherited`) and the `AccessLog`, and a revision has `date` and `user` where
+ *    they change. Older versions ignore these fields.
  *    From level 7 on, no value is written twice: `{set: key}` refers to the key's current entry, and `{prev: true}` to
  *    the entry of its last event in the image.
  */
@@ -115,8 +115,8 @@ interface HistoryHeader {
 export class ImageReader {
   readonly #store: Store;
   /**
-   * Characters of previous values that may still go uncounted. The writer's history did not count them either (see
-   * `History.prevCharactersOf`), so counting them here would shorten a full history with each restart.
+   * How many more characters of previous values may be left out of the history's size. The writer did not charge for
+   * them either (see `History.prevCharactersOf`), so charging here would shorten a full history with each restart.
    */
   #uncountedAllowance: number;
   #header: ImageHeader | undefined;
@@ -124,7 +124,7 @@ export class ImageReader {
   #revision: KeyEvent[] | undefined;
   #attribution = UNATTRIBUTED;
   readonly #internedNames = new Map<string | undefined, string>();
-  /** The strings of retained results, which keys and the history then share. */
+  /** The strings of retained results, pooled so that keys and history events can share them. */
   readonly #strings = new StringPool();
   /** The last state of each key in the history. */
   readonly #latestEntries = new Map<string, Entry>();
@@ -157,7 +157,7 @@ export class ImageReader {
     this.#store.restore(this.#strings.find(record[0] as string), entry, isOwned ? parseCount(record[6]) : 0);
   }
 
-  /** The entry in a record. It shares its value with retained results, and with the key's last event if that is equal. */
+  /** Parses an entry. Reuses an equal value string from a retained result or the key's last event, to save memory. */
   #entryOf(record: unknown[], length = record.length): Entry {
     const { 0: key, 1: value } = record;
     if (typeof value === 'string')

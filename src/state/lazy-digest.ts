@@ -8,7 +8,7 @@ export interface LazyDigestItem {
   isRemoved: boolean;
 }
 
-/** Pending items keep other objects alive until they are hashed. */
+/** Limits memory use: a pending item keeps the objects that it references alive until it is hashed. */
 const MAX_PENDING_ITEMS = 1_024;
 
 /**

@@ -17,8 +17,8 @@ export interface Lease {
   /** The id of the user who owns the lease, if there was a login. */
   readonly user?: number | undefined;
   /**
-   * Granted by a write, for the TTL of its key. It ends as soon as it has no keys, so the key quota bounds such leases
-   * and the lease quota does not count them.
+   * Whether a write granted the lease for its key's TTL. Such a lease is deleted as soon as it has no keys, so the key
+   * quota bounds their number and the lease quota does not count them.
    */
   readonly isImplicit: boolean;
 }

@@ -1,5 +1,5 @@
 export interface UserUsage {
-  /** The keys that this user wrote last. */
+  /** The number of keys whose last writer is this user. */
   readonly keys: number;
   /** The size of those keys and their values in UTF-8. */
   readonly bytes: number;

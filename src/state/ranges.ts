@@ -15,13 +15,13 @@ import { WorkMeter } from './work.ts';
 type RangeQuery = Extract<SingleOp, { op: 'range' }>;
 type RangeParams = Omit<RangeQuery, 'op'>;
 
-/** The limit for sorted ranges. It does not apply to key order, which needs no sorting. */
+/** The maximum number of keys that a range can sort. It does not apply to key order, which needs no sorting. */
 const MAX_SORTED_KEYS = 65_536;
 /** A lower bound for the JSON of one entry. */
 const MIN_ENTRY_BYTES = 48;
 /** Placing a key in a sorted selection takes about as long as visiting this many keys. */
 const SORTING_COST = 4;
-/** Counting this many keys costs about as much as visiting one. This affects which transactions are rejected. */
+/** Counting this many keys costs about as much as visiting one. Changing it changes which transactions fail. */
 const KEYS_COUNTED_PER_VISIT = 16;
 
 type KeyEntryPair = readonly [key: string, entry: Entry];
@@ -96,7 +96,7 @@ function* pageOfRange(
   if (!isScan(query)) return pageOf(keys.entries(desc), options);
   const exceeded = meter.chargeKeys(keys.count);
   if (exceeded !== undefined) return exceeded;
-  // One extra key shows whether there are more. A page always holds at least one.
+  // Fetch one key more than a page can hold, to learn whether more follow. A page always has room for one key.
   const neededCount = Math.min(limit, Math.floor(maxBytes / MIN_ENTRY_BYTES) + 1) + 1;
   if (by === 'key')
     return pageOf(yield* firstMatches(keys.entries(desc), query, neededCount, meter), options);
@@ -145,7 +145,7 @@ function pageOf(
     const item = toRangeEntry(key, entry, isKeysOnly);
     bytesLeft -= isExact ? jsonBytesOf(item) + 1 : maxJsonBytesOf(item);
     if (bytesLeft < 0 && !isExact) {
-      // The cheap upper bound is enough for most replies. From here on, count exactly.
+      // The cheap upper bound has exceeded the limit, so recount the page exactly. Most replies never get here.
       isExact = true;
       bytesLeft = maxBytes - jsonBytesOf(item) - 1;
       for (const included of entries) bytesLeft -= jsonBytesOf(included) + 1;

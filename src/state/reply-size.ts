@@ -89,8 +89,8 @@ function rangeBytes(store: Store, range: KeyRange, selection: Selection): number
   let count = 0;
   for (const [key, { value }] of store.entriesInRange(range, desc)) {
     if (count === samples) {
-      // Counting takes linear time, so it pays off only where the upper bound could be too high by many pages. Every
-      // counted key adds to the estimate, so a caller that stops at `maxBytes` does not count a large range twice.
+      // Extrapolate from the sample. An exact count takes linear time, so do it only if assuming `store.size` keys
+      // could overestimate by many pages. A large count pushes the caller past `maxBytes`, so it is not repeated.
       const shouldCount = maxBytes > MAX_PAGE_BYTES && limit >= store.size;
       const total = shouldCount ? store.count(range) : Math.min(limit, store.size);
       return Math.ceil((bytes / count) * total);

@@ -210,7 +210,7 @@ const MAX_CHARACTERS_PER_SESSION = 8_388_608;
  * memory limit does not bound them, but a snapshot serialises each one in full.
  */
 export const MAX_EVICTABLE_CHARACTERS = 2 ** 29;
-/** Results up to this size are never evicted. */
+/** Results up to this size are never replaced by a marker (see `evictedResult`). */
 const MAX_SMALL_RESULT_CHARACTERS = 512;
 /** Estimated memory overhead per session and per result. */
 const SESSION_BYTES = 400;
@@ -324,11 +324,11 @@ export class Sessions {
   }
 
   /**
-   * Retains a write's outcome and marks the session as used. Over the count limit, the oldest results are removed. Over
-   * the size limit, the oldest are replaced by a marker that the write was applied.
+   * Retains a write's outcome and marks the session as used. Over the count limit, the oldest result is dropped. Over
+   * the size limit, the oldest large results are replaced by a marker that the write was applied.
    */
   retainResult(session: Session, seq: number, result: WriteResult, now: number, featureLevel: number): void {
-    // A total that predates the limit may not grow, but is not shrunk at once, which could take long.
+    // The total may exceed the limit from before the limit applied. Then only stop its growth: shrinking could be slow.
     const maxEvictable = Math.max(MAX_EVICTABLE_CHARACTERS, this.#evictableCharacters);
     const writable = this.#copyOnWrite(session);
     this.#removeFromTotals(writable);
@@ -347,7 +347,7 @@ export class Sessions {
     this.#digest.add(retained, retained.characters >= LONG_STRING_LENGTH);
   }
 
-  /** Drops the results that the client has acknowledged (thesis §6.3). Returns the session, which may be a new object. */
+  /** Drops the results that the client has acknowledged (thesis §6.3). Returns the session, which may be a copy. */
   dropResultsThrough(session: Session, seq: number): Session {
     if (seq <= session.floor) return session;
     const writable = this.#copyOnWrite(session);
@@ -389,7 +389,7 @@ export class Sessions {
         const session = this.#sessions.get(id);
         if (session === undefined)
           throw new Error(`broken invariant: a deadline refers to missing session ${id}`);
-        // Only the last use decides, since `checkAt` can differ on a node that was restored from a snapshot.
+        // Decide by the last use, not by `checkAt`, which can differ on a node that was restored from a snapshot.
         if (isDue(deadlineOf(session), now)) this.#delete(session);
         else this.#deadlines.add(deadlineOf(session), id);
       }

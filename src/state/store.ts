@@ -206,7 +206,7 @@ export class Store {
 
   /**
    * The revision of the last permission change, which is replicated state from `FEATURE_LEVEL.fastHash` on. Nodes may
-   * not know of older changes, so all of them date those to the revision at which the cluster reached that level.
+   * not have recorded earlier changes, so it is never below the revision at which the cluster reached that level.
    */
   get permissionsRev(): number {
     return Math.max(this.#fastHashAfterRev, this.accessLog.rights.at(-1)?.rev ?? 0);
@@ -214,8 +214,8 @@ export class Store {
 
   /**
    * Lowers the feature level as far as the content allows, so that older versions can restore a backup. A running
-   * cluster never lowers its level. Retained results do not count: older versions hash them in any form, and a restore
-   * closes all sessions.
+   * cluster never lowers its level. Retained session results need no level: older versions can hash them in any form,
+   * and a restore closes all sessions.
    */
   downgradeForBackup(): void {
     const requiredLevels = [

@@ -13,7 +13,7 @@ const MAX_POOLED_STRINGS = 4_194_304;
  */
 export class StringPool {
   readonly #strings = new Map<string | number, string>();
-  /** The lengths of the pooled strings. Most other strings need no hash to be ruled out. */
+  /** The lengths of the pooled strings, so that `find` can rule out most other strings without hashing them. */
   readonly #lengths = new Set<number>();
 
   /** Replaces the strings inside a parsed JSON value with pooled ones, and adds those that are new. */

@@ -45,8 +45,8 @@ interface TxnPlan {
 
 /**
  * Runs `then` if all conditions hold, and `else` otherwise. Each operation sees the effects of those before it, and all
- * writes share one revision. Everything is rolled back if an operation fails, the results do not fit on a line, or the
- * work limit or a quota is exceeded.
+ * writes share one revision. Everything is rolled back if an operation fails, the results exceed the reply size limit,
+ * or the work limit or a quota is exceeded.
  */
 export function* transact(
   store: Store,

@@ -19,8 +19,8 @@ const KEYS_PER_STEP = 1_024;
 const CHARACTERS_PER_KEY = 2_048;
 
 /**
- * Counts the work of one request, to divide it into steps and to bound it. The charges depend only on the request and the
- * state, never on time or on an algorithm. So all nodes and all versions reject the same transactions.
+ * Counts the work of one request, to divide it into steps and to bound it. The charges depend only on the request and
+ * the state, never on timing or implementation details, so all nodes and versions reject the same transactions.
  */
 export class WorkMeter {
   readonly #isBounded: boolean;

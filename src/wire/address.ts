@@ -55,12 +55,12 @@ export function isWildcardHost(host: string): boolean {
   return host === '0.0.0.0' || host === '::';
 }
 
-/** Whether a string is a node id: 1 to 64 of A-Z a-z 0-9 . _ -, but not `.` or `..`, since files are named after nodes. */
+/** Whether a string is a valid node id. `.` and `..` are excluded because files are named after nodes. */
 export function isNodeId(text: string): boolean {
   return /^[A-Za-z0-9._-]{1,64}$/.test(text) && text !== '.' && text !== '..';
 }
 
-/** The rule for node ids, phrased to follow "use". */
+/** The rule for node ids, worded to follow the word "use" in an error message. */
 export const NODE_ID_RULE = '1 to 64 of A-Z a-z 0-9 . _ -, but neither . nor .. alone';
 
 /** Reads `n1=127.0.0.1:7001,n2=…`. Throws BAD_REQUEST that names the item that is wrong. */
@@ -104,7 +104,7 @@ export function nodeDnsName(id: string): string {
 /** The parts of a peer's certificate that are read here, as Node.js gives them. */
 export interface CertificateNames {
   readonly subject?: { readonly CN?: string | string[] };
-  /** Names with commas or quotes come as JSON strings, so the text can be split at the commas. */
+  /** Node.js escapes names that contain commas or quotes as JSON strings, so splitting at ", " is safe. */
   readonly subjectaltname?: string;
 }
 

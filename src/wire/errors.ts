@@ -55,7 +55,7 @@ export interface Failure {
   readonly [detail: string]: unknown;
 }
 
-/** Makes a failure. `details` adds fields, and replaces `definite` when the outcome is unknown. */
+/** Creates a failure. `details` adds fields, and may override `definite` and `retry`. */
 export function failure(code: ErrorCode, message: string, details?: Record<string, unknown>): Failure {
   return { code, message, ...ERRORS[code], ...details };
 }
@@ -117,7 +117,7 @@ const SYSTEM_ERROR_MESSAGES: Readonly<Record<string, readonly [reason: string, h
   EMFILE: ['cannot be opened, because too many files are open', 'raise the limit (ulimit -n)'],
 };
 
-/** Declared here because programs without the Node.js types import this file too. */
+/** Like `NodeJS.ErrnoException`, which is avoided because programs without the Node.js types import this file. */
 export interface SystemError extends Error {
   code?: string | undefined;
   path?: string | undefined;

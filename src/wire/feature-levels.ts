@@ -35,6 +35,6 @@ export const FEATURE_LEVEL = {
   boundedSessionResults: 7,
   /** The history in a snapshot refers to values that the snapshot already has, instead of repeating them. */
   historyReferences: 7,
-  /** The lease that a `set` or an `add` grants ends with its last key, and is exempt from the lease quota. */
+  /** A lease granted by a `set` or an `add` is deleted with its last key, and is exempt from the lease quota. */
   implicitLeases: 7,
 } as const;

@@ -14,7 +14,7 @@ import { parseIsoTime } from './time.ts';
 
 /** A field of a request. `check` returns the value to use, or throws an error that names the field. */
 export interface Field<T> {
-  /** The type of the field, phrased to follow "must be". */
+  /** Describes the valid values, worded to follow "must be" in an error message. */
   readonly type: string;
   readonly check: (input: unknown, name: string, stage: number) => T;
   /** The first stage that has the field; 0 by default. */
@@ -129,7 +129,7 @@ export const value: Field<string> = {
 /** The maximum size of a value as JSON, so that it fits on a line together with its key and revisions. */
 const MAX_VALUE_JSON_BYTES = LIMITS.line - 16_384;
 
-/** Whether a value would not fit on a reply line once escaped: JSON writes some characters as six. */
+/** Whether a value would not fit on a reply line as JSON, where an escape takes up to six characters. */
 export function isTooLongAsJson(text: string): boolean {
   return text.length * 6 > MAX_VALUE_JSON_BYTES && jsonStringBytes(text) > MAX_VALUE_JSON_BYTES;
 }

@@ -1,9 +1,9 @@
 const MIN_EMPTY_SLOTS_TO_COMPACT = 4_096;
 
 /**
- * A queue, and a map for consecutive indexes that are deleted roughly in order. A `Map` would rehash constantly, and
- * its old tables would keep their items alive until a full garbage collection. That cost a third of a busy leader's
- * time, and a quarter of a busy client's.
+ * A queue that doubles as a map for consecutive indexes that are deleted roughly in order. A `Map` would rehash
+ * constantly, and its old tables would keep their items alive until a full garbage collection. That cost a third of a
+ * busy leader's time, and a quarter of a busy client's.
  */
 export class IndexedQueue<Item> {
   #items: (Item | undefined)[] = [];

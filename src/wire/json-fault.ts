@@ -94,7 +94,7 @@ export function lineAt(text: string, index: number): number {
   return line;
 }
 
-/** What follows "is not JSON" in a message: ` at character 7: …`. `JSON.parse` has rejected the text. */
+/** The suffix for an "is not JSON" message, such as ` at character 7: …`. Call it only if `JSON.parse` failed. */
 export function describeJsonFault(text: string): string {
   const fault = findJsonFault(text);
   return fault === undefined

@@ -24,9 +24,8 @@ const units = new Uint8Array(ENCODE_CHUNK_LENGTH * 3);
 const scratchWords = new Int32Array(units.buffer);
 
 /**
- * Whether a long string has only ASCII without control characters, quotes and backslashes. It looks at four characters at a
- * time, which takes half the time of the regular expression: each subtraction sets the highest bit of a byte that is a
- * control character, a quote or a backslash.
+ * Whether a long string is ASCII without control characters, quotes or backslashes. It tests four bytes at a time,
+ * twice as fast as the regular expression: the subtractions set the high bit of any byte that needs an escape.
  */
 function needsNoEscaping(text: string): boolean {
   for (let start = 0; start < text.length; start += ENCODE_CHUNK_LENGTH) {
@@ -44,8 +43,8 @@ function needsNoEscaping(text: string): boolean {
 }
 
 /**
- * Does what `JSON.stringify` does, for plain objects and lists. If they have long strings without escapes, it takes a third of
- * the time. With short strings it takes longer.
+ * Like `JSON.stringify` for plain objects and arrays. It is three times as fast if they contain long strings without
+ * escapes, but slower for short strings.
  */
 export function stringifyLong(value: unknown): string | undefined {
   if (typeof value === 'string') return quoteJson(value);

@@ -297,7 +297,7 @@ export function checkAdd({ ttl, window }: CheckedFields<typeof KEY_OPS.add>, nam
     rejectField('window', `${name}: "ttl" and "window" are mutually exclusive`);
 }
 
-/** All operations in both branches of a transaction, with nested transactions flattened. */
+/** All operations in both branches of a transaction. A nested transaction is followed by its own operations. */
 export function operationsOf({ then, else: elseOps }: TxnBranches): readonly KeyOp[] {
   const ops = elseOps === undefined ? then : [...then, ...elseOps];
   return ops.some(({ op }) => op === 'txn')

@@ -1,6 +1,6 @@
 /**
- * Compares strings by code point, which is the order of their UTF-8 bytes. The operator `<` of JavaScript compares UTF-16
- * units instead. So it puts U+FF5E after U+1F600, which has two units that are smaller.
+ * Compares strings by code point, which is the order of their UTF-8 bytes. JavaScript's `<` compares UTF-16 code units
+ * instead, and so sorts U+FF5E after U+1F600, whose surrogates are smaller.
  */
 export function byCodePoint(a: string, b: string): number {
   const length = Math.min(a.length, b.length);
@@ -17,8 +17,8 @@ export function byCodePoint(a: string, b: string): number {
 const MIN_BLOCK_LENGTH = 64;
 
 /**
- * The length of a common prefix of two strings that ends within `MIN_BLOCK_LENGTH` characters of their first difference. `===`
- * compares whole blocks in native code, about a hundred times as fast as a loop over characters.
+ * Skips the common prefix of two strings, stopping within `MIN_BLOCK_LENGTH` characters of their first difference.
+ * `===` compares whole blocks in native code, about a hundred times as fast as a loop over characters.
  */
 function skipEqualBlocks(a: string, b: string, length: number): number {
   let index = 0;
@@ -50,9 +50,8 @@ export function prefixEnd(prefix: string): string | undefined {
 }
 
 /**
- * The order of `byCodePoint` for a growing set of keys, but faster. While no key in the set has a unit from U+D800
- * on, it uses the operator `<`. That is correct even when a key is compared with a string that has such units: the two
- * orders differ only when both strings have them.
+ * A faster `byCodePoint` for a growing set of keys. It uses the native `<` as long as no key contains a code unit of
+ * U+D800 or above. That is correct even if the other operand contains one: the two orders differ only if both do.
  */
 export class KeyOrder {
   #canCompareNatively = true;

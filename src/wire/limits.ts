@@ -8,7 +8,7 @@ export const LIMITS = {
   value: 1_000_000,
   /** Levels of arrays and objects in a line. */
   nesting: 16,
-  /** Integers are between minus this number and this number. */
+  /** The maximum absolute value of an integer. */
   integer: Number.MAX_SAFE_INTEGER,
   /** Bytes of UTF-8 in a request's `id` when it is a string. */
   id: 128,
@@ -43,8 +43,8 @@ export const MAX_TIMER_MS = 2_147_483_647;
 
 /**
  * `restore` and `recover` add this to revisions, lease ids and session ids, so that the new cluster never reuses a
- * number that the old one issued after that state. The last twelve digits stay readable, and 2^53 allows 9,000 such
- * steps.
+ * number that the old one issued after the restored state. As a power of ten it leaves the last twelve digits
+ * unchanged, and 2^53 allows 9,000 such jumps.
  */
 export const NEW_CLUSTER_OFFSET = 1_000_000_000_000;
 

@@ -66,7 +66,7 @@ interface OpBase {
 
 interface WriteOp extends OpBase, LoggedOp {
   readonly kind: 'change';
-  /** Whether the operation always starts a TTL, so that the leader has to timestamp its log entry. */
+  /** Whether the leader must always timestamp the operation's log entry, for example because it starts a TTL. */
   readonly needsTime: boolean;
 }
 
@@ -92,8 +92,8 @@ export const SESSION_FIELDS = {
 };
 
 /**
- * Every operation of the line protocol: what the parser checks, what `help` prints, what the tests
- * generate wrong requests from. The handlers' request types are derived from it.
+ * The table of all line-protocol operations. It drives request validation, `help`, the request types, and the tests
+ * that generate invalid requests.
  */
 export const OPS = {
   help: {
@@ -216,7 +216,7 @@ export const OPS = {
       'list [prefix, depth, values, limit, after, since, before, read]: keys in order, page by page (after = next), or by age',
     example: '{"op":"list","prefix":"/app/","depth":1}',
     required: KEY_OPS.list.required,
-    // Ordering by age is only for standalone reads, never in the log.
+    // `since` and `before` order keys by age. They are not in `KEY_OPS`, so transactions cannot use them.
     optional: { ...KEY_OPS.list.optional, since: revision, before: revision, read: readMode },
   },
   range: {
@@ -227,7 +227,7 @@ export const OPS = {
       'range key [to, limit, by, desc, only, minMod, maxMod, minCreate, maxCreate, rev, read]: the keys from key up to (but without) to, in any order, and their number; with rev as they were then',
     example: '{"op":"range","key":"/app/","to":"/app0","by":"mod","desc":true,"limit":1}',
     required: KEY_OPS.range.required,
-    // Logged commands never read past revisions, since nodes compact their history independently.
+    // `rev` is not in `KEY_OPS`: a transaction must not read past revisions, since nodes retain different history.
     optional: { ...KEY_OPS.range.optional, rev: revision, read: readMode },
   },
   txn: {
@@ -606,7 +606,7 @@ export function opsOfStage(stage: number): OpName[] {
 
 type CommonFields = { readonly [K in keyof typeof COMMON_FIELDS]?: FieldValue<(typeof COMMON_FIELDS)[K]> };
 
-/** What identifies a request to the client that sent it. */
+/** A client-chosen id that is echoed in the reply. */
 export type RequestId = string | number;
 
 /** A checked request of one operation. */

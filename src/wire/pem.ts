@@ -49,7 +49,7 @@ export function parseCertificates({ name, content }: NamedFile): X509Certificate
   });
 }
 
-/** The private key in a PEM file. Throws BAD_REQUEST that names the file if it has none, or if a password protects it. */
+/** The private key in a PEM file. Throws BAD_REQUEST, naming the file, if there is none or it is encrypted. */
 export function parsePrivateKey({ name, content }: NamedFile): KeyObject {
   const blocks = parsePemBlocks({ name, content });
   const block = blocks.find(({ label }) => PRIVATE_KEY_LABEL.test(label));

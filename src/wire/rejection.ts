@@ -40,7 +40,7 @@ export type RejectionReason = keyof RejectionFacts;
 
 /**
  * An error of the state machine, without a message. From `FEATURE_LEVEL.errorCodes` on, client sessions retain and hash
- * this form. So the names and the order of its fields, reasons and facts are replicated state, and its wording is not.
+ * this form. Its field names, field order, reasons and facts are therefore replicated state; its message is not.
  */
 export interface Rejection<R extends RejectionReason = RejectionReason> {
   readonly ok: false;

@@ -39,7 +39,7 @@ export function encodeReply(id: RequestId | null | undefined, outcome: Outcome):
   return `${line}}`;
 }
 
-/** The text before the value of each field, by its name. The map stays small, since replies have few names. */
+/** Caches the `,"name":` prefix of each field. It stays small, since replies have few distinct field names. */
 const fieldPrefixes = new Map<string, string>();
 
 function fieldPrefix(name: string): string {

@@ -85,7 +85,7 @@ export interface Status {
   readonly members: readonly MemberStatus[];
 }
 
-/** Every field must be given. A field that is `undefined` is left out of the reply. */
+/** Makes optional fields mandatory, so that none is forgotten. They may be `undefined`, which omits them. */
 export type AllFields<Fields> = { readonly [Name in keyof Required<Fields>]: Fields[Name] };
 
 /** The fields of `status` that are about the log. */

@@ -14,8 +14,8 @@ export function closestMatch(word: string, candidates: Iterable<string>): string
 }
 
 /**
- * The node that a mistyped id probably means. Undefined when several ids are equally similar, or when the id has only one
- * character: then a list of the nodes helps more than a guess.
+ * The node that a mistyped id probably means: the only known id that is one edit away. Single-character ids are never
+ * suggested, since a list of the nodes helps more than such a guess.
  */
 export function closestNodeId(id: string, knownIds: Iterable<string>): string | undefined {
   const matches = [...knownIds].filter(candidate => candidate.length > 1 && isOneEditApart(id, candidate));

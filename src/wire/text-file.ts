@@ -102,7 +102,7 @@ function decodeChunk(bytes: Uint8Array, encoding: string, name: string, line: nu
   }
 }
 
-/** Whether the first bytes of an input could still be a byte-order mark, or one of UTF-32, when more arrive. */
+/** Whether more bytes are needed to identify the byte-order mark. That of UTF-32LE starts like that of UTF-16LE. */
 function isIncompleteBom(bytes: Uint8Array): boolean {
   const isBomPrefix = BYTE_ORDER_MARKS.some(
     ([, ...bom]) => bytes.length < bom.length && bytes.every((byte, index) => byte === bom[index]),
@@ -141,7 +141,7 @@ function decode(bytes: Uint8Array, encoding: string): string {
   return new TextDecoder(encoding, { fatal: true, ignoreBOM: true }).decode(bytes);
 }
 
-/** In UTF-16, every second byte of Latin text is 0. Such bytes would also be valid UTF-8, with a NUL after each character. */
+/** Detects Latin text in UTF-16 by its NUL in every second byte. It would otherwise pass as valid UTF-8. */
 function isUtf16WithoutBom(bytes: Uint8Array): boolean {
   const sample = bytes.subarray(0, SAMPLE_BYTES - (SAMPLE_BYTES % 2));
   if (sample.length < 4 || bytes.length % 2 !== 0) return false;

@@ -4,8 +4,8 @@ export function utf8Bytes(text: string): number {
 }
 
 /**
- * Whether a string is longer than this many bytes of UTF-8. A UTF-16 unit takes one to three bytes, so the exact count is
- * seldom needed.
+ * Whether a string is longer than `maxBytes` in UTF-8. A UTF-16 code unit takes one to three bytes, so the exact count
+ * is seldom needed.
  */
 export function isLongerThan(text: string, maxBytes: number): boolean {
   if (text.length > maxBytes) return true;
@@ -13,8 +13,8 @@ export function isLongerThan(text: string, maxBytes: number): boolean {
 }
 
 /**
- * Shortens a string to `maxLength` characters for an error message, with an ellipsis. Lone surrogates are replaced, since the
- * message has to be valid UTF-8.
+ * Shortens a string to `maxLength` characters plus an ellipsis, for an error message. Lone surrogates are replaced,
+ * since the message must be valid UTF-8.
  */
 export function truncateText(text: string, maxLength = 60): string {
   return text.length <= maxLength ? text.toWellFormed() : `${text.slice(0, maxLength).toWellFormed()}…`;

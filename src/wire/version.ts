@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
-/** The directory of this package's package.json, and the version there. The built program can be in any directory below. */
+/** The package's root directory and version, found by searching upwards from this file for its package.json. */
 export const PACKAGE = findPackage();
 
 export const VERSION: string = PACKAGE.version;
