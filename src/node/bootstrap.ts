@@ -42,7 +42,7 @@ export interface BootstrapOptions {
   readonly nodes: readonly NodeAddress[] | undefined;
   /** The data directory says that this node has lost its data. */
   readonly isLost: boolean;
-  /** Whether members compare data-directory ids, which they do once members can change. */
+  /** Whether members verify each other's data-directory ids, which they do from stage 8. */
   readonly comparesDirectories: boolean;
   /** How long to listen for members that are not in `nodes` before bootstrapping. */
   readonly delayMs: number;
@@ -106,7 +106,7 @@ export class Bootstrap {
     return this.#isLost;
   }
 
-  /** Whether this node has waited for so long that the operator should know. */
+  /** Whether this node has waited long enough to log why it is waiting. */
   get isOverdue(): boolean {
     return this.#options.clock.now() - this.#startedAt >= STARTUP_GRACE_MS;
   }
@@ -213,7 +213,7 @@ export class Bootstrap {
   get #canStartCluster(): boolean {
     const { nodes = [], comparesDirectories } = this.#options;
     if (this.#isLost) return false;
-    // Without data-directory ids, peers cannot tell whether this node is new, so a majority with data suffices.
+    // A witness is a member that has never met this node. Without data-directory ids, any member counts as one.
     const isWitness = (id: string) =>
       comparesDirectories ? this.#firstContactMembers.has(id) : this.#memberAt(id)?.cluster === this.cluster;
     if (this.#peers.filter(({ id }) => isWitness(id)).length * 2 > nodes.length) return true;
@@ -224,7 +224,7 @@ export class Bootstrap {
     });
   }
 
-  /** Whether a peer lists this node as a member, or hides its members. */
+  /** Whether a peer lists this node as a member. Also true if the peer's member list is unknown. */
   #isListedBy(peer: string): boolean {
     return this.#memberAt(peer)?.members?.includes(this.#options.id) !== false;
   }

@@ -141,8 +141,8 @@ export class ClientRequests implements Service {
   }
 
   /**
-   * A certificate's user may be too new for this node to know. So before it rejects such a request, or lets it enable
-   * access control, the node catches up with the leader once.
+   * A certificate's user may have been created so recently that this node does not know it. So the node catches up with
+   * the leader once before it rejects such a client, or executes its `access` request.
    */
   #execute(request: Request, responder: Responder, hasCaughtUp = false): void {
     const { replica } = this.#node;
@@ -156,7 +156,7 @@ export class ClientRequests implements Service {
       this.#clock.after(RATE_LIMIT_DELAY_MS, () => responder.reply(failed(rateFailure)));
       return;
     }
-    // The replica checks the permissions of the requests that it carries out. Requests without a login are rejected here.
+    // Only `init` and requests without a login are authorised here. The others are authorised where they execute.
     const isDecidedHere = responder.login === undefined || request.op === 'init';
     const denial = isDecidedHere ? access.checkPermission(responder.login, request) : undefined;
     const isUnknownUser = responder.login === undefined && responder.identity?.user !== undefined;
@@ -166,7 +166,7 @@ export class ClientRequests implements Service {
       responder.reply(failed(this.#explainUnusableCertificate(responder) ?? denial));
     else if (request.op === 'auth') void this.#logIn(request, responder);
     else if (request.op === 'set-user' && request.password !== undefined && replica !== undefined) {
-      // Hashing is slow and serialised, so permissions are checked first.
+      // Hashing is slow and runs one password at a time, so check the permissions first.
       replica.requests.authorize(request, responder, () => {
         void this.#hashPassword(request)
           .then(hashed => this.#dispatch(hashed, responder))
@@ -242,8 +242,8 @@ export class ClientRequests implements Service {
   }
 
   /**
-   * The login of a user, or the failure. A new user or password may not have reached this node yet. So before a
-   * rejection, the node catches up with the leader, and checks again if the users have changed.
+   * Returns the user's login id, or the failure. A new user or password may not have reached this node yet. So before
+   * rejecting, the node catches up with the leader, and checks again if the users have changed.
    */
   async #verifyPassword(
     user: string,
@@ -265,7 +265,7 @@ export class ClientRequests implements Service {
       token === undefined ? basicCredentials(authorization) : await this.#resolveToken(token);
     if ('code' in credentials) return this.#access.isOn ? credentials : {};
     const { user, password } = credentials;
-    // Forging a token requires the password hash, which would allow offline guessing anyway.
+    // Tokens are exempt from login throttling: forging one needs the password hash, which allows offline guessing.
     const login = await this.#verifyPassword(user, password, address, isRepeat || token !== undefined);
     if (typeof login === 'number') return { login };
     // Without access control a wrong password is ignored, as in the line protocol.
@@ -299,7 +299,7 @@ export class ClientRequests implements Service {
     return catchUpFailure ?? decodeToken(this.#access, token) ?? failure('UNAUTHENTICATED', message);
   }
 
-  /** Replaces the password of a request by its hash, so that no other node and no disk gets the password. */
+  /** Replaces a request's password with its hash, so that the plaintext never reaches another node or a disk. */
   async #hashPassword({ password = '', ...request }: RequestOf<'set-user'>): Promise<RequestOf<'set-user'>> {
     return { ...request, hash: await this.#logins.hash(password) };
   }

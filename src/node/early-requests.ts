@@ -2,8 +2,8 @@ import type { Clock, Timer } from '../ports/clock.ts';
 import { leaderWaitDeadline } from '../replica/leadership.ts';
 
 /**
- * Requests that reach a node before it is a member of a cluster. They wait for that as long as they would wait for a
- * leader, so that people and scripts can use a new cluster as soon as its nodes listen.
+ * Holds requests that reach a node before it has joined a cluster. They wait as long as they would for a leader, so
+ * that a new cluster can be used as soon as its nodes are listening.
  */
 export class EarlyRequests {
   readonly #clock: Clock;

@@ -12,7 +12,7 @@ const PROBLEM_SOLVED_AFTER_MS = 10_000;
 
 interface Connections {
   isUp(id: string): boolean;
-  /** The member responds, but one of the two nodes rejects the other. */
+  /** Whether the member is reachable, but one of the two nodes rejects the other's handshake. */
   isRejected(id: string): boolean;
 }
 
@@ -23,7 +23,7 @@ export class EventDetector {
   #lastStatus: NodeStatus | undefined;
   /** The leader and term that were last reported. */
   #leader: { readonly id: string | null; readonly term: number } = { id: null, term: 0 };
-  /** When the leader was lost. NaN once this was reported. */
+  /** When the leader was lost: Infinity while there is one, and NaN once the loss has been reported. */
   #leaderlessSince = Number.POSITIVE_INFINITY;
   #snapshotReportedAt = Number.NEGATIVE_INFINITY;
   /** The reported problems that are still unresolved, and when each was last observed. */

@@ -25,8 +25,9 @@ export interface NewCluster {
 type Instances = Readonly<Record<string, string>>;
 
 /**
- * What a node records about the other founders. It knows their data directories before it first votes, so a founder
- * that loses its disk is rejected by all of them, and cannot vote twice in a term. `knownInstances`: the ids that the node has.
+ * What a node records about the other founders, beyond the `knownInstances` that it already has. It stores their
+ * data-directory ids before its first vote, so a founder that loses its disk is rejected by all the others and cannot
+ * vote twice in a term.
  */
 export function foundingOf(
   id: string,
@@ -113,7 +114,7 @@ export async function initialisePeers(
   const instances = { ...Object.fromEntries(reported), ...knownInstances };
   const send = async (node: NodeAddress): Promise<Outcome> => {
     const reply = await query(node, { ...initRequest, instances });
-    // Version 0.3.0 and earlier do not know the field, and learn the ids from the first handshakes.
+    // Versions up to 0.3.0 reject `instances`, so retry without it. They learn the ids from the first handshakes.
     return !reply.ok && reply.error.code === 'BAD_REQUEST' ? query(node, initRequest) : reply;
   };
   // In parallel, since distant nodes would take too long one after the other.

@@ -47,7 +47,7 @@ export class NodeMetadata {
     return this.#isSoleFounder;
   }
 
-  /** Whether `init --force` created the cluster without a node, and this node has not met it since. */
+  /** Whether a node is a founder that was unreachable during `init --force`, and has not connected since. */
   isAbsent(id: string): boolean {
     return this.#absent.includes(id) && !this.#directoryIds.has(id);
   }
@@ -62,7 +62,7 @@ export class NodeMetadata {
     return this.#hold;
   }
 
-  /** Calls `write`. False if the disk is full or no file descriptor is left. The caller must then try again later. */
+  /** Calls `write`. Returns false if disk space or file descriptors ran out, in which case the caller must retry. */
   tryWrite(write: () => void): boolean {
     try {
       write();

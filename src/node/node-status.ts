@@ -133,7 +133,7 @@ function unauthenticatedPeersNotice(node: string): string {
   return `${message}: start every node with the same --secret-file or with certificates, and without --insecure`;
 }
 
-/** Joins the notices for the operator; undefined if there are none. A single notice must not contain a semicolon. */
+/** Joins operator notices with "; "; undefined if there are none. `EventDetector` logs each part separately. */
 export function joinNotices(...notices: readonly (string | false | undefined)[]): string | undefined {
   return notices.filter(Boolean).join('; ') || undefined;
 }

@@ -9,14 +9,14 @@ import type { Address, NodeAddress } from '../wire/address.ts';
 export const TRANSPORTS = ['lines', 'grpc'] as const;
 export type TransportName = (typeof TRANSPORTS)[number];
 
-/** The `bootstrapDelayMs` of `serve`. Members redial a closed port at least every 225 ms; the rest is for the handshake. */
+/** The `bootstrapDelayMs` of `serve`: up to 225 ms until a member redials a closed port, plus the handshake. */
 export const BOOTSTRAP_DELAY_MS = 400;
 
 /** The options of a node, for all stages. */
 export interface NodeOptions extends ServerOptions {
   readonly id: string;
   readonly listen: Address;
-  /** All nodes of the cluster, including this one. The list must be the same at each node. Omitted for a single node. */
+  /** All nodes of the cluster, including this one. Must be the same at each node. Omitted for a single node. */
   readonly nodes?: readonly NodeAddress[];
   /** The transport to other nodes; `lines` by default. */
   readonly transport?: TransportName;
@@ -36,7 +36,7 @@ export interface NodeOptions extends ServerOptions {
   readonly limits?: CompactionLimits;
   /** From stage 4: how many revisions the history keeps for watches. */
   readonly history?: HistoryBounds;
-  /** From stage 8: holds the feature level (see `ClusterFeatureLevel`) if the data is from an earlier version. */
+  /** From stage 8: pins the feature level (see `ClusterFeatureLevel`) if the data is from an earlier version. */
   readonly holdsLevel?: boolean;
   /**
    * From stage 8: how long an empty node listens before it bootstraps the cluster of `nodes`, so that members that are
@@ -55,8 +55,8 @@ export interface ListenAddresses {
 
 /**
  * Whether a node belongs to a cluster. `waiting`: not yet. `lost`: it was a member, but has lost its data directory.
- * `released`: it has lost its data directory, and was removed since, so that it may join again. `removed`: it was removed
- * from its cluster. `fenced`: it lost its data directory, became part of a second cluster, and has stopped serving that.
+ * `released`: it was `lost` and has since been removed, so it may join again. `removed`: it was removed from its
+ * cluster. `fenced`: it lost its data directory, became part of a second cluster, and has stopped serving clients.
  */
 export type MemberState = 'waiting' | 'lost' | 'released' | 'member' | 'removed' | 'fenced';
 

@@ -65,11 +65,11 @@ export interface RaftNodeOptions
   readonly security?: Security;
   /** The HTTP proxy for connections to other nodes, which `init` uses too. */
   readonly peerProxy?: string | undefined;
-  /** Whether to hold the cluster's feature level if an earlier version wrote the data directory. */
+  /** Whether to pin the cluster's feature level if an earlier version wrote the data directory. */
   readonly holdsLevel?: boolean | undefined;
   /** See `NodeOptions`. */
   readonly bootstrapDelayMs?: number | undefined;
-  /** The server for clients. `status` shows its number of connections, for example. */
+  /** Returns the server for clients. It is a function because the server is created after the node. */
   readonly server: () => LineServer;
 }
 
@@ -112,7 +112,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
   readonly #guard: SplitBrainGuard;
   /** Set once this node is fenced: a member of the original cluster, to which this node really belongs. */
   #fencedBy: NodeAddress | undefined;
-  /** The replica of a node that was just fenced. It runs until it has cancelled its watches and the fence is durable. */
+  /** A newly fenced node's replica. It runs until it has cancelled its watches and the fence is durable. */
   #fencedReplica: Replica | undefined;
   readonly #earlyRequests: EarlyRequests;
   isShuttingDown = false;
@@ -152,7 +152,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
   }
 
   /**
-   * Continues from the data directory. If the directory is empty, starts a cluster with `nodes` as soon as that is safe.
+   * Resumes from the data directory. If that is empty, bootstraps a cluster of `nodes` as soon as it is safe.
    * Without `nodes`, waits for a cluster.
    */
   start({ address, etcdAddress }: ListenAddresses, nodes: readonly NodeAddress[] | undefined): void {
@@ -249,7 +249,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     this.#reportMemberState();
   }
 
-  /** False if the disk is full. */
+  /** Returns false if the write has to be retried (see `NodeMetadata.tryWrite`). */
   #persistFence(peer: NodeAddress): boolean {
     return this.#metadata.tryWrite(() => this.#options.journal.directory.setFenced(peer));
   }
@@ -327,9 +327,9 @@ export class RaftNode implements ServedNode, PeerAcceptor {
   }
 
   /**
-   * A member of a cluster connects to this waiting node. If the member knows the data-directory id of this node, the
-   * node was added to that cluster. So it becomes a member with an empty log, and gets the entries from the leader.
-   * The same happens if this node had joined that cluster before, and has no entries yet.
+   * Handles a member's handshake while this node has no cluster. If the member expects this node's data-directory id,
+   * the node was added to that cluster: it joins with an empty log, and gets the entries from the leader. It also joins
+   * if its data directory already names that cluster but has no entries yet.
    */
   #onBootstrapHandshake(handshake: RawFields): void {
     const { id, stage, journal } = this.#options;
@@ -351,7 +351,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     this.#joinCluster(recovered, cluster);
   }
 
-  /** Holds the feature level of the existing data. A new cluster has nothing to roll back to. */
+  /** Pins the feature level that the data directory has. A new cluster has nothing to roll back to. */
   #holdLevelAtStartup(): void {
     const level = Math.max(this.#metadata.level, this.replica?.store.level ?? 1);
     if (level < MAX_FEATURE_LEVEL) this.#metadata.saveHold({ level, since: this.#options.clock.date() });
@@ -477,7 +477,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     const bootstrap = (allInstances: typeof instances): void => {
       const founding =
         allInstances && foundingOf(id, { nodes, force, instances: allInstances }, directoryIds);
-      // This node may be a member already: another founder has called it, or all nodes of `--nodes` have responded.
+      // This node may have joined already, through another founder's handshake or by bootstrapping from `--nodes`.
       if (this.#joined === undefined) this.startCluster(nodes, founding);
       else if (this.#joined.cluster === cluster) this.#metadata.joinCluster(cluster, undefined, founding);
     };

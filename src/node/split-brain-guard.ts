@@ -6,7 +6,7 @@ import type { NodeAddress } from '../wire/address.ts';
 import type { Outcome } from '../wire/reply.ts';
 
 const STATUS_TIMEOUT_MS = 1_500;
-/** A rejected peer dials about once a second. One that has been quiet for this long is not reported any more. */
+/** A rejected peer redials about once a second. Its claim is dropped after this long without a handshake. */
 const CLAIM_TTL_MS = 5_000;
 /** Bounds the status requests in flight, and the length of the notice. */
 const MAX_CLAIMS = 8;
@@ -49,10 +49,10 @@ interface Claim {
  * status. Every such claim is reported. But a stale node must not be able to stop a healthy cluster, so this node is
  * fenced only if all of the following hold:
  *
- * - The caller knows this node with an older data directory. So of two clusters, only the later one can be stopped.
+ * - The caller expects this node to have an older data directory, so only the newer of two clusters is stopped.
  * - The local cluster is not a restored or recovered replacement for the caller's.
- * - The caller's cluster has a leader, which a stale minority never has. Or the local cluster is unconfirmed: nothing
- *   but an empty directory ever said that it should exist.
+ * - The caller's cluster has a leader, which a stale minority never has; or this node bootstrapped the local cluster
+ *   alone and is still its only voter (see `LocalCluster.isUnconfirmed`).
  */
 export class SplitBrainGuard {
   readonly #options: SplitBrainGuardOptions;

@@ -13,15 +13,15 @@ const RETRY_DELAY_MS = 500;
 const ATTEMPT_TIMEOUT_MS = 5_000;
 
 /**
- * The file into which `raftline reset-user` writes a request that creates a user with all permissions. It restores access
- * when the last password is lost. This is safe: a person who can write to the data directory can read all its data
- * anyway.
+ * The file in which `raftline reset-user` leaves a request to create a user with all permissions, which restores access
+ * after the last password is lost. This is safe: anyone who can write to the data directory can already read all its
+ * data.
  */
 export function resetFilePath(dataDirectory: string): string {
   return join(dataDirectory, 'reset-user.json');
 }
 
-/** Creates the user from that file as soon as the cluster can do it. Returns a function that stops the attempts. */
+/** Submits the request in the reset file, retrying until the cluster accepts it. Returns a function that cancels. */
 export function resetUser(node: RaftNode, id: string, dataDirectory: string): () => void {
   const path = resetFilePath(dataDirectory);
   const warn = (description: string) =>

@@ -81,7 +81,7 @@ export const raftCodec: Codec<NodeMessage> = {
       if (content !== undefined && typeof content !== optional[name])
         throw new Error(`${type} has an invalid ${name}`);
     }
-    // Unknown fields of the header are dropped.
+    // Rebuild `install` and `append` from their known fields, which drops any others.
     if (type === 'install') {
       const { term, lastIndex, lastTerm, offset, bytes, hash } = header as unknown as InstallSnapshot;
       return { type, term, lastIndex, lastTerm, offset, bytes, hash, piece: lines };

@@ -65,7 +65,7 @@ export function connectToNode(
   return socket;
 }
 
-/** Opens a tunnel through an HTTP proxy (RFC 9110 §9.3.6), with the user name from the URL of the proxy. */
+/** Opens a CONNECT tunnel through an HTTP proxy (RFC 9110 §9.3.6), authenticating as the user in the proxy URL. */
 function openTunnel(
   proxy: URL,
   target: string,

@@ -108,7 +108,7 @@ export class RequestForwarder {
       this.#close(this.#lastNumber)?.responder.reply(unreachable(to));
   }
 
-  /** False if the request could not be sent. */
+  /** Returns false if the transport dropped the request. */
   #send(number: number, forwarded: ForwardedRequest, term: number): boolean {
     const { to, request, responder } = forwarded;
     const timeoutMs = responder.deadline - this.#clock.now();
@@ -137,7 +137,7 @@ export class RequestForwarder {
       if (!this.#send(number, forwarded, term)) break;
       this.#unsent.delete(number);
     }
-    // A request that could not be sent may be retried, and later ones must not overtake it.
+    // After a send fails, fail all queued requests: that one may be retried, and later ones must not overtake it.
     const rejected = [...this.#unsent.keys()].flatMap(number => this.#close(number) ?? []);
     for (const { to, responder } of rejected) responder.reply(unreachable(to));
   }
@@ -163,7 +163,7 @@ export class RequestForwarder {
       this.#inbound.delete(responder);
       this.#transport.send(from, { type: 'forwarded', number, op: request.op, outcome });
     };
-    // `term` is absent if the sender runs an earlier version.
+    // `term` is 0 before stage 4, for requests other than writes, and if the sender runs an earlier version.
     const responder: Responder = {
       deadline: this.#clock.now() + timeoutMs,
       term: term === 0 ? undefined : term,

@@ -4,7 +4,7 @@ const MAX_FRAME_LINES = 65_536;
 /** Far larger than a leader's batch, unless that contains an entry of the maximum length. */
 const MAX_FRAME_CHARS = 8_388_608;
 
-/** A frame as lines, without the last newline. The first line is the header, which says how many lines follow. */
+/** Serialises a frame without the final newline. The first line is the header, which counts the lines that follow. */
 export function frameText({ header, lines, text }: Frame): string {
   if (lines.length === 0) return JSON.stringify(header);
   return `${headerText(header, lines.length)}\n${text ?? lines.join('\n')}`;

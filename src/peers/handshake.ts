@@ -6,7 +6,7 @@ import { type Failure, failure } from '../wire/errors.ts';
 import { getOwn } from '../wire/get-own.ts';
 import { excerpt } from '../wire/text.ts';
 
-/** The first message on a connection between nodes: who connects to whom, and in which cluster. */
+/** The first message on a peer connection. It identifies the caller (the dialling node), its target and the cluster. */
 export interface Handshake {
   readonly op: 'peer';
   readonly protocol: 1;
@@ -18,7 +18,7 @@ export interface Handshake {
   /** From stage 8: the feature level at which an operator holds the cluster, and since when (see `LevelHold`). */
   readonly held?: number | undefined;
   readonly since?: number | undefined;
-  /** Before stage 8: the data-directory id that the called node had when it bootstrapped the cluster with the caller. */
+  /** Before stage 8: the called node's data-directory id, as the caller recorded it at bootstrap. */
   readonly founder?: string;
   /** From stage 8: the address of the caller, for a node that does not know it yet. */
   readonly address?: string;
@@ -52,7 +52,7 @@ export interface MembershipView {
   readonly instances: Readonly<Record<string, string>>;
   /** The origin of the cluster, once it is committed. */
   readonly origin: string | undefined;
-  /** Stores the data-directory id of a node after its first handshake. */
+  /** Durably records a node's data-directory id from its handshake. */
   readonly storeInstance: (id: string, instance: string) => void;
   /** This node's etcd client URL, if it has one that others can reach. */
   readonly etcd?: string | undefined;
@@ -112,7 +112,7 @@ export interface LocalNode {
   readonly membershipView?: MembershipView | undefined;
 }
 
-/** Checks that the caller has reached the node that it intended. The functions below validate the caller. */
+/** Checks that the caller has reached the node that it meant to dial. The other checks validate the caller itself. */
 export function targetMismatch(handshake: RawFields, local: LocalNode): Failure | undefined {
   const { protocol, cluster, from, to, expects, member, origin } = handshake;
   if (protocol !== 1)

@@ -19,7 +19,7 @@ export interface StateHashCheck {
 export interface ExtendedHeartbeat extends Heartbeat, Partial<StateHashCheck> {
   /** The leader cannot commit. */
   readonly stalled?: boolean;
-  /** The receiver has made no progress for several seconds. */
+  /** The leader has seen no replication progress or no response from the receiver for several seconds. */
   readonly stuck?: boolean;
 }
 

@@ -2,7 +2,7 @@
 import type { Socket } from 'node:net';
 import { LIMITS } from '../wire/limits.ts';
 
-/** A request line, plus the log record around it. */
+/** The longest request line, plus room for the log record that wraps it. */
 export const MAX_PEER_LINE_BYTES = LIMITS.line + 65_536;
 const RECEIPT_DELAY_MS = 250;
 

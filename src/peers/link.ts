@@ -8,7 +8,7 @@ import type { Handshake } from './handshake.ts';
 import { Outbox, type WriteBatch } from './outbox.ts';
 import type { LinkEvents, PeerLink } from './peers.ts';
 
-/** Includes the handshake. */
+/** The timeout for opening a connection, including the handshake. */
 const CONNECT_TIMEOUT_MS = 2_000;
 /**
  * The reconnect delay doubles after each failure, with ±50% jitter. It is measured from the start of the previous
@@ -40,7 +40,7 @@ export interface Destination {
 
 /** One connection to another node, from the attempt to open it until it ends. */
 export interface OutgoingConnection {
-  /** The peer is reachable, and should reply to the handshake soon. */
+  /** Whether this attempt has reached the peer, so that a handshake reply should follow soon. */
   readonly isReached: boolean;
   /** The attempt may have failed because the other node does not speak TLS. */
   readonly mayLackTls: boolean;
@@ -55,10 +55,10 @@ export interface OutgoingEvents<Encoded> {
   onOpen(connection: OpenConnection<Encoded>): void;
   onHandshakeReply(reply: Readonly<Record<string, unknown>>): void;
   onRejected(rejection: HandshakeRejection): void;
-  /** The certificate of the other node is not the expected one. */
+  /** The peer's certificate failed verification. */
   onUntrusted(reason: string): void;
   onBroken(reason: string): void;
-  /** A reply arrived on this same connection. */
+  /** The peer sent a reply on this connection instead of its own outbound one. Only gRPC does that. */
   onReply(frame: Frame): void;
 }
 
@@ -91,14 +91,14 @@ export class Link<Encoded> implements PeerLink {
   readonly #backoff: Backoff;
   #connection: OutgoingConnection | undefined;
   #outbox: Outbox<Encoded>;
-  /** Counts the attempts, so that events of earlier ones can be ignored. */
+  /** Identifies the current attempt, so that events of earlier ones can be ignored. */
   #attempt = 0;
   #timer: NodeJS.Timeout | undefined;
   /** Whether this attempt uses plaintext, because the peer may not have enabled TLS yet. */
   #isPlaintext = false;
   #isUp = false;
   isRejected = false;
-  /** True during the first attempt, and when the peer has just connected to this node. */
+  /** Whether `send` queues frames while the link is down: in the first attempt, and after the peer dials this node. */
   #queuesWhileConnecting = true;
   #isClosed = false;
 

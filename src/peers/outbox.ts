@@ -4,11 +4,11 @@ import type { Frame } from '../ports/transport.ts';
 import { jsonBytesOf } from '../wire/json.ts';
 import { utf8Bytes } from '../wire/text.ts';
 
-/** Beyond this, messages to a slow peer are dropped. Raft retransmits what is missing. */
+/** Once this many bytes are waiting for a slow peer, further messages are dropped. Raft retransmits them. */
 const MAX_WAITING_BYTES = 16_777_216;
 /** Nothing retransmits a forwarded request or its reply, so these have a higher limit. */
 const MAX_WAITING_BYTES_FOR_FORWARDS = 134_217_728;
-/** Exceeded only by a single larger message. Over gRPC, a batch must fit in one message. */
+/** The size limit of one write; only a single larger message exceeds it. Over gRPC, a batch is one message. */
 const MAX_BATCH_BYTES = 1_048_576;
 /** An upper estimate for the header of a frame that has lines. */
 const HEADER_BYTES = 256;
@@ -62,7 +62,7 @@ export class Outbox<Encoded> {
     this.#flush();
   }
 
-  /** Queues a frame; false if the other node reads too slowly, or if the transport cannot encode the frame. */
+  /** Queues a frame. Returns false if too much is waiting for the peer, or the transport cannot encode the frame. */
   send(frame: Frame): boolean {
     const isForward = frame.header.type === 'forward' || frame.header.type === 'forwarded';
     if (this.#waitingBytes > (isForward ? MAX_WAITING_BYTES_FOR_FORWARDS : MAX_WAITING_BYTES)) return false;

@@ -31,7 +31,7 @@ export interface PeerLink {
   readonly isUp: boolean;
   /** The last attempt reached the peer, but one side rejected the other. */
   readonly isRejected?: boolean;
-  /** Sends a frame; false if it is already clear that the frame will not arrive. */
+  /** Sends a frame. Returns false if it is known to have been dropped. */
   send(frame: Frame): boolean;
   /**
    * Skips the backoff if the link is down. Called when the peer has just connected to this node, and so is reachable.
@@ -49,11 +49,11 @@ export interface LinkEvents {
   onDown(wasUp: boolean): void;
   /** The peer rejected the handshake. */
   onRejected?(error: Readonly<Record<string, unknown>>): void;
-  /** A reply arrived on this same connection. */
+  /** The peer sent a reply on this connection instead of its own outbound one. Only gRPC does that. */
   onReply(frame: Frame): void;
 }
 
-/** Opens a link to another node. The transports `lines` and `grpc` each have one such function. */
+/** Opens a link to another node. Each transport (`lines`, `grpc`) provides an implementation. */
 export type Dial = (peer: NodeAddress, handshake: Handshake, events: LinkEvents) => PeerLink;
 
 export interface PeersOptions {
@@ -64,9 +64,9 @@ export interface PeersOptions {
   readonly level?: () => number;
   /** Before stage 8: the data-directory id that a peer had when it bootstrapped the cluster with this node. */
   readonly founderOf?: (id: string) => string | undefined;
-  /** From stage 8: what this node knows about the members now. */
+  /** From stage 8: returns this node's current view of the membership. */
   readonly membershipView?: () => MembershipView;
-  /** From stage 8: the data-directory id with which a node was added, as the latest configuration says. */
+  /** From stage 8: a node's data-directory id according to the latest configuration. */
   readonly directoryIdOf?: (id: string) => string | undefined;
   /** From stage 8: called when another member reports that this node was removed. */
   readonly onRemoved?: () => void;
@@ -87,7 +87,7 @@ interface InboundConnection {
  * connection begins with a handshake.
  */
 export class Peers<Message> implements Transport<Message> {
-  /** Called with every message that is sent, for tools that show what the node does. */
+  /** Called with every outgoing message (see `NodeInspector`). */
   onSend: ((to: string, message: Message) => void) | undefined;
   readonly #options: PeersOptions;
   readonly #codec: Codec<Message>;
@@ -113,16 +113,16 @@ export class Peers<Message> implements Transport<Message> {
     this.#listener = listener;
   }
 
-  /** Dials one more node from now on. */
+  /** Adds a node to stay connected to, and dials it if necessary. */
   addContact({ id, address }: NodeAddress): void {
     this.#contacts = { ...this.#contacts, [id]: address };
     if (!this.#links.has(id)) this.#dial({ id, address });
   }
 
   /**
-   * Sets the nodes to stay connected to; called periodically. Other connections are closed after `LINGER_MS`, so that
-   * requests to a node that has just left can complete. A node that may know a later configuration can stay
-   * connected.
+   * Sets the nodes to stay connected to; called periodically. Connections to other nodes are closed after `LINGER_MS`,
+   * so that requests to a node that has just left can complete. An unlisted node stays connected if it may be a member
+   * in a configuration that this node does not have yet.
    */
   setContacts(contacts: Readonly<Record<string, string>>, now: number): void {
     this.#contacts = contacts;
@@ -152,7 +152,7 @@ export class Peers<Message> implements Transport<Message> {
     return peerLevel !== undefined && peerLevel < (this.#options.level?.() ?? 1);
   }
 
-  /** Closes the connections with a node that is no longer a contact, or has moved to another address. */
+  /** Closes the connections with a node that is no longer a contact, has moved, or runs an outdated version. */
   #closeStaleConnections(id: string): void {
     const address = getOwn(this.#contacts, id);
     const inbound = this.#inbound.get(id);
@@ -285,7 +285,7 @@ export class Peers<Message> implements Transport<Message> {
     );
   }
 
-  /** Rejects a peer that uses the other transport. Both nodes report it. */
+  /** Rejects a line-transport peer if this node uses gRPC. Logs that once; the peer logs the rejection too. */
   #transportMismatch({ from }: RawFields, connection: PeerConnection): Failure | undefined {
     if (typeof from !== 'string') return undefined;
     const wasReported = this.#wrongTransports.delete(from);

@@ -23,7 +23,7 @@ function securityModesOf({ tls, secret, isInsecure }: Security): readonly Securi
   ];
 }
 
-/** Without an id, any node of the cluster is acceptable. */
+/** The node to query. Without an id, any node of the cluster may respond at the address. */
 export interface TargetNode {
   readonly id?: string;
   readonly address: string;
@@ -148,7 +148,7 @@ async function exchangeMessages(
   send(handshakeMessage ?? firstRequest);
   for await (const reply of lines as AsyncIterable<Outcome>) {
     if (handshakeMessage === undefined) {
-      // The node has not handled the request.
+      // Throw, so that the next security mode is tried. That is safe: the node has not executed the request.
       if (!reply.ok && reply.error.code === 'TLS_REQUIRED') throw rejectedError(reply.error);
       if (login !== undefined && loginReply === undefined) {
         loginReply = reply;

@@ -7,7 +7,7 @@ import type debug from 'debug';
 export interface NodeEvent {
   /** A stable identifier that tools can match on. */
   readonly event: string;
-  /** `warn`: the operator should act. `error`: the node is exiting. */
+  /** `warn`: the operator should act. `error`: the node is exiting, or has stopped serving. */
   readonly level: 'info' | 'warn' | 'error';
   /** The node that the message is about, if it is about one. */
   readonly node?: string;

@@ -10,7 +10,7 @@ export interface MemoryMonitor {
   readonly maxBytes: number;
   /** Called periodically, with the store's estimate of its own size. */
   sample(store: { readonly bytes: number }): void;
-  /** Scales a byte limit down if the heap is small. */
+  /** Caps a byte limit at a fixed fraction of the heap. */
   capLimit(defaultLimit: number): number;
 }
 

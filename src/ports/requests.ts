@@ -52,7 +52,7 @@ export interface Service {
   readonly rev?: number;
   /** The last revision that was compacted out of the history; 0 if none. Missing in stages without a log. */
   readonly compactedRev?: number;
-  /** Why this node cannot serve clients yet, because it belongs to no cluster. Undefined once it does. */
+  /** Why this node cannot serve clients: it has not joined a cluster, or was removed. Undefined for a member. */
   readonly notMemberFailure?: Failure | undefined;
   /** Undefined while this node belongs to no cluster. */
   readonly healthMetrics?: HealthMetrics | undefined;
@@ -95,7 +95,7 @@ export interface Responder {
   readonly pipeline?: Pipeline | undefined;
   /** The identity of the client. Missing if another node forwarded the request. */
   readonly identity?: Identity | undefined;
-  /** Logs in the connection: its further requests are sent by the user of this login. */
+  /** Logs the connection in, so that its later requests run under this login. */
   logIn?(login: number): void;
   /**
    * The login that the request runs under; undefined without a user. The receiving node sets it, and forwards it with
@@ -131,14 +131,14 @@ export interface Identity {
 /** The client of a request. A watch or a backup pushes notifications to it until the connection closes. */
 export interface Client {
   readonly identity?: Identity;
-  /** Sends a notification. `watch`: the number of its watch. */
+  /** Sends a notification. `watch` is the id of the watch that it belongs to. */
   push(notification: Notification, watch?: number): void;
   /**
    * Encodes a large revision (see `Notification.isLarge`) for this client's protocol. The caller drives the generator
    * in time slices, and then calls `push`.
    */
   prepare?(notification: Notification, watch: number): Generator<void, void, void>;
-  /** Backpressure: true while the client has so much unread that nothing more should be pushed. */
+  /** Backpressure: true while so much output is unread that nothing more should be pushed. */
   readonly isFull: boolean;
   /** True once the connection is closed. */
   readonly isClosed: boolean;

@@ -3,7 +3,7 @@ import type { Entry, Position, Proposal, Vote } from '../raft/log.ts';
 
 /** What one Ready cycle has to make durable: first the vote, then the entries. */
 export interface Batch {
-  /** The sequence number that `onDurable` reports. A batch with only a commit index repeats the previous one. */
+  /** The sequence number that `onDurable` reports. A batch with only a commit index reuses the previous number. */
   readonly mark: number;
   readonly vote: Vote | undefined;
   /** Resets the log to this position, which a durable snapshot covers, discarding all entries (§7). */
@@ -42,7 +42,7 @@ export interface LogExtent {
  * acknowledge entries that are lost.
  */
 export interface Storage<State = unknown> {
-  /** Called when batches are durable. The host sets it before it writes. */
+  /** Notified when batches are durable. Must be set before the first `write`. */
   listener: StorageListener | undefined;
   /** Encodes a command as a log entry, which also gives its exact size. */
   encode(index: number, term: number, command: object): Proposal;
@@ -111,7 +111,7 @@ export interface SnapshotReceiver<State> {
 export interface SnapshotStream {
   /** Returns the next lines with their newlines: at least one, and more until `isEnough`. Returns '' at the end. */
   read(isEnough: (characters: number) => boolean): string;
-  /** Identifies the snapshot; undefined until its last line was read. */
+  /** The hash of the snapshot; undefined until its last line has been read. */
   readonly hash: string | undefined;
 }
 
@@ -122,8 +122,8 @@ export interface SnapshotStorage<State = unknown> {
   readonly logRetentionIndex: number;
   /**
    * Writes a snapshot in time slices and calls `done` when it is durable, or with undefined if the disk filled up or
-   * the write was cancelled. The snapshot is not used until `promote`. While `isServing` returns true, requests get
-   * most of the time.
+   * the write was cancelled. The snapshot is not used until `promote`. While `isServing` returns true, writing is
+   * throttled in favour of requests.
    */
   write(
     header: SnapshotHeader,

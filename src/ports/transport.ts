@@ -5,7 +5,7 @@
 export interface Transport<Message> {
   /** Best effort. Returns false if the message is known to have been dropped. */
   send(to: string, message: Message): boolean;
-  /** True while there is a connection to this node. */
+  /** Whether the connection to the given node is open. */
   isUp(to: string): boolean;
 }
 
@@ -38,8 +38,8 @@ export interface Frame {
 export interface Codec<Message> {
   encode(message: Message): Frame;
   /**
-   * Throws when header and lines are not a valid message. `bytes` has the lines with their newlines, where they are long and
-   * have only ASCII.
+   * Throws if the header and lines are not a valid message. `bytes` holds the raw form of each long ASCII line,
+   * including its newline.
    */
   decode(
     header: Readonly<Record<string, unknown>>,

@@ -30,7 +30,7 @@ export function streamBackup(
   const { log, lastApplied: index } = state;
   const position = { index, term: log.termAt(index) ?? 0 };
   const header = { ...position, configuration: state.configurationAt(index), base: position };
-  // The store can change while the backup is sent.
+  // Copy the store, since writes continue while the backup is sent.
   const copy = new Store(store);
   const reply = { rev: copy.rev, applied: index, hash: copy.hash };
   copy.downgradeForBackup();

@@ -119,7 +119,7 @@ export class ClusterFeatureLevel {
     const { id: selfId, role, term, configuration } = state;
     const isUpgradeInFlight =
       role === 'leader' && term === this.#proposed.term && store.level < this.#proposed.level;
-    // A node that is not upgraded yet supports no higher level, but must still store the hold.
+    // A forwarded hold (`forward: false`) is stored even at this node's highest level: the sender may support more.
     if (isUpgradeInFlight || (store.level >= MAX_FEATURE_LEVEL && forward !== false)) {
       responder.reply(failed(alreadyUpgraded(isUpgradeInFlight ? this.#proposed.level : store.level)));
       return;
@@ -141,7 +141,7 @@ export class ClusterFeatureLevel {
       reads.confirm(responder, () => {
         if (this.hold !== undefined) this.#replyWithLevel(responder);
         else if (store.level >= MAX_FEATURE_LEVEL) responder.reply(failed(alreadyUpgraded(store.level)));
-        // A new cluster has just risen to the earlier version's level, so hold that level instead.
+        // The level has just risen past the hold, as in a new cluster with older members. Hold the new level instead.
         else this.holdEverywhere({}, responder, { reads, forwarding });
       });
     };
@@ -159,8 +159,8 @@ export class ClusterFeatureLevel {
   }
 
   /**
-   * Whether to send a hold to a node. If its version is unknown, assume support for the leader and for connected
-   * nodes: they would otherwise learn of the hold only at the next handshake, and might raise the level before.
+   * Whether to send a hold to a node. If its version is unknown, assume support for the leader and for connected nodes:
+   * they would otherwise learn of the hold only at the next handshake, possibly after raising the level.
    */
   #supportsHolds(id: string): boolean {
     const { state, levelOf, transport } = this.#context;

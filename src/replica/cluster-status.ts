@@ -40,7 +40,7 @@ export class ClusterStatus {
     });
   }
 
-  /** The leader and the members as they are now, as events. */
+  /** The current leader and members as events, with which a cluster watch starts. */
   get events(): readonly object[] {
     return [this.#leaderEvent(), this.#membersEvent()];
   }

@@ -2,7 +2,7 @@ import { TIMESTAMP_RESOLUTION_MS } from '../state/store.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { ReplicaContext } from './context.ts';
 
-/** The interval between time entries while leases exist. A new leader loses at most this much time. */
+/** The interval between time entries while leases exist. A restart loses up to this much cluster time. */
 const LEASE_TIME_ENTRY_INTERVAL_MS = 1_000;
 /** The interval while only sessions exist. They last much longer, so precision matters less. */
 const SESSION_TIME_ENTRY_INTERVAL_MS = 30_000;
@@ -60,7 +60,7 @@ export class ClusterTime {
     this.reset();
   }
 
-  /** Called when a timestamped entry is applied. `isExpiryEntry`: it is a `time` command, not a client's write. */
+  /** Called when a timestamped entry is applied. `isExpiryEntry` is true for a `time` command, which expires leases. */
   onTimeApplied(term: number, clusterTime: number, isExpiryEntry = false): void {
     const { state, clock } = this.#context;
     if (isExpiryEntry) this.#lastExpiryTime = clusterTime;

@@ -56,7 +56,7 @@ export const MAX_SNAPSHOT_INTERVAL_BYTES = 67_108_864;
  */
 const LOG_TO_LARGE_SNAPSHOT_RATIO = 4;
 const MAX_LARGE_SNAPSHOT_INTERVAL_BYTES = 6 * MAX_SNAPSHOT_INTERVAL_BYTES;
-/** However large the store, a snapshot is at most this many times the size of the log that it replaces. */
+/** Even for a huge store, the next snapshot waits until the log has grown by the last one's size divided by this. */
 const MAX_WRITE_AMPLIFICATION = 4;
 
 const MAX_CHUNKS_PER_CYCLE = 8;
@@ -95,7 +95,7 @@ export class Compaction {
   /** Requests that the snapshot in progress will satisfy, and requests that arrived after it started. */
   #activeRequests: Responder[] = [];
   #queuedRequests: Responder[] = [];
-  /** The entry up to which this node itself no longer needs the log. */
+  /** The index up to which the log may be compacted, once no follower needs those entries. */
   #compactableIndex = 0;
   /** How many snapshot transfers were in progress at the last `#prune`. */
   #inFlightCount = 0;
@@ -112,7 +112,7 @@ export class Compaction {
     this.#thresholdBytes = limits.bytes ?? this.#thresholdBytesAfter(this.#snapshots.latest);
   }
 
-  /** How many bytes of entries to allow until the next snapshot. A restart has to load them into memory. */
+  /** The bytes of entries that trigger the next snapshot. A restart has to load them all into memory. */
   #thresholdBytesAfter({ bytes }: Pick<SnapshotInfo, 'bytes'> = { bytes: 0 }): number {
     const maxLarge = this.#context.memory.capLimit(MAX_LARGE_SNAPSHOT_INTERVAL_BYTES);
     const normal = Math.min(LOG_TO_SNAPSHOT_RATIO * bytes, MAX_SNAPSHOT_INTERVAL_BYTES);
@@ -131,7 +131,7 @@ export class Compaction {
     this.#bytesSinceSnapshot += entry.size;
   }
 
-  /** `isServing`: this cycle applied writes or served reads. */
+  /** Starts a snapshot if one is due or requested. `isServing`: this cycle applied writes or served reads. */
   afterReadyCycle(isServing: boolean): void {
     if (isServing && this.#isWriting) this.#servedAt = this.#clock.now();
     // A snapshot must not have a later term than the vote file, or the node could not start from it.
@@ -203,8 +203,8 @@ export class Compaction {
       this.#isSnapshotCorrupt = false;
       this.#promote(snapshotInfo, true);
       this.#core.compact(snapshotInfo);
-      // The files retain the entries since the previous snapshot, so the log does too, for nodes that were briefly
-      // down. An explicitly requested snapshot compacts as far as it can.
+      // The log files keep the entries since the previous snapshot anyway, so the core keeps them too, for followers
+      // that were briefly down. An explicitly requested snapshot compacts as far as it can.
       const wasRequested = this.#activeRequests.length > 0;
       this.#compactableIndex = wasRequested
         ? base.index
@@ -264,7 +264,7 @@ export class Compaction {
     }
   }
 
-  /** A snapshot from the leader is durable. It replaces the state of this node, unless the state is newer by now. */
+  /** Replaces this node's state with a durable snapshot from the leader, unless the node has caught up meanwhile. */
   install(snapshotInfo: SnapshotInfo, { configuration }: SnapshotHeader, state: Store): void {
     if (!this.#core.needsSnapshot(snapshotInfo)) return;
     this.#snapshots.cancelWrite();

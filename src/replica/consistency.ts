@@ -42,8 +42,8 @@ export class ConsistencyChecker {
   #term = 0;
 
   /**
-   * `onOutvoted` is called before this node stops for diverging from the majority. It must not restart with that
-   * data.
+   * `onOutvoted` is called before this node stops for diverging from the majority. It must record that, so that the
+   * node cannot restart with the diverged data.
    */
   constructor(context: Context, onOutvoted: (index: number) => void) {
     this.#context = context;

@@ -30,11 +30,11 @@ export interface ReplicaContext {
   readonly memory: MemoryMonitor;
   /** Milliseconds that a request waits for a leader, or for a revision that this node has not applied yet. */
   readonly leaderTimeout: number;
-  /** Whether the leader can confirm reads. Before stage 5 each node serves them locally. */
+  /** Whether reads can use ReadIndex, which needs heartbeats. Before stage 5 each node serves them locally. */
   readonly hasHeartbeats: boolean;
   /** The highest feature level that a peer supports; undefined while it is not connected. */
   readonly levelOf: (node: string) => number | undefined;
-  /** Whether `init --force` created the cluster without a node, and that node has not appeared since. */
+  /** Whether a node is a founder that was unreachable during `init --force`, and has not connected since. */
   readonly isAbsent?: ((node: string) => boolean) | undefined;
   readonly holds: LevelHoldStore;
   readonly scheduleReadyCycle: () => void;

@@ -5,7 +5,7 @@ import type { ReplicaContext } from './context.ts';
 
 /** Rate-limits reports, so that password guessing cannot flood the log. */
 const REPORT_INTERVAL_MS = 1_000;
-/** Failures of further users are counted under the empty user name. */
+/** Once a report has this many users, failures of any others are counted under the empty user name. */
 const MAX_USERS_PER_REPORT = 64;
 
 /**

@@ -32,8 +32,8 @@ export function isMemoryFull({ id, role, isFull, quorum, progress }: State): boo
 }
 
 /**
- * Whether a write must be rejected while the memory is full. A transaction that only reads adds no keys, but its session
- * retains the results. That is tolerated until sessions take a large share of the memory.
+ * Whether a write must be rejected while memory is full. A read-only transaction adds no keys, but its session retains
+ * the results. That is tolerated until sessions take an eighth of the heap.
  */
 export function needsMemory(
   request: WriteRequest,
@@ -46,7 +46,7 @@ export function needsMemory(
   return isReadOnly && store.memory.sessions > memory.capLimit(Number.POSITIVE_INFINITY);
 }
 
-/** Names the largest consumer of memory, with a hint. All nodes hold the same data, so it applies to other nodes too. */
+/** Names the largest consumer of memory, with a hint. Nodes hold the same data, so it also explains a full peer. */
 export function describeMemoryUse(
   store: Pick<Store, 'memory'>,
   { others: otherBytes }: Pick<MemoryMonitor, 'others'>,

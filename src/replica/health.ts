@@ -4,11 +4,11 @@ import type { Stall } from '../wire/status.ts';
 import type { ReplicaContext } from './context.ts';
 import { LatencyTimer, MemberTimer } from './stall-timers.ts';
 
-/** Work that has waited this long is stalled. It is the default timeout of a request, so writes fail from here on. */
+/** Work that has waited this long is stalled. It equals the default request timeout, so writes are failing by then. */
 const STALL_TIMEOUT_MS = 5_000;
 /** Caps what one sample adds to a timer. A process that was paused or starved must not blame its peers or its disk. */
 const MAX_SAMPLE_MS = 250;
-/** How long the leader must keep reporting this node as stuck. Its first heartbeats after an outage always do. */
+/** How long the leader must report this node as stuck. Its first heartbeats after an outage always set that flag. */
 const STUCK_CONFIRMATION_MS = 1_000;
 
 type Context = Pick<
@@ -21,9 +21,9 @@ type Context = Pick<
  * node responds may still be unable to commit.
  *
  * Each node times its own disk and its own state machine. The leader also times its commits and each member, and passes
- * the results on in its heartbeats, so that a follower knows when its clients' requests would fail. Only work that is
- * waiting is timed, so an idle cluster is healthy. Indexes are sampled a few times a second, which costs a request nothing.
- * The results are only reported: Raft never acts on them.
+ * the results on in its heartbeats, so that a follower knows when its clients' requests would fail. Only pending work
+ * is timed, so an idle cluster is healthy. Indexes are sampled a few times a second, so requests pay no overhead. The
+ * results are only reported: Raft never acts on them.
  */
 export class Health {
   readonly #context: Context;
@@ -32,7 +32,7 @@ export class Health {
   readonly #diskTimer: LatencyTimer;
   #lastApplied = 0;
   #applyWaitedMs = 0;
-  /** At the leader: the timers of its term. */
+  /** The timers of the last term in which this node led. `#leaderTimers` returns them only while that term lasts. */
   #currentTermTimers: LeaderTimers | undefined;
   /** Follower only: the leader's last heartbeat, and how long heartbeats have reported this node as stuck. */
   #heartbeat: ExtendedHeartbeat | undefined;
@@ -46,7 +46,7 @@ export class Health {
     this.#diskTimer = new LatencyTimer(this.#timeoutMs);
   }
 
-  /** Called regularly with the marks of the last durable batch and of the last batch that was passed to the storage. */
+  /** Called periodically with the sequence numbers (`Batch.mark`) of the last durable and the last written batch. */
   sample(durableMark: number, writtenMark: number): void {
     const { state, clock } = this.#context;
     const now = clock.now();

@@ -12,7 +12,7 @@ import type { ReplicaContext } from './context.ts';
 
 const log = logger('snapshots');
 
-/** Larger than the leader's in-flight limit. */
+/** Limits the buffered chunks. It exceeds what a leader sends unacknowledged, so normally none is dropped. */
 const MAX_BUFFERED_BYTES = 8_388_608;
 /** An incomplete snapshot is discarded after this long without a chunk. */
 const SNAPSHOT_TIMEOUT_MS = 60_000;
@@ -60,7 +60,7 @@ export class IncomingSnapshot {
     this.#scheduleReadyCycle();
   }
 
-  /** The snapshot that a chunk belongs to; undefined when it cannot be received now. */
+  /** The receiver for a chunk's snapshot; undefined if another snapshot is being saved, or the disk is full. */
   #receiverFor(position: Position, hash: string): SnapshotReceiver<Store> | undefined {
     const { index, term } = position;
     const current = this.#incoming;
@@ -105,7 +105,7 @@ export class IncomingSnapshot {
     }
   }
 
-  /** Adds the next lines; false when the whole snapshot was discarded. */
+  /** Appends a chunk. If it is invalid or the disk is full, discards the whole snapshot and returns false. */
   #appendChunk(incoming: SnapshotReceiver<Store>, chunk: readonly string[]): boolean {
     try {
       if (incoming.append(chunk)) return true;

@@ -7,7 +7,7 @@ import { type Failure, failure } from '../wire/errors.ts';
 import { getOwn } from '../wire/get-own.ts';
 import type { Role } from '../wire/status.ts';
 
-/** A request waits for a leader for the longer of the next two limits. */
+/** A request waits for a leader for this long or `LEADER_WAIT_ELECTION_TIMEOUTS`, whichever is longer. */
 const MIN_LEADER_WAIT_MS = 2_000;
 const LEADER_WAIT_ELECTION_TIMEOUTS = 4;
 /** A waiting request fails this long before its deadline, so that the client learns the reason. */

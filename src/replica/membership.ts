@@ -46,7 +46,7 @@ interface PendingChange {
   readonly to: Configuration;
   readonly term: number;
   readonly responder: Responder;
-  /** Once in the log, the change may be completed by another leader. */
+  /** Whether the change has been appended to the log. From then on, another leader may complete it. */
   isInLog: boolean;
 }
 
@@ -155,7 +155,7 @@ export class MembershipChanges {
     });
   }
 
-  /** Checks the status of a node that should be added, or of a member at a new address. Returns its data-directory id. */
+  /** Checks the status of a node to be added, or of a member at a new address. Returns its data-directory id. */
   #validateJoiningNode({ id, address }: NodeAddress, status: Outcome): string {
     const { cluster, directoryIdOf } = this.#admission;
     if (!status.ok) {
@@ -259,8 +259,9 @@ export class MembershipChanges {
   }
 
   /**
-   * A member counts as active for up to two election timeouts after it fails, and after every election. That is too weak for a
-   * joint configuration, which blocks the cluster for as long as the new voters have no majority.
+   * Whether a majority of the new voters has acknowledged a heartbeat sent after `round`. The `active` flag is too
+   * weak: it stays set for up to two election timeouts after a failure or an election, and a joint configuration blocks
+   * the cluster for as long as the new voters have no majority.
    */
   #hasMajorityRespondedAfter(round: number, { voters }: Configuration): boolean {
     const { id, progress } = this.#context.state;
@@ -272,7 +273,7 @@ export class MembershipChanges {
     return { ok: true, rev: this.#context.store.rev, members: this.#status.members };
   }
 
-  /** Called regularly, and when a configuration is applied. */
+  /** Retries deferred requests and checks the pending change. Called periodically, and after a configuration entry. */
   checkProgress(): void {
     if (this.#deferred.length > 0 && !this.#origin.isPending) {
       const deferred = this.#deferred;

@@ -33,14 +33,14 @@ export class ClusterOrigin {
     );
   }
 
-  /** At a leader: gives the cluster its origin, if it has none. Called regularly. */
+  /** Leader only: proposes an origin if the configuration has none. Called periodically. */
   proposeIfMissing(): void {
     const { core, scheduleReadyCycle } = this.#context;
     const { membership } = core;
     const { configuration, role, commitIndex, termStartIndex, transfer } = core.state;
     if (configuration.origin !== undefined || role !== 'leader' || commitIndex < termStartIndex) return;
     if (membership.changeBlocker !== undefined || transfer !== undefined) return;
-    // An earlier version may have omitted the origin. It must stay the same, since other nodes know it.
+    // A leader of an earlier version may have dropped the origin. Reuse the previous one, since other nodes know it.
     const origin = this.#latestOrigin ?? this.#randomHex + this.#randomHex;
     membership.proposeChange(configurationOf({ ...configuration, origin }), false);
     scheduleReadyCycle();

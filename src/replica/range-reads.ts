@@ -10,7 +10,7 @@ import { shuttingDown } from './leadership.ts';
 
 type Context = Pick<ReplicaContext, 'store' | 'clock'>;
 
-/** Each queued read may pin a copy of the store. One connection of the line protocol cannot fill the queue alone. */
+/** Each queued read may pin a copy of the store. This is more than one line-protocol connection can have pending. */
 export const MAX_QUEUED_READS = 2_048;
 
 interface LongRead {
@@ -20,9 +20,9 @@ interface LongRead {
 }
 
 /**
- * Answers `range` requests. One that filters, sorts or reads a past revision can take seconds, which would delay heartbeats
- * and cause an election. So it runs in time slices on a copy of the store, while writes and other reads continue.
- * Such reads run one at a time, and clients take turns.
+ * Serves `range` requests. One that filters, sorts or reads a past revision can take seconds, which would delay
+ * heartbeats and cause an election. So it runs in time slices on a copy of the store, while writes and other reads
+ * continue. Such reads run one at a time, round-robin across clients.
  */
 export class RangeReads {
   readonly #context: Context;

@@ -105,8 +105,8 @@ export class Reads {
   }
 
   /**
-   * A stale read is answered at once, unless stale reads have used up their time slice: one packet can bring hundreds of
-   * expensive ones. Then it is queued, and so are later ones, which keeps the order of a connection.
+   * Serves a stale read immediately, unless stale reads have used up their time slice: one packet can carry hundreds of
+   * expensive ones. It is then queued, and so are later ones, which preserves each connection's order.
    */
   #readStale(request: ReadRequest, responder: Responder): void {
     const { clock } = this.#context;
@@ -178,7 +178,7 @@ export class Reads {
     return this.#batches.some(({ index }) => index === undefined);
   }
 
-  /** Requests to the previous leader have to be repeated. */
+  /** Schedules a new ReadIndex request if the previous leader left one unanswered. */
   onLeaderChange(): void {
     this.#needsReadIndex ||= this.#isAwaitingReadIndex;
   }
@@ -200,7 +200,7 @@ export class Reads {
     this.#serveReadyReads();
   }
 
-  /** Serves reads in time slices, so that long lists do not delay heartbeats. */
+  /** Serves reads in time slices, so that expensive ones do not delay heartbeats. */
   #serveReadyReads(): void {
     if (this.#isServeScheduled) return;
     const { clock } = this.#context;

@@ -57,7 +57,7 @@ export interface ReplicaOptions extends Partial<AdmissionOptions> {
   readonly id: string;
   readonly stage: RaftStage;
   readonly recovered: RecoveredState;
-  /** The state from the snapshot that the node starts with. The replica changes it. */
+  /** The store loaded from the startup snapshot. The replica takes ownership and mutates it. */
   readonly store?: Store;
   readonly storage: Storage<Store>;
   readonly transport: Transport<NodeMessage>;
@@ -123,12 +123,12 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
   readonly #onClusterChange: () => void;
   #isCycleScheduled = false;
   #isStopped = false;
-  /** The committed entries from the core, and how many of them are applied. */
+  /** The committed entries from the core, and how many of them have been applied. */
   #entriesToApply: readonly Entry[] = [];
   #appliedCount = 0;
   /** Votes and acknowledgements that wait until their batch is durable, oldest first. */
   readonly #messagesAwaitingSync: { readonly mark: number; readonly messages: readonly Envelope[] }[] = [];
-  /** The marks of the last batch that was passed to the storage, and of the last that is durable. */
+  /** The sequence numbers (`Batch.mark`) of the last batch passed to the storage, and of the last durable one. */
   #writtenMark = 0;
   #durableMark = 0;
   /** Leadership as of the last Ready cycle. */
@@ -397,7 +397,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
           this.#scheduleReadyCycle(); // writes have been waiting for the no-op
         }
       }
-      // Checked after every entry, since a short one can take long, for example if its session retains a large result.
+      // Check after every entry: even a small one can be slow, for example if its session retains a large result.
       isPastDeadline = this.#clock.now() >= deadline;
     }
     this.#entriesToApply = [];
@@ -441,7 +441,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     this.store.history.setBounds(isFull ? reducedHistoryBounds(history) : history);
   }
 
-  /** Fails requests that have waited too long, and does other regular work. */
+  /** Fails requests that have waited too long, and does the other periodic work. */
   #sweep(): void {
     this.#writes.sweep();
     this.#reads.sweep();
@@ -466,7 +466,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     if (this.#state.role !== 'leader') this.core.membership.markRemoved();
   }
 
-  /** Starts to transfer leadership before this node stops. False when it does not lead, or no other node can. */
+  /** Starts a leadership transfer before shutdown. Returns false if this node does not lead, or has no successor. */
   resign(): boolean {
     return this.#transfers.resign();
   }
@@ -505,7 +505,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     };
   }
 
-  /** Whether this node lacks the memory for new entries. */
+  /** Whether this node is dropping new entries and snapshots because its memory is exhausted. */
   get isFallingBehind(): boolean {
     return this.#memory.isExhausted;
   }

@@ -53,8 +53,8 @@ export class RequestRouter {
   }
 
   /**
-   * Proceeds once this node has applied the client's revision, or after the leader timeout, since a partitioned node
-   * may never get there. Only `snapshot` waits until its deadline.
+   * Proceeds once this node has applied the client's revision, or after `leaderTimeout`, since a partitioned node may
+   * never catch up. A `snapshot` request waits until its own deadline instead.
    */
   waitForClientRevision(request: Request, { pipeline, deadline }: Responder, proceed: () => void): void {
     const { clock, leaderTimeout } = this.#context;

@@ -67,7 +67,7 @@ export class MemberTimer {
     const isActive = progress.isActive || progress.wasActive;
     this.#silentMs = isActive ? 0 : this.#silentMs + elapsedMs;
     if (this.#hasAdvanced(progress) || progress.matchIndex >= lastIndex || this.isSilent) this.#stuckMs = 0;
-    // A short silence only pauses the timer: a message that can never be delivered may break the connection again and again.
+    // A short silence pauses the timer without resetting it: an undeliverable message may keep breaking the connection.
     else if (isActive) this.#stuckMs += elapsedMs;
   }
 

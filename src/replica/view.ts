@@ -38,7 +38,7 @@ export interface NodeView {
   /** The revision of the store, and the number of its keys. */
   readonly rev: number;
   readonly size: number;
-  /** The first keys and their values, truncated. */
+  /** The first keys and their values, each truncated to `MAX_VIEW_CHARACTERS`. */
   readonly keys: readonly (readonly [key: string, value: string])[];
 }
 

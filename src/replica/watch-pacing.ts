@@ -2,13 +2,13 @@ import type { Client } from '../ports/requests.ts';
 
 /** A client earns one millisecond of pause for this many characters that it reads (8 MB/s). */
 const READ_CHARACTERS_PER_MS = 8_192;
-/** The node allows one millisecond of pause for this many characters that it applies (4 MB/s). */
+/** All clients together may pause the node for one millisecond per this many characters that it applies (4 MB/s). */
 const APPLIED_CHARACTERS_PER_MS = 4_096;
 /** The fixed cost added to each notification's length, since a client spends time on each one. */
 const NOTIFICATION_OVERHEAD_CHARACTERS = 256;
 /** The maximum pause credit that a client, or the node, can accumulate. */
 export const MAX_PAUSE_MS = 100;
-/** The polling interval of a pause. Any excess time was spent on other work, and does not count as pause. */
+/** The polling interval of a pause. Time beyond it went to other work, and is not charged to the pause. */
 export const PAUSE_CHECK_INTERVAL_MS = 1;
 /** How long pauses may hold back the entries that were committed when the first of them started. */
 export const MAX_APPLY_DELAY_MS = 1_500;
@@ -46,7 +46,7 @@ export class WatchPacing {
   #budgetMs = MAX_PAUSE_MS;
   #appliedCharacters = 0;
   #pausedAt: number | undefined;
-  /** The commit index that pauses are delaying, when the delay began, and the backlog if it was extended. */
+  /** The commit index that pauses are delaying, since when, and the backlog at the last extension of that delay. */
   #hold = { commit: 0, since: 0, entries: 0 };
 
   get isPaused(): boolean {
@@ -70,8 +70,8 @@ export class WatchPacing {
   }
 
   /**
-   * Starts a pause, unless writes have waited enough. `appliedCharacters`: a running total of the revisions that were
-   * applied.
+   * Starts a pause and returns true, unless the budget is spent or entries have been delayed too long.
+   * `appliedCharacters` is the cumulative size of all applied revisions.
    */
   pause(backlog: Backlog, appliedCharacters: number, now: number): boolean {
     const earnedMs = Math.max(0, appliedCharacters - this.#appliedCharacters) / APPLIED_CHARACTERS_PER_MS;
@@ -86,7 +86,7 @@ export class WatchPacing {
     if (lastApplied >= this.#hold.commit)
       this.#hold = { commit: commitIndex, since: now, entries: Number.POSITIVE_INFINITY };
     if (now - this.#hold.since < MAX_APPLY_DELAY_MS) return true;
-    // A follower may catch up at the pace of its watchers, as long as it gains on the leader and delays no request.
+    // Extend the delay only at a follower whose backlog is shrinking, and on which no request is waiting.
     const entries = commitIndex - lastApplied;
     if (isAwaited || entries >= this.#hold.entries) return false;
     this.#hold = { commit: commitIndex, since: now, entries };

@@ -23,7 +23,7 @@ interface ClientWatches extends ClientListener {
   lastWatchId: number;
 }
 
-/** Sends events to the watchers of keys. */
+/** Delivers events to key watchers. Implemented by `Watches`. */
 interface Dispatcher {
   onAdd(watcher: Watcher): void;
   onRemove(watcher: Watcher): void;
@@ -43,7 +43,7 @@ export class WatchRegistry {
   readonly #clusterWatchers = new Set<ClusterWatcher>();
   readonly #countByUser = new Map<number, number>();
   #count = 0;
-  /** The users and permissions with which the watches were last checked. */
+  /** The users and permissions against which the watches were last checked. */
   #access: Access;
 
   constructor(
@@ -94,8 +94,8 @@ export class WatchRegistry {
 
   #watchKeys(client: Client, request: RequestOf<'watch'>, responder: Responder): void {
     const { store } = this.#context;
-    // A watch that starts at the current revision, or at one not yet applied here, needs a read barrier. With access
-    // control on, every watch does, since this node may not know yet that a user was removed.
+    // A watch without `from`, or from a revision beyond the next local one, needs a read barrier. With access control
+    // on, every watch does, since this node may not know yet that a user was removed.
     if (request.from === undefined || request.from > store.rev + 1 || store.access.isOn) {
       this.#reads.confirm(responder, () => this.#openWatch(client, request, responder));
     } else this.#openWatch(client, request, responder);
@@ -112,7 +112,7 @@ export class WatchRegistry {
     if (denial !== undefined) responder.reply(failed(denial));
     else if (nextRev <= compactedRev) responder.reply(failed(compactedFailure(compactedRev)));
     else if (nextRev > rev + 1) {
-      // Before stage 5 a follower cannot ask the leader, so more may be committed.
+      // Before stage 5 there is no read barrier, so a follower may be missing committed revisions.
       const mayLag = !hasHeartbeats && core.state.role !== 'leader';
       responder.reply(failed(futureRevisionFailure(rev, mayLag)));
     } else {

@@ -3,7 +3,7 @@ import type { KeyEvent, Revision } from '../state/history.ts';
 import type { Work } from '../state/store.ts';
 import type { Failure } from '../wire/errors.ts';
 
-/** The events of a revision for a group, or why they cannot be sent; undefined when there are none. */
+/** A group's notification for one revision, or why it cannot be sent; undefined if no event matches. */
 export type Delivery = Notification | Failure | undefined;
 
 /**
@@ -53,7 +53,7 @@ export class Watcher {
   backlogCharacters = 0;
   behindSince = 0;
   notifiedAt: number;
-  /** For a watch from a past revision: the store's revision when it started. The client is notified on reaching it. */
+  /** For a watch from a past revision: the store's revision when it was opened. The replay ends there. */
   replayEndRev = 0;
   lastNotifiedRev = 0;
 
@@ -89,17 +89,17 @@ export interface ClusterWatcher {
 
 const EVENTS_PER_STEP = 1_024;
 
-/** The keys of a watch: one key, or all keys with a prefix. */
+/** What a watch selects: one key or a prefix, and the optional fields of its events. */
 export interface WatchSelection {
   readonly key: string | undefined;
   readonly prefix: string;
-  /** Whether events have the previous entry. */
+  /** Whether events include the key's previous value (etcd's `prev_kv`). */
   readonly prev: boolean;
-  /** Whether notifications say when a revision was made, and by whom. */
+  /** Whether notifications include each revision's timestamp and author. */
   readonly who?: boolean;
 }
 
-/** The watchers of the same keys. */
+/** The watchers that have the same selection, and so can share notifications. */
 export class WatchGroup {
   readonly selection: WatchSelection;
   readonly watchers = new Set<Watcher>();
@@ -108,7 +108,7 @@ export class WatchGroup {
     this.selection = selection;
   }
 
-  /** The events of a revision that concern the group. */
+  /** Returns the events of a revision that match the group's selection. */
   *select(revision: Revision): Work<readonly KeyEvent[]> {
     const events: KeyEvent[] = [];
     for (let index = 0; index < revision.length; index += 1) {
@@ -123,8 +123,8 @@ export class WatchGroup {
 const KEY_CHARACTERS_PER_STEP = 16_384;
 
 /**
- * All groups. The groups of an event are found by the hash of each prefix of its key. So the cost of an event grows with
- * the length of its key, and not with the number of watches. Otherwise one client with many watches could block a node.
+ * An event's groups are looked up by the hash of each prefix of its key, so its cost grows with the key's length, not
+ * with the number of watches. Otherwise one client with many watches could block a node.
  */
 export class WatchGroups {
   readonly #byName = new Map<string, WatchGroup>();
@@ -154,7 +154,7 @@ export class WatchGroups {
     else this.#byHash.delete(hash);
   }
 
-  /** The groups that a revision concerns, each with its events. */
+  /** Maps each group that matches a revision to its matching events. */
   *matchRevision(revision: Revision): Work<Map<WatchGroup, KeyEvent[]>> {
     const eventsByGroup = new Map<WatchGroup, KeyEvent[]>();
     if (this.#byName.size === 0) return eventsByGroup;

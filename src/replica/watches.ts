@@ -19,7 +19,7 @@ const STALL_TIMEOUT_MS = 3_000;
 const MAX_BACKLOG_CHARACTERS = 8_388_608;
 /** Characters of applied revisions that may wait for dispatch before the next entry is applied. */
 const MAX_UNDISPATCHED_CHARACTERS = 262_144;
-/** Characters of revisions that a reading client may be behind before the node pauses for it (see `WatchPacing`). */
+/** How far, in characters, a client that is still reading may lag before the node pauses (see `WatchPacing`). */
 const MAX_LAG_CHARACTERS = 2_097_152;
 /** An idle watcher gets a progress notification after this long. */
 const PROGRESS_INTERVAL_MS = 10_000;
@@ -65,7 +65,7 @@ export class Watches {
   /** The last revision that was sent to the watchers that are up to date, or is being sent by `#currentDispatch`. */
   #dispatchedRev: number;
   #currentDispatch: Work<void> | undefined;
-  /** The latest long notification of each group, for slow watchers. */
+  /** Each group's latest notification that takes several steps to serialise. Lagging watchers share it. */
   readonly #sharedNotifications = new Map<WatchGroup, SharedNotification>();
   /** The current round through the lagging watchers, and whether any may have gained capacity since it started. */
   #catchUpRound: Iterator<Watcher> | undefined;
@@ -165,7 +165,7 @@ export class Watches {
     return !this.#pauseForReaders();
   }
 
-  /** Whether the revisions after this one exceed `maxCharacters`, or a quarter of the history's limits. */
+  /** Whether the revisions after `rev` exceed `maxCharacters`, or a quarter of the history's limits. */
   #isLagging(rev: number, maxCharacters: number): boolean {
     const { history } = this.#context.store;
     const { revisions, characters } = history.bounds;
@@ -173,7 +173,7 @@ export class Watches {
     return history.charactersAfter(rev) > Math.min(maxCharacters, characters / 4);
   }
 
-  /** Pauses the applying of entries if a client that reads is far behind. Returns whether it has. */
+  /** Pauses applying entries if a client that is still reading is far behind. Returns true if it paused. */
   #pauseForReaders(): boolean {
     if (!this.#isLagging(this.#pacedRev, MAX_LAG_CHARACTERS)) return false;
     const { core, store, clock, scheduleReadyCycle } = this.#context;
@@ -289,7 +289,7 @@ export class Watches {
     }
   }
 
-  /** Whether a watcher is up to date and can take this revision. If its client is full, it falls behind. */
+  /** Whether a watcher is up to date and can take this revision. Marks it as lagging if its client is full. */
   #isReadyFor(watcher: Watcher, rev: number): boolean {
     if (watcher.isBehind || watcher.nextRev > rev) return false;
     if (!watcher.client.isFull) return true;
@@ -304,7 +304,7 @@ export class Watches {
     this.#laggingWatchers.add(watcher);
   }
 
-  /** Sends some revisions to the next slow watcher. False when none of them could take any in a whole round. */
+  /** Gives the next lagging watcher its turn. Returns false once a whole round has made no progress. */
   #catchUpNext(): boolean {
     if (this.#catchUpRound === undefined) {
       if (!this.#mayCatchUp) return false;
@@ -321,11 +321,11 @@ export class Watches {
     return true;
   }
 
-  /** Sends a watcher some revisions from the history. False when it could take none. */
+  /** Sends a watcher some revisions from the history. Returns false if it made no progress. */
   #catchUp(watcher: Watcher): boolean {
     const { store, clock } = this.#context;
     for (let steps = 0; watcher.nextRev <= this.#dispatchedRev; steps += 1) {
-      // A preparation is completed even if its client fills up meanwhile, since other watchers wait for it.
+      // Finish an encoding in progress even if the client has filled up, since other watchers are waiting for it.
       if (watcher.client.isFull && this.#preparing?.watcher !== watcher) return steps > 0;
       if (steps === CATCH_UP_REVISIONS_PER_STEP) return true;
       if (watcher.notification === undefined) {
@@ -375,8 +375,8 @@ export class Watches {
 
   /**
    * Runs one step of encoding a large revision for a watcher's client, and returns true when it can be pushed. Only one
-   * watcher encodes at a time, because no budget covers the chunks until they are pushed. The others wait, and then
-   * find the chunks in their protocol's cache, or their client full.
+   * watcher encodes at a time, because encoded chunks count against no memory limit until they are pushed. The others
+   * wait, and then either reuse the chunks from their protocol's cache or find their client full.
    */
   #prepare(watcher: Watcher, notification: Notification): boolean {
     if (this.#preparing === undefined) {

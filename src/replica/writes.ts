@@ -135,7 +135,7 @@ export class Writes {
   /** Whether the next write of a pipeline can be sent without waiting for the earlier replies. */
   #canSendNow({ inFlight, held, leader, term }: ForwardQueue): boolean {
     if (inFlight === 0) return true;
-    // In `#awaitingLeader` the write would overtake those in flight, which join that queue if the leader rejects them.
+    // Queued in `#awaitingLeader`, the write would overtake those in flight, which go there too if they are rejected.
     if (held.length > 0 || this.#awaitingLeader.length > 0) return false;
     return leader === this.#state.leader && term === this.#state.term;
   }
@@ -295,7 +295,7 @@ export class Writes {
       accepted.push({ responder, until, term: state.term, size: proposal.size });
       this.#uncommittedBytes += proposal.size;
     }
-    // The records already contain their indexes, so they must be appended before any reply, which could itself
+    // The encoded entries already contain their indexes, so append them before replying: a reply could trigger another
     // append.
     if (proposals.length > 0) this.#core.propose(proposals);
     let index = firstIndex;
@@ -310,7 +310,7 @@ export class Writes {
   /** Why a write cannot be proposed now; undefined if it can. */
   #checkProposal(request: WriteRequest): Failure | undefined {
     if (!this.#featureLevel.allows(request)) return this.#featureLevel.rejectionFor(request);
-    // Measuring a write encodes it a second time, so that happens only near the limit.
+    // Measuring a write encodes it a second time, so do that only once half of the limit is used.
     const freeBytes = this.#maxUncommittedBytes - this.#uncommittedBytes;
     if (freeBytes > this.#uncommittedBytes) return undefined;
     if (this.#context.storage.encode(0, 0, request).size <= freeBytes) return undefined;
@@ -338,7 +338,7 @@ export class Writes {
     return true;
   }
 
-  /** Applies a command. Undefined while `#longCommand` is not done. */
+  /** Applies a command. Returns undefined if it is a long one that needs more Ready cycles. */
   #applyCommand(term: number, command: Command): Outcome | undefined {
     if (this.#longCommand === undefined) {
       if (command.op !== 'upgrade' && command.at !== undefined)
@@ -356,7 +356,7 @@ export class Writes {
     return undefined;
   }
 
-  /** The command for the log: the request without the fields that only matter on the way to the leader. */
+  /** Builds the log command: drops the request's routing fields, and adds the login, author and time as needed. */
   #commandOf(request: WriteRequest, { login, who }: Responder, clusterTime: number): object {
     const { id, timeout, forward, ...command } = request;
     const { store } = this.#context;
@@ -368,7 +368,7 @@ export class Writes {
     return needsTime(request) ? Object.assign(command, { at: clusterTime }) : command;
   }
 
-  /** A snapshot does not show whether it includes the writes proposed here, so their outcome is unknown. */
+  /** A snapshot does not show whether it includes this node's pending proposals, so their outcome is unknown. */
   onSnapshotRestored(throughIndex: number): void {
     this.#longCommand = undefined;
     for (const [index] of this.#proposed) {
