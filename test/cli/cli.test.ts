@@ -348,7 +348,7 @@ describe('the command line', () => {
     child.stderr.on('data', chunk => {
       err += chunk;
     });
-    // Like `head -1`, it reads one line and exits.
+    // Like `head -1`, close the pipe after the first output.
     child.stdout.once('data', () => child.stdout.destroy());
     const [status, signal] = await once(child, 'close');
     expect({ status, signal, err }).to.deep.equal({ status: 0, signal: null, err: '' });

@@ -26,8 +26,8 @@ const DENIED: Outcome = [4, 'DENIED'];
 const OVER_QUOTA: Outcome = [4, 'LIMIT_REACHED'];
 
 /**
- * `{p}` is a prefix with the keys `a` and `b`. `{value}` is the value of `a`, and `{rev}` the revision of `b`. `{dir}` is
- * a directory with the files of `FILES`, and `{name}` a name that no other line uses.
+ * `{p}` is a prefix with the keys `a` and `b`. `{value}` is the value of `a`, and `{rev}` the revision of `b`.
+ * `{dir}` is a directory with the files of `FILES`, and `{name}` a name that no other line uses.
  */
 const COMMANDS = {
   'get {p}a': [0, '{value}\n'],
@@ -95,7 +95,7 @@ const COMMANDS = {
 } as const satisfies Record<string, Outcome>;
 type Line = keyof typeof COMMANDS;
 
-/** `checkRecovery` runs these, which need a data directory. */
+/** Commands that need a data directory. `checkRecovery` runs them. */
 const OFFLINE_COMMANDS = ['log', 'recover', 'reset-user', 'restore'];
 /** These have their own tests of the features, or do not depend on the content of a store. */
 const OTHER_COMMANDS = ['import', 'mirror', 'serve', 'lab', 'discover', 'certs'];
@@ -109,7 +109,7 @@ const FILES = {
 };
 
 interface Feature {
-  /** Whether its table runs without `--all`. */
+  /** Whether `COMMANDS` run against this feature even without `--all`. */
   readonly isQuick?: boolean;
   /** The value of the key `a`. */
   readonly value?: string;
@@ -117,7 +117,7 @@ interface Feature {
   /** Writes the keys of a line, and resolves with the last revision. */
   seed?(fixture: FeatureFixture, prefix: string): Promise<number>;
   readonly outcomes?: Partial<Record<Line, Outcome>>;
-  /** Declares the tests that are specific to the feature. They run before its table. */
+  /** Declares the tests that are specific to the feature. They run before `COMMANDS`. */
   tests?(fixture: () => FeatureFixture): void;
 }
 
@@ -250,7 +250,7 @@ function quotas(): Feature {
     outcomes: {
       ...ADMIN_OUTCOMES,
       ...outcomesOf(/--ttl|^lease grant|^set \{p\}c/, OVER_QUOTA),
-      // The TTL of an existing key takes no lease of the quota.
+      // A TTL on an existing key does not count against the lease quota.
       'set {p}b 3 --ttl 600': [0, 'for 600 s'],
     },
     tests(fixture) {
@@ -401,7 +401,7 @@ const namespaces: Feature = {
   },
 };
 
-/** The keys of all lines are written before the backup. */
+/** A cluster restored from a backup that already has the keys of all command lines. */
 function restoredCluster(): Feature {
   const revisions = new Map<string, number>();
   const overwrites: number[] = [];

@@ -6,7 +6,7 @@ import { LoadBalancer } from '../shared/load-balancer.ts';
 import { long } from '../shared/long.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
 
-/** Milliseconds that a request may take: longer than anything here needs on a busy machine. */
+/** The request timeout in milliseconds, long enough for a busy machine. */
 const TIMEOUT = 30_000;
 
 for (const transport of TRANSPORTS)
@@ -60,7 +60,7 @@ for (const transport of TRANSPORTS)
         const client = newClient({ session: false });
         await client.set('/forgotten/alone', '0');
         balancer.blackholeConnections();
-        await new Promise(resolve => setTimeout(resolve, 5_100)); // idle for longer than the client trusts it
+        await new Promise(resolve => setTimeout(resolve, 5_100)); // too long to reuse the idle connection
         const { version } = await fixture.client().get('/forgotten/alone');
         await client.set('/forgotten/alone', '1');
         expect(await client.get('/forgotten/alone')).to.include({ value: '1', version: version + 1 });
@@ -105,7 +105,7 @@ for (const transport of TRANSPORTS)
         balancer.blackholeConnections();
         const { accepted } = balancer;
         await eventually('the client has reconnected', () => balancer.accepted > accepted);
-        await new Promise(resolve => setTimeout(resolve, 4_000 * times)); // longer than both last without a renewal
+        await new Promise(resolve => setTimeout(resolve, 4_000 * times)); // longer than the lease and lock TTLs
         expect([lease.lost.aborted, lock.lost.aborted]).to.deep.equal([false, false]);
         await client.set('/forgotten/guarded', 'yes', { if: lock.guard });
         await lock.release();

@@ -167,7 +167,7 @@ describe('the client during failures', () => {
     const silentServer = await server(() => {}, { greets: false });
     const node = closeLater(await startNode(0));
     const client = newClient([silentServer.address, node.address]);
-    // The client would move by itself after 250 ms.
+    // Time out before 250 ms, when the client would try the next address anyway.
     expect(await failureOf<ClientError>(client.get('/k', { timeout: 240 }))).to.include({ code: 'TIMEOUT' });
     expect((await client.get('/k')).value).to.equal(null);
     expect(client.address).to.equal(node.address);

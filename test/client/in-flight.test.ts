@@ -22,7 +22,7 @@ describe('the table of pending requests', () => {
       let next = 1;
       let ownRev = -1;
       for (let step = 0; step < (RUNS_LONG_TESTS ? 100_000 : 20_000); step += 1) {
-        // Other connections take ids too, now and then very many.
+        // Requests on other connections leave gaps in the ids, occasionally very large ones.
         if (random.chance(0.01)) next += random.below(100);
         if (random.chance(0.0002)) next += 40_000;
         // The table alternately fills and empties, and some requests never get a reply.

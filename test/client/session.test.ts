@@ -25,7 +25,7 @@ describe('the session of a client', () => {
   const newClient = (...args: Parameters<typeof connect>): Client => closeLater(connect(...args));
   const DONE = { ok: true, rev: 1, mod: 1 };
 
-  /** A server that opens the sessions 1, 2, …; `handler` gets every other request, and the count of those before it. */
+  /** A server that opens the sessions 1, 2, … itself. `handler` gets all other requests, numbered from 1. */
   async function server(
     handler: (...args: [...Parameters<NonNullable<Parameters<typeof startScriptedServer>[0]>>]) => void,
     level?: () => number,
@@ -220,7 +220,7 @@ describe('the session of a client', () => {
     const client = newClient(node.address);
     await client.set('/a', 'first');
     const error = failureOf<ClientError>(client.set('/a', 'last'));
-    // Twice its connection is cut: then the same cluster answers, and then another.
+    // The write loses its connection twice. The client reconnects to the same cluster first, then to a different one.
     expect(await error).to.include({ code: 'CLUSTER_MISMATCH', definite: false });
     expect(received).to.deep.equal([
       '1 status',

@@ -4,7 +4,7 @@ import { freeAddress } from '../../tools/shared/free-ports.ts';
 import { failureOf, rejection, reply, startScriptedServer } from '../shared/scripted-server.ts';
 import { closeAfterEach } from './recipes/closing.ts';
 
-/** The lines of a stack without those of Node.js itself, which may begin it. */
+/** The lines of a stack trace, without the frames of Node.js itself, which may come first. */
 const withoutNode = (stack: string) => stack.split('\n').filter(line => !line.includes('(node:'));
 
 describe('the stack of a client error', () => {

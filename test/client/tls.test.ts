@@ -35,7 +35,7 @@ describe('a client over TLS', () => {
     return { ca: read('ca.crt'), cert: read('app.crt'), key: read('app.key') };
   }
 
-  /** The error of a read. */
+  /** Sends a read that must fail, and returns its error. */
   async function rejectionOf(
     address: string,
     tls?: object | false,

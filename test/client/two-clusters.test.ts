@@ -44,7 +44,7 @@ describe('a client whose addresses lead to two clusters', function () {
 
   for (const scheme of ['', 'grpc://']) {
     it(`reads and writes fail until only one cluster is left${scheme && ', over gRPC too'}`, async () => {
-      // The first gRPC connection of a process loads the library, which the survey should not wait for.
+      // A process loads the gRPC library at its first connection. Do that before the cluster check.
       await closeLater(connect(addresses(['b'], scheme))).ping();
       const client = closeLater(connect(addresses(['a', 'b'], scheme), { shuffle: false }));
       for (const request of [
@@ -66,7 +66,7 @@ describe('a client whose addresses lead to two clusters', function () {
     'a client detects the cluster mismatch even if its event loop stalls during the check',
     async () => {
       const client = closeLater(connect(addresses(['a', 'b']), { shuffle: false }));
-      // Every iteration of the event loop then takes longer than the comparison may.
+      // Block every event-loop iteration for the whole timeout of the cluster check.
       const stall = setInterval(
         () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, SURVEY_TIMEOUT_MS),
         1,

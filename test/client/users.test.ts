@@ -237,12 +237,12 @@ describe('the client with a user and password', function () {
 
   long.it('a login that outlasts the default request timeout is not treated as rejected', async () => {
     await expectOk({ op: 'set-user', user: 'patient', hash: cheapHash('right'), roles: ['jobs'] });
-    // Each of these passwords takes a fifth of a second, and they are checked one after the other.
+    // Each password check takes about 200 ms, and the node runs them one at a time.
     const others = await Promise.all(Array.from({ length: 31 }, () => LineClient.connect(node.address)));
     try {
       for (const [index, other] of others.entries())
         other.send({ op: 'auth', user: `user${index}`, password: 'guess' });
-      await LineClient.request(node.address, 'ping'); // all of them have been read
+      await LineClient.request(node.address, 'ping'); // by now the node has read all the logins
       const longTimeoutClient = clientOf({ user: 'patient', password: 'right', timeout: 60_000 });
       expect(await longTimeoutClient.request('whoami')).to.include({ user: 'patient' });
     } finally {

@@ -7,7 +7,7 @@ import { failureOf } from '../shared/scripted-server.ts';
 import { SINGLE_NODE_IF_QUICK, TestCluster } from '../shared/test-cluster.ts';
 import { collectProcessWarnings } from '../shared/warnings.ts';
 
-/** Milliseconds that a request may take here, so that a test sees what happens after that. */
+/** A request timeout in milliseconds that is short enough for a test to wait out. */
 const shortTimeout = () => Math.ceil(200 * timeoutFactor());
 
 describe('a client that starts before its cluster', function () {

@@ -32,7 +32,7 @@ function alertsOfThisDisk(): string[] {
   return bavail / blocks < 0.1 ? ['RaftlineDiskNearlyFull'] : [];
 }
 
-/** The metrics of a node that listens for HTTP. With the certificate of an authority, over TLS. */
+/** Fetches a node's metrics over HTTP, or over HTTPS if a CA certificate is given. */
 function scrape(address: string, ca?: string): Promise<string> {
   const { host, port } = parseAddress(address);
   const options = { host, port, path: '/metrics', agent: false };
@@ -55,9 +55,9 @@ function metric(text: string, series: string): number | undefined {
 }
 
 /**
- * The alerts that fire when Prometheus gets these metrics of all nodes for a while. In a test of promtool, time begins in
- * 1970. So all times in the metrics are moved, and have the same distance from the end. `upMinutes`: after this time no
- * node can be scraped any more.
+ * Checks which alerts fire when Prometheus scrapes these metrics, one text for each node, for `HOURS`. promtool's clock
+ * starts in 1970, so timestamps are shifted to make now the end of the test. After `upMinutes`, no node can be scraped
+ * any more.
  */
 function expectAlerts(
   directory: string,
@@ -246,7 +246,7 @@ long.describe('examples/alerts.yaml', function () {
       await world.disks.setFaults(second, { stalled: true });
       const bothStalled = await metricsWith(['raftline_stalled{kind="commit"} 1']);
       await Promise.all([first, second].map(id => world.disks.setFaults(id, {})));
-      // promtool blocks this process, which relays the messages between the nodes. Run earlier, it could cause an election.
+      // promtool blocks this process, which relays the nodes' messages. Running it earlier could cause an election.
       expectOnly(oneStalled, alerts);
       expectOnly(bothStalled, [...alerts, 'RaftlineCommitsStalled']);
     });
@@ -296,7 +296,7 @@ long.describe('examples/alerts.yaml', function () {
     );
   });
 
-  /** Starts a node in a process of its own, and resolves with its addresses. `script` can prepare its data directory. */
+  /** Starts a node process, and resolves with its addresses. `script` can prepare its data directory. */
   async function serve(script: string, nodeFlags: readonly string[] = []) {
     const [port] = await freePorts(1);
     const address = `127.0.0.1:${port}`;

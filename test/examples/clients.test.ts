@@ -33,7 +33,7 @@ const LANGUAGES = {
   Go: { tool: ['go', 'version'], build: buildGo },
 } as const;
 
-/** A module of the program and a copy of the client, which is how people use it. */
+/** Builds the Go program in a module with a copy of the client, as a user would. */
 function buildGo(directory: string): string[] {
   mkdirSync(join(directory, 'raftline'), { recursive: true });
   copyFileSync(join(clients, 'raftline.go'), join(directory, 'raftline/raftline.go'));
@@ -45,7 +45,7 @@ function buildGo(directory: string): string[] {
   return [join(directory, 'drive')];
 }
 
-/** Runs a program, and returns what it has printed. `onCounting` is called when it says so, and waits meanwhile. */
+/** Runs a program, and returns its output. After printing `["counting"]`, the program waits for `onCounting`. */
 async function run([command = '', ...args]: string[], env: object, onCounting = async () => {}) {
   const child = spawn(command, args, { env: { ...process.env, CLIENTS: clients, ...env } });
   let errors = '';

@@ -160,7 +160,7 @@ describe('the migration guide for users of other stores', function () {
         () => spawnSync('etcdctl', ['endpoint', 'health'], { env }).status === 0,
       );
     }
-    // A new etcd is at revision 1, so that the same numbers are right on both sides.
+    // A new etcd starts at revision 1. Write once, so that both stores have the same revisions.
     await client.set('/first', '');
     const { rows, from, to } = sectionOf('etcd');
     await runBoth(rows, isInstalled);

@@ -33,7 +33,7 @@ describe('the files for deploying a node', () => {
   it('the service listens on the CLI’s default address, and its secret can be rotated while it runs', () => {
     const config = join(directory, 'deploy', 'raftline.conf');
     const { flags } = withSettings(serve, { args: [], flags: { config }, childArgv: [] }, {});
-    // A systemd credential would stay as it was when the service started.
+    // The secret is a plain file, since a systemd credential cannot change while the service runs.
     expect(flags).to.include({ listen: '0.0.0.0:7001', 'secret-file': '/etc/raftline/secret' });
     expect(read('deploy/raftline.service')).to.not.match(/^(Load|Set)Credential/m);
   });

@@ -64,7 +64,7 @@ long.describe('the programs in the documentation', function () {
     ).to.equal('pg\n');
   });
 
-  /** What the comments behind `console.log(…);` say that a program prints. */
+  /** The expected output of a program: the comments after its `console.log(…);` calls. */
   const printedBy = (program: string) =>
     [...program.matchAll(/console\.log\(.*\); \/\/ (.*)$/gm)].map(([, comment = '']) => comment);
 

@@ -21,7 +21,7 @@ describe('the feature levels of log commands', () => {
 
     it(`every newer command has a feature level above ${highest}, so that version ${release} never receives it`, () => {
       const added = Object.keys(COMMAND_LEVELS).filter(name => recorded[name] === undefined);
-      // A command needs the highest level of its fields. The field "op" has that of the command itself.
+      // A field needs its own feature level or that of its command, which is listed under "op", whichever is higher.
       const levelWith = (name: string) =>
         Math.max(COMMAND_LEVELS[name] ?? 0, COMMAND_LEVELS[name.replace(/\S+$/, 'op')] ?? 0);
       for (const name of added) expect(levelWith(name), name).to.be.above(highest);

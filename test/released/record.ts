@@ -3,9 +3,9 @@
  *
  *     node dist/test/released/record.js FOLDER NAME [PROGRAM…]
  *
- * FOLDER is a clone of the release that is built. In `test/released/NAME/programs` are programs and scripts written
- * for the release. This adds their output, a small data directory, a backup, and the content of both. With PROGRAM, it
- * only records the output of these programs, which were added later.
+ * FOLDER is a built clone of the release. `test/released/NAME/programs` has programs and scripts written for that
+ * release. This script records their output, a small data directory, a backup, and the content of both. With PROGRAM
+ * arguments, it records only the output of those programs, which is useful for programs that are added later.
  */
 import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
@@ -28,7 +28,7 @@ const startNode = async (data: string) => {
   return ReleasedNode.start(program, data, '--listen', address, '--nodes', `n1=${address}`);
 };
 
-/** Records what the programs print. Output that differs from run to run is left out: then only the status counts. */
+/** Records what the programs print. If the output differs between runs, only the exit status is recorded. */
 async function recordPrograms(data: string): Promise<void> {
   // In the clone, the import of `raftline` finds the library of the release.
   const programs = join(clone, 'recorded');
@@ -70,7 +70,7 @@ async function recordData(data: string): Promise<void> {
   cpSync(data, join(release, 'data'), { recursive: true });
 }
 
-/** Records what the log may contain. Later versions must use a higher level for everything else. */
+/** Records the commands and fields that the release can log. Later additions need a higher feature level. */
 async function recordLevels(): Promise<void> {
   const { COMMAND_LEVELS } = await import(
     pathToFileURL(join(clone, 'dist/src/state/command-levels.js')).href

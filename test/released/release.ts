@@ -14,7 +14,7 @@ export interface Output {
   readonly err: string;
 }
 
-/** The files of a temporary directory, removed at the end. */
+/** Calls `work` with a temporary directory, and removes it afterwards. */
 export async function withTempDirectory<T>(work: (directory: string) => Promise<T>): Promise<T> {
   const dir = mkdtempSync(join(tmpdir(), 'raftline-released-'));
   try {
@@ -61,7 +61,7 @@ export class ReleasedNode {
   }
 }
 
-/** Calls `work` with a new node, and shuts the node down, also if that fails. Resolves with the exit status of the node. */
+/** Calls `work` with a new node, and stops the node even if that fails. Resolves with the node's exit status. */
 export async function withNode(
   program: string,
   data: string,
@@ -126,7 +126,7 @@ export interface Content {
   readonly users?: readonly unknown[];
 }
 
-/** Longer than the files of a release are kept. */
+/** A TTL that outlasts the use of a release's recorded files. */
 const ONE_YEAR_SECONDS = 31_536_000;
 
 /** Fills a store with every kind of data that its release has. Resolves with the writes that have a sequence number. */

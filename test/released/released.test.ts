@@ -17,8 +17,8 @@ const directoriesIn = (path: string) =>
   readdirSync(path, { withFileTypes: true }).flatMap(entry => (entry.isDirectory() ? [entry.name] : []));
 
 /**
- * Compares a reply with the one in a PROTOCOL.md, where `…` stands for anything. The reply may have more fields, since a
- * client ignores those that it does not know, and another message, since that is for people.
+ * Compares a reply with the one in a PROTOCOL.md, where `…` stands for anything. The reply may have more fields, since
+ * clients ignore unknown ones, and a different error message, since messages are meant for people.
  */
 function expectShown(found: string, expected: string): void {
   const check = (value: unknown, expected: unknown): void => {

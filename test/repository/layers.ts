@@ -136,7 +136,7 @@ function isBelow(module: string, other: string): boolean {
   return levelOf(module) !== -1 && levelOf(module) < levelOf(other);
 }
 
-/** A stage takes chapters from itself and from earlier stages; an earlier wiring is never built upon. */
+/** A stage may import chapters from itself and from earlier stages, but never an earlier stage's wiring. */
 function mayImportStage(importer: string, imported: string): boolean {
   const [, stage, name] = /^stages\/([^/]+)\/(.+)$/.exec(imported) ?? [];
   if (stage === undefined) return false;

@@ -532,7 +532,7 @@ describe('the client-only package', function () {
       };
       const repository = join(directory, 'source.git');
       git('init', '-q', '--bare', repository);
-      // The repository of this clone stays as it is.
+      // Commit to the temporary repository (GIT_DIR), so that this clone is not modified.
       const gitIdentity = { GIT_AUTHOR_NAME: 'test', GIT_AUTHOR_EMAIL: 'test@localhost' };
       process.env = {
         ...before,
@@ -572,8 +572,8 @@ long.describe('an installation from a git repository', function () {
       skip(this, 'needs git and npm');
     const directory = mkdtempSync(join(tmpdir(), 'raftline-git-'));
     try {
-      // A repository with the files as they are now, since npm installs only what is committed. The tests are left out, since
-      // the compiler needs a third of its time for them.
+      // npm installs only what is committed, so commit the working tree to a new repository. Omitting the tests saves a
+      // third of the compile time.
       const source = join(directory, 'raftline.git');
       for (const file of listed.stdout.split('\0')) {
         if (file === '' || file.endsWith('.test.ts') || !existsSync(join(root, file))) continue;

@@ -43,7 +43,7 @@ const MULTI_NODE_OPS = [
   'transfer-leader',
 ];
 
-/** Where to fix a difference. */
+/** The places that a failure message tells the developer to update. */
 const IN_SCHEMA = 'the methods of the services in proto/raftline.proto';
 const FORWARDED = 'the operations of AnyRequest and AnyReply in proto/raftline.proto';
 

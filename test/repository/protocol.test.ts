@@ -51,7 +51,7 @@ describe('PROTOCOL.md', () => {
       if (line.startsWith('> ')) client.send(line.slice(2));
       else expect(await client.readLine()).to.match(pattern(line));
     }
-    // No reply arrived that the page does not show.
+    // The next reply is the pong, so the node sent nothing beyond what the page shows.
     expect((await client.request('ping')).pong).to.equal(true);
   });
 

@@ -8,17 +8,17 @@ import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
 import { LineClient, type Reply } from '../../tools/shared/line-client.ts';
 
 /**
- * The factor, from 1 to 4, for a timeout or TTL that a test waits out, and that must still outlast a few round trips.
- * Unlike `slowdownFactor()`, which is only for how long a test is willing to wait, it is bounded.
+ * The load factor, from 1 to 4, for a timeout or TTL that a test waits out, and that must outlast a few round trips.
+ * It is capped because the test always waits that long. `slowdownFactor()` is uncapped, and only scales deadlines.
  */
 export function timeoutFactor(): number {
   return Math.min(4, slowdownFactor());
 }
 
 /**
- * Starts a cluster of node processes. Election timeouts are longer on a busy machine, so that a leader that waits for a
- * CPU does not count as dead, unless `flags` sets one. Without `data`, the nodes use a temporary directory, which `stop()`
- * removes.
+ * Starts a cluster of node processes. Unless `flags` sets the election timeout, it is longer on a busy machine, so that
+ * a leader that waits for a CPU is not taken for dead. Without `data`, the nodes use a temporary directory, which
+ * `stop()` removes.
  */
 export async function startCluster(options: ClusterOptions): Promise<Cluster> {
   const { tick, heartbeatTicks, electionTicks } = DEFAULT_TIMING;
@@ -73,7 +73,7 @@ export function requesterFor(cluster: () => Cluster): (id: string, request: obje
   return (id, request) => LineClient.request(cluster().node(id).address, request);
 }
 
-/** Waits until a condition holds. The timeout is for an idle machine. */
+/** Waits until a condition holds. The timeout is extended on a busy machine. */
 export async function eventually(
   label: string | (() => string),
   condition: () => unknown | Promise<unknown>,

@@ -28,8 +28,8 @@ export interface ConformanceTarget {
 let prefixCount = 0;
 
 /**
- * Tests everything that the line protocol promises about the operations of a stage, over TCP at one node. The tests do not
- * expect fixed revisions, so they can also run against a node in use.
+ * Tests everything that the line protocol promises about the operations of a stage, over TCP at one node. The tests do
+ * not expect fixed revisions, so they can also run against a node in use.
  */
 export function conformance({ name, stage, start, exceptions = {} }: ConformanceTarget): void {
   describe(`${name} follows the protocol`, () => {

@@ -11,14 +11,14 @@ import { startNode } from './nodes.ts';
 
 const TEMPORARY: ReadonlySet<string> = new Set(['CHANGE_IN_PROGRESS', 'NO_LEADER', 'NODE_UNREACHABLE']);
 
-/** Nodes of stage 8 in this process, for tests of membership that need no faults; each keeps its data directory and its port. */
+/** Stage 8 nodes in this process, for tests that need no faults. Each keeps its data and port across restarts. */
 export class InProcessCluster {
   readonly #data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
   readonly #running = new Map<string, RunningNode>();
   readonly #addresses = new Map<string, string>();
   #directories = 0;
   readonly #directoryOf = new Map<string, string>();
-  /** The options for connections to the nodes, such as TLS. */
+  /** Opens a connection to a node. Replace it to use TLS, for example. */
   connect: (address: string) => Promise<LineClient> = LineClient.connect;
 
   /** Starts uninitialised nodes, and bootstraps a cluster from them. */

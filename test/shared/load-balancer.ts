@@ -3,8 +3,8 @@ import { type AddressInfo, connect, createServer, type Server, type Socket } fro
 import { parseAddress } from '../../src/wire/address.ts';
 
 /**
- * A round-robin TCP load balancer. `forget` drops all current connections as a firewall does: both ends stay open, and
- * no more bytes pass.
+ * A round-robin TCP load balancer. `blackholeConnections` drops all current connections as a firewall does: both ends
+ * stay open, and no more bytes pass.
  */
 export class LoadBalancer {
   readonly #server: Server;

@@ -1,7 +1,7 @@
 /** Whether the long tests run, too: `npm test -- --all`. */
 export const RUNS_LONG_TESTS = process.env.RAFTLINE_TEST === 'all';
 
-/** Whether `npm run mutate` runs the tests. It runs no long tests, except those that ask for it with this. */
+/** Whether `npm run mutate` runs the tests. It skips long tests, unless they opt in with `long.unless`. */
 export const IS_MUTATION_RUN = process.env.RAFTLINE_TEST === 'mutation';
 
 /**

@@ -18,7 +18,7 @@ export async function startNode(stage: number, options: TestOptions = {}): Promi
   return start({ id: 'n1', listen: LOOPBACK_ANY_PORT, ...options });
 }
 
-/** The resources of a process of `forkNode`. Memory is in bytes, after a garbage collection. */
+/** The resource usage of a `forkNode` process. Memory is in bytes, after a garbage collection. */
 export interface Usage {
   readonly rss: number;
   readonly heap: number;

@@ -70,7 +70,7 @@ function capture(stream: NodeJS.WriteStream, name: 'out' | 'err'): void {
 let isCaptured = false;
 
 /**
- * Runs `raftline` in this process, which is a hundred times faster. It has no standard input, no signals and no terminal.
+ * Runs `raftline` in this process, which is a hundred times faster, but without standard input, signals or a terminal.
  */
 export async function runInProcess(args: readonly string[], env: RunOptions['env'] = {}): Promise<RunResult> {
   if (!isCaptured) {
@@ -95,7 +95,7 @@ export async function runInProcess(args: readonly string[], env: RunOptions['env
   }
 }
 
-/** Unfinished runs in this process, and the environment before them, which later tests must get back. */
+/** The number of unfinished runs in this process, and the environment to restore after the last one. */
 let activeRuns = 0;
 let savedEnv: NodeJS.ProcessEnv = {};
 
@@ -126,7 +126,7 @@ export class Program {
   #errors = '';
   #readOffset = 0;
 
-  /** `stdin` is a pipe unless it is to be empty; `env` adds to our own environment. */
+  /** With `stdin: 'ignore'`, standard input is empty. `env` extends the environment of this process. */
   constructor(args: readonly string[], stdin: 'pipe' | 'ignore' = 'pipe', env: Record<string, string> = {}) {
     this.child = spawn(process.execPath, [PROGRAM, ...args], {
       stdio: [stdin, 'pipe', 'pipe'],

@@ -31,9 +31,9 @@ export function rejection(code: string, definite: boolean, retry: boolean, detai
 }
 
 /**
- * Listens on a free port and calls `act` for each request; if `act` is null, nothing is read. The server replies to a
- * client's greeting itself, unless `greets` is false. Without `hasSessions` it also rejects session requests itself, as
- * the first stages do. Neither kind of request is recorded.
+ * Listens on a free port and calls `handler` for each request; if `handler` is null, nothing is read. The server
+ * replies to a client's greeting itself, unless `greets` is false. Without `hasSessions` it also rejects session
+ * requests itself, as the first stages do. Neither kind of request is recorded.
  */
 export async function startScriptedServer(
   handler: ((request: ReceivedRequest, socket: Socket, requestNumber: number) => void) | null,

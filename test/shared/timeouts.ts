@@ -1,7 +1,7 @@
 import Mocha from 'mocha';
 import { slowdownFactor } from '../../sim/deadline.ts';
 
-// Mocha requires this file (.mocharc.json): its timeouts are longer on a slow machine, as every other wait is.
+// Loaded by .mocharc.json. Extends Mocha's timeouts on a slow machine, like every other deadline in the tests.
 const { prototype } = Mocha.Runnable;
 const timeout = prototype.timeout as (this: Mocha.Runnable, ...args: unknown[]) => unknown;
 

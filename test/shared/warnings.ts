@@ -1,6 +1,6 @@
 import { addEventsListener, printErrorSync } from '../../src/ports/events.ts';
 
-/** A node checks for these problems only while it has an event listener, so the listener below causes them. */
+/** Always allowed: a node polls for these only while it has an event listener, such as the one below. */
 const POLLED_EVENTS = ['no-leader', 'attention'];
 
 /**

@@ -13,7 +13,7 @@ export interface Workload extends Partial<LogOptions> {
   readonly length: number;
 }
 
-/** A model and the generator that follows it. With every other seed, keys have no common prefix. */
+/** Creates a model, and a log generator that reads its state. With an odd seed, keys have no common prefix. */
 export function startLog({ seed, ...options }: Workload): { model: Model; generator: LogGenerator } {
   const model = new Model();
   const root = seed % 2 === 0 ? '/app/' : '';

@@ -11,11 +11,11 @@ import { generateLog, LEVELS, startLog } from './generated-log.ts';
 
 type Content = Readonly<Record<string, unknown>>;
 
-/** A node replaces a password with its hash before the log. Configurations come from sim/operator.ts. */
+/** Not generated: a password is hashed before it is logged, and configurations come from sim/operator.ts. */
 const NON_STORE_FIELDS = /^(set-user password$|configure )/;
 const LAST_STAGE = 8;
 
-/** The names of all fields in a command, as `COMMAND_LEVELS` has them, and of their short string values, as `set keep=both`. */
+/** A command's fields, named as in `COMMAND_LEVELS`, and their short string values, such as `set keep=both`. */
 function namesIn(content: Content, owner = String(content.op)): string[] {
   return Object.entries(content).flatMap(([field, value]) => {
     const names = [`${owner} ${field}`];

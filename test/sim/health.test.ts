@@ -186,7 +186,7 @@ describe('health is derived from progress', () => {
     });
   });
 
-  long.it('a follower stays stuck while its connection breaks repeatedly', () => {
+  long.it('a stuck follower is still reported as stuck when its connection flaps', () => {
     simulate((cluster, _n1, _n2, n3) => {
       let isBroken = false;
       cluster.driver.dropMessages(

@@ -12,7 +12,7 @@ import { applyLikeNode, LEVELS, startLog, type Workload } from './generated-log.
 
 const COMMANDS_PER_STATE_CHECK = 20;
 
-/** Applies a random log to the store and the model, with a read after each command. Returns the error codes that occurred. */
+/** Applies a random log to the store and the model, with a read after each command. Returns the error codes seen. */
 function compareWithModel(workload: Workload): Set<string> {
   const { model, generator } = startLog(workload);
   const store = new Store(undefined, UNBOUNDED_HISTORY);

@@ -30,7 +30,7 @@ function reload(store: Store, isBackup: boolean): Store {
   return reader.finish();
 }
 
-/** The replicated state, with the quota usage, which is derived from it and is in neither the hash nor a snapshot. */
+/** The replicated state, plus the quota usage, which is derived from it and is in neither the hash nor a snapshot. */
 function stateOf(store: Store): unknown {
   const records = [...serializeStore(store)];
   const history = records.findIndex(record => Object.hasOwn(record as object, 'history'));

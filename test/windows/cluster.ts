@@ -71,7 +71,7 @@ const writeLoop = write();
 killed.process.kill('SIGKILL');
 await Promise.all([writeLoop, endOf(killed.process)]);
 
-// The others drop all entries that the killed node had. So it gets a snapshot.
+// The others compact their logs past the killed node's last entry, so that it needs a snapshot.
 const alive = members.filter(member => member !== killed);
 const max = 3 * KEYS;
 await eventually('the log begins after all that the killed node had', async () => {

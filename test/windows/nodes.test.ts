@@ -34,8 +34,8 @@ function nodeForWindows(): readonly string[] | undefined {
 }
 
 /**
- * The environment of Wine with its own drive C:. Wine would fill that with 700 MB, and take longer than the tests. Node.js
- * needs only the libraries, and a PATH. Its check of the version of Windows looks at the registry, which stays empty.
+ * The environment for Wine, with a minimal drive C:. Wine's own setup writes 700 MB and takes longer than the tests.
+ * Node.js needs only the libraries and a PATH. Its Windows version check is skipped, since the registry stays empty.
  */
 function wineIn(directory: string): NodeJS.ProcessEnv {
   const prefix = join(directory, 'wine');

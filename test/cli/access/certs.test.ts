@@ -26,7 +26,7 @@ describe('raftline certs', () => {
   const read = (name: string) => new X509Certificate(readFileSync(join(directory, `${name}.crt`)));
 
   it('the generated files are readable only by their owner', function () {
-    if (process.platform === 'win32') skip(this, 'does not run on Windows'); // files have no modes there
+    if (process.platform === 'win32') skip(this, 'does not run on Windows'); // Windows has no Unix file modes
     const files = readdirSync(directory);
     expect(files).to.have.length(8);
     for (const file of files) expect(statSync(join(directory, file)).mode & 0o777, file).to.equal(0o600);
@@ -158,7 +158,7 @@ describe('raftline certs', () => {
 
   long.it('the commands that certs prints work when pasted into a shell', async () => {
     const dir = join(directory, '..', 'pasted');
-    // An npx that runs these tests would make the commands begin with npx.
+    // If these tests run under npx, the printed commands would start with `npx`.
     const certs = new Program(['certs', dir, '--nodes', `n1=${await freeAddress()}`], 'ignore', {
       npm_command: '',
     });

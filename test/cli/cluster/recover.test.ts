@@ -78,7 +78,7 @@ describe('raftline recover --survivor', function () {
       expect(status).to.equal(0);
       expect(out).to.match(/n2 is the only member of cluster/);
 
-      // It starts with or without the original --nodes.
+      // The recovered node starts with or without the original --nodes.
       await cluster.node('n2').start();
       await leaderOf(['n2'], request);
       await cluster.node('n2').stop();
@@ -102,7 +102,7 @@ describe('raftline recover --survivor', function () {
       const after = await request('n2', { op: 'status' });
       expect(after.members.map(({ id }: { id: string }) => id)).to.deep.equal(['n2']);
       expect(before).not.to.include(after.cluster);
-      // The others are still a majority of the old cluster. It continues without n2, and the two clusters ignore each other.
+      // n1 and n3 are a majority of the old cluster, which continues without n2. The two clusters ignore each other.
       await leaderOf(['n1', 'n3'], request);
       expect((await request('n1', { op: 'get', key: '/kept/on' })).value).to.equal(null);
       expect(after.ancestors).to.deep.equal([(await request('n1', { op: 'status' })).origin]);

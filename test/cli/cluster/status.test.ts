@@ -13,7 +13,7 @@ import { reply, startScriptedServer } from '../../shared/scripted-server.ts';
 
 const address = (id: string) => `10.0.0.${id.slice(1)}:7001`;
 
-/** A cluster of three as n1, its leader, sees it. */
+/** The status reply of a node in a cluster of three that n1 leads. */
 function statusOf(id: string, changes: Partial<StatusReply> = {}): StatusReply {
   const members = ['n1', 'n2', 'n3'].map((member): MemberStatus => {
     return { id: member, address: address(member), role: 'voter', ...(id === 'n1' && { lag: 0 }) };

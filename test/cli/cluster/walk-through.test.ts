@@ -46,7 +46,7 @@ describe('managing a cluster with processes and the command line', function () {
     return program;
   }
 
-  /** The output of a command, which must succeed. */
+  /** Runs a command that must succeed, and returns its output. */
   async function raftline(...args: string[]): Promise<string> {
     const { status, out, err } = await run(args);
     expect(status, `${args.join(' ')}: ${out}${err}`).to.equal(0);
@@ -64,7 +64,7 @@ describe('managing a cluster with processes and the command line', function () {
     );
   }
 
-  /** Waits until a node reports these members. It may learn of a change later than the node that received the request. */
+  /** Waits until a node reports these roles. It may learn of a change later than the node that got the request. */
   function hasRoles(index: number, expected: Record<string, string>): Promise<void> {
     let addressById: Record<string, string> = {};
     return eventually(

@@ -279,7 +279,7 @@ describe('the transaction, watch, lease, lock, election and service commands', f
       ['kill -9 of raftline, before another may have the lock', 'sleep 600 & echo $!; wait', 'SIGKILL'],
     ] as const) {
       long.it(`the child processes of a lock command are terminated at ${end}`, async function () {
-        this.retries(2); // raftline may be killed in the moment between the start of its command and that of its guard
+        this.retries(2); // raftline may be killed before its watchdog has the process id of the command
         const name = `children-${stop}`;
         const lock = startCommand('lock', name, '--ttl', '60', '--', 'sh', '-c', script);
         await eventually('it runs', () => lock.out.length === 1);
@@ -296,7 +296,7 @@ describe('the transaction, watch, lease, lock, election and service commands', f
         skip(this, 'there is no program that makes a terminal (script, of util-linux)');
       }
       const command = `trap 'echo told; told=1' INT; echo ready; while [ -z "$told" ]; do sleep 0.1; done; sleep 0.5; exit 9`;
-      // With `exec`, no shell is left that Ctrl-C would end as well: not every shell replaces itself by its last command.
+      // `exec` leaves no shell that Ctrl-C would also kill. Not every shell execs its last command by itself.
       const line = `exec "${process.execPath}" "${PROGRAM}" lock terminal -- sh -c "$COMMAND"`;
       const terminal = spawn('script', ['-qec', line, '/dev/null'], {
         env: { ...process.env, ...env(), COMMAND: command },

@@ -44,7 +44,7 @@ const TEXT = (() => {
 const CHUNK = `${JSON.stringify({ chunk: TEXT })}\n`;
 const DONE = `${JSON.stringify({ ok: true, rev: 1, applied: 1, hash: 'abc' })}\n`;
 
-/** A destination for backups from a server that imitates a node. */
+/** The backups come from a fake node. */
 describe('the file that raftline backup writes', function () {
   this.timeout(30_000);
   let directory: string;

@@ -564,7 +564,7 @@ describe('managing configuration from the command line', function () {
   long.it('env forwards a signal that arrives immediately after its command has started', async () => {
     await client.set('/early/port', '80');
     const command = ['sh', '-c', 'kill $PPID; exec sleep 60'];
-    // Several at once keep the machine busy, so that a command may be faster than the program that runs it.
+    // Parallel runs load the machine, so that a command may send its signal before `env` has resumed after the spawn.
     const programs = Array.from(
       { length: 6 },
       () => new Program(['env', '/early', '--', ...command], 'ignore', env),
@@ -656,7 +656,7 @@ describe('managing configuration from the command line', function () {
       } finally {
         await restart.end();
       }
-      // A server that reads its settings again at SIGHUP has the latest ones after the restart.
+      // If the command handles SIGHUP, the signal may mean "reload", so the restart continues with the latest settings.
       const reloaded = await restarted(82, "process.on('SIGHUP', () => process.exit());");
       try {
         await reloaded.waitForOutput(/port 82\n/);

@@ -129,7 +129,7 @@ describe('raftline import', function () {
     });
 
     it('an oversized file in a directory is rejected based on its file size', async () => {
-      // Node cannot read a file of this size at once, so reading it first would be another error.
+      // Node.js cannot read a file of this size at once, so reading before the size check would give a different error.
       truncateSync(write('huge/disk.img', ''), 2 ** 31 + 1);
       for (const flags of [[], ['--bytes']]) {
         const { status, err } = await run('import', join(directory, 'huge'), ...flags);

@@ -347,7 +347,7 @@ describe('raftline mirror with other features', function () {
     long.it(
       'a quota on the target blocks the mirror only while the source data exceeds that quota',
       async () => {
-        // Two of the keys are the position and the election.
+        // The mirror's position and election keys take two of the four.
         await root.request('set-role', {
           role: 'copier',
           write: ['/app/', '/mirrors/app/'],
@@ -355,7 +355,7 @@ describe('raftline mirror with other features', function () {
         });
         const first = startMirror(source, asCopier());
         await first.reach(await set('/app/a'));
-        // No later revision fits into the same transaction as this one.
+        // This revision is so large that the mirror cannot batch it with a later one.
         await writeAtomically(source.client, setsOf('/app/big/', 3, 'x'.repeat(330_000)));
         expect(await first.finished.catch(({ code }) => code)).to.equal('LIMIT_REACHED');
         await first.stop();

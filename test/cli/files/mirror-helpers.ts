@@ -153,7 +153,7 @@ export class SingleNode {
     await this.#cluster.start('n1', this.#options);
   }
 
-  /** Resolves with the path of the file. */
+  /** Takes a backup, and resolves with its path. */
   async backup(): Promise<string> {
     this.#backups += 1;
     const path = join(this.#cluster.directory('n1'), '..', `backup-${this.#backups}.ndjson`);

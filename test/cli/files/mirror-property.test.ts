@@ -9,7 +9,7 @@ import { RunningMirror, SingleNode, setsOf, writeAtomically } from './mirror-hel
 const STEPS = 150;
 const MAPPING = { from: '/app/', to: '/copy-' };
 const STATE_PREFIX = '/mirrors/copy-/';
-/** Keys of the target that the mirror must not touch, each as close to the copy as possible. */
+/** Keys of the target that the mirror must not touch. Their names are close to those that it does write. */
 const OUTSIDE_KEYS = ['/app/0', '/copy', '/copy.', '/copy/0', '/mirrors/copy'];
 
 type Content = ReadonlyMap<string, string>;
@@ -82,8 +82,8 @@ function countDifferences(first: Content, other: Content): number {
 }
 
 /**
- * Replays the history of the target. After each of its revisions, the copy equals the source at the revision in the
- * position. The only exception is a revision or a resync with more than `maxWrites` changes.
+ * Replays the history of the target. After each revision, the copy equals the source at the revision in the mirror's
+ * position key. The only exception is a revision or a resync with more than `maxWrites` changes.
  */
 async function checkHistory(
   target: Client,

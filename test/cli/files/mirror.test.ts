@@ -83,7 +83,7 @@ describe('raftline mirror', function () {
     const { progress: done } = mirror(source, target, { to: '/copy/' }).mirror;
     await waitForCopy({ '/copy/a': '1', '/copy/b': '1' });
     const { rev } = await target.client.get('/copy/a');
-    // Later versions have to read this.
+    // The position is a stored format that later versions must be able to read.
     const { cluster, origin, rev: last } = await source.client.status();
     await eventually('the position says up to which revision the copy is complete', async () => {
       const { at, ...position } = JSON.parse(
@@ -105,7 +105,7 @@ describe('raftline mirror', function () {
       expect(update.type === 'events' && update.events).to.have.length(3);
       break;
     }
-    // The copy of a key that gets a lease would stay for ever when the lease ends while the mirror is away.
+    // A key that gets a lease is removed from the copy, where it would stay forever if it expired with the mirror down.
     await client.set('/app/a', '3', { ttl: 600 });
     await waitForCopy({ '/copy/c': '2' });
     await client.set('/app/a', '4');
@@ -134,7 +134,7 @@ describe('raftline mirror', function () {
         observed.push(event.type === 'set' ? `${event.key} ${event.value}` : 'removed');
       if (observed.includes('removed')) break; // the last change
     }
-    // Several changes may have been written together. Then only the last of each key is seen.
+    // The mirror may batch several changes, and then writes only the last one for each key.
     expect(observed).to.include.members(['/app/0 10', '/app/1 9']);
     expect(new Set(observed).size, observed.join()).to.equal(observed.length);
   });
@@ -183,7 +183,7 @@ describe('raftline mirror', function () {
       await mirror(source, target, { from: '/other/', to: '/app/' }).expectRejection(
         'belongs to a mirror of /app/',
       );
-      // The same addresses, but a cluster that knows nothing of the earlier one: an empty original must not empty the copy.
+      // An empty, unrelated cluster as the source must not wipe the copy.
       const emptyStore = await ChildNode.start('--temporary');
       try {
         await mirror(emptyStore, target).expectRejection('is not the cluster that');

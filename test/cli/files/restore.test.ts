@@ -27,7 +27,6 @@ import { failureOf } from '../../shared/scripted-server.ts';
 import { skip } from '../../shared/skip.ts';
 import { corruptByte } from '../../src/disk/snapshot-helpers.ts';
 
-/** A new cluster from a snapshot or backup file. */
 describe('raftline restore', function () {
   this.timeout(60_000);
   let directory: string;
@@ -145,7 +144,7 @@ describe('raftline restore', function () {
     const data = join(directory, 'volume');
     mkdirSync(join(data, 'lost+found'), { recursive: true });
     mkdirSync(join(data, 'restoring', 'log'), { recursive: true });
-    const isMounted = spawnSync('mount', ['--bind', data, data]).status === 0; // otherwise it is a directory like any other
+    const isMounted = spawnSync('mount', ['--bind', data, data]).status === 0; // if not, it is a plain directory
     try {
       const result = await runInProcess(['restore', backup, '--data', data, '--nodes', 'n1=127.0.0.1:1']);
       expect(result, result.err).to.include({ status: 0 });

@@ -30,7 +30,7 @@ interface CommandOutput {
 
 /** Runs the command, and stops reading after `max` bytes of its output. */
 async function run(flags: Record<string, unknown>, max = Number.POSITIVE_INFINITY): Promise<CommandOutput> {
-  // With a small heap, the memory that is taken does not depend on when V8 collects its garbage.
+  // With a small heap, memory use does not depend on when V8 collects garbage.
   const heap = '--max-old-space-size=64';
   const child = spawn(process.execPath, [heap, '--input-type=module', '-e', PROGRAM, JSON.stringify(flags)]);
   const out: Buffer[] = [];
@@ -48,7 +48,7 @@ async function run(flags: Record<string, unknown>, max = Number.POSITIVE_INFINIT
   return { status, out: Buffer.concat(out).toString(), err };
 }
 
-/** A node with a log in which a suffix was replaced; still running. */
+/** Returns the data directory of a journal that is still open, and in whose log a suffix was replaced. */
 async function running(): Promise<string> {
   const path = journals.directory();
   const journal = await journals.open(path, { segmentBytes: 100 });

@@ -14,7 +14,7 @@ import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { Program } from '../../shared/program.ts';
 
-/** Kills the processes of the group that a child leads; there may be none any more. */
+/** Kills the process group that a child leads, if it still exists. */
 function endGroup({ pid = 0 }: ChildProcess): void {
   try {
     process.kill(-pid, 'SIGKILL');
@@ -72,7 +72,7 @@ describe('raftline serve', () => {
       const address = / listens on (\S+)/.exec(String(line))?.[1] ?? '';
       child.send({ raftline: 'look', every: 1, isDetailed: true, pace: 0.1 });
       await once(child, 'message');
-      // The state of the node changes from now on, so it has events to log.
+      // `init` changes the node's state after the disconnect, so the node has events to report.
       child.disconnect();
       expect(
         await requestOnce(address, JSON.stringify({ op: 'init', nodes: { n1: address } }), 30_000),
@@ -162,7 +162,7 @@ describe('raftline serve', () => {
         stdio: ['ignore', 'pipe', 'ignore'],
         detached: true,
       });
-      const exited = once(npm, 'close'); // with the last process that has its standard output
+      const exited = once(npm, 'close'); // fires when the last process that shares its standard output exits
       try {
         await once(npm.stdout, 'data');
         npm.kill(signal);

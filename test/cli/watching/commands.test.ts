@@ -91,7 +91,7 @@ describe('the commands that act on keys', function () {
         'echo "port $PORT"; exec sleep 600',
       );
       await program.waitForOutput(/port 80\n/);
-      // Together, these values exceed the limit of the whole environment, and with 4 kB pages each exceeds that of a variable.
+      // Together these exceed the size limit of the environment. With 4 kB pages, each also exceeds that of a variable.
       const blob = encodeBinaryValue(Buffer.alloc(700_000, 0xff));
       for (let index = 0; index < 8; index += 1) await client.set(`/kept/blob/${index}`, blob);
       await eventually('the size is reported', () =>

@@ -24,7 +24,7 @@ export interface FaultContext {
   followerClient(): Client;
   /** Signals that the fault has been injected. */
   readonly faultInjected: AbortSignal;
-  /** Resolves when more than `TTL_SECONDS` has passed since. */
+  /** Resolves when more than `TTL_SECONDS` have passed since the fault. */
   waitPastTtl(): Promise<void>;
 }
 

@@ -230,7 +230,7 @@ describe('locks and elections in the client', function () {
   });
 
   long.it('a paused holder loses its lock, and its late write is rejected', async function () {
-    if (process.platform === 'win32') skip(this, 'does not run on Windows'); // it cannot pause a process
+    if (process.platform === 'win32') skip(this, 'does not run on Windows'); // Windows has no SIGSTOP
     const pausedHolder = holder('paused', Math.ceil(2 * timeoutFactor()));
     const { fence } = await pausedHolder.hears('fence');
     pausedHolder.child.stdin?.write('before\n');
@@ -336,10 +336,10 @@ describe('locks and elections in the client', function () {
       endOnClose: () => () => {},
     };
     const queue = new LockQueue(context, '/locks/herd/');
-    // Clients from before version 0.3.0 read the whole queue. They wait in the same one.
+    // Clients from before version 0.3.0 read the whole queue. Both kinds of client wait for the same lock.
     const oldLevelQueue = new LockQueue({ ...context, clusterLevel: 3 }, '/locks/herd/');
     const heldEntries: QueueEntry[] = [];
-    /** The queue positions of clients that read only their neighbours. */
+    /** The queue entries of the clients that read only their neighbours. */
     const limitedEntries = new Set<QueueEntry>();
     const entrants = Array.from({ length: 20 }, async (_, n) => {
       const isEarlier = n % 3 === 0;
@@ -353,7 +353,7 @@ describe('locks and elections in the client', function () {
       return (found as string[]).length;
     };
     await eventually('all clients are queued', async () => (await keys()) === 20 && heldEntries.length === 1);
-    // Each watches its own key, and all but the head the one before.
+    // Each client watches its own key, and all but the holder also watch their predecessor's.
     await eventually('each watches two keys', () => requestCounts.watch === 39);
     const before = { ...requestCounts };
     await heldEntries[0]?.release();

@@ -80,7 +80,7 @@ describe('once(): running a task on only one instance', function () {
   });
 
   long.it('a paused instance cannot write after another one has taken over', async function () {
-    if (process.platform === 'win32') skip(this, 'does not run on Windows'); // it cannot pause a process
+    if (process.platform === 'win32') skip(this, 'does not run on Windows'); // Windows has no SIGSTOP
     const first = worker('paused', 1);
     await first.says('began');
     first.child.kill('SIGSTOP');

@@ -8,7 +8,7 @@ describe('sleeping beyond the Node.js timer limit', () => {
     const pause = sleep(30 * 86_400_000, abort.signal).then(() => {
       isDone = true;
     });
-    await sleep(20, undefined); // a timer that fires at once is over long before
+    await sleep(20, undefined); // an overflowed timer would have fired by now
     expect(isDone).to.equal(false);
     abort.abort();
     await pause;

@@ -127,7 +127,7 @@ describe('transactions in the client', function () {
       );
     };
     await Promise.all(Array.from({ length: 100 }, transfer));
-    // 1 goes to b, 2 go to a, 3 to b …: of each pair, a gets one more than it gives.
+    // The transfers alternate: 1 to b, 2 to a, 3 to b, and so on. Each of the 50 pairs leaves a with 1 more.
     const entries = await collect(client.list('/collide/', { values: true }));
     expect(entries.map(({ value }) => value)).to.deep.equal(['1050', '950']);
   });
@@ -142,7 +142,7 @@ describe('transactions in the client', function () {
       else {
         txns += 1;
         const sendReply = () => reply(socket, id, { ok: true, rev: 2, succeeded: txns > 3, results: [] });
-        // The first two conflict. Then one is sent, and the other reads its uncommitted value.
+        // The first two commits conflict. The third is held, so that the other retry reads an uncommitted value.
         if (txns === 3) heldReply = sendReply;
         else sendReply();
       }

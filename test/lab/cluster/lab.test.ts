@@ -284,8 +284,8 @@ describe('raftline lab', () => {
           const server = createServer().on('error', () => resolve(false));
           servers.push(server.listen(port, '127.0.0.1', () => resolve(true)));
         });
-      // Another lab that has reserved the usual ports may need one again for a node that is down. It may also end at any time, and
-      // then only the rest is certain.
+      // If another lab has reserved the default ports, leave them: it may need one to restart a node. That lab may
+      // also exit at any time, so the message is checked only if this test holds the port.
       const [defaultBlock] = portBlocks(7_001, 1);
       const isPortFree = (await canOpen(defaultBlock?.claim)) && (await canOpen(7_001));
       const [first, second] = await Promise.all([lab(['0']), lab(['0'])]);
@@ -395,7 +395,7 @@ describe('raftline lab', () => {
         await program.sendAndWait(`delay ${remoteNode} 200ms`, /is 200 ms away/);
         await program.sendAndWait(`@${leader} {"op":"access","on":false}`, /"ok":true/);
         await program.sendAndWait(`@${leader} {"op":"remove-user","user":"admin"}`, /"ok":true/);
-        await program.sendAndWait(`@${remoteNode} get /a`, /"value":null/); // now it has removed the user, too
+        await program.sendAndWait(`@${remoteNode} get /a`, /"value":null/); // waits until it applies the removal
         await program.sendAndWait(`@${leader} {"op":"set-user","user":"admin","all":true}`, /"ok":true/);
         await program.sendAndWait(`@${remoteNode} {"op":"access","on":true}`, /"ok":true/);
       },

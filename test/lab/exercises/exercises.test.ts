@@ -37,7 +37,7 @@ function verdictFor(exercise: Exercise, text: string): Promise<Verdict> {
 
 /** The exercise with only the first of its tests. If that one fails, all of them together fail, too. */
 function withFirstTestOnly(exercise: Exercise): Exercise {
-  // The scenario that catches a bug comes before the others.
+  // A "find the bug" exercise needs no test here, since the scenario that catches its bug runs first.
   return { ...exercise, tests: exercise.kind === 'find the bug' ? [] : exercise.tests.slice(0, 1) };
 }
 

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { parseRoute, type Route } from '../../../lab/web/address.ts';
 
-/** Each form of address that a released page had or this one has. */
+/** Every URL fragment of the current page or a released one, and its route. */
 const ADDRESSES: Readonly<Record<string, Route>> = {
   '': { show: 'welcome' },
   '#lab': { show: 'lab' },

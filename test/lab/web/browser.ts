@@ -25,8 +25,8 @@ export function openBrowser(): Promise<Browser> {
 }
 
 /**
- * Opens a page, and collects its errors and content security policy violations. `speed`: how many times faster the clock
- * of the page runs, so that tests need not wait for slow motion.
+ * Opens a page, and collects its errors and content security policy violations. `speed` multiplies the page's clock
+ * rate, so that tests need not wait for slow motion.
  */
 export async function openPage(
   browser: Browser,

@@ -14,7 +14,7 @@ import { CHROMIUM, NO_BROWSER, openBrowser, openPage } from './browser.ts';
 /** The speed-up of the clock in a page without a lab. */
 const SPEED = 6;
 
-/** Bytes that the first view may take over the wire. */
+/** The maximum number of bytes transferred for the first view. */
 const FIRST_VIEW = 165_000;
 
 /** The accessibility violations that axe-core finds. */
@@ -84,7 +84,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
     before(async () => {
       lab = await LabProgram.start(['8']);
       page = await open(/http:\/\/\S+token=\S+/.exec(lab.output)?.[0] ?? '');
-      // Until the lab has answered, the page shows a simulated cluster: first without a clock, and its time has a slider.
+      // Wait for the live cluster. Until the lab responds, the page shows no clock, or a simulation with a time slider.
       await page.locator('.clock').waitFor();
       await page.locator('.track').waitFor({ state: 'hidden' });
       await until('a leader is shown', async () => (await leaders(page)).length === 1);
@@ -239,7 +239,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
         await page.keyboard.press('ArrowRight');
         return (await clock()) !== before;
       });
-      // The page may draw a step later than the next key comes, so time can be turned back too far.
+      // Drawing may lag behind the key presses, so this can rewind too far and must then step forward.
       await until('time is turned back to when the node led', async () => {
         const isKilled = (await page.locator('.node.killed').count()) > 0;
         if (!isKilled && (await leaders(page)).join() === leader) return true;
@@ -380,7 +380,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
         const before = await page.content();
         await page.keyboard.press('ArrowRight');
         const hasRedrawn = async () => (await page.content()) !== before;
-        // A step in the same moment may look like the one before.
+        // A step that does not advance the time may leave the page unchanged.
         await eventually('the step is drawn', hasRedrawn, 2_000).catch(() => {});
         return (await leaders(page)).length > 0;
       });

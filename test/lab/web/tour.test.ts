@@ -24,7 +24,7 @@ async function expectStepOutcome(walk: TourProgress, sandbox: Sandbox, seed: num
       );
     }
     sandbox.goTo(sandbox.scene.now + FRAME);
-    await Promise.resolve(); // the commands that were given begin here
+    await Promise.resolve(); // lets pending commands start
   }
 }
 

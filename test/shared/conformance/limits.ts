@@ -101,7 +101,7 @@ export function limits({ connect, uniquePrefix }: Subject): void {
 
     it('a request has at most 16 levels of nesting', async () => {
       const client = await connect();
-      // The request itself is the first level. The field has the wrong type at either depth, which is the error at 16.
+      // The request itself is the first level. At 16 levels the depth is accepted, so the error is about the type.
       const at16 = await client.request(`{"op":"get","id":1,"key":${nested(15)}}`);
       expect(expectRejection(at16, 'BAD_REQUEST').message).to.contain('"key" must be');
       const at17 = await client.request(`{"op":"get","id":1,"key":${nested(16)}}`);

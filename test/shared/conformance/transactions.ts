@@ -1,7 +1,6 @@
 import { expect } from 'chai';
 import { expectRejection, type Subject, setAll, txn } from './subject.ts';
 
-/** `txn`. */
 export function transactions({ connect, uniquePrefix }: Subject): void {
   describe('transactions', () => {
     it('a transaction applies several operations in one revision, with results in order', async () => {

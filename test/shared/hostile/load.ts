@@ -9,7 +9,7 @@ const IDLE_CONNECTIONS = 2_000;
 
 /** Clients that use too many resources. */
 export function loadTests({ node, connect }: Target): void {
-  /** Keys below `/heavy/` that fill a page of `list` with values. */
+  /** Writes two keys below `/heavy/` whose values fill a page of `list`. */
   async function fillPage(client: LineClient): Promise<void> {
     const value = 'v'.repeat(500_000);
     client.send({ op: 'set', key: '/heavy/1', value }, { op: 'set', key: '/heavy/2', value });

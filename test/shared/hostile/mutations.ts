@@ -37,7 +37,7 @@ export function mutatedLineTests({ node, connect }: Target): void {
   );
 }
 
-/** Reads replies up to the mark. Returns false if the node closed the connection, as it does on invalid UTF-8. */
+/** Reads replies up to the marker. Returns false if the node closed the connection, as it does on invalid UTF-8. */
 async function readBatch(
   client: LineClient,
   marker: string,

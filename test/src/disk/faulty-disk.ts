@@ -25,16 +25,16 @@ export class FaultyDisk implements FileSystem {
   holdsSyncs = false;
   /** Bytes that may still be written. */
   freeBytes = Number.POSITIVE_INFINITY;
-  /** The next call of a kind, as in `calls`, fails with this code. */
+  /** Error codes by `CALL FILE`. The next such call fails with its code. */
   readonly failures = new Map<string, string>();
   /** The number of calls after which all further ones fail. */
   callsLeft = Number.POSITIVE_INFINITY;
-  /** Descriptors beyond which `open` fails. */
+  /** The number of open files at which `open` fails. */
   maxOpenFiles = Number.POSITIVE_INFINITY;
   readonly #paths = new Map<number, string>();
-  /** Bytes of each file that would survive. */
+  /** The number of bytes of each file that would survive a power loss. */
   readonly #durable = new Map<string, number>();
-  /** Names that might not survive, and for a rename, the copy of what was there before. */
+  /** Directory entries that a power loss may undo. A rename maps to a copy of the file that it replaced. */
   readonly #unsynced = new Map<string, string | undefined>();
   readonly #syncing: PendingSync[] = [];
 

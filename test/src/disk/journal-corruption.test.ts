@@ -23,7 +23,7 @@ async function stopped(): Promise<string> {
   return path;
 }
 
-/** Why a directory cannot be opened; undefined if it can. */
+/** The error from opening a directory, or undefined if it opens. */
 function problemOf(path: string): DataDirectoryError | undefined {
   try {
     journals.openUnlocked(path);

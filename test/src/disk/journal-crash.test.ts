@@ -25,7 +25,7 @@ function seededRandom(seed: number): (n: number) => number {
 
 /** What a node may have after a crash: each state that its log and its vote went through, in order. */
 class Model {
-  /** The log after each entry that was ever written, and the votes. */
+  /** The contents of the log after each appended entry. */
   readonly logs: string[][] = [[]];
   readonly votes: Vote[] = [{ term: 0, votedFor: null }];
   log: Entry[] = [];

@@ -19,7 +19,7 @@ afterEach(() => journals.clean());
 
 const writer = fileURLToPath(new URL('./journal-writer.js', import.meta.url));
 
-/** Opening must fail and change nothing. Returns the error message. */
+/** Opening must fail and change nothing. Returns the error. */
 async function rejectionOf(path: string, options: TestJournalOptions = {}): Promise<DataDirectoryError> {
   const before = contents(path);
   const error = await journals.open(path, options).then(

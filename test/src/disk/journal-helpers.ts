@@ -32,8 +32,8 @@ export class TempJournals {
   }
 
   /**
-   * Opens a directory that nobody else uses, without its lock. On Linux the lock takes a process, which costs more than
-   * reading a small log.
+   * Opens a directory that nobody else uses, without locking it. On Linux, locking spawns a process, which costs more
+   * than reading a small log.
    */
   openUnlocked(path: string, options: TestJournalOptions = {}): TestJournal {
     const journal = TestJournal.openUnlocked(path, options);
@@ -126,7 +126,7 @@ export class TestJournal implements StorageListener {
     return this.#mark;
   }
 
-  /** Resolves when a mark is reported. */
+  /** Resolves when the journal reports this mark as durable. */
   durable(mark: number): Promise<void> {
     if ((this.durableMarks.at(-1) ?? 0) >= mark) return Promise.resolve();
     return new Promise(resolve => this.#waiting.push({ mark, resolve }));

@@ -66,7 +66,7 @@ describe('the journal: the on-disk log', () => {
   });
 
   it('only the node’s OS user can read its files', async function () {
-    if (process.platform === 'win32') skip(this, 'does not run on Windows'); // files have no modes there
+    if (process.platform === 'win32') skip(this, 'does not run on Windows'); // Windows has no Unix file modes
     const path = journals.directory();
     const journal = await journals.open(path, { segmentBytes: 100, voteFileBytes: 50 });
     journal.write({ vote });

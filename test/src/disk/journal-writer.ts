@@ -5,9 +5,9 @@ import type { StorageListener } from '../../../src/ports/storage.ts';
 import { FaultyDisk } from './faulty-disk.ts';
 import { entries } from './journal-helpers.ts';
 
-// A process for tests to kill and trace. It writes batches, endlessly or up to a given count, after the entries that it
-// finds, and prints what is durable as soon as it knows. If it is given a failure, the first sync of the log fails with
-// it.
+// A process for tests to kill and trace. It appends batches to the existing log, endlessly or up to a given count, and
+// prints what is durable as soon as it knows. If the argument `failure` is given, the first sync of the log fails with
+// that error.
 const [path = '', max = 'Infinity', failure] = process.argv.slice(2);
 
 /** The limit on batches that await their sync. On a slow disk, thousands would pile up between two syncs. */

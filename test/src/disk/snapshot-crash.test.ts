@@ -102,13 +102,13 @@ async function runIncarnation(incarnation: Incarnation): Promise<void> {
   await incarnation.compact({ index: 40, term: 1 });
   await incarnation.fill(41, 55, 1);
   await incarnation.compact({ index: 55, term: 1 });
-  // What follows was never committed, and the snapshot of a later leader ends in the middle of it.
+  // The next entries are never committed, and a later leader's snapshot ends in the middle of them.
   await incarnation.fill(56, 90, 1, false);
   await incarnation.vote(2);
   await incarnation.receive({ index: 70, term: 2 }, false);
   await incarnation.fill(71, 85, 2);
   await incarnation.compact({ index: 85, term: 2 });
-  // One that ends far beyond the log, and one that ends within it.
+  // One snapshot ends far beyond the log, and the next ends within it.
   await incarnation.receive({ index: 120, term: 2 }, false);
   await incarnation.fill(121, 140, 2, false);
   await incarnation.receive({ index: 130, term: 2 }, true);

@@ -298,7 +298,7 @@ describe('a snapshot that is written while requests are served', () => {
     };
     const journal = await journals.open(journals.directory(), { clock });
     const store = new Store();
-    // Few enough records that no fsync replaces a pause.
+    // So little data that the writer never waits for an fsync instead of pausing.
     for (let key = 0; key < 20; key += 1) store.put(`/large/${key}`, 'x'.repeat(70_000));
     store.commit();
     const head = { index: 40, term: 1, configuration: MEMBERS, base: { index: 40, term: 1 } };
@@ -390,7 +390,7 @@ describe('snapshots received from the leader', () => {
     for (const last of [20, 70]) {
       const path = journals.directory();
       const journal = await journals.open(path, { segmentBytes: 400 });
-      // What follows 20 was never committed, and is of an earlier leader than the snapshot.
+      // The entries after 20 were never committed, and are from an earlier term than the snapshot.
       await journal.durable(journal.write({ vote: { term: 1, votedFor: null } }));
       await fill(journal, 1, 20);
       const old = keyedEntries(21, last, 1).map(entry => ({ ...entry, term: 1 }));

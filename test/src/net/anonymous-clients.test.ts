@@ -29,7 +29,7 @@ describe('unauthenticated clients', function () {
     return client;
   }
 
-  /** Adds a user whose password is its name, and takes its usual time to check. */
+  /** Adds a user whose password is its name, hashed at the normal cost. */
   async function addUser(user: string): Promise<void> {
     const request = { op: 'set-user', user, password: user, all: true };
     expect((await (await logIn('root')).request(request, DEADLINE_MS)).ok).to.equal(true);
@@ -50,7 +50,6 @@ describe('unauthenticated clients', function () {
   afterEach(() => node.closeConnections());
   after(() => node.stop());
 
-  /** Each opens one connection that makes the node hold more than a megabyte. */
   type Closable = { once(event: 'close', listener: () => void): unknown };
   const halfMessage = framed(Buffer.alloc(2_000_000)).subarray(0, 1_500_000);
   const manyCalls = (port: 'etcd' | 'grpc', path: string, count: number) => (): Closable => {
@@ -63,6 +62,7 @@ describe('unauthenticated clients', function () {
     openCall(session, path).write(halfMessage);
     return session;
   };
+  /** Each opens one connection that makes the node hold more than a megabyte. */
   const FLOODS: Readonly<Record<string, () => Closable>> = {
     'half-sent lines': () => node.send('lines', ' '.repeat(1_000_000)).resume(),
     'half-sent gRPC requests': halfCall('grpc', methodOf('Set').definition.path),

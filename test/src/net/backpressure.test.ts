@@ -74,7 +74,7 @@ describe('backpressure for large replies', function () {
     expect(Math.min(...(await Promise.all(times(40, read))))).to.be.above(KEYS * VALUE.length);
   });
 
-  /** Sends 2,000 reads, and returns a function that reads more replies than the budget has room for, and counts them. */
+  /** Sends 2,000 reads. The returned function reads more replies than fit the budget, and counts them. */
   type UnreadReplies = () => () => Promise<number>;
   const DEFERRED_READ_COUNT = 50;
 

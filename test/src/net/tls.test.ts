@@ -218,7 +218,7 @@ describe('TLS', () => {
         const node = await startNode(0, { security: ownCertificates.security('n1') });
         nodes.push(node);
         const notice = async () => {
-          // A client of the same authority, which the node would not know with the new file.
+          // This client's certificate is from the original CA, so a node that used the new file would reject it.
           const client = await connectWithCertificate(node.address);
           const status = await client.request('status');
           await client.close();

@@ -70,7 +70,7 @@ async function overLines(connected: Promise<LineClient>, user?: string, password
       client.send({ id: request.op, ...request });
       for (;;) {
         const reply = await client.readReply();
-        if (reply.id === request.op) return reply; // and not what a watch or a backup pushes
+        if (reply.id === request.op) return reply; // skips the notifications of a watch or a backup
       }
     },
     close: () => void client.close(),
@@ -105,7 +105,7 @@ async function overGrpc(address: string, user?: string, password = user): Promis
   };
 }
 
-/** Over HTTP, a watch reports only that something has changed. */
+/** Maps `get`, `list` and `watch` to HTTP requests. The reply says only whether the request was accepted. */
 async function overHttp(address: string, user?: string, password = user): Promise<Requester> {
   const authorization = `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`;
   return {

@@ -10,8 +10,8 @@ import { long } from '../../shared/long.ts';
 import { runInProcess } from '../../shared/program.ts';
 
 /**
- * An old copy of a data directory is started, and its node votes a second time in a term. So two leaders of one term commit
- * two entries with the same index and term. Nothing in Raft can tell the logs apart from then on.
+ * A node starts from an old copy of its data directory, and votes twice in a term. Two leaders of that term then commit
+ * different entries at the same index. From then on, nothing in Raft can tell the logs apart.
  */
 describe('two histories after an old copy of a data directory was restored', function () {
   this.timeout(120_000);
@@ -51,8 +51,8 @@ describe('two histories after an old copy of a data directory was restored', fun
   }
 
   /**
-   * Stops all nodes when they have the same state, and copies their directories. All know the origin of the cluster then.
-   * Otherwise each half would choose another one later, and nodes of two clusters do not compare their states.
+   * Stops all nodes once they have the same state, and copies their directories. By then all know the cluster's origin.
+   * Otherwise each half would choose its own later, and nodes of different clusters do not compare their states.
    */
   async function copyAll(): Promise<void> {
     await leaderOf(cluster.ids, request);

@@ -36,7 +36,7 @@ describe('the events of a node', () => {
       eventsFor(
         { term: 1, leader: leaderN2 },
         { term: 1, leader: leaderN2 },
-        { term: 1 }, // it is silent for a moment
+        { term: 1 }, // the leader is silent for a moment
         { term: 1, leader: leaderN2 },
         { term: 2, leader: leaderN1, role: 'leader' },
         { term: 3 },

@@ -26,7 +26,7 @@ describe('leases and sessions of real nodes', function () {
 
   const requestUntilFinal = (id: string, request: object) => retryUntilFinal(sendRequest, id, request);
 
-  /** Waits until a key has expired. Returns when it was last seen and first found missing, on the clock of this process. */
+  /** Waits until a key has expired. Returns the local times when it was last seen and first found missing. */
   async function waitForExpiry(
     id: string,
     key: string,

@@ -58,7 +58,7 @@ describe('point-in-time reads and the audit log', function () {
           else await client.set(key, `${step}`);
         }
         const { rev } = await client.get('/past/');
-        // The time of day is known to a tenth of a second.
+        // Timestamps are accurate to 100 ms, so leave a gap on either side of `date`.
         await new Promise(resolve => setTimeout(resolve, 150));
         const date = new Date();
         await new Promise(resolve => setTimeout(resolve, 150));

@@ -38,7 +38,7 @@ describe('init distributes the data directory ids of the initial members', funct
   long.it(
     'initial members know each other’s data directory ids before they connect, so none can vote twice',
     async () => {
-      // No handshake gets through this proxy, at which nothing listens. `init` itself is sent by n1.
+      // Nothing listens at this proxy, so n2 and n3 cannot start a handshake. n1, which sends `init`, has no proxy.
       const peerProxy = `http://x@${await freeAddress()}`;
       await Promise.all([start('n1'), start('n2', { peerProxy }), start('n3', { peerProxy })]);
       const { cluster: id } = await cluster.request('n1', { op: 'init', nodes, timeout: 60_000 });
@@ -79,7 +79,7 @@ describe('init distributes the data directory ids of the initial members', funct
     async () => {
       await Promise.all([start('n1'), start('n2')]);
       const { cluster: id } = await cluster.request('n1', { op: 'init', nodes, force: true });
-      // Whichever node leads must know this from its disk.
+      // Restart both, so that the next leader knows only from its disk that n3 was missing.
       for (const node of ['n1', 'n2']) await cluster.stop(node);
       await Promise.all([start('n1'), start('n2')]);
       await eventually('both nodes are at the highest feature level', async () =>

@@ -13,8 +13,8 @@ import { long } from '../../shared/long.ts';
 import { PROGRAM, runInProcess } from '../../shared/program.ts';
 
 /**
- * The two versions: this one, and the next with an operation of its own. With RAFTLINE_EARLIER=dist/raftline.cjs of a
- * clone of the last release: that release, and this version.
+ * By default, these tests upgrade from this version to a simulated next one with a new operation. If RAFTLINE_EARLIER
+ * names the dist/raftline.cjs of the last release, they upgrade from that release to this version.
  */
 const PREVIOUS_RELEASE = process.env.RAFTLINE_EARLIER;
 const UNSUPPORTED_REQUEST =
@@ -26,8 +26,8 @@ const IDS = ['n1', 'n2', 'n3'];
 
 describe('propagating a feature level hold', () => {
   /**
-   * The nodes that n1 notifies. `levels`: the feature levels of those connected to it. `connectedIds`: those that it is connected
-   * to.
+   * The nodes that n1 notifies. `levels` has the feature levels of the nodes that have connected to n1, and
+   * `connectedIds` the nodes that n1 has connected to.
    */
   function notifiedNodes(
     levels: Readonly<Record<string, number>>,
@@ -143,7 +143,7 @@ long.describe('stage 8: an upgrade with a held feature level', function () {
   const hold = (mode: 'on' | 'off', id: string) =>
     runInProcess(['hold-level', mode, '--address', cluster.node(id).address]);
 
-  /** The later version with RAFTLINE_HOLD_LEVEL. */
+  /** Writes a script that runs the later version with RAFTLINE_HOLD_LEVEL set, and returns its path. */
   function writeHoldScript(): string {
     const file = join(data, 'holding.mjs');
     const program = JSON.stringify(pathToFileURL(newProgram));

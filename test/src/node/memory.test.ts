@@ -11,7 +11,7 @@ import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { retryUntilFinal } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 
-/** Megabytes of heap that the node has, and characters of a value. */
+/** The node's heap size in megabytes. */
 const HEAP = 80;
 const VALUE = 'x'.repeat(400_000);
 

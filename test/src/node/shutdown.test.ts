@@ -41,7 +41,7 @@ describe('graceful shutdown of a cluster member', function () {
   }
 
   long.it('a leader that shuts down tries a second successor if the first does not take over', async () => {
-    // Of two nodes with equal logs, the first one is to take over.
+    // Of two followers with equal logs, the leader tries the first one first.
     const [slow = '', quick = ''] = cluster.ids.filter(id => id !== leader);
     const client = await LineClient.connect(cluster.node(quick).address);
     await client.request({ op: 'watch', cluster: true });

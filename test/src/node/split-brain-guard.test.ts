@@ -10,7 +10,7 @@ const [OLDER_INSTANCE, OWN_INSTANCE, NEWER_INSTANCE] = [1_000, 2_000, 3_000].map
 ) as [string, string, string];
 const CALLER = { id: 'n2', address: '127.0.0.1:7002' };
 
-/** The differences from a working first cluster that claims a wiped n1. */
+/** Overrides for the default case: n1 was wiped, and its original cluster still works and lists it as a member. */
 interface GuardInputs {
   readonly local?: Partial<LocalCluster>;
   readonly handshake?: object;

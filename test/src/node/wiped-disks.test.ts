@@ -233,7 +233,7 @@ for (const [method, form] of Object.entries(BOOTSTRAP_METHODS)) {
         await expectOneCluster(wiped, survivors);
       });
 
-      // That looks exactly like a deliberate new start, with one node left over from the earlier cluster.
+      // This case looks exactly like a deliberate new start, with one node left over from the earlier cluster.
       const formsSecondCluster = hasSoleFounder && wiped.includes('n1') && wiped.length === 2;
       const outcome = formsSecondCluster
         ? 'the second cluster reports the first'

@@ -47,7 +47,7 @@ describe('peer authentication', () => {
     return cluster;
   }
 
-  /** The node's replies to these lines, sent one after the other, up to the last before it closes. */
+  /** Sends a handshake message, and returns the reply. After a rejection, waits for the connection to close. */
   async function handshakeReply(client: LineClient, hello: object): Promise<Reply> {
     client.send(hello);
     const reply = await client.readReply();
@@ -309,7 +309,7 @@ describe('peer authentication', () => {
             expect((await relay.readReply()).error?.code, `meant for ${to}`).to.equal(code);
             await relay.close();
           }
-          // Recorded, and sent once more.
+          // A replay of the recorded handshake is rejected.
           const secondClient = await LineClient.connect(cluster.address('n1'));
           await secondClient.request(hello);
           expect((await handshakeReply(secondClient, proof)).error?.code).to.equal('UNAUTHENTICATED');

@@ -99,7 +99,7 @@ describe('stage 8: the first handshake between two nodes', () => {
   it('status reports a full disk until space is freed', async () => {
     node.startCluster([{ id: 'n1', address: '127.0.0.1:7001' }]);
     expect(node.status.notice).to.equal(undefined);
-    disk.freeBytes = 0; // it has yet to vote for itself
+    disk.freeBytes = 0; // the node has yet to write its vote for itself
     await eventually('status reports the full disk', () =>
       /^n1 accepts no writes, since its disk is full/.test(notice()),
     );

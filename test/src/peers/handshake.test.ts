@@ -7,7 +7,7 @@ import {
   targetMismatch,
 } from '../../../src/peers/handshake.ts';
 
-/** n1 of cluster c, whose committed configuration came with entry 20; n3 was added with a directory that is known. */
+/** n1 of cluster c. Its committed configuration is entry 20, and records the id of n3's data directory. */
 function localNode(overrides: Partial<MembershipView> = {}) {
   const membershipView: MembershipView = {
     address: '127.0.0.1:7001',

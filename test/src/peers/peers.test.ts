@@ -3,7 +3,7 @@ import type { Handshake, MembershipView } from '../../../src/peers/handshake.ts'
 import { type Dial, Peers, type PeersOptions } from '../../../src/peers/peers.ts';
 import type { Frame } from '../../../src/ports/transport.ts';
 
-/** The peers of n1, which n2 calls; `received` is what reaches the node, `isClosed` whether the connection was closed. */
+/** The peers of n1, with an incoming connection from n2. `received` records what reaches the node. */
 function peersWithLog(options: Partial<PeersOptions>) {
   const received: unknown[] = [];
   let isClosed = false;

@@ -63,7 +63,6 @@ describe('a backup whose client does not read', () => {
   });
 });
 
-/** Backups of real nodes under load. */
 describe('backups of a real cluster', function () {
   this.timeout(60_000);
   let cluster: Cluster;
@@ -135,7 +134,7 @@ describe('backups of a real cluster', function () {
 
   long.it('a slow backup needs little memory, and the node serves other requests meanwhile', async () => {
     const slowSocket = createConnection({ ...parseAddress(cluster.node(leader).address) });
-    slowSocket.write('{"op":"backup","timeout":30000}\n'); // and nothing is read until somebody listens
+    slowSocket.write('{"op":"backup","timeout":30000}\n'); // the reply stays unread for now
     for (let index = 0; index < 20; index += 1) {
       expect((await request(leader, { op: 'set', key: '/meanwhile', value: `${index}` })).ok).to.equal(true);
     }

@@ -21,7 +21,7 @@ interface Member {
 }
 
 /**
- * Members that have applied the same entries, and their state hashes. The first leads, and sends its notes with
+ * Members that have applied the same entries, and their state hashes. The first leads, and sends its hash checks with
  * heartbeats. A member without a hash is down, or runs an older version.
  */
 class Members {
@@ -170,7 +170,7 @@ describe('comparing members’ state hashes at the same log index', () => {
     first.consistency.onHashCheck('n2', { at: LAST_INDEX + 1 });
     first.state.setTermAndVote(4, 'n1');
     first.state.role = 'leader';
-    // It was meant for n2, and comes late.
+    // n3's reply to n2's check arrives late, at n1.
     first.consistency.onHashCheck('n3', { at: LAST_INDEX + 1, hash: third.store.hash });
   });
 });

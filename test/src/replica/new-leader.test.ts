@@ -75,7 +75,7 @@ class SingleNode {
     this.runScheduled();
   }
 
-  /** Advances time by some seconds, completing disk writes at once. */
+  /** Advances time by ten seconds, completing disk writes at once. */
   pass(): void {
     for (let step = 0; step < 100; step += 1) {
       this.tick();

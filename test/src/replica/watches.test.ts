@@ -302,7 +302,7 @@ describe('watches', () => {
     () => {
       const fixture = new WatchFixture();
       const [allKeys, part, fromHistory] = [new Reader(), new Reader(), new Reader()];
-      // Each of these characters takes six in a line.
+      // JSON escapes each of these characters as six.
       const value = '\u0001'.repeat(500_000);
       for (let n = 0; n < 30; n += 1) fixture.set(`/big/${n}`, value);
       fixture.request(allKeys, { ...watchAll, prev: true });
@@ -660,7 +660,7 @@ long.describe('watches of a saturated node', () => {
   const HISTORY = { revisions: 10_000, characters: 2_000_000 };
   const VALUE = 'x'.repeat(20_000);
 
-  /** A client that takes one notification at a time, each this many milliseconds of the scene's clock. */
+  /** A client that accepts one notification per interval, in milliseconds of the manual clock. */
   class TimedReader extends Reader {
     readonly received: number[] = [];
     readonly #interval: number;

@@ -6,7 +6,7 @@ import { storeAfter } from './stores.ts';
 /** The id of ann, and her login with a password. */
 const [ANN_ID, ANN_LOGIN] = [3, 4];
 
-/** The access control of a cluster in which ann has an empty role, and one with these permissions. */
+/** The access control of a cluster in which ann has two roles: an empty one, and one with these permissions. */
 function accessWith(permissions: object): Access {
   return storeAfter(
     { op: 'set-user', user: 'root', hash: 'h', all: true },

@@ -15,7 +15,7 @@ describe('the estimated size of a reply', () => {
     estimateReplyBytes(store, request as Request, maxBytes);
   // An entry counts 64 bytes besides its key and value: 166, 266 and 466 for these three.
   const cases: [request: object, bytes: number][] = [
-    // While all values are small, a `get` counts as the longest one.
+    // While all values are small, a `get` is estimated at the size of the longest value.
     [{ op: 'get', key: '/b' }, 400],
     [set('/b'), 0],
     [set('/b', 'x', { prev: true }), 200],

@@ -6,7 +6,7 @@ import type { Store } from '../../../src/state/store.ts';
 import { MAX_SCANNED_KEYS, MAX_VALUE_CHARACTERS, WorkMeter } from '../../../src/state/work.ts';
 import { fill, set, storeAfter, txn, write, yieldsOf } from './stores.ts';
 
-/** The number of keys, leases or sessions from which a command runs in steps. */
+/** A command that touches at least this many keys, leases or sessions runs in steps. */
 const LARGE_COUNT = 2_048;
 const ALL = { key: '/', to: '0' };
 const GRANT = { op: 'grant', ttl: 1, at: 0 };

@@ -15,7 +15,7 @@ function errorOf(store: Store, command: object): object | undefined {
 }
 
 describe('the size of the results of a transaction', () => {
-  /** A store with keys whose results of a `get` take this many bytes, with a comma. */
+  /** A store in which the `get` result of each key takes this many bytes, including the separating comma. */
   function storeWithResultsOf(bytes: number, keys = 1): Store {
     const overhead = JSON.stringify({ key: GET.key, value: '', create: 1, mod: 1, version: 1 }).length + 1;
     return fill(storeAfter(), keys, 'x'.repeat(bytes - overhead));

@@ -39,7 +39,7 @@ function inSteps(store: Store, command: Command): { reply: Outcome; steps: numbe
   }
 }
 
-/** Expects a rejection that names the limit, and undoes the write that comes before the operations. */
+/** Expects a rejection that names the limit, and a rollback of the write that precedes the operations. */
 function expectRejected(store: Store, ops: readonly KeyOp[], limit: number): void {
   const before = [store.hash, store.size];
   const { reply } = inSteps(store, txn([{ op: 'add', key: '/counter', by: 1, ttl: 60 }, ...ops]));
@@ -105,7 +105,7 @@ describe('the work limit of a transaction', function () {
 
   it('from feature level 7 on, a count-only range is charged for one sixteenth of its keys', () => {
     const creates = times(8_192, (index): KeyOp => ({ op: 'set', key: `/k${index}`, value: '' }));
-    // These scans are charged in full but stop at once, and leave the cost of 16 counts.
+    // These scans are charged in full but stop at once. They leave enough of the limit for 16 count-only ranges.
     const scan = { op: 'range', ...ALL, minMod: 1, limit: 1 } as const;
     const ops = [
       ...creates,

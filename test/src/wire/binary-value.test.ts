@@ -33,7 +33,7 @@ describe('binary values', () => {
       const value = valueField.check(encodeBinaryValue(bytes), 'value', 0);
       expect(Buffer.from(decodeBinaryValue(value)).equals(bytes)).to.equal(true);
     }
-    // A data URL would not be shorter than this text, so the error is about the text.
+    // Text that is too large stays text, since a data URL would be no shorter.
     const lines = Buffer.alloc(900_000, 'line\n');
     expect(encodeBinaryValue(lines)).to.equal(lines.toString());
   });

@@ -3,7 +3,7 @@ import { byCodePoint, KeyOrder, prefixEnd } from '../../../src/wire/key-order.ts
 import { type Random, withSeed } from '../../../tools/shared/random.ts';
 import { RUNS_LONG_TESTS } from '../../shared/long.ts';
 
-/** Few and adjacent, so that random strings of them are often equal, prefixes, or differ at the edges of a range. */
+/** A few adjacent characters, so that random strings are often equal, prefixes, or differ at the edges of a range. */
 const ALPHABET = [
   ...[
     '\u0000',

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { bestSuccessor, Progress } from '../../../src/raft/progress.ts';
 
-/** A follower that has acknowledged entry 10. Entries 11 to 20 and 21 to 30 are in flight, and it has been silent. */
+/** A follower that has acknowledged entry 10, three ticks ago. Entries 11 to 20 and 21 to 30 are in flight. */
 function streaming(): Progress {
   const progress = new Progress(1);
   progress.acknowledge(10);

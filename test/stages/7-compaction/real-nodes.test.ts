@@ -8,7 +8,7 @@ import { eventually, healCluster, leaderOf, requesterFor, startCluster } from '.
 import { long, RUNS_LONG_TESTS } from '../../shared/long.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 
-/** What still breaks at stage 6, fixed: real nodes on a real disk. */
+/** The failures that remain at stage 6, and their fixes, with real nodes on a real disk. */
 describe('compaction by real nodes', function () {
   this.timeout(120_000);
   let cluster: Cluster;

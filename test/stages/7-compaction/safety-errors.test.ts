@@ -38,7 +38,7 @@ describe('stage 7: the snapshot of a leader', () => {
     cluster.deliver('n1', 'n2');
     cluster.deliver('n2', 'n1');
     cluster.compact('n1');
-    // As for a follower that is too far behind for the log to be retained for it.
+    // Compact the log as the leader does when a follower is too far behind to retain entries for it.
     const { state, snapshots } = cluster.core('n1');
     snapshots?.compactLog(state.snapshot.index, { minIndex: state.snapshot.index, isHeldFor: () => false });
     cluster.deliverAll();

@@ -145,7 +145,7 @@ describe('stage 8: adding a node', function () {
         cluster.wipe(id);
         await cluster.start(id, { nodes });
       }
-      await cluster.leader('n1', 'n2'); // before that, n3 would report that they have lost their data
+      await cluster.leader('n1', 'n2'); // if started earlier, n3 would report that they have lost their data
       await cluster.start('n3');
       await cluster.set('n1', '/b', 'of the later');
       const { error } = await cluster.addLearner('n3', 'n1');
@@ -208,7 +208,7 @@ describe('stage 8: adding a node', function () {
       { op: 'set-user', user: 'root', hash: cheapHash('root'), all: true },
       { op: 'access', on: true },
       { op: 'auth', user: 'root', password: 'root' },
-      // As after a move: the others learn the address of a member that is added again.
+      // Adding an existing member again is how its address is updated after a move.
       { op: 'add-learner', node: { id, address: cluster.address(id) } },
     );
     const [, , , { error } = {}] = await client.readReplies(4);

@@ -112,7 +112,7 @@ describe('stage 8: removing a node', function () {
     cluster.wipe(removed);
     const nodes = ['n1', 'n2', 'n3'].map(id => ({ id, address: cluster.address(id) }));
     await cluster.start(removed, { nodes });
-    // The id belongs to a member, but not to this node, although the node believes so.
+    // The wiped node has a member's id and believes that it is that member, but its data directory is new.
     const { error } = await cluster.addLearner(removed, leader);
     expect(error).to.include({ code: 'CLUSTER_MISMATCH', definite: true });
     expect(error?.message).to.contain('remove-node');

@@ -69,7 +69,7 @@ describe('stage 8: what a node derives from its configurations', () => {
 });
 
 describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
-  /** A leader that waits for n4, which lacks the last entry. */
+  /** A leader that waits to promote n4, which lacks the last entry. */
   function promotingLeader(force = false): Node {
     const node = start({ configuration: THREE_AND_LEARNER }).lead();
     node.propose();

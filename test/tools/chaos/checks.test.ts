@@ -138,7 +138,7 @@ describe('the checks of a chaos run', () => {
       failuresOf((_history, verdicts) => checkRestart(before, { hash, applied, term }, verdicts));
     expect(restarted('b', 11, 3)).to.deep.equal(['a restart changes nothing']);
     expect(restarted('a', 11, 3)).to.deep.equal([]);
-    // One of two terms had no leader, and the second new entry is the time for leases.
+    // One of the two terms may have had no leader, so the second new entry may be a `time` command.
     expect(restarted('b', 12, 4)).to.deep.equal([]);
   });
 

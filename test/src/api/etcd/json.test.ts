@@ -64,7 +64,7 @@ describe('the etcd JSON gateway', () => {
   it('idle connections do not delay a shutdown', async () => {
     const stopped = await EtcdNode.start();
     await (await fetch(`http://${stopped.address}/version`)).text();
-    // After three seconds a node closes all connections.
+    // A node that shuts down closes all remaining connections after three seconds, so it must finish sooner.
     const startedAt = performance.now();
     await stopped.close();
     expect(performance.now() - startedAt).to.be.below(3_000);

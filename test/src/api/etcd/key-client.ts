@@ -10,7 +10,7 @@ export const kv = loadSync('rpc.proto', options)['etcdserverpb.KV'] as ServiceDe
 type Method = MethodDefinition<unknown, unknown>;
 export type KeyMethod = 'Range' | 'Put' | 'DeleteRange' | 'Txn' | 'Compact';
 
-/** Calls the methods of `KV` as they are, without a client library. Byte strings (`latin1`) stand for fields of bytes. */
+/** Calls the methods of `KV` directly, without a client library. Bytes fields are `latin1` strings. */
 export class KeyClient {
   readonly #client: Client;
 

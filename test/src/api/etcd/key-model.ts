@@ -268,12 +268,12 @@ function checkWrites(writes: readonly Write[]): void {
   }
 }
 
-/** The bytes of п, and its first byte with the next one: the end of its prefix. */
+/** D0 BF is п. The end of its prefix range, D0 C0 in `RANGE_ENDS`, is not valid UTF-8. */
 const KEYS = ['a', 'a\0', 'ab', 'b', '\xd0\xbf', '\xd0\xbf/1', '\xf0\x9f\x98\x80'];
 const RANGE_ENDS = ['\0', 'a\0', 'b', 'c', '\xd0\xc0', '\xff', '\x80', '\xf0\x9f'];
 const VALUES = ['', '1', '2', '10'];
 
-/** A random request, or an operation of a transaction. `revision`: of the store, roughly. */
+/** A random request, or an operation of a transaction. `revision` is roughly the store's current revision. */
 export function randomOp(random: Random, revision: number, depth = 0): RequestOp {
   const key = random.pick(KEYS);
   const range = random.chance(0.6) ? { key, rangeEnd: random.pick(RANGE_ENDS) } : { key };

@@ -89,10 +89,10 @@ describe('the etcd Cluster and Maintenance services', () => {
       await eventually('there is no leader', async () => (await pair.status('a')).leader === null);
       const client = new Etcd3({ hosts: pair.etcdAddress('a') });
       clients.push(client);
-      // The node answers a read when it has waited for a leader long enough.
+      // The read waits for a leader until it times out. `status` must not wait, so it replies first.
       const replies = [pair.request('a', { op: 'get', key: '/a' }), client.maintenance.status()];
       expect(await Promise.race<object>(replies)).to.include({ leader: '0' });
-      // Revision 0 would mean "now" to a client that resumes from there.
+      // Even a serializable read fails: revision 0 would mean "now" to a client that resumes from it.
       const read = await client
         .get('/a')
         .serializable(true)

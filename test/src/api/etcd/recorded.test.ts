@@ -9,8 +9,8 @@ import { skip } from '../../../shared/skip.ts';
 import { EtcdNode } from './etcd-node.ts';
 
 /**
- * etcd's recorded replies to the script. After changing the script, record them with: npm run compat -- apisix --save
- * test/src/api/etcd
+ * etcd's recorded replies to the script. After changing the script, record them with:
+ * npm run compat -- apisix --save test/src/api/etcd
  */
 const RECORDED = fileURLToPath(new URL('../../../../../test/src/api/etcd/apisix.txt', import.meta.url));
 

@@ -352,7 +352,7 @@ describe('watches of etcd clients', () => {
     const range = prefixRange('/slow/');
     slowStream.create(range);
     expect(await slowStream.next()).to.include({ created: true });
-    // So many that the buffers of the client cannot take them all, even if the disk is slow and they come one by one.
+    // Enough events to overflow the client's buffers, even if a slow disk makes them arrive one by one.
     const count = 60;
     const first = await setMany(count, '/slow/', 'x'.repeat(500_000));
     await eventually(

@@ -307,7 +307,7 @@ describe('a call over gRPC', () => {
   });
 
   it('two gRPC connections from the same client port are never confused', async function () {
-    if (process.platform !== 'linux') skip(this, 'needs Linux'); // others have no 127.0.0.2
+    if (process.platform !== 'linux') skip(this, 'needs Linux'); // other systems have no 127.0.0.2
     const listener = new GrpcListener(service.server);
     const port = await listener.listen({ host: '0.0.0.0', port: 0 });
     service.server.listeners.push(listener);

@@ -25,7 +25,7 @@ describe('a link over gRPC to a host name with several addresses', function () {
 
   it('a gRPC link falls back to the working address after another address refuses the connection', async () => {
     data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    // It waits for a cluster, and rejects every handshake temporarily.
+    // This node is uninitialised, so it rejects every handshake with a temporary error.
     node = await startNode(8, { id: 'n2', data: join(data, 'n2'), transport: 'grpc' });
     const { port } = parseAddress(node.address);
     const found = ['127.0.0.9', '127.0.0.1'].map(address => ({ address, family: 4 }));

@@ -265,7 +265,7 @@ describe('the HTTP port', () => {
       421,
     );
     expect((await get('/keys/app/db', { host: 'localhost:1' })).status).to.equal(200);
-    // Other machines may use any name for it, but a browser on this machine can be misled here, too.
+    // On 0.0.0.0, remote clients may use any host name, but local ones are still checked against DNS rebinding.
     const open = await startNode(0, { http: { host: '0.0.0.0', port: 0 } });
     try {
       const statusForHost = async (host: string) => (await get('/keys/none', { host }, 'GET', open)).status;

@@ -124,7 +124,7 @@ describe('the memory and connection limits of a server', function () {
       await first?.waitForClose();
       for (const client of nonReaders) client.socket.destroy();
       await eventually('all connections are released', async () => (await connections()) === 1);
-      // Their share of the budget is free again: four times the limit passes.
+      // Their share of the budget is free again, so replies that total four times the budget get through.
       for (let n = 0; n < 16; n += 1) expect((await reader.request(page)).ok).to.equal(true);
     },
   );
@@ -164,7 +164,7 @@ describe('the memory and connection limits of a server', function () {
   });
 
   long.it('64 file descriptors stay reserved for files, however many clients connect', async function () {
-    if (process.platform !== 'linux') skip(this, 'needs Linux'); // only there does the OS report how many are left
+    if (process.platform !== 'linux') skip(this, 'needs Linux'); // only Linux reports the free descriptors
     const node = await start({}, 256);
     const rejected = new Set<LineClient>();
     for (let n = 0; n < 300; n += 1) {
