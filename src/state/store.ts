@@ -51,7 +51,7 @@ const STOP = { break: true };
  */
 export class Store {
   #keys: Keyspace<HashedEntry>;
-  #maxValueLength = 0;
+  #maxValueLength: number;
   /** Collects the keys while a snapshot is loaded. */
   #restoreBuilder: TreeBuilder<string, HashedEntry> | undefined;
   #digest: Digest;
@@ -95,6 +95,7 @@ export class Store {
   /** Creates an empty store, or an independent copy of `source` in O(1). */
   constructor(source?: Store, history: HistoryBounds = source?.history.bounds ?? DEFAULT_HISTORY) {
     this.#keys = source === undefined ? new Keyspace() : source.#keys.clone();
+    this.#maxValueLength = source === undefined ? 0 : source.#maxValueLength;
     this.#digest = new Digest(source === undefined ? undefined : source.#digest);
     this.quotaUsage = new QuotaUsage(source?.quotaUsage);
     this.leases = new Leases(this.#keys.order, this.quotaUsage, source?.leases);
@@ -334,6 +335,7 @@ export class Store {
   }
 
   #hashEntry(key: string, entry: Entry, owner: number): HashedEntry {
+    if (entry.value.length > this.#maxValueLength) this.#maxValueLength = entry.value.length;
     const useFastHash = entry.mod > this.#fastHashAfterRev;
     if (useFastHash && isFastHashLength(entry.value)) this.#hasFastHashedKeys = true;
     const { high, low } = hashOf(key, entry, owner, useFastHash);
@@ -377,7 +379,6 @@ export class Store {
   }
 
   #adjustUsage(key: string, { entry, owner }: HashedEntry, sign: 1 | -1): void {
-    if (entry.value.length > this.#maxValueLength) this.#maxValueLength = entry.value.length;
     const { value } = entry;
     this.#characters += sign * (key.length + value.length);
     if (owner > 0) this.quotaUsage.addKeys(owner, sign, sign * (utf8Bytes(key) + utf8Bytes(value)));

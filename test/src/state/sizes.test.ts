@@ -163,3 +163,11 @@ describe('memory accounting of a store', () => {
     expect(store.memory).to.include({ leases: 0, sessions: 0 });
   });
 });
+
+describe('the bound on the length of values', () => {
+  it('the bound covers a value that overwrites a short one, also in a copy of the store', () => {
+    const store = new Store();
+    for (const value of ['short', 'x'.repeat(100_000)]) write(store, { op: 'set', key: '/a', value });
+    expect([store.maxValueLength, new Store(store).maxValueLength]).to.deep.equal([100_000, 100_000]);
+  });
+});
