@@ -327,10 +327,8 @@ class Attempt implements Transaction {
     checkCount('changes', writes.length, MAX_TXN_WRITES);
     // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
     const fields = { if: conditions, then: writes };
-    // The `else` branch reads the guards' keys, to distinguish a failed guard from a conflict, which is retried.
-    const guardReads = guards.map(guard =>
-      anchor<TxnOp>({ op: 'get', key: guard.key ?? '' }, anchorOf(guard)),
-    );
+    // The `else` branch probes the guards, to distinguish a failed guard from a conflict, which is retried.
+    const guardReads = guards.map(guardProbe);
     return {
       ...fields,
       ...(conditions.length === 0 && { if: undefined }),
@@ -357,9 +355,23 @@ function checkCount(label: string, count: number, limit: number): void {
   throw localError('BAD_REQUEST', message, { op: 'txn' }, { limit });
 }
 
-/** The first guard that does not hold, judging by the entries that the `else` branch read. */
+/** An operation whose result shows whether a guard holds. Clusters below feature level 5 have only the basic tests. */
+function guardProbe(guard: Condition): TxnOp {
+  // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+  if (!isBasic(guard)) return { op: 'txn', if: [guard], then: [] } as TxnOp;
+  return anchor<TxnOp>({ op: 'get', key: guard.key ?? '' }, anchorOf(guard));
+}
+
+function isBasic({ is, to, lease }: Condition): boolean {
+  return (is ?? to ?? lease) === undefined;
+}
+
+/** The first guard that does not hold, judging by the results of the `else` branch. */
 function failedGuard(guards: readonly Condition[], { results }: TxnReply): Condition | undefined {
-  return guards.find((guard, index) => !conditionHolds(guard, results[index] as unknown as Entry));
+  return guards.find((guard, index) => {
+    const result = results[index] as unknown as Entry & TxnReply;
+    return !(isBasic(guard) ? conditionHolds(guard, result) : result.succeeded);
+  });
 }
 
 function conditionHolds(condition: Condition, entry: Entry): boolean {

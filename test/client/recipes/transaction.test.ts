@@ -283,6 +283,30 @@ describe('transactions in the client', function () {
     expect(reads).to.be.at.least(2);
   });
 
+  it('a condition with a comparison, a range or a lease is told apart from a conflict', async () => {
+    const client = fixture.client().namespace('/compared/');
+    await client.set('a', '1');
+    let runs = 0;
+    const conflictsOnce = async (tx: Transaction) => {
+      await tx.get('b');
+      runs += 1;
+      if (runs === 1) await client.set('b', 'concurrent');
+      tx.set('b', 'mine');
+    };
+    await client.transaction(conflictsOnce, { if: { key: 'a', is: '>', version: 0 } });
+    expect(runs).to.equal(2);
+    for (const condition of [
+      { key: 'a', is: '!=', value: '1' },
+      { key: 'a', to: 'c', value: '1' },
+      { key: 'a', lease: 7 },
+    ] as const) {
+      const error = await failureOf<ClientError>(
+        client.transaction(tx => tx.set('c', ''), { if: condition }),
+      );
+      expect(error.message).to.include('condition failed: a');
+    }
+  });
+
   it('a transaction whose explicit condition fails is rejected without a retry', async () => {
     const client = fixture.client();
     await client.set('/guard/a', '1');
