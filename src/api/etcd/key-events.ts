@@ -17,6 +17,7 @@ export class KeyEvents implements Client {
   readonly #node: EtcdNode;
   readonly #call: Call;
   readonly #events: KeyEvent[] = [];
+  readonly #removeCancelListener: () => void;
   #listener: ClientListener | undefined;
   #error: EtcdError | undefined;
   #wake: (() => void) | undefined;
@@ -25,7 +26,7 @@ export class KeyEvents implements Client {
   constructor(node: EtcdNode, call: Call) {
     this.#node = node;
     this.#call = withoutCancellation(call);
-    call.onCancelled(() => {
+    this.#removeCancelListener = call.onCancelled(() => {
       this.#fail(new EtcdError('CANCELLED', 'etcdserver: request canceled'));
       this.end();
     });
@@ -82,6 +83,7 @@ export class KeyEvents implements Client {
 
   end(): void {
     this.#isClosed = true;
+    this.#removeCancelListener();
     this.#listener?.onClose();
   }
 }
