@@ -61,6 +61,6 @@ function readSegment(rest: string): [text: string, length: number] {
 
 /** Quotes a word so that `splitWords` reads the same word. */
 export function quoteWord(text: string): string {
-  const isPlain = /^[^\s'"]+$/.test(text) && escapeInvisible(text) === text;
+  const isPlain = /^(?!#)[^\s'"]+$/.test(text) && escapeInvisible(text) === text;
   return isPlain ? text : escapeInvisible(JSON.stringify(text));
 }

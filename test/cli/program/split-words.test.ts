@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { splitWords, withoutComment } from '../../../cli/program/split-words.ts';
+import { quoteWord, splitWords, withoutComment } from '../../../cli/program/split-words.ts';
 
 describe('comments at the prompt', () => {
   it('a comment starts at a # that starts a word outside quotes', () => {
@@ -13,6 +13,7 @@ describe('comments at the prompt', () => {
     ] as const) {
       expect(splitWords(line), line).to.deep.equal(expectedArgs);
     }
+    expect(splitWords(`get ${quoteWord('#x')}`)).to.deep.equal(['get', '#x']);
     expect(withoutComment('kill n1 # it')).to.equal('kill n1 ');
     expect(() => splitWords('set /a "open # x')).to.throw('unterminated quote');
   });
