@@ -91,7 +91,7 @@ export async function initialisePeers(
       const message = `${node.id} at ${node.address} already belongs to cluster ${hello.cluster}`;
       rejectRequest(
         'ALREADY_INITIALISED',
-        `${message}; if it has the last copy of your data, see raftline recover --help; otherwise leave it out, or give it another data directory and keep this`,
+        `${message}; if it has the last copy of your data, see raftline recover --help; otherwise leave it out, or give it another data directory and keep this one`,
       );
     }
   }

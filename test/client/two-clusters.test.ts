@@ -12,22 +12,21 @@ import { InProcessCluster } from '../shared/in-process-cluster.ts';
 import { long } from '../shared/long.ts';
 import { runInProcess } from '../shared/program.ts';
 import { failureOf } from '../shared/scripted-server.ts';
+import { collectProcessWarnings } from '../shared/warnings.ts';
 import { closeAfterEach } from './recipes/closing.ts';
 
 describe('a client whose addresses lead to two clusters', function () {
   this.timeout(60_000);
   const closeLater = closeAfterEach();
   let cluster: InProcessCluster;
-  let warnings: string[];
+  const warnings = collectProcessWarnings(/two clusters/);
   let directory: string;
-  const onWarning = ({ message }: Error): void => void warnings.push(message);
   const start = (id: string): Promise<void> => cluster.start(id, { transport: 'grpc' });
   const addresses = (ids: readonly string[], scheme = ''): string[] =>
     ids.map(id => scheme + cluster.address(id));
 
   beforeEach(async () => {
-    warnings = [];
-    process.on('warning', onWarning);
+    warnings.length = 0;
     directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     cluster = new InProcessCluster();
     for (const id of ['a', 'b']) {
@@ -37,7 +36,6 @@ describe('a client whose addresses lead to two clusters', function () {
     }
   });
   afterEach(async () => {
-    process.off('warning', onWarning);
     await cluster.close();
     rmSync(directory, { recursive: true });
   });
