@@ -127,7 +127,7 @@ describe('the transaction, watch, lease, lock, election and service commands', f
         ['[]', 'an object with "then"'],
         ['{"op":"set"}', 'not the operation "set": wrap it as {"then":[{"op":…}]}'],
         ['{"than":[]}', 'did you mean "then"?'],
-        ['{}', 'needs "then"'],
+        ['{}', 'requires "then"'],
       ] as const) {
         const { status, err } = await run(['txn'], { input });
         expect(status, String(input)).to.equal(2);
