@@ -14,6 +14,7 @@ import { long } from '../../shared/long.ts';
 import { startNode, type TestOptions } from '../../shared/nodes.ts';
 import { raftline, runInProcess } from '../../shared/program.ts';
 import { collect } from '../../shared/scripted-server.ts';
+import { allowWarnings } from '../../shared/warnings.ts';
 
 describe('raftline import', function () {
   this.timeout(120_000);
@@ -236,6 +237,7 @@ describe('raftline import', function () {
   });
 
   describe('into a restored or upgraded cluster', () => {
+    allowWarnings('attention');
     afterEach(stop);
 
     async function expectImportWorks(): Promise<void> {
