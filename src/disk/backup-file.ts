@@ -54,7 +54,7 @@ export async function loadBackup(backup: string, hint: string): Promise<LoadedBa
 export async function* gunzipIfNeeded(input: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
   const { first: head, all: stream } = await peekStream(input, GZIP_MAGIC.length);
   const isGzip = head.subarray(0, GZIP_MAGIC.length).equals(GZIP_MAGIC);
-  // The callback can ignore errors: `pipeline` also destroys the gunzip stream with them, so the iteration throws.
+  // The callback can ignore errors, because `pipeline` also destroys the gunzip stream, which makes iteration throw.
   yield* isGzip ? pipeline(Readable.from(stream), createGunzip(), () => {}) : stream;
 }
 

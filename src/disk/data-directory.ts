@@ -50,8 +50,8 @@ export interface DirectoryIdentity {
   /** The founders that were down when `init --force` created the cluster. */
   readonly absent?: readonly string[];
   /**
-   * The cluster's feature level (see `command-levels.ts`). It is stored as `format`, so that every version that does
-   * not support it rejects the directory, even one that predates feature levels.
+   * The cluster's feature level (see `command-levels.ts`). It is stored as `format`, so that any raftline version
+   * without support for this level rejects the directory, even a version that predates feature levels.
    */
   readonly level?: number;
   /** Set while an operator pins the feature level. Earlier versions ignore this field, and drop it on rewrite. */
@@ -106,7 +106,7 @@ export class DataDirectory {
     }
   }
 
-  /** This file has no torn tail, since it is always replaced by a rename. */
+  /** A torn record in `node.json` is corruption, since the file is always replaced by an atomic rename. */
   #parseIdentity(reader: RecordReader): DirectoryIdentity {
     if (!reader.next() || !reader.isValid) throwCorruption(this.node, 0, 'it is not one valid record');
     const content = (parseJson(reader.json) ?? {}) as Record<string, unknown>;
@@ -379,7 +379,7 @@ async function flock(fd: number): Promise<string | typeof FLOCK_CONFLICT_STATUS 
 function lockWithOpenFlags(directory: string): DirectoryLock {
   const flags = constants.O_RDWR | constants.O_CREAT | EXCLUSIVE_LOCK_FLAGS;
   try {
-    // On Windows, a virus scanner may hold the file briefly. A running node holds it for longer.
+    // On Windows, a virus scanner may hold the file briefly, so retry. A persistent conflict means a running node.
     const fd = retryBlocking(() => openSync(lockFile(directory), flags, FILE_MODE), ['EBUSY'], 1_000);
     return { release: () => closeSync(fd) };
   } catch (error) {

@@ -2,7 +2,7 @@ import type { Entry } from '../raft/log.ts';
 import { decodeRecord } from './record.ts';
 
 /** Caches the last decoded entry, since applying an entry reads its command several times. */
-let latest: { readonly entry: EncodedEntry; readonly command: unknown } | undefined;
+let lastDecoded: { readonly entry: EncodedEntry; readonly command: unknown } | undefined;
 
 /**
  * An entry that keeps its record in a buffer outside the JavaScript heap, and decodes its command on demand. At startup
@@ -23,10 +23,10 @@ export class EncodedEntry implements Entry {
   }
 
   get command(): unknown {
-    if (latest?.entry !== this) {
+    if (lastDecoded?.entry !== this) {
       const [, , command] = decodeRecord(this.bytes.toString('utf8', 0, this.bytes.length - 1)) as unknown[];
-      latest = { entry: this, command };
+      lastDecoded = { entry: this, command };
     }
-    return latest.command;
+    return lastDecoded.command;
   }
 }

@@ -33,7 +33,7 @@ export interface FileSystem {
 /** The flags to open a directory for fsync. Windows requires write access, which other systems reject. */
 export const DIRECTORY_OPEN_FLAGS = process.platform === 'win32' ? 'r+' : 'r';
 
-/** The real disk: Node's own functions. */
+/** The real file system, implemented with `node:fs`. */
 export const REAL_FILE_SYSTEM: FileSystem = {
   open: fs.openSync,
   close: fs.closeSync,
@@ -58,7 +58,7 @@ export const REAL_FILE_SYSTEM: FileSystem = {
 /** Windows sharing violations: another program has the file open. EPERM can also mean a missing permission. */
 export const FILE_IN_USE_CODES: readonly string[] = ['EBUSY', 'EPERM', 'EACCES'];
 /** How long to retry after a sharing violation. The Go tools wait for 2 s, and PostgreSQL for up to 30 s. */
-const RETRY_TIMEOUT_MS = 10_000;
+const SHARING_RETRY_TIMEOUT_MS = 10_000;
 
 interface ContendedCalls extends Pick<FileSystem, 'open' | 'rename'> {
   readonly remove: (path: string) => unknown;
@@ -94,7 +94,11 @@ function tryUnlessInUse(call: () => unknown): boolean {
 }
 
 /** Retries a call while it fails with one of these codes, blocking the event loop. */
-export function retryBlocking<T>(call: () => T, codes: readonly string[], timeoutMs = RETRY_TIMEOUT_MS): T {
+export function retryBlocking<T>(
+  call: () => T,
+  codes: readonly string[],
+  timeoutMs = SHARING_RETRY_TIMEOUT_MS,
+): T {
   for (let waitedMs = 0, delayMs = 1; ; waitedMs += delayMs, delayMs = Math.min(2 * delayMs, 100)) {
     try {
       return call();
@@ -105,8 +109,8 @@ export function retryBlocking<T>(call: () => T, codes: readonly string[], timeou
   }
 }
 
-/** The pause between freeing two files, so that log syncs are not starved. */
-const FREE_INTERVAL_MS = 10;
+/** The pause between closing two unlinked files, so that freeing their blocks does not starve log syncs. */
+const UNLINKED_CLOSE_INTERVAL_MS = 10;
 const unlinkedFds: number[] = [];
 
 /**
@@ -156,7 +160,7 @@ function closeNextUnlinked(): void {
     unlinkedFds.shift();
     closeNextUnlinked();
   };
-  fs.close(fd, () => setTimeout(next, FREE_INTERVAL_MS).unref());
+  fs.close(fd, () => setTimeout(next, UNLINKED_CLOSE_INTERVAL_MS).unref());
 }
 
 /**
@@ -305,7 +309,7 @@ export class AppendFile {
 
 /**
  * Opens files even when connections have used up all file descriptors. One descriptor is held in reserve, and closed to
- * make room for the file. No connection can take it in between, since the close and the open are synchronous.
+ * make room for the file. No connection can take the freed descriptor, since both calls are synchronous.
  */
 export class SpareDescriptor {
   readonly #files: FileSystem;

@@ -9,8 +9,8 @@ export function newInstanceId(now: number = Date.now()): string {
 }
 
 /**
- * Whether the data directory `id` is known to have been created after `other`. Both belong to one node, so the times
- * usually come from one clock. Ids from 0.3.0 and earlier have no time, and count as older than any that has one.
+ * Whether the data directory `id` is known to be newer than `other`. Both belong to one node, so their timestamps
+ * usually come from one clock. Ids from 0.3.0 and earlier have no timestamp, and count as the oldest.
  */
 export function isNewerInstance(id: string, other: string): boolean {
   return creationTime(id) > creationTime(other);

@@ -63,7 +63,7 @@ export interface OpenedJournal {
   readonly hold: LevelHold | undefined;
   /** Whether this node has lost its data: a cluster knows it by a different data directory. */
   readonly isLost: boolean;
-  /** This field and the next two are described in `DirectoryIdentity`. */
+  /** For `isSoleFounder`, `fencedBy` and `absent`, see `DirectoryIdentity`. */
   readonly isSoleFounder: boolean;
   readonly fencedBy: NodeAddress | undefined;
   readonly absent: readonly string[];
@@ -236,9 +236,9 @@ class JournalOpener {
     if (replay.isObsolete) this.#resetLog(current, replay.base);
     const directoryFd = files.open(directory.log, DIRECTORY_OPEN_FLAGS);
     const voteAppendFile = this.#openForWriting(directory.vote, vote.end, vote.isTorn);
-    const pathFd = files.open(directory.path, DIRECTORY_OPEN_FLAGS);
+    const dataDirectoryFd = files.open(directory.path, DIRECTORY_OPEN_FLAGS);
     files.fsyncNow(directoryFd);
-    files.fsyncNow(pathFd);
+    files.fsyncNow(dataDirectoryFd);
     const log = new SegmentedLog({
       files,
       spare,
@@ -267,7 +267,7 @@ class JournalOpener {
         fatal,
         warn: this.#warn,
       }),
-      voteFile: new VoteFile(files, spare, voteAppendFile, pathFd, this.#options.voteFileBytes),
+      voteFile: new VoteFile(files, spare, voteAppendFile, dataDirectoryFd, this.#options.voteFileBytes),
       clock,
       lastTerm: replay.lastTerm,
       voteTerm: vote.last.term,

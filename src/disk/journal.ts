@@ -39,13 +39,12 @@ interface JournalComponents {
  * batches are written and synced.
  *
  * A batch is one synchronous write into the page cache, which takes microseconds, and one asynchronous `fdatasync`,
- * which takes a thousand times as long. Only one `fdatasync` runs at a time. It does not cover the batches that are
- * written while it runs, so the next one covers all of those together: the busier the node, the more batches share
- * a sync.
+ * which takes a thousand times as long. Only one `fdatasync` runs at a time. Batches written during a sync are all
+ * covered by the next sync (group commit): the busier the node, the more batches share a sync.
  *
  * Batches are written in order. The head of the queue blocks in three cases:
- * - Its vote is not durable yet. After a crash the log must not hold an entry from a later term than the vote file.
- * - The current segment is full: it must be durable, and the next one must exist.
+ * - The batch's vote is not durable yet. After a crash, no log entry may have a later term than the vote file.
+ * - The current segment is full, and has yet to be synced and rotated.
  * - The disk is full.
  *
  * A failed sync is never retried. The kernel may have marked the pages clean, so that a second call reports success
@@ -61,7 +60,7 @@ export class Journal implements Storage<Store> {
   /** Batches that are not written yet. */
   readonly #queue: Batch[] = [];
   /** The end of the log once the whole queue is written. */
-  #accepted: { index: number; term: number; voteTerm: number; commit: number };
+  #acceptedTail: { index: number; term: number; voteTerm: number; commit: number };
   /** The commit index as of the last written batch, and the highest commit index that the log file holds. */
   #commitIndex: number;
   #recordedCommitIndex: number;
@@ -86,7 +85,7 @@ export class Journal implements Storage<Store> {
     const { log, lastTerm, voteTerm, commit } = components;
     this.#components = components;
     this.#log = log;
-    this.#accepted = { index: log.last, term: lastTerm, voteTerm, commit };
+    this.#acceptedTail = { index: log.last, term: lastTerm, voteTerm, commit };
     this.#commitIndex = commit;
     this.#recordedCommitIndex = commit;
   }
@@ -116,7 +115,7 @@ export class Journal implements Storage<Store> {
 
   /** Throws if a batch does not continue the log. That would be a bug in the core, and the node must stop. */
   #validate({ vote, resetTo, entries, commit }: Batch): void {
-    const accepted = this.#accepted;
+    const accepted = this.#acceptedTail;
     if (vote !== undefined) accepted.voteTerm = vote.term;
     if (resetTo !== undefined) {
       if (resetTo.index <= accepted.commit)
@@ -278,9 +277,9 @@ export class Journal implements Storage<Store> {
 
   read(from: number, to: number, maxBytes: number): readonly Entry[] {
     const { base, last } = this.#log;
-    if (from <= base.index || from > this.#accepted.index) {
+    if (from <= base.index || from > this.#acceptedTail.index) {
       throw new RangeError(
-        `journal: entry ${from} is outside the log (${base.index + 1} to ${this.#accepted.index})`,
+        `journal: entry ${from} is outside the log (${base.index + 1} to ${this.#acceptedTail.index})`,
       );
     }
     // An entry in the queue replaces the entry of the same index on disk.
@@ -349,7 +348,7 @@ export class Journal implements Storage<Store> {
   }
 }
 
-/** A vote file that would grow larger is replaced by one with only the last vote. */
+/** When the vote file would exceed this size, it is replaced by a file with only the latest vote. */
 const MAX_VOTE_FILE_BYTES = 65_536;
 
 /** The last vote in `vote.ndjson`, and where its last whole record ends. */

@@ -1,8 +1,8 @@
 import { LONG_STRING_LENGTH, stringifyLong } from '../wire/json.ts';
 
 /**
- * Records with long strings travel as bytes from the leader's log to the followers' disks. As strings, they would be
- * scanned again at every step, and copied by the garbage collector in between.
+ * Records with long strings are passed as buffers from the leader's log to the followers' disks. As JavaScript strings,
+ * they would be rescanned at every step and copied by the garbage collector.
  */
 
 const QUOTE = 0x22;

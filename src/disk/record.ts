@@ -117,8 +117,8 @@ const NO_RECORDS: EncodedRecords = { lines: [], text: '' };
 let lastEncoded: { first: Entry; last: Entry; records: EncodedRecords } | undefined;
 
 /**
- * The records of consecutive entries of one log. The latest result is cached, since a leader mostly writes the same
- * entries that it sends to its followers. The first and the last entry identify all entries between them.
+ * The records of consecutive entries of one log. The latest result is cached, since a leader usually writes the same
+ * entries that it sends to its followers. The first and the last entry serve as the cache key.
  */
 export function encodeEntries(entries: readonly Entry[]): EncodedRecords {
   const first = entries[0];
@@ -149,8 +149,8 @@ function encodeLongRecord({ index, term, command }: Omit<Entry, 'size'>): Buffer
 }
 
 /**
- * Decodes an entry from its record; undefined if the line is not a valid entry record. For a long ASCII line, pass it
- * as `bytes` too, with its newline. The entry keeps them, so that they can be written to the log as they are.
+ * Decodes an entry from its record; undefined if the line is not a valid entry record. For a long ASCII line, also pass
+ * the line and its newline as `bytes`. The entry keeps that buffer, so it can be logged without re-encoding.
  */
 export function parseEntry(line: string, bytes?: Buffer): Entry | undefined {
   const entry =

@@ -40,7 +40,7 @@ export interface RecoveredLog {
 }
 
 /** Entries below this size stay decoded, since keeping them encoded would save no heap. */
-const MIN_ENCODED_BYTES = 256;
+const MIN_ENCODED_ENTRY_BYTES = 256;
 
 const LOG_START: Position = { index: 0, term: 0 };
 
@@ -77,9 +77,9 @@ export function readVote(files: FileSystem, { vote: path }: DataDirectory, lastT
 }
 
 /**
- * Finds the newest good snapshot, and reads the log after it. If a snapshot is corrupt, the one before it is used, or
- * the log alone. Throws if the log does not reach back far enough for that, since entries that this node has
- * acknowledged would be missing.
+ * Finds the newest valid snapshot, and reads the log after it. If a snapshot is corrupt, falls back to the previous
+ * snapshot, or to the log alone. Throws if the log does not reach back to that fallback, since entries that this node
+ * has acknowledged would be missing.
  */
 export function recoverLog(
   files: FileSystem,
@@ -134,7 +134,7 @@ function replayLog(
     replay.read(log);
     return replay;
   } catch (error) {
-    // If a newer snapshot was corrupt, blame that snapshot: with it, the older part of the log would not be needed.
+    // If a newer snapshot was corrupt, report it as the cause: the older log is needed only because of that.
     if (fault === undefined || !(error instanceof DataDirectoryError)) throw error;
     const { snapshot } = start;
     const fallback = snapshot.index === 0 ? 'entry 1' : `the snapshot of entry ${snapshot.index}`;
@@ -309,7 +309,7 @@ export class LogReplay {
     if (entry !== undefined) {
       if (requiredFeatureLevel(entry.command) > MAX_FEATURE_LEVEL)
         this.#throwUnknownCommand(entry, path, reader.offset);
-      const fault = this.#append(this.#retained(entry, reader));
+      const fault = this.#append(this.#toRetainedForm(entry, reader));
       if (fault !== undefined) throwCorruption(path, reader.offset, fault);
       this.index.add(entry.index, segment, reader.offset);
       return;
@@ -333,11 +333,11 @@ export class LogReplay {
   }
 
   /** Returns an entry in the form that is kept in memory: decoded, encoded, or without its command. */
-  #retained(entry: Entry, reader: RecordReader): Entry {
+  #toRetainedForm(entry: Entry, reader: RecordReader): Entry {
     if (!this.#keepsCommands) return { ...entry, command: null };
     if (entry.index <= this.#base.index) return entry; // dropped at once
     this.#decodedBytesLeft -= entry.size;
-    const staysDecoded = this.#decodedBytesLeft >= 0 || entry.size < MIN_ENCODED_BYTES;
+    const staysDecoded = this.#decodedBytesLeft >= 0 || entry.size < MIN_ENCODED_ENTRY_BYTES;
     return staysDecoded ? entry : new EncodedEntry(entry, reader.line);
   }
 

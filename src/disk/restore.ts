@@ -37,8 +37,8 @@ interface RestoreResult {
 /**
  * Creates the data directory of one member of a new cluster from a backup: a snapshot and an empty log. Revisions
  * continue far above those of the backup (see `Store.rebaseForNewCluster`). The state and the cluster id depend only on
- * the backup and the node list, so all members compute the same. The id differs from that of the old cluster, so its
- * nodes are rejected.
+ * the backup and the node list, so all members compute the same values. The id differs from the old cluster's, so nodes
+ * of the old cluster are rejected.
  */
 export async function restore({ backup, data, id, nodes }: RestoreOptions): Promise<RestoreResult> {
   const target = new DataDirectory(REAL_FILE_SYSTEM, resolve(data));
@@ -58,7 +58,7 @@ export async function restore({ backup, data, id, nodes }: RestoreOptions): Prom
   const lock = await lockDirectory(target.path, () => {});
   try {
     assertNoData(data, target, staging); // a node may have started there while the backup was read
-    target.changeOwner(owner); // the new file of the lock
+    target.changeOwner(owner); // covers the lock file that was just created
     removeInterruptedRestore(target, staging);
     const { index, term } = loaded.head;
     const position = { index, term };

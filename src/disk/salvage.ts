@@ -23,7 +23,7 @@ export interface SalvageResult extends RecoveredLog {
  * A corrupt spot in the log. Even readable entries after it are lost, since a log cannot have gaps.
  *
  * A power cut can cause this, too. The pages of the last write reach the disk in any order. If an early page is missing
- * and a later one is there, the file looks like one with a corrupt old record. Only a person can tell the two apart.
+ * and a later one is present, the file looks as if an old record were corrupt. Only an operator can tell which it is.
  */
 export interface LogLoss {
   readonly fault: DataDirectoryError;

@@ -57,7 +57,7 @@ interface SegmentedLogOptions {
   /** The directory of the segments, and a descriptor of it. */
   readonly directory: string;
   readonly directoryFd: number;
-  /** At least one, in order; `current` is the last of them, open. */
+  /** At least one segment, in order. `current` is the open file of the last one. */
   readonly segments: readonly Segment[];
   readonly current: AppendFile;
   readonly index: LogIndex;
@@ -213,7 +213,7 @@ export class SegmentedLog {
     return batch.entries;
   }
 
-  /** The lowest index after which whole segments total at most `maxBytes`. The current one is included at any size. */
+  /** The index just before the newest whole segments that fit in `maxBytes`. The current segment is always included. */
   indexWithinBytes(maxBytes: number): number {
     let first = this.#currentFirstIndex;
     let size = this.#file.size;
@@ -276,7 +276,7 @@ function chunksOf(entry: Entry): (string | Uint8Array)[] {
 
 /** The distance in bytes between two points of the sparse index, which bounds the scan for an entry. */
 const INDEX_INTERVAL_BYTES = 65_536;
-/** Bytes that are read at a time, so that the next point of the index is usually within one read. */
+/** Twice the index interval, so that one read usually reaches the next index point. */
 const READ_BUFFER_BYTES = 131_072;
 
 /** Entries that are being read, and the bytes that may still be added. */

@@ -44,8 +44,8 @@ interface SnapshotFilesOptions {
  * The snapshot files of a node: writes them, receives them from a leader, sends them in chunks, and removes old ones.
  * `snapshot-format.ts` has their format.
  *
- * The newest two are kept, and the log back to the older one, so a node can start even if the newest is corrupt. A
- * snapshot is written to a temporary file, which is renamed when all of it is durable.
+ * The two newest snapshots are kept, with the log since the older one, so a node can start even if the newest is
+ * corrupt. A snapshot is written to a temporary file, which is renamed once it is fully durable.
  */
 export class SnapshotFiles implements SnapshotStorage<Store> {
   readonly #options: SnapshotFilesOptions;
@@ -138,7 +138,7 @@ export class SnapshotFiles implements SnapshotStorage<Store> {
     this.#pendingOperations += 1;
     try {
       if (!files.tryRename(temporary, this.#path(snapshotInfo))) {
-        // A virus scanner may hold a large file for a long time, so this does not block.
+        // A virus scanner may hold a large file for a long time, so retry on a timer instead of blocking.
         clock.after(RENAME_RETRY_MS, () => {
           if (!this.#isClosed) this.#rename(temporary, snapshotInfo, done);
           this.#onOperationDone();
@@ -276,8 +276,8 @@ export class SnapshotFiles implements SnapshotStorage<Store> {
  * While requests are being served, each slice of writing is followed by a pause twice as long. The snapshot thus takes
  * at most a third of the time, which slows requests by about 50% at most.
  */
-const BUSY_SLICE_MS = 1;
-const BUSY_PAUSE_FACTOR = 2;
+const SLICE_UNDER_LOAD_MS = 1;
+const PAUSE_TO_SLICE_RATIO = 2;
 const WRITE_BLOCK_CHARACTERS = 65_536;
 const LINES_PER_DEADLINE_CHECK = 16;
 /** Sync after this many bytes, so that a log fsync never waits behind a large amount of unsynced snapshot data. */
@@ -322,14 +322,14 @@ class SnapshotWriter {
     const startedAt = this.#clock.now();
     const isServing = this.#isServing();
     try {
-      const isAllWritten = this.#writeSlice(startedAt + (isServing ? BUSY_SLICE_MS : TIME_SLICE_MS));
+      const isAllWritten = this.#writeSlice(startedAt + (isServing ? SLICE_UNDER_LOAD_MS : TIME_SLICE_MS));
       if (isAllWritten === undefined) this.#done(null, 'no room');
       else if (isAllWritten) this.#sync(() => this.#done(null, 'whole'));
       else if (this.#file.size - this.#file.durableBytes >= SYNC_INTERVAL_BYTES)
         this.#sync(() => this.#runSlice());
-      // A timer lets pending input and this iteration's replies go first.
+      // Continue from a timer, so that pending I/O and this event-loop iteration's replies are handled first.
       else
-        this.#clock.after(isServing ? BUSY_PAUSE_FACTOR * (this.#clock.now() - startedAt) : 0, () =>
+        this.#clock.after(isServing ? PAUSE_TO_SLICE_RATIO * (this.#clock.now() - startedAt) : 0, () =>
           this.#runSlice(),
         );
     } catch (error) {

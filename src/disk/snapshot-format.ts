@@ -10,7 +10,7 @@ import { DataDirectoryError } from './disk-errors.ts';
 import type { FileSystem } from './file-system.ts';
 import { CorruptLineError, decodeRecords, encodeRecord, parseJson, RecordReader } from './record.ts';
 
-/** Characters of lines that are collected before they are hashed in one call. */
+/** Lines are buffered up to this many characters, and then hashed in one call. */
 const HASH_BLOCK_CHARACTERS = 65_536;
 /** Bytes of a file that are read, and parsed, at a time. */
 const READ_BUFFER_BYTES = 262_144;
@@ -88,7 +88,7 @@ export class SnapshotSource implements SnapshotStream {
       this.#finalHash = this.#hash.digest;
       return encodeRecord({ lines: this.#lineCount, sha256: this.#finalHash });
     }
-    const line = encodeRecord(content, isLongKey(content));
+    const line = encodeRecord(content, hasLongValue(content));
     this.#hash.add(line);
     this.#lineCount += 1;
     return line;
@@ -105,7 +105,7 @@ export class SnapshotSource implements SnapshotStream {
 }
 
 /** Whether a record of the state is a key with a long value. */
-function isLongKey(content: unknown): boolean {
+function hasLongValue(content: unknown): boolean {
   const value = Array.isArray(content) ? content[1] : undefined;
   return typeof value === 'string' && value.length >= LONG_STRING_LENGTH;
 }
@@ -146,8 +146,8 @@ export class SnapshotReader<State> {
   /** Adds the next lines, each with its newline. It is fastest with a few hundred lines at a time. */
   add(lines: Buffer): void {
     const records = decodeRecords(lines, !this.#verifiesEachLine);
-    const isEnd = isFooter(records.at(-1));
-    this.#hash.update(isEnd ? lines.subarray(0, offsetOfLine(lines, records.length - 1)) : lines);
+    const endsWithFooter = isFooter(records.at(-1));
+    this.#hash.update(endsWithFooter ? lines.subarray(0, offsetOfLine(lines, records.length - 1)) : lines);
     let index = 0;
     try {
       for (; index < records.length; index += 1) this.#addRecord(records[index]);

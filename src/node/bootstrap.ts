@@ -64,15 +64,15 @@ export interface BootstrapOptions {
  * votes, and bootstraps only in these cases:
  *
  * - Every other node reports that it has no data either.
- * - A member knows this node's data-directory id. Bootstrapping nodes store each other's ids, so this node was one of
- *   them a moment ago.
- * - A majority of the nodes are members that have never met this node, so it cannot outvote anyone.
+ * - A member knows this node's current data-directory id. Founders store each other's ids when they bootstrap, so this
+ *   node is a founder of the same cluster.
+ * - A majority of the nodes are members that have never met this node, so this node cannot outvote existing data.
  *
  * If a member knows this node by another data-directory id, this node has lost its data, and must not vote until a
  * cluster has added it again.
  *
- * Members that joined later are not in `--nodes`, so this node cannot ask them. It waits for `delayMs` instead, during
- * which they dial it. If they come later than that, `SplitBrainGuard` takes over.
+ * Members that joined later are not in `--nodes`, so this node cannot poll them. Instead it waits `delayMs` for them to
+ * connect. If they connect later than that, `SplitBrainGuard` handles the conflict.
  */
 export class Bootstrap {
   readonly #options: BootstrapOptions;
@@ -83,13 +83,13 @@ export class Bootstrap {
   /** Members that have dialled this node and had never met it before. */
   readonly #firstContactMembers = new Set<string>();
   /** Nodes that had data when they responded. If one of them is empty later, it has lost that data. */
-  readonly #hadData = new Set<string>();
+  readonly #peersThatHadData = new Set<string>();
   #isLost: boolean;
   #isLossSaved: boolean;
   #pollIntervalMs = MIN_POLL_INTERVAL_MS;
   #timer: Timer | undefined;
   #isStopped = false;
-  #isReleased = false;
+  #mayRejoin = false;
   readonly #startedAt: number;
 
   constructor(options: BootstrapOptions) {
@@ -113,7 +113,7 @@ export class Bootstrap {
 
   /**
    * Whether this node may become a member at any moment. If so, requests wait; otherwise clients fail over to another
-   * node. If the cluster already works without this node, they wait only briefly.
+   * node. If the cluster already has a leader without this node, requests wait only during the startup grace period.
    */
   get mayJoinSoon(): boolean {
     if (this.#isLost || this.cluster === undefined) return false;
@@ -153,7 +153,7 @@ export class Bootstrap {
         if (this.#isStopped) return;
         const observation = this.#classifyPeer(node, status);
         this.#observations.set(node.id, observation);
-        if (observation.is === 'member' && observation.hasData) this.#hadData.add(node.id);
+        if (observation.is === 'member' && observation.hasData) this.#peersThatHadData.add(node.id);
         pendingCount -= 1;
         if (pendingCount === 0) this.#onPollDone();
       });
@@ -166,9 +166,9 @@ export class Bootstrap {
     if (this.#canStartCluster && remainingMs <= 0) this.#startCluster();
     if (this.#isStopped) return;
     this.#options.onChange();
-    const pause =
+    const pollDelayMs =
       remainingMs > 0 ? Math.min(this.#pollIntervalMs, Math.ceil(remainingMs)) : this.#pollIntervalMs;
-    this.#timer = clock.after(pause, () => this.#pollPeers());
+    this.#timer = clock.after(pollDelayMs, () => this.#pollPeers());
     this.#pollIntervalMs = Math.min(2 * this.#pollIntervalMs, MAX_POLL_INTERVAL_MS);
   }
 
@@ -202,7 +202,7 @@ export class Bootstrap {
         members: members.map(member => member.id),
       };
     }
-    if (lost === true || this.#hadData.has(id)) return { is: 'lost' };
+    if (lost === true || this.#peersThatHadData.has(id)) return { is: 'lost' };
     if (members.length > 0 && deriveClusterId(members) === this.cluster && typeof instance === 'string')
       return { is: 'ready', instance };
     const reason =
@@ -215,21 +215,24 @@ export class Bootstrap {
     if (this.#isLost) return false;
     // A witness is a member that has never met this node. Without data-directory ids, any member counts as one.
     const isWitness = (id: string) =>
-      comparesDirectories ? this.#firstContactMembers.has(id) : this.#memberAt(id)?.cluster === this.cluster;
+      comparesDirectories
+        ? this.#firstContactMembers.has(id)
+        : this.#memberObservationOf(id)?.cluster === this.cluster;
     if (this.#peers.filter(({ id }) => isWitness(id)).length * 2 > nodes.length) return true;
     return this.#peers.every(({ id }) => {
       // A member that has never met another node cannot have committed anything.
-      const isEmptyMember = this.#firstContactMembers.has(id) && this.#memberAt(id)?.hasData === false;
+      const isEmptyMember =
+        this.#firstContactMembers.has(id) && this.#memberObservationOf(id)?.hasData === false;
       return this.#observations.get(id)?.is === 'ready' || isEmptyMember;
     });
   }
 
   /** Whether a peer lists this node as a member. Also true if the peer's member list is unknown. */
   #isListedBy(peer: string): boolean {
-    return this.#memberAt(peer)?.members?.includes(this.#options.id) !== false;
+    return this.#memberObservationOf(peer)?.members?.includes(this.#options.id) !== false;
   }
 
-  #memberAt(id: string) {
+  #memberObservationOf(id: string) {
     const observation = this.#observations.get(id);
     return observation?.is === 'member' ? observation : undefined;
   }
@@ -262,15 +265,15 @@ export class Bootstrap {
    * since the votes that it lost no longer count.
    */
   get mayRejoin(): boolean {
-    // Latched, because the cluster lists this node again as soon as it asks to join, just before dialling it.
-    this.#isReleased ||= this.#isLost && this.#isAbsentFromCluster;
-    return this.#isReleased;
+    // Latch the result: once this node asks to rejoin, the cluster lists it again, shortly before connecting to it.
+    this.#mayRejoin ||= this.#isLost && this.#isAbsentFromCluster;
+    return this.#mayRejoin;
   }
 
   /** Whether the other nodes follow a leader, and none of them has this node as a member. */
   get #isAbsentFromCluster(): boolean {
     const memberLists = this.#peers.flatMap(({ id }) => {
-      const { hasLeader, members } = this.#memberAt(id) ?? {};
+      const { hasLeader, members } = this.#memberObservationOf(id) ?? {};
       return hasLeader && members !== undefined ? [members] : [];
     });
     return memberLists.length > 0 && memberLists.every(ids => !ids.includes(this.#options.id));

@@ -39,8 +39,8 @@ const NO_ACCESS = new Access();
 const RATE_LIMIT_DELAY_MS = 100;
 
 /**
- * Strips `hello` for an unauthenticated client. It keeps the protocol details and the role, which load balancers
- * need.
+ * Redacts the `hello` reply for an unauthenticated client. The protocol details and the role remain, because load
+ * balancers need them.
  */
 function redactHello(hello: Outcome): Outcome {
   if (!hello.ok) return hello;
@@ -65,8 +65,8 @@ export class ClientRequests implements Service {
   readonly #earlyRequests: EarlyRequests;
   readonly #server: () => LineServer;
   readonly #clock: Clock;
-  readonly #logins = new PasswordVerifier(() => this.#access);
-  readonly #rates = new RateLimiter();
+  readonly #passwordVerifier = new PasswordVerifier(() => this.#access);
+  readonly #rateLimiter = new RateLimiter();
 
   constructor(node: ServedNode, earlyRequests: EarlyRequests, server: () => LineServer, clock: Clock) {
     this.stage = node.stage;
@@ -77,7 +77,7 @@ export class ClientRequests implements Service {
   }
 
   stop(): void {
-    this.#logins.dropQueuedAttempts();
+    this.#passwordVerifier.dropQueuedAttempts();
   }
 
   get isAccessControlOn(): boolean {
@@ -133,7 +133,7 @@ export class ClientRequests implements Service {
 
   execute(request: Request, responder: Responder): void {
     const isNodeRequest = OPS[request.op].kind === 'node' && request.op !== 'auth';
-    // Never hold the request of `localStatus`, which needs its reply synchronously.
+    // Never hold a request from `localStatus`, which needs its reply synchronously.
     const isHeld = this.#node.isBootstrapping && responder.identity?.node === undefined;
     const mustWait = isNodeRequest || request.op === 'init' ? isHeld : this.#node.mayJoinSoon;
     if (mustWait) this.#earlyRequests.wait(responder.deadline, () => this.#execute(request, responder));
@@ -141,8 +141,8 @@ export class ClientRequests implements Service {
   }
 
   /**
-   * A certificate's user may have been created so recently that this node does not know it. So the node catches up with
-   * the leader once before it rejects such a client, or executes its `access` request.
+   * The user named in a client certificate may be too new to have replicated to this node. So the node catches up with
+   * the leader once before it rejects such a client or executes that client's `access` request.
    */
   #execute(request: Request, responder: Responder, hasCaughtUp = false): void {
     const { replica } = this.#node;
@@ -157,8 +157,8 @@ export class ClientRequests implements Service {
       return;
     }
     // Only `init` and requests without a login are authorised here. The others are authorised where they execute.
-    const isDecidedHere = responder.login === undefined || request.op === 'init';
-    const denial = isDecidedHere ? access.checkPermission(responder.login, request) : undefined;
+    const isAuthorizedHere = responder.login === undefined || request.op === 'init';
+    const denial = isAuthorizedHere ? access.checkPermission(responder.login, request) : undefined;
     const isUnknownUser = responder.login === undefined && responder.identity?.user !== undefined;
     if (isUnknownUser && !hasCaughtUp && (denial !== undefined || request.op === 'access')) {
       void this.catchUp().then(() => this.#execute(request, responder, true));
@@ -186,7 +186,7 @@ export class ClientRequests implements Service {
   #checkRateLimit(request: Request, { identity, login }: Responder): Failure | undefined {
     const access = this.#access;
     if (identity === undefined || access.limitsOf(login)?.rate === undefined) return undefined;
-    return this.#rates.checkRate(access, login, request, this.#clock.now());
+    return this.#rateLimiter.checkRate(access, login, request, this.#clock.now());
   }
 
   /**
@@ -252,11 +252,11 @@ export class ClientRequests implements Service {
     isTrusted = false,
   ): Promise<number | Failure> {
     const access = this.#access;
-    const login = await this.#logins.logIn(user, password, address, isTrusted);
+    const login = await this.#passwordVerifier.logIn(user, password, address, isTrusted);
     if (typeof login === 'number' || login.retry) return login;
     const catchUpFailure = await this.catchUp();
     if (catchUpFailure !== undefined) return catchUpFailure;
-    return this.#access === access ? login : this.#logins.logIn(user, password, address, isTrusted);
+    return this.#access === access ? login : this.#passwordVerifier.logIn(user, password, address, isTrusted);
   }
 
   async authenticate(authorization: string, address: string, isRepeat = false): Promise<Identity | Failure> {
@@ -301,7 +301,7 @@ export class ClientRequests implements Service {
 
   /** Replaces a request's password with its hash, so that the plaintext never reaches another node or a disk. */
   async #hashPassword({ password = '', ...request }: RequestOf<'set-user'>): Promise<RequestOf<'set-user'>> {
-    return { ...request, hash: await this.#logins.hash(password) };
+    return { ...request, hash: await this.#passwordVerifier.hash(password) };
   }
 
   #dispatch(request: Request, responder: Responder): void {
@@ -313,7 +313,7 @@ export class ClientRequests implements Service {
     const isNodeRequest = OPS[request.op].kind === 'node';
     const denial = isNodeRequest ? this.#access.checkPermission(responder.login, request) : undefined;
     if (denial !== undefined) responder.reply(failed(denial));
-    // Every new client may ping, so this avoids the cost of building the status.
+    // Every new client may send a ping, so reply without the cost of building the status.
     else if (request.op === 'ping') responder.reply(pong(replica?.store.rev ?? 0));
     else if (request.op === 'clients') {
       const listContext = {

@@ -84,7 +84,7 @@ export class EventDetector {
     yield { event: 'snapshot', level: 'info', message, node, index, bytes };
   }
 
-  /** Reports each problem that the operator has to solve, when it starts and when it is over. */
+  /** Emits an event when a problem that needs an operator appears, and another when it is resolved. */
   *#problemEvents(
     status: NodeStatus,
     now: number,
@@ -102,7 +102,7 @@ export class EventDetector {
     }
     for (const [problem, lastSeenAt] of this.#problems) {
       if (currentProblems.has(problem)) continue;
-      // Only a leader knows the problems of other members. The next leader reports those that are still there.
+      // Only a leader sees other members' problems. Drop them silently; the next leader reports any that persist.
       if (hasLostLeadership && lastSeenAt === this.#lastCheckAt) this.#problems.delete(problem);
       else if (now - lastSeenAt >= PROBLEM_SOLVED_AFTER_MS) {
         this.#problems.delete(problem);

@@ -25,18 +25,25 @@ export interface NewCluster {
 type Instances = Readonly<Record<string, string>>;
 
 /**
- * What a node records about the other founders, beyond the `knownInstances` that it already has. It stores their
- * data-directory ids before its first vote, so a founder that loses its disk is rejected by all the others and cannot
- * vote twice in a term.
+ * What a node records about the other founders, in addition to `knownInstances`. The node stores their data-directory
+ * ids before it first votes, so a founder that loses its disk is rejected by all the others and cannot vote twice in a
+ * term.
  */
 export function foundingOf(
   id: string,
   { nodes, force, instances }: Omit<NewCluster, 'id'>,
   knownInstances: ReadonlyMap<string, string>,
 ): Founding {
-  const unmet = nodes.map(node => node.id).filter(other => other !== id && !knownInstances.has(other));
-  const peers = Object.fromEntries(Object.entries(instances).filter(([other]) => unmet.includes(other)));
-  return { peers, absent: force ? unmet.filter(other => getOwn(instances, other) === undefined) : [] };
+  const unknownFounders = nodes
+    .map(node => node.id)
+    .filter(other => other !== id && !knownInstances.has(other));
+  const peers = Object.fromEntries(
+    Object.entries(instances).filter(([other]) => unknownFounders.includes(other)),
+  );
+  return {
+    peers,
+    absent: force ? unknownFounders.filter(other => getOwn(instances, other) === undefined) : [],
+  };
 }
 
 /** Rejects an `init` that lists a different data-directory id for a node than the one recorded here. */
@@ -97,7 +104,7 @@ export async function initialisePeers(
   }
   const initialised = reachable.filter(({ hello }) => hello.ok && hello.role !== 'uninitialised');
   const nodeWithData = initialised.find(({ status }) => !status.ok || hasClientData(status));
-  // Empty nodes must not outvote the last copy. If a majority is initialised, one more empty node is harmless.
+  // Empty nodes must not outvote the only copy of the data. Adding one is harmless if a majority is initialised.
   if (nodeWithData !== undefined && initialised.length * 2 <= nodes.length) {
     const message = `${nodeWithData.node.id} at ${nodeWithData.node.address} has data of this cluster, and most other nodes have none`;
     const hint = 'to continue with that data, see raftline recover --help';
@@ -114,7 +121,7 @@ export async function initialisePeers(
   const instances = { ...Object.fromEntries(reported), ...knownInstances };
   const send = async (node: NodeAddress): Promise<Outcome> => {
     const reply = await query(node, { ...initRequest, instances });
-    // Versions up to 0.3.0 reject `instances`, so retry without it. They learn the ids from the first handshakes.
+    // Versions up to 0.3.0 reject `instances`, so retry without that field. Such nodes learn the ids from handshakes.
     return !reply.ok && reply.error.code === 'BAD_REQUEST' ? query(node, initRequest) : reply;
   };
   // In parallel, since distant nodes would take too long one after the other.
@@ -160,9 +167,8 @@ function throwOutcomeUnknown({ message }: Failure): never {
 }
 
 /**
- * Writes the configuration of a new cluster as the first entry of the log. All nodes with the same list write the same
- * entry, so it counts as committed. After a crash, the disk may hold a later vote but not this entry. That vote is
- * kept.
+ * Writes the configuration of a new cluster as the first log entry. All nodes with the same list write the same entry,
+ * so it counts as committed. After a crash, the disk may hold a vote but not this entry; the stored vote is then kept.
  */
 export function writeFirstEntry(
   storage: Storage,

@@ -12,8 +12,8 @@ export function resourceShortageOf(error: unknown, id: string): Failure | undefi
 }
 
 /**
- * The state that a member keeps in `node.json`, because compaction may drop it from the log or earlier versions must
- * not see it there.
+ * The state that a member keeps in `node.json` rather than in the log, either because compaction could drop it or
+ * because earlier versions would not understand such a log entry.
  */
 export class NodeMetadata {
   readonly #id: string;
@@ -94,8 +94,8 @@ export class NodeMetadata {
   }
 
   /**
-   * Records a new feature level, so that earlier versions refuse to start on this directory. It blocks until the file
-   * is durable, once per level. Every update replaces the whole file, so a background write could undo another
+   * Records a new feature level, so that earlier versions refuse to start on this directory. The write is synchronous,
+   * and happens once per level. Every update replaces the whole file, so an asynchronous write could undo another
    * update, such as this node's removal.
    */
   saveFeatureLevel(level: number): void {

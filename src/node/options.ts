@@ -39,8 +39,8 @@ export interface NodeOptions extends ServerOptions {
   /** From stage 8: pins the feature level (see `ClusterFeatureLevel`) if the data is from an earlier version. */
   readonly holdsLevel?: boolean;
   /**
-   * From stage 8: how long an empty node listens before it bootstraps the cluster of `nodes`, so that members that are
-   * not in that list can tell it that it has lost its data. 0 by default.
+   * From stage 8: how long an empty node waits before it bootstraps the cluster of `nodes`. The delay gives members
+   * outside that list time to connect and reveal that the node has lost its data. 0 by default.
    */
   readonly bootstrapDelayMs?: number;
 }

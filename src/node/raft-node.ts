@@ -73,7 +73,7 @@ export interface RaftNodeOptions
   readonly server: () => LineServer;
 }
 
-/** The view of a node that has no cluster yet. */
+/** Defaults for the `MembershipView` of a node that has no cluster yet. */
 const NOT_A_MEMBER = {
   member: 0,
   latestConfigIndex: 0,
@@ -108,8 +108,8 @@ export class RaftNode implements ServedNode, PeerAcceptor {
   /** Set while this node has no cluster. */
   #bootstrap: Bootstrap | undefined;
   /** Rejects `waitForBootstrap`. Set only while that call is pending. */
-  #failStart: ((error: unknown) => void) | undefined;
-  readonly #guard: SplitBrainGuard;
+  #rejectBootstrapWait: ((error: unknown) => void) | undefined;
+  readonly #splitBrainGuard: SplitBrainGuard;
   /** Set once this node is fenced: a member of the original cluster, to which this node really belongs. */
   #fencedBy: NodeAddress | undefined;
   /** A newly fenced node's replica. It runs until it has cancelled its watches and the fence is durable. */
@@ -131,7 +131,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     this.#earlyRequests = new EarlyRequests(options.clock, leaderTimeoutOf(options.timing ?? DEFAULT_TIMING));
     this.requests = new ClientRequests(this, this.#earlyRequests, options.server, options.clock);
     this.#fencedBy = options.journal.fencedBy;
-    this.#guard = new SplitBrainGuard({
+    this.#splitBrainGuard = new SplitBrainGuard({
       id: options.id,
       instance: options.journal.instance,
       queryStatus: options.queryStatus,
@@ -206,10 +206,10 @@ export class RaftNode implements ServedNode, PeerAcceptor {
   async waitForBootstrap(): Promise<void> {
     if (!this.isBootstrapping) return;
     await new Promise<void>((resolve, reject) => {
-      this.#failStart = reject;
+      this.#rejectBootstrapWait = reject;
       this.#earlyRequests.wait(Number.POSITIVE_INFINITY, resolve);
     });
-    this.#failStart = undefined;
+    this.#rejectBootstrapWait = undefined;
   }
 
   /** Bootstraps the cluster of `--nodes`. If the disk is full, `Bootstrap` tries again. */
@@ -217,8 +217,8 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     try {
       this.#metadata.tryWrite(() => this.startCluster(nodes, founding));
     } catch (error) {
-      if (this.#failStart === undefined) throw error;
-      this.#failStart(error);
+      if (this.#rejectBootstrapWait === undefined) throw error;
+      this.#rejectBootstrapWait(error);
     }
   }
 
@@ -316,7 +316,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     try {
       if (this.#joined === undefined && !this.#isInitialising) this.#onBootstrapHandshake(handshake);
       const reply = this.#joined?.peers.accept(handshake, connection);
-      if (reply?.outcome.ok === false) this.#guard.inspect(handshake);
+      if (reply?.outcome.ok === false) this.#splitBrainGuard.inspect(handshake);
       return reply ?? { outcome: this.requests.notInitialised };
     } catch (error) {
       // Storing a new peer's data-directory id fails if the disk is full. The peer will retry.
@@ -351,7 +351,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     this.#joinCluster(recovered, cluster);
   }
 
-  /** Pins the feature level that the data directory has. A new cluster has nothing to roll back to. */
+  /** Pins the stored feature level, unless it is already the highest, which leaves nothing to roll back to. */
   #holdLevelAtStartup(): void {
     const level = Math.max(this.#metadata.level, this.replica?.store.level ?? 1);
     if (level < MAX_FEATURE_LEVEL) this.#metadata.saveHold({ level, since: this.#options.clock.date() });
@@ -528,6 +528,6 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     if (this.#joined === undefined) return bootstrapStatus(this.#self, this.#bootstrap);
     const { journal, server } = this.#options;
     const status = memberStatus(this.#self, this.#joined, journal.storage.isFull, server());
-    return { ...status, notice: joinNotices(status.notice, this.#guard.notice) };
+    return { ...status, notice: joinNotices(status.notice, this.#splitBrainGuard.notice) };
   }
 }

@@ -42,8 +42,8 @@ interface Claim {
 }
 
 /**
- * Detects that this node lost its disk and has since become part of a second cluster, while the first still counts on
- * it. That happens if no member of the first cluster reached the node while it was empty.
+ * Detects that this node lost its disk and has since become part of a second cluster, while the first cluster still
+ * lists it as a member. That happens if no member of the first cluster reached the node while it was empty.
  *
  * The evidence is a handshake from another cluster, which has passed authentication and is confirmed by the caller's
  * status. Every such claim is reported. But a stale node must not be able to stop a healthy cluster, so this node is
@@ -57,7 +57,7 @@ interface Claim {
 export class SplitBrainGuard {
   readonly #options: SplitBrainGuardOptions;
   /** The callers whose status is being requested. */
-  readonly #pending = new Set<string>();
+  readonly #pendingCallers = new Set<string>();
   /** The confirmed claims, by caller. */
   readonly #claims = new Map<string, { readonly peer: NodeAddress; readonly expiresAt: number }>();
 
@@ -74,10 +74,10 @@ export class SplitBrainGuard {
     if (local === undefined || peer === undefined || to !== id || typeof cluster !== 'string') return;
     const isOtherOrigin = origin !== undefined && local.origin !== undefined && origin !== local.origin;
     if (cluster === local.cluster && !isOtherOrigin) return;
-    if (this.#pending.has(peer.id) || this.#pending.size >= MAX_CLAIMS) return;
-    this.#pending.add(peer.id);
+    if (this.#pendingCallers.has(peer.id) || this.#pendingCallers.size >= MAX_CLAIMS) return;
+    this.#pendingCallers.add(peer.id);
     queryStatus(peer, STATUS_TIMEOUT_MS, status => {
-      this.#pending.delete(peer.id);
+      this.#pendingCallers.delete(peer.id);
       const claim = { peer, cluster, expects: typeof expects === 'string' ? expects : undefined };
       this.#evaluateClaim(claim, status);
     });

@@ -25,7 +25,7 @@ import { resetUser } from './user-reset.ts';
 /** How long a shutdown waits for pending requests. */
 const SHUTDOWN_TIMEOUT_MS = 1_500;
 
-/** A leader that is shutting down waits for a successor for the longer of these two limits. */
+/** A leader that is shutting down waits for a successor until both of these limits have passed. */
 const MIN_TRANSFER_WAIT_MS = 1_500;
 const TRANSFER_WAIT_ELECTION_TIMEOUTS = 3;
 

@@ -30,7 +30,7 @@ type Context = Pick<ReplicaContext, 'store' | 'state' | 'levelOf' | 'isAbsent' |
 export class ClusterFeatureLevel {
   readonly #context: Context;
   /** The last upgrade that this node proposed. */
-  #proposed = { level: 0, term: 0 };
+  #lastProposedUpgrade = { level: 0, term: 0 };
   /** Release requests that are waiting for the level to rise. */
   #releaseRequests: Responder[] = [];
 
@@ -45,8 +45,8 @@ export class ClusterFeatureLevel {
   #membersBelow(level: number): string[] {
     const { state, levelOf, isAbsent } = this.#context;
     const peers = Object.keys(state.configuration.nodes).filter(node => node !== state.id);
-    const counts = (node: string): boolean => levelOf(node) !== undefined || isAbsent?.(node) !== true;
-    return peers.filter(node => counts(node) && (levelOf(node) ?? 0) < level);
+    const isRelevant = (node: string): boolean => levelOf(node) !== undefined || isAbsent?.(node) !== true;
+    return peers.filter(node => isRelevant(node) && (levelOf(node) ?? 0) < level);
   }
 
   get hold(): LevelHold | undefined {
@@ -65,7 +65,7 @@ export class ClusterFeatureLevel {
     let level = MAX_FEATURE_LEVEL;
     while (level > store.level && this.#membersBelow(level).length > 0) level -= 1;
     if (level <= store.level) return undefined;
-    this.#proposed = { level, term: state.term };
+    this.#lastProposedUpgrade = { level, term: state.term };
     return { op: 'upgrade', level, version: VERSION };
   }
 
@@ -118,10 +118,14 @@ export class ClusterFeatureLevel {
     const { store, state, holds } = this.#context;
     const { id: selfId, role, term, configuration } = state;
     const isUpgradeInFlight =
-      role === 'leader' && term === this.#proposed.term && store.level < this.#proposed.level;
-    // A forwarded hold (`forward: false`) is stored even at this node's highest level: the sender may support more.
+      role === 'leader' &&
+      term === this.#lastProposedUpgrade.term &&
+      store.level < this.#lastProposedUpgrade.level;
+    // Store a forwarded hold (`forward: false`) even at `MAX_FEATURE_LEVEL`: the sender may support a higher level.
     if (isUpgradeInFlight || (store.level >= MAX_FEATURE_LEVEL && forward !== false)) {
-      responder.reply(failed(alreadyUpgraded(isUpgradeInFlight ? this.#proposed.level : store.level)));
+      responder.reply(
+        failed(alreadyUpgraded(isUpgradeInFlight ? this.#lastProposedUpgrade.level : store.level)),
+      );
       return;
     }
     if (this.hold === undefined && !holds.hold(store.level)) {

@@ -4,7 +4,7 @@ import type { ReplicaContext } from './context.ts';
 
 /** The interval between time entries while leases exist. A restart loses up to this much cluster time. */
 const LEASE_TIME_ENTRY_INTERVAL_MS = 1_000;
-/** The interval while only sessions exist. They last much longer, so precision matters less. */
+/** The interval while there are sessions but no leases. Sessions last much longer, so precision matters less. */
 const SESSION_TIME_ENTRY_INTERVAL_MS = 30_000;
 /** A longer gap between two calls of `dueTime` means that the process was paused, and the excess does not count. */
 const PAUSE_THRESHOLD_MS = 500;
@@ -17,7 +17,7 @@ const MAX_EPOCH_DRIFT_MS = 25;
 
 const NEVER = Number.POSITIVE_INFINITY;
 
-/** The timestamp on the first write of a batch. It also applies to the writes after it. */
+/** The timestamp on the first write of a batch. Later writes in the batch share this timestamp. */
 interface TimeOfDay {
   readonly at: number;
   /** Set when the logged epoch is missing or has drifted. */
@@ -30,17 +30,17 @@ type Context = Pick<ReplicaContext, 'store' | 'state' | 'clock'>;
  * Cluster time: the clock for leases and sessions, in milliseconds. The leader writes it into the log, and it
  * advances with the leader's monotonic clock, so it never jumps.
  *
- * When a node applies a time entry, it anchors that time to its own clock and counts from there. It applies the entry
- * after the leader wrote it, so a new leader is never ahead of the old one and never expires a lease early. It lags
- * only by the entry's replication delay.
+ * When a node applies a time entry, it anchors that time to its own clock and counts from there. An entry is applied
+ * only after the leader wrote it, so a new leader's cluster time is never ahead of the old leader's, and no lease
+ * expires early. The new leader lags only by the entry's replication delay.
  *
  * A paused leader is harmless too. Expiring a lease takes a log entry, which commits only if the node is still the
- * leader, in which case no other leader can have renewed the lease. A pause is mostly discounted, because no client
- * could renew during it. It is not discounted entirely, or leases would never expire under a leader that is always
- * slow.
+ * leader, in which case no other leader can have renewed the lease. Most of a pause is subtracted from cluster time,
+ * because no client could renew during the pause. A small part still counts, or leases would never expire under a
+ * leader that is always slow.
  *
- * For the audit log, the leader also logs the wall-clock time of cluster time 0 (`epoch`), and logs it again after an
- * election, a restart or a clock correction has changed it. Leases do not depend on it.
+ * For the audit log, the leader also logs the wall-clock time of cluster time 0 (`epoch`). It logs a new epoch when an
+ * election, a restart or a clock correction has changed the value. Leases do not depend on the epoch.
  */
 export class ClusterTime {
   readonly #context: Context;
@@ -64,7 +64,7 @@ export class ClusterTime {
   onTimeApplied(term: number, clusterTime: number, isExpiryEntry = false): void {
     const { state, clock } = this.#context;
     if (isExpiryEntry) this.#lastExpiryTime = clusterTime;
-    if (state.role === 'leader' && term === state.term) return; // its own entry, so the offset is still valid
+    if (state.role === 'leader' && term === state.term) return; // this node wrote the entry: keep the offset
     // Always use the latest entry: if the leader's clock runs slower, an older offset would put this node ahead.
     this.#offsetMs = clusterTime - clock.now();
   }
@@ -122,7 +122,7 @@ export class ClusterTime {
     const { store, state, clock } = this.#context;
     const elapsedMs = clock.now() - this.#checkedAt;
     this.#checkedAt = clock.now();
-    // After a pause, timers run before the queued requests, so none of those has been timestamped yet.
+    // After a pause, timers run before queued requests, so the offset is corrected before any request is timestamped.
     if (elapsedMs > PAUSE_THRESHOLD_MS && elapsedMs !== NEVER)
       this.#offsetMs -= elapsedMs - PAUSE_THRESHOLD_MS;
     if (!this.canPropose || !state.hasQuorum) return undefined;

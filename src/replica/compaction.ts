@@ -44,19 +44,19 @@ export const NO_COMPACTION: CompactionLimits = {
 /** Keeps a small store from taking snapshots all the time. */
 export const MIN_SNAPSHOT_INTERVAL_BYTES = 16_777_216;
 /**
- * Writing as many snapshot bytes as log bytes costs a quarter of the throughput. This ratio cuts that to a few
- * percent.
+ * Bytes of log per byte of snapshot. A ratio of 1 costs a quarter of the write throughput; this ratio cuts the cost to
+ * a few percent.
  */
 const LOG_TO_SNAPSHOT_RATIO = 16;
 /** Bounds the log that a restart has to replay, unless the snapshot itself is large. */
 export const MAX_SNAPSHOT_INTERVAL_BYTES = 67_108_864;
 /**
  * With large values, a snapshot soon exceeds `MAX_SNAPSHOT_INTERVAL_BYTES`, and the disk would mostly write snapshots.
- * The interval then grows with this ratio, up to a second limit.
+ * The interval is then this multiple of the snapshot size, up to `MAX_LARGE_SNAPSHOT_INTERVAL_BYTES`.
  */
 const LOG_TO_LARGE_SNAPSHOT_RATIO = 4;
 const MAX_LARGE_SNAPSHOT_INTERVAL_BYTES = 6 * MAX_SNAPSHOT_INTERVAL_BYTES;
-/** Even for a huge store, the next snapshot waits until the log has grown by the last one's size divided by this. */
+/** Even for a huge store, snapshots write at most this many bytes per byte of log. */
 const MAX_WRITE_AMPLIFICATION = 4;
 
 const MAX_CHUNKS_PER_CYCLE = 8;
@@ -89,9 +89,9 @@ export class Compaction {
   #isWriting = false;
   /** The newest snapshot is corrupt, so a new one is made even if nothing has changed. */
   #isSnapshotCorrupt = false;
-  #notBefore = Number.NEGATIVE_INFINITY;
+  #nextAttemptAt = Number.NEGATIVE_INFINITY;
   /** When a request was last served while a snapshot was being written. */
-  #servedAt = Number.NEGATIVE_INFINITY;
+  #lastServedAt = Number.NEGATIVE_INFINITY;
   /** Requests that the snapshot in progress will satisfy, and requests that arrived after it started. */
   #activeRequests: Responder[] = [];
   #queuedRequests: Responder[] = [];
@@ -133,14 +133,14 @@ export class Compaction {
 
   /** Starts a snapshot if one is due or requested. `isServing`: this cycle applied writes or served reads. */
   afterReadyCycle(isServing: boolean): void {
-    if (isServing && this.#isWriting) this.#servedAt = this.#clock.now();
+    if (isServing && this.#isWriting) this.#lastServedAt = this.#clock.now();
     // A snapshot must not have a later term than the vote file, or the node could not start from it.
     if (this.#isWriting || this.#state.isApplying || !this.#state.isVoteDurable) return;
     const isDue =
       this.#entriesSinceSnapshot >= this.#limits.entries ||
       this.#bytesSinceSnapshot >= this.#thresholdBytes ||
       this.#isSnapshotCorrupt;
-    if (this.#queuedRequests.length > 0 || (isDue && this.#clock.now() >= this.#notBefore))
+    if (this.#queuedRequests.length > 0 || (isDue && this.#clock.now() >= this.#nextAttemptAt))
       this.#startSnapshot();
   }
 
@@ -178,7 +178,7 @@ export class Compaction {
       log('entry %d: %o, %d ms', index, snapshotInfo, this.#clock.now() - startedAt);
       this.#onSnapshotWritten(header, snapshotInfo);
     };
-    const isServing = () => this.#clock.now() - this.#servedAt < IDLE_THRESHOLD_MS;
+    const isServing = () => this.#clock.now() - this.#lastServedAt < IDLE_THRESHOLD_MS;
     this.#snapshots.write(header, serializeStore(copy), onWritten, isServing);
   }
 
@@ -193,7 +193,7 @@ export class Compaction {
     if (isSuperseded) {
       this.#replyToRequests(); // a newer one has come from the leader
     } else if (snapshotInfo === undefined) {
-      this.#notBefore = this.#clock.now() + DISK_FULL_RETRY_MS;
+      this.#nextAttemptAt = this.#clock.now() + DISK_FULL_RETRY_MS;
       this.#entriesSinceSnapshot = this.#limits.entries;
       const message =
         'the snapshot could not be written: check whether the disk of this node is full, and try again';

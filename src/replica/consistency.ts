@@ -16,8 +16,8 @@ type Context = Pick<ReplicaContext, 'state' | 'store' | 'clock'>;
  * after which the logs appear to match and only the states differ.
  *
  * So the leader periodically requests the state hash at its commit index, and every node captures it when it has
- * applied exactly that entry. A follower can be past it only if it has heard from another leader; it then skips this
- * check.
+ * applied exactly that entry. A follower can already be past that entry only if it has heard from another leader, and
+ * then skips the check.
  *
  * The majority of the voters wins, so the leader itself may have to stop. If no hash has a majority, as in a two-node
  * cluster, there is no way to tell which is right. Nodes then stop until one state is left, which gives up

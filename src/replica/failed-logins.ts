@@ -21,7 +21,7 @@ export class FailedLoginReports {
     this.#context = context;
   }
 
-  /** `user` is empty if the name is unknown, since people sometimes type their password in its place. */
+  /** `user` is empty for an unknown name, which may be a password typed into the wrong field. */
   add(user: string, count: number, address: string): void {
     const name =
       this.#failuresByUser.has(user) || this.#failuresByUser.size < MAX_USERS_PER_REPORT ? user : '';

@@ -4,11 +4,11 @@ import type { Stall } from '../wire/status.ts';
 import type { ReplicaContext } from './context.ts';
 import { LatencyTimer, MemberTimer } from './stall-timers.ts';
 
-/** Work that has waited this long is stalled. It equals the default request timeout, so writes are failing by then. */
+/** Work pending this long is stalled. The value equals the default request timeout, so writes are failing by then. */
 const STALL_TIMEOUT_MS = 5_000;
-/** Caps what one sample adds to a timer. A process that was paused or starved must not blame its peers or its disk. */
+/** Caps the time that one sample adds, so that a pause of this process is not reported as a peer or disk stall. */
 const MAX_SAMPLE_MS = 250;
-/** How long the leader must report this node as stuck. Its first heartbeats after an outage always set that flag. */
+/** How long the leader must keep reporting this node as stuck, since the first heartbeats after any outage do so. */
 const STUCK_CONFIRMATION_MS = 1_000;
 
 type Context = Pick<

@@ -12,7 +12,7 @@ import type { ReplicaContext } from './context.ts';
 
 const log = logger('snapshots');
 
-/** Limits the buffered chunks. It exceeds what a leader sends unacknowledged, so normally none is dropped. */
+/** Limits the buffered chunks. The limit exceeds a leader's in-flight window, so normally no chunk is dropped. */
 const MAX_BUFFERED_BYTES = 8_388_608;
 /** An incomplete snapshot is discarded after this long without a chunk. */
 const SNAPSHOT_TIMEOUT_MS = 60_000;

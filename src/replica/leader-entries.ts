@@ -6,7 +6,7 @@ import type { ClusterTime } from './cluster-time.ts';
 import type { ReplicaContext } from './context.ts';
 import type { FailedLoginReports } from './failed-logins.ts';
 
-/** How many leases and keys one entry may expire. Applying it takes about 6 ms; writes run between such entries. */
+/** How many leases and keys one entry may expire. Such an entry takes about 6 ms to apply; writes run in between. */
 const MAX_EXPIRIES_PER_ENTRY = 512;
 
 type Context = Pick<ReplicaContext, 'core' | 'state' | 'store' | 'storage' | 'scheduleReadyCycle'>;
@@ -17,7 +17,7 @@ export class LeaderEntries {
   readonly #time: ClusterTime;
   readonly #featureLevel: ClusterFeatureLevel;
   readonly #failedLogins: FailedLoginReports;
-  /** The last entry that this class proposed. Within a term, it proposes no other until that one is applied. */
+  /** The last entry proposed here. Within a term, no further entry is proposed until this one is applied. */
   #lastProposed: Position = { index: 0, term: 0 };
 
   constructor(

@@ -86,7 +86,7 @@ export class LeadershipTransfers {
     }
   }
 
-  /** A leader whose disk or memory is full hands over to a node that has the whole log, and thus has space. */
+  /** A leader whose disk or memory is full hands over to a node that has the whole log, which shows it has space. */
   #resignIfFull(): void {
     const { state, storage, clock } = this.#context;
     const { isFull, transfer, log, progress } = state;

@@ -259,9 +259,9 @@ export class MembershipChanges {
   }
 
   /**
-   * Whether a majority of the new voters has acknowledged a heartbeat sent after `round`. The `active` flag is too
-   * weak: it stays set for up to two election timeouts after a failure or an election, and a joint configuration blocks
-   * the cluster for as long as the new voters have no majority.
+   * Whether a majority of the new voters has acknowledged a heartbeat sent after `round`. Checking the `active` flag is
+   * not enough: the flag stays set for up to two election timeouts after a failure or an election, and a joint
+   * configuration blocks the cluster for as long as the new voters have no majority.
    */
   #hasMajorityRespondedAfter(round: number, { voters }: Configuration): boolean {
     const { id, progress } = this.#context.state;

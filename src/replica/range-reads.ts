@@ -10,7 +10,7 @@ import { shuttingDown } from './leadership.ts';
 
 type Context = Pick<ReplicaContext, 'store' | 'clock'>;
 
-/** Each queued read may pin a copy of the store. This is more than one line-protocol connection can have pending. */
+/** Each queued read may pin a copy of the store. The limit exceeds what one line-protocol connection can queue. */
 export const MAX_QUEUED_READS = 2_048;
 
 interface LongRead {
@@ -20,9 +20,9 @@ interface LongRead {
 }
 
 /**
- * Serves `range` requests. One that filters, sorts or reads a past revision can take seconds, which would delay
- * heartbeats and cause an election. So it runs in time slices on a copy of the store, while writes and other reads
- * continue. Such reads run one at a time, round-robin across clients.
+ * Serves `range` requests. A request that filters, sorts or reads a past revision can take seconds, which would delay
+ * heartbeats and cause an election. So such a request runs in time slices on a copy of the store, while writes and
+ * other reads continue. These long reads run one at a time, round-robin across clients.
  */
 export class RangeReads {
   readonly #context: Context;
@@ -91,7 +91,7 @@ export class RangeReads {
   }
 }
 
-/** Whether the client still waits for this read. After the deadline, it has already been sent a timeout. */
+/** Whether the client is still waiting for this read. After the deadline, the client has received a timeout error. */
 function isAwaited({ responder }: LongRead, now: number): boolean {
   return responder.deadline > now && responder.client?.isClosed !== true;
 }

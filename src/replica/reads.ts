@@ -105,8 +105,8 @@ export class Reads {
   }
 
   /**
-   * Serves a stale read immediately, unless stale reads have used up their time slice: one packet can carry hundreds of
-   * expensive ones. It is then queued, and so are later ones, which preserves each connection's order.
+   * Serves a stale read immediately, unless stale reads have used up their time slice, since one packet can carry
+   * hundreds of expensive reads. In that case this read and all later ones are queued, which preserves their order.
    */
   #readStale(request: ReadRequest, responder: Responder): void {
     const { clock } = this.#context;
@@ -236,7 +236,7 @@ export class Reads {
     const mustFail = ({ until }: PendingRead) =>
       isLeaderWaitOver(this.#core, until, now) || !this.#state.hasQuorum;
     this.#batches = this.#batches.flatMap(batch => {
-      // Expired reads are just dropped: their connection sends the timeout.
+      // Drop expired reads without a reply, since their connection sends the timeout error.
       const unexpired = batch.reads.filter(({ responder }) => responder.deadline > now);
       const reads = unexpired.filter(read => !mustFail(read));
       for (const read of unexpired) if (mustFail(read)) read.responder.reply(failed(noLeader(this.#core)));

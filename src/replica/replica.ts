@@ -390,7 +390,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
       // A no-op or a configuration may unblock the next phase of a membership change. A removed leader must reply
       // now, since it may be stopped at any moment.
       if (!isCommand(entry.command)) {
-        this.#checkMembers();
+        this.#advanceMembership();
         if (entry.command === null) {
           // Raise a new cluster's feature level first, so that its first writes get timestamps.
           this.#leaderEntries.propose();
@@ -405,7 +405,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     if (this.#state.commitIndex > this.#state.applyingIndex) this.#scheduleReadyCycle(); // committed while this node was applying
   }
 
-  #checkMembers(): void {
+  #advanceMembership(): void {
     this.#origin.proposeIfMissing();
     this.#membership.checkProgress();
   }
@@ -437,7 +437,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     const { isFull } = this.#memory;
     if (isFull === this.#state.isFull) return;
     this.#state.isFull = isFull;
-    // Shrink the history while memory is full, or it would keep removed keys alive.
+    // Shrink the history while memory is full, since the history keeps deleted keys in memory.
     this.store.history.setBounds(isFull ? reducedHistoryBounds(history) : history);
   }
 
@@ -453,7 +453,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     this.#consistency.sweep();
     this.health.sample(this.#durableMark, this.#writtenMark);
     this.#forwarding.sweep(this.#state.leader);
-    this.#checkMembers();
+    this.#advanceMembership();
   }
 
   /** `user` is empty if the name is unknown. */
@@ -558,8 +558,8 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
 }
 
 /**
- * Whether a message has entries or a chunk of a snapshot. A node without memory for them ignores such messages, as if
- * they were lost, and falls behind. Otherwise it would run out of memory, and again at each restart.
+ * Whether a message carries entries or a snapshot chunk. A node whose memory is exhausted drops such messages and falls
+ * behind. Otherwise the node would crash with an out-of-memory error, and again after each restart.
  */
 function carriesData(message: Message): boolean {
   return (message.type === 'append' && message.entries.length > 0) || message.type === 'install';

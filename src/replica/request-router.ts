@@ -78,7 +78,7 @@ export class RequestRouter {
     });
   }
 
-  /** Handles any request that is not about this node alone. */
+  /** Handles every request except those of kind `node`, which `ClientRequests` serves. */
   route(request: Request, responder: Responder): void {
     const { store, hasHeartbeats } = this.#context;
     const { writes, reads, watches, compaction } = this.#handlers;
@@ -151,8 +151,8 @@ export class RequestRouter {
         else if (request.op === 'hold-level') level.release(responder);
         else membership.change(request, responder);
       };
-      // A new leader's permissions are stale until it has applied its no-op; it may not even know that access control
-      // is on. Until the no-op is committed, it rejects membership changes anyway.
+      // A new leader's permissions, including whether access control is on, are stale until its no-op is applied.
+      // Membership changes need no barrier before the no-op is committed, since they are rejected until then.
       const { lastApplied, commitIndex, termStartIndex } = state;
       const hasStalePermissions =
         lastApplied < termStartIndex && (request.op === 'transfer-leader' || commitIndex >= termStartIndex);

@@ -4,8 +4,8 @@ import type { Progress } from '../raft/progress.ts';
 const MAX_SNAPSHOT_RESTARTS = 2;
 
 /**
- * Samples the latency of a queue of numbered items, such as writes awaiting an fsync. It times the newest item until
- * that completes, and then picks the newest again. A queue that advances too slowly thus also counts as stalled.
+ * Samples the latency of a queue of numbered items, such as writes awaiting an fsync. The timer follows the newest item
+ * until that item completes, and then picks the newest again. A slow queue thus also counts as stalled.
  */
 export class LatencyTimer {
   readonly #timeoutMs: number;
@@ -46,8 +46,8 @@ export class MemberTimer {
   #stuckMs = 0;
   #matchIndex = 0;
   /** The member's snapshot offset at the last sample, and its maximum since `matchIndex` last advanced. */
-  #offset = 0;
-  #maxOffset = 0;
+  #snapshotOffset = 0;
+  #maxSnapshotOffset = 0;
   #snapshotRestarts = 0;
 
   constructor(timeoutMs: number) {
@@ -72,19 +72,20 @@ export class MemberTimer {
   }
 
   #hasAdvanced({ matchIndex, mode, pendingSnapshot }: Progress): boolean {
-    const previousOffset = this.#offset;
+    const previousOffset = this.#snapshotOffset;
     const offset = mode === 'snapshot' ? (pendingSnapshot?.offset ?? 0) : previousOffset;
-    this.#offset = offset;
+    this.#snapshotOffset = offset;
     if (matchIndex > this.#matchIndex) {
       this.#matchIndex = matchIndex;
-      this.#offset = 0;
-      this.#maxOffset = 0;
+      this.#snapshotOffset = 0;
+      this.#maxSnapshotOffset = 0;
       this.#snapshotRestarts = 0;
       return true;
     }
     if (offset < previousOffset) this.#snapshotRestarts += 1;
-    const baseline = this.#snapshotRestarts > MAX_SNAPSHOT_RESTARTS ? this.#maxOffset : previousOffset;
-    this.#maxOffset = Math.max(this.#maxOffset, offset);
+    const baseline =
+      this.#snapshotRestarts > MAX_SNAPSHOT_RESTARTS ? this.#maxSnapshotOffset : previousOffset;
+    this.#maxSnapshotOffset = Math.max(this.#maxSnapshotOffset, offset);
     return offset > baseline;
   }
 }

@@ -1,16 +1,16 @@
 import type { Client } from '../ports/requests.ts';
 
-/** A client earns one millisecond of pause for this many characters that it reads (8 MB/s). */
+/** A client earns one millisecond of pause credit each time it reads this many characters (8 MB/s). */
 const READ_CHARACTERS_PER_MS = 8_192;
-/** All clients together may pause the node for one millisecond per this many characters that it applies (4 MB/s). */
+/** The shared pause budget grows by one millisecond each time the node applies this many characters (4 MB/s). */
 const APPLIED_CHARACTERS_PER_MS = 4_096;
 /** The fixed cost added to each notification's length, since a client spends time on each one. */
 const NOTIFICATION_OVERHEAD_CHARACTERS = 256;
 /** The maximum pause credit that a client, or the node, can accumulate. */
 export const MAX_PAUSE_MS = 100;
-/** The polling interval of a pause. Time beyond it went to other work, and is not charged to the pause. */
+/** The polling interval during a pause. Any delay beyond this interval is not charged to the pause. */
 export const PAUSE_CHECK_INTERVAL_MS = 1;
-/** How long pauses may hold back the entries that were committed when the first of them started. */
+/** The longest that consecutive pauses may delay the entries that were committed when the first pause started. */
 export const MAX_APPLY_DELAY_MS = 1_500;
 
 /** The entries that a pause holds back. */
@@ -35,9 +35,8 @@ interface ReaderCredit {
  * applies far more than that in one iteration. So even the fastest client falls behind until the history has lost its
  * next revision, unless the node pauses between entries.
  *
- * A client earns these pauses by reading: one that reads nothing earns none, and a slow one earns few. However many
- * clients there are, the node keeps a minimum rate of writes, and no entry waits long enough for its request to time
- * out.
+ * A client earns pause credit by reading, so a stalled client earns none, and a slow client earns little. However many
+ * clients there are, the node keeps a minimum write rate, and no entry waits long enough for its request to time out.
  */
 export class WatchPacing {
   readonly #readers = new WeakMap<Client, ReaderCredit>();
@@ -46,7 +45,7 @@ export class WatchPacing {
   #budgetMs = MAX_PAUSE_MS;
   #appliedCharacters = 0;
   #pausedAt: number | undefined;
-  /** The commit index that pauses are delaying, since when, and the backlog at the last extension of that delay. */
+  /** The commit index that pauses are delaying, when the delay started, and the backlog when it was last extended. */
   #hold = { commit: 0, since: 0, entries: 0 };
 
   get isPaused(): boolean {
@@ -55,9 +54,9 @@ export class WatchPacing {
 
   /** Records that a client which is behind had capacity for a notification. */
   recordRead(client: Client, characters: number, now: number): void {
-    const savedMs = Math.max(0, (this.#readers.get(client)?.creditUntil ?? 0) - this.#pausedMs);
+    const remainingCreditMs = Math.max(0, (this.#readers.get(client)?.creditUntil ?? 0) - this.#pausedMs);
     const earnedMs = (characters + NOTIFICATION_OVERHEAD_CHARACTERS) / READ_CHARACTERS_PER_MS;
-    const creditUntil = this.#pausedMs + Math.min(savedMs + earnedMs, MAX_PAUSE_MS);
+    const creditUntil = this.#pausedMs + Math.min(remainingCreditMs + earnedMs, MAX_PAUSE_MS);
     this.#readers.set(client, { readAt: now, creditUntil });
   }
 
@@ -77,12 +76,12 @@ export class WatchPacing {
     const earnedMs = Math.max(0, appliedCharacters - this.#appliedCharacters) / APPLIED_CHARACTERS_PER_MS;
     this.#appliedCharacters = appliedCharacters;
     this.#budgetMs = Math.min(this.#budgetMs + earnedMs, MAX_PAUSE_MS);
-    if (!this.#mayHold(backlog, now) || this.#budgetMs <= 0) return false;
+    if (!this.#mayDelayApply(backlog, now) || this.#budgetMs <= 0) return false;
     this.#pausedAt = now;
     return true;
   }
 
-  #mayHold({ commit: commitIndex, applied: lastApplied, isAwaited }: Backlog, now: number): boolean {
+  #mayDelayApply({ commit: commitIndex, applied: lastApplied, isAwaited }: Backlog, now: number): boolean {
     if (lastApplied >= this.#hold.commit)
       this.#hold = { commit: commitIndex, since: now, entries: Number.POSITIVE_INFINITY };
     if (now - this.#hold.since < MAX_APPLY_DELAY_MS) return true;

@@ -13,7 +13,7 @@ import { PAUSE_CHECK_INTERVAL_MS, WatchPacing } from './watch-pacing.ts';
 import { compactedFailure, slowConsumerFailure, WatchRegistry } from './watch-registry.ts';
 import { type Delivery, SharedNotification, Watcher, type WatchGroup } from './watcher.ts';
 
-/** A client that is behind and has read nothing for this long is stalled: the history retains nothing extra for it. */
+/** A lagging client that reads nothing for this long is stalled, and the history stops retaining revisions for it. */
 const STALL_TIMEOUT_MS = 3_000;
 /** A stalled watcher is closed once this many characters of events wait for it. */
 const MAX_BACKLOG_CHARACTERS = 8_388_608;
@@ -44,10 +44,10 @@ interface ProgressRequest {
  * next entry waits (see `dispatchBeforeApply`). Up-to-date watchers get each revision in turn, serialised once per
  * group of watchers on the same keys.
  *
- * A watcher lags if its client reads slowly or if it starts at a past revision. It then reads the shared history at
- * its client's pace, so it needs no buffer of its own. As long as its client keeps reading, the history retains more
- * for it and the node may pause for it. A watcher that stalls, or whose next revision is compacted, is closed with
- * the revision to resume from.
+ * A watcher lags if its client reads slowly or if the watch starts at a past revision. A lagging watcher reads the
+ * shared history at its client's pace, and so needs no buffer. While the client keeps reading, the history retains
+ * extra revisions and the node may pause applying entries. A watcher that stalls, or whose next revision is compacted,
+ * is closed with the revision to resume from.
  */
 export class Watches {
   readonly #context: Context;
@@ -71,7 +71,7 @@ export class Watches {
   #catchUpRound: Iterator<Watcher> | undefined;
   #mayCatchUp = false;
   /** The watcher whose client is encoding a large revision, and the remaining steps (see `#prepare`). */
-  #preparing: { readonly watcher: Watcher; readonly steps: Work<void> } | undefined;
+  #activeEncoding: { readonly watcher: Watcher; readonly steps: Work<void> } | undefined;
   #isScheduled = false;
   #progressCheckedAt = 0;
 
@@ -89,7 +89,7 @@ export class Watches {
       },
       onRemove: watcher => {
         this.#laggingWatchers.delete(watcher);
-        if (this.#preparing?.watcher === watcher) this.#endPreparation();
+        if (this.#activeEncoding?.watcher === watcher) this.#endPreparation();
       },
       onDrain: () => this.#wake(),
       finishRevision: () => {
@@ -253,7 +253,7 @@ export class Watches {
       if (this.#dispatchedRev >= store.rev) return false;
       this.#currentDispatch = this.#dispatchRevision(this.#dispatchedRev + 1);
       this.#dispatchedRev += 1;
-      this.#mayCatchUp = true; // slow watchers may have it now, too
+      this.#mayCatchUp = true; // lagging watchers may now receive this revision too
     }
     if (this.#currentDispatch.next().done) this.#currentDispatch = undefined;
     return true;
@@ -326,7 +326,7 @@ export class Watches {
     const { store, clock } = this.#context;
     for (let steps = 0; watcher.nextRev <= this.#dispatchedRev; steps += 1) {
       // Finish an encoding in progress even if the client has filled up, since other watchers are waiting for it.
-      if (watcher.client.isFull && this.#preparing?.watcher !== watcher) return steps > 0;
+      if (watcher.client.isFull && this.#activeEncoding?.watcher !== watcher) return steps > 0;
       if (steps === CATCH_UP_REVISIONS_PER_STEP) return true;
       if (watcher.notification === undefined) {
         const revision = store.history.at(watcher.nextRev);
@@ -345,7 +345,7 @@ export class Watches {
       const { result } = notification;
       const isEncoding = result instanceof Notification && needsPreparation(watcher, result);
       if (isEncoding && !this.#prepare(watcher, result))
-        return steps > 0 || this.#preparing?.watcher === watcher;
+        return steps > 0 || this.#activeEncoding?.watcher === watcher;
       watcher.notification = undefined;
       watcher.nextRev += 1;
       if (result === undefined) continue;
@@ -379,20 +379,20 @@ export class Watches {
    * wait, and then either reuse the chunks from their protocol's cache or find their client full.
    */
   #prepare(watcher: Watcher, notification: Notification): boolean {
-    if (this.#preparing === undefined) {
+    if (this.#activeEncoding === undefined) {
       const steps = watcher.client.prepare?.(notification, watcher.id);
       if (steps === undefined || steps.next().done) return true;
-      this.#preparing = { watcher, steps };
+      this.#activeEncoding = { watcher, steps };
       return false;
     }
-    if (this.#preparing.watcher !== watcher || !this.#preparing.steps.next().done) return false;
+    if (this.#activeEncoding.watcher !== watcher || !this.#activeEncoding.steps.next().done) return false;
     this.#endPreparation();
     return true;
   }
 
   /** Restarts the round, so that the watcher that has waited longest encodes next. */
   #endPreparation(): void {
-    this.#preparing = undefined;
+    this.#activeEncoding = undefined;
     this.#catchUpRound = undefined;
     this.#wake();
   }

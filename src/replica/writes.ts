@@ -37,9 +37,9 @@ import {
   shuttingDown,
 } from './leadership.ts';
 
-/** The limit for uncommitted entries. It is lowered if the heap is small. */
+/** The limit on the total size of uncommitted entries. A small heap lowers this limit. */
 const MAX_UNCOMMITTED_BYTES = 67_108_864;
-const MAX_STEPS_PER_CYCLE = 16;
+const MAX_LONG_COMMAND_STEPS_PER_CYCLE = 16;
 
 /** A write that this node appended to its log as the leader of `term`. */
 interface ProposedWrite extends Omit<PendingRequest<WriteRequest>, 'request'> {
@@ -72,8 +72,8 @@ type Context = Pick<
  * term are forwarded without waiting. A write for another leader or term waits for the replies to all earlier ones.
  * Rejected writes are retried in order once the leader has replied to all of them.
  *
- * This is correct because a leader accepts forwarded writes in order, and only for the term that they were sent for:
- * if it rejects one, it has accepted none after it. And when a log entry is overwritten, so are all later ones.
+ * This is correct because a leader accepts forwarded writes in order, and only in the term that they were sent for:
+ * after rejecting one write, it accepts no later one. And when a log entry is overwritten, so are all later entries.
  */
 export class Writes {
   readonly #context: Context;
@@ -90,7 +90,7 @@ export class Writes {
   readonly #forwardQueues = new WeakMap<Pipeline, ForwardQueue>();
   /** The number of unanswered forwarded writes, across all pipelines. */
   #forwardsInFlight = 0;
-  /** The forward queues that have held writes. */
+  /** The forward queues whose `held` list is not empty. */
   readonly #blockedQueues = new Set<ForwardQueue>();
   readonly #proposed = new IndexedQueue<ProposedWrite>();
   #uncommittedBytes = 0;
@@ -135,7 +135,7 @@ export class Writes {
   /** Whether the next write of a pipeline can be sent without waiting for the earlier replies. */
   #canSendNow({ inFlight, held, leader, term }: ForwardQueue): boolean {
     if (inFlight === 0) return true;
-    // Queued in `#awaitingLeader`, the write would overtake those in flight, which go there too if they are rejected.
+    // Joining `#awaitingLeader` now would put this write ahead of in-flight writes that are later rejected.
     if (held.length > 0 || this.#awaitingLeader.length > 0) return false;
     return leader === this.#state.leader && term === this.#state.term;
   }
@@ -260,7 +260,7 @@ export class Writes {
     for (const pending of this.#awaitingLeader.splice(0)) this.#route(pending);
   }
 
-  /** Routes accepted writes again if this node has stopped leading. That must happen before a later write is routed. */
+  /** Reroutes accepted writes if this node is no longer the leader. Must run before any later write is routed. */
   #rerouteIfNotLeading(): void {
     const { role, transfer } = this.#state;
     if (this.#toPropose.length === 0 || (role === 'leader' && transfer === undefined)) return;
@@ -310,7 +310,7 @@ export class Writes {
   /** Why a write cannot be proposed now; undefined if it can. */
   #checkProposal(request: WriteRequest): Failure | undefined {
     if (!this.#featureLevel.allows(request)) return this.#featureLevel.rejectionFor(request);
-    // Measuring a write encodes it a second time, so do that only once half of the limit is used.
+    // Measuring a write's size costs a second encoding, so skip the check until half of the limit is used.
     const freeBytes = this.#maxUncommittedBytes - this.#uncommittedBytes;
     if (freeBytes > this.#uncommittedBytes) return undefined;
     if (this.#context.storage.encode(0, 0, request).size <= freeBytes) return undefined;
@@ -347,7 +347,11 @@ export class Writes {
       if (this.#longCommand === undefined) return apply(this.#context.store, command);
     }
     const deadline = this.#clock.now() + TIME_SLICE_MS;
-    for (let steps = 0; steps < MAX_STEPS_PER_CYCLE && this.#clock.now() < deadline; steps += 1) {
+    for (
+      let steps = 0;
+      steps < MAX_LONG_COMMAND_STEPS_PER_CYCLE && this.#clock.now() < deadline;
+      steps += 1
+    ) {
       const { done, value } = this.#longCommand.next();
       if (done !== true) continue;
       this.#longCommand = undefined;

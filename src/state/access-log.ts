@@ -20,9 +20,9 @@ export interface AuditRecord extends Attribution {
 /** Failed logins, as a node reports them to the leader and the leader appends them to the log. */
 export type FailedLogins = readonly (readonly [user: string, count: number, address: string])[];
 
-/** Applies to permission changes and failed logins separately, so that neither can evict the other. */
+/** Permission changes and failed logins each get this limit, so that neither kind can evict the other. */
 const MAX_RECORDS = 1_000;
-/** Applies to each of the two lists. They share one snapshot record, which must fit on one line. */
+/** The size limit for each of the two lists. Both go into one snapshot record, which must fit on one line. */
 const MAX_LIST_BYTES = 480_000;
 /** Upper bounds for the JSON of a record without `about`, and of one character of `about`. */
 const RECORD_OVERHEAD_BYTES = 256;

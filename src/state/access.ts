@@ -52,8 +52,8 @@ export interface User {
 }
 
 /**
- * The login of whoever owns a node's data directory, and can therefore read all data anyway. It has all permissions, so
- * that access can be recovered when the last password is lost.
+ * The login of whoever owns a node's data directory, and can therefore read all data anyway. This login has all
+ * permissions, so that access can be recovered when the last password is lost.
  */
 export const OWNER_LOGIN = 0;
 
@@ -199,7 +199,7 @@ export class Access {
   }
 
   /**
-   * A password login takes precedence over a certificate. Another node has all permissions, since it holds all data.
+   * A password login takes precedence over a certificate. Peer nodes have all permissions, since they hold all data.
    */
   loginOf({ login, user, node }: Identity): number | undefined {
     if (node !== undefined) return OWNER_LOGIN;
@@ -253,7 +253,7 @@ export class Access {
         const { role } = request;
         const existing = this.#roles.get(role);
         if (existing === undefined && this.#roles.size >= MAX_ROLES) return clusterFull('roles', MAX_ROLES);
-        this.restoreRole(role, changedRole(existing, request));
+        this.restoreRole(role, applyRoleChange(existing, request));
         return undefined;
       }
       case 'remove-role': {
@@ -338,10 +338,10 @@ export class Access {
 }
 
 /**
- * Applies a `set-role`. Permissions are replaced together and quotas individually, and a request with only quotas keeps
- * the permissions. An empty list counts as absent, since gRPC cannot tell them apart.
+ * Applies a `set-role`. Permissions are replaced as a whole, and quotas one by one. A request with only quotas keeps
+ * the permissions. An empty list counts as absent, since gRPC cannot distinguish an empty list from a missing one.
  */
-function changedRole(existing: AccessRole | undefined, request: RequestOf<'set-role'>): AccessRole {
+function applyRoleChange(existing: AccessRole | undefined, request: RequestOf<'set-role'>): AccessRole {
   const { read = [], write = [], cluster, backup, all, limits: limitChanges } = request;
   const hasPermissions = read.length + write.length > 0 || (cluster ?? backup ?? all) !== undefined;
   const { limits: previousLimits, ...previousPermissions } = existing ?? EMPTY_ROLE;
@@ -426,7 +426,7 @@ function missingForTransaction(
   return undefined;
 }
 
-/** One permitted prefix must cover the whole target. Results are never filtered, since they would look complete. */
+/** One permitted prefix must cover the whole target. Filtering results instead would make them look complete. */
 function missingForOperation(
   permissions: AccessPermissions,
   permission: 'read' | 'write',

@@ -20,7 +20,7 @@ export interface TimeCommand {
 export interface UpgradeCommand {
   readonly op: 'upgrade';
   readonly level: number;
-  /** The leader's version. A node that lacks the feature level names it in its error message. */
+  /** The leader's raftline version. A node that does not support the level shows this version in its error. */
   readonly version: string;
 }
 
@@ -211,7 +211,7 @@ function lookUpLevel(levelsByOp: ReadonlyMap<unknown, FieldLevels>, content: unk
   return fieldLevels === undefined ? UNKNOWN_LEVEL : levelOfFields(fieldLevels, content);
 }
 
-/** For fields whose content can need a higher level than the field itself: the level of one item. */
+/** For fields whose items can need a higher level than the field itself: a function that returns an item's level. */
 const NESTED_FIELD_LEVELS = new Map<string, (item: unknown) => number>([
   ['if', item => levelOfObject(conditionLevels, item)],
   ['limits', item => levelOfObject(limitLevels, item)],

@@ -134,7 +134,7 @@ function isLong(store: Store, command: LongCommand): boolean {
 
 /** Whether the operations and conditions of a transaction remove or read many keys. */
 function touchesManyKeys(store: Store, txn: TxnBranches): boolean {
-  // Treat many operations as many keys: ranges may cover keys this transaction creates, which cannot be counted yet.
+  // Assume that many operations touch many keys: a range may cover keys that the transaction has yet to create.
   if (operationsOf(txn).length > 2 * LIMITS.operations) return true;
   let keysLeft = LONG_COMMAND_ITEMS;
   for (const range of [...rangesIn(txn), ...removalsIn(txn)]) {
@@ -225,8 +225,8 @@ function retainResult(store: Store, { session, seq, command }: SessionWrite, app
 }
 
 /**
- * Clients usually acknowledge a result before its fingerprint is needed, so that is computed lazily. A large write is
- * fingerprinted at once, which frees its memory and reuses the hash that the store has just computed for its value.
+ * Clients usually acknowledge a result before its fingerprint is needed, so the fingerprint is computed lazily. A large
+ * write is fingerprinted immediately, which frees its memory and reuses the value hash that the store just computed.
  */
 function resultOf(store: Store, command: WriteCommand, outcome: WriteResult['outcome']): WriteResult {
   const { usesFastHash } = store;
@@ -234,7 +234,7 @@ function resultOf(store: Store, command: WriteCommand, outcome: WriteResult['out
   return { fingerprint: isSmall(command) ? fingerprint : fingerprint(), outcome };
 }
 
-/** Whether a write is small. Only key writes are frequent enough to measure; all others count as large. */
+/** Whether a write is small. Only `set`, `add` and `remove` are frequent enough to check; the rest count as large. */
 function isSmall(command: WriteCommand): boolean {
   if (command.op !== 'set' && command.op !== 'add' && command.op !== 'remove') return false;
   if (command.op === 'set' && command.value.length >= LONG_STRING_LENGTH) return false;

@@ -149,7 +149,7 @@ function mixBits(bits: number): number {
   return h ^ (h >>> 16);
 }
 
-/** Hashes a JSON value regardless of field order. Used to distinguish a retry from another write with its `seq`. */
+/** Hashes a JSON value regardless of field order. Distinguishes a retry from a different write with the same `seq`. */
 export function fingerprintOf(
   value: unknown,
   ignoredFields?: ReadonlySet<string>,

@@ -38,7 +38,7 @@ export const NO_HISTORY: HistoryBounds = { revisions: 0, characters: 0 };
 
 /** A full chunk is shared between copies, and freed as a whole. */
 const REVISIONS_PER_CHUNK = 32;
-/** A larger revision is freed as soon as it is compacted, without waiting for the rest of its chunk. */
+/** A revision above this size is freed as soon as it is compacted, without waiting for the rest of its chunk. */
 const LARGE_REVISION_CHARACTERS = 65_536;
 /** The estimated memory overhead of an event, in characters. */
 export const EVENT_CHARACTERS = 64;
@@ -75,7 +75,7 @@ export class History {
   #dispatchedRev = Number.POSITIVE_INFINITY;
   #deliveredRev = Number.POSITIVE_INFINITY;
   /** The largest revision that some watch has not received yet, and its size. */
-  #largestRev = 0;
+  #largestUndeliveredRev = 0;
   #largestCharacters = 0;
   /** Revisions up to this one are compacted even if they are within the bounds. */
   #compactTargetRev = 0;
@@ -100,7 +100,7 @@ export class History {
     this.#removedCharacters = source.#removedCharacters;
     this.#dispatchedRev = source.#dispatchedRev;
     this.#deliveredRev = source.#deliveredRev;
-    this.#largestRev = source.#largestRev;
+    this.#largestUndeliveredRev = source.#largestUndeliveredRev;
     this.#largestCharacters = source.#largestCharacters;
     this.#compactTargetRev = source.#compactTargetRev;
     this.#time = source.#time;
@@ -149,7 +149,7 @@ export class History {
     this.#compact();
   }
 
-  /** Compacts through `rev`. A revision that has not been dispatched to the watches yet is compacted once it has. */
+  /** Compacts through `rev`. Revisions not yet dispatched to the watches are compacted after their dispatch. */
   compactThrough(rev: number): void {
     this.#compactTargetRev = Math.max(rev, this.#compactTargetRev);
     this.#compact();
@@ -239,7 +239,7 @@ export class History {
     chunk.attributions.push(attribution);
     chunk.time = time;
     if (characters >= this.#largestNeededCharacters) {
-      this.#largestRev = this.#lastRev;
+      this.#largestUndeliveredRev = this.#lastRev;
       this.#largestCharacters = characters;
     }
     this.#compact();
@@ -253,8 +253,8 @@ export class History {
   }
 
   /**
-   * The size charged for an event's previous value: 0 if an earlier retained revision holds that value. It stays
-   * uncharged after that revision is compacted, so such values can at most double the history's size.
+   * The size charged for an event's previous value: 0 if an earlier retained revision holds that value. The value stays
+   * uncharged after that revision is compacted, so the real size can be up to twice the charged size.
    */
   prevCharactersOf({ prev }: KeyEvent): number {
     return prev === undefined || prev.mod > this.#compactedRev ? 0 : prev.value.length;
@@ -272,18 +272,20 @@ export class History {
 
   /** The size of the largest undelivered revision; 0 once it is delivered or compacted. */
   get #largestNeededCharacters(): number {
-    return this.#largestRev > Math.max(this.#compactedRev, this.#deliveredRev) ? this.#largestCharacters : 0;
+    return this.#largestUndeliveredRev > Math.max(this.#compactedRev, this.#deliveredRev)
+      ? this.#largestCharacters
+      : 0;
   }
 
   get #shouldRemoveOldest(): boolean {
     if (this.#compactedRev < Math.min(this.#compactTargetRev, this.#dispatchedRev)) return true;
     const { revisions, characters, time } = this.#bounds;
     const count = this.#lastRev - this.#compactedRev;
-    const isNeeded = this.#compactedRev >= this.#deliveredRev;
-    if (isNeeded && count <= 1) return false;
-    if (this.characters > (isNeeded ? 2 * characters + this.#largestNeededCharacters : characters))
+    const isOldestUndelivered = this.#compactedRev >= this.#deliveredRev;
+    if (isOldestUndelivered && count <= 1) return false;
+    if (this.characters > (isOldestUndelivered ? 2 * characters + this.#largestNeededCharacters : characters))
       return true;
-    if (count <= (isNeeded ? 2 * revisions : revisions)) return false;
+    if (count <= (isOldestUndelivered ? 2 * revisions : revisions)) return false;
     return time === undefined || (this.#chunks[0]?.time ?? 0) + time < this.#time;
   }
 

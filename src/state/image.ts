@@ -115,10 +115,11 @@ interface HistoryHeader {
 export class ImageReader {
   readonly #store: Store;
   /**
-   * How many more characters of previous values may be left out of the history's size. The writer did not charge for
-   * them either (see `History.prevCharactersOf`), so charging here would shorten a full history with each restart.
+   * How many more characters of previous values may be left out of the history's size. The node that wrote the snapshot
+   * did not count these values (see `History.prevCharactersOf`), so counting them here would shorten a full history at
+   * each restart.
    */
-  #uncountedAllowance: number;
+  #remainingExemptPrevChars: number;
   #header: ImageHeader | undefined;
   /** The revision that is being read. */
   #revision: KeyEvent[] | undefined;
@@ -132,12 +133,12 @@ export class ImageReader {
   #previousEntry: Entry | undefined;
 
   /**
-   * `maxHistoryCharacters`: the oldest revisions beyond this are dropped while reading, since the writer may have had
-   * more memory. The caller can set the other limits of the history later.
+   * `maxHistoryCharacters`: the oldest revisions beyond this size are dropped while reading, since the node that wrote
+   * the snapshot may have had more memory. The caller can set the other limits of the history later.
    */
   constructor(maxHistoryCharacters = Number.POSITIVE_INFINITY) {
     this.#store = new Store(undefined, { ...UNBOUNDED_HISTORY, characters: maxHistoryCharacters });
-    this.#uncountedAllowance = maxHistoryCharacters;
+    this.#remainingExemptPrevChars = maxHistoryCharacters;
   }
 
   addRecord(record: unknown): void {
@@ -287,9 +288,9 @@ export class ImageReader {
     const clusterTime = date === undefined || epoch === undefined ? time : Math.min(time, date - epoch);
     let characters = 0;
     for (const event of this.#revision) {
-      const uncounted = Math.min(history.prevCharactersOf(event), this.#uncountedAllowance);
-      this.#uncountedAllowance -= uncounted;
-      characters += history.charactersOf(event) - uncounted;
+      const exemptChars = Math.min(history.prevCharactersOf(event), this.#remainingExemptPrevChars);
+      this.#remainingExemptPrevChars -= exemptChars;
+      characters += history.charactersOf(event) - exemptChars;
     }
     history.add(this.#revision, clusterTime, characters, this.#attribution);
     this.#revision = undefined;

@@ -93,8 +93,8 @@ export function* removeAll(store: Store, op: OpOf<'remove'>, maxBytes = MAX_PAGE
 }
 
 /**
- * Call this before a write, and call the returned check before committing it. A write that does not increase the usage
- * is allowed even if the user is over quota. Returns undefined for a user without quotas.
+ * Call this before a write, and call the returned function before committing the write. A write that does not increase
+ * the usage is allowed even if the user is over quota. Returns undefined for a user without quotas.
  */
 export function prepareQuotaCheck(
   store: Store,

@@ -12,8 +12,8 @@ export interface LazyDigestItem {
 const MAX_PENDING_ITEMS = 1_024;
 
 /**
- * A digest that defers hashing until it is read, which happens about once a second, or never on a single node. By then
- * most items have been removed or modified, so their hashes are never computed.
+ * A digest that defers hashing until its value is read, which happens about once a second, or never in a single-node
+ * cluster. By then most items have been removed or modified, so their hashes are never computed.
  */
 export class LazyDigest {
   readonly #digest: Digest;

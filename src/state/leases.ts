@@ -17,8 +17,8 @@ export interface Lease {
   /** The id of the user who owns the lease, if there was a login. */
   readonly user?: number | undefined;
   /**
-   * Whether a write granted the lease for its key's TTL. Such a lease is deleted as soon as it has no keys, so the key
-   * quota bounds their number and the lease quota does not count them.
+   * Whether the lease was granted implicitly, for a key's TTL. Such a lease is deleted as soon as it has no keys, so
+   * the key quota bounds the number of implicit leases, and the lease quota does not count them.
    */
   readonly isImplicit: boolean;
 }
@@ -105,11 +105,11 @@ export class Leases {
 
   #insert({ id, ttl, deadline, user, isImplicit }: LeaseTerms): Lease {
     const lease = { id, ttl, deadline, keys: 0, user, isImplicit };
-    this.#count(lease, 1);
+    this.#adjustLeaseCount(lease, 1);
     return this.#put(lease);
   }
 
-  #count({ user, isImplicit }: Lease, delta: 1 | -1): void {
+  #adjustLeaseCount({ user, isImplicit }: Lease, delta: 1 | -1): void {
     if (isImplicit) this.#implicitCount += delta;
     else if (user !== undefined) this.#quotaUsage.add(user, 'leases', delta);
   }
@@ -135,7 +135,7 @@ export class Leases {
     this.#unindex(lease);
     this.#leases.delete(id);
     this.#skippedIds.delete(id);
-    this.#count(lease, -1);
+    this.#adjustLeaseCount(lease, -1);
   }
 
   /** Deletes the implicit leases that a committed write left without keys. Returns false if it stopped at `limit`. */

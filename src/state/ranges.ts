@@ -20,8 +20,8 @@ const MAX_SORTED_KEYS = 65_536;
 /** A lower bound for the JSON of one entry. */
 const MIN_ENTRY_BYTES = 48;
 /** Placing a key in a sorted selection takes about as long as visiting this many keys. */
-const SORTING_COST = 4;
-/** Counting this many keys costs about as much as visiting one. Changing it changes which transactions fail. */
+const VISITS_PER_SORTED_KEY = 4;
+/** Counting this many keys costs about as much as visiting one. This value determines which transactions fail. */
 const KEYS_COUNTED_PER_VISIT = 16;
 
 type KeyEntryPair = readonly [key: string, entry: Entry];
@@ -218,7 +218,10 @@ function* firstSorted(
       selected.set(index, undefined);
       if (last !== undefined) selected.delete(last);
     }
-    if (meter.endsStep(SORTING_COST, sortField === 'value' ? SORTING_COST * value.length : 0)) yield;
+    if (
+      meter.endsStep(VISITS_PER_SORTED_KEY, sortField === 'value' ? VISITS_PER_SORTED_KEY * value.length : 0)
+    )
+      yield;
   }
   return selected.keysArray().map(index => keys[index] as KeyEntryPair);
 }

@@ -7,13 +7,13 @@ import type { Request } from '../wire/ops.ts';
 import type { Store } from './store.ts';
 
 /** The bytes that a key takes in a reply besides its name and value. */
-const ENTRY_BYTES = 64;
+const ENTRY_OVERHEAD_BYTES = 64;
 /** Values below this length are too small to need an exact estimate. */
 const SMALL_VALUE_LENGTH = 4_096;
 /** At most this many keys are measured, and the size of the rest is extrapolated. */
 const MAX_SAMPLED_KEYS = 1_024;
 /** The assumed size of a page of leases, users, roles or clients. */
-const LISTING_BYTES = 65_536;
+const ASSUMED_LISTING_BYTES = 65_536;
 
 /**
  * Estimates the size of a reply from the present state, without building it. The state may change before the request is
@@ -43,7 +43,7 @@ export function estimateReplyBytes(store: Store, request: Request, maxBytes = MA
     case 'users':
     case 'roles':
     case 'clients':
-      return LISTING_BYTES;
+      return ASSUMED_LISTING_BYTES;
     default:
       return 0;
   }
@@ -89,13 +89,13 @@ function rangeBytes(store: Store, range: KeyRange, selection: Selection): number
   let count = 0;
   for (const [key, { value }] of store.entriesInRange(range, desc)) {
     if (count === samples) {
-      // Extrapolate from the sample. An exact count takes linear time, so do it only if assuming `store.size` keys
-      // could overestimate by many pages. A large count pushes the caller past `maxBytes`, so it is not repeated.
+      // Extrapolate from the sample. An exact count takes linear time, so count only if assuming `store.size` keys
+      // could overestimate by many pages. A slow count is never repeated, since its result exceeds `maxBytes`.
       const shouldCount = maxBytes > MAX_PAGE_BYTES && limit >= store.size;
       const total = shouldCount ? store.count(range) : Math.min(limit, store.size);
       return Math.ceil((bytes / count) * total);
     }
-    bytes += ENTRY_BYTES + key.length + (values ? value.length : 0);
+    bytes += ENTRY_OVERHEAD_BYTES + key.length + (values ? value.length : 0);
     count += 1;
     if (count === limit || bytes >= maxBytes) break;
   }

@@ -125,7 +125,7 @@ export class Session implements LazyDigestItem {
 
   /** Estimated memory use. */
   get bytes(): number {
-    return SESSION_BYTES + this.#results.length * RESULT_BYTES + this.#characters;
+    return SESSION_OVERHEAD_BYTES + this.#results.length * RESULT_OVERHEAD_BYTES + this.#characters;
   }
 
   get results(): readonly RetainedResult[] {
@@ -213,8 +213,8 @@ export const MAX_EVICTABLE_CHARACTERS = 2 ** 29;
 /** Results up to this size are never replaced by a marker (see `evictedResult`). */
 const MAX_SMALL_RESULT_CHARACTERS = 512;
 /** Estimated memory overhead per session and per result. */
-const SESSION_BYTES = 400;
-const RESULT_BYTES = 220;
+const SESSION_OVERHEAD_BYTES = 400;
+const RESULT_OVERHEAD_BYTES = 220;
 const EXPIRIES_PER_STEP = 16;
 
 /**
@@ -223,7 +223,9 @@ const EXPIRIES_PER_STEP = 16;
  */
 export class Sessions {
   readonly #sessions: Tree<number, Session>;
-  /** When to check each session: at its deadline or earlier. `touch` is too frequent to update this index. */
+  /**
+   * When to check each session for expiry: at or before its deadline. For speed, `touch` does not update this index.
+   */
   readonly #deadlines: Deadlines;
   readonly #digest: LazyDigest;
   readonly #quotaUsage: QuotaUsage;
@@ -233,7 +235,7 @@ export class Sessions {
   #evictableCharacters: number;
   readonly #evictionOrder: Deadlines;
   /** A token that marks the sessions which no copy shares. Only those may be modified in place. */
-  #owner: object = {};
+  #ownerToken: object = {};
 
   /** Creates an empty table, or a copy of `source` in O(1). */
   constructor(quotaUsage: QuotaUsage, source?: Sessions) {
@@ -245,7 +247,7 @@ export class Sessions {
     this.#bytes = source === undefined ? 0 : source.#bytes;
     this.#evictableCharacters = source === undefined ? 0 : source.#evictableCharacters;
     this.#evictionOrder = new Deadlines(source === undefined ? undefined : source.#evictionOrder);
-    if (source !== undefined) source.#owner = {};
+    if (source !== undefined) source.#ownerToken = {};
   }
 
   get size(): number {
@@ -285,7 +287,7 @@ export class Sessions {
   }
 
   #insert(fields: SessionFields): Session {
-    const session = new Session(this.#owner, fields);
+    const session = new Session(this.#ownerToken, fields);
     this.#sessions.set(session.id, session);
     this.#addToTotals(session);
     this.#deadlines.add(deadlineOf(session), session.id);
@@ -317,8 +319,8 @@ export class Sessions {
   }
 
   #copyOnWrite(session: Session): Session {
-    if (session.owner === this.#owner) return session;
-    const writable = session.copyFor(this.#owner);
+    if (session.owner === this.#ownerToken) return session;
+    const writable = session.copyFor(this.#ownerToken);
     this.#sessions.set(writable.id, writable);
     return writable;
   }
@@ -328,7 +330,7 @@ export class Sessions {
    * the size limit, the oldest large results are replaced by a marker that the write was applied.
    */
   retainResult(session: Session, seq: number, result: WriteResult, now: number, featureLevel: number): void {
-    // The total may exceed the limit from before the limit applied. Then only stop its growth: shrinking could be slow.
+    // The total may be over the limit from an earlier feature level. If so, only cap its growth: shrinking is slow.
     const maxEvictable = Math.max(MAX_EVICTABLE_CHARACTERS, this.#evictableCharacters);
     const writable = this.#copyOnWrite(session);
     this.#removeFromTotals(writable);

@@ -31,12 +31,12 @@ interface HashedEntry extends Hash {
   readonly owner: number;
 }
 
-/** When deleting a lease's keys, a new tree descent is faster than skipping more unrelated keys than this. */
+/** When deleting a lease's keys, the scan restarts from the tree's root after skipping this many unrelated keys. */
 const MAX_SKIPPED_KEYS = 32;
 const EVENTS_PER_STEP = 1_024;
 /** Estimated memory overhead per key and per lease. */
-const KEY_BYTES = 160;
-const LEASE_BYTES = 200;
+const KEY_OVERHEAD_BYTES = 160;
+const LEASE_OVERHEAD_BYTES = 200;
 export const TIMESTAMP_RESOLUTION_MS = 100;
 /** Directives for `editRange`. */
 const DELETE = { delete: true };
@@ -90,7 +90,7 @@ export class Store {
   #pendingSetCount = 0;
   #pendingCharacters = 0;
   /** The entry that each pending event replaced, so that a rollback need not rehash it. */
-  #replaced: (HashedEntry | undefined)[] = [];
+  #replacedEntries: (HashedEntry | undefined)[] = [];
 
   /** Creates an empty store, or an independent copy of `source` in O(1). */
   constructor(source?: Store, history: HistoryBounds = source?.history.bounds ?? DEFAULT_HISTORY) {
@@ -122,9 +122,9 @@ export class Store {
   /** Estimated memory use in bytes. */
   get memory(): { readonly [Kind in 'keys' | 'history' | 'leases' | 'sessions']: number } {
     return {
-      keys: this.#characters + this.#keys.tree.size * KEY_BYTES,
+      keys: this.#characters + this.#keys.tree.size * KEY_OVERHEAD_BYTES,
       history: this.history.characters,
-      leases: this.leases.size * LEASE_BYTES,
+      leases: this.leases.size * LEASE_OVERHEAD_BYTES,
       sessions: this.sessions.bytes,
     };
   }
@@ -207,7 +207,7 @@ export class Store {
 
   /**
    * The revision of the last permission change, which is replicated state from `FEATURE_LEVEL.fastHash` on. Nodes may
-   * not have recorded earlier changes, so it is never below the revision at which the cluster reached that level.
+   * not have recorded earlier changes, so the result is at least the revision at which the cluster reached that level.
    */
   get permissionsRev(): number {
     return Math.max(this.#fastHashAfterRev, this.accessLog.rights.at(-1)?.rev ?? 0);
@@ -316,7 +316,7 @@ export class Store {
       this.#recordEvent({ key, entry: undefined, prev: before.entry }, before);
       return DELETE;
     };
-    // A lease's keys are usually adjacent. After a long gap, a new descent finds the next one.
+    // A lease's keys are usually adjacent. After a long gap, a new search from the root finds the next key.
     for (let key = keys[0]; key !== undefined; key = keys[keyIndex]) {
       skippedKeys = 0;
       this.#keys.tree.editRange(key, lastKey, true, visit);
@@ -344,7 +344,7 @@ export class Store {
 
   /** Most writes have one event, and an array literal does not reserve spare capacity as `push` does. */
   #recordEvent(event: KeyEvent, replaced: HashedEntry | undefined): void {
-    this.#replaced[this.#pendingEvents.length] = replaced;
+    this.#replacedEntries[this.#pendingEvents.length] = replaced;
     if (this.#pendingEvents.length === 0) this.#pendingEvents = [event];
     else this.#pendingEvents.push(event);
     if (event.entry !== undefined) this.#pendingSetCount += 1;
@@ -412,7 +412,7 @@ export class Store {
     this.#pendingSetCount = 0;
     this.#pendingCharacters = 0;
     // Most writes have one event and reuse the array.
-    if (this.#replaced.length > 1) this.#replaced = [];
+    if (this.#replacedEntries.length > 1) this.#replacedEntries = [];
   }
 
   /** Undoes up to `limit` of the pending events, newest first, and returns their number. */
@@ -421,7 +421,7 @@ export class Store {
     for (; count < limit; count += 1) {
       const event = this.#pendingEvents.pop();
       if (event === undefined) break;
-      const replaced = this.#replaced[this.#pendingEvents.length];
+      const replaced = this.#replacedEntries[this.#pendingEvents.length];
       this.#replaceEntry(event.key, this.#keys.tree.get(event.key), replaced);
     }
     if (this.#pendingEvents.length === 0) this.#resetPending();

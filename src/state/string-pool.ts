@@ -1,6 +1,6 @@
 import { hashOfText } from './digest.ts';
 
-/** A shorter string takes less memory than its entry in the pool. */
+/** Shorter strings are not pooled, since a pool entry would take more memory than the string. */
 const MIN_POOLED_LENGTH = 32;
 /** V8 hashes a longer string by its length alone, so a `Map` of many such strings would take quadratic time. */
 const MAX_NATIVELY_HASHED_LENGTH = 16_383;

@@ -24,9 +24,9 @@ const ROLLBACK_KEYS_PER_STEP = 256;
 const MAX_RANGE_KEYS = 1_048_576;
 
 /** An operation takes about as long as visiting this many keys. */
-const KEYS_PER_OPERATION = 8;
+const KEY_VISITS_PER_OPERATION = 8;
 /** A `set` with `keep` rehashes the stored value, which costs about this many times as much as comparing it. */
-const HASHING_COST = 8;
+const HASH_TO_COMPARE_COST_RATIO = 8;
 
 /** What all operations of a transaction share, including those of inner transactions. */
 interface Context {
@@ -156,7 +156,7 @@ function* executePlan(context: Context, { ops }: TxnPlan, maxBytes: number): Wor
       return rejection('TOO_LARGE', 'resultsTooLarge', facts, facts);
     }
     results.push(result);
-    if (context.meter.endsStep(KEYS_PER_OPERATION)) yield;
+    if (context.meter.endsStep(KEY_VISITS_PER_OPERATION)) yield;
   }
   return results;
 }
@@ -177,7 +177,7 @@ function* applyOperation(context: Context, op: SingleOp, maxBytes: number): Work
     case 'set': {
       const applied = set(store, op, login);
       if (!applied.ok || !keepsValue(op)) return applied;
-      const characters = HASHING_COST * (store.get(op.key)?.value.length ?? 0);
+      const characters = HASH_TO_COMPARE_COST_RATIO * (store.get(op.key)?.value.length ?? 0);
       if (meter.endsStep(0, characters)) yield;
       return meter.chargeCharacters(characters) ?? applied;
     }

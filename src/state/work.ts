@@ -16,7 +16,7 @@ export const MAX_VALUE_CHARACTERS = 2 ** 32;
 /** A step visits this many keys, or does other work that takes as long. */
 const KEYS_PER_STEP = 1_024;
 /** Comparing this many characters takes about as long as visiting a key. */
-const CHARACTERS_PER_KEY = 2_048;
+const CHARACTERS_PER_KEY_VISIT = 2_048;
 
 /**
  * Counts the work of one request, to divide it into steps and to bound it. The charges depend only on the request and
@@ -26,7 +26,7 @@ export class WorkMeter {
   readonly #isBounded: boolean;
   #scannedKeys = 0;
   #valueCharacters = 0;
-  #stepKeys = 0;
+  #keyVisitsInStep = 0;
 
   /** Reads are not bounded, and neither are transactions below `FEATURE_LEVEL.boundedTransactions`. */
   constructor(isBounded = false) {
@@ -51,9 +51,9 @@ export class WorkMeter {
 
   /** Records work that was done. True when it completes a step, and the caller should yield. */
   endsStep(keys: number, characters = 0): boolean {
-    this.#stepKeys += keys + characters / CHARACTERS_PER_KEY;
-    if (this.#stepKeys < KEYS_PER_STEP) return false;
-    this.#stepKeys = 0;
+    this.#keyVisitsInStep += keys + characters / CHARACTERS_PER_KEY_VISIT;
+    if (this.#keyVisitsInStep < KEYS_PER_STEP) return false;
+    this.#keyVisitsInStep = 0;
     return true;
   }
 }
