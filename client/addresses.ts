@@ -13,7 +13,7 @@ import { type ClientTls, resolveTls } from './tls.ts';
 /** A trailing `s` selects TLS. */
 const SCHEME_PATTERN = /^\s*(raftline|grpc)(s?):\/\//i;
 
-/** Includes spaces, because PowerShell turns commas into spaces when it calls a script installed by npm. */
+/** Spaces separate addresses too, because PowerShell turns commas into spaces when it calls an npm-installed script. */
 export const ADDRESS_SEPARATORS = /[\s,]+/;
 
 /** The parsed node addresses, and how to connect to them: the protocol, the login and TLS. */

@@ -22,7 +22,7 @@ const CONNECT_TIMEOUT_MS = 2_000;
 const LIVENESS_CHECK_INTERVAL_MS = 2_000;
 const MAX_SILENT_CHECKS = 5;
 const PING_ID = 'alive';
-/** Enough for a chunk in which every character is escaped. */
+/** The maximum line length, which fits a backup chunk even if every character is escaped. */
 const MAX_LINE_CHARS = 16_777_216;
 
 /** The last reply, when the backup is complete. */

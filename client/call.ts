@@ -68,7 +68,7 @@ export interface CallRequest {
   readonly fields: Fields;
   /** The timeout in milliseconds. */
   readonly timeout: number;
-  /** A longer timeout that replaces `timeout` once the request is sent. Until then, the shorter one applies. */
+  /** A longer timeout that replaces `timeout` once the request has been sent for the first time. */
   readonly sentTimeout?: number | undefined;
   /** The caller wants the reply line unchanged, not its parsed fields. */
   readonly wantsLine?: boolean;
@@ -141,7 +141,7 @@ export class Call {
     return this.#traits.isSafe;
   }
 
-  /** Whether it can be retried even if an earlier attempt may have been applied. */
+  /** Whether the call can be retried even if an earlier attempt may have been applied. */
   get isRepeatable(): boolean {
     return this.isSafe || this.sessionStamp !== undefined || this.#hasCallerSession;
   }

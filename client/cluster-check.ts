@@ -60,35 +60,35 @@ export class ClusterCheck {
     queued: readonly Call[],
     done: (conflict?: ClusterConflict) => void,
   ): void {
-    const pass = () => {
+    const markPassed = () => {
       this.#hasPassed = true;
       done();
     };
     const own = sightingOf(link.name, status);
-    const others = own === undefined ? [] : this.#addressesToAsk(link, status, own, knownCluster());
+    const others = own === undefined ? [] : this.#addressesToSurvey(link, status, own, knownCluster());
     if (own === undefined || others.length === 0) {
-      pass();
+      markPassed();
       return;
     }
-    // An unresponsive address must not use up a short timeout. The limit is based on full timeouts, not remaining time:
-    // after an outage some call is always about to expire, which would end the survey before any reply.
+    // Cap the survey at half of the shortest call timeout, so that an unresponsive address cannot make a call time out.
+    // Use full timeouts, not remaining time: after an outage, some call is always about to expire.
     const calls = [...queued, ...link.inFlight.values()];
     const timeoutMs = calls.reduce((min, { timeout }) => Math.min(min, timeout / 2), SURVEY_TIMEOUT_MS);
     this.#survey = new ClusterSurvey(others, this.#dial, Math.ceil(timeoutMs), sightings => {
       this.#survey = undefined;
       const verdict = verdictOn(own, sightings, knownCluster());
-      if (verdict.kind === 'proceed') return pass();
+      if (verdict.kind === 'proceed') return markPassed();
       const message = `${describeClusters(own, verdict.other)}; list the nodes of one cluster only, and run raftline status with each address to compare them`;
       if (verdict.kind !== 'reject' && !this.#hasWarned) {
         this.#hasWarned = true;
         warn(message);
       }
-      if (verdict.kind === 'warn') pass();
+      if (verdict.kind === 'warn') markPassed();
       else done({ kind: verdict.kind, otherAddress: verdict.other.address, message });
     });
   }
 
-  #addressesToAsk(link: Link, status: Reply, own: ClusterId, known: ClusterId | undefined) {
+  #addressesToSurvey(link: Link, status: Reply, own: ClusterId, known: ClusterId | undefined) {
     if (known === undefined) return unvouchedAddresses(this.#addresses, link.name, status);
     return isSameCluster(known, own) ? [] : this.#addresses.except([link.name]);
   }

@@ -50,7 +50,7 @@ export class ClusterIdentity {
     return this.#featureLevel;
   }
 
-  /** Whether the feature level is known and below the highest that this client uses, so that it is worth polling. */
+  /** Whether the feature level is worth polling: it is known, and below the highest level that this client uses. */
   get canLevelRise(): boolean {
     return this.#featureLevel > 0 && this.#featureLevel < MAX_USED_FEATURE_LEVEL;
   }

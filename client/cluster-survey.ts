@@ -6,7 +6,7 @@ import { clearInterval, performance, setInterval } from './timers.ts';
 
 /** The longest time for which a survey delays requests while it waits for the other addresses to reply. */
 export const SURVEY_TIMEOUT_MS = 500;
-/** The timeout is counted in ticks, so that a stall of this process does not use it up before the replies are read. */
+/** The timeout is counted in timer ticks, so that an event-loop stall cannot expire it before the replies are read. */
 const SURVEY_TICKS = 20;
 
 /** The cluster that responds at an address. */
@@ -22,9 +22,9 @@ export function sightingOf(address: string, status: Reply): Sighting | undefined
 }
 
 /**
- * The addresses that may lead to another cluster, given one node's status. Members that a leader reports as active are
- * excluded. A follower does not report activity, so all its members are excluded unless its status has a `notice`, as
- * it does when a member rejects the node. A client of a healthy cluster thus opens no extra connection.
+ * The addresses that may lead to another cluster, given one node's status. A leader reports which members are active,
+ * and those are excluded. A follower does not report activity, so all its members are excluded, unless its status has a
+ * `notice` (for example because a member rejects it). A client of a healthy cluster thus opens no extra connection.
  */
 export function unvouchedAddresses(
   addresses: AddressList,

@@ -50,7 +50,7 @@ export class ClientError extends RaftlineError {
  * Rejects with the error, after replacing its stack (which shows only the socket handler) with the async stack of the
  * callers. V8 builds that from the promise chain, so successful requests pay nothing.
  *
- * `callSite` is captured when the request is made, in debug mode only. It also locates a caller that does not await.
+ * `callSite` is captured when the request is made, in debug mode only. It identifies even a caller that does not await.
  */
 export async function rethrowWithCallerStack(error: Error, callSite?: Error): Promise<never> {
   // After two microtasks, the caller's promise is chained to this one.
@@ -157,8 +157,11 @@ export function withUncertainOutcome(call: PendingRequest, error: ClientError): 
 /** Adapts `error`, which may be the reply to a different request, so that it can fail the queued `call`. */
 export function errorForCall(call: PendingRequest, error: ClientError): ClientError {
   const { address, line, failure } = error;
-  const isUnknown = call.unansweredBy !== undefined && !error.definite;
-  const callError = new ClientError({ ...failure, definite: !isUnknown }, { op: call.op, address, line });
+  const isOutcomeUnknown = call.unansweredBy !== undefined && !error.definite;
+  const callError = new ClientError(
+    { ...failure, definite: !isOutcomeUnknown },
+    { op: call.op, address, line },
+  );
   return withUncertainOutcome(call, callError);
 }
 
@@ -215,7 +218,7 @@ export function isConnectionLimit({ code, failure }: ClientError): boolean {
   return code === 'BUSY' && failure.connections !== undefined;
 }
 
-/** Whether a quota other than the rate limit is exhausted, such as that for sessions. This may outlast any retry. */
+/** Whether a quota other than the rate limit is exhausted, such as the session quota. Retrying soon may not help. */
 export function isQuotaExceeded({ code, failure }: ClientError): boolean {
   if (code === 'LIMIT_REACHED') return failure.resource !== 'rate';
   return code === 'BUSY' && failure.limit !== undefined;

@@ -35,12 +35,13 @@ const SWEEP_INTERVAL_MS = 20;
 const DEADLINE_GRACE_MS = 250;
 /**
  * Reads are flushed once this many are queued, so that the node can start on them early. Writes are flushed at the end
- * of the event-loop iteration, because a larger batch costs the log less.
+ * of the event-loop iteration, because the node appends a larger batch to its log more efficiently.
  */
 const READ_FLUSH_BATCH_SIZE = 64;
 /**
  * After this long without a reply, a retryable request is resent over another connection: the node may be hung, or a
- * firewall may have dropped the connection. A request with a short timeout waits for half of it, down to the minimum.
+ * firewall may have dropped the connection. A request with a short timeout is resent after half of that timeout, but no
+ * sooner than `MIN_SILENCE_TIMEOUT_MS`.
  */
 const SILENCE_TIMEOUT_MS = 2_000;
 const MIN_SILENCE_TIMEOUT_MS = 250;
@@ -52,7 +53,7 @@ const LEVEL_POLL_INTERVAL_MS = 1_000;
 const MAX_LEVEL_POLL_INTERVAL_MS = 60_000;
 
 /** The pause before the client checks again whether its addresses still lead to different clusters. */
-const TWO_CLUSTERS_PAUSE_MS = 250;
+const CLUSTER_CONFLICT_REDIAL_DELAY_MS = 250;
 
 const FAILOVER_CODES = new Set(['NOT_LEADER', 'NO_LEADER', 'NO_QUORUM', 'NOT_INITIALISED', 'SHUTTING_DOWN']);
 
@@ -93,7 +94,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   /** Whether the connected node has reported its cluster id in reply to a status probe. */
   #isClusterVerified = false;
   #statusProbe: Call | undefined;
-  readonly #check: ClusterCheck;
+  readonly #clusterCheck: ClusterCheck;
   /** The current connection, and earlier ones, which stay open until their last reply has arrived. */
   readonly #links = new Set<Link>();
   readonly #outbox = new Outbox();
@@ -101,7 +102,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   #nextLevelPollAt = 0;
   #levelPollIntervalMs = LEVEL_POLL_INTERVAL_MS;
   #nextDialAt = 0;
-  #isLookingUp = false;
+  #isResolvingHosts = false;
   #isFlushScheduled = false;
   #sweepTimer: NodeJS.Timeout | undefined;
   #isClosed = false;
@@ -114,7 +115,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     this.#streams = new Streams(this, checkEvery);
     this.#addresses = new AddressList(addresses, options);
     this.#dial = dial;
-    this.#check = new ClusterCheck(this.#addresses, dial);
+    this.#clusterCheck = new ClusterCheck(this.#addresses, dial);
     this.#failFast = failFast;
     this.#session = session && new Session(this, session.ttl, this.#cluster);
   }
@@ -179,7 +180,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     this.#isClosed = true;
     clearInterval(this.#sweepTimer);
     this.#streams.shutDown();
-    this.#cancelCheck();
+    this.#cancelClusterCheck();
     const unsent = [...this.#outbox.takeAll(), ...(this.#session?.waitingCalls ?? [])];
     for (const call of unsent) if (!call.isSettled) call.fail(clientClosedError(call, call.unansweredBy));
     for (const link of this.#links) {
@@ -208,25 +209,25 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
 
   /**
    * Sends a status probe if necessary, and returns whether the queued requests may be sent to this node now. Each new
-   * connection is probed for its cluster id, and an idle one is probed before a write that cannot be retried, because
-   * it may be dead. Such writes wait for the probe's reply. So do requests that refer to revisions, leases or a
-   * session, because the cluster may have been replaced. All other requests are pipelined with the probe.
+   * connection is probed for its cluster id. An idle connection may be dead, so it is probed before a non-retryable
+   * write, and that write waits for the probe's reply. Requests that refer to revisions, leases or a session also wait,
+   * because the cluster may have been replaced. All other requests are pipelined with the probe.
    */
   #ensureVerified(link: Link): boolean {
-    if (this.#check.isSurveying) return false;
+    if (this.#clusterCheck.isSurveying) return false;
     const mayBeDead =
       link.lastReceivedAt === 0 || performance.now() - link.lastReceivedAt > IDLE_PROBE_AFTER_MS;
     if (this.#isClusterVerified && (!mayBeDead || this.#outbox.isRepeatable)) return true;
     this.#isClusterVerified = false;
     if (this.#statusProbe === undefined) this.#sendStatusProbe(link);
     if (this.#cluster.isKnown && !this.#outbox.isClusterIndependent) return false;
-    if (this.#check.isPending && !this.#outbox.isDiscardable) return false;
+    if (this.#clusterCheck.isPending && !this.#outbox.isDiscardable) return false;
     return !mayBeDead || this.#outbox.isRepeatable;
   }
 
   #sendStatusProbe(link: Link): void {
     // Use the waiting requests' timeouts for the probe, so that it does not delay their failover from a silent node.
-    const waiting = this.#check.isPending ? this.#outbox.calls : [];
+    const waiting = this.#clusterCheck.isPending ? this.#outbox.calls : [];
     const timeout = waiting.reduce((min, call) => Math.min(min, call.timeout), SILENCE_TIMEOUT_MS);
     this.#statusProbe = new Call({ op: 'status', fields: {}, timeout, isOwn: true });
     this.#outbox.sendImmediately(this.#statusProbe, link);
@@ -244,7 +245,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
 
   #checkCluster(link: Link, status: Reply): void {
     const knownCluster = () => this.#cluster.current;
-    this.#check.run(link, status, knownCluster, this.#outbox.calls, conflict => {
+    this.#clusterCheck.run(link, status, knownCluster, this.#outbox.calls, conflict => {
       if (conflict === undefined) this.#handleStatusReply(link, status);
       else this.#leaveSecondCluster(link, conflict);
     });
@@ -259,7 +260,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
       this.#scheduleFlush();
       return;
     }
-    this.#nextDialAt = performance.now() + TWO_CLUSTERS_PAUSE_MS;
+    this.#nextDialAt = performance.now() + CLUSTER_CONFLICT_REDIAL_DELAY_MS;
     const details = { addresses: [link.name, otherAddress] };
     for (const call of [...this.#takeWaitingCalls(), ...link.inFlight.values()]) {
       if (call.isSettled) continue;
@@ -271,8 +272,8 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     this.#session?.advance();
   }
 
-  #cancelCheck(): void {
-    for (const call of this.#check.cancel()) this.#outbox.push(call);
+  #cancelClusterCheck(): void {
+    for (const call of this.#clusterCheck.cancel()) this.#outbox.push(call);
   }
 
   /** Handles the reply to the status probe, which may be an error. */
@@ -286,7 +287,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     const isUninitialised = reply.ok && reply.role === 'uninitialised';
     if (isSameCluster === undefined && this.#cluster.isKnown)
       this.#rejectClusterBoundCalls(link, isUninitialised);
-    for (const { call, reply, line } of this.#check.heldReplies.splice(0))
+    for (const { call, reply, line } of this.#clusterCheck.heldReplies.splice(0))
       if (!call.isSettled) this.onReply(link, call, reply, line);
     this.#scheduleFlush();
   }
@@ -336,12 +337,12 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   }
 
   #dialWhenDue(now: number): void {
-    if (now < this.#nextDialAt || this.#isLookingUp) return;
+    if (now < this.#nextDialAt || this.#isResolvingHosts) return;
     const lookup = this.#addresses.resolveIfStale();
     if (lookup !== undefined) {
-      this.#isLookingUp = true;
+      this.#isResolvingHosts = true;
       void lookup.then(() => {
-        this.#isLookingUp = false;
+        this.#isResolvingHosts = false;
         this.#flush();
       });
       return;
@@ -362,8 +363,8 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   onReply(link: Link, call: Call, reply: Reply, line: string): void {
     this.#addresses.recordReply();
     if (call === this.#statusProbe) this.#checkCluster(link, reply);
-    else if (reply.ok && link === this.#link && this.#check.isPending && isDiscardable(call))
-      this.#check.heldReplies.push({ call, reply, line });
+    else if (reply.ok && link === this.#link && this.#clusterCheck.isPending && isDiscardable(call))
+      this.#clusterCheck.heldReplies.push({ call, reply, line });
     else if (!reply.ok) {
       const error = replyError(reply.error, call.op, link.name, line);
       this.#handleErrorReply(link, call, withTotalTimeout(call, error));
@@ -401,7 +402,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     const { wait: retryAfterMs = 0 } = error.failure as { readonly wait?: number };
     const delayMs = retriesAtOnce ? 0 : Math.max(retryAfterMs, backoffMs(call.attempts));
     const mayRetry = isSessionRenewed || (error.retry && (error.definite || call.isRepeatable));
-    // An internal request is not retried against an exhausted quota, since the caller's requests work without it.
+    // Do not retry an internal request if a quota is exhausted: the caller's requests can proceed without it.
     const shouldGiveUp = !mayRetry || (call.isOwn && isQuotaExceeded(error)) || this.needsOperator(error);
     if (shouldGiveUp || now + delayMs >= call.deadline) {
       call.fail(call.unansweredBy === undefined ? error : withUncertainOutcome(call, error));
@@ -416,11 +417,13 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
 
   /** Whether to report an error now instead of retrying until the deadline. */
   needsOperator({ code }: ClientError): boolean {
-    const mayBeElsewhere = code === 'NOT_INITIALISED' && !this.#addresses.hasSingleAddress;
-    return this.#failFast && NEEDS_OPERATOR_CODES.has(code) && !mayBeElsewhere;
+    const mayAnotherNodeServe = code === 'NOT_INITIALISED' && !this.#addresses.hasSingleAddress;
+    return this.#failFast && NEEDS_OPERATOR_CODES.has(code) && !mayAnotherNodeServe;
   }
 
-  /** Drops the expired session. True if the write can be renumbered, which requires that no attempt is unanswered. */
+  /**
+   * Drops the expired session. Returns true if the write can be resent in a new one: every attempt so far got a reply.
+   */
   #resetExpiredSession(call: Call): boolean {
     if (call.sessionStamp === undefined) return false;
     this.#session?.handleExpired(call.sessionStamp.session);
@@ -440,8 +443,8 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   #detachCurrentLink(): void {
     this.#link = undefined;
     this.#isClusterVerified = false;
-    this.#check.reset();
-    this.#cancelCheck();
+    this.#clusterCheck.reset();
+    this.#cancelClusterCheck();
     // The next connection sends its own probe.
     this.#statusProbe?.succeed({ ok: true, rev: 0 }, '');
     this.#statusProbe = undefined;
@@ -509,7 +512,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     const now = performance.now();
     for (const call of this.#outbox.takeResumed(now)) this.#enqueue(call);
     for (const call of this.#outbox.overdueCalls(now)) this.#failOverdueUnsent(call);
-    for (const call of this.#session?.waitingCalls ?? []) this.#sweepAwaitingSession(call, now);
+    for (const call of this.#session?.waitingCalls ?? []) this.#failIfSessionWaitOverdue(call, now);
     for (const link of this.#links) this.#sweepLink(link, now);
     this.#outbox.dropSettled();
     this.#session?.advance();
@@ -522,7 +525,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   }
 
   #isIdle(): boolean {
-    if (this.#session?.isIdle === false || this.#check.isSurveying) return false;
+    if (this.#session?.isIdle === false || this.#clusterCheck.isSurveying) return false;
     for (const link of this.#links) if (!link.isOpen || !link.inFlight.isIdle) return false;
     return true;
   }
@@ -539,8 +542,8 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
       const shouldResend = call.isRepeatable && silentMs > silenceTimeoutMs && now < call.deadline;
       if (!isOverdue && !shouldResend) continue;
       if (link === this.#link && (shouldResend || link.lastReceivedAt < call.sentAt)) {
-        // The node may be hung, or the connection half-open. Try the next address, which may be the same one. A reply
-        // on this connection still counts.
+        // The node may be hung, or the connection half-open. Try the next address, which may be the same one. A late
+        // reply on this connection is still accepted.
         const reason = `did not respond within ${isOverdue ? call.timeout : silenceTimeoutMs} ms`;
         // The node may only be paused, so the client's own short probes do not count as failures.
         if (isOverdue && !call.isOwn) this.#addresses.recordFailure(link.name, reason);
@@ -553,7 +556,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
       if (!call.isSafe) call.unansweredBy = link.name;
       if (call === this.#statusProbe) {
         this.#statusProbe = undefined;
-        this.#cancelCheck();
+        this.#cancelClusterCheck();
       }
       if (isOverdue) call.fail(timeoutError(call, link.name));
       else this.#outbox.push(call);
@@ -568,8 +571,10 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     return Math.ceil(baseTimeoutMs * this.#addresses.silenceTimeoutFactor);
   }
 
-  /** Fails a write that has no sequence number by its deadline, after a grace period for the node to report why. */
-  #sweepAwaitingSession(call: Call, now: number): void {
+  /**
+   * Fails a write that is still waiting for a sequence number at its deadline, plus a grace period for a node's error.
+   */
+  #failIfSessionWaitOverdue(call: Call, now: number): void {
     const graceMs = this.#link?.isOpen ? DEADLINE_GRACE_MS : 0;
     if (call.isSettled || call.deadline + graceMs > now) return;
     const { openError } = this.#session ?? {};

@@ -27,7 +27,7 @@ import type { ClientTls } from './tls.ts';
 
 /** Extra time beyond a request's timeout, because the node's reply is more informative than a local deadline. */
 const DEADLINE_GRACE_MS = 1_000;
-/** A revision arrives as one message, however many keys it removed. */
+/** This limit is large because a watch receives a revision as one message, however many keys it removed. */
 const MAX_REPLY_BYTES = 268_435_456;
 /** gRPC rounds a deadline up to whole seconds, and a node would treat one that overflows a timer as already expired. */
 const MAX_DEADLINE_MS = 2_147_483_000;

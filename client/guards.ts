@@ -9,7 +9,7 @@ import type { Fields } from './call.ts';
 const ABSOLUTE_KEY = Symbol.for('raftline.absoluteKey');
 
 /** The fields of a request that can hold conditions, directly or in their operations. */
-const CONDITION_HOLDERS = ['if', 'then', 'else'];
+const FIELDS_WITH_CONDITIONS = ['if', 'then', 'else'];
 
 /** Anchors the key of a condition or an operation. The anchor is not enumerable, so copies do not have it. */
 export function anchor<Target extends object>(target: Target, absoluteKey: string | undefined): Target {
@@ -25,7 +25,7 @@ export function resolveAnchors(fields: Fields): Fields {
   if (key !== undefined) return { ...fields, key };
   if (fields?.if === undefined && fields?.then === undefined) return fields;
   const resolved: Record<string, unknown> = { ...fields };
-  for (const name of CONDITION_HOLDERS) {
+  for (const name of FIELDS_WITH_CONDITIONS) {
     const content = resolved[name];
     if (content !== undefined)
       resolved[name] = Array.isArray(content)

@@ -18,15 +18,15 @@ import { type ClientTls, openSocket } from './tls.ts';
 
 /** Larger than any reply that a node sends. */
 const MAX_REPLY_BYTES = 4_194_304;
-/** A revision arrives as one line, however many keys it removed. */
+/** This limit is large because a watch receives a revision as one line, however many keys it removed. */
 const MAX_PUSH_BYTES = 268_435_456;
 /** With this many bytes in the socket's write buffer, the link reports no write capacity until it drains. */
 const MAX_UNSENT_BYTES = 1_048_576;
 /** The id of the login request. The ids of calls are numbers. */
 const LOGIN_REQUEST_ID = 'login';
 /**
- * Generous, because password hashing is slow when many clients log in, and requests handled before the login completes
- * would count as anonymous.
+ * This timeout is long because password hashing is slow when many clients log in, and requests handled before the login
+ * completes would count as anonymous.
  */
 const LOGIN_TIMEOUT_MS = 60_000;
 const LOGIN_RETRY_DELAY_MS = 200;

@@ -128,11 +128,13 @@ const MAX_ID_SPAN = 16_384;
 
 /** The calls that wait for replies on one connection, by the ids of their attempts. */
 export class InFlightCalls {
-  /** Most calls. Their ids are consecutive and they usually complete in order, so a queue can index them. */
+  /** Holds most calls. Their ids are consecutive and they usually complete in order, so a queue can index them. */
   readonly #sequential = new IndexedQueue<Call>();
   /** The few other calls: the client's own requests, which have negative ids, and calls that have waited very long. */
   readonly #outOfSequence = new Map<number, Call>();
-  /** Calls that were resent to another node because this node is silent. It may just be slow, and still reply. */
+  /**
+   * Calls that were resent to another node because this node is silent. This node may just be slow, and still reply.
+   */
   readonly #resent = new Map<number, Call>();
 
   get size(): number {

@@ -108,8 +108,8 @@ export class Namespace implements ClientContext {
   /** Prefixes the end of a range that starts at `key`, and clamps it to the namespace. */
   #prefixRangeEnd(key: string, to: string): string {
     if (to !== '' && byCodePoint(to, key) <= 0) return this.#addPrefix(key);
-    // `/a` and `a` are the same key here, so a range from `/a` that ends after all keys with a leading slash is
-    // unbounded.
+    // In a namespace, `/a` and `a` are the same key. So if a range starts with a slash and its end sorts after all keys
+    // with a leading slash, the range extends to the end of the namespace.
     const isOpenEnded = to === '' || (key.startsWith('/') && !to.startsWith('/'));
     return isOpenEnded ? (prefixEnd(this.#prefix) ?? '') : this.#addPrefix(to);
   }

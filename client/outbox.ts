@@ -2,7 +2,7 @@ import type { Call } from './call.ts';
 import type { Link } from './link.ts';
 import { performance } from './timers.ts';
 
-/** Whether a call is harmless at the wrong cluster if its reply is discarded: it writes no key and opens no stream. */
+/** Whether a call can be sent to the wrong cluster if its reply is discarded: it writes no key and opens no stream. */
 export function isDiscardable({ isSafe, op }: Call): boolean {
   return isSafe && op !== 'watch' && op !== 'backup';
 }

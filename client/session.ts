@@ -7,8 +7,8 @@ import { type ClientError, isQuotaExceeded } from './errors.ts';
 import { performance } from './timers.ts';
 
 /**
- * The number of results that the cluster retains per session. The client never gets further ahead of its oldest
- * unsettled write than this, or that write's result would be evicted and it could not be retried.
+ * The number of results that the cluster retains per session. The client never sends more writes than this beyond its
+ * oldest unsettled write. Otherwise that write's result would be evicted, and it could not be retried safely.
  */
 const MAX_UNACKED_WRITES = 1_024;
 
@@ -50,15 +50,15 @@ export class Session {
   #seq = 0;
   /** The client has acknowledged all replies up to this sequence number. */
   #lastAcked = 0;
-  #idleTimeoutMs = 0;
+  #reopenAfterIdleMs = 0;
   #lastUsedAt = 0;
   /** Until when writes are sent without a session: while the node does not support sessions, or the limit is reached. */
   #disabledUntil = 0;
   #openRequest: Call | undefined;
   /** Writes that wait for a sequence number: there is no session yet, or `MAX_UNACKED_WRITES` is reached. */
-  readonly #waiting = new IndexedQueue<Call>();
+  readonly #waitingWrites = new IndexedQueue<Call>();
   /** Writes by sequence number. Settled ones stay until all earlier ones are settled. */
-  readonly #numbered = new IndexedQueue<Call>();
+  readonly #writesBySeq = new IndexedQueue<Call>();
 
   constructor(owner: SessionOwner, ttl: number | undefined, cluster: Pick<ClusterIdentity, 'level'>) {
     this.#owner = owner;
@@ -67,11 +67,11 @@ export class Session {
   }
 
   get waitingCalls(): Iterable<Call> {
-    return this.#waiting.values();
+    return this.#waitingWrites.values();
   }
 
   get isIdle(): boolean {
-    return this.#waiting.size === 0;
+    return this.#waitingWrites.size === 0;
   }
 
   /** The node's error from the last attempt to open a session. */
@@ -81,15 +81,15 @@ export class Session {
 
   /** Dispatches a write as soon as it can get a sequence number. */
   enqueue(call: Call): void {
-    this.#waiting.push(call);
+    this.#waitingWrites.push(call);
     this.advance();
   }
 
   /** Numbers and dispatches the waiting writes in order, up to the first that must keep waiting. */
   advance(): void {
-    for (let call = this.#waiting.first; call !== undefined; call = this.#waiting.first) {
+    for (let call = this.#waitingWrites.first; call !== undefined; call = this.#waitingWrites.first) {
       if (!call.isSettled && !this.#isReady(call)) return;
-      this.#waiting.shift();
+      this.#waitingWrites.shift();
       if (call.isSettled) continue;
       if (this.#id !== undefined) this.#assignSeq(call, this.#id);
       this.#owner.dispatch(call);
@@ -98,10 +98,10 @@ export class Session {
 
   #isReady(call: Call): boolean {
     if (performance.now() < this.#disabledUntil) return true;
-    while (this.#numbered.first?.isSettled) this.#numbered.shift();
-    const lowestSeq = this.#numbered.first?.sessionStamp?.seq;
+    while (this.#writesBySeq.first?.isSettled) this.#writesBySeq.shift();
+    const lowestSeq = this.#writesBySeq.first?.sessionStamp?.seq;
     // An idle session may have expired. Opening a new one avoids a rejection.
-    if (lowestSeq === undefined && performance.now() - this.#lastUsedAt > this.#idleTimeoutMs)
+    if (lowestSeq === undefined && performance.now() - this.#lastUsedAt > this.#reopenAfterIdleMs)
       this.#id = undefined;
     if (this.#id === undefined) {
       this.#requestSession(call.timeout);
@@ -113,12 +113,12 @@ export class Session {
   #assignSeq(call: Call, session: number): void {
     this.#seq += 1;
     this.#lastUsedAt = performance.now();
-    const ackedSeq = (this.#numbered.size > 0 ? this.#numbered.firstIndex : this.#seq) - 1;
+    const ackedSeq = (this.#writesBySeq.size > 0 ? this.#writesBySeq.firstIndex : this.#seq) - 1;
     const shouldAck =
       this.#cluster.level >= FEATURE_LEVEL.sessionAck && ackedSeq - this.#lastAcked >= ACK_BATCH_SIZE;
     if (shouldAck) this.#lastAcked = ackedSeq;
     call.sessionStamp = { session, seq: this.#seq, ...(shouldAck && { answered: ackedSeq }) };
-    this.#numbered.set(this.#seq, call);
+    this.#writesBySeq.set(this.#seq, call);
   }
 
   #requestSession(timeout: number): void {
@@ -145,8 +145,8 @@ export class Session {
     this.#id = session as number;
     this.#seq = 0;
     this.#lastAcked = 0;
-    this.#numbered.clear();
-    this.#idleTimeoutMs = (Number(ttl) * 1_000) / 2;
+    this.#writesBySeq.clear();
+    this.#reopenAfterIdleMs = (Number(ttl) * 1_000) / 2;
     this.#lastUsedAt = sentAt;
   }
 
@@ -156,17 +156,18 @@ export class Session {
       return;
     }
     const now = performance.now();
-    // Write without a session: that matters only if a reply is lost, whereas waiting for one could time out the write.
+    // Fall back to sessionless writes. A session matters only if a reply is lost, and waiting for one could time out.
     if (isQuotaExceeded(error)) {
       this.#disabledUntil = now + SESSION_LIMIT_RETRY_MS;
       return;
     }
-    // Writes with time left keep waiting, if that can help. The others fail with this error.
-    const waiting = [...this.#waiting.values()];
-    this.#waiting.clear();
+    // If the error is retryable, writes whose deadline has not passed keep waiting. The others fail with this error.
+    const waiting = [...this.#waitingWrites.values()];
+    this.#waitingWrites.clear();
     for (const call of waiting) {
       if (call.isSettled) continue;
-      if (error.retry && call.deadline > now && !this.#owner.needsOperator(error)) this.#waiting.push(call);
+      if (error.retry && call.deadline > now && !this.#owner.needsOperator(error))
+        this.#waitingWrites.push(call);
       else this.#owner.rejectCall(call, error);
     }
   }

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { PACKAGE } from '../src/wire/version.ts';
 import { connect } from './client.ts';
 
-/** Generous, because the machine may be busy with other tests. */
+/** This timeout is long because the machine may be busy with other tests. */
 const START_TIMEOUT_MS = 30_000;
 
 /** A disposable store for an application's tests. */

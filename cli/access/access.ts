@@ -106,7 +106,7 @@ it last. Watches and requests are counted per node. If a user has several roles,
       const [, name = ''] = invocation.args;
       const { read, write, cluster = false, backup, all = false } = invocation.flags;
       const limits = parseLimitFlags(invocation);
-      const isLimited = Object.keys(limits).length > 0;
+      const hasLimits = Object.keys(limits).length > 0;
       const hasPermissions =
         [read, write, backup].some(flagValue => flagValue !== undefined) || cluster || all;
       const permissions = {
@@ -116,11 +116,11 @@ it last. Watches and requests are counted per node. If a user has several roles,
         backup,
         all,
       };
-      const fields = { ...((hasPermissions || !isLimited) && permissions), ...(isLimited && { limits }) };
+      const fields = { ...((hasPermissions || !hasLimits) && permissions), ...(hasLimits && { limits }) };
       await sendRequest(context, 'set-role', { role: name, ...fields });
       const permissionText =
         'read' in fields ? [`may ${describePermissions(permissions as Omit<RoleStatus, 'role'>)}`] : [];
-      const limitText = isLimited ? [`gives each of its users ${describeLimits(limits)}`] : [];
+      const limitText = hasLimits ? [`gives each of its users ${describeLimits(limits)}`] : [];
       const description = [...permissionText, ...limitText].join(', and ');
       await printConfirmation(invocation, `role ${quoteIfNeeded(name)} ${description}`);
       return 0;
@@ -146,11 +146,13 @@ const USAGE_NAMES = ['keys', 'bytes', 'leases', 'sessions'] as const;
 const LIMIT_NAMES = Object.keys(LIMIT_FORMATTERS) as (keyof RoleLimits)[];
 
 function describeLimits(limits: RoleLimits): string {
-  const bounded = LIMIT_NAMES.flatMap(name => (limits[name] ? [LIMIT_FORMATTERS[name](limits[name])] : []));
-  const unlimited = LIMIT_NAMES.filter(name => limits[name] === 0);
+  const limitDescriptions = LIMIT_NAMES.flatMap(name =>
+    limits[name] ? [LIMIT_FORMATTERS[name](limits[name])] : [],
+  );
+  const unlimitedNames = LIMIT_NAMES.filter(name => limits[name] === 0);
   const parts = [
-    ...(bounded.length === 0 ? [] : [`at most ${bounded.join(', ')}`]),
-    ...(unlimited.length === 0 ? [] : [`no limit of ${unlimited.join(', ')}`]),
+    ...(limitDescriptions.length === 0 ? [] : [`at most ${limitDescriptions.join(', ')}`]),
+    ...(unlimitedNames.length === 0 ? [] : [`no limit of ${unlimitedNames.join(', ')}`]),
   ];
   return parts.join(', and ');
 }

@@ -54,22 +54,25 @@ export async function makeCertificates(
   { nodes = [], users = [], days }: CertificateOptions,
 ): Promise<string[]> {
   makeDirectory(directory);
-  const isNew = !existsSync(join(directory, 'ca.crt'));
+  const isNewAuthority = !existsSync(join(directory, 'ca.crt'));
   const wasInterrupted = existsSync(join(directory, `ca.crt${STAGED_SUFFIX}`));
-  if (isNew && !wasInterrupted && existsSync(join(directory, 'ca.key'))) {
+  if (isNewAuthority && !wasInterrupted && existsSync(join(directory, 'ca.key'))) {
     const hint = 'restore it from a copy on any node, or choose a new directory';
     throw new UsageError(`certs: ${quoteIfNeeded(directory)} has ca.key, but no ca.crt: ${hint}`);
   }
-  if (isNew && nodes.length === 0)
+  if (isNewAuthority && nodes.length === 0)
     throw new UsageError(`certs: ${quoteIfNeeded(directory)} has no CA yet: name the nodes with --nodes`);
-  const authority = isNew ? await makeAuthority() : await readAuthority(directory);
+  const authority = isNewAuthority ? await makeAuthority() : await readAuthority(directory);
   const isRenewal = nodes.length === 0 && users.length === 0;
   const subjects = isRenewal
     ? readSubjects(directory).filter(({ isAuthority }) => !isAuthority)
-    : [...nodes.map(subjectOfNode), ...(isNew && users.length === 0 ? ['admin'] : users).map(subjectOfUser)];
+    : [
+        ...nodes.map(subjectOfNode),
+        ...(isNewAuthority && users.length === 0 ? ['admin'] : users).map(subjectOfUser),
+      ];
   for (const subject of subjects) {
     assertNameAvailable(directory, subject);
-    const { publicKey, privateKey } = await makeKeys();
+    const { publicKey, privateKey } = await generateKeyPair();
     const usages = [
       ExtendedKeyUsage.clientAuth,
       ...(subject.names.length > 0 ? [ExtendedKeyUsage.serverAuth] : []),
@@ -91,7 +94,7 @@ export async function makeCertificates(
     await writeKeyPair(directory, subject.name, certificate, privateKey);
   }
   // A new CA is written last, so that an interrupted run is redone from the start.
-  if (isNew) await writeKeyPair(directory, 'ca', authority.certificate, authority.key);
+  if (isNewAuthority) await writeKeyPair(directory, 'ca', authority.certificate, authority.key);
   return subjects.map(({ name }) => name);
 }
 
@@ -143,7 +146,7 @@ function readSubjects(directory: string): Subject[] {
     });
 }
 
-/** Reads a PEM file. If the file is unusable, the error message starts with `problem`, followed by the reason. */
+/** Reads a PEM file. If the file is unusable, the error message gives its path, then `problem`, then the reason. */
 function readPemFile<Content>(path: string, parse: (file: NamedFile) => Content, problem: string): Content {
   try {
     return parse({ name: path, content: readSmallFile(path) });
@@ -165,7 +168,7 @@ interface Authority {
 }
 
 async function makeAuthority(): Promise<Authority> {
-  const keys = await makeKeys();
+  const keys = await generateKeyPair();
   const certificate = await X509CertificateGenerator.createSelfSigned({
     // Each authority gets a different name, so that the certificates of two authorities cannot be confused.
     name: [{ CN: [`raftline ${randomBytes(4).toString('hex')}`] }],
@@ -217,7 +220,7 @@ async function readAuthority(directory: string): Promise<Authority> {
   }
 }
 
-async function makeKeys(): Promise<webcrypto.CryptoKeyPair> {
+async function generateKeyPair(): Promise<webcrypto.CryptoKeyPair> {
   return (await webcrypto.subtle.generateKey(ALGORITHM, true, ['sign', 'verify'])) as webcrypto.CryptoKeyPair;
 }
 

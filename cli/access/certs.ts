@@ -48,8 +48,8 @@ certificates. Running nodes load changed files by themselves.
     const [directory = ''] = invocation.args;
     const { nodes, user, days } = parseOptions(invocation);
     try {
-      const isNew = !existsSync(join(directory, 'ca.crt'));
-      const added = nodes.filter(({ id }) => !existsSync(join(directory, `${id}.crt`)));
+      const isNewAuthority = !existsSync(join(directory, 'ca.crt'));
+      const newNodes = nodes.filter(({ id }) => !existsSync(join(directory, `${id}.crt`)));
       // Loaded here, because it imports large packages that no other command needs.
       const { makeCertificates } = await import('./certificates.ts');
       const createdNames = await makeCertificates(directory, { nodes, ...(user && { users: [user] }), days });
@@ -57,8 +57,8 @@ certificates. Running nodes load changed files by themselves.
       await print(
         `${quoteIfNeeded(resolve(directory))}: certificates for ${createdNames.join(', ')}, valid until ${expiryDate}`,
       );
-      if (isNew) await print(bootstrapInstructions(directory, nodes, createdNames.at(-1) ?? ''));
-      else if (added.length > 0) await print(joinInstructions(directory, added));
+      if (isNewAuthority) await print(bootstrapInstructions(directory, nodes, createdNames.at(-1) ?? ''));
+      else if (newNodes.length > 0) await print(joinInstructions(directory, newNodes));
       return 0;
     } catch (error) {
       if (!isSystemError(error)) throw error;

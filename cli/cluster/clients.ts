@@ -42,9 +42,9 @@ With access control, this needs a role with --cluster. Exits with 3 if a member 
     for (const member of selected) {
       try {
         // Reuse the current connection: the node's advertised address may be unreachable from here.
-        const fetched =
+        const clientsPromise =
           member.id === node ? fetchClients(context) : fetchClientsAt(member.address, invocation, context);
-        for (const client of await fetched) rows.push(client);
+        for (const client of await clientsPromise) rows.push(client);
       } catch (error) {
         if (!(error instanceof ClientError) || error.code === 'DENIED') throw error;
         unreachableCount += 1;

@@ -134,7 +134,7 @@ async function setLevelHold(isOn: boolean, invocation: Invocation, context: Comm
   return 0;
 }
 
-/** Long, because a new voter must catch up first. */
+/** This timeout is long because a new voter must catch up with the log first. */
 const MEMBERSHIP_CHANGE_TIMEOUT_MS = 60_000;
 
 const FORCE_FLAG: Flag = {

@@ -53,8 +53,9 @@ export interface DiscoveryOptions
 
 /**
  * Forms a new cluster using a running cluster as the registry. The node registers and waits for `size` nodes in total.
- * These founders bootstrap with the same member list; later nodes join as learners. A node that already has data
- * skips this. The node stays visible in the registry until `signal` is aborted, which resolves the promise.
+ * These initial voters (founders) bootstrap with the same member list; later nodes join as learners. A node that
+ * already has data skips the bootstrap. The node keeps its liveness key in the registry until `signal` is aborted, and
+ * the promise resolves only then.
  */
 export async function formCluster(options: DiscoveryOptions): Promise<void> {
   const { discoveryTarget, self, data, signal, security } = options;
@@ -64,9 +65,9 @@ export async function formCluster(options: DiscoveryOptions): Promise<void> {
   const registry = new Registry(discoveryTarget, tlsOption);
   try {
     const { cluster, instance = '' } = new DataDirectory(REAL_FILE_SYSTEM, data).readIdentity() ?? {};
-    const presence = registry.keepAlive(self, signal);
+    const keepAliveLoop = registry.keepAlive(self, signal);
     if (cluster == null) await bootstrapOrJoin(registry, instance, options);
-    await presence;
+    await keepAliveLoop;
   } finally {
     await registry.close();
   }
@@ -138,7 +139,7 @@ export class Registry {
     this.#tokenPrefix = `${DISCOVERY_PREFIX}/${token}`;
   }
 
-  /** Sets the number of founders. The first node to set it wins; a different number throws. */
+  /** Stores the number of initial voters, unless another node already has. Throws if the stored number differs. */
   async agreeOnSize(size: number): Promise<void> {
     const key = `${this.#tokenPrefix}/size`;
     try {
@@ -199,7 +200,7 @@ export class Registry {
     }));
   }
 
-  /** Keeps a key with a lease while the node runs. The key expires soon after the node has stopped. */
+  /** Maintains this node's leased liveness key while it runs. The key expires soon after the node has stopped. */
   async keepAlive({ id, address }: NodeAddress, signal: AbortSignal): Promise<void> {
     const key = `${this.#tokenPrefix}/alive/${id}`;
     let lease: unknown;

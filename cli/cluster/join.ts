@@ -13,7 +13,7 @@ import { NEW_CLUSTER_OFFSET } from '../../src/wire/limits.ts';
 import { outcomeOfError, type Success } from '../../src/wire/reply.ts';
 
 const RETRY_DELAY_MS = 500;
-/** The delay after the cluster has rejected the node. */
+/** The delay before trying to join again after the cluster has rejected this node. */
 const REJOIN_DELAY_MS = 5_000;
 const REQUEST_TIMEOUT_MS = 5_000;
 const ADD_LEARNER_TIMEOUT_MS = 5_000;
@@ -48,17 +48,20 @@ export async function joinCluster(options: JoinOptions): Promise<void> {
   const { seeds, proxy, log, signal } = options;
   const client = connect(seeds, { failFast: true });
   const reportedCodes = new Set<string>();
-  let isChecked = options.cluster != null;
+  let areSeedsChecked = options.cluster != null;
   // The client library does not support proxies.
   const isDirect = !hasNodeCredentials(options) && proxy === undefined;
-  const procedure = new JoinProcedure(isDirect ? userSender(client, options) : nodeSender(options), options);
+  const procedure = new JoinProcedure(
+    isDirect ? createUserSender(client, options) : createNodeSender(options),
+    options,
+  );
   try {
     for (;;) {
       signal.throwIfAborted();
       try {
-        // On the direct path, the client library performs this check itself.
-        if (!isDirect && !isChecked) await rejectTwoClusters(options);
-        isChecked = true;
+        // With a direct connection, the client library itself checks that all seeds belong to one cluster.
+        if (!isDirect && !areSeedsChecked) await assertSeedsInOneCluster(options);
+        areSeedsChecked = true;
         if (await procedure.advance()) return;
         continue;
       } catch (error) {
@@ -102,13 +105,13 @@ function hasNodeCredentials({ security }: JoinOptions): boolean {
   return security?.tls !== undefined || security?.secret !== undefined;
 }
 
-function userSender(client: Client, { signal }: JoinOptions): SendRequest {
+function createUserSender(client: Client, { signal }: JoinOptions): SendRequest {
   return (op, fields = {}, timeout = REQUEST_TIMEOUT_MS) => client.request(op, fields, { timeout, signal });
 }
 
 const TRY_NEXT_MEMBER_CODES: ReadonlySet<string> = new Set(['NODE_UNREACHABLE', 'NOT_INITIALISED']);
 
-function nodeSender(options: JoinOptions): SendRequest {
+function createNodeSender(options: JoinOptions): SendRequest {
   const { seeds, security, proxy, signal } = options;
   const targets = parseTargets(seeds);
   const user = hasNodeCredentials(options) ? undefined : targets.login;
@@ -116,10 +119,10 @@ function nodeSender(options: JoinOptions): SendRequest {
     let lastError: unknown;
     const login = user && { user: user.user, password: user.password() };
     const request = { op, ...fields, timeout };
-    const via = { security, proxy, login, signal };
+    const connectionOptions = { security, proxy, login, signal };
     for (const address of targets.addresses.map(formatAddress)) {
       try {
-        const outcome = await queryNode({ address }, request, timeout + REPLY_GRACE_MS, via);
+        const outcome = await queryNode({ address }, request, timeout + REPLY_GRACE_MS, connectionOptions);
         if (outcome.ok) return outcome;
         throw new RaftlineError(outcome.error);
       } catch (error) {
@@ -133,7 +136,7 @@ function nodeSender(options: JoinOptions): SendRequest {
 }
 
 /** Throws if the seed addresses belong to two different clusters that both have a leader. */
-async function rejectTwoClusters(options: JoinOptions): Promise<void> {
+async function assertSeedsInOneCluster(options: JoinOptions): Promise<void> {
   const addresses = parseTargets(options.seeds).addresses.map(formatAddress);
   if (addresses.length < 2) return;
   const sightings = await Promise.all(
@@ -155,8 +158,10 @@ async function statusAt(address: string, options: JoinOptions): Promise<Success 
   const user = hasNodeCredentials(options) ? undefined : parseTargets(options.seeds).login;
   const login = user && { user: user.user, password: user.password() };
   const proxy = address === self.address ? undefined : options.proxy;
-  const via = { security, proxy, login, signal };
-  const status = await queryNode({ address }, { op: 'status' }, STATUS_TIMEOUT_MS, via).catch(outcomeOfError);
+  const connectionOptions = { security, proxy, login, signal };
+  const status = await queryNode({ address }, { op: 'status' }, STATUS_TIMEOUT_MS, connectionOptions).catch(
+    outcomeOfError,
+  );
   return status.ok ? status : undefined;
 }
 
@@ -178,15 +183,15 @@ class JoinProcedure {
   readonly #options: JoinOptions;
   #pendingStep: JoinStep | undefined;
   /**
-   * Whether this is the member that the cluster knows, rather than a wiped node with the same id. True if its data
-   * directory records the cluster id, or if the cluster has accepted its data-directory id.
+   * Whether the cluster is known to recognise this node's data directory, which rules out a wiped node with the same
+   * id. True if the directory records the cluster id, or if the cluster has accepted the directory's id.
    */
-  #isRecognised: boolean;
+  #isKnownToCluster: boolean;
 
   constructor(send: SendRequest, options: JoinOptions) {
     this.#send = send;
     this.#options = options;
-    this.#isRecognised = options.cluster != null;
+    this.#isKnownToCluster = options.cluster != null;
   }
 
   /** Performs the next join step. Returns true once joining is complete. */
@@ -205,10 +210,10 @@ class JoinProcedure {
       this.#completeStep();
       return false;
     }
-    if (!this.#isRecognised) await this.#addAsLearner();
+    if (!this.#isKnownToCluster) await this.#addAsLearner();
     if (ownMember.role === 'voter' || !wantsVote) return true;
     const voters = members.filter(member => member.role === 'voter').map(member => member.id);
-    // Other nodes may join at the same moment. `expect` makes sure that their changes are not undone.
+    // Other nodes may join at the same moment. `expect` keeps this request from overwriting their membership changes.
     const change = { members: [...voters, id], expect: voters };
     this.#pendingStep = { message: 'is a voter now', isDone: current => current?.role === 'voter' };
     await this.#send('change-membership', change, CATCH_UP_TIMEOUT_MS);
@@ -216,10 +221,10 @@ class JoinProcedure {
     return true;
   }
 
-  /** Adds this node as a learner. The leader rejects this if it knows the id with another data directory. */
+  /** Adds this node as a learner. The leader rejects the request if this node id belongs to another data directory. */
   async #addAsLearner(): Promise<void> {
     await this.#send('add-learner', { node: { ...this.#options.self } }, ADD_LEARNER_TIMEOUT_MS);
-    this.#isRecognised = true;
+    this.#isKnownToCluster = true;
   }
 
   #completeStep(): void {
@@ -230,15 +235,15 @@ class JoinProcedure {
 
 /**
  * Throws a retryable error if the responding node is a member that lost its disk and bootstrapped a second cluster.
- * That cluster does not list this node, which must not be mistaken for a removal.
+ * This node is absent from that cluster's member list, but that does not mean that it was removed.
  */
-async function rejectWipedMember(other: StatusReply, options: JoinOptions): Promise<void> {
-  const ownMember = (await statusAt(options.self.address, options)) as StatusReply | undefined;
-  const ids = ({ cluster, origin }: StatusReply): ClusterId => ({ cluster, origin });
-  if (ownMember === undefined || isSameCluster(ids(ownMember), ids(other))) return;
-  const isReplacement = other.rev >= NEW_CLUSTER_OFFSET && other.cluster !== ownMember.cluster;
-  if (isReplacement || !ownMember.members.some(({ id }) => id === other.node)) return;
-  const message = `${other.node} at ${other.address} answers for a second cluster, and may have lost its disk`;
+async function assertNotWipedMember(responder: StatusReply, options: JoinOptions): Promise<void> {
+  const ownStatus = (await statusAt(options.self.address, options)) as StatusReply | undefined;
+  const clusterIdOf = ({ cluster, origin }: StatusReply): ClusterId => ({ cluster, origin });
+  if (ownStatus === undefined || isSameCluster(clusterIdOf(ownStatus), clusterIdOf(responder))) return;
+  const isReplacement = responder.rev >= NEW_CLUSTER_OFFSET && responder.cluster !== ownStatus.cluster;
+  if (isReplacement || !ownStatus.members.some(({ id }) => id === responder.node)) return;
+  const message = `${responder.node} at ${responder.address} answers for a second cluster, and may have lost its disk`;
   throw new RaftlineError(failure('CLUSTER_MISMATCH', message, { retry: true }));
 }
 
@@ -246,10 +251,10 @@ async function assertNotRemoved(send: SendRequest, options: JoinOptions): Promis
   const { self, cluster } = options;
   if (cluster == null) return;
   const status = (await send('status')) as unknown as StatusReply;
-  await rejectWipedMember(status, options);
+  await assertNotWipedMember(status, options);
   if (status.cluster !== cluster) return;
   const voters = status.members.filter(member => member.role === 'voter').map(member => member.id);
-  // Any node may be stale. A no-op membership change goes to the leader, which knows the latest members.
+  // The responding node may be stale. A no-op membership change goes to the leader, which has the latest members.
   const noOpChange = { members: voters, expect: voters };
   const reply = await send('change-membership', noOpChange, ADD_LEARNER_TIMEOUT_MS);
   if ((reply as unknown as MembersReply).members.some(member => member.id === self.id)) return;

@@ -138,12 +138,12 @@ async function recoverDirectory(
   const salvaged = salvage(REAL_FILE_SYSTEM, directory);
   const { loss, voteFault, configuration } = salvaged;
   const { nodes, voters, old = [] } = configuration;
-  const isReadable = typeof storedIdentity !== 'string';
-  const identity = isReadable ? storedIdentity : inferIdentity(configuration, id);
+  const isIdentityReadable = typeof storedIdentity !== 'string';
+  const identity = isIdentityReadable ? storedIdentity : inferIdentity(configuration, id);
   const { node, cluster } = identity;
   const address = getOwn(nodes, node);
   const problems = [
-    ...(isReadable ? [] : [storedIdentity]),
+    ...(isIdentityReadable ? [] : [storedIdentity]),
     ...[loss?.fault, voteFault].flatMap(error => error?.fault ?? []),
   ];
   if (cluster === null || voters.length === 0 || address === undefined) {

@@ -43,8 +43,8 @@ async function printStatus(context: CommandContext, prefix: string): Promise<num
 
 async function watchStatus(context: CommandContext): Promise<number> {
   const stopController = new AbortController();
-  const stopNow = () => stopController.abort();
-  if (!context.isPrompt) process.once('SIGINT', stopNow);
+  const requestStop = () => stopController.abort();
+  if (!context.isPrompt) process.once('SIGINT', requestStop);
   const signal = context.signal
     ? AbortSignal.any([context.signal, stopController.signal])
     : stopController.signal;
@@ -61,7 +61,7 @@ async function watchStatus(context: CommandContext): Promise<number> {
     }
     await wait(WATCH_INTERVAL_MS, undefined, { signal }).catch(() => {});
   }
-  process.off('SIGINT', stopNow);
+  process.off('SIGINT', requestStop);
   return signal.aborted ? 0 : exitCode;
 }
 
@@ -106,7 +106,7 @@ async function fetchStatus(
   }
 }
 
-/** Errors from a member that is up, but denies this client its status. */
+/** Error codes from a member that is up, but does not allow this client to read its status. */
 const AUTH_ERROR_CODES: ReadonlySet<string> = new Set(['UNAUTHENTICATED', 'DENIED']);
 
 /** A member with its status, or the reason why the status is unavailable. */
@@ -132,7 +132,7 @@ function identityMismatch(seedStatus: StatusReply, { member, status }: MemberPro
   // Two clusters that were bootstrapped with the same list of nodes have the same id.
   const hasOrigins = seedStatus.origin !== undefined && status.origin !== undefined;
   if (hasOrigins && seedStatus.origin !== status.origin) return 'another cluster';
-  // The node is new, or it has lost its data. Until it has the log of this cluster, its vote does not count.
+  // The node is new or has lost its data. Its vote does not count until it has received this cluster's log.
   return seedStatus.origin !== undefined && status.origin === undefined ? 'no data' : undefined;
 }
 
@@ -208,16 +208,16 @@ function leaderOf(responding: readonly RespondingMember[]): StatusReply | undefi
 }
 
 /**
- * The leader that the seed node follows, if it responds but denies this client its status. The seed's view can be
- * trusted, because a leader without a majority steps down.
+ * The id of the seed node's leader, if that leader responds but does not allow this client to read its status. The seed
+ * node's view can be trusted, because a leader without a majority steps down.
  */
-function hiddenLeader({ leader }: StatusReply, probes: readonly MemberProbe[]): string | undefined {
+function leaderWithDeniedStatus({ leader }: StatusReply, probes: readonly MemberProbe[]): string | undefined {
   return probes.find(({ member, isUp }) => isUp === true && member.id === leader?.id)?.member.id;
 }
 
 /**
- * Whether the cluster is available as seen from this machine: a leader hears a majority and can commit. A second
- * cluster with data at the members' addresses needs the operator's decision, so it counts as a failure.
+ * Whether the cluster is available as seen from this machine: a leader is in contact with a majority and can commit.
+ * Also false if a member's address belongs to a second cluster with data, which the operator must resolve.
  */
 export function isClusterAvailable(seedStatus: StatusReply, probes: readonly MemberProbe[]): boolean {
   if (seedStatus.role === 'single') return true;
@@ -226,7 +226,8 @@ export function isClusterAvailable(seedStatus: StatusReply, probes: readonly Mem
   const { needed, answering } = countVoters(probes, responding);
   const leader = leaderOf(responding);
   if (isCommitStalled(leader ?? seedStatus)) return false;
-  if (leader === undefined) return hiddenLeader(seedStatus, probes) !== undefined && answering >= needed;
+  if (leader === undefined)
+    return leaderWithDeniedStatus(seedStatus, probes) !== undefined && answering >= needed;
   return spareVoters(leader, responding) >= 0 && (answering >= needed || leaderHearsMajority(leader, probes));
 }
 
@@ -235,8 +236,8 @@ function isCommitStalled({ stalled }: StatusReply): boolean {
 }
 
 /**
- * The voters that respond to the leader but persist nothing. Older leaders do not detect this, so the members' own
- * reports of a stalled disk count too.
+ * The voters that respond to the leader but persist no entries. Leaders of older versions do not detect such voters, so
+ * a voter that itself reports a stalled disk is included too.
  */
 function stuckVoters({ members }: StatusReply, responding: readonly RespondingMember[]): string[] {
   const hasStalledDisk = (id: string) =>
@@ -272,12 +273,12 @@ function conflictingClusters(seedStatus: StatusReply, probes: readonly MemberPro
   });
 }
 
-/** After a restart, a node may not know yet which of its entries are committed. */
+/** Also checks the log, because a restarted node may not know yet which of its entries are committed. */
 function hasData({ rev, log, commit }: StatusReply): boolean {
   return rev > 0 || log.last > commit;
 }
 
-/** Describes each problem and its effect in a sentence. A healthy cluster yields one sentence that says so. */
+/** Returns one sentence for each problem and its effect, or a sentence stating that the cluster is healthy. */
 export function collectFindings(seedStatus: StatusReply, probes: readonly MemberProbe[]): string[] {
   if (seedStatus.role === 'single')
     return ['This is a single node with one copy of the data: no other node can take over when it fails.'];
@@ -286,14 +287,14 @@ export function collectFindings(seedStatus: StatusReply, probes: readonly Member
     return [seedStatus.notice ?? `${seedStatus.node} was removed from its cluster.`];
   const responding = respondingMembers(seedStatus, probes);
   const leader = leaderOf(responding);
-  const hiddenLeaderId = leader === undefined ? hiddenLeader(seedStatus, probes) : undefined;
+  const deniedLeaderId = leader === undefined ? leaderWithDeniedStatus(seedStatus, probes) : undefined;
   const problems = [
     ...unreachableFindings(probes),
     ...mismatchFindings(seedStatus, probes),
     ...splitClusterFindings(seedStatus, probes),
     ...noticeFindings(seedStatus, probes),
     ...quorumFindings(seedStatus, probes, responding, leader),
-    ...(hiddenLeaderId === undefined ? leadershipFindings(responding, leader) : []),
+    ...(deniedLeaderId === undefined ? leadershipFindings(responding, leader) : []),
     ...partitionFindings(responding, leader),
     ...stuckVoterFindings(responding, leader),
     ...divergenceFindings(responding),
@@ -305,9 +306,9 @@ export function collectFindings(seedStatus: StatusReply, probes: readonly Member
   const holdNotes = levelHoldFindings(responding);
   if (problems.length > 0) return [...problems, ...holdNotes];
   const membersNote = probes.length === 1 ? 'the only member answers' : `all ${probes.length} members answer`;
-  const healthyMessage = `All is well: ${membersNote}, and ${leader?.node ?? hiddenLeaderId} leads.`;
+  const healthyMessage = `All is well: ${membersNote}, and ${leader?.node ?? deniedLeaderId} leads.`;
   const toleranceNotes = faultToleranceFindings(countVoters(probes, responding).voters);
-  return [healthyMessage, ...holdNotes, ...hiddenStatusFindings(probes), ...toleranceNotes];
+  return [healthyMessage, ...holdNotes, ...deniedStatusFindings(probes), ...toleranceNotes];
 }
 
 /** Explains what an uninitialised node is waiting for, and which members have data. */
@@ -346,7 +347,7 @@ function splitClusterFindings(seedStatus: StatusReply, probes: readonly MemberPr
 }
 
 /** Reports members that are up, but show their status only to authenticated or local clients. */
-function hiddenStatusFindings(probes: readonly MemberProbe[]): string[] {
+function deniedStatusFindings(probes: readonly MemberProbe[]): string[] {
   const ids = probes.flatMap(({ member, isUp }) => (isUp === true ? [member.id] : []));
   if (ids.length === 0) return [];
   const reason = probes.find(({ isUp }) => isUp === true)?.problem;
@@ -415,15 +416,15 @@ function isMajorityLost(probes: readonly MemberProbe[]): boolean {
 
 /** The members' operator notices. Several members may report the same notice. */
 function noticeFindings(seedStatus: StatusReply, probes: readonly MemberProbe[]): string[] {
-  // Without a leader, no node can be removed. `quorumFindings` explains how to recover.
+  // Omit notices that advise removing a node, which needs a leader. `quorumFindings` explains how to recover.
   const lost = isMajorityLost(probes) ? votersWithLostData(probes) : [];
-  const isMoot = (notice: string) => lost.some(id => notice.startsWith(`${id} has lost its data`));
+  const isObsoleteNotice = (notice: string) => lost.some(id => notice.startsWith(`${id} has lost its data`));
   const reported = probes.flatMap(probe => {
     const mismatch = identityMismatch(seedStatus, probe);
     const isOurMember = mismatch === undefined || mismatch === 'no cluster' || mismatch === 'no data';
     return isOurMember && probe.status?.notice !== undefined ? probe.status.notice.split('; ') : [];
   });
-  return [...new Set(reported)].filter(notice => !isMoot(notice)).map(notice => `${notice}.`);
+  return [...new Set(reported)].filter(notice => !isObsoleteNotice(notice)).map(notice => `${notice}.`);
 }
 
 /** The number of voters, of responding voters, and of voters needed for a majority. */
@@ -459,8 +460,8 @@ function quorumFindings(
       `Only ${answeringText}, and ${needed} are needed: no writes and no linearizable reads until more are back. If they are lost for good, see raftline recover --help.`,
     ];
   }
-  const isLastFailure = answering === needed && (leader === undefined || !isCommitStalled(leader));
-  return [`${answeringText}${isLastFailure ? NO_SPARE_VOTER_NOTE : ''}.`];
+  const hasNoSpareVoter = answering === needed && (leader === undefined || !isCommitStalled(leader));
+  return [`${answeringText}${hasNoSpareVoter ? NO_SPARE_VOTER_NOTE : ''}.`];
 }
 
 /** How to recover when too few voters still have data to elect a leader. */
@@ -479,8 +480,8 @@ function recoveryAdvice({ node }: StatusReply, probes: readonly MemberProbe[]): 
 const NO_SPARE_VOTER_NOTE = ': one more failure, and writes stop';
 
 /**
- * Whether the leader has recently heard a majority, including members that this machine cannot reach. A member that
- * refuses connections is down, even if the leader does not know that yet.
+ * Whether the leader has recently heard from a majority, including members that this machine cannot reach. A member
+ * that refuses connections counts as down, even if the leader has not noticed yet.
  */
 function leaderHearsMajority({ node, members }: StatusReply, probes: readonly MemberProbe[]): boolean {
   const stoppedIds = new Set(
@@ -511,15 +512,15 @@ function partitionFindings(responding: readonly RespondingMember[], leader?: Sta
  * indexes cannot be compared.
  */
 function divergenceFindings(responding: readonly RespondingMember[]): string[] {
-  const byEntry = new Map<number, Map<string, string[]>>();
+  const hashesByAppliedIndex = new Map<number, Map<string, string[]>>();
   for (const { status } of responding) {
     const { node, applied, hash } = status;
     if (hash === undefined) continue;
-    const byHash = byEntry.get(applied) ?? new Map<string, string[]>();
-    byEntry.set(applied, byHash.set(hash, [...(byHash.get(hash) ?? []), node]));
+    const nodesByHash = hashesByAppliedIndex.get(applied) ?? new Map<string, string[]>();
+    hashesByAppliedIndex.set(applied, nodesByHash.set(hash, [...(nodesByHash.get(hash) ?? []), node]));
   }
-  return [...byEntry].flatMap(([applied, byHash]) => {
-    const [largestGroup = [], ...others] = [...byHash.values()].sort((a, b) => b.length - a.length);
+  return [...hashesByAppliedIndex].flatMap(([applied, nodesByHash]) => {
+    const [largestGroup = [], ...others] = [...nodesByHash.values()].sort((a, b) => b.length - a.length);
     return others.map(
       ids =>
         `${ids.join(', ')} and ${largestGroup.join(', ')} hold different states after entry ${applied}, as no two members may: ` +

@@ -21,13 +21,13 @@ export const TTL_FLAG: Flag = {
 };
 
 const DEFAULT_TTL_SECONDS = 10;
-/** A lock is reported lost a tenth of its TTL before another client can acquire it. The child must exit in that time. */
+/** The child's grace period after the lock is lost. Another client can acquire it a tenth of the TTL later. */
 const LOST_GRACE_MS_PER_TTL_SECOND = 100;
-/** The child's grace period if this process is killed. It ends before the lock expires. */
+/** The child's grace period if this process is killed. The period ends before the lock expires. */
 const ORPHAN_GRACE_MS_PER_TTL_SECOND = 300;
 /** The grace period of background processes that outlive the child. */
-const STOP_TIMEOUT_MS = 10_000;
-/** When to warn that a completed run is not recorded yet. After the warning, Ctrl-C cancels the wait. */
+const BACKGROUND_STOP_TIMEOUT_MS = 10_000;
+/** The delay before warning that a `--once` run succeeded but is not recorded yet. Ctrl-C then cancels the wait. */
 const UNRECORDED_WARNING_DELAY_MS = 2_000;
 const EXIT_LOCK_LOST = 3;
 const EXIT_NO_REPLY = 3;
@@ -110,7 +110,7 @@ async function acquireLock(
     return await client.lock(name, { ttl: ttlOrDefault(ttl), signal: stopSignal, ...waitOption });
   } catch (error) {
     if (stopSignal.aborted) return exitCodeForSignal(stopSignal.reason);
-    // Only a wait that timed out has `holder`, which is undefined if no node responded.
+    // The error has a `holder` field only if the wait timed out. The field is undefined if no node responded.
     if (!(error instanceof ClientError) || !('holder' in error.failure)) throw error;
     const { holder } = error.failure;
     const message =
@@ -133,24 +133,24 @@ async function runOnce(
   labels: MessageLabels,
 ): Promise<number> {
   const waitController = new AbortController();
-  const endWait = () => waitController.abort();
-  stopSignal.addEventListener('abort', endWait);
+  const cancelWait = () => waitController.abort();
+  stopSignal.addEventListener('abort', cancelWait);
   let status = 0;
   let warningTimer: NodeJS.Timeout | undefined;
   const warnUnrecorded = () => {
     printError(`${labels.subject}: the command succeeded, but this is not recorded yet: waiting for a node`);
-    if (stopSignal.aborted) endWait();
-    else stopSignal.addEventListener('abort', endWait);
+    if (stopSignal.aborted) cancelWait();
+    else stopSignal.addEventListener('abort', cancelWait);
   };
   const work = async ({ signal: lost, fence, guard }: Turn) => {
     // From here on, signals are forwarded to the child instead of cancelling the wait.
-    stopSignal.removeEventListener('abort', endWait);
+    stopSignal.removeEventListener('abort', cancelWait);
     status = await runWhileHeld(invocation, { key: guard.key, fence, lost }, stopSignal, labels);
     if (status === 0) {
       warningTimer = setTimeout(warnUnrecorded, UNRECORDED_WARNING_DELAY_MS);
       return;
     }
-    // Throwing marks the run as failed. Aborting first keeps this process from retrying it.
+    // Throwing marks the run as failed. Abort first, so that this process does not retry the run.
     waitController.abort();
     throw new Error(`exit status ${status}`);
   };
@@ -204,7 +204,7 @@ async function runWhileHeld(
   if (handle.lost.aborted) onLost();
   else handle.lost.addEventListener('abort', onLost, { once: true });
   const status = await child.status;
-  await child.terminate(STOP_TIMEOUT_MS);
+  await child.terminate(BACKGROUND_STOP_TIMEOUT_MS);
   handle.lost.removeEventListener('abort', onLost);
   return handle.lost.aborted ? EXIT_LOCK_LOST : status;
 }

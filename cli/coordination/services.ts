@@ -59,8 +59,8 @@ instance; this process reports that, and registers again when the other one is g
     const registration = new ManagedRegistration(invocation, context.client);
     return runUntilStopped(context, async stopSignal => {
       try {
-        // Without a health check, register first, so that a failed registration starts no command. A health check
-        // needs the command to be running already.
+        // Without a health check, register before starting the command, so that the command never starts if the
+        // registration fails. With a health check, the command must start first, or the check could not pass.
         if (check === undefined) await registration.register(stopSignal);
         if (invocation.childArgv.length === 0) {
           await registration.maintain(stopSignal);
@@ -86,9 +86,9 @@ async function runRegistered(
   const child = new ChildCommand(argv, { commandName: 'register', forwardsSignals: false });
   const exitController = new AbortController();
   const status = child.waitForExit().finally(() => exitController.abort());
-  const maintaining = registration.maintain(AbortSignal.any([stopSignal, exitController.signal]));
+  const maintenanceLoop = registration.maintain(AbortSignal.any([stopSignal, exitController.signal]));
   try {
-    await maintaining;
+    await maintenanceLoop;
   } catch (error) {
     await child.terminate(MIN_CHECK_TIMEOUT_MS);
     throw error;
@@ -293,8 +293,7 @@ async function listServices(invocation: Invocation, { client, signal }: CommandC
 }
 
 /**
- * Prints a line for each instance that is registered or removed. Each line waits for the one before, so that they stay
- * in order.
+ * Prints a line for each instance that is registered or removed. Writes are chained, so that the lines stay in order.
  */
 async function printInstanceChanges(
   serviceList: Services,

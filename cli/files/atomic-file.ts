@@ -29,7 +29,7 @@ import { describeSystemError, isSystemError } from '../../src/wire/errors.ts';
 import { UsageError } from '../program/command-spec.ts';
 import { quoteIfNeeded } from '../program/output.ts';
 
-const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
+const CLEANUP_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 
 /** Errors that mean that this user cannot create files in a directory. */
 const NOT_WRITABLE_CODES = ['EACCES', 'EPERM', 'EROFS'];
@@ -55,7 +55,9 @@ export class AtomicFile {
   readonly #path: string;
   readonly #mayOverwrite: boolean;
   readonly tempPath: string;
-  /** Whether the temporary file is in the target's directory. Otherwise it is a private file in the temp directory. */
+  /**
+   * Whether the temporary file is in the target's directory, rather than a private file in the system's temp directory.
+   */
   readonly isInTargetDirectory: boolean;
   readonly #fd: number;
   readonly #onSignal = (signal: NodeJS.Signals) => {
@@ -88,7 +90,7 @@ export class AtomicFile {
     }
     this.tempPath = tempPath;
     this.#fd = fd;
-    for (const signal of SIGNALS) process.on(signal, this.#onSignal);
+    for (const signal of CLEANUP_SIGNALS) process.on(signal, this.#onSignal);
   }
 
   write(bytes: Buffer): void {
@@ -121,7 +123,7 @@ export class AtomicFile {
     if (!this.#isOpen) return;
     try {
       if (isDurable) fsyncSync(this.#fd);
-      // `copyFile` would also set the mode, and fail for a file that this user may write but does not own.
+      // Avoid `copyFile`: it also sets the mode, which fails if this user may write the file but does not own it.
       if (!this.#tryRename()) writeFileSync(this.#path, readFileSync(this.tempPath), { flush: true });
     } finally {
       this.discard(); // removes nothing after a rename
@@ -153,7 +155,7 @@ export class AtomicFile {
 
   #close(): void {
     this.#isOpen = false;
-    for (const signal of SIGNALS) process.off(signal, this.#onSignal);
+    for (const signal of CLEANUP_SIGNALS) process.off(signal, this.#onSignal);
     closeSync(this.#fd);
   }
 }
@@ -198,7 +200,7 @@ function resolveSymlinks(path: string): string {
     return path; // not a link; the error code for that varies on Windows network drives
   }
   statSync(path, { throwIfNoEntry: false }); // throws ELOOP for a cycle of links
-  // The path is not normalised: after a symlinked directory, `..` means the parent of the target.
+  // Do not normalise the path: after a symlinked directory, `..` means the parent of the link's target.
   return resolveSymlinks(isAbsolute(link) ? link : `${dirname(path)}/${link}`);
 }
 

@@ -67,21 +67,21 @@ position, and the exit status is 2.
   contactsNode: ({ flags }) => flags.check !== true,
   async run(invocation) {
     const [file = ''] = invocation.args;
-    if (invocation.flags.check) return check(file, invocation);
+    if (invocation.flags.check) return verifyBackupFile(file, invocation);
     const timeout =
       typeof invocation.flags.timeout === 'number' ? invocation.flags.timeout : DEFAULT_BACKUP_TIMEOUT_MS;
     /** Prints messages. They must not go to standard output when the backup is written there. */
     let printMessage = print;
     try {
-      await rejectTwoClusters(invocation);
+      await assertSingleCluster(invocation);
       const output = openOutput(file);
       if (output.isStandardOutput) printMessage = async line => void process.stderr.write(`${line}\n`);
       else exitOnOutputError();
       // At a terminal, the progress would be printed in the middle of the backup.
-      const isQuiet = output.isStandardOutput && process.stdout.isTTY === true;
-      const progress = isQuiet ? undefined : new ProgressReporter(invocation.flags.progress === true);
+      const hidesProgress = output.isStandardOutput && process.stdout.isTTY === true;
+      const progress = hidesProgress ? undefined : new ProgressReporter(invocation.flags.progress === true);
       const { reply, bytes } = await writeOrDiscard(output, () =>
-        fetchFromAny(targetsOf(invocation), timeout, output, progress),
+        fetchFromAnyNode(targetsOf(invocation), timeout, output, progress),
       ).finally(() => progress?.end()); // clears the progress line for the result
       await recordBackup(invocation);
       const message = `${file}: revision ${reply.rev}, ${formatCount(bytes, 'byte')}, hash ${reply.hash}`;
@@ -116,7 +116,7 @@ async function recordBackup(invocation: Invocation): Promise<void> {
   }
 }
 
-async function check(file: string, { flags }: Invocation): Promise<number> {
+async function verifyBackupFile(file: string, { flags }: Invocation): Promise<number> {
   exitOnOutputError();
   const { state, hash, bytes } = await withFileErrors('backup', file, () =>
     loadBackup(file, 'Use another backup.'),
@@ -135,9 +135,12 @@ async function check(file: string, { flags }: Invocation): Promise<number> {
 }
 
 /** Writes the backup to the output and commits it, or discards it on failure. */
-async function writeOrDiscard(output: BackupOutput, fill: () => Promise<FetchResult>): Promise<FetchResult> {
+async function writeOrDiscard(
+  output: BackupOutput,
+  download: () => Promise<FetchResult>,
+): Promise<FetchResult> {
   try {
-    const fetched = await fill();
+    const fetched = await download();
     await output.commit();
     return fetched;
   } catch (error) {
@@ -152,7 +155,7 @@ interface FetchResult {
 }
 
 /** Fetches the backup from the first node that can serve it. If a node fails midway, restarts with the next. */
-async function fetchFromAny(
+async function fetchFromAnyNode(
   { addresses, isGrpc, login, tls }: Targets,
   timeout: number,
   output: BackupOutput,
@@ -171,7 +174,11 @@ async function fetchFromAny(
   for (const address of candidates) {
     try {
       await pingNode(address, isGrpc, pingTimeoutMs);
-      return await fetchFrom(streamBackup(address, timeout, { isGrpc, login, tls }), output, progress);
+      return await verifyAndWriteChunks(
+        streamBackup(address, timeout, { isGrpc, login, tls }),
+        output,
+        progress,
+      );
     } catch (error) {
       const mayTryAnother =
         error instanceof ClientError && (error.retry || error.code === 'NODE_UNREACHABLE');
@@ -187,8 +194,8 @@ async function fetchFromAny(
   throw lastError;
 }
 
-/** Throws if the addresses belong to two clusters. The download uses separate connections, which skip this check. */
-async function rejectTwoClusters(invocation: Invocation): Promise<void> {
+/** Throws if the addresses belong to two clusters. The download's own connections do not check for that. */
+async function assertSingleCluster(invocation: Invocation): Promise<void> {
   const { addresses } = targetsOf(invocation);
   if ((await Promise.all(addresses.map(address => resolveAddress(address)))).flat().length < 2) return;
   const client = clientFor(invocation);
@@ -201,7 +208,7 @@ async function rejectTwoClusters(invocation: Invocation): Promise<void> {
   }
 }
 
-/** Throws if a node does not respond. Without this check, a hung node would use up the timeout of the backup. */
+/** Throws if a node does not respond. Without this ping, a hung node would block the backup until its timeout. */
 async function pingNode(address: Address, isGrpc: boolean, timeout: number): Promise<void> {
   const client = connect(`${isGrpc ? 'grpc://' : ''}${formatAddress(address)}`, { failFast: true, timeout });
   try {
@@ -211,7 +218,7 @@ async function pingNode(address: Address, isGrpc: boolean, timeout: number): Pro
   }
 }
 
-async function fetchFrom(
+async function verifyAndWriteChunks(
   chunks: ReturnType<typeof streamBackup>,
   output: BackupOutput,
   progress: ProgressReporter | undefined,
@@ -232,7 +239,7 @@ async function fetchFrom(
       progress?.update(() => `${(bytes / 1_048_576).toFixed(1)} MiB`);
     }
   } finally {
-    // A stream that is not read to its end would keep its connection open, and this process running.
+    // Close the stream even if it was not fully read, or its connection would keep this process alive.
     await chunks.return(undefined as never);
   }
 }

@@ -58,12 +58,12 @@ export async function* etcdItems(
   { count, hasMore }: EtcdTotals,
   warn: (message: string) => void,
 ): AsyncGenerator<ExportedItem> {
-  let found = 0;
+  let keyCount = 0;
   for await (const { text: object, line } of jsonObjects(etcdKeyList(text), ETCD_LIST_END)) {
     const { key, value, lease } = parseObject(object, line);
     const name = decodeField(key, 'key', line);
     if (!isUtf8(name)) throw lineError(line, 'has a key that is not UTF-8');
-    found += 1;
+    keyCount += 1;
     yield {
       location: `line ${line}`,
       key: name.toString(),
@@ -72,12 +72,15 @@ export async function* etcdItems(
       isLeased: lease !== undefined && Number(lease) !== 0,
     };
   }
-  if (!hasMore && count <= found) return;
-  const share = count > found ? `${found} of ${count} keys` : `the first ${formatCount(found, 'key')}`;
-  warn(`the etcd response has only ${share}; to get all, run etcdctl get without --limit or --count-only`);
+  if (!hasMore && count <= keyCount) return;
+  const receivedKeysText =
+    count > keyCount ? `${keyCount} of ${count} keys` : `the first ${formatCount(keyCount, 'key')}`;
+  warn(
+    `the etcd response has only ${receivedKeysText}; to get all, run etcdctl get without --limit or --count-only`,
+  );
 }
 
-/** The array of keys in an etcd response, without the text before it. A response without keys has no array. */
+/** Yields an etcd response from the start of its `kvs` array. Yields nothing for a response without keys. */
 async function* etcdKeyList(text: AsyncIterable<string>): AsyncGenerator<string> {
   let head: string | undefined = '';
   for await (const chunk of text) {

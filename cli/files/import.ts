@@ -257,7 +257,7 @@ async function* writesFromSource(source: KeySource, { repeated }: SourceScan): A
 
 /** Writes all batches, and returns the counts of imported, unchanged and removed keys. */
 async function writeAll(
-  sets: AsyncIterable<KeyWrite>,
+  setOps: AsyncIterable<KeyWrite>,
   staleKeys: readonly string[],
   client: Client,
   progress: ProgressReporter,
@@ -278,13 +278,13 @@ async function writeAll(
     });
   }
   try {
-    for await (const batch of batchesOf(withRemovals(sets, pendingRemovals), op => [op])) {
+    for await (const batch of batchesOf(withRemovals(setOps, pendingRemovals), op => [op])) {
       try {
         await apply(batch);
       } catch (error) {
         if (!isQuotaError(error) || staleKeys.length === 0) throw error;
-        // Removals normally come last, but a user at the quota needs the space now. Quotas are checked per transaction,
-        // so each stale key is removed in the same transaction as a new key is written.
+        // Removals normally come last, but a user who has reached the quota needs to free space now. Quotas are checked
+        // per transaction, so pair each new key with the removal of a stale key in the same transaction.
         const pairs = batch.map((op): KeyWrite[] => {
           const key = pendingRemovals.pop();
           return key === undefined ? [op] : [{ op: 'remove', key }, op];
@@ -320,12 +320,12 @@ async function findStaleKeys(
   return staleKeys;
 }
 
-/** Yields the sets, and then removes keys from the end of `pendingRemovals` until it is empty. */
+/** Yields the `set` operations, and then a `remove` for each key popped from `pendingRemovals`. */
 async function* withRemovals(
-  sets: AsyncIterable<KeyWrite>,
+  setOps: AsyncIterable<KeyWrite>,
   pendingRemovals: string[],
 ): AsyncGenerator<KeyWrite> {
-  yield* sets;
+  yield* setOps;
   for (let key = pendingRemovals.pop(); key !== undefined; key = pendingRemovals.pop())
     yield { op: 'remove', key };
 }
@@ -339,8 +339,8 @@ async function effectiveWrites(
   return batch.flatMap((op, index) => {
     const { value: now = null, lease } = currentEntries[index] ?? {};
     // A key with a lease must be rewritten even if its value matches, or it would expire.
-    const isEffective = op.op === 'remove' ? now !== null : now !== op.value || lease !== undefined;
-    return isEffective ? [{ op, now }] : [];
+    const changesKey = op.op === 'remove' ? now !== null : now !== op.value || lease !== undefined;
+    return changesKey ? [{ op, now }] : [];
   });
 }
 
@@ -361,14 +361,14 @@ function isQuotaError(error: unknown): boolean {
 
 /** Prints what an import would change, and resolves with the exit status. */
 async function compareAll(
-  sets: AsyncIterable<KeyWrite>,
+  setOps: AsyncIterable<KeyWrite>,
   staleKeys: readonly string[],
   client: Client,
   invocation: Invocation,
   total: number,
 ): Promise<number> {
   let isEqual = true;
-  for await (const batch of batchesOf(withRemovals(sets, staleKeys.toReversed()), op => [op])) {
+  for await (const batch of batchesOf(withRemovals(setOps, staleKeys.toReversed()), op => [op])) {
     for (const { op, now } of await effectiveWrites(batch, client)) {
       isEqual = false;
       const value = op.op === 'remove' ? null : op.value;
@@ -385,7 +385,7 @@ async function compareAll(
   return isEqual ? 0 : 1;
 }
 
-/** Writes a batch in one revision; before stage 4, which has no transactions, one key after the other. */
+/** Writes a batch in one revision. Stages before 4 have no transactions, so there the keys are written one by one. */
 async function writeBatch(writes: readonly KeyWrite[], client: Client): Promise<void> {
   if (writes.length === 0) return;
   try {

@@ -33,7 +33,7 @@ const SNIFF_CHARS = 4_096;
 const BACKUP_HEADER = /^[0-9a-f]{8} \{"format":/;
 /** An etcd response up to its list of keys. */
 const ETCD_LIST_START = /^\{[^[\]]*"kvs"\s*:\s*\[/;
-const ETCD_EMPTY_FIELDS = ['header', 'count', 'more'];
+const ETCD_EMPTY_RESPONSE_FIELDS = ['header', 'count', 'more'];
 const ETCD_HEADER_FIELDS = ['cluster_id', 'member_id', 'revision', 'raft_term'];
 /** The fields of a key in the JSON output of `export`, `get`, `list` and `watch`. */
 const RECORD_FIELDS = 'key value lease create mod version rev ok id type time prev'.split(' ');
@@ -44,7 +44,7 @@ const JSON_OBJECT = /^\{\s*["}]/;
 const WRAPPED_BASE64 = /^[^\r\n]{60,}\r?\n./;
 const JSON_SETTINGS: InputLayout = { kind: 'settings', formats: ['json'] };
 
-/** `from` is the path of the input or `-`, and `format` the user's choice, if any. */
+/** Detects the input's layout. `from` is its path or `-`, and `format` is the value of `--format`, if given. */
 export async function detectLayout(
   from: string,
   format: Format | undefined,
@@ -66,26 +66,26 @@ export async function detectLayout(
 
   // A file that is named like a configuration file may hold an export, as after `raftline export > prod.env`.
   const formats = format === undefined ? settingFormatsOf(from) : [];
-  const start = head.startsWith('{') ? await readFirstObject(text()) : undefined;
+  const firstObject = head.startsWith('{') ? await readFirstObject(text()) : undefined;
   // Content takes precedence over the file name: the properties parser would accept JSON in `app.properties.out`.
   const isJson = JSON_LIST.test(head) || (formats.at(-1) === 'json' && JSON_OBJECT.test(head));
-  if (formats.length > 0 && !isJson && !isExport(start, formats)) return { kind: 'settings', formats };
+  if (formats.length > 0 && !isJson && !isExport(firstObject, formats)) return { kind: 'settings', formats };
   if (head === '') return { kind: 'lines' };
   // A list of keys starts with an object. Other text after the bracket is a section of an INI or TOML file.
   if (/^\[\s*(?:[{\]]|$)/.test(head))
     return { kind: format === undefined ? await detectListLayout(text()) : 'objects' };
   if (format === undefined && /^\/[/*]/.test(head)) return JSON_SETTINGS;
-  if (start === undefined) {
+  if (firstObject === undefined) {
     const line = quoteIfNeeded(head.split('\n', 1)[0]?.trimEnd().slice(0, 60) ?? '');
     const hint = `if it is a configuration file, name its format with --format (${SETTING_FORMATS.join(', ')})`;
     throw new UsageError(`import: line 1 is not a JSON object: ${line}; ${hint}`);
   }
   // Lines can also end with a carriage return alone.
-  const kind = start.isOneLine && !/\r(?!\n)/.test(head) ? 'lines' : 'objects';
-  return format === undefined ? detectObjectLayout(from, start, kind) : { kind };
+  const kind = firstObject.isOneLine && !/\r(?!\n)/.test(head) ? 'lines' : 'objects';
+  return format === undefined ? detectObjectLayout(from, firstObject, kind) : { kind };
 }
 
-/** Whether JSON settings come from an export that was not detected because it has comments or trailing commas. */
+/** Whether text that was parsed as JSON settings is really an export, edited to have comments or trailing commas. */
 export function isEditedExport(text: string, settings: ReadonlyMap<string, string>): boolean {
   const isRecord =
     settings.has('key') &&
@@ -120,21 +120,21 @@ async function readFirstObject(text: AsyncIterable<string>): Promise<FirstObject
   return first;
 }
 
-function isExport(start: FirstObject | undefined, formatsByName: readonly SettingFormat[]): boolean {
-  if (start === undefined) return false;
-  if (start.isFollowedByObject) return true;
-  const { key, value, lease: _, ...others } = start.fields;
+function isExport(firstObject: FirstObject | undefined, formatsByName: readonly SettingFormat[]): boolean {
+  if (firstObject === undefined) return false;
+  if (firstObject.isFollowedByObject) return true;
+  const { key, value, lease: _, ...others } = firstObject.fields;
   if (typeof key !== 'string' || typeof value !== 'string') return false;
   // A single JSON object is also valid YAML, so treat it as an export only if it has no other fields.
   return formatsByName[0] !== 'yaml' || Object.keys(others).length === 0;
 }
 
 /** Distinguishes an export from a JSON configuration file, which may have settings named "key" and "value". */
-function detectObjectLayout(from: string, start: FirstObject, kind: 'lines' | 'objects'): InputLayout {
-  const { key, value } = start.fields;
+function detectObjectLayout(from: string, firstObject: FirstObject, kind: 'lines' | 'objects'): InputLayout {
+  const { key, value } = firstObject.fields;
   if (key === undefined || value === undefined) return JSON_SETTINGS;
-  const ignoredFields = Object.keys(start.fields).filter(name => !RECORD_FIELDS.includes(name));
-  if (start.isFollowedByObject || ignoredFields.length === 0) return { kind };
+  const ignoredFields = Object.keys(firstObject.fields).filter(name => !RECORD_FIELDS.includes(name));
+  if (firstObject.isFollowedByObject || ignoredFields.length === 0) return { kind };
   if (typeof key !== 'string' || typeof value !== 'string') return JSON_SETTINGS;
   if (key.startsWith('/') || /\.(?:ndjson|jsonl)(?:\.gz)?$/i.test(from)) return { kind, ignoredFields };
   throw new UsageError(
@@ -142,28 +142,31 @@ function detectObjectLayout(from: string, start: FirstObject, kind: 'lines' | 'o
   );
 }
 
-/** Undefined unless the input is an etcd response. Its fields can be in any order, before or after the keys. */
+/** The key totals of an etcd response, whose fields may precede or follow the keys. Undefined for any other input. */
 async function readEtcdTotals(
   head: string,
   text: TextReader,
-  isExpected: boolean,
+  isEtcdRequested: boolean,
 ): Promise<EtcdTotals | undefined> {
   const [beforeKeys] = ETCD_LIST_START.exec(head) ?? [];
   let response: JsonRecord | undefined;
   if (beforeKeys === undefined) {
     response = head.startsWith('{') ? tryParseObject(head) : undefined;
-    if (!hasOnlyFields(response, ETCD_EMPTY_FIELDS) || !hasOnlyFields(response?.header, ETCD_HEADER_FIELDS))
+    if (
+      !hasOnlyFields(response, ETCD_EMPTY_RESPONSE_FIELDS) ||
+      !hasOnlyFields(response?.header, ETCD_HEADER_FIELDS)
+    )
       return undefined;
   } else {
     let tail = '';
     for await (const chunk of text()) tail = (tail + chunk).slice(-SNIFF_CHARS);
     response = tryParseObject(beforeKeys + tail.slice(tail.lastIndexOf(']')));
-    // If the response is truncated, reading its keys reports where.
+    // A truncated response is accepted here; the position of the error is reported when its keys are read.
     const hasHeader =
       response === undefined
         ? /"header"\s*:\s*\{/.test(beforeKeys)
         : hasOnlyFields(response.header, ETCD_HEADER_FIELDS) || 'revision' in Object(response.header);
-    if (!hasHeader && !isExpected) return undefined;
+    if (!hasHeader && !isEtcdRequested) return undefined;
   }
   return { count: Number(response?.count ?? 0), hasMore: response?.more === true };
 }
@@ -191,7 +194,7 @@ async function readHead(text: AsyncIterable<string>): Promise<string> {
  * values are like that, the user must choose the format.
  */
 async function detectListLayout(text: AsyncIterable<string>): Promise<'objects' | 'consul'> {
-  let isEncoded = false;
+  let looksLikeBase64 = false;
   let isAmbiguous = false;
   for await (const object of jsonObjects(text)) {
     const item = tryParseObject(object.text);
@@ -208,9 +211,9 @@ async function detectListLayout(text: AsyncIterable<string>): Promise<'objects' 
       // A plain word with a trailing newline, as from `echo`, is more likely than base64-encoded binary data.
       else if (!isPrintable(bytes)) return 'objects';
     }
-    isEncoded = true;
+    looksLikeBase64 = true;
   }
-  if (!isAmbiguous) return isEncoded ? 'consul' : 'objects';
+  if (!isAmbiguous) return looksLikeBase64 ? 'consul' : 'objects';
   throw new UsageError(
     'import: the values of this list could be plain text, or base64 as from Consul: specify --format raftline or --format consul',
   );

@@ -32,7 +32,10 @@ export async function* jsonObjects(
   let offset = 0;
   let depth = 0;
   let isInString = false;
-  /** What must precede the next object. The text before the first one decides whether this is a list. */
+  /**
+   * The text that must precede the next object. The text before the first object determines whether the input is a
+   * list.
+   */
   let expectedSeparator = /^\s*(?:\[\s*)?$/;
   let isList = false;
   /** A stand-in for the preceding text, used to diagnose a syntax error in a fragment. */

@@ -17,7 +17,7 @@ import { stageIfChanged } from './atomic-file.ts';
 
 /** The longest file name in bytes on most file systems. */
 const MAX_FILE_NAME_BYTES = 255;
-/** The largest file that can fit in a value: ASCII text in UTF-16, with a byte-order mark. */
+/** The size of the largest text file that can fit in a value: ASCII text in UTF-16, with a byte-order mark. */
 const MAX_TEXT_FILE_BYTES = 2 * LIMITS.value + 2;
 const MAX_LISTED_PROBLEMS = 10;
 
@@ -40,7 +40,7 @@ export function* readKeyFiles(directory: string, asBytes: boolean): Generator<Ke
     const file = join(directory, path);
     const stats = statSync(file, { throwIfNoEntry: false });
     const unreadable = (fault: string): KeyFile => ({ path, value: undefined, fault });
-    // A directory here is the target of a symlink, which is not followed: it could lead to the whole disk.
+    // A directory here was reached through a symlink. Do not descend into it: the link could point to the whole disk.
     if (stats === undefined)
       yield unreadable(`${quoteIfNeeded(file)} has a name that is not UTF-8, or is a broken link`);
     else if (!stats.isFile()) yield unreadable(`${quoteIfNeeded(file)} is not a file`);
@@ -200,7 +200,7 @@ export function isFileName(name: string, platform = process.platform): boolean {
   return isPlain && isWindowsName && !isIgnoredName(name) && Buffer.byteLength(name) <= MAX_FILE_NAME_BYTES;
 }
 
-/** None of the parents may be a symlink, which could lead outside `directory`. */
+/** Creates a file's parent directories. Rejects a parent that is a symlink, which could lead outside `directory`. */
 function makeParentDirectories(directory: string, path: string): void {
   const names = path.split('/').slice(0, -1);
   for (const [index] of names.entries()) {

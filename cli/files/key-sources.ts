@@ -28,7 +28,9 @@ export interface SourceItem {
 /** The keys to import, which can be iterated repeatedly. Only configuration files are held in memory. */
 export interface KeySource {
   readonly name: string;
-  /** The prefix that the source covers completely, within which --prune applies; undefined for an export. */
+  /**
+   * The prefix under which --prune removes keys that the source lacks. Undefined for an export, which cannot be pruned.
+   */
   readonly prefix: string | undefined;
   /** True for an empty file or pipe, which is typically the output of a failed command. */
   readonly isZeroBytes: boolean;

@@ -5,7 +5,7 @@ import type { PrefixMapping } from './prefix-mapping.ts';
 
 /** Differing keys are reread, because a running mirror may be about to copy them. */
 const MAX_COMPARE_ROUNDS = 10;
-/** With more differences than this, the copy is not just lagging. */
+/** Above this many differences, assume divergence rather than lag, and skip the recheck. */
 const MAX_RECHECKED_KEYS = 1_000;
 const RECHECK_DELAY_MS = 200;
 
@@ -31,8 +31,9 @@ interface Comparison {
 }
 
 /**
- * Compares the target prefix with the entries of the source. A target key without a counterpart is not `extra` if it has
- * a lease, or if it is the target's own key with the name of a source key that is not copied.
+ * Compares the target prefix with the entries of the source. A target key with no copied source key is `extra`, with
+ * two exceptions: the target key has a lease, or its source key has a lease and the mirror did not write the target
+ * key.
  */
 export async function compareWithEntries(
   entries: Iterable<SourceEntry>,
@@ -49,17 +50,17 @@ export async function compareWithEntries(
   }
   const missing = new Set(expected.keys());
   const different: Difference[] = [];
-  const leasedAtSource: Entry[] = [];
+  const entriesLeasedAtSource: Entry[] = [];
   for await (const entry of target.list(mapping.to, { values: true })) {
     const { key, value, lease } = entry;
     if (missing.delete(key)) {
       if (value !== expected.get(key) || lease !== undefined) different.push({ key, state: 'different' });
     } else if (lease === undefined && mapping.targetKeyOf(mapping.sourceKeyOf(key)) !== undefined) {
-      if (leasedKeys.has(key)) leasedAtSource.push(entry);
+      if (leasedKeys.has(key)) entriesLeasedAtSource.push(entry);
       else different.push({ key, state: 'extra' });
     }
   }
-  for (const { key } of await filterWrittenByMirror(leasedAtSource, target, mapping))
+  for (const { key } of await filterWrittenByMirror(entriesLeasedAtSource, target, mapping))
     different.push({ key, state: 'extra' });
   for (const key of missing) different.push({ key, state: 'missing' });
   return { expected, leased: leasedKeys.size, different };

@@ -51,7 +51,7 @@ function mapSameKeys(first: PrefixMapping, other: PrefixMapping): boolean {
 
 /**
  * Infers the target prefix of a 0.3.0 checkpoint, whose key holds only `name`: the prefix without leading or trailing
- * slashes. If that is ambiguous, returns the candidate that overlaps more.
+ * slashes. If several prefixes are possible, prefers one that overlaps this mirror's target prefix.
  */
 function legacyTargetPrefix(name: string, { from }: MirrorPosition, ownMapping: PrefixMapping): string {
   if (statePrefixOf(from) === statePrefixOf(name) && prefixesOverlap(from, ownMapping.to)) return from;

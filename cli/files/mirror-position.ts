@@ -70,8 +70,8 @@ export function isSameCluster(
 
 /**
  * Whether the source is the checkpoint's cluster, descends from it, or shares an ancestor with it, as when one backup
- * is restored twice. An ancestor itself does not qualify: it may have kept running after the restore or
- * recovery, and lacks everything written since.
+ * is restored twice. False if the source is itself an ancestor of the checkpoint's cluster: such a source may have kept
+ * running after the restore or recovery, and lacks everything written to its descendant.
  */
 export function sharesLineage(position: MirrorPosition, source: SourceIdentity): boolean {
   if (isSameCluster(position, source)) return true;

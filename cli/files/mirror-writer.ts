@@ -63,9 +63,9 @@ export class MirrorWriter {
    * its own is split. `start` is the checkpoint from which the mirror resumed, possibly within such a revision.
    */
   async writeRevisions(updates: readonly EventsUpdate[], start: Offset | undefined): Promise<void> {
-    await this.#allowWrites(updates.reduce((max, { events }) => Math.max(max, events.length), 0));
+    await this.#enableNestingIfNeeded(updates.reduce((max, { events }) => Math.max(max, events.length), 0));
     for await (const batch of batchesOf(
-      this.#split(updates, start),
+      this.#splitIntoAtomicWrites(updates, start),
       ({ writes }) => writes,
       this.#maxWrites,
     )) {
@@ -76,17 +76,20 @@ export class MirrorWriter {
     }
   }
 
-  async *#split(updates: readonly EventsUpdate[], start: Offset | undefined): AsyncGenerator<AtomicWrites> {
+  async *#splitIntoAtomicWrites(
+    updates: readonly EventsUpdate[],
+    start: Offset | undefined,
+  ): AsyncGenerator<AtomicWrites> {
     for (const { rev, events } of updates) {
       const appliedEvents = start?.rev === rev - 1 ? (start.part ?? 0) : 0;
-      const steps = events.flatMap((event, index) => {
+      const eventWrites = events.flatMap((event, index) => {
         const write = index < appliedEvents ? undefined : this.#options.mapping.writeFor(event);
         return write === undefined ? [] : [{ write, part: index + 1 }];
       });
-      if (steps.length === 0) yield { writes: [], offset: { rev } };
-      for await (const chunk of batchesOf(steps, ({ write }) => [write], this.#maxWrites)) {
-        const last = chunk.at(-1) as (typeof steps)[number];
-        const offset = last === steps.at(-1) ? { rev } : { rev: rev - 1, part: last.part };
+      if (eventWrites.length === 0) yield { writes: [], offset: { rev } };
+      for await (const chunk of batchesOf(eventWrites, ({ write }) => [write], this.#maxWrites)) {
+        const last = chunk.at(-1) as (typeof eventWrites)[number];
+        const offset = last === eventWrites.at(-1) ? { rev } : { rev: rev - 1, part: last.part };
         yield { writes: chunk.map(({ write }) => write), offset };
       }
     }
@@ -94,17 +97,17 @@ export class MirrorWriter {
 
   /** Writes the differences between the copy and the source at revision `rev`. */
   async writeDifferences(writes: readonly MirrorWrite[], rev: number): Promise<void> {
-    await this.#allowWrites(writes.length);
+    await this.#enableNestingIfNeeded(writes.length);
     if (writes.length === 0) await this.#commit([], { rev });
     for await (const batch of batchesOf(writes, write => [write], this.#maxWrites))
       await this.#commit(batch, batch.at(-1) === writes.at(-1) ? { rev } : { rev, comparing: true });
   }
 
   /**
-   * Switches to nested transactions if `count` writes need them and the target supports them. Without nesting, not even
-   * a maximum-size source transaction fits alongside the checkpoint write.
+   * Switches to nested transactions if `count` writes need them and the target supports them. Without nesting, the
+   * writes of a maximum-size source transaction plus the checkpoint write would exceed the operation limit.
    */
-  async #allowWrites(count: number): Promise<void> {
+  async #enableNestingIfNeeded(count: number): Promise<void> {
     if (count <= this.#maxWrites) return;
     const { level = 1 } = await this.#options.target.status();
     if (level >= KEY_OPS.txn.level) this.#maxWrites = MAX_TOP_LEVEL_OPS * LIMITS.operations;
@@ -119,7 +122,10 @@ export class MirrorWriter {
     const reply = await target.txn({
       if: { key, mod: this.#positionMod },
       // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-      then: [...(isNested ? nest(writes) : writes), { op: 'set', key, value: JSON.stringify(position) }],
+      then: [
+        ...(isNested ? toNestedTxns(writes) : writes),
+        { op: 'set', key, value: JSON.stringify(position) },
+      ],
     });
     if (!reply.succeeded) throw new TransientMirrorError('another mirror has written to the copy');
     this.#positionMod = reply.rev;
@@ -129,7 +135,7 @@ export class MirrorWriter {
   }
 }
 
-function nest(writes: readonly TxnOp[]): TxnOp[] {
+function toNestedTxns(writes: readonly TxnOp[]): TxnOp[] {
   return Array.from({ length: Math.ceil(writes.length / LIMITS.operations) }, (_, index) => ({
     op: 'txn',
     // biome-ignore lint/suspicious/noThenProperty: a field of the protocol

@@ -82,7 +82,7 @@ export class Mirror {
   readonly progress: MirrorProgress = { rev: 0, written: 0, removed: 0 };
   readonly #options: MirrorOptions;
   #isActive = false;
-  #mustResync = false;
+  #needsResync = false;
 
   constructor(options: MirrorOptions) {
     this.#options = options;
@@ -142,7 +142,7 @@ export class Mirror {
       progress: this.progress,
     });
     const start =
-      position && !this.#mustResync && canResume(position, sourceStatus, mapping) ? position : undefined;
+      position && !this.#needsResync && canResume(position, sourceStatus, mapping) ? position : undefined;
     this.progress.rev = position?.rev ?? 0;
     if (start !== undefined) events.onResumed(start.rev);
     const stopController = new AbortController();
@@ -198,9 +198,9 @@ export class Mirror {
   }
 
   /**
-   * The pages of a long list are read at different revisions, so the entries of a reset need the events up to the
-   * source's current revision. That revision is read before the watch resumes, because a new stream reports progress
-   * immediately, whereas later progress reports take 10 s if nothing changes under the prefix.
+   * Adds `minRev`, the source's current revision, to each reset. A reset's pages are read at different revisions, so
+   * its entries are consistent only after the events up to `minRev`. Read `minRev` before the watch resumes: a new
+   * stream reports progress immediately, whereas on an idle prefix the next progress report takes 10 s.
    */
   async *#withMinRev(watch: AsyncIterable<WatchUpdate>): AsyncGenerator<SourceUpdate, void, void> {
     const { source, mapping } = this.#options;
@@ -208,8 +208,11 @@ export class Mirror {
       yield update.type === 'reset' ? { ...update, minRev: await currentRevision(source, mapping) } : update;
   }
 
-  async #startSnapshot({ entries, minRev }: SourceReset, verified: StatusReply): Promise<SourceSnapshot> {
-    if (!isSameCluster(verified, await this.#options.source.status()))
+  async #startSnapshot(
+    { entries, minRev }: SourceReset,
+    verifiedStatus: StatusReply,
+  ): Promise<SourceSnapshot> {
+    if (!isSameCluster(verifiedStatus, await this.#options.source.status()))
       throw new TransientMirrorError('the source cluster was replaced');
     return { entries: new Map(entries.map(entry => [entry.key, entry])), minRev };
   }
@@ -223,9 +226,9 @@ export class Mirror {
     const { target, mapping, overwrites, events } = this.#options;
     const seesAllMirrors = await checkOverlap(target, mapping, status);
     const { expected, leased, different } = await compareWithEntries(entries.values(), target, mapping);
-    const foreign = different.find(({ state }) => state !== 'missing');
-    if (foreign !== undefined && !writer.hasPosition && !overwrites) {
-      const message = `the target prefix ${quoteIfNeeded(mapping.to)} already has other keys, such as ${quoteIfNeeded(foreign.key)}`;
+    const foreignEntry = different.find(({ state }) => state !== 'missing');
+    if (foreignEntry !== undefined && !writer.hasPosition && !overwrites) {
+      const message = `the target prefix ${quoteIfNeeded(mapping.to)} already has other keys, such as ${quoteIfNeeded(foreignEntry.key)}`;
       const hint = 'choose another prefix with --as, or replace them with --overwrite';
       const caveat = `which may belong to another mirror: let this user read ${MIRRORS_PREFIX} to find out`;
       throw new MirrorConfigError(
@@ -242,7 +245,7 @@ export class Mirror {
     }
     // Removals come first, because the other writes may need the quota that they free.
     await writer.writeDifferences([...removals, ...sets], rev);
-    this.#mustResync = false;
+    this.#needsResync = false;
     events.onResynced({ keys: expected.size, leased, written: sets.length, removed: removals.length });
   }
 
@@ -253,7 +256,7 @@ export class Mirror {
   #resyncIfRejected(error: unknown): never {
     if (!(error instanceof ClientError) || isRetryable(error) || !REJECTED_CONTENT_CODES.includes(error.code))
       throw error;
-    this.#mustResync = true;
+    this.#needsResync = true;
     throw new TransientMirrorError(`the target rejected a revision: ${error.message}`);
   }
 }

@@ -29,14 +29,14 @@ const PARSERS: Readonly<Record<SettingFormat, () => Promise<{ parse: Parser }>>>
   ini: () => import('./formats/ini.ts'),
 };
 
-/** Limited because the parsers need much more memory than the text. */
+/** The maximum size of a configuration file. The parsers need much more memory than the text itself. */
 export const MAX_SETTINGS_CHARS = 1_048_576;
 /** Alias expansion and repeated parent paths can make the result far larger than the file. */
 const MAX_RESULT_CHARS = 64 * 1_048_576;
 /** Charged per setting, so that the size limit also bounds the number of settings. */
 const NAME_OVERHEAD_CHARS = 128;
 const MAX_LISTED_ITEMS = 5;
-/** `"C:\new"` after its escape was expanded. */
+/** Matches a Windows path such as `"C:\new"` in which the parser has expanded the backslash as an escape. */
 const MANGLED_WINDOWS_PATH = /^[A-Za-z]:[\b\f\n\r\t]\w/;
 
 /**
@@ -50,7 +50,8 @@ export function settingFormatsOf(path: string): SettingFormat[] {
   );
   const format = formats.findLast(candidate => candidate !== undefined);
   if (format === undefined) return [];
-  // The suffix of `.env.SUFFIX` names a format or an environment. INI and properties would accept any .env file.
+  // The suffix of `.env.SUFFIX` names a format or an environment. Try INI and properties last: they accept any .env
+  // file.
   if (stem === '' && formats[0] === 'env' && format !== 'env')
     return format === 'ini' || format === 'properties' ? ['env', format] : [format, 'env'];
   if (format === 'json') return [];
@@ -82,18 +83,20 @@ export async function parseSettings(
   flattener.addMaps(selectDocuments(documents, options.documents), '', 0);
   const { settings, nullNames } = flattener;
   if (nullNames.length > 0)
-    options.warn(`${formatCount(nullNames.length, 'null setting')} skipped: ${abbreviate(nullNames)}`);
+    options.warn(
+      `${formatCount(nullNames.length, 'null setting')} skipped: ${formatTruncatedList(nullNames)}`,
+    );
   const paths = [...settings.keys()].filter(name => MANGLED_WINDOWS_PATH.test(settings.get(name) ?? ''));
   if (paths.length > 0)
     options.warn(
-      `a backslash in a Windows path was read as an escape; write \\\\ or / in ${abbreviate(paths)}`,
+      `a backslash in a Windows path was read as an escape; write \\\\ or / in ${formatTruncatedList(paths)}`,
     );
   return settings;
 }
 
 function selectDocuments(documents: readonly ConfigDocument[], numbers?: readonly number[]): ConfigMap[] {
   if (numbers === undefined && documents.length > 1) {
-    const lines = abbreviate(documents.map(({ line }) => String(line)));
+    const lines = formatTruncatedList(documents.map(({ line }) => String(line)));
     throw new SettingsError(
       `it has ${documents.length} documents, at lines ${lines}; choose one with --document 1, or apply one over another with --document 1,2`,
     );
@@ -111,7 +114,7 @@ function selectDocuments(documents: readonly ConfigDocument[], numbers?: readonl
   });
 }
 
-function abbreviate(items: readonly string[]): string {
+function formatTruncatedList(items: readonly string[]): string {
   const omitted = items.length - MAX_LISTED_ITEMS;
   const listed = items.slice(0, MAX_LISTED_ITEMS).map(quoteIfNeeded).join(', ');
   return omitted > 0 ? `${listed} and ${omitted} more` : listed;
@@ -136,7 +139,7 @@ class Flattener {
         else if (!isEmpty) layers.push(node);
       }
     for (const [name, layers] of layersByName) {
-      this.#count(NAME_OVERHEAD_CHARS + prefix.length + name.length);
+      this.#chargeChars(NAME_OVERHEAD_CHARS + prefix.length + name.length);
       // An empty name is an empty segment: `a: {"": x}` is `a/`. At the top level it would be the prefix itself.
       const path = prefix + name.replace(/^\/+|(?<!\/)\/+$/g, '');
       if (path === '') throw new SettingsError('a name at the top level is empty; rename it');
@@ -155,11 +158,11 @@ class Flattener {
       : node instanceof Literal
         ? node.text
         : node;
-    this.#count(value.length);
+    this.#chargeChars(value.length);
     return value;
   }
 
-  #count(chars: number): void {
+  #chargeChars(chars: number): void {
     this.#resultChars += chars;
     if (this.#resultChars > MAX_RESULT_CHARS)
       throw new SettingsError(

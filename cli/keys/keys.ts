@@ -102,11 +102,11 @@ async function similarKeysHint(key: string, { flags }: Invocation, client: Clien
   if (flags.quiet) return '';
   const [curlyQuote] = /^[“”„‘’]|[“”„‘’]$/.exec(key) ?? [];
   if (curlyQuote !== undefined) return `; ${curlyQuote} is treated as part of the key: use plain quotes (")`;
-  const otherSpelling = toggleLeadingSlash(key);
+  const keyWithToggledSlash = toggleLeadingSlash(key);
   const directory = directoryPrefix(key);
   try {
-    if (otherSpelling !== '' && (await client.get(otherSpelling)).value !== null)
-      return `, but there is ${quoteIfNeeded(otherSpelling)}`;
+    if (keyWithToggledSlash !== '' && (await client.get(keyWithToggledSlash)).value !== null)
+      return `, but there is ${quoteIfNeeded(keyWithToggledSlash)}`;
   } catch (error) {
     if (!(error instanceof RaftlineError)) throw error;
   }
@@ -157,13 +157,13 @@ With --ttl, the key expires after that time unless it is set again.
       throw new UsageError('set: --if-changed, --if-mod and --if-absent are mutually exclusive');
     if (ttl !== undefined && lease !== undefined)
       throw new UsageError('set: --ttl and --lease are mutually exclusive');
-    const value = await readValueArg(arg, key, invocation.flags.bytes === true, context);
+    const value = await resolveValueArg(arg, key, invocation.flags.bytes === true, context);
     if (strippedQuotesHint(value) !== '')
       printError(`set: the value is ${quoteIfNeeded(value)}${strippedQuotesHint(value)}`);
     if (ifChanged) {
       // An extra read is cheaper than a redundant write.
       const entry = await context.client.get(key);
-      // A different lease would change when the key expires.
+      // Skip the write only if the lease is the same too, because a different lease changes when the key expires.
       if (entry.value === value && entry.lease === lease && ttl === undefined) {
         if (json) await print(JSON.stringify(entry));
         await printConfirmation(invocation, `${quoteIfNeeded(key)} has this value already`);
@@ -194,13 +194,13 @@ async function writeWithTtl(
   try {
     return await write({ lease });
   } catch (error) {
-    // If the key may have been written, leave the lease to expire with it.
+    // Revoke the lease only if the write definitely failed. Otherwise the key may be attached to it.
     if ((error as ClientError).definite) await client.revoke(lease).catch(() => {});
     throw error;
   }
 }
 
-async function readValueArg(
+async function resolveValueArg(
   arg: string | undefined,
   key: string,
   isBinary: boolean,
@@ -315,16 +315,16 @@ async function confirmPrefixRemoval(
   prefix: string,
   { client, signal, isPrompt }: CommandContext,
 ): Promise<boolean> {
-  const isNamed = containsName(prefix);
+  const prefixHasName = containsName(prefix);
   const isAtTerminal = process.stdin.isTTY === true && process.stderr.isTTY === true;
-  if (isNamed && !isAtTerminal) return true;
+  if (prefixHasName && !isAtTerminal) return true;
   let keys = 0;
   for await (const _ of client.list(prefix, { limit: LIMITS.list, ...(signal && { signal }) })) keys += 1;
-  if (keys === 0 || (isNamed && keys <= MAX_UNCONFIRMED_REMOVALS)) return true;
+  if (keys === 0 || (prefixHasName && keys <= MAX_UNCONFIRMED_REMOVALS)) return true;
   const message = `${formatCount(keys, 'key')} ${keys === 1 ? 'begins' : 'begin'} with ${quoteIfNeeded(prefix)}`;
   if (isAtTerminal && !isPrompt)
     return promptYesNo(`${message}. Remove ${keys === 1 ? 'it' : 'them all'}? [y/N] `);
-  const warning = isNamed ? '' : ' (is a shell variable unset?)';
+  const warning = prefixHasName ? '' : ' (is a shell variable unset?)';
   throw new UsageError(`remove: ${message}${warning}. Nothing was removed; add --yes to remove them`);
 }
 

@@ -117,18 +117,19 @@ class KeyMover {
         );
       names.add(name);
     }
-    const occupied: string[] = [];
+    const existingDestinations: string[] = [];
     if (names.size > 0)
-      for await (const { key } of this.#listEntries(this.to, false)) if (names.has(key)) occupied.push(key);
-    return { keys: names.size, taken: occupied };
+      for await (const { key } of this.#listEntries(this.to, false))
+        if (names.has(key)) existingDestinations.push(key);
+    return { keys: names.size, taken: existingDestinations };
   }
 
   /** Renames all keys. Yields each revision, with the number of keys in it. */
   async *run(): AsyncGenerator<{ readonly moved: number; readonly rev: number }> {
     const entries = this.#listEntries(this.from, true);
     for await (const batch of batchesOf(entries, entry => this.#writesFor(entry))) {
-      const step = await this.#moveBatch(batch);
-      if (step !== undefined) yield step;
+      const batchResult = await this.#moveBatch(batch);
+      if (batchResult !== undefined) yield batchResult;
     }
   }
 

@@ -12,7 +12,7 @@ export interface ConfigLine {
   readonly location: string;
 }
 
-/** Each continuation rescans the line, so an unlimited one would take quadratic time. */
+/** The maximum length of a continued line. Each continuation rescans the line, which takes quadratic time. */
 const MAX_LINE_CHARS = 16_384;
 const IGNORED_LINE = /^\s*(?:[#;].*|\[[^\]]*\]\s*(?:[#;].*)?)?$/;
 const SETTING_LINE = /^\s*(?:export\s+)?([\w-]+)\s*=(.*)$/;

@@ -25,7 +25,7 @@ const FLUSH_THRESHOLD_CHARS = 65_536;
 const MAX_READ_ATTEMPTS = 3;
 
 /** A `JSON.stringify` replacer that redacts password hashes, because the output may be shared. */
-function withoutHash(name: string, value: unknown): unknown {
+function redactPasswordHash(name: string, value: unknown): unknown {
   return name === 'hash' ? '…' : value;
 }
 
@@ -117,7 +117,9 @@ class LogPrinter {
       this.#output.writeLine(json);
     } else if (entry !== undefined) {
       const command =
-        entry.command === null ? 'no-op' : escapeC1Controls(JSON.stringify(entry.command, withoutHash));
+        entry.command === null
+          ? 'no-op'
+          : escapeC1Controls(JSON.stringify(entry.command, redactPasswordHash));
       this.#output.writeLine(`${String(index).padStart(8)}  term ${entry.term}  ${command}`);
     } else {
       this.#output.writeLine(`          ${describeRecord(content) ?? escapeC1Controls(json)}`);
@@ -213,8 +215,8 @@ async function tryReadVote({ vote }: DataDirectory): Promise<Vote | undefined> {
 }
 
 /**
- * Reads everything as a starting node would, and throws on corruption. A running node may change files during the read,
- * so only a repeated failure counts.
+ * Reads the data directory as a starting node would, and throws on corruption. A running node may change files during
+ * the read, so the read is retried before an error is thrown.
  */
 function verifyStartup(directory: DataDirectory): void {
   for (let attempt = 1; ; attempt += 1) {

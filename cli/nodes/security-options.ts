@@ -92,7 +92,7 @@ function rejectUnprotectedListener(address: string, hasPeers: boolean): never {
   const hint = hasPeers
     ? 'make certificates with raftline certs, or give all nodes the same --secret-file'
     : 'make a certificate with raftline certs';
-  // With only the secret, an upgraded node would reject the older ones, which cannot authenticate.
+  // Without --insecure, an upgraded node with a secret would reject older nodes, which cannot authenticate.
   const upgradeHint = hasPeers
     ? '. To upgrade a running cluster that has neither, start each node with --secret-file and --insecure first (docs/guides/upgrades.md, "Upgrading from 0.1.0")'
     : '';

@@ -315,17 +315,17 @@ function waitForStopRequest(stopWithStdin: boolean): Promise<string> {
       requestedAt ??= performance.now();
       resolve(reason);
     };
-    const hasNpm = endWithNpm(() => requestStop('npm has exited'));
+    const isRunByNpm = endWithNpm(() => requestStop('npm has exited'));
     for (const [signal, status] of [
       ['SIGTERM', 143],
       ['SIGINT', 130],
       ['SIGBREAK', 149], // Ctrl-Break, which programs on Windows can also send
     ] as const) {
       process.on(signal, () => {
-        const isSecond =
+        const isSecondSignal =
           requestedAt !== undefined &&
-          !(hasNpm && performance.now() - requestedAt < DUPLICATE_SIGNAL_WINDOW_MS);
-        if (isSecond) process.exit(status);
+          !(isRunByNpm && performance.now() - requestedAt < DUPLICATE_SIGNAL_WINDOW_MS);
+        if (isSecondSignal) process.exit(status);
         requestStop(`received ${signal}`);
       });
     }

@@ -7,9 +7,9 @@ import { formatLocalTime, MS_PER_UNIT, parseSeconds, parseTime, TIME_RULE } from
 /**
  * Parses the arguments of a command. Throws a UsageError that names the offending argument.
  *
- * minimist guesses: it takes `-5` for an option, and the `true` in `set /on --json true` for the value of `--json`.
- * Values must be stored verbatim, so positional arguments are separated here and minimist gets only `--name=value` (see
- * docs/design/dependencies.md).
+ * minimist misparses some input: it treats `-5` as an option, and the `true` in `set /on --json true` as the value of
+ * `--json`. Values must be stored verbatim, so positional arguments are separated here and minimist gets only
+ * `--name=value` (see docs/design/dependencies.md).
  */
 export function parseInvocation(command: Command, args: readonly string[]): Invocation {
   const separatorIndex = args.indexOf('--');

@@ -33,7 +33,7 @@ const DUPLICATE_SIGNAL_WINDOW_MS = 1_000;
 /** Signals that a terminal sends to all its foreground processes. */
 const TERMINAL_SIGNALS: ReadonlySet<NodeJS.Signals> = new Set<NodeJS.Signals>(['SIGINT', 'SIGQUIT']);
 const FORWARDED_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGBREAK'] as const;
-/** Marks the child and its descendants. Nested commands append their own marker. */
+/** The environment variable that identifies the child and its descendants. Nested commands append their own marker. */
 const MARKER_VARIABLE = 'RAFTLINE_COMMAND';
 /** Where `spawn` searches if PATH is not set. */
 const DEFAULT_PATH = '/usr/bin:/bin';
@@ -98,8 +98,8 @@ export class ChildCommand {
       printError(`${commandName}: ${describeSpawnError(command, error, env)}`);
       return error.code === 'ENOENT' ? EXIT_NOT_FOUND : EXIT_NOT_EXECUTABLE;
     };
-    // Set up the watchdog and signal forwarding before spawning, since the child may signal us at once. Windows gets no
-    // watchdog: it kills the child along with this process, though not its descendants (see uv_spawn).
+    // Set up the watchdog and signal forwarding before spawning, since the child may signal us at once. Windows needs
+    // no watchdog: the system kills the child, though not its descendants, along with this process (see uv_spawn).
     this.#watchdog = IS_WINDOWS ? undefined : spawnWatchdog(stopTimeout);
     if (forwardsSignals) this.forwardSignals();
     try {
@@ -248,15 +248,15 @@ function executionErrorCode(path: string): string | undefined {
   }
 }
 
-let hasWarned = false;
+let hasWarnedOfOrphans = false;
 
 /**
  * Warns once about orphans. They are reparented to PID 1, which must reap them, but Node.js reaps only the processes
  * that it spawned.
  */
 export function warnOfOrphans(commandName: string): void {
-  if (hasWarned || process.pid !== 1) return;
-  hasWarned = true;
+  if (hasWarnedOfOrphans || process.pid !== 1) return;
+  hasWarnedOfOrphans = true;
   const message = `${commandName}: orphaned processes will remain as zombies when they exit`;
   const reason = 'because raftline is PID 1';
   printError(`${message}, ${reason}: start the container with an init process (docker run --init)`);

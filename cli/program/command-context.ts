@@ -25,7 +25,7 @@ export interface CommandContext {
 export interface ClientCommand extends Command {
   /**
    * Set if the command opens a session, so that writes are retried safely after a lost reply. Commands with a single
-   * write do not, because opening a session costs as much as the write itself.
+   * write open no session, because opening one costs as much as the write itself.
    */
   readonly hasSession?: true;
   /**

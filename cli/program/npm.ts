@@ -9,10 +9,10 @@ const POLL_INTERVAL_MS = 250;
 const DETACHING_SCRIPT = /(^|[^&<>])&([^&>]|$)|\b(nohup|setsid|disown)\b/;
 
 /**
- * Calls `onNpmExit` if npm or npx started this process and exits before it. They run programs through a shell and
- * forward signals only to that shell, so this process would otherwise be orphaned. Daemons that a script detached are
- * not affected, and Windows delivers signals to every process of a console. Returns whether npm is waiting for this
- * process.
+ * Calls `onNpmExit` if npm or npx started this process and exits first. npm runs programs through a shell and forwards
+ * signals only to that shell, so this process would otherwise be orphaned. Does nothing for a daemon that a script
+ * detached, or on Windows, which delivers signals to every process of a console. Returns whether npm is waiting for
+ * this process.
  */
 export function endWithNpm(onNpmExit: () => void = () => process.kill(process.pid, 'SIGTERM')): boolean {
   const parent = process.ppid;

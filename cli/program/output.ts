@@ -184,8 +184,10 @@ function describeFailure(error: RaftlineError): string {
 
 /** A hint for a user who may read `/app/` but requests `/app`, which would also match `/application`. */
 function trailingSlashHint({ code, failure: { prefix } }: RaftlineError): string {
-  const isName = typeof prefix === 'string' && prefix !== '' && !prefix.endsWith('/');
-  return code === 'DENIED' && isName ? `; for the keys under it, use ${quoteIfNeeded(`${prefix}/`)}` : '';
+  const lacksTrailingSlash = typeof prefix === 'string' && prefix !== '' && !prefix.endsWith('/');
+  return code === 'DENIED' && lacksTrailingSlash
+    ? `; for the keys under it, use ${quoteIfNeeded(`${prefix}/`)}`
+    : '';
 }
 
 const PROGRESS_INTERVAL_MS = 250;

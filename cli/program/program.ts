@@ -140,9 +140,10 @@ function applyTlsFlags({ flags }: Invocation): void {
 /** Whether the command line or the environment names a user to log in as. */
 function hasLoginUser(command: Command, { flags }: Invocation): boolean {
   const { RAFTLINE_USER, RAFTLINE_ADDRESS } = process.env;
-  const isGiven = flags.user ?? (RAFTLINE_USER || String(flags.address ?? RAFTLINE_ADDRESS).includes('@'));
+  const isUserSpecified =
+    flags.user ?? (RAFTLINE_USER || String(flags.address ?? RAFTLINE_ADDRESS).includes('@'));
   // Commands that do not log in, such as `certs`, may have an unrelated `--user`.
-  return command.flags.user === CLIENT_FLAGS.user && Boolean(isGiven);
+  return command.flags.user === CLIENT_FLAGS.user && Boolean(isUserSpecified);
 }
 
 function wantsHelp(args: readonly string[]): boolean {

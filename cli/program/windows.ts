@@ -95,8 +95,8 @@ export function findGitBashMangledArg(args: readonly string[], env = process.env
 
 /** A hint for JSON whose quotes cmd or Windows PowerShell has stripped; otherwise empty. */
 export function strippedQuotesHint(text: string, platform = process.platform): string {
-  const isJson = platform === 'win32' && /^\s*'?\{\s*[\w-]+\s*:/.test(text);
-  return isJson ? '; the shell has removed its quotes: write \\" for each' : '';
+  const isJsonWithoutQuotes = platform === 'win32' && /^\s*'?\{\s*[\w-]+\s*:/.test(text);
+  return isJsonWithoutQuotes ? '; the shell has removed its quotes: write \\" for each' : '';
 }
 
 /** Escapes non-ASCII characters in JSON, because Windows PowerShell corrupts them in redirected output. */

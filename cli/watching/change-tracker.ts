@@ -5,19 +5,23 @@ import { LIMITS } from '../../src/wire/limits.ts';
 import type { Invocation } from '../program/command-spec.ts';
 
 /*
- * Decides when a command that watches keys acts on their changes. A large `move` or `import` takes several revisions,
- * and nothing marks the last one, so the command waits for a quiet period. A revision that looks like one batch of such
- * a change makes that period longer, to outlast a slow link or a leader election between two batches.
+ * Debounces key changes for the commands that watch keys. A large `move` or `import` takes several revisions, and
+ * nothing marks the last one, so a command waits for a quiet period. After a revision that looks like one batch of a
+ * bulk write, the period is extended, to outlast a slow link or a leader election between two batches.
  */
 
 const DEFAULT_SETTLE_MS = 250;
 /** How much longer the quiet period is after a batch. */
 const BATCH_SETTLE_FACTOR = 20;
-/** Keys that never stop changing are acted on after this many quiet periods. */
+/** The maximum wait, in quiet periods, if the keys never stop changing. */
 const MAX_SETTLE_PERIODS = 10;
-/** A full batch of `move`, which takes two operations for each key. */
+/**
+ * A revision with this many keys counts as a batch. It is the batch size of `move`, which needs two operations per key.
+ */
 const MIN_BATCH_KEYS = LIMITS.operations / 2;
-/** A batch of large values is full with fewer keys. */
+/**
+ * A revision with this many value characters also counts as a batch, since large values fill a batch with fewer keys.
+ */
 const MIN_BATCH_CHARACTERS = LIMITS.line / 4;
 
 export const SETTLE_FLAG = {
@@ -82,14 +86,14 @@ export class ChangeTracker {
     return this.#pending !== undefined && this.remainingMs === 0;
   }
 
-  /** Call this just before reading the caches. */
+  /** Clears the pending changes. Call this just before reading the caches. */
   markSeen(): void {
     this.#pending = undefined;
   }
 
   /**
-   * Resolves when something has changed since the last call or `markSeen`, `delayMs` has passed and the keys have
-   * settled, or when the signal is aborted.
+   * Waits for a change since the last call or `markSeen`, then for `delayMs`, and then for the keys to settle. Resolves
+   * early if the signal is aborted.
    */
   async waitForChange(signal: AbortSignal, delayMs = 0): Promise<void> {
     if (this.#pending === undefined && !signal.aborted) {

@@ -117,7 +117,7 @@ async function runWithRestarts(prefix: string, invocation: Invocation, client: C
       printError(`env ${quoteIfNeeded(prefix)}: restarting ${command} because ${names} changed`);
     }
     if (await stopChildAndCheckShutdown(child)) return child.status;
-    // Changes during the shutdown are included if they have settled. Otherwise they cause another restart.
+    // Include changes made while the child was stopping, if they have settled. Otherwise they cause another restart.
     variables = (changeTracker.hasSettledChanges && latestVariables(cache, invocation.childArgv)) || next;
   }
 }
@@ -210,24 +210,24 @@ async function printVariables(variables: Variables, { flags }: Invocation): Prom
   }
   const namesWhere = (matches: (value: string) => boolean) =>
     listNames(Object.entries(variables).flatMap(([name, value]) => (matches(value) ? [name] : [])));
-  const unquotable =
+  const unquotableNames =
     flags.format === 'dotenv' ? namesWhere(value => quoteForDotenv(value) === undefined) : '';
-  if (unquotable !== '')
+  if (unquotableNames !== '')
     throw new UsageError(
-      `env: dotenv parsers share no way to quote the value of ${unquotable}; use --json, or pass the variables directly with env PREFIX -- COMMAND`,
+      `env: dotenv parsers share no way to quote the value of ${unquotableNames}; use --json, or pass the variables directly with env PREFIX -- COMMAND`,
     );
   const quote = flags.format === 'dotenv' ? quoteForDotenv : quoteForShell;
   for (const [name, value] of Object.entries(variables)) await print(`${name}=${quote(value)}`);
   if (flags.quiet || flags.format === 'shell') return 0;
-  const misread = namesWhere(value => quote(value) !== quoteForDotenv(value));
-  if (misread !== '')
+  const misreadNames = namesWhere(value => quote(value) !== quoteForDotenv(value));
+  if (misreadNames !== '')
     printError(
-      `env: dotenv parsers may misread ${misread}, because the output is quoted for a shell; choose --format dotenv or --format shell`,
+      `env: dotenv parsers may misread ${misreadNames}, because the output is quoted for a shell; choose --format dotenv or --format shell`,
     );
-  const interpolated = namesWhere(hasInterpolation);
-  if (interpolated !== '')
+  const interpolatedNames = namesWhere(hasInterpolation);
+  if (interpolatedNames !== '')
     printError(
-      `env: some dotenv parsers, such as python-dotenv, expand the \${…} in ${interpolated} unless interpolation is off`,
+      `env: some dotenv parsers, such as python-dotenv, expand the \${…} in ${interpolatedNames} unless interpolation is off`,
     );
   return 0;
 }

@@ -1,7 +1,7 @@
 import { statSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
-// LiquidJS interprets templates. Most other libraries compile them to JavaScript, so the author of a template could run
-// any code here. It is well maintained, and its only dependency is used by its own command line.
+// LiquidJS interprets templates. Most other libraries compile them to JavaScript, which would let a template's author
+// run arbitrary code here. LiquidJS is well maintained, and only its CLI uses its single dependency.
 import { defaultOptions, type ForTag, Liquid, type Template, tags, toValue } from 'liquidjs';
 import type { Cached, Client, Services } from '../../client/client.ts';
 import { decodeBinaryValue, isDataUrl } from '../../src/wire/binary-value.ts';
@@ -204,8 +204,8 @@ class TemplateRenderer {
   /** Caches by the name in the template: a key, a prefix, or a service. */
   readonly #caches = new Map<string, Cached>();
   readonly #services = new Map<string, Services>();
-  /** Keys that the template has used in this run and that are still loading. */
-  #loading: Promise<void>[] = [];
+  /** The `ready` promises of the caches that the current rendering pass has opened. */
+  #pendingLoads: Promise<void>[] = [];
 
   constructor(path: string, client: Client, options: RendererOptions) {
     this.#changeTracker = new ChangeTracker(options.settleMs);
@@ -224,7 +224,7 @@ class TemplateRenderer {
       fs: { ...defaultOptions.fs, readFileSync: readTemplate },
     });
     for (const name of ['for', 'tablerow', 'render', 'include'])
-      this.#engine.registerTag(name, rejectingFilters(tags[name] as TagClass));
+      this.#engine.registerTag(name, withFilterRejection(tags[name] as TagClass));
     this.#engine.registerFilter('key', (key: unknown, ...fallback: unknown[]) =>
       this.#keyFilter(String(key), fallback),
     );
@@ -234,13 +234,13 @@ class TemplateRenderer {
   }
 
   /**
-   * The rendered text. The template is run again until all keys are loaded: one key can decide which key is read
-   * next.
+   * Renders the template. Rendering is repeated until all keys are loaded, because the value of one key can determine
+   * which key is read next.
    */
   async render(): Promise<string | Buffer> {
     const template = this.#parse();
     for (;;) {
-      this.#loading = [];
+      this.#pendingLoads = [];
       this.#changeTracker.markSeen();
       let text = '';
       let renderError: unknown;
@@ -249,13 +249,13 @@ class TemplateRenderer {
       } catch (error) {
         renderError = error;
       }
-      if (this.#loading.length === 0) {
+      if (this.#pendingLoads.length === 0) {
         if (renderError !== undefined) throw renderError;
         return this.#options.decodesBinary ? replaceWithBytes(text, this.#binaryValues()) : text;
       }
-      await Promise.all(this.#loading);
-      // The caches may have different revisions, because they were loaded one after the other. The watches then
-      // deliver the missing changes.
+      await Promise.all(this.#pendingLoads);
+      // The caches may be at different revisions, because they were loaded one after the other. Give their watches time
+      // to deliver the missing changes.
       if (new Set([...this.#allCaches()].map(({ rev }) => rev)).size > 1) await debounce();
     }
   }
@@ -292,7 +292,7 @@ class TemplateRenderer {
     caches.set(name, cache);
     this.#changeTracker.track(cache);
     if (this.#options.isWatching) warnWhenStale(cache, `render ${quoteIfNeeded(name)}`);
-    this.#loading.push(cache.ready);
+    this.#pendingLoads.push(cache.ready);
     return undefined;
   }
 
@@ -345,7 +345,7 @@ function parseJson(text: string): unknown {
 type TagClass = typeof ForTag;
 
 /** Makes a tag reject filters, which LiquidJS would silently ignore. */
-function rejectingFilters(BaseTag: TagClass): TagClass {
+function withFilterRejection(BaseTag: TagClass): TagClass {
   return class extends BaseTag {
     constructor(...parts: ConstructorParameters<TagClass>) {
       const [{ name, args }] = parts;

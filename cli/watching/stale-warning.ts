@@ -2,7 +2,7 @@ import type { Cached, Services } from '../../client/client.ts';
 import { printError } from '../program/output.ts';
 
 const POLL_INTERVAL_MS = 1_000;
-/** Long enough for a failover, which needs no warning. */
+/** The number of consecutive stale polls before a warning. An ordinary failover finishes sooner. */
 const MAX_STALE_POLLS = 3;
 
 /**

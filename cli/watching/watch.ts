@@ -86,7 +86,7 @@ async function runOnChanges(
     const lines = cache
       .entries()
       .map(({ key, value, mod, lease }) => JSON.stringify({ key, value, mod, lease }));
-    const input = lines.map(line => `${line}\n`).join('');
+    const input = lines.map(joinWithTabs => `${joinWithTabs}\n`).join('');
     const env = { RAFTLINE_REV: String(rev), RAFTLINE_PREFIX: prefix };
     const status = await new ChildCommand(argv, { commandName: 'watch', env, input }).waitForExit();
     if (status === EXIT_NOT_FOUND) return status;
@@ -178,22 +178,22 @@ async function watchKeys(
 function eventLines(update: WatchUpdate, showsAttribution: boolean): string[] {
   if (update.type === 'reset') {
     const entries = update.entries.map(({ key, value, mod }) =>
-      line(mod, 'set', quoteIfNeeded(key), quoteIfNeeded(value ?? '')),
+      joinWithTabs(mod, 'set', quoteIfNeeded(key), quoteIfNeeded(value ?? '')),
     );
-    return [line(update.rev, 'reset'), ...entries];
+    return [joinWithTabs(update.rev, 'reset'), ...entries];
   }
   const { rev, time, user = '' } = update;
   const attribution = showsAttribution ? [formatLocalTime(time), quotedName(user)] : [];
   return update.events.map(event =>
     event.type === 'set'
-      ? line(
+      ? joinWithTabs(
           rev,
           colourise('good', 'set'),
           quoteIfNeeded(event.key),
           quoteIfNeeded(event.value),
           ...attribution,
         )
-      : line(
+      : joinWithTabs(
           rev,
           colourise('bad', 'remove'),
           quoteIfNeeded(event.key),
@@ -220,11 +220,11 @@ async function watchCluster(
 
 function clusterLine(event: ClusterEvent): string {
   if (event.type === 'leader') {
-    return line('leader', event.id ?? 'none', event.address ?? '', `term ${event.term}`);
+    return joinWithTabs('leader', event.id ?? 'none', event.address ?? '', `term ${event.term}`);
   }
-  return line('members', ...event.members.map(({ id, address, role }) => `${id} ${address} ${role}`));
+  return joinWithTabs('members', ...event.members.map(({ id, address, role }) => `${id} ${address} ${role}`));
 }
 
-function line(...fields: readonly (string | number)[]): string {
+function joinWithTabs(...fields: readonly (string | number)[]): string {
   return fields.join('\t');
 }

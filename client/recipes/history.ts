@@ -112,7 +112,7 @@ export async function getAt(
   if (current.value !== null && wasWrittenBy(current.mod, rev)) return entryOf(current);
   const { from, events } = await history(context, key, { ...options, from: rev + 1 });
   const [next] = events;
-  // The next change's previous entry is the value at this revision, unless history between the two is missing.
+  // The next change's `prev` is the entry at `rev`, unless the history between `rev` and that change was compacted.
   if (next?.prev && wasWrittenBy(next.prev.mod, rev)) return { key, ...next.prev };
   if (from <= rev + 1) return { key, value: null, create: 0, mod: 0, version: 0 };
   const message = `the value of ${key} at revision ${rev} has been compacted; history starts at revision ${from}`;

@@ -37,8 +37,9 @@ export async function lead<T>(
 }
 
 /**
- * Acquires a lock or leadership, runs `work`, and releases it. If it is lost, the outcome of `work` is discarded and
- * `work` runs again after reacquiring, which is retried until `signal` is aborted or the client is closed.
+ * Acquires a lock or leadership, runs `work`, and releases it. If the lock or leadership is lost, discards the outcome
+ * of `work`, reacquires, and runs `work` again. Reacquiring is retried until `signal` is aborted or the client is
+ * closed.
  */
 export async function runWhileHolding<T>(
   context: ClientContext,
@@ -54,7 +55,7 @@ export async function runWhileHolding<T>(
   });
   const stopSignal = anySignal(signal, closeController.signal);
   try {
-    // Retry on an exceeded quota too, since the lost lease may count towards it until it expires.
+    // Also retry if the lease quota is exceeded, since the lost lease may count towards the quota until it expires.
     const isRetryable = (error: ClientError) => error.retry || isQuotaExceeded(error);
     for (
       let handle = await acquire();

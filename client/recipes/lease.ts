@@ -36,15 +36,15 @@ export class Lease {
   readonly #onClusterReplaced = () => this.#markLost(this.#clusterReplaced.reason);
   #validUntil = 0;
   #renewAt = 0;
-  #failures = 0;
+  #renewalFailures = 0;
   #isRenewing = false;
   /** The lease is no longer renewed. */
-  #isStopped = false;
+  #isRenewalStopped = false;
   /** A node has confirmed the revocation. */
   #isRevoked = false;
   /** The latest time at which the lease expires once renewals have stopped. */
   #expiresBy = 0;
-  #isRetrying = false;
+  #isRetryingRevoke = false;
   #timer: NodeJS.Timeout | undefined;
 
   private constructor(context: ClientContext, { lease, ttl }: LeaseReply, sentAt: number) {
@@ -72,7 +72,7 @@ export class Lease {
 
   /** Whether the lease is valid now. */
   get isHeld(): boolean {
-    return !this.#isStopped && performance.now() < this.#validUntil;
+    return !this.#isRenewalStopped && performance.now() < this.#validUntil;
   }
 
   /**
@@ -118,8 +118,8 @@ export class Lease {
 
   /** Retries until a node confirms the revocation, or the lease has expired. */
   async #retryRevoke(): Promise<void> {
-    if (this.#isRetrying) return;
-    this.#isRetrying = true;
+    if (this.#isRetryingRevoke) return;
+    this.#isRetryingRevoke = true;
     for (let failures = 1; Date.now() < this.#expiresBy && !this.#isRevoked; failures += 1) {
       await sleep(backoffMs(failures), undefined);
       try {
@@ -128,7 +128,7 @@ export class Lease {
         if (!isRetryable(error)) break;
       }
     }
-    this.#isRetrying = false;
+    this.#isRetryingRevoke = false;
     this.#unregister();
   }
 
@@ -137,7 +137,7 @@ export class Lease {
   }
 
   #recordRenewal(sentAt: number): void {
-    this.#failures = 0;
+    this.#renewalFailures = 0;
     this.#validUntil = sentAt + this.ttl * 1_000 * SAFE_TTL_FRACTION;
     this.#renewAt = sentAt + this.#renewIntervalMs;
     this.#scheduleTimer();
@@ -145,7 +145,7 @@ export class Lease {
 
   #scheduleTimer(): void {
     clearTimeout(this.#timer);
-    if (this.#isStopped) return;
+    if (this.#isRenewalStopped) return;
     const dueAt = this.#isRenewing ? this.#validUntil : Math.min(this.#renewAt, this.#validUntil);
     const delayMs = Math.min(MAX_TIMER_DELAY_MS, Math.max(0, dueAt - performance.now()));
     this.#timer = setTimeout(() => this.#onTimer(), delayMs);
@@ -164,32 +164,32 @@ export class Lease {
 
   async #renew(sentAt: number): Promise<void> {
     this.#isRenewing = true;
-    // Time out by the time the next renewal is due, so that it can go to another node if this one hangs.
+    // Time out before the next renewal is due, so that the next renewal can go to another node if this node hangs.
     const timeout = Math.ceil(
       Math.max(MIN_RENEW_TIMEOUT_MS, Math.min(this.#renewIntervalMs, this.#validUntil - sentAt)),
     );
     try {
       await this.#context.request('renew', { lease: this.id }, { timeout });
       this.#isRenewing = false;
-      if (!this.#isStopped) this.#recordRenewal(sentAt);
+      if (!this.#isRenewalStopped) this.#recordRenewal(sentAt);
     } catch (error) {
       this.#isRenewing = false;
       const isPermanent = error instanceof ClientError && !error.retry && error.code !== 'SESSION_EXPIRED';
       if (isPermanent) this.#markLost(error);
       else {
-        this.#failures += 1;
+        this.#renewalFailures += 1;
         // The node may be cut off from the others.
         if (error instanceof ClientError && error.code === 'TIMEOUT') {
           this.#context.switchNode(`did not renew lease ${this.id} in time`);
         }
-        this.#renewAt = performance.now() + backoffMs(this.#failures);
+        this.#renewAt = performance.now() + backoffMs(this.#renewalFailures);
         this.#scheduleTimer();
       }
     }
   }
 
   #markLost(error: ClientError): void {
-    if (this.#isStopped) return;
+    if (this.#isRenewalStopped) return;
     this.#stopRenewing();
     this.#unregister();
     this.#lostController.abort(error);
@@ -197,8 +197,8 @@ export class Lease {
 
   #stopRenewing(): void {
     // Assume a full TTL, since a renewal may still be in flight.
-    if (!this.#isStopped) this.#expiresBy = Date.now() + this.ttl * 1_000 + EXPIRY_MARGIN_MS;
-    this.#isStopped = true;
+    if (!this.#isRenewalStopped) this.#expiresBy = Date.now() + this.ttl * 1_000 + EXPIRY_MARGIN_MS;
+    this.#isRenewalStopped = true;
     this.#clusterReplaced.removeEventListener('abort', this.#onClusterReplaced);
     clearTimeout(this.#timer);
   }
@@ -217,13 +217,16 @@ export async function setWithTtl(
   }
   const { timeout = context.timeout } = options;
   const deadline = performance.now() + timeout;
-  const remaining = () => ({ ...options, timeout: Math.max(1, Math.ceil(deadline - performance.now())) });
+  const optionsWithRemainingTimeout = () => ({
+    ...options,
+    timeout: Math.max(1, Math.ceil(deadline - performance.now())),
+  });
   const level = context.clusterLevel || Number((await context.request('status', {}, options)).level);
   if (level >= FEATURE_LEVEL.implicitLeases)
-    return (await context.request('set', { ...fields, ttl }, remaining())) as SetReply;
-  const { lease } = (await context.request('grant', { ttl }, remaining())) as LeaseReply;
+    return (await context.request('set', { ...fields, ttl }, optionsWithRemainingTimeout())) as SetReply;
+  const { lease } = (await context.request('grant', { ttl }, optionsWithRemainingTimeout())) as LeaseReply;
   try {
-    return (await context.request('set', { ...fields, lease }, remaining())) as SetReply;
+    return (await context.request('set', { ...fields, lease }, optionsWithRemainingTimeout())) as SetReply;
   } catch (error) {
     // Revoke the lease only if the write definitely failed. Otherwise the key may be attached to it.
     if ((error as ClientError).definite) context.request('revoke', { lease }).catch(() => {});

@@ -290,8 +290,9 @@ export class LockQueue {
   }
 
   /**
-   * Lists the entries created `before` a revision, newest first, or `since` it, oldest first. Callers need only two, so
-   * it stops there if the cluster can list by age. `rev` is the revision of the first page.
+   * Lists the entries created `before` a revision, newest first, or `since` a revision, oldest first. Callers need only
+   * two entries, so listing stops after two if the cluster can sort by create revision. `rev` is the revision of the
+   * first page.
    */
   async #listNeighbours(
     bound: { readonly since: number } | { readonly before: number },
@@ -367,8 +368,8 @@ function revokeInBackground(lease: Lease): void {
 }
 
 /**
- * A client's key in a lock queue, while it waits and while it holds the lock. The key is watched, so that it is noticed
- * at once if another client removes it or revokes its lease.
+ * A client's key in a lock queue, while the client waits for or holds the lock. The key is watched, so that the client
+ * notices at once if another client removes the key or revokes its lease.
  */
 export class QueueEntry {
   readonly key: string;

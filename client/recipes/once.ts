@@ -11,7 +11,7 @@ import { lock } from './lock.ts';
 const DEFAULT_KEEP_SECONDS = 86_400;
 const DEFAULT_MAX_ATTEMPTS = 3;
 
-/** The value of a record whose work is unfinished. Any other value, even one set by an operator, means done. */
+/** Matches the value of a record whose work is unfinished. Any other value, even one set by an operator, means done. */
 const ATTEMPT_PATTERN = /^attempt (\d+) /;
 
 /**
@@ -39,7 +39,7 @@ export async function once(
   // Check the record first, so that an instance that arrives after completion need not take the lock.
   if (isDone(await withStartRetry(() => record.read(signal)))) return false;
   /** Set once this instance has finished the work. If it then loses the lock, it only has to write the record. */
-  let hasWorked = false;
+  let hasCompletedWork = false;
   return runWhileHolding(
     context,
     signal,
@@ -49,15 +49,15 @@ export async function once(
       ),
     async turn => {
       const value = await retryUntilAborted(turn.signal, () => record.read());
-      if (isDone(value)) return hasWorked;
-      if (!hasWorked) {
+      if (isDone(value)) return hasCompletedWork;
+      if (!hasCompletedWork) {
         const startedAttempts = Number(ATTEMPT_PATTERN.exec(value ?? '')?.[1] ?? 0);
         if (startedAttempts >= attempts) throw attemptsExhaustedError(path, startedAttempts, value);
         await retryUntilAborted(turn.signal, () =>
           record.write(`attempt ${startedAttempts + 1} by ${processName}`, turn),
         );
         await work(turn);
-        hasWorked = true;
+        hasCompletedWork = true;
       }
       await retryUntilAborted(turn.signal, () => record.write(`done by ${processName}`, turn));
       return true;
@@ -109,7 +109,8 @@ class WorkRecord {
     if (lease !== undefined) await this.#context.request('set', { ...fields, lease });
     else {
       await setWithTtl(this.#context, fields, this.#keepSeconds);
-      // Read the new lease's id so that the next write reuses it: at older feature levels, each counts against a quota.
+      // Read the new lease's id so that the next write reuses it: at older feature levels, each lease counts towards a
+      // quota.
       await this.read();
     }
   }

@@ -338,7 +338,9 @@ export class Registration {
     this.#isReconciling = false;
   }
 
-  /** Records a permanent error in `failure`. A quota error is retried: the lost lease may still use up the quota. */
+  /**
+   * Whether to retry; records a permanent error in `failure`. Quota errors are retried: a lost lease may still count.
+   */
   #shouldRetry(error: unknown): boolean {
     if (this.#stopController.signal.aborted) return false;
     if (

@@ -13,9 +13,9 @@ interface Chain {
 
 /**
  * Speculative reads: a transaction that has conflicted reads the values that another transaction of this client has
- * sent, without waiting for its commit. Contending transactions are thus pipelined in a chain, instead of committing
- * one per round trip. Each is conditional on the values that it read, so if one fails, all its successors fail and are
- * retried.
+ * sent, without waiting for that transaction to commit. Contending transactions are thus pipelined in a chain, instead
+ * of committing one per round trip. Each transaction is conditional on the values that it read, so if one fails, all
+ * its successors fail and are retried.
  */
 export class Speculation {
   readonly #chains = new Map<string, Chain>();
@@ -69,12 +69,17 @@ export class SpeculativeReads {
 
   #joinChain(key: string): ChainLink {
     let pass: ChainLink['pass'] = () => {};
-    const ownResult = new Promise<ExpectedValue>(resolve => {
+    const valueAfterAttempt = new Promise<ExpectedValue>(resolve => {
       pass = resolve;
     });
     const existing = this.#chains.get(key);
-    const link = { chain: existing ?? { last: ownResult }, before: existing?.last, own: ownResult, pass };
-    link.chain.last = ownResult;
+    const link = {
+      chain: existing ?? { last: valueAfterAttempt },
+      before: existing?.last,
+      own: valueAfterAttempt,
+      pass,
+    };
+    link.chain.last = valueAfterAttempt;
     this.#chains.set(key, link.chain);
     this.#links.set(key, link);
     return link;
@@ -88,7 +93,9 @@ export class SpeculativeReads {
     }
   }
 
-  /** The attempt is over. If it failed, its chains end, because what its successors read will never be committed. */
+  /**
+   * Ends the attempt. If it failed, its chains are dropped, because its successors read values that will never commit.
+   */
   end(isCommitted: boolean): void {
     for (const [key, { chain, own, pass }] of this.#links) {
       pass(undefined); // unblocks successors; has no effect after `publishValues`

@@ -88,16 +88,16 @@ export async function transaction<T>(
       speculativeReads?.end(reply?.succeeded === true);
     }
     if (reply === undefined) continue;
-    const violated = failedGuard(guards, reply);
-    if (violated !== undefined) {
-      const message = `condition failed: ${violated.key} is not in the state that the transaction requires`;
-      throw localError('CONFLICT', message, { op: 'txn' }, { key: violated.key });
+    const violatedGuard = failedGuard(guards, reply);
+    if (violatedGuard !== undefined) {
+      const message = `condition failed: ${violatedGuard.key} is not in the state that the transaction requires`;
+      throw localError('CONFLICT', message, { op: 'txn' }, { key: violatedGuard.key });
     }
     const now = performance.now();
     const elapsedMs = now - startedAt;
     lastAttempt = { keys: attempt.keys, durationMs: elapsedMs };
-    // Only one of the contending clients succeeds per attempt, so the backoff is the duration of an attempt times the
-    // number of attempts so far, which estimates the number of contenders.
+    // Only one contending client succeeds per round, so the maximum backoff is the duration of an attempt times the
+    // number of contenders, which is estimated from the number of attempts so far.
     const delayMs = Math.random() * Math.min(elapsedMs * attemptNumber, MAX_RETRY_DELAY_MS);
     if (now + delayMs >= deadline) throw contentionError(attemptNumber);
     await sleep(delayMs, signal);
@@ -328,11 +328,11 @@ class Attempt implements Transaction {
     // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
     const fields = { if: conditions, then: writes };
     // The `else` branch probes the guards, to distinguish a failed guard from a conflict, which is retried.
-    const guardReads = guards.map(guardProbe);
+    const guardProbes = guards.map(guardProbe);
     return {
       ...fields,
       ...(conditions.length === 0 && { if: undefined }),
-      ...(guardReads.length > 0 && { else: guardReads }),
+      ...(guardProbes.length > 0 && { else: guardProbes }),
     };
   }
 }
@@ -355,14 +355,14 @@ function checkCount(label: string, count: number, limit: number): void {
   throw localError('BAD_REQUEST', message, { op: 'txn' }, { limit });
 }
 
-/** An operation whose result shows whether a guard holds. Clusters below feature level 5 have only the basic tests. */
+/** An operation whose result shows whether a guard holds. Basic guards use `get`, which works below feature level 5. */
 function guardProbe(guard: Condition): TxnOp {
   // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-  if (!isBasic(guard)) return { op: 'txn', if: [guard], then: [] } as TxnOp;
+  if (!isBasicCondition(guard)) return { op: 'txn', if: [guard], then: [] } as TxnOp;
   return anchor<TxnOp>({ op: 'get', key: guard.key ?? '' }, anchorOf(guard));
 }
 
-function isBasic({ is, to, lease }: Condition): boolean {
+function isBasicCondition({ is, to, lease }: Condition): boolean {
   return (is ?? to ?? lease) === undefined;
 }
 
@@ -370,7 +370,7 @@ function isBasic({ is, to, lease }: Condition): boolean {
 function failedGuard(guards: readonly Condition[], { results }: TxnReply): Condition | undefined {
   return guards.find((guard, index) => {
     const result = results[index] as unknown as Entry & TxnReply;
-    return !(isBasic(guard) ? conditionHolds(guard, result) : result.succeeded);
+    return !(isBasicCondition(guard) ? conditionHolds(guard, result) : result.succeeded);
   });
 }
 

@@ -33,7 +33,7 @@ const STABLE_STREAM_MS = 1_000;
 
 /** How a watch reports to the recipe that uses it. */
 interface WatchHooks {
-  /** Reports whether the reader has caught up with the revision at which the stream started; false without a stream. */
+  /** Called with true once the reader reaches the stream's start revision, and false when the stream ends. */
   readonly onCurrent?: (isCurrent: boolean) => void;
   /** Whether to throw, instead of retrying, when no node has accepted the watch within the timeout of the client. */
   readonly timesOut?: () => boolean;
@@ -186,9 +186,9 @@ export async function* streamWatch(
  */
 class WatchRetries {
   /** How long to wait for a node that is behind the last revision that the watch has delivered. */
-  readonly #maxLagMs: number;
+  readonly #laggingNodeTimeoutMs: number;
   readonly #failFast: boolean;
-  readonly #timesOut: () => boolean;
+  readonly #failsOnTimeout: () => boolean;
   readonly #slowStartWarning: SlowStartWarning;
   /** Whether a node has ever accepted the watch. */
   #hasStarted = false;
@@ -199,9 +199,9 @@ class WatchRetries {
   #futureRevSince: number | undefined;
 
   constructor(context: ClientContext, subject: string, failsOnTimeout: () => boolean = () => false) {
-    this.#maxLagMs = context.timeout;
+    this.#laggingNodeTimeoutMs = context.timeout;
     this.#failFast = context.failFast;
-    this.#timesOut = failsOnTimeout;
+    this.#failsOnTimeout = failsOnTimeout;
     this.#slowStartWarning = new SlowStartWarning(context, `the watch of ${subject}`);
   }
 
@@ -218,11 +218,11 @@ class WatchRetries {
     const now = performance.now();
     if (error.code === 'FUTURE_REV') {
       this.#futureRevSince ??= now;
-      if (now - this.#futureRevSince > this.#maxLagMs) {
+      if (now - this.#futureRevSince > this.#laggingNodeTimeoutMs) {
         if (this.#hasStarted) return true;
         throw withCurrentStack(error);
       }
-    } else if (error.name === 'AbortError' || !this.#mayContinue(error)) {
+    } else if (error.name === 'AbortError' || !this.#mayRetry(error)) {
       throw withCurrentStack(error);
     } else if (!this.#hasStarted) this.#slowStartWarning.recordFailure(error);
     this.#failures = now - (this.#streamStartedAt ?? now) > STABLE_STREAM_MS ? 1 : this.#failures + 1;
@@ -236,9 +236,9 @@ class WatchRetries {
    * A running watch also retries on an exceeded watch quota: the node may still count the lost connection, or may have
    * taken over the clients of a failed node.
    */
-  #mayContinue(error: ClientError): boolean {
+  #mayRetry(error: ClientError): boolean {
     if (this.#hasStarted) return error.retry || isQuotaExceeded(error);
-    return error.retry && !this.#failFast && !this.#timesOut();
+    return error.retry && !this.#failFast && !this.#failsOnTimeout();
   }
 }
 

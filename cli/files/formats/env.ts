@@ -4,7 +4,9 @@ import { type ConfigDocument, type ConfigMap, rejectDuplicate, rejectLine } from
 /** The first line of a setting: its name, the opening quote of its value, and the rest. */
 const SETTING = /^\s*(?:export\s+)?([\w.-]+)\s*[=:]\s*(["'`]?)(.*)$/s;
 const NOT_A_SETTING = 'is not NAME=value; correct it, or comment it out with #';
-/** A drive, `.\` or `%VARIABLE%\` at the start of a path, or a backslash before a letter that is no escape. */
+/**
+ * Matches a likely Windows path: a leading drive, `.\` or `%VARIABLE%\`, or a backslash that starts no known escape.
+ */
 const WINDOWS_PATH = /(?:^|[;=])(?:[A-Za-z]:|\.\.?|%\w+%)\\|\\[A-Za-mo-qsv-z]/;
 
 /** Reads values as dotenv does, and rejects syntax that a shell or Docker Compose would read differently. */
@@ -13,9 +15,9 @@ export function parse(text: string): ConfigDocument[] {
   const lines = text.split('\n');
   for (let index = 0; index < lines.length; index += 1) {
     const line = index + 1;
-    const first = lines[index] ?? '';
-    if (/^\s*(?:#|$)/.test(first)) continue;
-    const [, name, quote, rest = ''] = SETTING.exec(first) ?? [];
+    const firstLine = lines[index] ?? '';
+    if (/^\s*(?:#|$)/.test(firstLine)) continue;
+    const [, name, quote, rest = ''] = SETTING.exec(firstLine) ?? [];
     if (name === undefined) rejectLine(line, NOT_A_SETTING);
     // A quoted value may span lines.
     for (let part = rest; quote && !hasClosingQuote(part, quote); part = lines[index] ?? '') {
@@ -29,19 +31,22 @@ export function parse(text: string): ConfigDocument[] {
     if (quote && hasClosingQuote(value, quote))
       rejectLine(line, 'has text after the closing quote; put the whole value in quotes');
     if (quote === '"') checkEscapes(setting, line);
-    if (!quote) checkUnquoted(first, lines[index + 1] ?? '', line);
+    if (!quote) checkUnquoted(firstLine, lines[index + 1] ?? '', line);
     if (root.has(name)) rejectDuplicate(line, name);
     root.set(name, value);
   }
   return [{ line: 1, root }];
 }
 
-/** A backslash does not escape a single quote. */
+/** Whether `part` contains an unescaped `quote`. A backslash does not escape a single quote. */
 function hasClosingQuote(part: string, quote: string): boolean {
   return (quote === "'" ? part : part.replace(/\\./g, '')).includes(quote);
 }
 
-/** In double quotes, dotenv expands only `\n` and `\r`. A shell keeps those, and removes other backslashes. */
+/**
+ * Rejects ambiguous escapes in double quotes: dotenv expands only `\n` and `\r`; a shell expands only `\"` and the
+ * like.
+ */
 function checkEscapes(setting: string, line: number): void {
   const [, raw = ''] = /"((?:\\.|[^"\\])*)/s.exec(setting) ?? [];
   const [ambiguous] =

@@ -30,7 +30,7 @@ export function parse(text: string): ConfigDocument[] {
       indent = Number.POSITIVE_INFINITY;
       continue;
     }
-    // Python continues a value on lines that are indented more than its name.
+    // Python's configparser treats a line that is indented more than the previous setting as a continuation.
     if (content.search(/\S/) > indent)
       rejectLine(
         line,

@@ -11,15 +11,15 @@ import {
 } from './tree.ts';
 
 /**
- * Parses JSON with the comments and trailing commas that .NET and TypeScript allow. `JSON.parse` would also lose the
- * spelling of numbers, and hide duplicate keys.
+ * Parses JSON with the comments and trailing commas that .NET and TypeScript allow. `JSON.parse` would reject those,
+ * lose the original spelling of numbers, and hide duplicate keys.
  */
 export function parse(text: string): ConfigDocument[] {
   const values: ConfigNode[] = [];
   const containers: (ConfigNode[] | ConfigMap)[] = [values];
   let name = '';
   /** The comments and trailing commas so far, which must not be reported as the cause of a syntax error. */
-  const extensions: [offset: number, length: number][] = [];
+  const nonStandardRanges: [offset: number, length: number][] = [];
   let pendingComma: number | undefined;
 
   function add(node: ConfigNode): void {
@@ -34,7 +34,7 @@ export function parse(text: string): ConfigDocument[] {
     containers.push(container);
   }
   function close(): void {
-    if (pendingComma !== undefined) extensions.push([pendingComma, 1]);
+    if (pendingComma !== undefined) nonStandardRanges.push([pendingComma, 1]);
     pendingComma = undefined;
     containers.pop();
   }
@@ -56,9 +56,9 @@ export function parse(text: string): ConfigDocument[] {
       onSeparator(character, offset) {
         if (character === ',') pendingComma = offset;
       },
-      onComment: (offset, length) => extensions.push([offset, length]),
+      onComment: (offset, length) => nonStandardRanges.push([offset, length]),
       onError() {
-        throw new SettingsError(`invalid JSON${describeJsonFault(blankOut(text, extensions))}`);
+        throw new SettingsError(`invalid JSON${describeJsonFault(blankOut(text, nonStandardRanges))}`);
       },
     },
     { allowTrailingComma: true },

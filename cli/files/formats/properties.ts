@@ -38,7 +38,8 @@ export function parse(text: string, options: ParseOptions): ConfigDocument[] {
   }
   const documents = sections.filter(section => section.root.size > 0);
   if (options.documents !== undefined) return documents;
-  // Outside Spring the separator is an ordinary comment, so it counts only if the sections are alternatives.
+  // Outside Spring the separator is an ordinary comment, so merge the sections unless they repeat a name or have Spring
+  // activation conditions.
   const entries = documents.flatMap(document => [...document.root]);
   const merged = new Map(entries);
   const hasAlternatives =

@@ -6,8 +6,9 @@ const TOKEN =
   /#[^\n]*|"""(?:[^\\]|\\.)*?"{3,5}|'''.*?'{3,5}|"(?:[^"\\]|\\.)*"|'[^']*'|[\w+.:-]+(?: \d[\w+.:-]*)?|[=,[\]{}\n]/gs;
 
 /**
- * The library converts numbers and dates, which loses their spelling, and returns objects, which reorder names such as
- * `404`. It therefore validates the original text, and then parses a copy from which both can be recovered.
+ * The TOML library loses the original spelling of numbers and dates, and returns objects, which reorder names such as
+ * `404`. So this function validates the original text, and then parses a rewritten copy that preserves spelling and
+ * order.
  */
 export function parse(text: string): ConfigDocument[] {
   try {

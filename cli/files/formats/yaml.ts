@@ -30,7 +30,7 @@ import {
 
 type ParsedPair = Pair<ParsedNode, ParsedNode | null>;
 
-/** Hints for common mistakes; the parser only names the rule. */
+/** Hints for common mistakes, because the parser's message names only the violated rule. */
 const HINTS: readonly (readonly [rule: RegExp, hint: string])[] = [
   [/^Implicit /, 'write NAME: VALUE, with a space after the colon'],
   [/^Nested mappings /, 'put a value with a colon in quotes, and align the names of each mapping'],
@@ -40,7 +40,7 @@ const HINTS: readonly (readonly [rule: RegExp, hint: string])[] = [
 
 /** Standard tags that need no conversion, because values keep their spelling. The failsafe schema lacks them. */
 const LITERAL_TAG = /tag:yaml\.org,2002:(?:int|float|bool|null)$/;
-const NULL = /^(?:~|null|Null|NULL)$/;
+const NULL_LITERAL = /^(?:~|null|Null|NULL)$/;
 /** `- item` or `name: value` with a no-break space, which YAML reads as a string. */
 const ENTRY_WITH_INVISIBLE_SPACE = /^(?:-|[^\s:]+:)(?! )\p{Zs}/u;
 /** Merge keys copy entries, so without a limit a small file could fill the heap. */
@@ -71,11 +71,12 @@ export function parse(text: string): ConfigDocument[] {
   });
 }
 
-/** Fails with an explanation where V8 would abort. Node's default heap is enough for any file within the size limit. */
+/** Throws a clear error if parsing would exhaust the heap. Node's default heap fits any file within the size limit. */
 function checkHeapLimit(text: string): void {
   let bytes = 0;
   for (const _ of new Lexer().lex(text)) bytes += HEAP_BYTES_PER_TOKEN;
-  // Part of the limit is reserved for young objects, and the settings need memory too.
+  // Require twice the estimate: V8 reserves part of the heap for the young generation, and the settings need memory
+  // too.
   if (2 * bytes <= getHeapStatistics().heap_size_limit) return;
   const option = `NODE_OPTIONS=--max-old-space-size=${Math.ceil((2 * bytes) / 2 ** 20)}`;
   throw new SettingsError(`it has too many values for the heap limit; set ${option}, or convert it to JSON`);
@@ -142,7 +143,7 @@ class TreeBuilder {
     )
       rejectInvisibleSpace(this.#lineOf(node));
     if (source === '') return new Literal('');
-    return NULL.test(source) ? null : unquotedValue(source);
+    return NULL_LITERAL.test(source) ? null : unquotedValue(source);
   }
 
   #buildMap(pairs: readonly ParsedPair[], depth: number): ConfigMap {
