@@ -21,7 +21,7 @@ export function systemError(code: string, call: string): NodeJS.ErrnoException {
 export class FaultyDisk implements FileSystem {
   /** The calls so far, as `CALL FILE`. */
   readonly calls: string[] = [];
-  /** Keeps syncs waiting for `finishSync`. */
+  /** If true, syncs stay pending until the test calls `finishSync`. */
   holdsSyncs = false;
   /** Bytes that may still be written. */
   freeBytes = Number.POSITIVE_INFINITY;

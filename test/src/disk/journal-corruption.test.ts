@@ -12,7 +12,7 @@ afterEach(() => journals.clean());
 const vote = { term: 1, votedFor: 'n1' };
 
 /** A stopped node with a small log: three segments of three entries, and commit indexes. */
-async function stopped(): Promise<string> {
+async function createStoppedNode(): Promise<string> {
   const path = journals.directory();
   const journal = await journals.open(path, { segmentBytes: 100 });
   journal.write({ vote });
@@ -23,8 +23,8 @@ async function stopped(): Promise<string> {
   return path;
 }
 
-/** The error from opening a directory, or undefined if it opens. */
-function problemOf(path: string): DataDirectoryError | undefined {
+/** Returns the error thrown when opening a data directory, or undefined if it opens. */
+function openErrorOf(path: string): DataDirectoryError | undefined {
   try {
     journals.openUnlocked(path);
     return undefined;
@@ -34,10 +34,10 @@ function problemOf(path: string): DataDirectoryError | undefined {
   }
 }
 
-/** Opening must fail with this problem at this position, and must change nothing. */
+/** Asserts that opening the directory reports corruption in `file` at `offset`, and modifies nothing. */
 function expectCorrupt(path: string, file: string, offset?: number): DataDirectoryError {
   const before = contents(path);
-  const problem = problemOf(path);
+  const problem = openErrorOf(path);
   if (problem === undefined) throw new Error(`${basename(file)} is corrupt at ${offset}, but was accepted`);
   expect(contents(path)).to.deep.equal(before);
   expect(problem.file).to.equal(file);
@@ -53,15 +53,15 @@ function lineAt(bytes: Buffer, offset: number): number {
   return offset === 0 ? 0 : bytes.lastIndexOf('\n', offset - 1) + 1;
 }
 
-/** With --all, every byte of a file is tried. */
-const STEP = RUNS_LONG_TESTS ? 1 : 7;
+/** The distance between tested byte offsets. With --all, every byte of a file is tested. */
+const OFFSET_STEP_BYTES = RUNS_LONG_TESTS ? 1 : 7;
 
 describe('the journal: corrupt files', () => {
-  it('a torn last record is dropped with a warning, and the log continues there', async () => {
-    const path = await stopped();
+  it('a torn last record is truncated with a warning, and new entries are appended in its place', async () => {
+    const path = await createStoppedNode();
     const last = segments(path).at(-1) ?? '';
     const original = readFileSync(last);
-    for (let length = 0; length < original.length; length += STEP) {
+    for (let length = 0; length < original.length; length += OFFSET_STEP_BYTES) {
       writeFileSync(last, original.subarray(0, length));
       const journal = journals.openUnlocked(path);
       const intact = original.subarray(0, lineAt(original, length));
@@ -80,7 +80,7 @@ describe('the journal: corrupt files', () => {
   });
 
   it('NUL bytes at the end of the log are dropped as a block that was never written', async () => {
-    const path = await stopped();
+    const path = await createStoppedNode();
     const last = segments(path).at(-1) ?? '';
     const original = readFileSync(last);
     for (const keptBytes of [original.length, original.length - 1, original.length - 10]) {
@@ -93,11 +93,11 @@ describe('the journal: corrupt files', () => {
   });
 
   it('a flipped bit in any file fails startup with an error that gives its position, and nothing is truncated', async () => {
-    const path = await stopped();
+    const path = await createStoppedNode();
     const files = [join(path, 'node.json'), join(path, 'vote.ndjson'), ...segments(path)];
     for (const file of files) {
       const original = readFileSync(file);
-      for (let index = 0; index < original.length; index += STEP) {
+      for (let index = 0; index < original.length; index += OFFSET_STEP_BYTES) {
         const corrupted = Buffer.from(original);
         corrupted[index] = (original[index] ?? 0) ^ (1 << (index % 8));
         writeFileSync(file, corrupted);
@@ -109,7 +109,7 @@ describe('the journal: corrupt files', () => {
   });
 
   it('NUL bytes before a valid record are reported as corruption, since that record may be acknowledged', async () => {
-    const path = await stopped();
+    const path = await createStoppedNode();
     const last = segments(path).at(-1) ?? '';
     const original = readFileSync(last);
     original.fill(0, 20, 40);
@@ -118,7 +118,7 @@ describe('the journal: corrupt files', () => {
   });
 
   it('an incomplete record at the end of any segment but the last is reported as corruption', async () => {
-    const path = await stopped();
+    const path = await createStoppedNode();
     const [first = ''] = segments(path);
     const original = readFileSync(first);
     truncateSync(first, original.length - 5);
@@ -127,7 +127,7 @@ describe('the journal: corrupt files', () => {
 
   for (const segmentIndex of [0, 1]) {
     it(`a missing segment (${segmentIndex + 1} of 3) is reported as corruption`, async () => {
-      const path = await stopped();
+      const path = await createStoppedNode();
       const missingSegment = segments(path)[segmentIndex] ?? '';
       rmSync(missingSegment);
       const message = expectCorrupt(
@@ -139,13 +139,13 @@ describe('the journal: corrupt files', () => {
   }
 
   it('a missing log is reported as corruption', async () => {
-    const path = await stopped();
+    const path = await createStoppedNode();
     rmSync(join(path, 'log'), { recursive: true });
     expectCorrupt(path, join(path, 'log', '0000000000000001.ndjson'), 0);
   });
 
   it('a misnamed segment is reported as corruption', async () => {
-    const path = await stopped();
+    const path = await createStoppedNode();
     const [, second = '', third = ''] = segments(path);
     rmSync(second);
     renameSync(third, second);
@@ -163,7 +163,7 @@ describe('the journal: corrupt files', () => {
     ['an index that is no number', ['10', 1, null]],
   ] as const) {
     it(`${description} is reported as corruption`, async () => {
-      const path = await stopped();
+      const path = await createStoppedNode();
       const last = segments(path).at(-1) ?? '';
       const size = readFileSync(last).length;
       appendFileSync(last, `${encodeRecord(record)}\n`);
@@ -174,7 +174,7 @@ describe('the journal: corrupt files', () => {
   }
 
   it('a record with a valid checksum that is not JSON is reported as corruption', async () => {
-    const path = await stopped();
+    const path = await createStoppedNode();
     const last = segments(path).at(-1) ?? '';
     const size = readFileSync(last).length;
     appendFileSync(last, '00000000 \n');
@@ -182,7 +182,7 @@ describe('the journal: corrupt files', () => {
   });
 
   it('a torn last vote is dropped, and any other corruption of the vote file is reported', async () => {
-    const path = await stopped();
+    const path = await createStoppedNode();
     const file = join(path, 'vote.ndjson');
     const original = readFileSync(file, 'utf8');
     writeFileSync(file, `${original}${encodeRecord({ term: 2, vote: 'n2' }).slice(0, 20)}`);
@@ -205,13 +205,13 @@ describe('the journal: corrupt files', () => {
   });
 
   it('a data directory without its node.json is reported as corrupt, not started as a new node', async () => {
-    const path = await stopped();
+    const path = await createStoppedNode();
     rmSync(join(path, 'node.json'));
     expectCorrupt(path, join(path, 'node.json'), 0);
   });
 
   it('corruption found while reading an old entry is reported with its position', async () => {
-    const path = await stopped();
+    const path = await createStoppedNode();
     const journal = await journals.open(path);
     const [first = ''] = segments(path);
     const original = readFileSync(first);

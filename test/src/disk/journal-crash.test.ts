@@ -12,7 +12,7 @@ import { entry, flushCallbacks, summarize, TempJournals, type TestJournal } from
 const journals = new TempJournals();
 afterEach(() => journals.clean());
 
-/** Numbers from a seed (mulberry32), each from 0 to n. */
+/** Returns a seeded generator (mulberry32) of integers from 0 to n inclusive. */
 function seededRandom(seed: number): (n: number) => number {
   let state = seed;
   return n => {
@@ -23,14 +23,14 @@ function seededRandom(seed: number): (n: number) => number {
   };
 }
 
-/** What a node may have after a crash: each state that its log and its vote went through, in order. */
+/** Records every state of the log and the vote, in order. Recovery after a crash must yield one of them. */
 class Model {
   /** The contents of the log after each appended entry. */
   readonly logs: string[][] = [[]];
   readonly votes: Vote[] = [{ term: 0, votedFor: null }];
   log: Entry[] = [];
   commit = 0;
-  /** What each mark guarantees: an index into `logs` and one into `votes`. */
+  /** For each batch mark, the oldest state allowed once it is durable, as indexes into `logs` and `votes`. */
   readonly marks: { readonly log: number; readonly vote: number }[] = [{ log: 0, vote: 0 }];
 
   get term(): number {
@@ -64,29 +64,29 @@ class Model {
 }
 
 /** Writes a batch that a core might write: at random a new term, new entries, a replaced suffix, a commit index. */
-function writeRandomBatch(journal: TestJournal, model: Model, randomBelow: (n: number) => number): void {
+function writeRandomBatch(journal: TestJournal, model: Model, randomUpTo: (n: number) => number): void {
   let vote: Vote | undefined;
-  if (model.term === 0 || randomBelow(9) === 0) {
-    vote = { term: model.term + 1, votedFor: randomBelow(1) === 0 ? 'n1' : null };
+  if (model.term === 0 || randomUpTo(9) === 0) {
+    vote = { term: model.term + 1, votedFor: randomUpTo(1) === 0 ? 'n1' : null };
     model.recordVote(vote);
   }
-  const isReplacing = randomBelow(9) === 0;
+  const isReplacing = randomUpTo(9) === 0;
   const first = isReplacing
-    ? model.commit + 1 + randomBelow(model.log.length - model.commit)
+    ? model.commit + 1 + randomUpTo(model.log.length - model.commit)
     : model.log.length + 1;
   const before = model.log[first - 2]?.term ?? 1;
-  const term = Math.max(before, model.term - randomBelow(1));
-  const batch = Array.from({ length: randomBelow(4) }, (_, index) =>
-    entry(first + index, term, 'x'.repeat(randomBelow(60))),
+  const term = Math.max(before, model.term - randomUpTo(1));
+  const batch = Array.from({ length: randomUpTo(4) }, (_, index) =>
+    entry(first + index, term, 'x'.repeat(randomUpTo(60))),
   );
   model.append(batch);
-  if (randomBelow(2) === 0) model.commit += randomBelow(model.log.length - model.commit);
+  if (randomUpTo(2) === 0) model.commit += randomUpTo(model.log.length - model.commit);
   model.marked();
   journal.write({ ...(vote ? { vote } : {}), entries: batch, commit: model.commit });
 }
 
 /** Checks that the recovered state is no older than the last one reported durable. */
-function check(
+function expectDurableStateRecovered(
   recovered: TestJournal['opened']['recovered'],
   model: Model,
   mark: number,
@@ -111,7 +111,7 @@ describe('the journal: power loss', () => {
   it('a power loss at any moment loses nothing that was reported durable', async () => {
     let torn = 0;
     for (let seed = 1; seed <= (RUNS_LONG_TESTS ? 25 : 3); seed += 1) {
-      const randomBelow = seededRandom(seed);
+      const randomUpTo = seededRandom(seed);
       let path = journals.directory();
       let model = new Model();
       for (let run = 1; run <= 5; run += 1) {
@@ -119,13 +119,13 @@ describe('the journal: power loss', () => {
         const journal = await journals.open(path, { files: disk, segmentBytes: 700, voteFileBytes: 150 });
         torn += journal.warnings.length;
         disk.holdsSyncs = true;
-        for (let steps = randomBelow(60); steps >= 0; steps -= 1) {
-          if (randomBelow(2) > 0) writeRandomBatch(journal, model, randomBelow);
-          else if (disk.pendingSyncs > 0) disk.finishSync(randomBelow(disk.pendingSyncs - 1));
-          if (randomBelow(3) === 0) await flushCallbacks();
+        for (let steps = randomUpTo(60); steps >= 0; steps -= 1) {
+          if (randomUpTo(2) > 0) writeRandomBatch(journal, model, randomUpTo);
+          else if (disk.pendingSyncs > 0) disk.finishSync(randomUpTo(disk.pendingSyncs - 1));
+          if (randomUpTo(3) === 0) await flushCallbacks();
         }
         const next = journals.directory();
-        disk.crash(path, next, randomBelow);
+        disk.crash(path, next, randomUpTo);
         const durableMark = journal.durableMarks.at(-1) ?? 0;
         disk.holdsSyncs = false;
         while (disk.pendingSyncs > 0) {
@@ -138,7 +138,7 @@ describe('the journal: power loss', () => {
         path = next;
         const reopened = await journals.open(path, { segmentBytes: 700, voteFileBytes: 150 });
         const { recovered } = reopened.opened;
-        check(recovered, model, durableMark, context);
+        expectDurableStateRecovered(recovered, model, durableMark, context);
         torn += reopened.warnings.length;
         await reopened.close();
         model = Model.after(recovered);
@@ -175,15 +175,15 @@ describe('the journal: real processes and system calls', () => {
       skip(this, 'needs the permission to trace processes');
     expect(run.status, run.stderr.toString()).to.equal(0);
     let written = 0;
-    const markBySegment = new Map<string, number>();
+    const writtenAtSyncStartByThread = new Map<string, number>();
     let durable = 0;
     let reports = 0;
     for (const line of readFileSync(trace, 'utf8').split('\n')) {
       const thread = line.split(' ')[0] ?? '';
-      const isEnd = line.endsWith('= 0');
-      if (/\b(fdatasync|fsync)\(/.test(line)) markBySegment.set(thread, written);
-      if (/\b(fdatasync|fsync)[( ]/.test(line) && isEnd)
-        durable = Math.max(durable, markBySegment.get(thread) ?? 0);
+      const isCompleted = line.endsWith('= 0');
+      if (/\b(fdatasync|fsync)\(/.test(line)) writtenAtSyncStartByThread.set(thread, written);
+      if (/\b(fdatasync|fsync)[( ]/.test(line) && isCompleted)
+        durable = Math.max(durable, writtenAtSyncStartByThread.get(thread) ?? 0);
       if (line.includes('pwrite64(')) {
         for (const [, index] of line.matchAll(/ \[(\d+),/g)) written = Math.max(written, Number(index));
       }

@@ -19,7 +19,7 @@ afterEach(() => journals.clean());
 
 const writer = fileURLToPath(new URL('./journal-writer.js', import.meta.url));
 
-/** Opening must fail and change nothing. Returns the error. */
+/** Asserts that opening the directory fails and modifies nothing, and returns the error. */
 async function rejectionOf(path: string, options: TestJournalOptions = {}): Promise<DataDirectoryError> {
   const before = contents(path);
   const error = await journals.open(path, options).then(
@@ -273,7 +273,7 @@ describe('the data directory: its lock', () => {
           expect(String(output)).to.include('in use by another process');
           return false;
         });
-        // Once its pipes are closed, all its child processes have exited.
+        // `close` fires once the pipes are closed, which means that all descendants of `unshare` have exited.
         return { child, isHolder: Promise.race([hasLock, isRejected]), ended: once(child, 'close') };
       });
       try {

@@ -70,7 +70,7 @@ export class TestJournal implements StorageListener {
   #isClosed = false;
   #waiting: { readonly mark: number; readonly resolve: () => void }[] = [];
 
-  /** Opens a directory that is never closed, like a node that loses power. */
+  /** Opens a directory without locking it, so that a test can abandon the journal to simulate a power loss. */
   static openUnlocked(path: string, options: TestJournalOptions): TestJournal {
     const journal = new TestJournal();
     journal.#opened = openLocked(
@@ -139,7 +139,7 @@ export class TestJournal implements StorageListener {
   }
 }
 
-/** An entry whose command identifies it. */
+/** Creates an entry whose key and value encode its index and term. */
 export function entry(index: number, term = 1, text = ''): Entry {
   const result: Entry = {
     index,
@@ -167,13 +167,13 @@ export function segments(path: string): string[] {
     .map(name => join(path, 'log', name));
 }
 
-/** Every file of a data directory and what is in it. */
+/** The contents of every file in a data directory, by path. */
 export function contents(path: string): Record<string, string> {
   const names = readdirSync(path, { recursive: true, withFileTypes: true }).filter(file => file.isFile());
   return Object.fromEntries(
     names.map(file => {
       const full = join(file.parentPath, file.name);
-      // Windows does not let others read the empty file that a node has locked.
+      // Skip reading empty files: on Windows, the empty lock file is unreadable while a node holds it.
       return [full, statSync(full).size === 0 ? '' : readFileSync(full, 'latin1')];
     }),
   );

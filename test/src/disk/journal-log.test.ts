@@ -20,7 +20,7 @@ afterEach(() => journals.clean());
 
 const vote = { term: 1, votedFor: 'n1' };
 
-/** Writes entries in batches of three, so that a log of small segments is made of several. */
+/** Writes entries in batches of three, so that a small segment size produces several segments. */
 async function fill(journal: TestJournal, from: number, to: number, term: number): Promise<void> {
   let mark = 0;
   for (let first = from; first <= to; first += 3) {
@@ -187,7 +187,7 @@ describe('the journal: the on-disk log', () => {
       expect(summarize(journal.storage.read(index + 1, index + 1, 1))).to.deep.equal(summarize([expected]));
   });
 
-  it('reading needs one open file descriptor at a time, however many segments there are', async () => {
+  it('reading many segments leaves no additional file descriptor open', async () => {
     const disk = new FaultyDisk();
     const journal = await journals.open(journals.directory(), { segmentBytes: 100, files: disk });
     journal.write({ vote });

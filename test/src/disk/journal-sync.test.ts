@@ -34,7 +34,7 @@ async function openWithHeldSyncs(
   return { disk, bench: journal, path };
 }
 
-/** Lets everything finish, so that the journal can close. */
+/** Completes all pending syncs and stops holding new ones, so that the journal can close. */
 async function release(disk: FaultyDisk): Promise<void> {
   disk.holdsSyncs = false;
   while (disk.pendingSyncs > 0) {
@@ -111,7 +111,7 @@ describe('the journal: when writes are durable', () => {
     await release(disk);
   });
 
-  it('a commit index alone needs no sync, and is reported in a later event-loop iteration', async () => {
+  it('a batch with only a commit index is reported durable asynchronously, without a sync', async () => {
     const { disk, bench } = await openWithHeldSyncs();
     bench.write({ entries: entries(1, 1) });
     disk.finishSync();

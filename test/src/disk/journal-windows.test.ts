@@ -10,7 +10,7 @@ import { compact, keyedEntries, snapshotsIn, stateOf } from './snapshot-helpers.
 const journals = new TempJournals();
 afterEach(() => journals.clean());
 
-/** A disk on which a virus scanner opens every closed file. Windows then fails two calls for that file. */
+/** Simulates a virus scanner on Windows: after a file is closed, the next two calls on that file fail. */
 function scannedDisk(): FileSystem {
   const rejections = new Map<string, number>();
   const paths = new Map<number, string>();
@@ -87,7 +87,7 @@ describe('the journal on Windows', () => {
     expect(journal.fatal).to.deep.equal([]);
   });
 
-  it('a permission error is reported at once', () => {
+  it('a permanent EPERM error is thrown without a retry', () => {
     let calls = 0;
     const { open } = withSharingRetries({
       ...REAL_FILE_SYSTEM,

@@ -13,7 +13,7 @@ const [path = '', max = 'Infinity', failure] = process.argv.slice(2);
 /** The limit on batches that await their sync. On a slow disk, thousands would pile up between two syncs. */
 const MAX_PENDING_BATCHES = 16;
 
-/** The last index of each mark. */
+/** The last log index of each batch, indexed by the batch's mark. */
 const lastIndexes: number[] = [0];
 let durable = 0;
 let whenDurable = () => {};

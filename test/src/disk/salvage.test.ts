@@ -9,7 +9,7 @@ const journals = new TempJournals();
 afterEach(() => journals.clean());
 
 /** A stopped node with three segments of three entries, and a commit index after each three. */
-async function stopped(): Promise<string> {
+async function createStoppedNode(): Promise<string> {
   const path = journals.directory();
   const journal = await journals.open(path, { segmentBytes: 100 });
   journal.write({ vote: { term: 3, votedFor: 'n1' } });
@@ -19,7 +19,7 @@ async function stopped(): Promise<string> {
   return path;
 }
 
-/** What can be salvaged from a directory. Reading it must change nothing. */
+/** Runs `salvage` on a directory, and asserts that no file was modified. */
 function salvageOf(path: string) {
   const before = contents(path);
   const { replay, loss, term, end } = salvage(REAL_FILE_SYSTEM, new DataDirectory(REAL_FILE_SYSTEM, path));
@@ -30,7 +30,7 @@ function salvageOf(path: string) {
 describe('recovering the entries of a corrupt log', () => {
   it('an intact log is recovered completely', async () => {
     const intact = { entries: summarize(entries(1, 9)), lost: undefined, commit: undefined, term: 3, end: 9 };
-    expect(salvageOf(await stopped())).to.deep.equal(intact);
+    expect(salvageOf(await createStoppedNode())).to.deep.equal(intact);
   });
 
   for (const [segmentIndex, last] of [
@@ -39,7 +39,7 @@ describe('recovering the entries of a corrupt log', () => {
     [2, 7],
   ] as const) {
     it(`recovery keeps the entries before the first corrupt record (segment ${segmentIndex + 1} of 3)`, async () => {
-      const path = await stopped();
+      const path = await createStoppedNode();
       const segment = segments(path)[segmentIndex] ?? '';
       const bytes = readFileSync(segment);
       const second = bytes.indexOf('\n') + 1;
@@ -51,12 +51,12 @@ describe('recovering the entries of a corrupt log', () => {
   }
 
   it('recovery keeps the entries before a missing segment', async () => {
-    const path = await stopped();
+    const path = await createStoppedNode();
     rmSync(segments(path)[1] ?? '');
     expect(salvageOf(path)).to.deep.include({ entries: summarize(entries(1, 3)), lost: 9, end: 9 });
   });
 
-  it('corruption within the last write is known to affect no committed entry', async () => {
+  it('if only the last batch is corrupt, recovery keeps all entries up to the recorded commit index', async () => {
     const path = journals.directory();
     const journal = await journals.open(path);
     journal.write({ vote: { term: 1, votedFor: 'n1' } });
@@ -71,7 +71,7 @@ describe('recovering the entries of a corrupt log', () => {
   });
 
   it('no entry can be recovered if the beginning of the log is missing', async () => {
-    const path = await stopped();
+    const path = await createStoppedNode();
     truncateSync(segments(path)[0] ?? '', 0);
     expect(salvageOf(path)).to.deep.include({ entries: [], lost: 9, end: 9 });
     rmSync(segments(path)[0] ?? '');

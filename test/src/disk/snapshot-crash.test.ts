@@ -11,7 +11,7 @@ import { compact, keyedEntries, stateAt, stateOf, termOfEntry, writeSnapshot } f
 const journals = new TempJournals();
 afterEach(() => journals.clean());
 
-/** The power failed before the awaited event. */
+/** Thrown when the simulated power loss occurs before an awaited operation completes. */
 const POWER_LOST = Symbol('gone');
 
 /** What a node has acknowledged, and so must still have after a crash. */
@@ -93,7 +93,7 @@ class Incarnation {
   }
 }
 
-/** A run in which snapshots are taken, superseded and received, both matching the log and not. */
+/** Takes and supersedes local snapshots, and installs received ones that do and do not match the log. */
 async function runIncarnation(incarnation: Incarnation): Promise<void> {
   await incarnation.vote(1);
   await incarnation.fill(1, 20, 1);

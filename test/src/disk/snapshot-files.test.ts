@@ -55,7 +55,7 @@ async function twoSnapshots(options: TestJournalOptions = {}): Promise<string> {
   return path;
 }
 
-async function failure(opening: Promise<unknown>): Promise<DataDirectoryError> {
+async function expectOpenError(opening: Promise<unknown>): Promise<DataDirectoryError> {
   const error = await opening.then(
     () => undefined,
     (thrown: unknown) => thrown,
@@ -171,7 +171,7 @@ describe('snapshot files', () => {
     corruptByte(newest, 300);
     corruptByte(join(path, 'snapshots', '30-1.ndjson'), 300);
     const before = contents(path);
-    const error = await failure(journals.open(path));
+    const error = await expectOpenError(journals.open(path));
     expect(error.file).to.equal(newest);
     expect(error.message)
       .to.match(/corrupt at byte \d+/)
@@ -182,7 +182,7 @@ describe('snapshot files', () => {
   it('a node does not start if all snapshots are empty and the log starts after them', async () => {
     const path = await twoSnapshots();
     for (const name of snapshotsIn(path)) writeFileSync(join(path, 'snapshots', name), '');
-    expect((await failure(journals.open(path))).message).to.include('60-1.ndjson');
+    expect((await expectOpenError(journals.open(path))).message).to.include('60-1.ndjson');
   });
 
   it('a node does not start with a snapshot of a newer version, and leaves the file unchanged', async () => {
@@ -191,7 +191,7 @@ describe('snapshot files', () => {
     const { encodeRecord } = await import('../../../src/disk/record.ts');
     writeFileSync(file, `${encodeRecord({ format: MAX_FEATURE_LEVEL + 1, index: 60, term: 1 })}\n`);
     const before = contents(path);
-    const error = await failure(journals.open(path));
+    const error = await expectOpenError(journals.open(path));
     expect(error.problem).to.equal('future');
     expect(contents(path)).to.deep.equal(before);
   });
@@ -298,7 +298,7 @@ describe('a snapshot that is written while requests are served', () => {
     };
     const journal = await journals.open(journals.directory(), { clock });
     const store = new Store();
-    // So little data that the writer never waits for an fsync instead of pausing.
+    // Keep the data below the fsync threshold, so that the writer yields only through timed pauses.
     for (let key = 0; key < 20; key += 1) store.put(`/large/${key}`, 'x'.repeat(70_000));
     store.commit();
     const head = { index: 40, term: 1, configuration: MEMBERS, base: { index: 40, term: 1 } };
@@ -399,13 +399,13 @@ describe('snapshots received from the leader', () => {
       await journal.close();
       const reopened = await journals.open(path, { segmentBytes: 400 });
       const { recovered } = reopened.opened;
-      const isCut = last === 20;
-      expect(reopened.warnings).to.have.length(isCut ? 1 : 0);
-      if (isCut)
+      const isLogDiscarded = last === 20;
+      expect(reopened.warnings).to.have.length(isLogDiscarded ? 1 : 0);
+      if (isLogDiscarded)
         expect(reopened.warnings[0]).to.include('the log lacks entry 50 of term 1').and.include(path);
       expect(recovered.snapshot).to.deep.equal({ index: 50, term: 1 });
       expect(recovered.entries.map(({ index }) => index)).to.deep.equal(
-        isCut ? [] : Array.from({ length: 22 }, (_, index) => 49 + index),
+        isLogDiscarded ? [] : Array.from({ length: 22 }, (_, index) => 49 + index),
       );
       await fill(reopened, Math.max(51, last + 1), 80);
       await reopened.close();

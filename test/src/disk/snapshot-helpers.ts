@@ -16,7 +16,7 @@ export function termOfEntry(index: number): number {
   return index <= 55 ? 1 : 2;
 }
 
-/** The state after the first entries up to an index, each of which sets one of twenty keys. */
+/** The store after applying entries 1 to `index`, each of which sets one of twenty keys. */
 export function stateAt(index: number, term: (index: number) => number = () => 1): Store {
   const store = new Store();
   for (let position = 1; position <= index; position += 1)
@@ -78,7 +78,7 @@ export function stateOf({ opened }: TestJournal): Store {
   return store;
 }
 
-/** The names of the files among the snapshots of a data directory. */
+/** The file names in the `snapshots` subdirectory of a data directory. */
 export function snapshotsIn(path: string): string[] {
   return readdirSync(join(path, 'snapshots')).sort();
 }

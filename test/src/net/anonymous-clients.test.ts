@@ -164,7 +164,7 @@ describe('unauthenticated clients', function () {
         const call = openCall(guessingSession, path, { authorization: basic('victim', `guess ${guesses}`) });
         return replySize(call.end(framed(requestSerialize({ key: '/b' }))));
       };
-      /** Resolves when one guess has found the queue full. */
+      /** Sends 50 guesses, and resolves when the first is rejected, which means that the login queue is full. */
       const fillQueue = () => Promise.race(Array.from({ length: 50 }, guess));
       const attempts: Readonly<Record<string, () => Promise<boolean>>> = {
         lines: async () =>
@@ -178,7 +178,7 @@ describe('unauthenticated clients', function () {
         etcd: async () => (await authenticate('victim', 'victim')).ok,
       };
       for (const [port, attempt] of Object.entries(attempts)) {
-        // The rate limit admits one check now and then. Without it, the right password would always be accepted.
+        // Retry, because the rate limit occasionally admits an attempt. Unthrottled, every attempt would succeed.
         await eventually(`the right password is throttled among guesses over ${port}`, async () => {
           await fillQueue();
           return !(await Promise.race([attempt().catch(() => false), fillQueue().then(() => false)]));
@@ -214,7 +214,7 @@ describe('a client certificate', () => {
 
 describe('the connection limit with access control on', () => {
   long.it(
-    'an idle unauthenticated client loses its slot to a new one, and a certificate counts as a login',
+    'a new client evicts an idle unauthenticated connection, but not one authenticated by a certificate',
     async () => {
       const certificates = await TestCertificates.make();
       const cluster = new InProcessCluster();

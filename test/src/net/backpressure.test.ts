@@ -15,7 +15,7 @@ import {
 } from '../../shared/small-heap-node.ts';
 
 const VALUE = 'v'.repeat(900_000);
-const KEYS = 11;
+const KEY_COUNT = 11;
 const RANGE = '/etcdserverpb.KV/Range';
 const UNREAD_METRIC = 'raftline_unread_characters';
 const DEADLINE_MS = 60_000;
@@ -26,7 +26,7 @@ const base64 = (text: string): string => Buffer.from(text).toString('base64');
 
 async function fill(node: SmallHeapNode): Promise<void> {
   const client = await node.lines();
-  for (let n = 0; n < KEYS; n += 1)
+  for (let n = 0; n < KEY_COUNT; n += 1)
     expect((await client.request({ op: 'set', key: `/big/${n}`, value: VALUE }, DEADLINE_MS)).ok).to.equal(
       true,
     );
@@ -62,7 +62,7 @@ describe('backpressure for large replies', function () {
     const session = node.http2('etcd', { initialWindowSize: 4_194_304 });
     const request = framed(stringFields('/big/', '/big0'));
     const sizes = await Promise.all(times(40, () => replySize(openCall(session, RANGE).end(request))));
-    expect(Math.min(...sizes)).to.be.above(KEYS * VALUE.length);
+    expect(Math.min(...sizes)).to.be.above(KEY_COUNT * VALUE.length);
   });
 
   long.it('40 concurrent reads of a 10 MB prefix with JSON all finish', async () => {
@@ -71,7 +71,7 @@ describe('backpressure for large replies', function () {
       const response = await fetch(`http://${node.address('etcd')}/v3/kv/range`, { method: 'POST', body });
       return (await response.arrayBuffer()).byteLength;
     };
-    expect(Math.min(...(await Promise.all(times(40, read))))).to.be.above(KEYS * VALUE.length);
+    expect(Math.min(...(await Promise.all(times(40, read))))).to.be.above(KEY_COUNT * VALUE.length);
   });
 
   /** Sends 2,000 reads. The returned function reads more replies than fit the budget, and counts them. */

@@ -31,15 +31,15 @@ describe('HTTP/2 for gRPC', () => {
   let respond: (call: Call) => void;
   let clients: ClientHttp2Session[] = [];
   let unread = 0;
-  let hasRoom: (call: Call) => void;
-  /** The sizes of what the server has written. */
+  let onDrain: (call: Call) => void;
+  /** The size in bytes of each socket write by the server. */
   let writes: number[] = [];
 
   beforeEach(async () => {
     writes = [];
     calls = [];
     clients = [];
-    hasRoom = () => {};
+    onDrain = () => {};
     respond = ({ stream }) => {
       stream.write(Buffer.from('done'));
       stream.end(0);
@@ -64,7 +64,7 @@ describe('HTTP/2 for gRPC', () => {
             handleCancel: () => {
               call.isCancelled = true;
             },
-            handleDrain: () => hasRoom(call),
+            handleDrain: () => onDrain(call),
             sweep: () => {},
           };
         },
@@ -159,13 +159,13 @@ describe('HTTP/2 for gRPC', () => {
     expect(body).to.have.length(12_000_000);
   });
 
-  long.it('a stream is notified each time it drains', async () => {
+  long.it('a stream’s drain handler is called each time its send buffer empties', async () => {
     let remaining = 20;
-    hasRoom = ({ stream }) => {
+    onDrain = ({ stream }) => {
       for (; remaining > 0 && !stream.isFull; remaining -= 1) stream.write(Buffer.alloc(1_000_000));
       if (remaining === 0) stream.end(0);
     };
-    respond = hasRoom;
+    respond = onDrain;
     const { body } = await request(open());
     expect(body).to.have.length(20_000_000);
   });

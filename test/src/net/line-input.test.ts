@@ -57,7 +57,7 @@ describe('splitting received bytes into lines', () => {
     }
   });
 
-  it('random bytes give the same lines in random packets as in one', () =>
+  it('random input yields the same lines whether it arrives in one packet or in many', () =>
     withSeed(random => {
       for (let time = 0; time < 300; time += 1) {
         const bytes = Buffer.from(random.text(['a', 'é', '\u{1f600}', '\n', '\r', ' '], 200));
@@ -125,13 +125,13 @@ class ObservedInput {
 }
 
 /** Bytes in use by this process's objects, with all garbage collected. */
-function heap(): number {
+function heapUsedAfterGc(): number {
   setFlagsFromString('--expose-gc');
   (runInNewContext('gc') as () => void)();
   return process.memoryUsage().heapUsed;
 }
 
-const nextTick = () => new Promise(resolve => setImmediate(resolve));
+const nextIteration = () => new Promise(resolve => setImmediate(resolve));
 
 describe('the input of a connection', () => {
   it('lines arrive one by one, and an unfinished last line arrives when the input ends', () => {
@@ -152,7 +152,7 @@ describe('the input of a connection', () => {
     expect(events.splice(0)).to.deep.equal(['one', 'two', '(socket paused)']);
     input.resume();
     expect(events).to.deep.equal([]);
-    await nextTick();
+    await nextIteration();
     expect(events).to.deep.equal(['three', 'four', 'fi', '(end: undefined)', '(socket resumed)']);
   });
 
@@ -169,10 +169,10 @@ describe('the input of a connection', () => {
     };
     input.receive(Buffer.from('three\nfour\nfive\n'));
     const receivedLines = () => events.filter(line => !line.startsWith('('));
-    await nextTick();
+    await nextIteration();
     expect(receivedLines()).to.deep.equal(['one', 'two', 'three', 'four']);
     input.resume();
-    await nextTick();
+    await nextIteration();
     expect(receivedLines()).to.deep.equal(['one', 'two', 'three', 'four', 'five']);
   });
 
@@ -184,18 +184,18 @@ describe('the input of a connection', () => {
     input.receive(Buffer.from('never\n'));
     for (let time = 0; time < 3; time += 1) {
       input.resume();
-      await nextTick();
+      await nextIteration();
     }
     input.receive(Buffer.from('never\n'));
     input.end();
-    // It was paused again before it resumed, so its socket has stayed paused.
+    // The handler paused the input again during `resume`, so the socket was never resumed between the lines.
     const paused = '(socket paused)';
     const expected = ['one', paused, 'two', paused, '(end: LINE_TOO_LONG)', '(socket resumed)'];
     expect(events).to.deep.equal(expected);
   });
 
   long.it('a long line’s memory is freed once it is processed, even while later lines are queued', () => {
-    const before = heap();
+    const before = heapUsedAfterGc();
     const inputs = Array.from({ length: 40 }, () => {
       const input: LineInput = new LineInput(
         { pause: () => {}, resume: () => {} },
@@ -207,7 +207,7 @@ describe('the input of a connection', () => {
       input.receive(Buffer.from('\nstop\nwaits €\n'));
       return input;
     });
-    expect(heap() - before).to.be.below(20 * 1_048_576);
+    expect(heapUsedAfterGc() - before).to.be.below(20 * 1_048_576);
     expect(inputs.every(input => input.isPaused)).to.equal(true);
   });
 
@@ -229,7 +229,7 @@ describe('the input of a connection', () => {
     observed.input.receive(Buffer.from('one\ntwo\n'));
     observed.input.destroy();
     observed.input.resume();
-    await nextTick();
+    await nextIteration();
     observed.input.end();
     expect(observed.events).to.not.include('two').and.not.include('(end: undefined)');
   });

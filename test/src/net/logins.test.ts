@@ -22,12 +22,12 @@ describe('logins', () => {
   const login = access.user('app')?.login;
   /** The events that the node has logged. */
   const events: NodeEvent[] = [];
-  let resetLogins: () => void;
+  let removeEventsListener: () => void;
 
   before(() => {
-    resetLogins = addEventsListener(event => events.push(event));
+    removeEventsListener = addEventsListener(event => events.push(event));
   });
-  after(() => resetLogins());
+  after(() => removeEventsListener());
 
   const verifiers: PasswordVerifier[] = [];
   function createVerifier(): PasswordVerifier {
@@ -107,7 +107,7 @@ describe('logins', () => {
     expect(await logins.logIn('app', 'app', '10.0.0.1', true), 'from a token').to.equal(login);
   });
 
-  it('a guess does not share the result of a pending login with the same password', async () => {
+  it('a correct password sent amid many guesses gets BUSY, even if an identical login is already pending', async () => {
     const logins = createVerifier();
     const guess = (n: number) => void logins.logIn('app', `guess ${n}`, '10.0.0.1');
     guess(0);
@@ -174,7 +174,7 @@ describe('logins', () => {
     expect(createToken(removed as Access, login ?? 0, 'app')).to.equal(undefined);
   });
 
-  it('a tampered or malformed token authenticates nobody', () => {
+  it('a tampered or malformed token is rejected', () => {
     const token = createToken(access, login ?? 0, 'app') ?? '';
     const other = access.user('other')?.login;
     const alteredTokens = [token.slice(0, -2), `${token}AA`, token.replace(/^\d+/, String(other))];
@@ -190,7 +190,7 @@ describe('logins', () => {
       expect(decodeToken(access, invalidToken), invalidToken).to.equal(undefined);
   });
 
-  it('a token cannot be forged from the password hash, and its length reveals nothing', async () => {
+  it('a token forged without the password is rejected, and token length hides password length', async () => {
     const forged = decodeToken(access, createToken(access, login ?? 0, 'a guess') ?? '');
     const { user = '', password = '' } = forged ?? {};
     const logins = createVerifier();

@@ -84,7 +84,7 @@ describe('a remote client', () => {
       );
   });
 
-  it('a remote client is rejected only once the node knows that access control is off', async () => {
+  it('a node catches up with the leader before it rejects a remote client because access control is off', async () => {
     expect(await replyOf({ ...node, catchUp: async () => undefined })).to.equal('UNAUTHENTICATED');
     const lag = failure('BUSY', 'too far behind');
     expect(await replyOf({ ...node, catchUp: async () => lag })).to.equal('BUSY');

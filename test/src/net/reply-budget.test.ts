@@ -34,7 +34,7 @@ describe('a reply budget that one huge reply has filled', () => {
     expect(started.at(-1)).to.equal('huge');
   });
 
-  it('an ordinary reply starts when the huge reply queued before it is cancelled', async () => {
+  it('cancelling a queued huge reply unblocks the ordinary reply behind it', async () => {
     const queue = connect();
     const cancel = reserve('huge', 20 * MIB, queue);
     reserve('ordinary', MIB, queue);

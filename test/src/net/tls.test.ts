@@ -39,7 +39,7 @@ describe('TLS', () => {
     return client;
   }
 
-  it('TLS carries the line protocol on the same port, with replies after a half-close', async () => {
+  it('the line protocol works over TLS, and replies still arrive after the client half-closes', async () => {
     const client = await connectSecurely(await start(), undefined, { allowHalfOpen: true });
     client.send('ping', { op: 'set', key: '/a', value: '1' }, { op: 'get', key: '/a' });
     client.end();
@@ -85,7 +85,7 @@ describe('TLS', () => {
   });
 
   it('an unfinished TLS handshake times out, and delays no other client', async () => {
-    // Longer than a normal handshake.
+    // The timeout must be long enough for a normal handshake to complete.
     const address = await start({}, { partialLineTimeoutMs: 400 * timeoutFactor() });
     // One byte, and the start of a 512-byte TLS handshake.
     const prefixes = [[0x16], [0x16, 0x03, 0x01, 0x02, 0x00, 0x01]];

@@ -167,7 +167,7 @@ describe('access control on every interface', function () {
     return LineClient.connect(cluster.address(id));
   }
 
-  /** The replies to a `get` of clients with these certificates, from a node with access control and the user admin. */
+  /** Starts a node whose only user is admin, and returns its reply to a `get` with each named certificate. */
   async function requestWithCertificate(names: string[], clientAuth: boolean): Promise<Reply[]> {
     const ownCluster = new InProcessCluster();
     try {
@@ -387,7 +387,7 @@ describe('access control on every interface', function () {
         const removedUser = await open('leaver');
         expect((await removedUser.send({ op: transport === 'HTTP' ? 'list' : 'users' })).ok).to.equal(true);
         await root.send({ op: 'remove-user', user: 'leaver' });
-        // A node authorises these from its local state, and may apply the removal a moment later.
+        // A node authorises these operations from its local state, which may not include the removal yet.
         const ownOps = protectedOps.filter(
           op => OPS[op].kind === 'node' || op === 'init' || op === 'snapshot',
         );

@@ -27,10 +27,10 @@ describe('bootstrapping a cluster with --nodes', function () {
   const start = (id: string, options: Partial<NodeOptions> = {}) =>
     cluster.start(id, { nodes, listen: listenOf(id), ...options });
   const listenOf = (id: string) => parseAddress(nodes.find(node => node.id === id)?.address ?? '');
-  const list = () => Object.fromEntries(nodes.map(({ id, address }) => [id, address]));
+  const addressesById = () => Object.fromEntries(nodes.map(({ id, address }) => [id, address]));
   const votersAt = async (id: string) =>
     (await cluster.status(id)).members.filter(({ role }: { role: string }) => role === 'voter').length;
-  const isMember = (id: string) =>
+  const waitForLeaderAt = (id: string) =>
     eventually(`${id} follows a leader`, async () => (await cluster.status(id)).leader !== null);
 
   it('a new cluster bootstraps when all listed nodes have started, and status names the missing ones', async () => {
@@ -41,7 +41,7 @@ describe('bootstrapping a cluster with --nodes', function () {
     );
     expect(await cluster.status('n3')).to.include({ role: 'uninitialised', term: 0 });
     await start('n2');
-    await Promise.all(['n1', 'n2', 'n3'].map(isMember));
+    await Promise.all(['n1', 'n2', 'n3'].map(waitForLeaderAt));
     expect(await cluster.set('n2', '/a', '1')).to.include({ ok: true });
     expect((await cluster.status('n1')).notice).to.equal(undefined);
   });
@@ -60,7 +60,7 @@ describe('bootstrapping a cluster with --nodes', function () {
     await client.close();
   });
 
-  it('requests that wait for the cluster are answered when their node shuts down', async () => {
+  it('requests waiting for bootstrap fail with SHUTTING_DOWN when their node stops', async () => {
     await start('n1', { timing: SLOW_ELECTIONS });
     const client = await LineClient.connect(cluster.address('n1'));
     client.send({ op: 'get', key: '/a', timeout: 60_000 });
@@ -78,7 +78,7 @@ describe('bootstrapping a cluster with --nodes', function () {
     'a node left out of an already bootstrapped cluster rejects requests instead of queuing them',
     async () => {
       await Promise.all(['n1', 'n2', 'n3'].map(id => start(id)));
-      await Promise.all(['n1', 'n2', 'n3'].map(isMember));
+      await Promise.all(['n1', 'n2', 'n3'].map(waitForLeaderAt));
       const address = await freeAddress();
       const withN4 = [...nodes, { id: 'n4', address }];
       await cluster.start('n4', { nodes: withN4, listen: parseAddress(address), timing: SLOW_ELECTIONS });
@@ -91,14 +91,14 @@ describe('bootstrapping a cluster with --nodes', function () {
   long.it('init --force bootstraps a cluster without a missing node, which can join later', async () => {
     await start('n1');
     await start('n2');
-    const rejected = await cluster.request('n1', { op: 'init', nodes: list() });
+    const rejected = await cluster.request('n1', { op: 'init', nodes: addressesById() });
     expect(rejected.error).to.include({ code: 'NODE_UNREACHABLE', definite: true });
-    const bootstrapped = await cluster.request('n1', { op: 'init', nodes: list(), force: true });
+    const bootstrapped = await cluster.request('n1', { op: 'init', nodes: addressesById(), force: true });
     expect(bootstrapped.ok, JSON.stringify(bootstrapped)).to.equal(true);
-    await Promise.all(['n1', 'n2'].map(isMember));
+    await Promise.all(['n1', 'n2'].map(waitForLeaderAt));
     expect(await cluster.set('n1', '/a', '1')).to.include({ ok: true });
     await start('n3');
-    await isMember('n3');
+    await waitForLeaderAt('n3');
     expect(await votersAt('n3')).to.equal(3);
     await cluster.waitForEqualState('n1', 'n2', 'n3');
   });
@@ -107,7 +107,7 @@ describe('bootstrapping a cluster with --nodes', function () {
     'nodes that have lost their data one after the other do not bootstrap a new cluster on their own',
     async () => {
       await Promise.all(['n1', 'n2', 'n3'].map(id => start(id)));
-      await Promise.all(['n1', 'n2', 'n3'].map(isMember));
+      await Promise.all(['n1', 'n2', 'n3'].map(waitForLeaderAt));
       expect(await cluster.set('n1', '/a', '1')).to.include({ ok: true });
       for (const id of ['n1', 'n2', 'n3']) {
         await cluster.stop(id);
@@ -122,18 +122,20 @@ describe('bootstrapping a cluster with --nodes', function () {
       await eventually('n3 says why it waits', async () =>
         /since n1, n2 lost the data of an earlier one/.test((await cluster.status('n3')).notice),
       );
-      const rejected = await cluster.request('n3', { op: 'init', nodes: list() });
+      const rejected = await cluster.request('n3', { op: 'init', nodes: addressesById() });
       expect(rejected.error).to.include({ code: 'CLUSTER_MISMATCH', definite: true });
       for (const id of ['n1', 'n2', 'n3'])
         expect(await cluster.status(id)).to.include({ role: 'uninitialised' });
-      expect((await cluster.request('n3', { op: 'init', nodes: list(), force: true })).ok).to.equal(true);
-      await Promise.all(['n1', 'n2', 'n3'].map(isMember));
+      expect((await cluster.request('n3', { op: 'init', nodes: addressesById(), force: true })).ok).to.equal(
+        true,
+      );
+      await Promise.all(['n1', 'n2', 'n3'].map(waitForLeaderAt));
     },
   );
 
   long.it('init is rejected if a majority lost its data but one node still has it', async () => {
     await Promise.all(['n1', 'n2', 'n3'].map(id => start(id)));
-    await Promise.all(['n1', 'n2', 'n3'].map(isMember));
+    await Promise.all(['n1', 'n2', 'n3'].map(waitForLeaderAt));
     await cluster.set('n1', '/a', '1');
     await cluster.waitForEqualState('n1', 'n2', 'n3');
     for (const id of ['n2', 'n3']) {
@@ -142,7 +144,7 @@ describe('bootstrapping a cluster with --nodes', function () {
     }
     // Without --nodes, they wait for init.
     for (const id of ['n2', 'n3']) await cluster.start(id, { listen: listenOf(id) });
-    const { error } = await cluster.request('n2', { op: 'init', nodes: list(), force: true });
+    const { error } = await cluster.request('n2', { op: 'init', nodes: addressesById(), force: true });
     expect(error).to.include({ code: 'ALREADY_INITIALISED', definite: true });
     expect(error?.message).to.match(/n1 .* has data of this cluster/);
     expect(await cluster.status('n3')).to.include({ role: 'uninitialised' });

@@ -11,8 +11,8 @@ import { runInProcess } from '../../shared/program.ts';
 import { skip } from '../../shared/skip.ts';
 import { contents, segments } from '../disk/journal-helpers.ts';
 
-/** Fills the log of a stopped node with NULs from the entry of one key up to that of another. Returns the position. */
-function removeEntries(data: string, from: number, to: number): string {
+/** Zeroes a stopped node's log from key `/kept/<from>` up to `/kept/<to>`, and returns the expected error text. */
+function corruptEntries(data: string, from: number, to: number): string {
   const [segment = ''] = segments(data);
   const bytes = readFileSync(segment);
   const start = bytes.lastIndexOf('\n', bytes.indexOf(`"/kept/${from}"`)) + 1;
@@ -61,7 +61,7 @@ describe('a single node with a corrupt disk', function () {
   const rejection = () => rejectionOf(cluster.node('n1'));
 
   it('raftline recover --yes keeps all entries before the corrupt part of the log', async () => {
-    const position = removeEntries(data, 12, 15);
+    const position = corruptEntries(data, 12, 15);
     const before = contents(data);
     expect(await rejection())
       .to.include(position)
@@ -135,7 +135,7 @@ describe('a single node with a corrupt disk', function () {
     const files = () =>
       ['', ...(readdirSync(data, { recursive: true }) as string[])].map(name => join(data, name));
     for (const file of files()) chownSync(file, user, user);
-    removeEntries(data, 12, 15);
+    corruptEntries(data, 12, 15);
     for (const flags of [[], ['--yes']]) {
       expect((await recover(...flags)).status).to.equal(0);
       for (const file of files()) expect(statSync(file).uid, file).to.equal(user);
@@ -158,7 +158,7 @@ describe('a member with a corrupt disk in a cluster that has a leader', function
       await eventually('n2 has all keys', async () => (await request('n2', { op: 'status' })).keys === 20);
       await corrupt.kill();
       const data = join(directory, 'n2');
-      removeEntries(data, 12, 15);
+      corruptEntries(data, 12, 15);
       const rejection = await rejectionOf(corrupt);
       expect(rejection)
         .to.include('If raftline status shows a leader at the other nodes')

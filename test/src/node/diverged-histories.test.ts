@@ -70,8 +70,8 @@ describe('two histories after an old copy of a data directory was restored', fun
     cpSync(`${dataOf(id)}.copy`, dataOf(id), { recursive: true });
   }
 
-  /** Makes n1 answer A, and n2 and n3 answer B, from logs that look equal. */
-  async function divide(): Promise<void> {
+  /** Makes `/which` hold A on n1 and B on n2 and n3, written at the same log index and term. */
+  async function divergeHistories(): Promise<void> {
     // Occasionally an election needs two terms, or a node is stopped with an entry that the others lack. Then the logs
     // differ in a way that Raft detects by itself.
     for (;;) {
@@ -85,7 +85,7 @@ describe('two histories after an old copy of a data directory was restored', fun
   }
 
   long.it('the node whose state differs from the majority stops, and refuses to start again', async () => {
-    await divide();
+    await divergeHistories();
     await start(...cluster.ids);
     const node = cluster.node('n1');
     await eventually('n1 stops permanently', async () => {

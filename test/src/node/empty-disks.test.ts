@@ -15,7 +15,7 @@ describe('nodes with empty data directories', function () {
   const extraNodes: NodeProcess[] = [];
   const request = requesterFor(() => cluster);
   const statusOf = (id: string) => request(id, { op: 'status' });
-  const show = (id: string) => raftline(['status', '--address', cluster.node(id).address]);
+  const runStatusCommand = (id: string) => raftline(['status', '--address', cluster.node(id).address]);
 
   beforeEach(() => startNodes());
 
@@ -33,9 +33,9 @@ describe('nodes with empty data directories', function () {
     });
   }
 
-  afterEach(() => end());
+  afterEach(() => stopNodes());
 
-  async function end(): Promise<void> {
+  async function stopNodes(): Promise<void> {
     await Promise.all(extraNodes.splice(0).map(node => node.stop()));
     await cluster.stop();
     rmSync(data, { recursive: true, force: true });
@@ -47,54 +47,57 @@ describe('nodes with empty data directories', function () {
     rmSync(join(data, id), { recursive: true });
   }
 
-  const isLost = (id: string) =>
+  const waitUntilDataLossReported = (id: string) =>
     eventually(`${id} reports that it lost its data`, async () => (await statusOf(id)).lost === true);
 
   long.it('nodes that have lost their data cannot outvote the only node that still has data', async () => {
     await Promise.all(['n2', 'n3'].map(wipe));
     await Promise.all(['n2', 'n3'].map(id => cluster.node(id).start()));
-    await Promise.all(['n2', 'n3'].map(isLost));
+    await Promise.all(['n2', 'n3'].map(waitUntilDataLossReported));
     await cluster.node('n1').kill();
     await Promise.all(['n2', 'n3'].map(id => cluster.node(id).restart()));
     expect(await statusOf('n2')).to.include({ role: 'uninitialised', lost: true, cluster: null });
     expect((await request('n2', { op: 'get', key: '/app/db' })).error?.code).to.equal('NOT_INITIALISED');
-    expect((await show('n2')).status).to.equal(1);
+    expect((await runStatusCommand('n2')).status).to.equal(1);
     await cluster.node('n1').start();
     expect((await request('n1', { op: 'get', key: '/app/db', read: 'stale' })).value).to.equal('pg');
   });
 
-  long.it('nodes without data wait for any node that may still have data', async () => {
-    await cluster.node('n1').kill();
-    await Promise.all(['n2', 'n3'].map(wipe));
-    await Promise.all(['n2', 'n3'].map(id => cluster.node(id).start()));
-    await eventually('n2 reports that it waits for n1', async () =>
-      /waits for n1/.test((await statusOf('n2')).notice),
-    );
-    expect(await statusOf('n3')).to.include({ role: 'uninitialised' });
-    await cluster.node('n1').start();
-    await Promise.all(['n2', 'n3'].map(isLost));
-    const { status, out } = await show('n1');
-    expect(status).to.equal(1);
-    expect(out).to.match(/recover --data DIR --survivor/);
+  long.it(
+    'wiped nodes do not bootstrap while a member is down, and rejoin after that member is recovered',
+    async () => {
+      await cluster.node('n1').kill();
+      await Promise.all(['n2', 'n3'].map(wipe));
+      await Promise.all(['n2', 'n3'].map(id => cluster.node(id).start()));
+      await eventually('n2 reports that it waits for n1', async () =>
+        /waits for n1/.test((await statusOf('n2')).notice),
+      );
+      expect(await statusOf('n3')).to.include({ role: 'uninitialised' });
+      await cluster.node('n1').start();
+      await Promise.all(['n2', 'n3'].map(waitUntilDataLossReported));
+      const { status, out } = await runStatusCommand('n1');
+      expect(status).to.equal(1);
+      expect(out).to.match(/recover --data DIR --survivor/);
 
-    await cluster.node('n1').stop();
-    const recovered = await raftline(['recover', '--data', join(data, 'n1'), '--survivor', '--yes']);
-    expect(recovered.status, recovered.err).to.equal(0);
-    await cluster.node('n1').start();
-    await eventually('all vote again, and have the data', async () => {
-      const statuses = await Promise.all(cluster.ids.map(statusOf));
-      return statuses.every(({ keys, members }) => keys === 1 && members.length === 3);
-    });
-    await Promise.all(cluster.nodes.map(node => node.restart()));
-    await eventually('the value is readable', async () => {
-      return (await request('n2', { op: 'get', key: '/app/db' })).value === 'pg';
-    });
-  });
+      await cluster.node('n1').stop();
+      const recovered = await raftline(['recover', '--data', join(data, 'n1'), '--survivor', '--yes']);
+      expect(recovered.status, recovered.err).to.equal(0);
+      await cluster.node('n1').start();
+      await eventually('all vote again, and have the data', async () => {
+        const statuses = await Promise.all(cluster.ids.map(statusOf));
+        return statuses.every(({ keys, members }) => keys === 1 && members.length === 3);
+      });
+      await Promise.all(cluster.nodes.map(node => node.restart()));
+      await eventually('the value is readable', async () => {
+        return (await request('n2', { op: 'get', key: '/app/db' })).value === 'pg';
+      });
+    },
+  );
 
   long.it('a node that has lost its data joins again after remove-node, without a restart', async () => {
     await wipe('n3');
     await cluster.node('n3').start();
-    await isLost('n3');
+    await waitUntilDataLossReported('n3');
     await leaderOf(['n1', 'n2'], request); // n3 may have been the leader
     const { status, err } = await raftline(['remove-node', 'n3', '--address', cluster.node('n1').address]);
     expect(status, err).to.equal(0);
@@ -107,13 +110,13 @@ describe('nodes with empty data directories', function () {
   });
 
   long.it('over gRPC, stale connections do not delay the rejoin of a removed node without data', async () => {
-    await end();
+    await stopNodes();
     await startNodes(['--transport', 'grpc']);
     const leader = await leaderOf(cluster.ids, request);
     const lost = cluster.ids.find(id => id !== leader) ?? '';
     await wipe(lost);
     await cluster.node(lost).start();
-    await isLost(lost);
+    await waitUntilDataLossReported(lost);
     expect(await retryUntilFinal(request, leader, { op: 'remove-node', node: lost })).to.include({
       ok: true,
     });

@@ -12,16 +12,16 @@ import {
 } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 
-const TTL = 3;
+const TTL_SECONDS = 3;
 
 describe('leases and sessions of real nodes', function () {
   this.timeout(120_000);
   let cluster: Cluster;
   let leader: string;
   const sendRequest = requesterFor(() => cluster);
-  /** The factor for lease TTLs: election timeouts were scaled by the load when the cluster started. */
-  const ttlFactor = () => Math.max(atStart, timeoutFactor());
-  let atStart = 1;
+  /** Scales lease TTLs at least as much as the election timeouts were scaled for machine load at startup. */
+  const ttlFactor = () => Math.max(timeoutFactorAtStart, timeoutFactor());
+  let timeoutFactorAtStart = 1;
   const others = () => cluster.ids.filter(id => id !== leader);
 
   const requestUntilFinal = (id: string, request: object) => retryUntilFinal(sendRequest, id, request);
@@ -44,7 +44,7 @@ describe('leases and sessions of real nodes', function () {
   }
 
   before(async () => {
-    atStart = timeoutFactor();
+    timeoutFactorAtStart = timeoutFactor();
     cluster = await startCluster({ stage: 6, nodes: 3 });
   });
   beforeEach(async () => {
@@ -52,7 +52,7 @@ describe('leases and sessions of real nodes', function () {
   });
   after(() => cluster.stop());
 
-  async function hashesAgree(): Promise<void> {
+  async function waitForEqualHashes(): Promise<void> {
     await eventually('all nodes have the same applied index and hash', async () => {
       const [first, ...rest] = await Promise.all(cluster.ids.map(id => sendRequest(id, { op: 'hash' })));
       return rest.every(({ applied, hash }) => applied === first?.applied && hash === first?.hash);
@@ -61,7 +61,7 @@ describe('leases and sessions of real nodes', function () {
 
   long.it('a lease keeps its remaining TTL when the leader dies, and expires afterwards', async () => {
     const [survivor = ''] = others();
-    const ttl = Math.round(TTL * ttlFactor());
+    const ttl = Math.round(TTL_SECONDS * ttlFactor());
     const { lease } = await requestUntilFinal(leader, { op: 'grant', ttl });
     await requestUntilFinal(leader, { op: 'set', key: '/leased', value: '', lease });
     const sentAt = performance.now();
@@ -75,13 +75,13 @@ describe('leases and sessions of real nodes', function () {
     expect(missedAt - sentAt, 'too early').to.be.at.least(ttl * 1_000);
     expect(lastSeenAt - due, 'too late').to.be.lessThan(2_000 * slowdownFactor());
     await cluster.node(leader).restart();
-    await hashesAgree();
+    await waitForEqualHashes();
   });
 
   long.it('a lease renewed while the leader is paused is still valid when that leader resumes', async () => {
     const [survivor = ''] = others();
     // Long enough for an election on a machine that is busy.
-    const ttl = Math.ceil(2 * TTL * ttlFactor());
+    const ttl = Math.ceil(2 * TTL_SECONDS * ttlFactor());
     const { lease } = await requestUntilFinal(survivor, { op: 'grant', ttl });
     await requestUntilFinal(survivor, { op: 'set', key: '/leased', value: '', lease });
     cluster.node(leader).pause();
@@ -101,7 +101,7 @@ describe('leases and sessions of real nodes', function () {
     await requestUntilFinal(leader, renewal);
     const { missedAt } = await waitForExpiry(leader, '/leased');
     expect(missedAt - sentAt, 'too early').to.be.at.least(ttl * 1_000);
-    await hashesAgree();
+    await waitForEqualHashes();
   });
 
   long.it('a lease expires only when a majority is available', async () => {
@@ -122,7 +122,7 @@ describe('leases and sessions of real nodes', function () {
     });
     for (const id of others()) cluster.node(id).resume();
     await waitForExpiry(leader, '/leased');
-    await hashesAgree();
+    await waitForEqualHashes();
   });
 
   long.it(
@@ -140,7 +140,7 @@ describe('leases and sessions of real nodes', function () {
       await Promise.all(cluster.nodes.map(node => node.restart()));
       expect(await requestUntilFinal('n1', change)).to.deep.equal(first);
       expect(await requestUntilFinal('n1', { op: 'get', key: '/once' })).to.include({ version: 1 });
-      await hashesAgree();
+      await waitForEqualHashes();
     },
   );
 });

@@ -25,8 +25,8 @@ describe('nodes that wait for a cluster', function () {
     rmSync(data, { recursive: true, force: true });
   });
 
-  async function waiting(id: string): Promise<string> {
-    // Another process could take a port that the system chose, before the node starts again.
+  async function startUninitialisedNode(id: string): Promise<string> {
+    // Reserve a fixed port, since another process could take an ephemeral one while the node restarts.
     const listen = parseAddress(await freeAddress());
     const node = await startNode(6, { id, listen, data: join(data, id) });
     running.push(node);
@@ -34,7 +34,7 @@ describe('nodes that wait for a cluster', function () {
   }
 
   it('a node without a cluster serves only node-local requests', async () => {
-    const address = await waiting('a');
+    const address = await startUninitialisedNode('a');
     expect(await LineClient.request(address, { op: 'status' })).to.deep.include({
       role: 'uninitialised',
       cluster: null,
@@ -49,7 +49,11 @@ describe('nodes that wait for a cluster', function () {
   });
 
   it('init at any node bootstraps the listed nodes as a cluster that survives a restart', async () => {
-    const nodes = { a: await waiting('a'), b: await waiting('b'), c: await waiting('c') };
+    const nodes = {
+      a: await startUninitialisedNode('a'),
+      b: await startUninitialisedNode('b'),
+      c: await startUninitialisedNode('c'),
+    };
     let reply: Reply | undefined;
     // On a busy machine a node may time out. The request is idempotent, so retry it.
     await eventually(
@@ -78,7 +82,7 @@ describe('nodes that wait for a cluster', function () {
   });
 
   it('init with a wrong address changes no node', async () => {
-    const [a, b] = [await waiting('a'), await waiting('b')];
+    const [a, b] = [await startUninitialisedNode('a'), await startUninitialisedNode('b')];
     const { error } = await LineClient.request(a, { op: 'init', nodes: { a, b, c: '127.0.0.1:1' } });
     expect(error).to.include({ code: 'NODE_UNREACHABLE', definite: true, node: 'c' });
     const swapped = await LineClient.request(a, { op: 'init', nodes: { a, c: b } });
@@ -90,7 +94,7 @@ describe('nodes that wait for a cluster', function () {
   });
 
   it('init rejects a node that belongs to another cluster', async () => {
-    const [a, b] = [await waiting('a'), await waiting('b')];
+    const [a, b] = [await startUninitialisedNode('a'), await startUninitialisedNode('b')];
     expect((await LineClient.request(a, { op: 'init', nodes: { a } })).ok).to.equal(true);
     const { error } = await LineClient.request(b, { op: 'init', nodes: { a, b } });
     expect(error).to.include({ code: 'ALREADY_INITIALISED', definite: true });
@@ -98,15 +102,18 @@ describe('nodes that wait for a cluster', function () {
   });
 
   it('the error of a partly completed init names the nodes that have bootstrapped', async () => {
-    const [n1, n2] = [await waiting('n1'), await waiting('n2')];
-    const fastServer = await startScriptedServer(({ op }, socket) => {
+    const [n1, n2] = [await startUninitialisedNode('n1'), await startUninitialisedNode('n2')];
+    const rejectingNode = await startScriptedServer(({ op }, socket) => {
       const hello = { ok: true, rev: 0, node: 'n3', role: 'uninitialised', cluster: null };
       socket.write(
         `${JSON.stringify(op === 'hello' ? hello : rejection('ALREADY_INITIALISED', true, false))}\n`,
       );
     });
-    const { error } = await LineClient.request(n1, { op: 'init', nodes: { n1, n2, n3: fastServer.address } });
-    await fastServer.close();
+    const { error } = await LineClient.request(n1, {
+      op: 'init',
+      nodes: { n1, n2, n3: rejectingNode.address },
+    });
+    await rejectingNode.close();
     expect(error).to.deep.include({
       code: 'ALREADY_INITIALISED',
       definite: false,
@@ -117,7 +124,7 @@ describe('nodes that wait for a cluster', function () {
   });
 
   it('init with one node bootstraps a cluster of one', async () => {
-    const a = await waiting('a');
+    const a = await startUninitialisedNode('a');
     expect((await LineClient.request(a, { op: 'init', nodes: { a } })).ok).to.equal(true);
     await eventually(
       'the node is the leader',

@@ -59,7 +59,7 @@ describe('propagating a feature level hold', () => {
   });
 });
 
-it('a hold request that races with a raise to the older version’s feature level holds that level', () => {
+it('if the feature level rises while a hold request is being confirmed, the raised level is held', () => {
   const store = { level: 1, rev: 0 };
   let hold: LevelHold | undefined;
   const level = new ClusterFeatureLevel({
@@ -107,7 +107,7 @@ long.describe('stage 8: an upgrade with a held feature level', function () {
     written.length = 0;
     cluster = await startCluster({ stage: 8, nodes: 3, data, program: PREVIOUS_RELEASE ?? PROGRAM });
     // Access control needs the highest feature level of every released version.
-    await done('n1', { op: 'set-user', user: 'ann' });
+    await sendUntilOk('n1', { op: 'set-user', user: 'ann' });
     level = (await sendRequest('n1', { op: 'status' })).level;
   });
   afterEach(async () => {
@@ -116,7 +116,7 @@ long.describe('stage 8: an upgrade with a held feature level', function () {
   });
 
   /** Sends a request until it succeeds, since there may be no leader for a moment. */
-  async function done(id: string, request: object): Promise<Reply> {
+  async function sendUntilOk(id: string, request: object): Promise<Reply> {
     let reply: Reply | undefined;
     await eventually(
       () => `${id} does ${JSON.stringify(request)}: ${JSON.stringify(reply)}`,
@@ -136,7 +136,7 @@ long.describe('stage 8: an upgrade with a held feature level', function () {
     node.program = program;
     await node.start();
     const key = `/written/${written.length}`;
-    await done(id, { op: 'set', key, value: id });
+    await sendUntilOk(id, { op: 'set', key, value: id });
     written.push(key);
   }
 
@@ -151,7 +151,7 @@ long.describe('stage 8: an upgrade with a held feature level', function () {
     return file;
   }
 
-  /** Upgrades all nodes. The feature level is held after the first upgrade, or from the start of that node. */
+  /** Upgrades all nodes, holding the feature level by command after n1's upgrade, or by n1's environment. */
   async function upgrade(isHeldFromStart = false): Promise<void> {
     await restart('n1', isHeldFromStart ? writeHoldScript() : newProgram);
     if (!isHeldFromStart) {
@@ -187,7 +187,7 @@ long.describe('stage 8: an upgrade with a held feature level', function () {
     );
     const message = `the level of the cluster is ${level + 1}, and nobody holds it\n`;
     expect(await hold('off', 'n1')).to.deep.equal({ status: 0, out: message, err: '' });
-    await done('n3', UNSUPPORTED_REQUEST);
+    await sendUntilOk('n3', UNSUPPORTED_REQUEST);
     expect((await sendRequest('n2', { op: 'status' })).hold).to.equal(undefined);
     const { error } = await sendRequest('n1', { op: 'hold-level', on: true });
     expect(error?.message).to.match(/already.*restore a backup/);
@@ -203,26 +203,27 @@ long.describe('stage 8: an upgrade with a held feature level', function () {
 
   it('every node can be downgraded, and keeps everything written since the upgrade', async () => {
     await upgrade();
-    const { lease } = await done('n1', { op: 'grant', ttl: 3_600 });
-    await done('n2', { op: 'set', key: '/leased', value: '1', lease });
-    const { session } = await done('n3', { op: 'session' });
-    await done('n3', { op: 'set', key: '/once', value: '1', session, seq: 1 });
+    const { lease } = await sendUntilOk('n1', { op: 'grant', ttl: 3_600 });
+    await sendUntilOk('n2', { op: 'set', key: '/leased', value: '1', lease });
+    const { session } = await sendUntilOk('n3', { op: 'session' });
+    await sendUntilOk('n3', { op: 'set', key: '/once', value: '1', session, seq: 1 });
     const [condition, removal] = [
       { key: '/once', exists: true },
       { op: 'remove', key: '/once' },
     ];
     // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-    await done('n1', { op: 'txn', if: condition, then: [removal] });
-    await done('n2', { op: 'set-role', role: 'web', read: ['/written/'] });
-    for (const id of IDS) await done(id, { op: 'snapshot' });
+    await sendUntilOk('n1', { op: 'txn', if: condition, then: [removal] });
+    await sendUntilOk('n2', { op: 'set-role', role: 'web', read: ['/written/'] });
+    for (const id of IDS) await sendUntilOk(id, { op: 'snapshot' });
     for (const id of IDS) await restart(id, PREVIOUS_RELEASE ?? PROGRAM);
     for (const id of IDS) {
       expect(
         (await sendRequest(id, UNSUPPORTED_REQUEST)).error?.code,
         'the operation of the later version',
       ).to.equal('UNKNOWN_OP');
-      for (const key of written) expect((await done(id, { op: 'get', key })).value, key).to.be.a('string');
-      expect((await done(id, { op: 'get', key: '/leased' })).lease).to.equal(lease);
+      for (const key of written)
+        expect((await sendUntilOk(id, { op: 'get', key })).value, key).to.be.a('string');
+      expect((await sendUntilOk(id, { op: 'get', key: '/leased' })).lease).to.equal(lease);
     }
     await eventually('all nodes have the same state', async () => {
       const hashes = await Promise.all(IDS.map(id => sendRequest(id, { op: 'hash' })));

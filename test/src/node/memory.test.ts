@@ -12,7 +12,7 @@ import { retryUntilFinal } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 
 /** The node's heap size in megabytes. */
-const HEAP = 80;
+const HEAP_MEGABYTES = 80;
 const VALUE = 'x'.repeat(400_000);
 
 describe('the memory of a node', () => {
@@ -62,7 +62,10 @@ describe('a node with little memory', function () {
     data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     const address = `127.0.0.1:${await freePort()}`;
     const flags = ['--data', join(data, 'n1'), '--nodes', `n1=${address}`];
-    node = new NodeProcess({ id: 'n1', address }, { flags, nodeFlags: [`--max-old-space-size=${HEAP}`] });
+    node = new NodeProcess(
+      { id: 'n1', address },
+      { flags, nodeFlags: [`--max-old-space-size=${HEAP_MEGABYTES}`] },
+    );
     await node.start();
   });
   afterEach(async () => {
@@ -84,8 +87,8 @@ describe('a node with little memory', function () {
     }
   }
 
-  /** Sends a request again until its reply is final. */
-  function final(request: object): Promise<Reply> {
+  /** Retries a request until it succeeds or fails with a non-retryable error. */
+  function sendUntilFinal(request: object): Promise<Reply> {
     return retryUntilFinal(
       (_id, attempt) => withConnection(request => request({ ...attempt, timeout: 50_000 })),
       'n1',
@@ -105,16 +108,16 @@ describe('a node with little memory', function () {
     'a node loads a snapshot larger than its heap, in which many sessions retain the same value',
     async () => {
       const get = { op: 'get', key: '/big' };
-      await final({ op: 'set', key: '/big', value: VALUE });
+      await sendUntilFinal({ op: 'set', key: '/big', value: VALUE });
       for (let count = 0; count < 300; count += 1) {
-        const { session } = await final({ op: 'session' });
-        expect(await final(txnOf(get, session))).to.include({ ok: true });
+        const { session } = await sendUntilFinal({ op: 'session' });
+        expect(await sendUntilFinal(txnOf(get, session))).to.include({ ok: true });
       }
-      await final({ op: 'set', key: '/big', value: 'changed' });
-      expect(await final({ op: 'snapshot' })).to.include({ ok: true });
+      await sendUntilFinal({ op: 'set', key: '/big', value: 'changed' });
+      expect(await sendUntilFinal({ op: 'snapshot' })).to.include({ ok: true });
       await restart();
       for (const session of [1, 300])
-        expect((await final(txnOf(get, session))).results[0].value === VALUE).to.equal(true);
+        expect((await sendUntilFinal(txnOf(get, session))).results[0].value === VALUE).to.equal(true);
     },
   );
 
@@ -125,11 +128,11 @@ describe('a node with little memory', function () {
         key: `/${batch}/${index}`,
         value: '',
       }));
-      await final({ op: 'txn', then });
+      await sendUntilFinal({ op: 'txn', then });
     }
     const range = { op: 'range', key: '/', to: '' };
     const sessions: number[] = [];
-    while (sessions.length < 200) sessions.push((await final({ op: 'session' })).session);
+    while (sessions.length < 200) sessions.push((await sendUntilFinal({ op: 'session' })).session);
     const code = await withConnection(async request => {
       for (const session of sessions) {
         const { error } = await request({ ...txnOf(range, session), timeout: 50_000 });
@@ -139,12 +142,12 @@ describe('a node with little memory', function () {
     });
     expect(code).to.equal('NO_SPACE');
     await restart();
-    expect((await final({ op: 'get', key: '/0/0' })).value).to.equal('');
+    expect((await sendUntilFinal({ op: 'get', key: '/0/0' })).value).to.equal('');
   });
 
   long.it('a node replays a log that is larger than its heap', async () => {
-    await final({ op: 'set', key: '/config', value: VALUE });
-    const { term } = await final({ op: 'status' });
+    await sendUntilFinal({ op: 'set', key: '/config', value: VALUE });
+    const { term } = await sendUntilFinal({ op: 'status' });
     await node.kill();
     // Version 0.3.0 counted such entries as 200 bytes each, and so took no snapshot between them.
     const directory = join(data, 'n1', 'log');
@@ -156,7 +159,7 @@ describe('a node with little memory', function () {
     for (let count = 1; count <= 300; count += 1)
       appendFileSync(segment, `${encodeRecord([last + count, term, command])}\n`);
     await node.start();
-    expect((await final({ op: 'get', key: '/count' })).value).to.equal('300');
+    expect((await sendUntilFinal({ op: 'get', key: '/count' })).value).to.equal('300');
   });
 
   long.it(
@@ -169,14 +172,14 @@ describe('a node with little memory', function () {
         }
       });
       expect(refusal).to.include({ code: 'NO_SPACE', definite: true, retry: true });
-      expect(count * VALUE.length).to.be.greaterThan((HEAP / 4) * 1_000_000);
+      expect(count * VALUE.length).to.be.greaterThan((HEAP_MEGABYTES / 4) * 1_000_000);
       for (let start = 0; start < 2; start += 1) {
         await node.kill();
         await node.start();
       }
       await withConnection(async request => {
         let reply: Reply;
-        // It has to be elected again first, and then waits until everything that was acknowledged is applied.
+        // Retry until the restarted node is re-elected and has applied all acknowledged writes.
         do reply = await request({ op: 'get', key: `/k/${count - 1}` });
         while (reply.error?.retry === true);
         expect(reply.value).to.have.length.greaterThan(VALUE.length);

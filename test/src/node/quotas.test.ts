@@ -194,7 +194,7 @@ describe('per-user quotas on real nodes', function () {
     expect(out).to.match(/^noisy\twriter,limited\t130 keys\t[\d,]+ bytes\t0 leases\t\d+ sessions?$/m);
   });
 
-  it('a client at its session quota writes without a session', async () => {
+  it('a client whose user has reached the session quota falls back to sessionless writes', async () => {
     await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 0, keys: 0, sessions: 1 } });
     await expectOk({ op: 'set-user', user: 'busy', hash: cheapHash('busy'), roles: ['writer', 'limited'] });
     for (const key of ['/one', '/two']) {
@@ -208,7 +208,7 @@ describe('per-user quotas on real nodes', function () {
   });
 
   long.it(
-    'a client that lost its leadership or registration waits for a new lease while at its lease quota',
+    'after losing their leases, `lead` and `register` retry until the user’s lease quota allows new ones',
     async () => {
       await expectOk({ op: 'set-role', role: 'limited', limits: { sessions: 0, leases: 4 } });
       await expectOk({

@@ -41,7 +41,7 @@ describe('graceful shutdown of a cluster member', function () {
   }
 
   long.it('a leader that shuts down tries a second successor if the first does not take over', async () => {
-    // Of two followers with equal logs, the leader tries the first one first.
+    // When the followers' logs are equal, the leader tries them in membership order.
     const [slow = '', quick = ''] = cluster.ids.filter(id => id !== leader);
     const client = await LineClient.connect(cluster.node(quick).address);
     await client.request({ op: 'watch', cluster: true });
@@ -63,7 +63,7 @@ describe('graceful shutdown of a cluster member', function () {
     async () => {
       const client = await LineClient.connect(cluster.node(leader).address);
       cluster.partition([[leader]]);
-      // Immediately, since a leader that has been without a quorum for a while rejects the write.
+      // Send the write immediately, because a leader that has noticed the loss of its quorum would reject it.
       client.send({ op: 'ping' }, { op: 'set', key: '/a', value: '1' });
       await client.readLine();
       const stopped = cluster.node(leader).stop();

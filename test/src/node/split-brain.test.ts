@@ -59,10 +59,10 @@ describe('an initial member that loses its disk, on real processes', function ()
           members.filter(({ role }: { role: string }) => role === 'voter').length === ids.length,
       );
     });
-  const waitUntilStopped = (id: string): Promise<void> =>
+  const waitUntilFenced = (id: string): Promise<void> =>
     eventually(`${id} stops serving`, async () => (await statusOf(id)).lost === true);
 
-  async function form(flags: readonly string[] = []): Promise<void> {
+  async function formCluster(flags: readonly string[] = []): Promise<void> {
     extraFlags = flags;
     for (const id of IDS) await start(id);
     await waitForVoters(IDS);
@@ -88,7 +88,7 @@ describe('an initial member that loses its disk, on real processes', function ()
     rmSync(root, { recursive: true, force: true });
   });
 
-  it('an initial member replies as a member as soon as it reports that it is listening', async () => {
+  it('an initial member has a cluster id as soon as it logs that it is listening', async () => {
     extraFlags = [];
     await start('n1');
     expect((await statusOf('n1')).cluster).to.be.a('string');
@@ -98,10 +98,10 @@ describe('an initial member that loses its disk, on real processes', function ()
     long.it(
       `the members fence a node that lost its disk, and it rejoins as its status advises (${transport})`,
       async () => {
-        await form(['--transport', transport]);
+        await formCluster(['--transport', transport]);
         await wipe('n1');
         await start('n1');
-        await waitUntilStopped('n1');
+        await waitUntilFenced('n1');
         expect((await sendRequest('n1', { op: 'set', key: '/lock', value: 'B' })).error?.code).to.equal(
           'NOT_INITIALISED',
         );
@@ -125,7 +125,7 @@ describe('an initial member that loses its disk, on real processes', function ()
   long.it(
     'a second cluster stops permanently at first contact with the original, and keeps its files',
     async () => {
-      await form();
+      await formCluster();
       const founder = await splitBrain();
       const watcher = await LineClient.connect(addressOf('n1'));
       watcher.send({ op: 'watch', key: '/lock' });
@@ -133,7 +133,7 @@ describe('an initial member that loses its disk, on real processes', function ()
       const segments = readdirSync(join(root, 'n1', 'log'));
       // With their usual flags, the members ask the second cluster whether they still belong to it.
       await Promise.all([start('n2'), start('n3')]);
-      await waitUntilStopped('n1');
+      await waitUntilFenced('n1');
       await eventually(
         'the watch is cancelled',
         async () => 'closed' in JSON.parse(await watcher.readLine(20_000)),
@@ -152,7 +152,7 @@ describe('an initial member that loses its disk, on real processes', function ()
         expect(await sendRequest('n1', request)).to.include({ ok: false });
       expect(readdirSync(join(root, 'n1', 'log'))).to.deep.equal(segments);
 
-      // The operator chooses the second cluster. A member of the first cannot stop it again.
+      // The operator keeps the second cluster with `recover`. After that, the first cluster cannot fence n1 again.
       await kill('n1');
       const recovered = await raftline(['recover', '--data', join(root, 'n1'), '--survivor', '--yes']);
       expect(recovered.status, recovered.err).to.equal(0);
@@ -172,7 +172,7 @@ describe('an initial member that loses its disk, on real processes', function ()
       writeFileSync(file, letter.repeat(32), { mode: 0o600 });
       return ['--secret-file', file];
     };
-    await form(secretFlags('a'));
+    await formCluster(secretFlags('a'));
     extraFlags = secretFlags('b');
     await splitBrain();
     extraFlags = secretFlags('a');
@@ -183,18 +183,18 @@ describe('an initial member that loses its disk, on real processes', function ()
 
     await kill('n1');
     await start('n1');
-    await waitUntilStopped('n1');
+    await waitUntilFenced('n1');
   });
 
   long.it(
     'an initial member that started a second cluster recovers when its original disk is restored',
     async () => {
-      await form();
+      await formCluster();
       await kill(...IDS);
       await start('n1', defaultFlags('n1'), 'not-mounted');
       await lock('n1', 'B');
       await start('n2');
-      await waitUntilStopped('n1');
+      await waitUntilFenced('n1');
       await kill('n1');
       await start('n1');
       expect(await holderAt('n1')).to.equal('A');

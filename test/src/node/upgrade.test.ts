@@ -16,7 +16,7 @@ const addressOf = (node: number) => `10.77.0.${node}:7001`;
 const NODES = IDS.map(node => `n${node}=${addressOf(node)}`).join(',');
 
 /** The hosts of the nodes and of the applications: two connected network namespaces. */
-const [MACHINES, REMOTE_NAMESPACE] = [`raftline-${process.pid}-a`, `raftline-${process.pid}-b`];
+const [NODE_NAMESPACE, REMOTE_NAMESPACE] = [`raftline-${process.pid}-a`, `raftline-${process.pid}-b`];
 const VETH_SETUP_SCRIPT = `set -e; a=$1; b=$2; ip netns add $a; ip netns add $b
   ip -n $a link add cable type veth peer name cable netns $b
   for i in 1 2 3; do ip -n $a addr add 10.77.0.$i/24 dev cable; done; ip -n $b addr add 10.77.0.9/24 dev cable
@@ -33,7 +33,8 @@ long.describe(
 
     before(function () {
       writeFileSync(secret, 'the secret that all nodes share\n');
-      if (spawnSync('sh', ['-c', VETH_SETUP_SCRIPT, 'sh', MACHINES, REMOTE_NAMESPACE]).status === 0) return;
+      if (spawnSync('sh', ['-c', VETH_SETUP_SCRIPT, 'sh', NODE_NAMESPACE, REMOTE_NAMESPACE]).status === 0)
+        return;
       skip(this, 'needs the program ip, and the right to make network namespaces');
     });
     after(async () => {
@@ -42,7 +43,7 @@ long.describe(
         child.kill('SIGKILL');
         await once(child, 'exit');
       }
-      for (const name of [MACHINES, REMOTE_NAMESPACE]) spawnSync('ip', ['netns', 'del', name]);
+      for (const name of [NODE_NAMESPACE, REMOTE_NAMESPACE]) spawnSync('ip', ['netns', 'del', name]);
       rmSync(home, { recursive: true, force: true });
     });
 
@@ -62,7 +63,7 @@ long.describe(
     /** Runs a command on the machine of n1, which listens at every address. */
     function run(args: readonly string[], input = '', user = 'me'): string {
       const env = { ...process.env, RAFTLINE_ADDRESS: '', RAFTLINE_USER: user, RAFTLINE_PASSWORD: 'mine' };
-      const command = ['netns', 'exec', MACHINES, process.execPath, PROGRAM, ...args];
+      const command = ['netns', 'exec', NODE_NAMESPACE, process.execPath, PROGRAM, ...args];
       return spawnSync('ip', command, { input, env, encoding: 'utf8' }).stdout;
     }
 
@@ -72,7 +73,7 @@ long.describe(
       before?.kill('SIGTERM');
       if (before !== undefined) await once(before, 'exit');
       const nodeFlags = ['--id', `n${node}`, '--listen', addressOf(node), '--data', join(home, `n${node}`)];
-      nodes.set(node, start(MACHINES, [PROGRAM, 'serve', ...nodeFlags, '--nodes', NODES, ...flags]));
+      nodes.set(node, start(NODE_NAMESPACE, [PROGRAM, 'serve', ...nodeFlags, '--nodes', NODES, ...flags]));
       if (nodes.size < IDS.length) return;
       await eventually(`all members respond after the start of n${node}`, () =>
         IDS.some(id => {
@@ -87,7 +88,7 @@ long.describe(
     }
 
     /** An application on another machine, with its successful and failed writes. */
-    function program(env: Record<string, string> = {}) {
+    function startApplication(env: Record<string, string> = {}) {
       const child = start(REMOTE_NAMESPACE, [WRITER, IDS.map(addressOf).join(',')], env);
       let output = '';
       child.stdout?.on('data', text => {
@@ -102,9 +103,9 @@ long.describe(
       return { isServed, end: () => child.kill('SIGKILL') };
     }
 
-    it('a rolling upgrade to a secret and to users interrupts no application', async () => {
+    it('a rolling upgrade that enables a peer secret and access control interrupts no application', async () => {
       for (const node of IDS) await restart(node, ['--insecure']);
-      const old = program();
+      const old = startApplication();
       await old.isServed('before the upgrade');
       for (const node of IDS) {
         await restart(node, ['--secret-file', secret, '--insecure']);
@@ -115,7 +116,7 @@ long.describe(
       expect(run(['user', 'set', 'app', '--all', ...addressFlags], 'its own\n', '')).to.equal(
         'user app is set\n',
       );
-      const upgraded = program({ RAFTLINE_USER: 'app', RAFTLINE_PASSWORD: 'its own' });
+      const upgraded = startApplication({ RAFTLINE_USER: 'app', RAFTLINE_PASSWORD: 'its own' });
       await upgraded.isServed('with its user');
       old.end();
       expect(run(['access', 'on', ...addressFlags])).to.include('access control is on');

@@ -49,7 +49,7 @@ describe('stage 8: a mixed-version cluster', function () {
     });
   }
 
-  function hasLevel(id: string, level: number): Promise<void> {
+  function waitForLevel(id: string, level: number): Promise<void> {
     return eventually(
       `${id} is at feature level ${level}`,
       async () => (await request(id, { op: 'status' })).level === level,
@@ -61,7 +61,7 @@ describe('stage 8: a mixed-version cluster', function () {
     async () => {
       await upgrade('n1');
       await makeLeader('n1');
-      await hasLevel('n2', MAX_FEATURE_LEVEL);
+      await waitForLevel('n2', MAX_FEATURE_LEVEL);
       await eventually('status at n1 says which nodes run an earlier version', async () =>
         /^n2, n3 run an earlier version/.test((await request('n1', { op: 'status' })).notice),
       );
@@ -79,7 +79,7 @@ describe('stage 8: a mixed-version cluster', function () {
         definite: true,
       });
       await upgrade('n3');
-      await hasLevel('n1', MAX_FEATURE_LEVEL + 1);
+      await waitForLevel('n1', MAX_FEATURE_LEVEL + 1);
       expect((await retryUntilFinal(request, 'n1', PUT)).ok).to.equal(true);
       for (const id of MEMBERS) {
         await makeLeader(id);
@@ -94,7 +94,7 @@ describe('stage 8: a mixed-version cluster', function () {
       const [node, newNode] = [cluster.node('n3'), cluster.node('n4')];
       const { program: oldProgram } = node;
       for (const id of MEMBERS) await upgrade(id);
-      for (const id of MEMBERS) await hasLevel(id, MAX_FEATURE_LEVEL + 1);
+      for (const id of MEMBERS) await waitForLevel(id, MAX_FEATURE_LEVEL + 1);
       const add = { op: 'add-learner', node: { id: newNode.id, address: newNode.address } };
       const { error } = await retryUntilFinal(request, 'n1', add);
       expect(error?.code).to.equal('CLUSTER_MISMATCH');

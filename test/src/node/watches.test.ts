@@ -57,7 +57,7 @@ describe('watches of real nodes', function () {
   after(() => cluster.stop());
 
   long.it(
-    'watches at all nodes show the same revisions, even from one that a follower does not have yet',
+    'watches on all nodes deliver the same events, even if a follower has not yet applied the start revision',
     async () => {
       const watchers = await Promise.all(cluster.ids.map(connect));
       const first = await set([leader], '/a', '0');
@@ -121,7 +121,7 @@ describe('watches of real nodes', function () {
     }
   });
 
-  long.it('a watch of the cluster shows the leader and each new one', async () => {
+  long.it('a cluster watch reports the current leader and each leader change', async () => {
     const [id = ''] = others();
     const watcher = await connect(id);
     await watcher.request({ op: 'watch', cluster: true });
@@ -155,7 +155,7 @@ describe('watches of real nodes', function () {
   });
 
   long.it(
-    'a watch whose client does not read ends with SLOW_CONSUMER, and delays no other watch',
+    'a watch of a client that stops reading ends with SLOW_CONSUMER, and delays no other watch',
     async () => {
       const [id = ''] = others();
       const [nonReader, quick] = [await connect(id), await connect(id)];
@@ -202,20 +202,23 @@ describe('watches of real nodes', function () {
   });
 
   // This test runs last, because it starts its own cluster.
-  long.it('a watch before the oldest revision of --history-revisions gets COMPACTED', async () => {
-    await cluster.stop();
-    cluster = await startCluster({
-      stage: 6,
-      nodes: 1,
-      flags: ['--history-revisions', '5'],
-    });
-    leader = await leaderOf(cluster.ids, request);
-    let last = 0;
-    for (let n = 0; n < 20; n += 1) last = await set([leader], '/a', String(n));
-    const watcher = await connect(leader);
-    const { error } = await watcher.request({ op: 'watch', key: '/a', from: last - 5 });
-    expect(error).to.include({ code: 'COMPACTED', compacted: last - 5, definite: true, retry: false });
-    expect(await watcher.request({ op: 'watch', key: '/a', from: last - 4 })).to.include({ ok: true });
-    expect(await eventsUpTo(watcher, last)).to.have.length(5);
-  });
+  long.it(
+    'a watch that starts before the window retained by --history-revisions gets COMPACTED',
+    async () => {
+      await cluster.stop();
+      cluster = await startCluster({
+        stage: 6,
+        nodes: 1,
+        flags: ['--history-revisions', '5'],
+      });
+      leader = await leaderOf(cluster.ids, request);
+      let last = 0;
+      for (let n = 0; n < 20; n += 1) last = await set([leader], '/a', String(n));
+      const watcher = await connect(leader);
+      const { error } = await watcher.request({ op: 'watch', key: '/a', from: last - 5 });
+      expect(error).to.include({ code: 'COMPACTED', compacted: last - 5, definite: true, retry: false });
+      expect(await watcher.request({ op: 'watch', key: '/a', from: last - 4 })).to.include({ ok: true });
+      expect(await eventsUpTo(watcher, last)).to.have.length(5);
+    },
+  );
 });

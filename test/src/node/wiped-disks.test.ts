@@ -20,7 +20,7 @@ const IDS = ['n1', 'n2', 'n3'];
 /** Every subset of the nodes but the empty one. */
 const SUBSETS = [1, 2, 3, 4, 5, 6, 7].map(bits => IDS.filter((_, index) => bits & (1 << index)));
 
-/** The flags with which the nodes are started, the first time and ever after. */
+/** The bootstrap flag that the nodes get at every start, including restarts. */
 type Flags = '--nodes' | 'none' | '--join' | '--discovery';
 
 /** Three nodes in this process, which start as `serve` starts them. */
@@ -73,7 +73,7 @@ class Deployment {
       const discovery = { addresses: this.registry?.address ?? '', token: 'test' };
       entering = formCluster({ ...commonOptions, discoveryTarget: discovery, size: IDS.length, data });
     }
-    // `serve` exits when it is rejected. Here the node keeps running, which is the harder case.
+    // `serve` would exit if joining were rejected. Keeping the node running is the stricter test.
     const entered = entering?.catch(() => {});
     this.#running.set(id, async () => {
       stop.abort();

@@ -116,7 +116,7 @@ describe('peer authentication', () => {
       expect(() => secretIn(file)).to.throw(`${file}${message}`);
     });
 
-  long.it('a node survives any input in place of a handshake', async () => {
+  long.it('a node keeps serving after handshakes with malformed or deeply nested fields', async () => {
     const deeplyNested = '['.repeat(50_000) + ']'.repeat(50_000);
     for (const security of [undefined, certificates.security('n1'), new Security('n1', { secretFile })]) {
       const cluster = new InProcessCluster();

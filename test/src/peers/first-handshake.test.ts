@@ -49,12 +49,12 @@ describe('stage 8: the first handshake between two nodes', () => {
       { id: 'n1', address: '127.0.0.1:7001' },
       { id: 'n2', address: '127.0.0.1:7002' },
     ]);
-  const greet = (cluster: string, extraFields: object = {}) => {
+  const sendHandshake = (cluster: string, extraFields: object = {}) => {
     const hello = { op: 'peer', protocol: 1, cluster, from: 'n2', to: 'n1', instance: 'two', member: 0 };
     return node.accept({ ...hello, ...extraFields }, { destroy: () => {} }).outcome;
   };
-  const isWritten = () => readFileSync(join(path, 'node.json'), 'utf8').includes('"two"');
-  const cause = {
+  const isPeerIdPersisted = () => readFileSync(join(path, 'node.json'), 'utf8').includes('"two"');
+  const injectFault = {
     'the disk is full': () => {
       disk.freeBytes = 10;
     },
@@ -74,32 +74,32 @@ describe('stage 8: the first handshake between two nodes', () => {
     it(`a handshake is rejected temporarily when ${description}, and accepted once the peer’s id is persisted`, () => {
       bootstrap();
       const cluster = node.status.cluster ?? '';
-      cause[description]();
+      injectFault[description]();
       for (let attempts = 0; attempts < 2; attempts += 1) {
-        const rejected = greet(cluster);
+        const rejected = sendHandshake(cluster);
         expect(rejected.ok ? undefined : rejected.error).to.include({ code, retry: true, definite: true });
       }
-      expect(isWritten()).to.equal(false);
+      expect(isPeerIdPersisted()).to.equal(false);
       freeDisk();
-      expect(greet(cluster)).to.include({ ok: true });
-      expect(isWritten()).to.equal(true);
+      expect(sendHandshake(cluster)).to.include({ ok: true });
+      expect(isPeerIdPersisted()).to.equal(true);
     });
 
     it(`a node that is added to a cluster when ${description} becomes a member at the next handshake`, () => {
       const { instance } = node.status;
-      cause[description]();
-      const rejected = greet('c', { expects: instance, address: '127.0.0.1:7002' });
+      injectFault[description]();
+      const rejected = sendHandshake('c', { expects: instance, address: '127.0.0.1:7002' });
       expect(rejected.ok ? undefined : rejected.error).to.include({ code, retry: true });
       expect(node.replica).to.equal(undefined);
       freeDisk();
-      expect(greet('c', { expects: instance, address: '127.0.0.1:7002' })).to.include({ ok: true });
+      expect(sendHandshake('c', { expects: instance, address: '127.0.0.1:7002' })).to.include({ ok: true });
     });
   }
 
   it('status reports a full disk until space is freed', async () => {
     node.startCluster([{ id: 'n1', address: '127.0.0.1:7001' }]);
     expect(node.status.notice).to.equal(undefined);
-    disk.freeBytes = 0; // the node has yet to write its vote for itself
+    disk.freeBytes = 0; // makes the node's upcoming write of its own vote fail
     await eventually('status reports the full disk', () =>
       /^n1 accepts no writes, since its disk is full/.test(notice()),
     );
@@ -111,6 +111,6 @@ describe('stage 8: the first handshake between two nodes', () => {
   it('a disk error during a handshake is fatal', () => {
     bootstrap();
     disk.failures.set('open node.json', 'EIO');
-    expect(() => greet(node.status.cluster ?? '')).to.throw('EIO');
+    expect(() => sendHandshake(node.status.cluster ?? '')).to.throw('EIO');
   });
 });

@@ -97,7 +97,7 @@ describe('requests that this node forwarded to the leader', () => {
     }
   });
 
-  it('requests wait, in order, while large replies are outstanding', () => {
+  it('further requests are queued in order, not forwarded, while too many large replies are outstanding', () => {
     for (let n = 0; n < 5; n += 1) forward({ op: 'remove', prefix: '/large/', prev: true });
     forward({ op: 'set', key: '/a', value: '1' });
     const deliverReply = (number: number) =>
@@ -109,7 +109,7 @@ describe('requests that this node forwarded to the leader', () => {
     expect(sent.map(({ number }) => number)).to.deep.equal([1, 2, 3, 4, 5, 6]);
   });
 
-  it('a former leader can still answer a forwarded request for a short time', () => {
+  it('a former leader’s reply to a forwarded request is accepted only within a short grace period', () => {
     const [change, lateWrite] = [
       forward({ op: 'set', key: '/a', value: '1' }),
       forward({ op: 'set', key: '/a', value: '2' }),

@@ -157,7 +157,7 @@ describe('stage 8: handshakes between nodes', () => {
     });
   }
 
-  it('a handshake carries the peer’s expected data directory id, as last reported or as configured', () => {
+  it('a handshake expects the data directory id that the peer last reported, or else the configured one', () => {
     const fixed = { ...hello, from: 'n1', to: 'n3' };
     const { membershipView } = localNode();
     expect(

@@ -130,11 +130,15 @@ describe('a link to another node', () => {
 
   it('a link stays connected while acknowledgements arrive', async () => {
     await waitForHandshake();
-    const [promises, silent] = [sockets[0], new Promise(resolve => setTimeout(resolve, 6_000))];
-    promises?.write('{"ok":true,"receipts":true}\n');
-    promises?.on('data', () => promises.write('\n'));
+    const [peerSocket, testPeriod] = [sockets[0], new Promise(resolve => setTimeout(resolve, 6_000))];
+    peerSocket?.write('{"ok":true,"receipts":true}\n');
+    peerSocket?.on('data', () => peerSocket.write('\n'));
     await eventually('it is up', () => upCount === 1);
-    for (let isDone = false; !isDone; isDone = await Promise.race([silent.then(() => true), pause(100)])) {
+    for (
+      let isDone = false;
+      !isDone;
+      isDone = await Promise.race([testPeriod.then(() => true), pause(100)])
+    ) {
       link?.send({ header: { n: 1 }, lines: [] });
     }
     expect(downCount).to.equal(0);
@@ -184,9 +188,9 @@ describe('the send queue of a peer', () => {
     expect(writes).to.deep.equal([['a'], ['b', 'c']]);
   });
 
-  it('entries are sent at once, and a commit index that the next entries carry is not sent separately', async () => {
+  it('entries are sent at once, and a queued commit index is dropped if the next entries carry it', async () => {
     const writes: string[][] = [];
-    // The clock stands still, so that the entries follow closely on a busy machine, too.
+    // Freeze the clock, so that the outbox sees these sends as back-to-back even on a slow machine.
     const outbox = new Outbox(
       ({ text = '' }) => text,
       () => 0,
@@ -224,7 +228,7 @@ describe('the send queue of a peer', () => {
     expect(sizes).to.deep.equal(Array.from({ length: 6 }, () => 1_000_000));
   });
 
-  it('a node that reads too slowly gets no further messages until earlier ones have been sent', () => {
+  it('the outbox rejects messages while too many bytes are unsent, and accepts them again once it drains', () => {
     const done: (() => void)[] = [];
     const outbox = new Outbox(({ text = '' }) => text);
     outbox.open((_, remaining) => done.push(remaining));

@@ -3,7 +3,7 @@ import type { Handshake, MembershipView } from '../../../src/peers/handshake.ts'
 import { type Dial, Peers, type PeersOptions } from '../../../src/peers/peers.ts';
 import type { Frame } from '../../../src/ports/transport.ts';
 
-/** The peers of n1, with an incoming connection from n2. `received` records what reaches the node. */
+/** Creates n1's `Peers` with an incoming connection from n2. `heard` records the messages that n1 receives. */
 function peersWithLog(options: Partial<PeersOptions>) {
   const received: unknown[] = [];
   let isClosed = false;
@@ -66,7 +66,7 @@ describe('stage 8: connections from nodes that were added again', () => {
     expect(node.heard).to.deep.equal(['first', 'second']);
   });
 
-  it('a connection reports its peer’s data directory id until the peer is re-added with a new id', () => {
+  it('the data directory id that a peer reported is expected until the peer is re-added with a new id', () => {
     let directoryId: string | undefined;
     const membershipView = (): MembershipView => ({
       address: '127.0.0.1:7001',

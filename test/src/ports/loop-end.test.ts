@@ -6,7 +6,7 @@ import { decideSoon, sendSoon } from '../../../src/ports/clock.ts';
 const nextIteration = () => new Promise(resolve => setImmediate(resolve));
 
 describe('the end of an event-loop iteration', () => {
-  it('decision callbacks run before send callbacks, at most one round per iteration', async () => {
+  it('decideSoon callbacks run before sendSoon callbacks, and a nested decideSoon waits one iteration', async () => {
     const done: string[] = [];
     sendSoon(() => done.push('send 1'));
     decideSoon(() => {

@@ -103,7 +103,7 @@ describe('backups of a real cluster', function () {
       expect(state.rev).to.be.at.least(rev);
       expect(state.get('/acknowledged')?.value).to.equal(id);
       expect(state.level, 'without users and roles, every version can restore it').to.equal(1);
-      state.raiseFeatureLevel(MAX_FEATURE_LEVEL); // the printed hash is that of the cluster
+      state.raiseFeatureLevel(MAX_FEATURE_LEVEL); // the CLI prints the hash at the cluster's feature level
       expect(result.out).to.include(state.hash).and.to.include(`revision ${state.rev}`);
       expect(statSync(file).mode & 0o777).to.equal(0o600);
     }
@@ -132,19 +132,24 @@ describe('backups of a real cluster', function () {
     expect(text.trimEnd().split('\n').length).to.be.greaterThan(3_000);
   });
 
-  long.it('a slow backup needs little memory, and the node serves other requests meanwhile', async () => {
-    const slowSocket = createConnection({ ...parseAddress(cluster.node(leader).address) });
-    slowSocket.write('{"op":"backup","timeout":30000}\n'); // the reply stays unread for now
-    for (let index = 0; index < 20; index += 1) {
-      expect((await request(leader, { op: 'set', key: '/meanwhile', value: `${index}` })).ok).to.equal(true);
-    }
-    let last = '';
-    for await (const line of slowSocket.pipe(split2()) as AsyncIterable<string>) {
-      last = line;
-      if (!line.startsWith('{"chunk"')) break;
-    }
-    expect(JSON.parse(last)).to.include({ ok: true });
-  });
+  long.it(
+    'a node serves writes while a backup client is not reading, and the backup completes afterwards',
+    async () => {
+      const slowSocket = createConnection({ ...parseAddress(cluster.node(leader).address) });
+      slowSocket.write('{"op":"backup","timeout":30000}\n'); // the reply stays unread for now
+      for (let index = 0; index < 20; index += 1) {
+        expect((await request(leader, { op: 'set', key: '/meanwhile', value: `${index}` })).ok).to.equal(
+          true,
+        );
+      }
+      let last = '';
+      for await (const line of slowSocket.pipe(split2()) as AsyncIterable<string>) {
+        last = line;
+        if (!line.startsWith('{"chunk"')) break;
+      }
+      expect(JSON.parse(last)).to.include({ ok: true });
+    },
+  );
 
   long.it(
     'backup tries the next address if a node is down, and leaves no file if no node responds',

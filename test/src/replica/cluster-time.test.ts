@@ -67,7 +67,7 @@ describe('cluster time', () => {
     expect(timeEntries()).to.equal(0);
   });
 
-  it('a write with a later timestamp expires no lease, so that renewals queued after it still succeed', () => {
+  it('only a time entry can leave an expiry backlog, not a write that advances cluster time past a lease’s TTL', () => {
     const store = new Store();
     store.leases.grant(1, 0);
     const leader = new TestLeaderClock(store);

@@ -16,7 +16,7 @@ interface Member {
   readonly state: State;
   readonly store: Store;
   readonly consistency: ConsistencyChecker;
-  /** How it has stopped: `outvoted` when it must not start again. */
+  /** Why the member stopped: `outvoted` forbids a restart, while `undecided` allows one. */
   stopped?: 'outvoted' | 'undecided';
 }
 
@@ -28,12 +28,12 @@ class Members {
   readonly all: readonly Member[];
   #now = 0;
 
-  constructor(statusById: Readonly<Record<string, string | undefined>>, learners: readonly string[] = []) {
-    const ids = Object.keys(statusById);
+  constructor(valueById: Readonly<Record<string, string | undefined>>, learners: readonly string[] = []) {
+    const ids = Object.keys(valueById);
     const nodes = Object.fromEntries(ids.map(id => [id, `${id}:1`]));
     const configuration = configurationOf({ nodes, voters: ids.filter(id => !learners.includes(id)) });
     const clock = { now: () => this.#now } as Clock;
-    const running = Object.entries(statusById).filter(([, value]) => value !== undefined);
+    const running = Object.entries(valueById).filter(([, value]) => value !== undefined);
     this.all = running.map(([id, value = '']) => {
       const last = { index: LAST_INDEX, term: 2 };
       const vote = { term: 2, votedFor: null };
@@ -116,7 +116,7 @@ describe('comparing members’ state hashes at the same log index', () => {
     expect(members.pass(2).stopped).to.deep.equal({ n2: 'outvoted', n3: 'outvoted' });
   });
 
-  it('if no state has a majority, a node waits for more replies before it stops, and may restart', () => {
+  it('if no state hash has a majority, a node waits for more replies, and then stops but is allowed to restart', () => {
     const members = new Members({ n1: 'A', n2: 'B', n3: undefined });
     expect(members.pass(4).stopped).to.deep.equal({});
     expect(members.pass(4).stopped).to.deep.equal({ n2: 'undecided' });
@@ -144,14 +144,14 @@ describe('comparing members’ state hashes at the same log index', () => {
     expect(members.pass(3).stopped).to.deep.equal({ n3: 'outvoted' });
   });
 
-  it('a follower sends its state hash only in the term of the request', () => {
+  it('a follower does not answer a state hash request after its term has changed', () => {
     const members = new Members({ n1: 'A', n2: 'A', n3: 'A' });
     const [leader, follower] = members.all;
     if (leader === undefined || follower === undefined) return;
     leader.consistency.sweep();
-    const question = leader.consistency.annotate('n2', {});
-    expect(question).to.deep.equal({ at: LAST_INDEX });
-    follower.consistency.onHashCheck('n1', question);
+    const hashRequest = leader.consistency.annotate('n2', {});
+    expect(hashRequest).to.deep.equal({ at: LAST_INDEX });
+    follower.consistency.onHashCheck('n1', hashRequest);
     follower.state.setTermAndVote(3, 'n2');
     expect(follower.consistency.annotate('n1', {})).to.deep.equal({});
   });

@@ -7,9 +7,9 @@ import { ClusterOrigin } from '../../../src/replica/origin.ts';
 describe('the origin id of a cluster', () => {
   const nodes = { n1: 'n1:7001', n2: 'n2:7001' };
   const configuration = configurationOf({ nodes, voters: ['n1'] });
-  const marked = configurationOf({ nodes, voters: ['n1'], origin: 'first' });
+  const withOrigin = configurationOf({ nodes, voters: ['n1'], origin: 'first' });
 
-  /** The origin that a leader proposes, given the configurations in its log. */
+  /** The configuration that a leader proposes, if any, given the configurations in its log. */
   function configurationAfter(...configurations: readonly Configuration[]): Configuration | undefined {
     const entries = configurations.map((command, index) => ({
       index: index + 1,
@@ -38,10 +38,10 @@ describe('the origin id of a cluster', () => {
   });
 
   it('an existing origin id never changes', () => {
-    expect(configurationAfter(configuration, marked)).to.equal(undefined);
+    expect(configurationAfter(configuration, withOrigin)).to.equal(undefined);
   });
 
   it('an origin id dropped by a leader of an older version is restored', () => {
-    expect(configurationAfter(marked, configuration)).to.deep.equal(marked);
+    expect(configurationAfter(withOrigin, configuration)).to.deep.equal(withOrigin);
   });
 });

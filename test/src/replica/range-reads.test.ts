@@ -12,7 +12,7 @@ import { IS_MUTATION_RUN, long } from '../../shared/long.ts';
 
 const ALL = { op: 'range', key: '/k', to: '/l', read: 'stale' } as const;
 
-/** The reads of a node on a clock that advances by `tickMs` whenever it is read. */
+/** A store and its `Reads` handler, with a fake clock that advances by `tickMs` on every reading. */
 class Node {
   readonly store = new Store();
   readonly replies: Outcome[] = [];
@@ -36,7 +36,7 @@ class Node {
     this.reads.read(request, { deadline, reply: reply => void this.replies.push(reply) });
   }
 
-  /** Sends a long range whose reply has `limit` entries. */
+  /** Starts an expensive sorted range read whose reply has `limit` entries. */
   sort(client: Pick<Client, 'isClosed'>, limit: number): void {
     this.reads.read(
       { ...ALL, by: 'mod', limit },

@@ -7,7 +7,7 @@ import type { ReplicaContext } from '../../../src/replica/context.ts';
 import { Health } from '../../../src/replica/health.ts';
 import { MemberTimer } from '../../../src/replica/stall-timers.ts';
 
-/** Whether a member is stuck after it has had these offsets of a snapshot, one each second. */
+/** Whether a member counts as stuck after reporting these snapshot transfer offsets, one per second. */
 function isStuckAfter(offsets: readonly number[]): boolean {
   const timer = new MemberTimer(5_000);
   const progress = new Progress(1);
@@ -73,7 +73,7 @@ describe('stall detection for the state machine', () => {
     expect(health.stalls).to.equal(undefined);
   });
 
-  it('a leader that applies nothing cannot complete writes', () => {
+  it('a leader that applies no entries reports both an apply stall and a commit stall', () => {
     const { health, run } = nodeWithBacklog('leader');
     run(6, 0);
     expect(health.stalls).to.deep.equal(['apply', 'commit']);

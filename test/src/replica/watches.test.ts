@@ -159,7 +159,7 @@ describe('watches', () => {
     'a watch gets every revision of its keys once and in order, however slowly its client reads',
     () =>
       withSeed(random => {
-        for (let game = 0; game < 30; game += 1) {
+        for (let round = 0; round < 30; round += 1) {
           const fixture = new WatchFixture({ revisions: 100_000, characters: 100_000_000 });
           fixture.manualClock.cost = random.pick([0, 1, 4, 20]); // 20: one step exceeds the time budget of an iteration
           const watches: { reader: Reader; key?: string; prefix?: string; from: number }[] = [];
@@ -599,18 +599,18 @@ describe('watches', () => {
 });
 
 describe('incremental encoding of a large revision for watches', () => {
-  const KEYS = 20_001;
-  const REMOVAL = KEYS + 1;
-  const STEPS = 3;
+  const KEY_COUNT = 20_001;
+  const REMOVAL_REV = KEY_COUNT + 1;
+  const ENCODING_STEPS = 3;
 
-  /** Three watches of a large removal. `steps` has the index of the client for each step of encoding. */
+  /** Starts three watches of a bulk removal. `steps` records which client each encoding step ran for. */
   function watchRemoval(isReplay: boolean, onStep = (_reader: Reader, _index: number) => {}) {
     const fixture = new WatchFixture();
     const steps: number[] = [];
     const readers = [0, 1, 2].map(index => {
       const reader: Reader = Object.assign(new Reader(), {
         *prepare() {
-          for (let step = 0; step < STEPS; step += 1) {
+          for (let step = 0; step < ENCODING_STEPS; step += 1) {
             steps.push(index);
             yield;
             onStep(reader, index);
@@ -619,10 +619,10 @@ describe('incremental encoding of a large revision for watches', () => {
       });
       return reader;
     });
-    for (let n = 0; n < KEYS; n += 1) apply(fixture.store, { op: 'set', key: `/${n}`, value: '' });
+    for (let n = 0; n < KEY_COUNT; n += 1) apply(fixture.store, { op: 'set', key: `/${n}`, value: '' });
     fixture.do();
     if (isReplay) fixture.do({ op: 'remove', prefix: '/' });
-    for (const reader of readers) fixture.request(reader, { ...watchAll, from: REMOVAL });
+    for (const reader of readers) fixture.request(reader, { ...watchAll, from: REMOVAL_REV });
     if (!isReplay) {
       fixture.manualClock.run();
       fixture.do({ op: 'remove', prefix: '/' });
@@ -633,9 +633,9 @@ describe('incremental encoding of a large revision for watches', () => {
   it('watches that replay a large revision encode it one at a time', () => {
     const { scene, steps, readers } = watchRemoval(true);
     scene.manualClock.run();
-    expect(steps).to.have.length(3 * STEPS);
+    expect(steps).to.have.length(3 * ENCODING_STEPS);
     expect(steps.filter((index, position) => index !== steps[position - 1])).to.have.members([0, 1, 2]);
-    expect(readers.map(({ revs }) => revs)).to.deep.equal(Array(3).fill([REMOVAL]));
+    expect(readers.map(({ revs }) => revs)).to.deep.equal(Array(3).fill([REMOVAL_REV]));
   });
 
   it('a client that disconnects or hits backpressure during encoding does not block other watches', () => {
@@ -644,7 +644,7 @@ describe('incremental encoding of a large revision for watches', () => {
       if (index === 1) reader.capacity = 0;
     });
     scene.manualClock.run();
-    expect(readers.map(({ revs }) => revs)).to.deep.equal([[], [REMOVAL], [REMOVAL]]);
+    expect(readers.map(({ revs }) => revs)).to.deep.equal([[], [REMOVAL_REV], [REMOVAL_REV]]);
   });
 
   it('entries are applied while a revision is being encoded, and later revisions follow in order', () => {
@@ -652,7 +652,7 @@ describe('incremental encoding of a large revision for watches', () => {
     scene.set('/after', 'x'.repeat(300_000));
     expect([scene.watches.dispatchBeforeApply(), steps]).to.deep.equal([true, []]);
     scene.manualClock.run();
-    expect(readers.map(({ revs }) => revs)).to.deep.equal(Array(3).fill([REMOVAL, REMOVAL + 1]));
+    expect(readers.map(({ revs }) => revs)).to.deep.equal(Array(3).fill([REMOVAL_REV, REMOVAL_REV + 1]));
   });
 });
 
@@ -723,7 +723,7 @@ long.describe('watches of a saturated node', () => {
     return fixture;
   }
 
-  it('applying entries waits once too many event bytes are undispatched, so events never pile up', () => {
+  it('pending events are dispatched before the next entry is applied once they exceed a byte threshold', () => {
     const reader = new TimedReader(0);
     const fixture = fixtureWith([reader]);
     reader.capacity = Number.POSITIVE_INFINITY;
@@ -735,14 +735,14 @@ long.describe('watches of a saturated node', () => {
   });
 
   it('a fast client gets every event, even if it reads only one per event-loop iteration', () => {
-    const [prompt, nonReader] = [new TimedReader(1), new TimedReader(Number.POSITIVE_INFINITY)];
-    const fixture = fixtureWith([prompt, nonReader]);
-    saturate(fixture, [prompt, nonReader], 600);
-    expect(prompt.closed).to.equal(undefined);
-    expect(prompt.received.length, 'it is never far behind').to.be.greaterThan(550);
-    prompt.read(Number.POSITIVE_INFINITY);
+    const [fastReader, nonReader] = [new TimedReader(1), new TimedReader(Number.POSITIVE_INFINITY)];
+    const fixture = fixtureWith([fastReader, nonReader]);
+    saturate(fixture, [fastReader, nonReader], 600);
+    expect(fastReader.closed).to.equal(undefined);
+    expect(fastReader.received.length, 'it is never far behind').to.be.greaterThan(550);
+    fastReader.read(Number.POSITIVE_INFINITY);
     fixture.manualClock.run();
-    expect(prompt.received).to.deep.equal(Array.from({ length: 600 }, (_, index) => index + 1));
+    expect(fastReader.received).to.deep.equal(Array.from({ length: 600 }, (_, index) => index + 1));
   });
 
   it('a client that never reads does not pause the state machine, and the history stays bounded', () => {

@@ -78,7 +78,7 @@ describe('the time and author of a revision', () => {
     expect(JSON.stringify([...serializeStore(newStore)])).not.to.match(/date|user|epoch/);
   });
 
-  it('a cluster restored from a backup keeps the original history, except on an older version', () => {
+  it('a restored backup keeps its history, unless the backup was written in the format for older versions', () => {
     const REVISION_JUMP = 1_000_000_000_000;
     const store = storeWithHistory();
     store.rebaseForNewCluster();
@@ -103,7 +103,7 @@ describe('the time and author of a revision', () => {
       apply(store, { op: 'refused', logins, at: 3_000 });
       expect(store.accessLog.rights.at(-1)).to.include({ op: 'set-role', name: 'r1', rev: store.rev });
       expect(store.accessLog.logins).to.have.length(1_000);
-      // This must be a record of the audit log, not the role's own record, which is about as long.
+      // Select the snapshot record that holds the audit log. The role's own record is about as long.
       const [record] = [...serializeStore(store)].filter(record =>
         Object.hasOwn(record as object, 'history'),
       );
@@ -195,7 +195,7 @@ describe('the user of a write, from the client to the history', function () {
     await client.close();
   });
 
-  it('a request that names another user is rejected', async () => {
+  it('a request that sets its own author or timestamp fields is rejected', async () => {
     const app = await certificates.connect(cluster.address(leader), 'app');
     for (const field of ['by', 'who', 'login', 'epoch', 'at'])
       expect((await app.request({ op: 'set', key: '/b', value: 'x', [field]: 1 })).error?.code).to.equal(

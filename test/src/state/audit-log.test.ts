@@ -41,7 +41,7 @@ describe('the audit log of permission changes', () => {
       );
       return withChange(new AccessLog(notes), { op: 'remove-user', user: 'u' }).rights.length;
     };
-    // The newest record takes 256 of 480,000 bytes, and each other one 256 and 6 for each character.
+    // Of the 480,000-byte budget, each record is charged 256 bytes plus 6 per character of its description.
     expect([retentionOf(undefined), retentionOf('x'.repeat(124))]).to.deep.equal([1_000, 480]);
   });
 

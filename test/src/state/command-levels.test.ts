@@ -31,7 +31,7 @@ describe('classifying log entries', () => {
     }
   });
 
-  it('a node reports whether it is the feature level, the command or a field that it does not know', () => {
+  it('the error for an unsupported entry says whether its feature level, command or field is unknown', () => {
     const upgrade = (level: number) => ({ op: 'upgrade', level, version: '9.0.0' });
     expect(describeUnknownCommand(upgrade(MAX_FEATURE_LEVEL + 1))).to.include(
       'which raftline 9.0.0 supports',

@@ -5,7 +5,7 @@ import { apply } from '../../../src/state/commands.ts';
 import { Store } from '../../../src/state/store.ts';
 import { read, set, storeAfter, write } from './stores.ts';
 
-/** The user ann, whose login is 3, may do nothing. */
+/** The id of the user ann, who has no permissions. */
 const ANN_ID = 3;
 const securedStore = () =>
   storeAfter(

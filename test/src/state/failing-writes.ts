@@ -15,8 +15,8 @@ const LARGE = 'x'.repeat(600_000);
 const SMALL_KEYS_RANGE = { op: 'range', key: '/small/', to: '/small0' };
 
 /**
- * A log at a feature level from 6 on, in which a session retains every error that the state machine had at level 6.
- * Released hashes depend on it: add to it only together with a new hash from the release.
+ * Builds a log for feature level 6 or higher, in which sessions cache every error that level 6 could produce.
+ * Hashes recorded from releases depend on this log, so record them again with those releases if you extend it.
  */
 export function failingWrites(level: number): Command[] {
   const comparisons = ['=', '!=', '<', '>'].flatMap(comparison => {
@@ -60,14 +60,14 @@ export function failingWrites(level: number): Command[] {
     // The last of these results evicts the first.
     ...times(14, () => txn([{ op: 'get', key: '/large/1' }])),
   ];
-  const delta = 3;
+  const appLogin = 3;
   const users = [
     { op: 'set-user', user: 'root', hash: 'hash', all: true },
     { op: 'set-user', user: 'app', roles: ['app'] },
     { op: 'access', on: true },
-    { op: 'session', by: delta },
-    { op: 'grant', ttl: 60, by: delta },
-    set('/app', '', { by: delta }),
+    { op: 'session', by: appLogin },
+    { op: 'grant', ttl: 60, by: appLogin },
+    set('/app', '', { by: appLogin }),
   ];
   const overQuota = [
     set('/more', ''),
@@ -79,6 +79,6 @@ export function failingWrites(level: number): Command[] {
     ...setup,
     ...failingCommands.map((command, index) => ({ ...command, session: 1, seq: index + 1 })),
     ...users,
-    ...overQuota.map((command, index) => ({ ...command, by: delta, session: 2, seq: index + 1 })),
+    ...overQuota.map((command, index) => ({ ...command, by: appLogin, session: 2, seq: index + 1 })),
   ] as Command[];
 }

@@ -9,7 +9,7 @@ import {
 
 const EVENT: KeyEvent = { key: '/a', entry: undefined, prev: undefined };
 
-/** Adds revisions up to `last`. Revision n takes n characters, and has the date 10 n. */
+/** Adds revisions up to `last`. Revision n has a size of n characters and the timestamp 10 * n. */
 function extend(history: History, last: number): History {
   for (let rev = history.lastRev + 1; rev <= last; rev += 1)
     history.add([EVENT], rev, rev, { date: 10 * rev, user: 'ann' });

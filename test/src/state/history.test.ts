@@ -66,7 +66,7 @@ describe('the history of revisions', () => {
     expect(history.at(2)).to.have.length(1);
   });
 
-  it('revisions that no watch needs are evicted according to the limits, once they are dispatched', () => {
+  it('an explicit compaction removes revisions only after they have been dispatched to watches', () => {
     const store = new Store();
     for (let rev = 1; rev <= 100; rev += 1) apply(store, { op: 'set', key: '/a', value: `${rev}` });
     expect(apply(store, { op: 'compact', rev: 40 })).to.deep.equal({ ok: true, rev: 100 });

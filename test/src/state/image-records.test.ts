@@ -18,7 +18,7 @@ function readerAfter(records: readonly unknown[], maxHistoryCharacters?: number)
 }
 
 describe('malformed records of a snapshot', () => {
-  /** For each error, the records that cause it, and the valid ones before them. */
+  /** Each case has the expected error, the valid records to load first, and the records that cause the error. */
   const cases: [error: string, before: readonly unknown[], malformed: readonly unknown[]][] = [
     [
       'malformed header record',
@@ -152,7 +152,7 @@ describe('the records of a snapshot', () => {
     expect(fourth?.entry).to.equal(store.get('/a'));
   });
 
-  it('previous values that predate the history are not counted, up to the size limit of the history', () => {
+  it('loading exempts previous values that predate the history from its size, up to one size limit in total', () => {
     const value = 'x'.repeat(600);
     const store = storeAfter(
       set('/a', value),

@@ -6,8 +6,8 @@ import { Store } from '../../../src/state/store.ts';
 import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
 
-/** A key that is created and removed in one revision. */
-const MIXED_TXN = {
+/** A transaction that creates and removes the same key. */
+const CREATE_AND_REMOVE_TXN = {
   op: 'txn',
   // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
   then: [
@@ -27,7 +27,7 @@ describe('the image of a store, as in snapshots and backups', () => {
         else store.put(key, `v${random.below(1_000)}`);
         store.commit();
       }
-      const copy = read(lines(store));
+      const copy = read(imageRecords(store));
       expect(copy.hash).to.equal(store.hash);
       expect([...copy.entries('')]).to.deep.equal([...store.entries('')]);
       expect(copy.put('/next', 'x').mod).to.equal(store.put('/next', 'x').mod);
@@ -60,12 +60,12 @@ describe('the image of a store, as in snapshots and backups', () => {
           for (let change = random.below(120); change > 0; change -= 1) {
             const key = `/${random.below(3)}/${random.below(10)}`;
             if (random.chance(0.05)) apply(store, { op: 'remove', prefix: key.slice(0, 3) });
-            else if (random.chance(0.03)) apply(store, MIXED_TXN);
+            else if (random.chance(0.03)) apply(store, CREATE_AND_REMOVE_TXN);
             else if (random.chance(0.1)) apply(store, { op: 'remove', key });
             else apply(store, { op: 'set', key, value: String(change).padEnd(random.below(600)) });
           }
           if (random.chance(0.2)) store.rebaseForNewCluster();
-          const restored = read(lines(store), bounds.characters);
+          const restored = read(imageRecords(store), bounds.characters);
           restored.history.setBounds(bounds);
           expect(revisionsOf(restored)).to.deep.equal(revisionsOf(store));
           store = restored;
@@ -77,24 +77,24 @@ describe('the image of a store, as in snapshots and backups', () => {
     const store = new Store();
     for (let rev = 1; rev <= 1_000; rev += 1)
       apply(store, { op: 'set', key: '/a', value: `${rev}`.padEnd(934) });
-    const { history } = read(lines(store), 10_000);
+    const { history } = read(imageRecords(store), 10_000);
     expect([history.compacted, history.lastRev]).to.deep.equal([990, 1_000]);
     expect(history.at(991)).to.deep.equal(store.history.at(991));
   });
 
   it('an image contains the time of the last complete backup', () => {
     const store = new Store();
-    expect(read(lines(store)).lastBackupAt).to.equal(undefined);
+    expect(read(imageRecords(store)).lastBackupAt).to.equal(undefined);
     const outcome = apply(store, { op: 'note-backup', at: 5_000, epoch: 1_700_000_000_000 });
     expect(outcome).to.deep.equal({ ok: true, rev: 0 });
-    expect(read(lines(store)).lastBackupAt).to.equal(1_700_000_005_000);
+    expect(read(imageRecords(store)).lastBackupAt).to.equal(1_700_000_005_000);
   });
 
   it('an image stores each value once, unless it must be readable by earlier versions', () => {
     const store = new Store();
     store.raiseFeatureLevel(FEATURE_LEVEL.historyReferences - 1);
     for (const value of ['first', 'second', 'third']) apply(store, { op: 'set', key: '/a', value });
-    const values = () => JSON.stringify(lines(store)).match(/first|second|third/g);
+    const values = () => JSON.stringify(imageRecords(store)).match(/first|second|third/g);
     expect(values()).to.have.length(6);
     store.raiseFeatureLevel(FEATURE_LEVEL.historyReferences);
     expect(values()).to.have.members(['first', 'second', 'third']);
@@ -103,8 +103,8 @@ describe('the image of a store, as in snapshots and backups', () => {
   it('an image with a reference to a missing value is rejected', () => {
     const store = new Store();
     apply(store, { op: 'set', key: '/a', value: 'x' });
-    expect(() => read([...lines(store), { set: '/b' }])).to.throw('refers to a key');
-    expect(() => read([...lines(store), { prev: true }])).to.throw('unknown record type');
+    expect(() => read([...imageRecords(store), { set: '/b' }])).to.throw('refers to a key');
+    expect(() => read([...imageRecords(store), { prev: true }])).to.throw('unknown record type');
   });
 
   it('an image contains leases, sessions with their results, cluster time and the history', () => {
@@ -126,7 +126,7 @@ describe('the image of a store, as in snapshots and backups', () => {
       { op: 'set', key: '/a', value: 'x' },
       { op: 'set', key: '/a', value: 'y' },
       { op: 'remove', prefix: '/' },
-      MIXED_TXN,
+      CREATE_AND_REMOVE_TXN,
       { op: 'set', key: '/leased', value: 'z', lease: 1 },
       { op: 'session', at: 4_000 },
       { op: 'time', at: 5_000 },
@@ -134,7 +134,7 @@ describe('the image of a store, as in snapshots and backups', () => {
     ] as const) {
       apply(store, command as Command);
     }
-    const copy = read(lines(store));
+    const copy = read(imageRecords(store));
     expect([copy.hash, copy.time, copy.level]).to.deep.equal([store.hash, 5_000, 2]);
     expect(copy.history.lastRev).to.equal(6);
     expect([...copy.leases.entries(0)]).to.deep.equal([...store.leases.entries(0)]);
@@ -164,7 +164,7 @@ describe('the image of a store, as in snapshots and backups', () => {
   it('a restored history shares its values with the keys, so that none is in memory twice', () => {
     const store = new Store();
     for (const value of ['x', 'y', 'z']) apply(store, { op: 'set', key: '/a', value: value.repeat(1_000) });
-    const copy = read(lines(store));
+    const copy = read(imageRecords(store));
     const pastRevisions = [1, 2, 3].map(rev => copy.history.at(rev)?.[0]);
     expect(pastRevisions[2]?.entry).to.equal(copy.get('/a'));
     expect(pastRevisions[2]?.prev).to.equal(pastRevisions[1]?.entry);
@@ -174,21 +174,21 @@ describe('the image of a store, as in snapshots and backups', () => {
   it('a restored history respects the limits of the node that loads it', () => {
     const store = new Store(undefined, { revisions: 100, characters: 1_000_000 });
     for (let step = 0; step < 250; step += 1) apply(store, { op: 'set', key: '/a', value: String(step) });
-    const copy = read(lines(store));
+    const copy = read(imageRecords(store));
     expect([copy.history.compacted, copy.history.lastRev]).to.deep.equal([150, 250]);
     expect(copy.history.at(151)?.[0])
       .to.deep.include({ key: '/a' })
       .and.nested.include({ 'entry.value': '150' });
-    const heldStore = new Store(undefined, { revisions: 10, characters: 1_000_000 });
-    heldStore.replaceWith(copy);
-    expect([heldStore.history.compacted, heldStore.history.lastRev]).to.deep.equal([240, 250]);
+    const targetStore = new Store(undefined, { revisions: 10, characters: 1_000_000 });
+    targetStore.replaceWith(copy);
+    expect([targetStore.history.compacted, targetStore.history.lastRev]).to.deep.equal([240, 250]);
   });
 
   it('an image with a missing, changed, repeated or invalid key is rejected', () => {
     const store = new Store();
     for (const key of ['/a', '/b', '/c']) store.put(key, 'x');
     store.commit();
-    const [head, a, b, c] = lines(store) as [unknown, unknown[], unknown[], unknown[]];
+    const [head, a, b, c] = imageRecords(store) as [unknown, unknown[], unknown[], unknown[]];
     expect(() => read([head, a, b])).to.throw('2 keys');
     expect(() => read([head, a, b, ['/c', 'y', 1, 1, 1]])).to.throw('hash');
     expect(() => read([head, a, b, b])).to.throw('duplicate');
@@ -198,18 +198,18 @@ describe('the image of a store, as in snapshots and backups', () => {
     expect(() => read([])).to.throw('no record');
   });
 
-  it('a store keeps its object identity when its state is replaced', () => {
-    const heldStore = new Store();
-    heldStore.put('/old', 'x');
-    heldStore.commit();
+  it('replaceWith gives an existing store the revision, hash and key order of another store', () => {
+    const targetStore = new Store();
+    targetStore.put('/old', 'x');
+    targetStore.commit();
     const other = new Store();
     other.put('/\u{1f600}', 'x');
     other.commit();
     other.put('/\uff5e', 'x');
     other.commit();
-    heldStore.replaceWith(other);
-    expect([heldStore.rev, heldStore.hash]).to.deep.equal([other.rev, other.hash]);
-    expect([...heldStore.entries('')].map(([key]) => key)).to.deep.equal(['/\uff5e', '/\u{1f600}']);
+    targetStore.replaceWith(other);
+    expect([targetStore.rev, targetStore.hash]).to.deep.equal([other.rev, other.hash]);
+    expect([...targetStore.entries('')].map(([key]) => key)).to.deep.equal(['/\uff5e', '/\u{1f600}']);
   });
 
   it('a store rebased for a new cluster reuses no id, and its leases restart their TTL', () => {
@@ -223,7 +223,7 @@ describe('the image of a store, as in snapshots and backups', () => {
       { op: 'time', at: 9_000 },
     ]);
     store.rebaseForNewCluster();
-    const copy = read(lines(store));
+    const copy = read(imageRecords(store));
     expect(copy.hash).to.equal(store.hash);
     expect([store.rev, store.history.inherited]).to.deep.equal([REVISION_JUMP + 1, REVISION_JUMP + 1]);
     const [changed, granted, opened, late] = results([
@@ -243,7 +243,7 @@ describe('the image of a store, as in snapshots and backups', () => {
   });
 });
 
-function lines(store: Store): unknown[] {
+function imageRecords(store: Store): unknown[] {
   return [...serializeStore(store)].map(record => JSON.parse(JSON.stringify(record)) as unknown);
 }
 

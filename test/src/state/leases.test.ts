@@ -156,7 +156,7 @@ describe('leases', () => {
     expect([store.time, store.leases.get(2)?.deadline]).to.deep.equal([5 * SECOND, 15 * SECOND]);
   });
 
-  it('leases that expire together are removed in one revision each, in the order of their deadlines', () => {
+  it('leases that expire together are removed in deadline order, each in its own revision', () => {
     const store = populatedStore();
     apply(store, { op: 'grant', ttl: 5, at: 0 });
     apply(store, set('/ten', 1));
@@ -209,18 +209,18 @@ describe('leases', () => {
 
   long.unless(IS_MUTATION_RUN)('a node restored from a snapshot has the same leases, after any history', () =>
     withSeed(random => {
-      for (let game = 0; game < 40; game += 1) {
+      for (let round = 0; round < 40; round += 1) {
         let [first, other] = [new Store(), new Store()];
-        let index = 0;
+        let timeMs = 0;
         for (let step = 0; step < 150; step += 1) {
-          index += random.below(2 * SECOND);
+          timeMs += random.below(2 * SECOND);
           const lease = 1 + random.below(6);
           const key = random.pick(['/a', '/b', '/\uff5e', '/\u{1f600}', '/c']);
           const command = random.pick<Command>([
-            { op: 'grant', ttl: 1 + random.below(10), at: index },
-            { op: 'renew', lease, at: index },
+            { op: 'grant', ttl: 1 + random.below(10), at: timeMs },
+            { op: 'renew', lease, at: timeMs },
             { op: 'revoke', lease },
-            { op: 'time', at: index },
+            { op: 'time', at: timeMs },
             { op: 'set', key, value: '', lease },
             { op: 'set', key, value: '', lease },
             { op: 'set', key, value: '' },

@@ -164,7 +164,7 @@ describe('feature levels: which version supports which command', () => {
     send({ op: 'revoke', lease: 9 });
     read(get, get);
     expect(store.hash, 'as version 0.1.0 had it').to.equal('8eeb90b78224bcc1-1');
-    // More than a session may retain. For the oldest results it records only that the writes were applied.
+    // Exceed the session's size limit, so that its oldest results are reduced to a marker that the write was applied.
     for (let count = 0; count < 15; count += 1) read(get);
     expect(store.hash, 'as version 0.1.0 had it').to.equal('615ee0d3e7dff1c6-1');
   });

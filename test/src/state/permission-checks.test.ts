@@ -3,7 +3,7 @@ import { Access, OWNER_LOGIN } from '../../../src/state/access.ts';
 import type { Request } from '../../../src/wire/ops.ts';
 import { storeAfter } from './stores.ts';
 
-/** The id of ann, and her login with a password. */
+/** The user id of ann, and the login id that she gets by authenticating with her password. */
 const [ANN_ID, ANN_LOGIN] = [3, 4];
 
 /** The access control of a cluster in which ann has two roles: an empty one, and one with these permissions. */

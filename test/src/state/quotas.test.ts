@@ -257,7 +257,7 @@ describe('the quotas of a role', () => {
     });
   });
 
-  it('until every node supports quotas, no quota enters the log and keys have no owners', () => {
+  it('below the feature level for quotas, set-role limits are unsupported and key ownership is not tracked', () => {
     const { level } = OPS['set-role'].optional.limits;
     const fixture = new StoreWithQuotas({}, level - 1);
     expect(requiredFeatureLevel({ op: 'set-role', role: 'web', limits: { keys: 1 } })).to.equal(level);

@@ -31,12 +31,12 @@ function keysInRange(
   keys: Keys,
   { key, to, prefix }: { key?: string; to?: string; prefix?: string },
 ): [string, Entry][] {
-  const isNamed = (name: string) => {
+  const isSelected = (name: string) => {
     if (key === undefined) return name.startsWith(prefix ?? '');
     if (to === undefined) return name === key;
     return compare(name, key) >= 0 && (to === '' || compare(name, to) < 0);
   };
-  return [...keys].filter(([name]) => isNamed(name)).sort(([a], [b]) => compare(a, b));
+  return [...keys].filter(([name]) => isSelected(name)).sort(([a], [b]) => compare(a, b));
 }
 
 function passes(order: number, comparison: Comparison = '='): boolean {
@@ -64,20 +64,20 @@ class Model {
   txn(branches: TxnBranches): object {
     this.#hasChanged = false;
     const keys = new Map(this.keys);
-    const { succeeded, results } = this.#inner(keys, branches);
+    const { succeeded, results } = this.#applyTxn(keys, branches);
     this.keys = keys;
     if (this.#hasChanged) this.rev += 1;
     return { ok: true, rev: this.rev, succeeded, results };
   }
 
-  #inner(keys: Map<string, Entry>, { if: conditions = [], then, else: others = [] }: TxnBranches) {
+  #applyTxn(keys: Map<string, Entry>, { if: conditions = [], then, else: others = [] }: TxnBranches) {
     const succeeded = conditions.every(condition => holds(this.keys, condition));
-    return { succeeded, results: (succeeded ? then : others).map(op => this.#first(keys, op)) };
+    return { succeeded, results: (succeeded ? then : others).map(op => this.#applyOp(keys, op)) };
   }
 
-  #first(keys: Map<string, Entry>, op: KeyOp): object {
+  #applyOp(keys: Map<string, Entry>, op: KeyOp): object {
     const mod = this.rev + 1;
-    if (op.op === 'txn') return this.#inner(keys, op);
+    if (op.op === 'txn') return this.#applyTxn(keys, op);
     if (op.op === 'range') return rangeOf(keys, op);
     if (op.op === 'set') {
       const { create = mod, version = 0 } = keys.get(op.key) ?? {};

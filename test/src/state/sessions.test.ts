@@ -12,16 +12,16 @@ import { withSeed } from '../../../tools/shared/random.ts';
 import { IS_MUTATION_RUN, long } from '../../shared/long.ts';
 
 const SECOND = 1_000;
-const TTL = 60;
+const TTL_SECONDS = 60;
 
 /** A store with a session of a minute, opened at 0. */
 function populatedStore(): Store {
   const store = new Store();
-  expect(apply(store, { op: 'session', ttl: TTL, at: 0 })).to.deep.equal({
+  expect(apply(store, { op: 'session', ttl: TTL_SECONDS, at: 0 })).to.deep.equal({
     ok: true,
     rev: 0,
     session: 1,
-    ttl: TTL,
+    ttl: TTL_SECONDS,
   });
   return store;
 }
@@ -210,7 +210,7 @@ describe('sessions', () => {
   it('a session expires only when an entry in the log says that its TTL has elapsed', () => {
     const store = populatedStore();
     apply(store, set(1, { at: 50 * SECOND }));
-    const end = 50 * SECOND + TTL * SECOND + EXPIRY_SLACK_MS;
+    const end = 50 * SECOND + TTL_SECONDS * SECOND + EXPIRY_SLACK_MS;
     apply(store, { op: 'time', at: end - 1 });
     expect(store.sessions.size).to.equal(1);
     apply(store, { op: 'time', at: end });
@@ -232,7 +232,7 @@ describe('sessions', () => {
 
   it('the state hash of a store with sessions is stable across versions', () => {
     const store = populatedStore();
-    apply(store, { op: 'grant', ttl: TTL, at: 0 });
+    apply(store, { op: 'grant', ttl: TTL_SECONDS, at: 0 });
     apply(store, set(1, { lease: 1 }));
     apply(store, set(2, { prev: true }));
     apply(store, { op: 'remove', key: '/a', session: 1, seq: 3, at: 0 });
@@ -248,7 +248,7 @@ describe('sessions', () => {
   long.unless(IS_MUTATION_RUN)('copies of a store have independent sessions', () =>
     withSeed(random => {
       const stores = [populatedStore()];
-      for (let game = 0; game < 200; game += 1) {
+      for (let round = 0; round < 200; round += 1) {
         const images = stores.map(store => [...serializeStore(store)]);
         const storeIndex = random.below(stores.length);
         const store = stores[storeIndex] as Store;
@@ -289,7 +289,7 @@ describe('sessions', () => {
         return process.memoryUsage().heapUsed;
       };
       const store = new Store(undefined, { ...DEFAULT_HISTORY, characters: 0 });
-      apply(store, { op: 'session', ttl: TTL, at: 0 });
+      apply(store, { op: 'session', ttl: TTL_SECONDS, at: 0 });
       const before = heap();
       for (let seq = 1; seq <= 200; seq += 1) {
         const value = Buffer.alloc(400_000, `${seq} `).toString('latin1');
@@ -304,7 +304,7 @@ describe('sessions', () => {
     'a node restored from a snapshot has the same sessions, after any history',
     () =>
       withSeed(random => {
-        for (let game = 0; game < 40; game += 1) {
+        for (let round = 0; round < 40; round += 1) {
           let [first, other] = [new Store(), new Store()];
           let index = 0;
           for (let step = 0; step < 120; step += 1) {

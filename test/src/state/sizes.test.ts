@@ -62,7 +62,7 @@ describe('the estimated size of a reply', () => {
     ]);
   });
 
-  it('the estimate counts keys only for an unlimited range whose reply may exceed a page', () => {
+  it('the estimate counts the keys of a range only if the range has no limit and its reply may exceed a page', () => {
     const store = fill(storeAfter(), 3_000, 'x'.repeat(30));
     const count = store.count.bind(store);
     let counts = 0;
@@ -165,7 +165,7 @@ describe('memory accounting of a store', () => {
 });
 
 describe('the bound on the length of values', () => {
-  it('the bound covers a value that overwrites a short one, also in a copy of the store', () => {
+  it('maxValueLength grows when a long value overwrites a short one, and a copy of the store keeps it', () => {
     const store = new Store();
     for (const value of ['short', 'x'.repeat(100_000)]) write(store, { op: 'set', key: '/a', value });
     expect([store.maxValueLength, new Store(store).maxValueLength]).to.deep.equal([100_000, 100_000]);

@@ -40,7 +40,7 @@ describe('which commands run incrementally', () => {
     expect(singleStep.filter(command => isStepped(store, command))).to.deep.equal([]);
   });
 
-  it('a transaction runs incrementally if it has more than 256 operations, or processes stored values', () => {
+  it('a transaction runs in steps if it has over 256 operations, or its cost depends on stored value sizes', () => {
     const txnOfSets = (count: number) => txn(...Array(count).fill(set('/a')));
     const comparesValues = {
       ...txn(),
@@ -130,7 +130,7 @@ describe('the amount of work per incremental step', () => {
     expect(yieldsOf(stepsOf(store, txn(...Array(300).fill({ op: 'get', key: '/a' }))))).to.equal(2);
   });
 
-  it('2,048 characters cost as much work as one key', () => {
+  it('the work meter charges 2,048 characters the same as one key', () => {
     const meter = new WorkMeter();
     expect([meter.endsStep(1_022, 2_048), meter.endsStep(0, 2_048), meter.endsStep(1)]).to.deep.equal([
       false,

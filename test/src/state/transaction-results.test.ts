@@ -43,7 +43,7 @@ describe('the size of the results of a transaction', () => {
     }
   });
 
-  it('only the reads and conditions that have a range end count as a transaction’s ranges', () => {
+  it('rangesIn returns only the reads and conditions of a transaction that have a range end', () => {
     const request = {
       ...txn(
         { op: 'range', key: '/a', to: '/b' },

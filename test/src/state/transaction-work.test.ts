@@ -16,7 +16,7 @@ function times<Item>(count: number, item: (index: number) => Item): Item[] {
   return Array.from({ length: count }, (_, index) => item(index));
 }
 
-/** A transaction of any number of operations, nested where one cannot hold them all. */
+/** Builds a transaction, splitting the operations into nested transactions if there are more than 128. */
 function txn(then: readonly KeyOp[]): NestedTxn {
   if (then.length <= 128) return { op: 'txn', then };
   return txn(times(Math.ceil(then.length / 128), index => txn(then.slice(index * 128, (index + 1) * 128))));

@@ -15,7 +15,7 @@ const set = (key: string, value: string, extraFields: object = {}): KeyOp => ({
 const remove = (key: string): KeyOp => ({ op: 'remove', key });
 const get = (key: string): KeyOp => ({ op: 'get', key });
 
-/** A transaction, `else` only where it is given. */
+/** Builds a transaction with `ops` as its `then` branch. `others` may add `if` and `else`. */
 function txn(ops: readonly KeyOp[], others: Partial<RequestOf<'txn'>> = {}): RequestOf<'txn'> {
   // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
   return { op: 'txn', then: ops, ...others };
@@ -130,11 +130,11 @@ describe('transactions', () => {
 
   it('a transaction has the same result as its operations run separately, but uses one revision', () =>
     withSeed(random => {
-      for (let game = 0; game < 300; game += 1) {
+      for (let round = 0; round < 300; round += 1) {
         const store = new Store();
-        for (let step = 0; step < 20; step += 1) apply(store, change(random));
+        for (let step = 0; step < 20; step += 1) apply(store, randomWrite(random));
         const before = new Store(store);
-        const ops = Array.from({ length: random.below(8) }, () => change(random));
+        const ops = Array.from({ length: random.below(8) }, () => randomWrite(random));
         const outcome = apply(store, txn(ops));
         const reference = new Store(before);
         const outcomes = ops.map(op => apply(reference, op as WriteRequest));
@@ -167,7 +167,7 @@ function replayed(before: Store, after: Store): unknown[] {
   return [...map].sort(([a], [b]) => (a < b ? -1 : 1));
 }
 
-function change(random: Random): Extract<KeyOp, { op: 'set' | 'remove' }> {
+function randomWrite(random: Random): Extract<KeyOp, { op: 'set' | 'remove' }> {
   const key = random.pick(['/a', '/a/b', '/b', '/c']);
   const conditions: { if?: Condition[] } = random.chance(0.9)
     ? {}

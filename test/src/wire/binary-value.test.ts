@@ -7,12 +7,12 @@ import {
 import { value as valueField } from '../../../src/wire/fields.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
 
-const HEAD = 'data:application/octet-stream;base64,';
+const DATA_URL_PREFIX = 'data:application/octet-stream;base64,';
 
 describe('binary values', () => {
   it('any bytes survive a round trip through a value, and text is stored as it is', () =>
     withSeed(random => {
-      const chunks = [HEAD, 'AA==', 'AAA=', '/w==', 'é', ' '].map(text => Buffer.from(text));
+      const chunks = [DATA_URL_PREFIX, 'AA==', 'AAA=', '/w==', 'é', ' '].map(text => Buffer.from(text));
       for (let time = 0; time < 2_000; time += 1) {
         const parts = Array.from({ length: random.below(4) }, () =>
           random.below(4) === 0
@@ -22,7 +22,7 @@ describe('binary values', () => {
         const bytes = Buffer.concat(parts);
         const value = encodeBinaryValue(bytes);
         expect(Buffer.from(decodeBinaryValue(value)).equals(bytes), value).to.equal(true);
-        expect(value === bytes.toString() || value.startsWith(HEAD), value).to.equal(true);
+        expect(value === bytes.toString() || value.startsWith(DATA_URL_PREFIX), value).to.equal(true);
       }
     }));
 
@@ -39,7 +39,12 @@ describe('binary values', () => {
   });
 
   it('a malformed data URL, or one of another type, is treated as text', () => {
-    for (const value of [`${HEAD}/w=`, `${HEAD}/w==\n`, `${HEAD}?`, 'data:image/png;base64,/w=='])
+    for (const value of [
+      `${DATA_URL_PREFIX}/w=`,
+      `${DATA_URL_PREFIX}/w==\n`,
+      `${DATA_URL_PREFIX}?`,
+      'data:image/png;base64,/w==',
+    ])
       expect(decodeBinaryValue(value)).to.equal(value);
   });
 });

@@ -35,7 +35,7 @@ describe('errors', () => {
     expect(open.map(([code]) => code)).to.have.members(['TIMEOUT', 'LEADER_LOST', 'INTERNAL']);
   });
 
-  it('an error has the properties of its code, unless its details override them', () => {
+  it('an error takes its `definite` and `retry` flags from its code, unless its details override them', () => {
     expect(failure('CONFLICT', 'words', { key: '/a', mod: 3 })).to.deep.equal({
       ...{ code: 'CONFLICT', message: 'words', definite: true, retry: false, key: '/a', mod: 3 },
     });

@@ -48,13 +48,13 @@ describe('the indexed queue', () => {
   it('items may be deleted during an iteration', () => {
     const queue = new IndexedQueue<string>();
     for (let index = 5; index < 10; index += 1) queue.set(index, `item ${index}`);
-    const revisions: number[] = [];
+    const visitedIndexes: number[] = [];
     for (const [index] of queue) {
-      revisions.push(index);
+      visitedIndexes.push(index);
       queue.delete(index);
       queue.delete(7);
     }
-    expect(revisions).to.deep.equal([5, 6, 8, 9]);
+    expect(visitedIndexes).to.deep.equal([5, 6, 8, 9]);
     expect([...queue]).to.deep.equal([]);
   });
 });

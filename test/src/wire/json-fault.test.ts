@@ -37,7 +37,7 @@ describe('explaining invalid JSON', () => {
       expect(fault?.reason).to.include(reason);
     });
 
-  it('a syntax error is found exactly where JSON.parse fails', () =>
+  it('findJsonFault reports an error for exactly the inputs that JSON.parse rejects', () =>
     withSeed(random => {
       const parts = [
         '{',
@@ -55,7 +55,7 @@ describe('explaining invalid JSON', () => {
         ' ',
         '\\',
       ];
-      for (let requestNumber = 0; requestNumber < 5_000; requestNumber += 1) {
+      for (let iteration = 0; iteration < 5_000; iteration += 1) {
         const text = random.text(parts, 8);
         let isJson = true;
         try {

@@ -3,7 +3,7 @@ import { byCodePoint, KeyOrder, prefixEnd } from '../../../src/wire/key-order.ts
 import { type Random, withSeed } from '../../../tools/shared/random.ts';
 import { RUNS_LONG_TESTS } from '../../shared/long.ts';
 
-/** A few adjacent characters, so that random strings are often equal, prefixes, or differ at the edges of a range. */
+/** Characters at the UTF-8 and UTF-16 boundaries. There are few, so random strings often share a prefix. */
 const ALPHABET = [
   ...[
     '\u0000',
@@ -25,7 +25,7 @@ const ALPHABET = [
 const text = (random: Random) => random.text(ALPHABET, 4);
 
 /** How many random strings are compared. */
-const TIMES = RUNS_LONG_TESTS ? 20_000 : 4_000;
+const COMPARISON_COUNT = RUNS_LONG_TESTS ? 20_000 : 4_000;
 
 describe('the order of keys', () => {
   it('keys are ordered by code point, unlike JavaScript strings', () => {
@@ -36,7 +36,7 @@ describe('the order of keys', () => {
 
   it('the order of keys equals the order of their UTF-8 bytes', () =>
     withSeed(random => {
-      for (let time = 0; time < TIMES; time += 1) {
+      for (let time = 0; time < COMPARISON_COUNT; time += 1) {
         const [a, b] = [text(random), text(random)];
         const bytes = Buffer.compare(Buffer.from(a), Buffer.from(b));
         expect(Math.sign(byCodePoint(a, b)), JSON.stringify([a, b])).to.equal(bytes);
@@ -45,7 +45,7 @@ describe('the order of keys', () => {
 
   it('the end of a prefix range is the smallest string after all keys with that prefix', () =>
     withSeed(random => {
-      for (let time = 0; time < TIMES; time += 1) {
+      for (let time = 0; time < COMPARISON_COUNT; time += 1) {
         const [prefix, other] = [text(random), text(random)];
         const after = prefixEnd(prefix);
         const label = JSON.stringify([prefix, other, after]);
@@ -72,9 +72,9 @@ describe('the order of keys', () => {
     expect(prefixEnd('/app/')).to.equal('/app0');
   });
 
-  it('the fast key comparison gives the same order for any keys', () =>
+  it('KeyOrder.compare agrees with code point order, whichever keys are registered', () =>
     withSeed(random => {
-      for (let game = 0; game < TIMES / (RUNS_LONG_TESTS ? 60 : 300); game += 1) {
+      for (let round = 0; round < COMPARISON_COUNT / (RUNS_LONG_TESTS ? 60 : 300); round += 1) {
         const order = new KeyOrder();
         const keys: string[] = [];
         const alphabet = random.chance(0.5) ? ALPHABET : ALPHABET.slice(0, 9);
@@ -85,9 +85,9 @@ describe('the order of keys', () => {
             expect(Math.sign(order.compare(key, input)), label).to.equal(Math.sign(byCodePoint(key, input)));
             expect(Math.sign(order.compare(input, key)), label).to.equal(Math.sign(byCodePoint(input, key)));
           }
-          const joins = random.text(alphabet, 4);
-          order.registerKey(joins);
-          keys.push(joins);
+          const newKey = random.text(alphabet, 4);
+          order.registerKey(newKey);
+          keys.push(newKey);
         }
       }
     }));

@@ -112,7 +112,7 @@ describe('reading PEM files', () => {
 });
 
 describe('a certificate and its key', () => {
-  it('a certificate matches its key at any position in the file, and is passed to TLS first', async () => {
+  it('the certificate that matches the key is moved to the front, wherever it is in the file', async () => {
     const root = await issueCertificate('root', { isAuthority: true });
     const intermediate = await issueCertificate('middle', { isAuthority: true, issuer: root });
     const leaf = await issueCertificate('leaf', { issuer: intermediate });

@@ -7,7 +7,7 @@ import { withTempDirectory } from '../../released/release.ts';
 import { runInProcess } from '../../shared/program.ts';
 
 describe('reading a file with a size limit', () => {
-  it('the limit is inclusive', () =>
+  it('a file of exactly the size limit is read, and a file one byte larger is rejected', () =>
     withTempDirectory(async directory => {
       const file = join(directory, 'file');
       const content = Buffer.alloc(100_000, 'abc');

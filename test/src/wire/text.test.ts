@@ -5,7 +5,7 @@ import { escapeInvisible, isLongerThan, truncateText } from '../../../src/wire/t
 import { withSeed } from '../../../tools/shared/random.ts';
 
 describe('string helpers', () => {
-  it('the length of a string is compared by its UTF-8 bytes', () =>
+  it('isLongerThan measures a string in UTF-8 bytes', () =>
     withSeed(random => {
       for (let time = 0; time < 5_000; time += 1) {
         const text = random.text(['a', 'é', '€', '\u{1f600}'], 12);
@@ -14,7 +14,7 @@ describe('string helpers', () => {
       }
     }));
 
-  it('a mistyped id is corrected only if exactly one id is similar', () => {
+  it('a mistyped node id gets a suggestion only if exactly one id is similar', () => {
     expect(closestNodeId('n12', ['n1', 'n2', 'n3'])).to.equal(undefined);
     expect(closestNodeId('n13', ['n11', 'n2', 'west'])).to.equal('n11');
     expect(closestNodeId('wets', ['west', 'east'])).to.equal('west');

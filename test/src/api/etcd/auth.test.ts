@@ -7,7 +7,7 @@ import { cheapHash } from '../../../shared/passwords.ts';
 import { SINGLE_NODE_IF_QUICK, TestCluster } from '../../../shared/test-cluster.ts';
 
 /** The message of the error that a call ends with. */
-async function messageOf(call: Promise<unknown>): Promise<string> {
+async function errorMessageOf(call: Promise<unknown>): Promise<string> {
   return call.then(
     () => 'no error',
     ({ message }: Error) => message,
@@ -34,7 +34,7 @@ describe('etcd Auth: users and roles', function () {
     return etcd;
   }
 
-  const rolesOf = async () => (await fixture.request('n1', { op: 'roles' })).roles;
+  const listRoles = async () => (await fixture.request('n1', { op: 'roles' })).roles;
   const grant = (role: string, key: string, end: string, permType: 'Read' | 'Write' | 'Readwrite') =>
     client.auth.roleGrantPermission({
       name: role,
@@ -45,7 +45,7 @@ describe('etcd Auth: users and roles', function () {
     const role = await client.role('web').create();
     await role.grant({ permission: 'Read', range: client.range({ prefix: '/app/' }) });
     await role.grant({ permission: 'Readwrite', range: client.range({ prefix: '/app/web/' }) });
-    expect(await rolesOf()).to.deep.equal([
+    expect(await listRoles()).to.deep.equal([
       { role: 'web', read: ['/app/'], write: ['/app/web/'], cluster: false, all: false },
     ]);
     const permissions = await role.permissions();
@@ -68,9 +68,9 @@ describe('etcd Auth: users and roles', function () {
 
   it('an etcd permission that raftline roles cannot express is rejected without effect', async () => {
     const role = await client.role('exact').create();
-    expect(await messageOf(grant('exact', '/app/db', '', 'Read'))).to.include('single key');
-    expect(await messageOf(grant('exact', '/a', '/c', 'Read'))).to.include('not a prefix');
-    expect(await messageOf(grant('exact', '/a', '/b', 'Write'))).to.include('grant readwrite');
+    expect(await errorMessageOf(grant('exact', '/app/db', '', 'Read'))).to.include('single key');
+    expect(await errorMessageOf(grant('exact', '/a', '/c', 'Read'))).to.include('not a prefix');
+    expect(await errorMessageOf(grant('exact', '/a', '/b', 'Write'))).to.include('grant readwrite');
     expect(await role.permissions()).to.deep.equal([]);
     await role.delete();
   });
@@ -88,7 +88,7 @@ describe('etcd Auth: users and roles', function () {
       'root user does not exist': () => client.auth.authEnable(),
     };
     for (const [text, call] of Object.entries(errors))
-      expect(await messageOf(call())).to.include(`etcdserver: ${text}`);
+      expect(await errorMessageOf(call())).to.include(`etcdserver: ${text}`);
     await user.delete();
   });
 
@@ -154,24 +154,26 @@ describe('etcd Auth: users and roles', function () {
           onAllNodes('16 etcdserver: invalid auth token'),
         );
         const ann = etcdClient('n2', { auth: { username: 'ann', password: 'second' } });
-        expect(await messageOf(ann.getUsers())).to.include('etcdserver: permission denied');
-        expect(await messageOf(root.user('root').delete())).to.include('etcdserver: invalid auth management');
+        expect(await errorMessageOf(ann.getUsers())).to.include('etcdserver: permission denied');
+        expect(await errorMessageOf(root.user('root').delete())).to.include(
+          'etcdserver: invalid auth management',
+        );
       });
 
-      it('users can view only their own user record and roles', async () => {
+      it('a non-root user can view their own user record and roles, but not those of others', async () => {
         for (const role of ['own', 'other']) await root.role(role).create();
         await root.user('ann').addRole('own');
         const ann = etcdClient('n3', { auth: { username: 'ann', password: 'second' } });
         expect((await ann.user('ann').roles()).map(({ name }) => name)).to.deep.equal(['own']);
         expect(await ann.role('own').permissions()).to.deep.equal([]);
         const denied = 'etcdserver: permission denied';
-        expect(await messageOf(ann.role('other').permissions())).to.include(denied);
-        expect(await messageOf(ann.user('root').roles())).to.include(denied);
+        expect(await errorMessageOf(ann.role('other').permissions())).to.include(denied);
+        expect(await errorMessageOf(ann.user('root').roles())).to.include(denied);
       });
 
       it('a wrong password and an unknown user get the same error', async () => {
         for (const name of ['ann', 'nobody']) {
-          const message = await messageOf(client.auth.authenticate({ name, password: 'wrong' }));
+          const message = await errorMessageOf(client.auth.authenticate({ name, password: 'wrong' }));
           expect(message).to.include('authentication failed, invalid user ID or password');
         }
       });

@@ -32,15 +32,15 @@ describe('the election service of etcd', () => {
     const { kv } = await elections.call('Leader', { name });
     return String((kv as { value: Buffer }).value);
   };
-  const detailsOf = (call: Promise<unknown>) =>
+  const errorDetailsOf = (call: Promise<unknown>) =>
     call.then(
       () => 'no error',
       ({ details }) => details,
     );
-  const candidates = async (name: string) =>
+  const countCandidates = async (name: string) =>
     (await node.request({ op: 'list', prefix: `${name}/` })).keys.length;
 
-  it('a client that runs its own election can win on an empty store', async () => {
+  it('an election implemented in the client library can be won on an empty store', async () => {
     expect((await node.request({ op: 'ping' })).rev).to.equal(0);
     const first = node.client().election('first', 10).campaign('one');
     await first.wait();
@@ -52,11 +52,11 @@ describe('the election service of etcd', () => {
     const leader = await first.won;
     expect(String(leader.key)).to.equal(`boss/${first.lease.toString(16)}`);
     const second = await campaign('boss', 'two');
-    await eventually('the client is queued', async () => (await candidates('boss')) === 2);
+    await eventually('the client is queued', async () => (await countCandidates('boss')) === 2);
     expect(await leaderOf('boss')).to.equal('one');
     await elections.call('Resign', { leader });
     await elections.call('Resign', { leader: await second.won });
-    expect(await detailsOf(leaderOf('boss'))).to.equal('election: no leader');
+    expect(await errorDetailsOf(leaderOf('boss'))).to.equal('election: no leader');
   });
 
   it('only the leader can change the proclaimed value', async () => {
@@ -68,19 +68,22 @@ describe('the election service of etcd', () => {
     expect(lease).to.equal(leader.lease);
     await elections.call('Resign', { leader });
     const lateProclaim = elections.call('Proclaim', { leader, value: 'late' });
-    expect(await detailsOf(lateProclaim)).to.equal('election: not leader');
-    expect(await detailsOf(elections.call('Proclaim', { value: 'x' }))).to.include('"leader" field');
+    expect(await errorDetailsOf(lateProclaim)).to.equal('election: not leader');
+    expect(await errorDetailsOf(elections.call('Proclaim', { value: 'x' }))).to.include('"leader" field');
   });
 
   it('a cancelled campaign leaves no key behind, and a candidate whose key was removed does not win', async () => {
     const leader = await (await campaign('gone', 'one')).won;
     const [cancelled, removed] = [await campaign('gone', 'two'), await campaign('gone', 'three')];
-    await eventually('both candidates are queued', async () => (await candidates('gone')) === 3);
+    await eventually('both candidates are queued', async () => (await countCandidates('gone')) === 3);
     cancelled.call.cancel();
-    expect(await detailsOf(cancelled.won)).to.include('ancelled');
-    await eventually('the key of the candidate is removed', async () => (await candidates('gone')) === 2);
+    expect(await errorDetailsOf(cancelled.won)).to.include('ancelled');
+    await eventually(
+      'the key of the candidate is removed',
+      async () => (await countCandidates('gone')) === 2,
+    );
     await node.request({ op: 'revoke', lease: removed.lease });
-    expect(await detailsOf(removed.won)).to.equal('election: not leader');
+    expect(await errorDetailsOf(removed.won)).to.equal('election: not leader');
     await elections.call('Resign', { leader });
   });
 

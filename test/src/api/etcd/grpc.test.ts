@@ -21,7 +21,7 @@ describe('gRPC message framing', () => {
     await node.close();
   });
 
-  /** Sends chunks of a request, each in its own frame, and resolves with the status and the message. */
+  /** Sends each request chunk in its own frame, and resolves with the gRPC status code and message. */
   async function post(chunks: readonly Buffer[], headers = {}): Promise<string> {
     const stream = client.request({ ':method': 'POST', ':path': '/etcdserverpb.KV/Range', ...headers });
     for (const chunk of chunks) await new Promise(resolve => stream.write(chunk, resolve));

@@ -3,7 +3,7 @@ import { methodsOf } from '../../../../src/api/etcd/codec.ts';
 import { messageFromJson } from '../../../../src/api/etcd/json-messages.ts';
 
 describe('a request of the etcd JSON gateway', () => {
-  it('is rejected as invalid if it nests deeper than any transaction can', () => {
+  it('a request is rejected if it is nested deeper than any valid transaction', () => {
     const method = methodsOf('etcdserverpb.KV').get('Txn');
     if (method === undefined) throw new Error('there is no Txn');
     const parse = (depth: number) => () =>

@@ -47,7 +47,7 @@ describe('the etcd JSON gateway', () => {
     expect((await post('/health', null)).content).to.deep.equal({ health: 'true', reason: '' });
   });
 
-  it('errors match those of etcd', async () => {
+  it('malformed JSON and an unknown path get the same error codes as from etcd', async () => {
     const malformed = await post('/v3/maintenance/status', '{"a":');
     expect([malformed.status, malformed.content.code]).to.deep.equal([400, 3]);
     expect(malformed.content.message).to.equal(malformed.content.error);
@@ -64,7 +64,7 @@ describe('the etcd JSON gateway', () => {
   it('idle connections do not delay a shutdown', async () => {
     const stopped = await EtcdNode.start();
     await (await fetch(`http://${stopped.address}/version`)).text();
-    // A node that shuts down closes all remaining connections after three seconds, so it must finish sooner.
+    // Shutdown force-closes connections after three seconds, so finishing sooner shows that it did not wait.
     const startedAt = performance.now();
     await stopped.close();
     expect(performance.now() - startedAt).to.be.below(3_000);

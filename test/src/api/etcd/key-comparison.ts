@@ -32,7 +32,7 @@ function outcomeOf(reply: () => unknown): unknown {
   }
 }
 
-/** A reply without what the model does not have: leases, the codes of errors, and the headers of inner transactions. */
+/** Strips the fields that the model omits: leases, error codes and the headers of nested transactions. */
 function withoutDetails(value: unknown, name = ''): unknown {
   if (Array.isArray(value)) return value.map(item => withoutDetails(item));
   if (typeof value !== 'object' || value === null) return value;

@@ -60,10 +60,10 @@ export interface TxnRequest {
   readonly failure: readonly RequestOp[];
 }
 
-const NUMBERS = ['version', 'createRevision', 'modRevision'] as const;
+const NUMERIC_COMPARE_TARGETS = ['version', 'createRevision', 'modRevision'] as const;
 const ABSENT: KeyValue = { key: '', value: '', createRevision: 0, modRevision: 0, version: 0 };
 
-/** The keys of one etcd, and its replies. Errors have etcd's messages. */
+/** An in-memory model of an etcd server's KV service. Its errors use etcd's messages. */
 export class KeyModel {
   /** The keys at each revision from the first on, in order. */
   readonly #states: (readonly KeyValue[])[] = [[]];
@@ -91,8 +91,8 @@ export class KeyModel {
   }
 
   txn(request: TxnRequest) {
-    for (const branch of [request.success, request.failure]) checkWrites(writesOf(branch, []));
-    const { succeeded, ops } = decide(this.#present, request);
+    for (const branch of [request.success, request.failure]) rejectDuplicateWrites(writesOf(branch, []));
+    const { succeeded, ops } = resolveBranches(this.#present, request);
     return { succeeded, ...this.#execute(ops) };
   }
 
@@ -110,7 +110,7 @@ export class KeyModel {
   #execute(ops: readonly ResolvedOp[]) {
     const before = this.revision;
     const next = before + 1;
-    check(this.#present, ops);
+    validatePuts(this.#present, ops);
     let keys = this.#present;
     let revision = before;
     const run = (resolvedOps: readonly ResolvedOp[]): readonly Response[] => resolvedOps.map(runOne);
@@ -177,7 +177,7 @@ function isWithin(key: string, { key: from, rangeEnd = '' }: Range): boolean {
   return key >= from && (rangeEnd === '\0' || key < rangeEnd);
 }
 
-const COLUMNS = ['key', 'version', 'createRevision', 'modRevision', 'value'] as const;
+const SORT_TARGETS = ['key', 'version', 'createRevision', 'modRevision', 'value'] as const;
 
 function rangeOf(keys: readonly KeyValue[], request: RangeRequest): RangeResponse {
   const { limit = 0, sortOrder = 0, sortTarget = 0, keysOnly = false, countOnly = false } = request;
@@ -189,7 +189,7 @@ function rangeOf(keys: readonly KeyValue[], request: RangeRequest): RangeRespons
       isInRange(modRevision, request.minModRevision, request.maxModRevision) &&
       isInRange(createRevision, request.minCreateRevision, request.maxCreateRevision),
   );
-  const column = COLUMNS[sortTarget] ?? 'key';
+  const column = SORT_TARGETS[sortTarget] ?? 'key';
   const sign = sortOrder === 2 ? -1 : 1;
   found.sort((a, b) => (a[column] < b[column] ? -sign : a[column] > b[column] ? sign : 0));
   const more = limit > 0 && found.length > limit;
@@ -198,16 +198,16 @@ function rangeOf(keys: readonly KeyValue[], request: RangeRequest): RangeRespons
 }
 
 /** Chooses the branches of a transaction and of its nested ones, all against the state before it. */
-function decide(keys: readonly KeyValue[], { compare, success, failure }: TxnRequest): Decision {
+function resolveBranches(keys: readonly KeyValue[], { compare, success, failure }: TxnRequest): Decision {
   const succeeded = compare.every(comparison => holds(keys, comparison));
   const branch = succeeded ? success : failure;
-  const ops = branch.map(op => (op.requestTxn === undefined ? op : decide(keys, op.requestTxn)));
+  const ops = branch.map(op => (op.requestTxn === undefined ? op : resolveBranches(keys, op.requestTxn)));
   return { succeeded, ops };
 }
 
 function holds(keys: readonly KeyValue[], compare: Compare): boolean {
   const found = keys.filter(({ key }) => isWithin(key, compare));
-  const number = NUMBERS[compare.target];
+  const number = NUMERIC_COMPARE_TARGETS[compare.target];
   if (found.length === 0 && number === undefined) return false;
   return (found.length === 0 ? [ABSENT] : found).every(keyValue => {
     const [a, b] =
@@ -216,10 +216,10 @@ function holds(keys: readonly KeyValue[], compare: Compare): boolean {
   });
 }
 
-/** The checks that etcd also makes against the state before the transaction. */
-function check(keys: readonly KeyValue[], ops: readonly ResolvedOp[]): void {
+/** Validates puts against the state before the transaction, as etcd does. */
+function validatePuts(keys: readonly KeyValue[], ops: readonly ResolvedOp[]): void {
   for (const op of ops) {
-    if ('ops' in op) check(keys, op.ops);
+    if ('ops' in op) validatePuts(keys, op.ops);
     else if (op.requestPut !== undefined) {
       const { key, lease = 0, ignoreValue = false, ignoreLease = false } = op.requestPut;
       if (lease !== 0) throw new Error('etcdserver: requested lease not found');
@@ -230,7 +230,7 @@ function check(keys: readonly KeyValue[], ops: readonly ResolvedOp[]): void {
 }
 
 /**
- * A put or a delete, and its path: at each level its index in the list, and then the branch of the nested transaction.
+ * A put or delete, and its path in the transaction, which alternates between operation index and nested branch.
  */
 interface Write {
   readonly op: RequestOp;
@@ -247,7 +247,7 @@ function writesOf(ops: readonly RequestOp[], parentPath: readonly number[]): rea
 }
 
 /** Rejects two writes to one key. */
-function checkWrites(writes: readonly Write[]): void {
+function rejectDuplicateWrites(writes: readonly Write[]): void {
   for (const {
     op: { requestPut },
     path,
@@ -287,7 +287,7 @@ export function randomOp(random: Random, revision: number, depth = 0): RequestOp
     return { requestPut: { key, value, lease, ignoreValue, ignoreLease, prevKv: random.chance(0.3) } };
   }
   if (kind < 0.5) {
-    // etcd crashes if a transaction deletes all keys from some key on, and then keeps the lease of one of them.
+    // Avoid open-ended deletes in transactions: etcd crashes if a later put with `ignoreLease` hits a deleted key.
     const bounded = depth > 0 && range.rangeEnd === '\0' ? { key } : range;
     return { requestDeleteRange: { ...bounded, prevKv: random.chance(0.5) } };
   }
@@ -314,7 +314,7 @@ export function randomOp(random: Random, revision: number, depth = 0): RequestOp
   const ops = () => Array.from({ length: random.below(4) }, () => randomOp(random, revision, depth + 1));
   const compare = () => {
     const target = random.below(4);
-    const name = ([...NUMBERS, 'value'] as const)[target] ?? 'value';
+    const name = ([...NUMERIC_COMPARE_TARGETS, 'value'] as const)[target] ?? 'value';
     const operand =
       name === 'value' ? random.pick(VALUES) : name === 'version' ? random.below(3) : recentRevision();
     return { ...range, key: random.pick(KEYS), result: random.below(4), target, [name]: operand };

@@ -20,7 +20,7 @@ interface Txn {
 const put = (key: string, extraFields: object = {}) => ({ requestPut: { key, value: '1', ...extraFields } });
 const remove = (key: string, rangeEnd = '') => ({ requestDeleteRange: { key, rangeEnd } });
 const txn = (...success: readonly object[]) => ({ requestTxn: { success } });
-const DUPLICATE = 'duplicate key given in txn request';
+const DUPLICATE_KEY_MESSAGE = 'duplicate key given in txn request';
 
 /** Requests that etcd rejects, with the status code and the message after `etcdserver: `. Clients compare both. */
 const REJECTED: readonly (readonly [method: KeyMethod, request: object, code: number, text: string])[] = [
@@ -42,10 +42,10 @@ const REJECTED: readonly (readonly [method: KeyMethod, request: object, code: nu
     3,
     'too many operations in txn request',
   ],
-  ['Txn', { success: [put('a'), put('a')] }, 3, DUPLICATE],
-  ['Txn', { failure: [put('b'), remove('a', 'c')] }, 3, DUPLICATE],
-  ['Txn', { success: [txn(put('a')), put('a')] }, 3, DUPLICATE],
-  ['Txn', { success: [txn(remove('a')), txn(put('a'))] }, 3, DUPLICATE],
+  ['Txn', { success: [put('a'), put('a')] }, 3, DUPLICATE_KEY_MESSAGE],
+  ['Txn', { failure: [put('b'), remove('a', 'c')] }, 3, DUPLICATE_KEY_MESSAGE],
+  ['Txn', { success: [txn(put('a')), put('a')] }, 3, DUPLICATE_KEY_MESSAGE],
+  ['Txn', { success: [txn(remove('a')), txn(put('a'))] }, 3, DUPLICATE_KEY_MESSAGE],
 ];
 
 describe('the etcd KV service', () => {
@@ -62,7 +62,7 @@ describe('the etcd KV service', () => {
     await node.close();
   });
 
-  it('random requests get the same replies as from etcd', () =>
+  it('random requests get the same replies as from a model of etcd', () =>
     withSeed(random => compareWithModel(client, random, 150)));
 
   it('requests that etcd rejects get its status codes and messages', async () => {
@@ -131,7 +131,7 @@ describe('the etcd KV service', () => {
     const { code, error } = (await client.call('Put', { key: '\xff' })) as { code: number; error: string };
     expect(code).to.equal(3);
     expect(error).to.include('the key is not valid UTF-8');
-    // The end of a prefix has the last byte plus one, which is not valid UTF-8 here.
+    // A prefix's range end is the prefix with its last byte incremented, which here is not valid UTF-8.
     await client.call('Put', { key: '\xd1\xbf/1' });
     const { count } = (await client.call('Range', { key: '\xd1\xbf', rangeEnd: '\xd1\xc0' })) as Range;
     expect(count).to.equal(1);
@@ -191,12 +191,12 @@ describe('the etcd KV service', () => {
     expect((await node.request({ op: 'status' })).commit).to.equal(commit);
   });
 
-  it('lease ids keep their full precision, and can be compared', async () => {
+  it('63-bit lease ids keep their full precision in range replies and transaction comparisons', async () => {
     const lease = '7587862094990313479';
     const { kv } = node.client();
     await node.request({ op: 'grant', ttl: 600, lease });
     await kv.put({ key: Buffer.from('owned'), value: Buffer.from('1'), lease });
-    const hasKey = async (number: string) => {
+    const leaseEquals = async (number: string) => {
       const compare = {
         key: Buffer.from('owned'),
         result: 'Equal',
@@ -205,11 +205,11 @@ describe('the etcd KV service', () => {
       } as const;
       return (await kv.txn({ compare: [compare] })).succeeded;
     };
-    expect([await hasKey(lease), await hasKey('7587862094990313478'), await hasKey('-1')]).to.deep.equal([
-      true,
-      false,
-      false,
-    ]);
+    expect([
+      await leaseEquals(lease),
+      await leaseEquals('7587862094990313478'),
+      await leaseEquals('-1'),
+    ]).to.deep.equal([true, false, false]);
     expect((await kv.range({ key: Buffer.from('owned') })).kvs[0]?.lease).to.equal(lease);
   });
 
@@ -267,12 +267,12 @@ describe('the etcd KV service', () => {
 
   it('a Range request without a limit is rejected if its reply would be too large', async () => {
     const reply = { rev: 1, entries: [], count: 2, more: true };
-    const full = { send: async () => reply, header: () => ({}) } as unknown as Parameters<
+    const truncatingNode = { send: async () => reply, header: () => ({}) } as unknown as Parameters<
       typeof createKvService
     >[0];
     const range = methodsOf('etcdserverpb.KV').get('Range');
     const read = (...bytes: number[]) =>
-      createKvService(full).Range(
+      createKvService(truncatingNode).Range(
         range?.decode(Buffer.from(bytes)) as never,
         { reserveReply: () => undefined } as never,
       );
@@ -294,7 +294,7 @@ describe('the etcd KV service', () => {
           : { rev: 1, entries: entries.slice(0, 60), count: 100, more: true },
       header: () => ({}),
     } as unknown as Parameters<typeof createKvService>[0];
-    // The keys from `k` to `l`, at most 100, sorted by their last change.
+    // A RangeRequest for the keys from `k` to `l`, with limit 100, sorted by mod revision.
     const bytes = Buffer.from([10, 1, 107, 18, 1, 108, 24, 100, 40, 1, 48, 3]);
     const request = methodsOf('etcdserverpb.KV').get('Range')?.decode(bytes) as never;
     const { kvs, more } = await createKvService(node).Range(request, {

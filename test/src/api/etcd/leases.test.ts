@@ -37,14 +37,14 @@ describe('the etcd Lease service', () => {
     expect((await client.leaseLeases()).leases).to.deep.equal([]);
   });
 
-  it('a lease TTL is at least 2 s and at most a year', async () => {
+  it('a lease TTL below 2 s is raised to 2 s, and an excessive TTL is rejected', async () => {
     expect(await leases.call('LeaseGrant', { TTL: 1 })).to.include({ TTL: 2 });
     expect(await leases.call('LeaseGrant', { TTL: 0 })).to.include({ TTL: 2 });
     const tooLongGrant = leases.call('LeaseGrant', { TTL: 9_000_000_001 });
     expect(await detailsOf(tooLongGrant)).to.equal('11 etcdserver: too large lease TTL');
   });
 
-  it('TimeToLive returns the remaining seconds and the keys, and -1 for an expired lease', async () => {
+  it('TimeToLive returns the remaining seconds and the keys, and -1 for a revoked lease', async () => {
     const { ID } = await leases.call('LeaseGrant', { TTL: 40 });
     for (const key of ['/b', '/a']) await node.request({ op: 'set', key, value: 'x', lease: ID });
     const { keys, ...times } = await leases.call('LeaseTimeToLive', { ID, keys: true });

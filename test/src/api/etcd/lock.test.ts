@@ -109,7 +109,7 @@ long.describe('the lock service of etcd', function () {
     await unlock((await secondLock).key);
   });
 
-  it('a waiter whose lease expires gets an error at once', async () => {
+  it('a waiter whose lease is revoked gets an error without waiting for the lock', async () => {
     const { key } = await lock('ended', await grant());
     const lease = await grant();
     const waiter = lock('ended', lease, 'n2').catch(error => error);
@@ -130,7 +130,7 @@ long.describe('the lock service of etcd', function () {
   long.it('the first waiter gets the lock after the holder and the leader are killed', async () => {
     const leader = await fixture.leader();
     const [first = '', other = ''] = fixture.cluster.ids.filter(id => id !== leader);
-    // The lease must last until both wait, also on a busy machine.
+    // The holder's lease must outlast the queuing of both waiters, even on a slow machine.
     await lock('killed', await grant(Math.ceil(2 * timeoutFactor())), leader);
     const entries = async () => {
       const { entries } = await fixture.request(first, { op: 'list', prefix: 'killed/', values: true });

@@ -19,7 +19,7 @@ describe('the etcd Cluster and Maintenance services', () => {
 
   before(async () => {
     for (const [index, id] of IDS.entries()) {
-      // The last one has no port for etcd, and the second listens on all addresses.
+      // n2's etcd port listens on all interfaces, and n3 has no etcd port.
       const host = index === 0 ? '127.0.0.1' : '0.0.0.0';
       await cluster.start(id, index === 2 ? {} : { etcd: { host, port: 0 } });
     }
@@ -73,7 +73,7 @@ describe('the etcd Cluster and Maintenance services', () => {
     await eventually('n2 leads', async () => (await cluster.leader()) === 'n2');
   });
 
-  it('there is no alarm while space is left, and Defragment is a no-op', async () => {
+  it('Alarm lists no alarms on a healthy node, and Defragment succeeds', async () => {
     const { maintenance } = clientOf('n1');
     expect((await maintenance.alarm({ action: 'Get' })).alarms).to.deep.equal([]);
     await maintenance.defragment();
@@ -104,7 +104,7 @@ describe('the etcd Cluster and Maintenance services', () => {
     }
   });
 
-  it('a stage without a log reports no leader, and serves an empty store', async () => {
+  it('a stage 0 node, which has no Raft log, serves etcd reads and writes', async () => {
     const node = await startNode(0, { etcd: { host: '127.0.0.1', port: 0 } });
     try {
       const client = new Etcd3({ hosts: node.etcdAddress ?? '' });

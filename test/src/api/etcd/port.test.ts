@@ -28,7 +28,7 @@ describe('the etcd port', () => {
     expect(leader).to.equal(header.member_id);
   });
 
-  it('the error for an unimplemented method names it', async () => {
+  it('an unsupported method fails with UNIMPLEMENTED', async () => {
     const failure = await node
       .client()
       .cluster.memberRemove({ ID: '1' })
@@ -78,9 +78,9 @@ describe('the etcd port', () => {
       await cluster.start('n1', { security, etcd: { host: '127.0.0.1', port: 0 } });
       await cluster.initialise('n1');
       const address = cluster.etcdAddress('n1');
-      const typed = connect({ ...parseAddress(address), ca, servername: 'localhost' });
-      typed.write('ping\n');
-      expect(JSON.parse(await text(typed)).error.message).to.include('send JSON lines to port');
+      const lineSocket = connect({ ...parseAddress(address), ca, servername: 'localhost' });
+      lineSocket.write('ping\n');
+      expect(JSON.parse(await text(lineSocket)).error.message).to.include('send JSON lines to port');
       const client = new Etcd3({
         hosts: `https://localhost:${parseAddress(address).port}`,
         credentials: { rootCertificate: ca },
@@ -88,7 +88,7 @@ describe('the etcd port', () => {
       const { members } = await client.cluster.memberList({});
       client.close();
       expect(members[0]?.clientURLs).to.deep.equal([`https://${address}`]);
-      // A client that knows both protocols gets HTTP/1.1, since it will want JSON.
+      // If ALPN offers both h2 and HTTP/1.1, the node picks HTTP/1.1, since such a client wants the JSON gateway.
       const socket = connect({ ...parseAddress(address), ca, ALPNProtocols: ['h2', 'http/1.1'] });
       socket.end('GET /health HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n');
       expect(await text(socket)).to.match(/^HTTP\/1\.1 200 [\s\S]*"health":"true"/);

@@ -25,13 +25,13 @@ describe('etcd byte ranges as string ranges', () => {
         0, 0x61, 0x7f, 0x80, 0x90, 0x9f, 0xa0, 0xbf, 0xc0, 0xc2, 0xd0, 0xdf, 0xe0, 0xed, 0xef, 0xf0, 0xf4,
         0xff,
       ];
-      for (let time = 0; time < 5_000; time += 1) {
+      for (let iteration = 0; iteration < 5_000; iteration += 1) {
         const rest = Array.from({ length: random.below(4) }, () => random.pick(units));
         const bytes = Buffer.concat([Buffer.from(random.text(alphabet, 2)), Buffer.from(rest)]);
         const ceiling = ceilingString(bytes);
         for (const text of [random.text(alphabet, 3), random.text(alphabet, 4), ceiling ?? '\u{10ffff}']) {
-          const isBehind = ceiling !== undefined && byCodePoint(text, ceiling) >= 0;
-          expect(isBehind, `${bytes.toString('hex')} ${text}`).to.equal(
+          const isAtOrAfterCeiling = ceiling !== undefined && byCodePoint(text, ceiling) >= 0;
+          expect(isAtOrAfterCeiling, `${bytes.toString('hex')} ${text}`).to.equal(
             Buffer.from(text).compare(bytes) >= 0,
           );
         }
@@ -44,7 +44,7 @@ describe('etcd byte ranges as string ranges', () => {
     expect(rangeBetween(Buffer.from('a/'), Buffer.from('a0'))).to.deep.equal({ key: 'a/', to: 'a0' });
   });
 
-  it('a range end of one zero byte, or one beyond the last string, selects all keys from the start key on', () => {
+  it('a range end of 0x00, or one that sorts after every UTF-8 string, makes the range open-ended', () => {
     expect(rangeBetween(Buffer.from('a'), Buffer.from([0]))).to.deep.equal({ key: 'a', to: '' });
     expect(rangeBetween(Buffer.from('a'), Buffer.from([0xff]))).to.deep.equal({ key: 'a', to: '' });
   });

@@ -32,11 +32,11 @@ const packages = loadPackageDefinition(definition) as unknown as Record<
   Record<string, new (address: string, credentials: unknown) => ServiceClient>
 >;
 
-/** A client for one service of etcd, also for those that the package `etcd3` lacks. */
+/** A gRPC client for any etcd service, including those that the `etcd3` package lacks. */
 export class RawClient {
   readonly #client: ServiceClient;
 
-  /** `name`: such as `v3lockpb.Lock`. */
+  /** `name` is the fully qualified service name, such as `v3lockpb.Lock`. */
   constructor(address: string, name: string) {
     const [group = '', service = ''] = name.split('.');
     const Service = packages[group]?.[service];

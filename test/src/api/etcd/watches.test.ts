@@ -32,7 +32,7 @@ class Stream {
     for (const createRequest of requests) this.call.write({ createRequest });
   }
 
-  /** The next message: its bytes as text, its header as the revision, and without fields that are 0 or false. */
+  /** Reads the next message, decoding bytes to strings, reducing the header to `rev` and omitting zero values. */
   async next(): Promise<Any> {
     const { value, done } = await this.#messages.next();
     if (done) throw new Error('the stream has ended');
@@ -70,14 +70,14 @@ function readable(value: Any): Any {
 }
 
 /** The key after all keys with a prefix, as clients compute it. */
-function endOf(prefix: string): Buffer {
+function prefixRangeEnd(prefix: string): Buffer {
   const end = Buffer.from(prefix);
   end[end.length - 1] = (end.at(-1) ?? 0) + 1;
   return end;
 }
 
 function prefixRange(prefix: string): object {
-  return { key: Buffer.from(prefix), rangeEnd: endOf(prefix) };
+  return { key: Buffer.from(prefix), rangeEnd: prefixRangeEnd(prefix) };
 }
 
 describe('watches of etcd clients', () => {
@@ -91,7 +91,7 @@ describe('watches of etcd clients', () => {
   };
   const set = async (key: string, value = ''): Promise<number> =>
     Number((await node.request({ op: 'set', key, value })).rev);
-  /** Writes this many values one after the other, and resolves with the first revision. */
+  /** Sets `count` keys under `prefix`, and resolves with the revision of the first write. */
   const setMany = async (count: number, prefix: string, value = ''): Promise<number> => {
     const keys = Array.from({ length: count }, (_, index) => `${prefix}${index}`);
     node.lines.send(...keys.map(key => ({ op: 'set', key, value })));
@@ -160,7 +160,7 @@ describe('watches of etcd clients', () => {
     const ranges: [what: object, wanted: string[]][] = [
       [{ key: bytes('/r/a') }, ['/r/a']],
       [prefixRange('/r/a'), ['/r/a', '/r/a/', '/r/a/b']],
-      [{ key: bytes('/r/a/'), rangeEnd: endOf('/r/a') }, ['/r/a/', '/r/a/b']],
+      [{ key: bytes('/r/a/'), rangeEnd: prefixRangeEnd('/r/a') }, ['/r/a/', '/r/a/b']],
       [{ key: bytes('/r/a/'), rangeEnd: bytes('/r/b') }, ['/r/a/', '/r/a/b']],
       [{ key: bytes('/r/a'), rangeEnd: bytes('/r/a', 0) }, ['/r/a']],
       [{ key: bytes('/r/a/c'), rangeEnd: bytes('/r/é') }, ['/r/b']],
@@ -270,7 +270,7 @@ describe('watches of etcd clients', () => {
   );
 
   long.it(
-    'a watch that resumes at a revision over the default message size limit is cancelled as compacted',
+    'a watch is cancelled as compacted if the events of its start revision exceed the default message size limit',
     async () => {
       await setMany(20_001, '/many/', 'x'.repeat(200));
       const { rev } = await node.request({ op: 'remove', prefix: '/many/' });

@@ -8,7 +8,7 @@ import { GrpcClient } from '../../../shared/grpc-client.ts';
 import { startNode } from '../../../shared/nodes.ts';
 import { skip } from '../../../shared/skip.ts';
 
-/** Whether this machine has an IPv6 loopback on which this port is free. */
+/** Whether `port` can be bound on the IPv6 loopback address. */
 function isFree(port: number): Promise<boolean> {
   return new Promise(resolve => {
     const server = createServer();

@@ -179,7 +179,7 @@ describe('peer calls over gRPC', () => {
     await other.close();
   });
 
-  it('an HTTP/1 request is closed at once, and no line of its body is executed', async () => {
+  it('a connection that sends an HTTP/1 request is closed, and no line of the request body is executed', async () => {
     const lines = await LineClient.connect(node.address);
     lines.sendBytes('POST / HTTP/1.1\r\n\r\n{"op":"set","key":"/http","value":"1"}\n');
     await lines.waitForClose();
@@ -223,7 +223,7 @@ describe('a gRPC link to another node', () => {
       expect(
         validLink.send({ header: { type: 'heartbeat', term: 1, commit: 0, round: 1 }, lines: [] }),
       ).to.equal(true);
-      // The schema cannot express it, so it is not sent, and the link stays up.
+      // This message type is not in the protobuf schema, so `send` rejects it without closing the link.
       expect(validLink.send({ header: { type: 'no such', term: 1 }, lines: [] })).to.equal(false);
     } finally {
       validLink.close();
@@ -245,7 +245,7 @@ describe('a gRPC link to another node', () => {
       const link = viaProxy(peer, { op: 'peer', ...GREETING } as never, events);
       try {
         await eventually('the link contacts the proxy', () => proxySockets.length > 0);
-        // Longer than an attempt may take without a proxy.
+        // Wait longer than the timeout of a direct connection attempt.
         await new Promise(resolve => setTimeout(resolve, 3_000));
         link.redial();
         const [socket] = proxySockets as [Socket];

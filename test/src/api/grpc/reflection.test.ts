@@ -18,9 +18,12 @@ import { startNode } from '../../../shared/nodes.ts';
 const { FileDescriptorProto, FileDescriptorSet } = descriptor;
 
 /** The standard reflection proto, which is all that a generic client has. */
-const home = dirname(createRequire(import.meta.url).resolve('@grpc/reflection/package.json'));
+const reflectionPackageDir = dirname(createRequire(import.meta.url).resolve('@grpc/reflection/package.json'));
 const options = { keepCase: true, longs: Number, enums: String };
-const standard = loadSync(join(home, 'build/proto/grpc/reflection/v1/reflection.proto'), options);
+const standard = loadSync(
+  join(reflectionPackageDir, 'build/proto/grpc/reflection/v1/reflection.proto'),
+  options,
+);
 const reflection = (standard['grpc.reflection.v1.ServerReflection'] as ServiceDefinition)
   .ServerReflectionInfo;
 if (reflection === undefined) throw new Error('reflection has no method');
@@ -59,12 +62,12 @@ describe('gRPC server reflection', () => {
   const insecure = () => credentials.createInsecure();
 
   /** Sends a reflection request. */
-  function reflect(question: object): Promise<ReflectionReply> {
+  function reflect(request: object): Promise<ReflectionReply> {
     const { path, requestSerialize, responseDeserialize } = reflection as NonNullable<typeof reflection>;
     const stream = client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize);
     return new Promise((resolve, reject) => {
       stream.on('data', resolve).on('error', reject);
-      stream.write(question);
+      stream.write(request);
       stream.end();
     });
   }
@@ -78,8 +81,8 @@ describe('gRPC server reflection', () => {
     return files.map(bytes => FileDescriptorProto.decode(bytes) as IFileDescriptorProto);
   }
 
-  /** The node's description of a symbol, as a definition that can be called. */
-  async function learn(symbol: string): Promise<PackageDefinition> {
+  /** Fetches a symbol's descriptors through reflection, and loads them as a package definition. */
+  async function loadDefinition(symbol: string): Promise<PackageDefinition> {
     const set = FileDescriptorSet.encode({ file: await filesOf(symbol) }).finish();
     return loadFileDescriptorSetFromBuffer(Buffer.from(set), options);
   }
@@ -94,7 +97,7 @@ describe('gRPC server reflection', () => {
   });
 
   it('a client without the proto file can discover every method and call it', async () => {
-    const definition = await learn('raftline.v1.Kv');
+    const definition = await loadDefinition('raftline.v1.Kv');
     const Kv = makeGenericClientConstructor(definition['raftline.v1.Kv'] as ServiceDefinition, 'Kv');
     const kv = connectTo(Kv as never) as unknown as Record<
       string,

@@ -43,8 +43,8 @@ describe('the gRPC services for clients', () => {
   });
 
   it('integers are exact up to 2^53 - 1, and larger ones are rejected', async () => {
-    const if1 = [{ mod: Number.MAX_SAFE_INTEGER }];
-    const { reply } = await client.call('Set', { key: '/numbers', value: '', if: if1 });
+    const maxSafeConditions = [{ mod: Number.MAX_SAFE_INTEGER }];
+    const { reply } = await client.call('Set', { key: '/numbers', value: '', if: maxSafeConditions });
     expect(reply.error?.message).to.contain('9007199254740991');
     const outOfRange = await client.call('Set', { key: '/numbers', value: '', if: [{ mod: 2 ** 53 }] });
     expect(outOfRange.reply.error).to.include({ code: 'BAD_REQUEST' });
@@ -91,15 +91,15 @@ describe('the gRPC services for clients', () => {
     expect((await client.call('Ping')).code).to.equal(0);
   });
 
-  /** The field `key` with these bytes. */
-  const keyOf = (...bytes: number[]) => Buffer.from([0x0a, bytes.length, ...bytes]);
+  /** Encodes these bytes as the protobuf field `key`. */
+  const encodeKeyField = (...bytes: number[]) => Buffer.from([0x0a, bytes.length, ...bytes]);
 
   it('text that is not UTF-8 is rejected, not replaced', async () => {
     for (const bytes of [[0xff], [0xc3], [0xed, 0xa0, 0x80], [0x2f, 0xc0, 0xaf]]) {
-      const { reply } = await client.callEncoded('Get', keyOf(...bytes));
+      const { reply } = await client.callEncoded('Get', encodeKeyField(...bytes));
       expect(reply.error).to.include({ code: 'BAD_ENCODING', field: 'key' });
     }
-    // In a condition, too: field 3 of a request, whose field 5 is the value.
+    // Nested messages are checked too: these bytes encode a condition (field 3) with an invalid value (field 5).
     const { reply } = await client.callEncoded('Set', Buffer.from([0x1a, 3, 0x2a, 1, 0xff]));
     expect(reply.error).to.include({ code: 'BAD_ENCODING', field: 'value' });
   });
@@ -107,7 +107,7 @@ describe('the gRPC services for clients', () => {
   it('a field that is not in the schema is rejected, not skipped', async () => {
     const { reply } = await client.callEncoded(
       'Get',
-      Buffer.concat([keyOf(0x61), Buffer.from([0x98, 0x06, 1])]),
+      Buffer.concat([encodeKeyField(0x61), Buffer.from([0x98, 0x06, 1])]),
     );
     expect(reply.error?.message).to.match(/GetRequest has no field number 99: its fields are key, read/);
   });

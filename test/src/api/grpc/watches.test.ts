@@ -12,7 +12,7 @@ import { GrpcClient } from '../../../shared/grpc-client.ts';
 import { long } from '../../../shared/long.ts';
 import { startNode } from '../../../shared/nodes.ts';
 
-const ANY = { host: '127.0.0.1', port: 0 };
+const EPHEMERAL_ADDRESS = { host: '127.0.0.1', port: 0 };
 
 describe('watches over gRPC', function () {
   this.timeout(60_000);
@@ -24,7 +24,13 @@ describe('watches over gRPC', function () {
     data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     const listen = { host: '127.0.0.1', port: await freePort() };
     const nodes = [{ id: 'n1', address: `127.0.0.1:${listen.port}` }];
-    node = await startNode(7, { nodes, data, listen, grpcListen: ANY, http: ANY });
+    node = await startNode(7, {
+      nodes,
+      data,
+      listen,
+      grpcListen: EPHEMERAL_ADDRESS,
+      http: EPHEMERAL_ADDRESS,
+    });
     client = new GrpcClient(node.grpcAddress ?? '');
     await eventually(
       'the node is the leader',
@@ -109,7 +115,7 @@ describe('watches over gRPC', function () {
   });
 
   long.it(
-    'a watch whose client does not read ends with SLOW_CONSUMER, and delays no other watch',
+    'a watch of a client that stops reading ends with SLOW_CONSUMER, and delays no other watch',
     async () => {
       const stream = client.stream('Watch', { prefix: '/slow/' });
       stream.on('error', () => {});

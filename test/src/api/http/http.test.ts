@@ -139,7 +139,7 @@ describe('the HTTP port', () => {
     expect(JSON.parse((await get('/keys/nothing/')).text).entries).to.deep.equal([]);
   });
 
-  it('a timeout may be longer than the longest timer of Node.js', async () => {
+  it('a timeout above the maximum delay of a Node.js timer is accepted', async () => {
     expect((await get('/keys/app/db?timeout=9000000000')).status).to.equal(200);
   });
 

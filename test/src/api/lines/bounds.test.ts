@@ -32,15 +32,15 @@ describe('the memory and connection limits of a server', function () {
     'partial lines share a memory budget: a client that exceeds it gets BUSY, but short lines are accepted',
     async () => {
       await start({ maxReceivedBytes: 16 * MEBIBYTE });
-      const half = `{"op":"ping","id":1${' '.repeat(MEBIBYTE - 1_000)}`;
+      const partialLine = `{"op":"ping","id":1${' '.repeat(MEBIBYTE - 1_000)}`;
       const holders: LineClient[] = [];
       for (let n = 0; n < 40; n += 1) {
         const client = await connect();
-        client.sendBytes(half);
+        client.sendBytes(partialLine);
         holders.push(client);
       }
       const isClosed = (client: LineClient) => client.socket.readableEnded;
-      // Sixteen fit into the budget, and the connections of the others are closed.
+      // Only sixteen partial lines fit in the budget, so the other 24 connections are closed.
       await eventually(
         'connections beyond the budget are closed',
         () => holders.filter(isClosed).length >= 24,
@@ -69,7 +69,7 @@ describe('the memory and connection limits of a server', function () {
       }
       // Their share of the budget is free again.
       const lateClient = await connect();
-      lateClient.sendBytes(`${half}}\n`);
+      lateClient.sendBytes(`${partialLine}}\n`);
       expect((await lateClient.readReply()).id).to.equal(1);
     },
   );

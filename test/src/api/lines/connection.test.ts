@@ -68,7 +68,7 @@ describe('a client connection whose handler replies late', () => {
     expect(server.received.reserved).to.equal(0);
   });
 
-  it('a destroyed connection executes none of the remaining lines of a packet', async () => {
+  it('once a connection is destroyed, its remaining buffered lines are not executed', async () => {
     const client = await start();
     const received: string[] = [];
     service.server.peers = {
@@ -124,8 +124,8 @@ describe('a client connection whose handler replies late', () => {
     const reader = service.pending[0]?.responder.client;
     const part = 'x'.repeat(65_536);
     const parts = ['"text":"', ...new Array<string>(320).fill(part), '"'];
-    let hasRoom = false;
-    const listener = { onDrain: () => (hasRoom = true), onClose: () => {}, onShutDown: () => {} };
+    let hasDrained = false;
+    const listener = { onDrain: () => (hasDrained = true), onClose: () => {}, onShutDown: () => {} };
     reader?.setListener(listener);
     client.socket.pause();
     reader?.push(new Notification({}, parts), 1);
@@ -133,12 +133,12 @@ describe('a client connection whose handler replies late', () => {
     expect(reader?.isFull).to.equal(true);
     await waitForPending(2);
     service.reply(1);
-    expect(hasRoom).to.equal(false);
+    expect(hasDrained).to.equal(false);
     client.socket.resume();
     const push = await client.readReply();
     expect([push.watch, push.text.length]).to.deep.equal([1, 320 * part.length]);
     expect((await client.readReplies(2)).map(reply => reply.rev)).to.deep.equal([0, 1]);
-    await eventually('the connection has drained', () => hasRoom);
+    await eventually('the connection has drained', () => hasDrained);
     expect(reader?.isFull).to.equal(false);
   });
 
@@ -214,7 +214,7 @@ describe('a client connection whose handler replies late', () => {
   });
 
   it('requests beyond the memory limit of the server get BUSY until pending ones complete', async () => {
-    // Lines so short that their partial contents never count towards the budget.
+    // The requests below are short enough that their partial lines are exempt from the budget.
     await start({ maxReceivedBytes: 30 * KIBIBYTE });
     const value = 'x'.repeat(3 * KIBIBYTE);
     const requests = (count: number) =>
@@ -269,17 +269,17 @@ describe('a client connection whose handler replies late', () => {
   });
 
   it('the idle timeout does not count time in which the server itself has paused reading', async () => {
-    const idleMidLine = 300 * timeoutFactor();
-    const client = await start({ partialLineTimeoutMs: idleMidLine });
+    const idleTimeoutMs = 300 * timeoutFactor();
+    const client = await start({ partialLineTimeoutMs: idleTimeoutMs });
     // On a busy machine, the pauses below outlast the default timeout.
     const timeout = 600_000;
     client.send(set('a', { timeout }), { ...get, timeout });
     client.sendBytes('{"op":"ping",');
     await waitForPending(1);
-    await pause(2 * idleMidLine);
+    await pause(2 * idleTimeoutMs);
     service.reply(0);
     await waitForPending(2);
-    await pause(0.4 * idleMidLine);
+    await pause(0.4 * idleTimeoutMs);
     client.sendBytes('"id":"end"}\n');
     service.reply(1);
     await client.readReplies(2);
