@@ -24,7 +24,7 @@ const MAX_PORT_BLOCKS = 100;
 
 const POLL_TIMEOUT_MS = 500;
 const JOIN_TIMEOUT_MS = 60_000;
-/** How often a watched node reports, at real speed and in slow motion. */
+/** How often a node reports its state while a page is open, at real speed and in slow motion. */
 const REPORT_INTERVAL_MS = 200;
 const SLOW_MOTION_REPORT_INTERVAL_MS = 20;
 const REMOVE_TIMEOUT_MS = 10_000;
@@ -34,7 +34,7 @@ export interface ClusterOptions extends Pick<ProcessOptions, 'program' | 'onEnd'
   readonly stage?: number;
   /** The number of nodes; by default `defaultClusterSize` of the stage. Their ids are n1, n2, … */
   readonly nodes?: number;
-  /** The last this many nodes start outside the cluster and wait to be added. */
+  /** The number of nodes, counted from the last, that start outside the cluster and wait to be added. */
   readonly waiting?: number;
   /** The parent of the nodes' data directories, at the stages that persist data. */
   readonly data?: string;
@@ -104,7 +104,7 @@ export class Cluster implements LabCluster {
     try {
       await switchboard.open(block.claim);
     } catch (error) {
-      if (isInUse(error)) return undefined;
+      if (isPortUnavailableError(error)) return undefined;
       throw error;
     }
     if (!(await arePortsFree(block.ports))) {
@@ -130,7 +130,7 @@ export class Cluster implements LabCluster {
     const failures = outcomes.flatMap(outcome => (outcome.status === 'rejected' ? [outcome.reason] : []));
     if (failures.length === 0) return cluster;
     await cluster.stop();
-    const fatalError = failures.find(failure => !isInUse(failure));
+    const fatalError = failures.find(failure => !isPortUnavailableError(failure));
     if (fatalError === undefined) return undefined;
     throw fatalError;
   }
@@ -373,8 +373,10 @@ function createNodeProcess(
 async function isConnectedLeader(node: NodeProcess): Promise<boolean> {
   try {
     const { role, members } = JSON.parse(await requestOnce(node.address, '{"op":"status"}', POLL_TIMEOUT_MS));
-    const isAlone = role === 'single';
-    return isAlone || (role === 'leader' && members.every((member: { active?: boolean }) => member.active));
+    const isSingleNode = role === 'single';
+    return (
+      isSingleNode || (role === 'leader' && members.every((member: { active?: boolean }) => member.active))
+    );
   } catch {
     return false;
   }
@@ -405,9 +407,9 @@ async function removeMember(id: string, others: readonly NodeProcess[]): Promise
         await client.request('remove-node', { node: id }, { timeout: REMOVE_TIMEOUT_MS });
         return;
       } catch (error) {
-        const isUnknown = error instanceof ClientError && !error.definite;
-        if (isUnknown && (await poll(isRemoved, 10 * POLL_TIMEOUT_MS))) return;
-        if (!isUnknown || performance.now() > deadline) throw error;
+        const isOutcomeUnknown = error instanceof ClientError && !error.definite;
+        if (isOutcomeUnknown && (await poll(isRemoved, 10 * POLL_TIMEOUT_MS))) return;
+        if (!isOutcomeUnknown || performance.now() > deadline) throw error;
       }
     }
   } finally {
@@ -419,7 +421,7 @@ async function removeMember(id: string, others: readonly NodeProcess[]): Promise
  * Whether an error, from this process or from a node's exit status, means that a port is unavailable. Windows reserves
  * port ranges for virtual machines, and rejects them with EACCES.
  */
-function isInUse(error: unknown): boolean {
+function isPortUnavailableError(error: unknown): boolean {
   if (error instanceof StartFailure) return error.exit?.status === 3;
   return ['EADDRINUSE', 'EACCES'].includes((error as NodeJS.ErrnoException).code ?? '');
 }

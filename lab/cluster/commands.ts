@@ -6,7 +6,7 @@ export interface Exit {
   readonly signal: string | null;
 }
 
-/** Describes an exit in words that follow the node's name: `exited with status 1`. */
+/** Describes an exit as a phrase to print after the node's name: `exited with status 1`. */
 export function describeExit({ status, signal }: Exit): string {
   return signal === null ? `exited with status ${status}` : `was killed by ${signal}`;
 }
@@ -274,7 +274,9 @@ async function formatStatus(cluster: LabCluster): Promise<string> {
     ? ['access control is on: log in with {"op":"auth","user":"…","password":"…"}']
     : [];
   const delays = cluster.delays.map(([id, milliseconds]) => describeDelay(id, milliseconds));
-  return [nodes, ...loginHints, ...cuts(cluster), ...delays, ...describePaceAndLoad(cluster)].join('\n');
+  return [nodes, ...loginHints, ...describeCuts(cluster), ...delays, ...describePaceAndLoad(cluster)].join(
+    '\n',
+  );
 }
 
 async function fetchStatusCells(node: LabNode): Promise<string[]> {
@@ -300,14 +302,14 @@ function describeProcessState({ state, exit }: LabNode): string {
   return state === 'ended' && exit !== undefined ? describeExit(exit) : state;
 }
 
-function cuts(cluster: LabCluster): string[] {
+function describeCuts(cluster: LabCluster): string[] {
   const pairs = cluster.cuts.map(([from, to]) => `${from} → ${to}`);
   if (pairs.length === 0) return [];
-  return [`cut: ${sidesOf(cluster)?.join(' | ') ?? pairs.join(', ')}`];
+  return [`cut: ${partitionSidesOf(cluster)?.join(' | ') ?? pairs.join(', ')}`];
 }
 
 /** The sides of a partition. Undefined when the cuts are another pattern, such as a cut in one direction. */
-function sidesOf({ ids, cuts }: LabCluster): string[] | undefined {
+function partitionSidesOf({ ids, cuts }: LabCluster): string[] | undefined {
   const isCut = (a: string, b: string) => cuts.some(([from, to]) => from === a && to === b);
   const sideOf = (a: string) => ids.filter(b => !isCut(a, b)).join(',');
   const isPartition = ids.every(a => ids.every(b => isCut(a, b) === (sideOf(a) !== sideOf(b))));

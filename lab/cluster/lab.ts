@@ -182,24 +182,24 @@ class CliCommands implements ExternalCommands {
   readonly names = Object.keys(CLIENT_COMMANDS).filter(
     name => !Object.hasOwn(KV_COMMANDS, name) && !Object.hasOwn(COMMANDS, name),
   );
-  #running: ClientPrompt | undefined;
+  #activePrompt: ClientPrompt | undefined;
 
   async run(line: string, nodes: readonly LabNode[]): Promise<void> {
     if (nodes.length === 0) throw new Error('no node is running: restart or resume one');
     const addresses = nodes.map(({ address }) => address);
     const client = connect(addresses, { failFast: true });
-    this.#running = new ClientPrompt(client, await loadClientCommands(), REQUEST_TIMEOUT_MS);
+    this.#activePrompt = new ClientPrompt(client, await loadClientCommands(), REQUEST_TIMEOUT_MS);
     try {
-      await this.#running.run(line);
+      await this.#activePrompt.run(line);
     } finally {
-      this.#running = undefined;
+      this.#activePrompt = undefined;
       await closeClient(client, 'lab');
     }
   }
 
   interrupt(): boolean {
-    this.#running?.interrupt();
-    return this.#running !== undefined;
+    this.#activePrompt?.interrupt();
+    return this.#activePrompt !== undefined;
   }
 }
 
@@ -255,7 +255,10 @@ function formatBanner(
   ].join('\n');
 }
 
-const EXAMPLES = ['{"op":"set","key":"/app/db","value":"pg"}', '{"op":"get","key":"/app/db"}'] as const;
+const EXAMPLE_REQUESTS = [
+  '{"op":"set","key":"/app/db","value":"pg"}',
+  '{"op":"get","key":"/app/db"}',
+] as const;
 
 /**
  * Example commands for connecting from another terminal. `certificate` holds the environment variables for TLS, if any. Windows
@@ -271,15 +274,15 @@ export function connectionExamples(
   if (platform === 'win32') {
     const flagOf = (name: string) => name.replace('RAFTLINE_', '').replaceAll('_', '-').toLowerCase();
     const flags = settings.map(([name, value]) => ` --${flagOf(name)} "${value}"`);
-    return [`npx raftline repl${flags.join('')}`, ...EXAMPLES];
+    return [`npx raftline repl${flags.join('')}`, ...EXAMPLE_REQUESTS];
   }
-  const text = EXAMPLES.map(line => `${line}\\n`).join('');
+  const text = EXAMPLE_REQUESTS.map(line => `${line}\\n`).join('');
   const [first = ''] = addresses;
-  const files = '-cert $RAFTLINE_TLS_CERT -key $RAFTLINE_TLS_KEY';
+  const tlsFlags = '-cert $RAFTLINE_TLS_CERT -key $RAFTLINE_TLS_KEY';
   const request =
     Object.keys(certificate).length === 0
       ? `printf '${text}' | nc -N ${first.replace(':', ' ')}`
-      : `printf '${text}quit\\n' | openssl s_client -quiet -connect ${first} ${files} 2>/dev/null`;
+      : `printf '${text}quit\\n' | openssl s_client -quiet -connect ${first} ${tlsFlags} 2>/dev/null`;
   const commentFor = (name: string) => (name === 'RAFTLINE_ADDRESS' ? '    # for npx raftline' : '');
   return [...settings.map(([name, value]) => `export ${name}=${value}${commentFor(name)}`), request];
 }

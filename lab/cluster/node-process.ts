@@ -185,7 +185,7 @@ export class NodeProcess implements LabNode {
     if (!this.#isAlive) return;
     this.#state = 'stopping';
     if (process.platform === 'win32') {
-      this.#continue();
+      this.#wakeProcess();
       this.#child?.stdin?.end();
     } else for (const signal of ['SIGTERM', 'SIGCONT'] as const) this.#child?.kill(signal);
     const timer = setTimeout(() => this.#child?.kill('SIGKILL'), STOP_TIMEOUT_MS);
@@ -216,11 +216,11 @@ export class NodeProcess implements LabNode {
   resume(): void {
     if (this.#state !== 'paused') throw new Error(`${this.id} is not paused: it is ${this.#state}`);
     this.#state = 'running';
-    this.#continue();
+    this.#wakeProcess();
     this.#stopResumeGuard();
   }
 
-  #continue(): void {
+  #wakeProcess(): void {
     const pipe = this.#child?.stdio[PAUSE_PIPE_FD] as Writable | null | undefined;
     if (pipe) pipe.write('\n');
     else this.#child?.kill('SIGCONT');

@@ -34,8 +34,8 @@ const ETCD_DEFAULT_PORT = 2_379;
 const NODE_DEFAULT_PORT = 7_001;
 
 /**
- * The etcd port of a node: 2379 for 7001, 2380 for 7002, and so on, so that two clusters never collide. 0 if that port is
- * in use, which lets the system choose.
+ * The etcd port of a node: 2379 for 7001, 2380 for 7002, and so on, so that two clusters never collide. Returns 0 if
+ * that port is in use, which lets the OS choose a port.
  */
 export async function etcdPortFor(port: number): Promise<number> {
   const preferredPort = port - NODE_DEFAULT_PORT + ETCD_DEFAULT_PORT;

@@ -13,7 +13,7 @@ export interface Prompt {
   close(): void;
 }
 
-/** Opens a prompt for a terminal, or for a pipe or file, whichever standard input is. */
+/** Opens an interactive prompt if standard input is a terminal, and otherwise reads commands from the pipe or file. */
 export function openPrompt(): Prompt {
   return process.stdin.isTTY && process.stdout.isTTY && isForeground()
     ? new TerminalPrompt()
@@ -60,7 +60,7 @@ class ScriptPrompt implements Prompt {
   }
 
   async run(session: Session): Promise<void> {
-    // The system would stop a background process that reads from the terminal.
+    // The OS would suspend a background process that reads from the terminal (SIGTTIN).
     if (!process.stdin.isTTY) {
       process.stdin.on('error', () => this.#lines.end());
       process.stdin.pipe(this.#lines);

@@ -85,7 +85,7 @@ export class Session {
         return this.#setDefaultNode(args);
       case 'quit':
       case 'exit':
-        if (args !== '') throw new Error(`usage: ${name}; it stops every node and exits`);
+        if (args !== '') throw new Error(`${name}: takes no arguments`);
         this.hasQuit = true;
         return '';
     }
@@ -107,7 +107,7 @@ export class Session {
     const kvCommand = getOwn(KV_COMMANDS, resolveAlias(name));
     if (kvCommand !== undefined) return this.#request(node, requestLine(name, kvCommand, rest));
     if (this.#externalCommands.names.includes(name)) {
-      await this.#externalCommands.run(text, node === undefined ? this.#running : [node]);
+      await this.#externalCommands.run(text, node === undefined ? this.#runningNodes : [node]);
       return '';
     }
     if (text.startsWith('{')) return this.#request(node, text);
@@ -120,7 +120,7 @@ export class Session {
     );
   }
 
-  get #running(): readonly LabNode[] {
+  get #runningNodes(): readonly LabNode[] {
     return this.#cluster.nodes.filter(node => node.state === 'running');
   }
 
@@ -129,7 +129,7 @@ export class Session {
     line: string,
     format = (reply: string) => reply,
   ): Promise<string> {
-    for (const node of chosen === undefined ? this.#running : [chosen]) {
+    for (const node of chosen === undefined ? this.#runningNodes : [chosen]) {
       try {
         return `${node.id}  ${format(await node.request(line, timeoutOf(line)))}`;
       } catch (error) {
@@ -148,10 +148,10 @@ export class Session {
     const word = /\S*$/.exec(line)?.[0] ?? '';
     const { ids } = this.#cluster;
     const before = line.slice(0, line.length - word.length).trim();
-    const first = word.startsWith('@')
+    const commands = word.startsWith('@')
       ? ids.map(id => `@${id}`)
       : [...commandNames(), ...this.#externalCommands.names];
-    const candidates = before === '' ? first : before.startsWith('@') ? Object.keys(KV_COMMANDS) : ids;
+    const candidates = before === '' ? commands : before.startsWith('@') ? Object.keys(KV_COMMANDS) : ids;
     const matching = candidates.filter(candidate => candidate.startsWith(word));
     return [matching.map(candidate => `${candidate} `), word];
   }

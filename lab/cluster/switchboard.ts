@@ -60,12 +60,12 @@ export class Switchboard {
     });
   }
 
-  /** Listens on the loopback, on this port or on one that the system chooses; rejects when it is in use. */
+  /** Listens on the given loopback port, or on any free port by default. Rejects if the port is in use. */
   async open(port = 0): Promise<void> {
     await once(this.#server.listen(port, '127.0.0.1'), 'listening');
   }
 
-  /** Adds a node. Only known nodes are connected. */
+  /** Registers a node. The proxy only connects registered nodes. */
   register(id: string, address: string): void {
     this.#idsByAddress.set(formatAddress(parseAddress(address)), id);
   }
@@ -78,7 +78,7 @@ export class Switchboard {
     for (const pending of this.#pendingConnects) {
       if (pending.from !== id && pending.to !== id) continue;
       this.#pendingConnects.delete(pending);
-      rejectConnect(pending.socket, NO_SUCH_NODE);
+      rejectConnect(pending.socket, NO_SUCH_NODE_STATUS);
     }
   }
 
@@ -183,12 +183,12 @@ export class Switchboard {
     socket.on('error', () => socket.destroy());
     const from = userOf(request);
     if (from === undefined || ![...this.#idsByAddress.values()].includes(from)) {
-      rejectConnect(socket, UNKNOWN_CALLER);
+      rejectConnect(socket, UNKNOWN_CALLER_STATUS);
       return;
     }
     const to = this.#idsByAddress.get(request.url ?? '');
     if (to === undefined) {
-      rejectConnect(socket, NO_SUCH_NODE);
+      rejectConnect(socket, NO_SUCH_NODE_STATUS);
       return;
     }
     const roundTrip = this.link(from, to).delay + this.link(to, from).delay;
@@ -243,8 +243,9 @@ export class Switchboard {
   }
 }
 
-const UNKNOWN_CALLER = '407 Proxy Authentication Required\r\nProxy-Authenticate: Basic realm="raftline"';
-const NO_SUCH_NODE = '404 No Such Node';
+const UNKNOWN_CALLER_STATUS =
+  '407 Proxy Authentication Required\r\nProxy-Authenticate: Basic realm="raftline"';
+const NO_SUCH_NODE_STATUS = '404 No Such Node';
 
 function linkName(from: string, to: string): string {
   return `${from}>${to}`;

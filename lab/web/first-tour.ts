@@ -25,11 +25,11 @@ const uncommittedEntry = (scene: Scene, id: string) => {
 };
 
 /** Whether every running node has committed its whole log. */
-const isSettled = (scene: Scene) =>
+const areAllLogsCommitted = (scene: Scene) =>
   runningNodes(scene).every(({ id }) => uncommittedEntry(scene, id) === undefined);
 
 /** The nodes on the smaller side of a cut. */
-const minority = (scene: Scene) => {
+const minorityNodes = (scene: Scene) => {
   const { majority } = rolesOf(scene);
   return runningNodes(scene).filter(({ id }) => !majority.includes(id));
 };
@@ -122,7 +122,7 @@ export const FIRST_TOUR: readonly Tour[] = [
         tables: ['truth', 'changes'],
         pace: ELECTION_PACE,
         commands: ({ leader }) => [`kill ${leader}`],
-        until: (scene, since) => hasNewLeader(scene, since) && isSettled(scene),
+        until: (scene, since) => hasNewLeader(scene, since) && areAllLogsCommitted(scene),
         outcome:
           'Each message from the leader had filled the grey rings again. When the messages stopped, a ring ran out. Its computer began a new term, voted for itself, and asked the others for their votes. Each computer has only one vote in a term, and it takes three of the five votes to lead.',
       },
@@ -142,8 +142,8 @@ export const FIRST_TOUR: readonly Tour[] = [
         ],
         until: scene =>
           runningNodes(scene).length === 5 &&
-          minority(scene).length === 2 &&
-          minority(scene).every(({ id }) => uncommittedEntry(scene, id)?.endsWith(`${PRICE_KEY} 12`)),
+          minorityNodes(scene).length === 2 &&
+          minorityNodes(scene).every(({ id }) => uncommittedEntry(scene, id)?.endsWith(`${PRICE_KEY} 12`)),
         outcome:
           'Two of five are only a minority. So the change is not committed: its box is dashed, not filled. And the leader does not tell the program that it is done.',
       },
@@ -160,7 +160,7 @@ export const FIRST_TOUR: readonly Tour[] = [
         until: (scene, since) =>
           hasNewLeader(scene, since) &&
           scene.leaders.length === 1 &&
-          minority(scene).some(({ view }) => view?.role === 'pre-candidate'),
+          minorityNodes(scene).some(({ view }) => view?.role === 'pre-candidate'),
         outcome:
           'The three elected a leader in a new term. The two ask around for votes as well, but two are not enough. The number that is needed, here three of five, is called the quorum. Only one side can ever reach it.',
       },
@@ -178,7 +178,7 @@ export const FIRST_TOUR: readonly Tour[] = [
         tables: ['truth', 'changes'],
         pace: MESSAGE_PACE,
         commands: ({ leader }) => [`@${leader} set ${PRICE_KEY} 15`, 'heal'],
-        until: scene => allHave(scene, PRICE_KEY, '15') && isSettled(scene),
+        until: scene => allHave(scene, PRICE_KEY, '15') && areAllLogsCommitted(scene),
         outcome:
           'The two saw that there is a leader of a newer term. They removed the price 12 from their logs, and took over the log of the new leader. That breaks no promise, because no program was told that the price 12 is done. If the cable had been repaired in time, all five could have the price 12.',
       },

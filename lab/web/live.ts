@@ -32,7 +32,7 @@ export interface Connection {
   execute(line: string): Promise<string>;
 }
 
-/** The real nodes of a lab. They run in real time, so they cannot be paused or rewound. */
+/** The page's view of a running lab. Its nodes are real processes, so playback cannot be paused or rewound. */
 export class LiveLab implements SceneSource {
   readonly scene: Scene;
   readonly #connection: Connection;

@@ -7,9 +7,9 @@ import type { Message } from '../../src/raft/messages.ts';
 import { messageViewOf, viewOf } from '../../src/replica/view.ts';
 import { Store } from '../../src/state/store.ts';
 
-/** The duration of a step, and how long messages move within it. */
+/** The duration of a step, and the fraction of that duration during which messages move. */
 const STEP_MS = 1_000;
-const FLIGHT_SHARE = 0.85;
+const MESSAGE_TRAVEL_FRACTION = 0.85;
 
 /** A line of a scenario, as the page shows it. */
 interface StoryLine {
@@ -29,7 +29,7 @@ export class ScenarioPlayer implements SceneSource, TimeControl {
   pace = 1;
   readonly isScenario = true;
   readonly #stage: number;
-  readonly #rules = new DecisionTracer();
+  readonly #decisionTracer = new DecisionTracer();
   readonly #store = new Store();
   scene: Scene;
   #stepIterator: Iterator<void>;
@@ -55,7 +55,7 @@ export class ScenarioPlayer implements SceneSource, TimeControl {
     const { make } = webStage(this.#stage);
     const makeCore = make?.('n1');
     if (makeCore === undefined) throw new Error(`there are no scenarios of stage ${this.#stage}`);
-    const scenario = new Scenario((...args) => this.#rules.instrument(makeCore(...args)));
+    const scenario = new Scenario((...args) => this.#decisionTracer.instrument(makeCore(...args)));
     const scene = new Scene(this.#stage, 50);
     return [scene, this.#play(scene, scenario)];
   }
@@ -93,7 +93,7 @@ export class ScenarioPlayer implements SceneSource, TimeControl {
     this.scene.now = Math.max(timeMs, (this.#stepCount - 1) * STEP_MS);
   }
 
-  /** The parts of a step: first the messages move, and then they arrive. */
+  /** Plays the scenario and yields after each animation step. Messages move in one step and arrive in the next. */
   *#play(scene: Scene, scenario: Scenario): Generator<void> {
     for (const [lineIndex, { text, isComment }] of this.lines.entries()) {
       if (isComment || text.trim() === '') continue;
@@ -126,9 +126,9 @@ export class ScenarioPlayer implements SceneSource, TimeControl {
     isMoving: (flight: InFlightMessage, position: number) => boolean,
   ): boolean {
     const waiting = messagesInFlight(cluster, (from, to, message, position) => {
-      const flight = this.#flightOf(from, to, message);
+      const flight = this.#toInFlightMessage(from, to, message);
       return isMoving(flight, position)
-        ? { ...flight, sent: scene.now, arrives: scene.now + STEP_MS * FLIGHT_SHARE }
+        ? { ...flight, sent: scene.now, arrives: scene.now + STEP_MS * MESSAGE_TRAVEL_FRACTION }
         : flight;
     });
     scene.inFlight = waiting;
@@ -136,8 +136,8 @@ export class ScenarioPlayer implements SceneSource, TimeControl {
     return waiting.some(({ arrives }) => arrives !== Number.POSITIVE_INFINITY);
   }
 
-  #flightOf(from: string, to: string, message: Message): InFlightMessage {
-    const rule = this.#rules.stackOfMessage(message);
+  #toInFlightMessage(from: string, to: string, message: Message): InFlightMessage {
+    const rule = this.#decisionTracer.stackOfMessage(message);
     return { ...messageViewOf(message), from, to, sent: 0, arrives: Number.POSITIVE_INFINITY, rule };
   }
 
@@ -145,14 +145,16 @@ export class ScenarioPlayer implements SceneSource, TimeControl {
     for (const id of cluster.ids) {
       const isRunning = cluster.isRunning(id);
       const view = isRunning ? viewOf(cluster.core(id), this.#store) : undefined;
-      scene.updateNode(id, isRunning ? 'running' : 'killed', view, this.#rules.stackOfNode(id));
+      scene.updateNode(id, isRunning ? 'running' : 'killed', view, this.#decisionTracer.stackOfNode(id));
     }
     scene.cuts = new Set(cluster.cuts);
-    scene.inFlight = messagesInFlight(cluster, (from, to, message) => this.#flightOf(from, to, message));
+    scene.inFlight = messagesInFlight(cluster, (from, to, message) =>
+      this.#toInFlightMessage(from, to, message),
+    );
   }
 }
 
-/** All messages in flight, in order. `at` is the position on the link. */
+/** All messages in flight, in order. `position` is the message's index in its link's queue. */
 function messagesInFlight(
   cluster: CoreCluster,
   toFlight: (from: string, to: string, message: Message, position: number) => InFlightMessage,

@@ -15,7 +15,7 @@ export interface NodeRoles {
 export interface Baseline extends NodeRoles {
   readonly at: number;
   readonly term: number;
-  /** The last entry of the leader's log. */
+  /** The last log index of the leader. */
   readonly last: number;
 }
 
@@ -100,7 +100,7 @@ export const allHave = (scene: Scene, key: string, value: string) =>
   runningNodes(scene).length === scene.nodes.size &&
   runningNodes(scene).every(node => valueAt(node, key) === value);
 
-/** The replies to clients since the baseline that contain this text. */
+/** Counts the client replies since the baseline that match `pattern`. */
 export const countReplies = (scene: Scene, { at: since }: Baseline, pattern: RegExp) =>
   scene.events.filter(({ kind, text, at }) => kind === 'request' && at >= since && pattern.test(text)).length;
 

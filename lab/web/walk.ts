@@ -34,7 +34,7 @@ export class TourProgress {
   guess: number | undefined;
   readonly #source: SceneSource;
   readonly #run: (line: string) => unknown;
-  /** The cluster when the tour began, and when the step began. */
+  /** The cluster state at the start of the tour, and at the start of the current step. */
   readonly #tourBaseline: Baseline;
   #stepBaseline: Baseline;
 
@@ -54,7 +54,7 @@ export class TourProgress {
     return this.tour.steps[this.stepIndex]?.commands(rolesOf(scene)) ?? [];
   }
 
-  /** Whether the reader has predicted what the current step will show. */
+  /** A step can run only after the reader has answered its question. */
   get canRunStep(): boolean {
     return this.guess !== undefined;
   }

@@ -79,7 +79,7 @@ function estimateSeconds(
   figures: readonly Figure[],
   { rounds, warmUp, duration, isQuick }: Plan,
 ): number {
-  const times = tables.map(({ rows, loads }) => {
+  const tableEstimatesMs = tables.map(({ rows, loads }) => {
     const measurements = loads.reduce(
       (sum, { share }) => sum + rows.length * (rounds + (share === undefined ? 0 : 2)),
       0,
@@ -87,8 +87,8 @@ function estimateSeconds(
     const subjects = new Set(rows.map(({ subject }) => subject.name)).size;
     return measurements * (warmUp + duration + MEASUREMENT_OVERHEAD_MS) + subjects * SUBJECT_START_MS;
   });
-  const others = figures.map(({ estimateMs }) => estimateMs(isQuick));
-  return [...times, ...others].reduce((sum, time) => sum + time, 0) / 1_000;
+  const figureEstimatesMs = figures.map(({ estimateMs }) => estimateMs(isQuick));
+  return [...tableEstimatesMs, ...figureEstimatesMs].reduce((sum, time) => sum + time, 0) / 1_000;
 }
 
 async function main(): Promise<void> {

@@ -49,26 +49,26 @@ export function measureLeases(directory: string, count: number): Promise<number>
       const { lease } = await client.grant(ttl);
       await client.set(`/l/${lease}`, '', { lease });
     };
-    const batch = async (ttl: number) => {
+    const grantBatch = async (ttl: number) => {
       const startedAt = performance.now();
       await Promise.all(Array.from({ length: SETUP_CONCURRENCY }, () => grant(ttl)));
       return (performance.now() - startedAt) / 1_000;
     };
-    await batch(1);
+    await grantBatch(1);
     // All leases must expire together, so the TTL must be well above the time it takes to grant them all.
-    const ttlSeconds = 10 + (2 * (await batch(1)) * count) / SETUP_CONCURRENCY;
-    const end = performance.now() + ttlSeconds * 1_000;
+    const ttlSeconds = 10 + (2 * (await grantBatch(1)) * count) / SETUP_CONCURRENCY;
+    const expiresAt = performance.now() + ttlSeconds * 1_000;
     for (let granted = 0; granted < count; granted += SETUP_CONCURRENCY)
-      await batch(Math.max(1, Math.round((end - performance.now()) / 1_000)));
+      await grantBatch(Math.max(1, Math.round((expiresAt - performance.now()) / 1_000)));
     const { keys: initialKeys } = await client.status();
     let maxLatencyMs = 0;
     for (let keys = initialKeys; keys > 1; ) {
       const sentAt = performance.now();
       await client.set('/other', 'v');
       const elapsedMs = performance.now() - sentAt;
-      const before = keys;
+      const previousKeyCount = keys;
       ({ keys } = await client.status());
-      if (keys < before) maxLatencyMs = Math.max(maxLatencyMs, elapsedMs);
+      if (keys < previousKeyCount) maxLatencyMs = Math.max(maxLatencyMs, elapsedMs);
       else await sleep(2);
     }
     return maxLatencyMs;

@@ -45,7 +45,7 @@ function replyTo({ op, id, key }: Request): object {
 
 // Exits with the parent process, which closes standard input.
 process.stdin.on('end', () => process.exit(0)).resume();
-// The default backlog is 511, and a client beyond it retries only after a second.
+// Raise the default backlog of 511: a client that overflows the backlog retries only after a second.
 server.listen({ port: 0, host: '127.0.0.1', backlog: LISTEN_BACKLOG }, () => {
   const address = server.address();
   if (typeof address === 'object' && address !== null) console.log(`listens on 127.0.0.1:${address.port}`);

@@ -1,4 +1,4 @@
-/** Buckets for each doubling of the duration. So the error of a percentile is at most about 1/64. */
+/** Buckets per power of two, which bounds the relative error of a percentile to about 1/64. */
 const BUCKETS_PER_DOUBLING = 32;
 const MIN_DURATION_MS = 0.001;
 

@@ -23,7 +23,7 @@ export async function openLineCallers(task: Task, latencies: Histogram): Promise
     (socket, n) => new LineCaller(socket, { ring, count: lines.length, first: n * 37 }, latencies),
   );
   let next = 0;
-  const opened: Callers = {
+  const callerGroup: Callers = {
     start() {
       for (const caller of lineCallers) caller.start(depth);
     },
@@ -37,8 +37,8 @@ export async function openLineCallers(task: Task, latencies: Histogram): Promise
     },
   };
   await Promise.all(lineCallers.map(caller => caller.checkReady()));
-  if (lineCallers.some(caller => caller.failure !== undefined)) await opened.stop();
-  return opened;
+  if (lineCallers.some(caller => caller.failure !== undefined)) await callerGroup.stop();
+  return callerGroup;
 }
 
 /** The request lines that a caller cycles through. `ring` holds them twice, so any run of consecutive lines is one slice. */
@@ -56,13 +56,13 @@ class LineCaller {
   readonly #ring: Buffer;
   readonly #lineSize: number;
   readonly #lineCount: number;
-  #next: number;
+  #nextLineIndex: number;
   #isClosedLoop = false;
   #onReady = () => {};
-  #isChecked = false;
+  #hasCheckedFirstReply = false;
   /** The pending requests, oldest first: when they were due, and how many were sent together. */
   #pending: { readonly at: number; count: number }[] = [];
-  #oldest = 0;
+  #oldestPendingIndex = 0;
 
   constructor(socket: Socket, { ring, count, first }: RequestRing, latencies: Histogram) {
     this.#socket = socket;
@@ -70,7 +70,7 @@ class LineCaller {
     this.#ring = ring;
     this.#lineCount = count;
     this.#lineSize = ring.length / (2 * count);
-    this.#next = first % count;
+    this.#nextLineIndex = first % count;
     socket.on('data', chunk => this.#onData(chunk));
     socket.on('close', () => {
       this.failure ??= 'the server closed a connection';
@@ -103,8 +103,8 @@ class LineCaller {
   }
 
   send(count: number, due: number): void {
-    const start = this.#next * this.#lineSize;
-    this.#next = (this.#next + count) % this.#lineCount;
+    const start = this.#nextLineIndex * this.#lineSize;
+    this.#nextLineIndex = (this.#nextLineIndex + count) % this.#lineCount;
     this.#pending.push({ at: due, count });
     this.#socket.write(this.#ring.subarray(start, start + count * this.#lineSize));
   }
@@ -116,8 +116,8 @@ class LineCaller {
   }
 
   #onData(chunk: Buffer): void {
-    if (!this.#isChecked) {
-      this.#isChecked = true;
+    if (!this.#hasCheckedFirstReply) {
+      this.#hasCheckedFirstReply = true;
       if (!chunk.includes('"ok":true'))
         this.failure ??= `the server replied with an error: ${chunk.toString('utf8', 0, 200)}`;
     }
@@ -133,17 +133,17 @@ class LineCaller {
 
   #recordReplies(count: number, now: number): void {
     for (let remaining = count; remaining > 0; ) {
-      const batch = this.#pending[this.#oldest];
+      const batch = this.#pending[this.#oldestPendingIndex];
       if (batch === undefined) throw new Error('more replies than requests');
       const settled = Math.min(remaining, batch.count);
       this.#latencies.add(now - batch.at, settled);
       batch.count -= settled;
       remaining -= settled;
-      if (batch.count === 0) this.#oldest += 1;
+      if (batch.count === 0) this.#oldestPendingIndex += 1;
     }
-    if (this.#oldest >= 1_024) {
-      this.#pending = this.#pending.slice(this.#oldest);
-      this.#oldest = 0;
+    if (this.#oldestPendingIndex >= 1_024) {
+      this.#pending = this.#pending.slice(this.#oldestPendingIndex);
+      this.#oldestPendingIndex = 0;
     }
   }
 }

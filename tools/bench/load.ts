@@ -44,9 +44,9 @@ function startPacer(rate: number, callers: Callers): NodeJS.Timeout {
   let dueAt = start;
   return setInterval(() => {
     for (; dueAt <= performance.now(); dueAt += 1) {
-      const due = Math.floor(((dueAt - start) * rate) / 1_000) - sent;
-      if (due > 0) callers.send(due, dueAt);
-      sent += due;
+      const dueCount = Math.floor(((dueAt - start) * rate) / 1_000) - sent;
+      if (dueCount > 0) callers.send(dueCount, dueAt);
+      sent += dueCount;
     }
   }, 1);
 }

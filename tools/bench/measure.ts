@@ -33,7 +33,7 @@ export interface Measurement extends Load {
   readonly loadCpu: number;
 }
 
-/** The load of the warm-up: enough that V8 compiles all code, and low enough that some requests arrive alone. */
+/** The warm-up load: high enough for V8 to optimise the hot paths, and low enough to exercise unbatched requests. */
 const WARM_UP_LOAD: Load = { callers: 16, depth: 1 };
 
 /** With values this large, a quick round may end before any caller gets its first reply. */
@@ -121,9 +121,9 @@ function summarize(
   results: ReadonlyMap<string, readonly Round[]>,
 ): Measurement {
   const rounds = results.get(row.name) ?? [];
-  const others = row.baseline === undefined ? undefined : results.get(row.baseline);
+  const baselineRounds = row.baseline === undefined ? undefined : results.get(row.baseline);
   const median = (pick: (round: Round) => number) => spread(rounds.map(pick)).median;
-  const ratios = others?.map((other, n) => (rounds[n]?.opsPerSecond ?? 0) / other.opsPerSecond);
+  const ratios = baselineRounds?.map((other, n) => (rounds[n]?.opsPerSecond ?? 0) / other.opsPerSecond);
   const goal = row.goals?.[loadIndex];
   return {
     ...load,

@@ -19,7 +19,7 @@ export function cpuTimeMs(pids: readonly number[]): number {
     let ticks = 0;
     for (const pid of pids) {
       const stat = readFileSync(`/proc/${pid}/stat`, 'latin1');
-      // See proc(5): utime and stime are fields 14 and 15. The name of the program may contain spaces, and ends with the last bracket.
+      // utime and stime are fields 14 and 15 in proc(5). Split after the last ')', as the name may contain spaces.
       const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
       ticks += Number(fields[11]) + Number(fields[12]);
     }

@@ -32,11 +32,11 @@ const formatLine = (cells: readonly string[]): string =>
 const formatPercent = (share: number) => (Number.isNaN(share) ? '' : `${Math.round(share * 100)} %`);
 const formatCount = (number: number) => Math.round(number).toLocaleString('en');
 
-function ratio(number: number): string {
+function formatRatio(number: number): string {
   return number.toFixed(number < 1 ? 2 : 1);
 }
 
-const formatRange = ({ min, max }: Spread) => `${ratio(min)}…${ratio(max)}`;
+const formatRange = ({ min, max }: Spread) => `${formatRatio(min)}…${formatRatio(max)}`;
 
 function describeLoad({ callers, depth, share }: Load): string {
   if (share !== undefined) return `${callers} callers, at a fixed rate`;
@@ -46,17 +46,17 @@ function describeLoad({ callers, depth, share }: Load): string {
 
 export function printLoad(load: Load, measurements: readonly Measurement[]): void {
   console.log(`\n${formatLine([describeLoad(load), ...COLUMNS.slice(1).map(([title]) => title)])}`);
-  for (const measurement of measurements) console.log(formatLine(cells(measurement)));
+  for (const measurement of measurements) console.log(formatLine(measurementCells(measurement)));
 }
 
-function cells(measured: Measurement): string[] {
+function measurementCells(measured: Measurement): string[] {
   const { row, opsPerSecond, p50, p99, p999, serverCpu, loadCpu, goal } = measured;
-  const isMissed = goal !== undefined && (measured.ratio?.median ?? 0) < goal;
+  const isGoalMissed = goal !== undefined && (measured.ratio?.median ?? 0) < goal;
   return [
     row,
-    measured.ratio === undefined ? '' : `${ratio(measured.ratio.median)} ×`,
+    measured.ratio === undefined ? '' : `${formatRatio(measured.ratio.median)} ×`,
     measured.ratio === undefined ? '' : formatRange(measured.ratio),
-    goal === undefined ? '' : `${goal}${isMissed ? ' !' : '  '}`,
+    goal === undefined ? '' : `${goal}${isGoalMissed ? ' !' : '  '}`,
     formatCount(opsPerSecond.median),
     p50.toFixed(3),
     p99.toFixed(3),
@@ -74,23 +74,27 @@ export function printRemarks(tables: readonly MeasuredTable[]): void {
       '\n! in the column "load": the load generator was the bottleneck, so the server may be faster than this',
     );
   }
-  if (measurements.some(({ goal, ratio: reached }) => goal !== undefined && (reached?.median ?? 0) < goal)) {
+  if (
+    measurements.some(
+      ({ goal, ratio: measuredRatio }) => goal !== undefined && (measuredRatio?.median ?? 0) < goal,
+    )
+  ) {
     console.log('\n! after a goal: the goal was not reached in this run');
   }
 }
 
 export function printFigure(measured: FigureLine): void {
-  const value = figure(measured, measured.value.median).padStart(14);
-  console.log(`${measured.name.padEnd(30)}${value}  ${figureRange(measured)}`);
+  const value = formatFigure(measured, measured.value.median).padStart(14);
+  console.log(`${measured.name.padEnd(30)}${value}  ${formatFigureRange(measured)}`);
 }
 
-function figure({ unit, digits }: FigureLine, value: number): string {
+function formatFigure({ unit, digits }: FigureLine, value: number): string {
   return `${value.toLocaleString('en', { minimumFractionDigits: digits, maximumFractionDigits: digits })} ${unit}`;
 }
 
-function figureRange(measured: FigureLine): string {
+function formatFigureRange(measured: FigureLine): string {
   const { value, goal } = measured;
-  const rangeText = `(${figure(measured, value.min)} … ${figure(measured, value.max)})`;
+  const rangeText = `(${formatFigure(measured, value.min)} … ${formatFigure(measured, value.max)})`;
   return goal === undefined ? rangeText : `${rangeText}, goal ${goal}`;
 }
 
@@ -105,7 +109,7 @@ export function toMarkdown(
 function figureInMarkdown({ figure: { title, about }, lines }: MeasuredFigure): string {
   const rows = lines.map(
     measured =>
-      `| ${measured.name} | **${figure(measured, measured.value.median)}** ${figureRange(measured)} |`,
+      `| ${measured.name} | **${formatFigure(measured, measured.value.median)}** ${formatFigureRange(measured)} |`,
   );
   return [`### ${title}\n\n${about}\n`, '| | |', '|---|---|', ...rows].join('\n');
 }
@@ -124,16 +128,17 @@ function ratioTable({ rows, loads }: Table, measurements: readonly Measurement[]
     `| | ${loads.map(describeLoad).join(' | ')} |`,
     `|---|${loads.map(() => '---|').join('')}`,
     ...rows.map(
-      ({ name }) => `| ${name} | ${loads.map(load => cell(findMeasurement(name, load))).join(' | ')} |`,
+      ({ name }) =>
+        `| ${name} | ${loads.map(load => markdownCell(findMeasurement(name, load))).join(' | ')} |`,
     ),
   ].join('\n');
 }
 
-function cell(measured: Measurement | undefined): string {
+function markdownCell(measured: Measurement | undefined): string {
   if (measured === undefined) return '';
   const rate = `${formatCount(measured.opsPerSecond.median)}/s, ${measured.p50.toPrecision(2)} ms`;
   if (measured.ratio === undefined) return rate;
-  return `**${ratio(measured.ratio.median)} ×** (${formatRange(measured.ratio)})<br>${rate}`;
+  return `**${formatRatio(measured.ratio.median)} ×** (${formatRange(measured.ratio)})<br>${rate}`;
 }
 
 function latencyTable(measurements: readonly Measurement[]): string {

@@ -2,7 +2,7 @@ import { monitorEventLoopDelay } from 'node:perf_hooks';
 import type { NodeOptions } from '../../src/node/options.ts';
 import { STAGES } from '../../stages/stages.ts';
 
-// A node that also reports the stalls of its event loop and its memory, which can only be measured from inside.
+// Runs a node and reports its event-loop stalls and heap size, which can only be measured in-process.
 
 /** The report of the node. Times are in milliseconds, sizes in bytes. */
 export interface ProcessStats {

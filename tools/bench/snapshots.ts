@@ -17,13 +17,13 @@ interface WriteStats {
 }
 
 /** Writes with 64 callers until `shouldStop` returns true. */
-async function write(
+async function measureWrites(
   client: Client,
   keys: number,
   value: string,
   shouldStop: () => boolean,
 ): Promise<WriteStats> {
-  const times: number[] = [];
+  const latenciesMs: number[] = [];
   let lastReplyAt = performance.now();
   let pause = 0;
   let next = 0;
@@ -33,19 +33,19 @@ async function write(
       const sentAt = performance.now();
       await client.set(`/k/${next % keys}`, value);
       const now = performance.now();
-      times.push(now - sentAt);
+      latenciesMs.push(now - sentAt);
       pause = Math.max(pause, now - lastReplyAt);
       lastReplyAt = now;
     }
   };
   await Promise.all(Array.from({ length: CALLER_COUNT }, caller));
-  const p50 = times.sort((a, b) => a - b)[times.length >> 1] ?? Number.NaN;
+  const p50 = latenciesMs.sort((a, b) => a - b)[latenciesMs.length >> 1] ?? Number.NaN;
   return { p50, pause };
 }
 
 function writeFor(client: Client, keys: number, value: string, milliseconds: number): Promise<WriteStats> {
   const end = performance.now() + milliseconds;
-  return write(client, keys, value, () => performance.now() >= end);
+  return measureWrites(client, keys, value, () => performance.now() >= end);
 }
 
 async function fill(client: Client, keys: number, value: string): Promise<void> {
@@ -82,12 +82,12 @@ export function measureSnapshots(
     await writeFor(client, keys, value, 500);
     const samples: { quiet: WriteStats; during: WriteStats }[] = [];
     for (let round = 0; round < rounds; round += 1) {
-      const idle = await writeFor(client, keys, value, 1_000);
+      const baseline = await writeFor(client, keys, value, 1_000);
       let isDone = false;
       const snapshot = client.request('snapshot', {}).finally(() => {
         isDone = true;
       });
-      samples.push({ quiet: idle, during: await write(client, keys, value, () => isDone) });
+      samples.push({ quiet: baseline, during: await measureWrites(client, keys, value, () => isDone) });
       await snapshot;
     }
     return {

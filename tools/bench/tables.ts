@@ -81,7 +81,7 @@ function withGoals(goals: Readonly<Record<Operation, readonly number[]>>, rows: 
   return rows.map(row => ({ ...row, goals: goals[row.op] }));
 }
 
-function limitTable(): Table {
+function echoComparisonTable(): Table {
   const compared = (subject: Subject) => comparedWith('echo', rowsOf(subject, 'lines'));
   return {
     name: 'limit',
@@ -139,11 +139,11 @@ function etcdTable(etcd: Etcd): Table {
   };
 }
 
-function openTable(etcd: Etcd | undefined): Table {
+function openLoopTable(etcd: Etcd | undefined): Table {
   const raftline = rowsOf(cluster(3), 'lines');
-  const paced = (other: string, rows: readonly Row[]): Row[] =>
+  const atSameRateAs = (other: string, rows: readonly Row[]): Row[] =>
     rows.map(row => ({ ...row, name: `${row.name}, same rate`, rateOf: `${OP_LABELS[row.op]}, ${other}` }));
-  const others = etcd === undefined ? [] : rowsOf(etcdCluster(etcd, 3), etcdClientKind(etcd));
+  const etcdRows = etcd === undefined ? [] : rowsOf(etcdCluster(etcd, 3), etcdClientKind(etcd));
   return {
     name: 'open',
     title: 'Latency at half the maximum',
@@ -155,9 +155,9 @@ function openTable(etcd: Etcd | undefined): Table {
     shows: 'latency',
     rows: [
       ...raftline,
-      ...paced('3 nodes', rowsOf(echo(DEFAULT_VALUE_CHARS), 'lines')),
-      ...others,
-      ...(etcd === undefined ? [] : paced(`etcd × 3`, rowsOf(cluster(3), 'raftline'))),
+      ...atSameRateAs('3 nodes', rowsOf(echo(DEFAULT_VALUE_CHARS), 'lines')),
+      ...etcdRows,
+      ...(etcd === undefined ? [] : atSameRateAs(`etcd × 3`, rowsOf(cluster(3), 'raftline'))),
     ],
   };
 }
@@ -263,9 +263,9 @@ export function transportsTable(): Table {
 /** The default tables. The comparison with etcd is left out if there is no etcd. */
 export function allTables(etcd: Etcd | undefined): Table[] {
   return [
-    limitTable(),
+    echoComparisonTable(),
     ...(etcd ? [etcdTable(etcd)] : []),
-    openTable(etcd),
+    openLoopTable(etcd),
     valuesTable(etcd),
     securityTable(),
   ];

@@ -29,19 +29,19 @@ async function countBytes(transport: 'lines' | 'grpc', directory: string): Promi
   const flagsOf = (id: string) => ['--transport', transport, '--peer-proxy', `http://${id}@${proxy}`];
   const cluster = await startNodes(3, join(directory, transport), flagsOf);
   const address = await clientCounter.proxyTo(cluster.address);
-  // Without a session, which would add a request at the beginning, and two fields to each write.
+  // Sessions are off, because a session adds one initial request and two fields to each write.
   const client = connect(`${transport === 'grpc' ? 'grpc://' : ''}${address}`, { session: false });
   /** The average bytes of one operation, without the idle traffic of the nodes. */
   const bytesPerOperation = async (operation: (key: string) => Promise<unknown>) => {
     await client.set('/first', '');
-    const idle = peerCounter.bytes;
+    const bytesBeforeIdle = peerCounter.bytes;
     await sleep(IDLE_SAMPLE_MS);
-    const idlePerMs = (peerCounter.bytes - idle) / IDLE_SAMPLE_MS;
+    const idleBytesPerMs = (peerCounter.bytes - bytesBeforeIdle) / IDLE_SAMPLE_MS;
     const [clientBytes, peerBytes, startedAt] = [clientCounter.bytes, peerCounter.bytes, performance.now()];
     for (const key of keysOf(VALUE_CHARS).slice(0, COUNTED_OPS)) await operation(key);
     return {
       client: (clientCounter.bytes - clientBytes) / COUNTED_OPS,
-      peers: (peerCounter.bytes - peerBytes - idlePerMs * (performance.now() - startedAt)) / COUNTED_OPS,
+      peers: (peerCounter.bytes - peerBytes - idleBytesPerMs * (performance.now() - startedAt)) / COUNTED_OPS,
     };
   };
   try {

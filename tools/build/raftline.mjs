@@ -56,7 +56,7 @@ const bundles = {
 const lock = at('.raftline', 'lock');
 
 const isWindows = process.platform === 'win32';
-/** The command that runs npm. On Windows, `npm` is a batch file, which Node.js does not start; its program is beside node.exe. */
+/** The command that runs npm. On Windows, `npm` is a batch file that Node.js cannot spawn, so run npm-cli.js. */
 const npm = isWindows
   ? [process.execPath, join(dirname(process.execPath), 'node_modules', 'npm', 'bin', 'npm-cli.js')]
   : ['npm'];
@@ -179,7 +179,7 @@ async function install() {
     fail('the packages are not installed. This needs npm and, once, its registry: go online and try again');
 }
 
-const wantedSources = () => sources.flatMap(files).filter(file => file.endsWith('.ts'));
+const listSourceFiles = () => sources.flatMap(files).filter(file => file.endsWith('.ts'));
 /** The handwritten `.d.ts` files, which the compiler does not copy. */
 const declarations = () => files('client').filter(file => file.endsWith('.d.cts'));
 const outputOf = (/** @type {string} */ file) => at('dist', file.replace(/(?<!\.d)\.ts$/, '.js'));
@@ -187,14 +187,14 @@ const outputOf = (/** @type {string} */ file) => at('dist', file.replace(/(?<!\.
 /** Whether the last build is complete, and no source was changed, added or removed since. */
 function isBuilt() {
   const built = mtime(stamp);
-  const wanted = wantedSources();
+  const sourceFiles = listSourceFiles();
   return (
     built > 0 &&
-    readFileSync(stamp, 'utf8') === wanted.sort().join('\n') &&
-    [...wanted, ...declarations(), ...pageFiles(root), 'tsconfig.json', 'package-lock.json'].every(
+    readFileSync(stamp, 'utf8') === sourceFiles.sort().join('\n') &&
+    [...sourceFiles, ...declarations(), ...pageFiles(root), 'tsconfig.json', 'package-lock.json'].every(
       file => mtime(at(file)) <= built,
     ) &&
-    wanted.every(file => existsSync(outputOf(file))) &&
+    sourceFiles.every(file => existsSync(outputOf(file))) &&
     Object.values(bundles).every(file => existsSync(at('dist', file)))
   );
 }
@@ -202,14 +202,14 @@ function isBuilt() {
 /** @param {boolean} isForced */
 async function build(isForced) {
   log('building (tsc)');
-  const wanted = wantedSources();
-  // Without its stamp, a build counts as unfinished. So an interrupted build is repeated.
+  const sourceFiles = listSourceFiles();
+  // Remove the stamp file first, so that an interrupted build counts as unfinished and is repeated.
   rmSync(stamp, { force: true });
   // With a stale .tsbuildinfo, the compiler would not re-emit files that were deleted from dist.
-  if (isForced || !wanted.every(file => existsSync(outputOf(file))))
+  if (isForced || !sourceFiles.every(file => existsSync(outputOf(file))))
     for (const buildInfo of ['.tsbuildinfo', '.tsbuildinfo-page'])
       rmSync(at('dist', buildInfo), { force: true });
-  const known = new Set(wanted);
+  const known = new Set(sourceFiles);
   for (const file of files('dist')) {
     const source = pathIn('dist', file).replace(/(\.d)?\.(ts|js)(\.map)?$/, '.ts');
     if (/\.(ts|js)(\.map)?$/.test(file) && !known.has(source)) rmSync(at(file));
@@ -223,7 +223,7 @@ async function build(isForced) {
     await tool('typescript/bin/tsc', '-p', 'lab/web/page');
     await buildPage(root);
   }
-  writeFileSync(stamp, wanted.sort().join('\n'));
+  writeFileSync(stamp, sourceFiles.sort().join('\n'));
   utimesSync(stamp, startedAt, startedAt); // so a source that was saved during the build counts as newer
 }
 
@@ -281,20 +281,20 @@ async function ensureBuilt(isForced) {
 async function takeLock() {
   mkdirSync(dirname(lock), { recursive: true });
   // A hard link creates the lock file atomically with its content, so no process reads a lock without a process id.
-  const mine = `${lock}.${process.pid}`;
-  writeFileSync(mine, String(process.pid));
+  const pendingLock = `${lock}.${process.pid}`;
+  writeFileSync(pendingLock, String(process.pid));
   for (let isFirst = true; ; isFirst = false) {
     try {
-      linkSync(mine, lock);
+      linkSync(pendingLock, lock);
       break;
     } catch (error) {
       if (codeOf(error) !== 'EEXIST') throw error;
     }
-    if (!isHeld()) rmSync(lock, { force: true });
+    if (!isLockHeld()) rmSync(lock, { force: true });
     else if (isFirst) log('waiting for another process to finish installing or building');
     await new Promise(resolve => setTimeout(resolve, 100));
   }
-  rmSync(mine);
+  rmSync(pendingLock);
   const release = () => rmSync(lock, { force: true });
   process.on('exit', release);
   return () => {
@@ -304,7 +304,7 @@ async function takeLock() {
 }
 
 /** Whether the lock's owner is still running. After ten minutes, its process id may have been reused. */
-function isHeld() {
+function isLockHeld() {
   try {
     if (Date.now() - statSync(lock).mtimeMs > 600_000) return false;
     process.kill(Number(readFileSync(lock, 'utf8')), 0);
@@ -325,7 +325,7 @@ async function runInProcess(program, args) {
   await load(program);
 }
 
-/** Exits when npm exits, since npm does not always forward signals. `raftline` itself already does this. */
+/** Exits when npm exits, since npm does not always forward signals. The `raftline` binary does this on its own. */
 async function endWithNpm() {
   /** @type {typeof import('../../cli/program/npm.ts')} */
   const npm = await load(at('dist/cli/program/npm.js'));
@@ -389,9 +389,9 @@ async function test(selectors, flags) {
   const specs =
     selectors.length > 0 ? selectors.flatMap(selector => selectSpecs(all, selector)) : slowestFirst(all);
   leaveCertificatesToNpm();
-  const ways = specs.length > 1 ? ['--parallel', '--jobs', String(JOBS)] : [];
+  const parallelFlags = specs.length > 1 ? ['--parallel', '--jobs', String(JOBS)] : [];
   await endWithNpm();
-  const mocha = [at('node_modules', 'mocha', 'bin', 'mocha.js'), ...ways, ...specs, ...flags];
+  const mocha = [at('node_modules', 'mocha', 'bin', 'mocha.js'), ...parallelFlags, ...specs, ...flags];
   exitOnFailure(await run(process.execPath, mocha, { isGroup: true }));
 }
 
@@ -468,7 +468,7 @@ const usage = `usage: node tools/build/raftline.mjs COMMAND
  * Flags that npm consumes unless `--` precedes them, so that `npm start --secure` would silently start an insecure
  * cluster. They are detected through the environment variable that npm sets for each.
  */
-const FLAGS = [
+const FLAGS_CONSUMED_BY_NPM = [
   'secure',
   'nodes',
   'data',
@@ -539,12 +539,12 @@ if (!Object.hasOwn(commands, command)) {
   console.error(usage);
   process.exit(command === '--help' ? 0 : 2);
 }
-const lost = FLAGS.find(flag => process.env[`npm_config_${flag}`]);
-if (lost !== undefined) {
+const lostFlag = FLAGS_CONSUMED_BY_NPM.find(flag => process.env[`npm_config_${flag}`]);
+if (lostFlag !== undefined) {
   const line = ['start', 'test'].includes(command) ? `npm ${command}` : `npm run ${command}`;
   const dashes = isWindows ? '"--"' : '--'; // PowerShell strips an unquoted --
   fail(
-    `npm took --${lost} as a flag of its own: write ${dashes} before it, as in ${line} ${dashes} --${lost}`,
+    `npm took --${lostFlag} as a flag of its own: write ${dashes} before it, as in ${line} ${dashes} --${lostFlag}`,
     2,
   );
 }

@@ -24,12 +24,12 @@ interface FileWrite {
 export class Audit {
   readonly #node: string;
   readonly #verdicts: Verdicts;
-  readonly #writes = new Map<string, number>();
-  readonly #durable = new Map<string, number>();
-  readonly #syncs = new Map<number, FileWrite>();
-  readonly #entries = new Map<number, FileWrite>();
+  readonly #writeCountByPath = new Map<string, number>();
+  readonly #syncedWriteCountByPath = new Map<string, number>();
+  readonly #syncsByCall = new Map<number, FileWrite>();
+  readonly #writesByLogIndex = new Map<number, FileWrite>();
   readonly #writesById = new Map<WriteId, FileWrite>();
-  readonly #ballots: (FileWrite & { readonly term: number; readonly vote: string | null })[] = [];
+  readonly #hardStateWrites: (FileWrite & { readonly term: number; readonly vote: string | null })[] = [];
   readonly #durableAt = new Map<WriteId, number>();
   readonly #acknowledgedAt = new Map<WriteId, number>();
 
@@ -48,7 +48,10 @@ export class Audit {
         this.#onWrite(event.path, event.text);
         break;
       case 'sync':
-        this.#syncs.set(event.call, { path: event.path, number: this.#writes.get(event.path) ?? 0 });
+        this.#syncsByCall.set(event.call, {
+          path: event.path,
+          number: this.#writeCountByPath.get(event.path) ?? 0,
+        });
         break;
       case 'synced':
         this.#onSynced(event.call, event.at);
@@ -59,35 +62,35 @@ export class Audit {
   }
 
   #onWrite(path: string, text: string): void {
-    const number = (this.#writes.get(path) ?? 0) + 1;
-    this.#writes.set(path, number);
+    const number = (this.#writeCountByPath.get(path) ?? 0) + 1;
+    this.#writeCountByPath.set(path, number);
     const write = { path, number };
     for (const line of text.split('\n')) {
       const content = decodeRecord(line) as Record<string, unknown> | unknown[] | null | undefined;
       if (Array.isArray(content)) {
         const [index, , command] = content;
-        this.#entries.set(Number(index), write);
+        this.#writesByLogIndex.set(Number(index), write);
         const { value } = (command ?? {}) as { value?: unknown };
         if (typeof value === 'string') this.#writesById.set(value, write);
       } else if (content != null && 'term' in content && 'vote' in content) {
         const { term, vote } = content as { term: number; vote: string | null };
-        this.#ballots.push({ ...write, term, vote });
+        this.#hardStateWrites.push({ ...write, term, vote });
       }
     }
   }
 
   #onSynced(call: number, timeMs: number): void {
-    const sync = this.#syncs.get(call);
+    const sync = this.#syncsByCall.get(call);
     if (sync === undefined) return;
     const { path, number } = sync;
-    this.#durable.set(path, Math.max(this.#durable.get(path) ?? 0, number));
+    this.#syncedWriteCountByPath.set(path, Math.max(this.#syncedWriteCountByPath.get(path) ?? 0, number));
     for (const [writeId, write] of this.#writesById) {
       if (!this.#durableAt.has(writeId) && this.#isDurable(write)) this.#durableAt.set(writeId, timeMs);
     }
   }
 
   #isDurable({ path, number }: FileWrite): boolean {
-    return (this.#durable.get(path) ?? 0) >= number;
+    return (this.#syncedWriteCountByPath.get(path) ?? 0) >= number;
   }
 
   #onSend(line: string, timeMs: number): void {
@@ -100,10 +103,10 @@ export class Audit {
     }
     const term = Number(message.term);
     if (message.type === 'appended') {
-      const entries = [...this.#entries].flatMap(([index, write]) =>
+      const entries = [...this.#writesByLogIndex].flatMap(([index, write]) =>
         index <= Number(message.match) ? write : [],
       );
-      const ballots = this.#ballots.filter(ballot => ballot.term <= term);
+      const ballots = this.#hardStateWrites.filter(ballot => ballot.term <= term);
       this.#checkDurableBeforeSend(
         'an append response is sent after the fsync of its entries',
         entries,
@@ -111,7 +114,7 @@ export class Audit {
       );
       this.#checkDurableBeforeSend('an append response is sent after the fsync of its term', ballots, line);
     } else if (message.type === 'vote' && message.granted === true && message.pre === false) {
-      const votes = this.#ballots.filter(ballot => ballot.term === term && ballot.vote !== null);
+      const votes = this.#hardStateWrites.filter(ballot => ballot.term === term && ballot.vote !== null);
       const detail = `${this.#node} granted its vote of term ${term}, and never wrote it`;
       this.#verdicts.check('a vote is sent after its fsync', votes.length > 0, detail);
       this.#checkDurableBeforeSend('a vote is sent after its fsync', votes, line);
@@ -145,10 +148,10 @@ export function checkAcknowledgements(
     for (const [writeId, timeMs] of acknowledged) {
       count += 1;
       const times = nodes.flatMap(({ durable }) => durable.get(writeId) ?? []).sort((a, b) => a - b);
-      const durable = times[majority - 1];
-      const isSafe = durable !== undefined && durable <= timeMs + clockSkewMs;
+      const majorityDurableAt = times[majority - 1];
+      const wasDurableFirst = majorityDurableAt !== undefined && majorityDurableAt <= timeMs + clockSkewMs;
       const detail = `${writeId} was acknowledged at ${timeMs}; durable at ${times.join(', ') || 'no node'}`;
-      verdicts.check('an acknowledgement is sent after the fsync of a majority', isSafe, detail);
+      verdicts.check('an acknowledgement is sent after the fsync of a majority', wasDurableFirst, detail);
     }
   }
   return count;

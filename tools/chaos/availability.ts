@@ -5,7 +5,7 @@ const PROBE_INTERVAL_MS = 50;
 const PROBE_TIMEOUT_MS = 1_000;
 /** The longest gap in service that does not count as an outage. */
 const MAX_TOLERATED_GAP_MS = 500;
-/** How often this process checks whether it was itself delayed. */
+/** How often this process checks for stalls of its own event loop. */
 const STALL_CHECK_INTERVAL_MS = 20;
 
 /**
@@ -53,7 +53,7 @@ export class AvailabilityMonitor {
     return maxGapMs;
   }
 
-  /** Milliseconds for which a busy machine has delayed this process so far. */
+  /** The total time in milliseconds for which this process's event loop has stalled so far. */
   get stalledMs(): number {
     return this.#stalledMs;
   }
@@ -81,13 +81,13 @@ export class AvailabilityMonitor {
     for (const resolve of this.#waiters.splice(0)) resolve();
   }
 
-  /** Waits for service, and resolves with the milliseconds that it took; undefined if it took too long. */
+  /** Resolves with the milliseconds until writes succeed again, or with undefined after the timeout. */
   async waitForRecovery(timeoutMs: number): Promise<number | undefined> {
     const startedAt = performance.now();
     const timedOut = pause(timeoutMs, 'late', { ref: false });
     // The first acknowledgement may belong to an earlier request. Only the second proves that service has resumed.
-    const next = () => new Promise<void>(resolve => this.#waiters.push(resolve));
-    const outcome = await Promise.race([next().then(next), timedOut]);
+    const nextWrite = () => new Promise<void>(resolve => this.#waiters.push(resolve));
+    const outcome = await Promise.race([nextWrite().then(nextWrite), timedOut]);
     return outcome === 'late' ? undefined : performance.now() - startedAt;
   }
 

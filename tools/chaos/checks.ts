@@ -12,7 +12,7 @@ export interface WatchRecord {
     number,
     ReadonlyMap<string, { readonly type: string; readonly value: unknown }>
   >;
-  /** The range of revisions that the watcher covered: after the first value, up to and including the second. */
+  /** The revisions that the watcher covered: `after` is exclusive, and `last` is inclusive. */
   readonly range: readonly [after: number, last: number];
 }
 
@@ -70,9 +70,10 @@ export function checkRevisions(history: History, verdicts: Verdicts): void {
       if (next.rev > (highest?.rev ?? 0)) highest = next;
       index += 1;
     }
-    const floor = highest?.rev ?? 0;
-    const isInOrder = observation.kind === 'change' ? observation.rev > floor : observation.rev >= floor;
-    const message = `${observation.source}: revision ${observation.rev} after ${floor} (${highest?.source})`;
+    const highestSeenRev = highest?.rev ?? 0;
+    const isInOrder =
+      observation.kind === 'change' ? observation.rev > highestSeenRev : observation.rev >= highestSeenRev;
+    const message = `${observation.source}: revision ${observation.rev} after ${highestSeenRev} (${highest?.source})`;
     verdicts.check('revisions grow in real time', isInOrder, message);
     if (observation.kind === 'read') continue;
     const duplicate = writesByRev.get(observation.rev);
@@ -137,12 +138,12 @@ export async function checkInsertions(
       limit: 10_000,
       ...(after === '' ? {} : { after }),
     });
-    const isRead = verdicts.check(
+    const isReadOk = verdicts.check(
       'the store can be read at the end',
       page?.ok === true,
       `${node}: ${JSON.stringify(page)}`,
     );
-    if (!isRead || page === undefined) return;
+    if (!isReadOk || page === undefined) return;
     for (const entry of page.entries) found.set(entry.key, entry);
     after = page.next as string | null;
   }

@@ -75,13 +75,13 @@ export function inserter(options: ClientOptions): WorkloadClient {
     const value = `${name}.${count} ${'x'.repeat(padding)}`;
     const invoked = history.now();
     const reply = await connection.request({ op: 'set', key, value, timeout: rng.pick(REQUEST_TIMEOUTS_MS) });
-    const isDone = isOk(reply);
-    const outcome = isDone ? 'done' : isOutcomeKnown(reply) ? 'failed' : 'unknown';
-    const mod = isDone ? Number(reply.mod) : 0;
+    const isAcknowledged = isOk(reply);
+    const outcome = isAcknowledged ? 'done' : isOutcomeKnown(reply) ? 'failed' : 'unknown';
+    const mod = isAcknowledged ? Number(reply.mod) : 0;
     history.insertions.push({ key, value, outcome, mod, invoked, returned: history.now() });
     history.countOutcome('insert', reply);
     history.observeRevision('change', invoked, reply, `${name} inserts ${key}`);
-    if (isDone) availability.recordWrite();
+    if (isAcknowledged) availability.recordWrite();
   };
   return runInLoop(step, connection, INSERT_CONCURRENCY);
 }

@@ -22,5 +22,5 @@ export function readCpuWaits(nodes: readonly NodeProcess[]): CpuWaits {
 
 /** The longest time that one process waited between two measurements, in milliseconds. */
 export function maxCpuWait(before: CpuWaits, after: CpuWaits): number {
-  return Math.max(0, ...[...after].map(([pid, waitNanos]) => waitNanos - (before.get(pid) ?? 0)));
+  return Math.max(0, ...[...after].map(([pid, waitMs]) => waitMs - (before.get(pid) ?? 0)));
 }

@@ -1,6 +1,6 @@
 import type { Random } from '../shared/random.ts';
 
-/** A run of identical operations on one file is tested exhaustively up to this length, and beyond it at both ends and a sample. */
+/** A longer run of identical operations on one file is tested only at both ends and at a random sample between. */
 const MAX_EXHAUSTIVE_RUN = 8;
 
 /** A random sample of these points, in order. */
@@ -16,7 +16,7 @@ export function samplePoints(
   return points.sort((a, b) => a - b);
 }
 
-/** The numbers of the operations at which a crash is worth trying. */
+/** Selects crash points, as 1-based positions in `operations`. Long runs of identical operations are sampled. */
 export function selectCrashPoints(operations: readonly string[], rng: Random): number[] {
   const runs: number[][] = [];
   for (const [index, operation] of operations.entries()) {
@@ -24,11 +24,13 @@ export function selectCrashPoints(operations: readonly string[], rng: Random): n
     if (run !== undefined && operation === operations[index - 1]) run.push(index + 1);
     else runs.push([index + 1]);
   }
-  const isEnd = (index: number, { length }: number[]) =>
+  const isNearEitherEnd = (index: number, { length }: number[]) =>
     index < MAX_EXHAUSTIVE_RUN / 4 || index >= length - MAX_EXHAUSTIVE_RUN / 4;
   return runs.flatMap(run =>
     run.length <= MAX_EXHAUSTIVE_RUN
       ? run
-      : run.filter((_, index) => isEnd(index, run) || rng.chance(MAX_EXHAUSTIVE_RUN / 2 / run.length)),
+      : run.filter(
+          (_, index) => isNearEitherEnd(index, run) || rng.chance(MAX_EXHAUSTIVE_RUN / 2 / run.length),
+        ),
   );
 }

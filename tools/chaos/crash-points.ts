@@ -35,11 +35,11 @@ const CRASH_KINDS: readonly CrashKind[] = [
 ];
 
 /** A single node waits for no peer, so short timeouts are safe and save time. */
-const FAST_TIMING = ['--tick', '5', '--heartbeat', '10', '--election-timeout', '40'];
+const FAST_TIMING_FLAGS = ['--tick', '5', '--heartbeat', '10', '--election-timeout', '40'];
 /** The cluster id is derived from this list, so the list stays fixed although each start uses a different port. */
 const NODE_LIST = 'n1=127.0.0.1:9';
 const VOTE_FILE_MAX_BYTES = 65_536;
-/** Bytes of a large value, and how many such values nearly fill a segment of the log. */
+/** The size of a large value, and the number of large values that nearly fill a log segment. */
 const LARGE_VALUE_BYTES = 500_000;
 const VALUES_TO_FILL_SEGMENT = 33;
 
@@ -113,19 +113,19 @@ export async function crashAtEveryPoint(options: CrashOptions): Promise<void> {
   }
 }
 
-/** Runs the workload without a crash, and returns the numbers of the file operations at which a crash is worth trying. */
+/** Runs the workload without a crash, and returns the 1-based positions of the file operations to crash at. */
 async function findPoints(
   { stage, directory, rng }: CrashOptions,
   { steps }: Workload,
   template: string,
 ): Promise<number[]> {
   const path = join(directory, 'whole');
-  const points = `${path}.points`;
+  const pointsFile = `${path}.points`;
   copyTemplate(template, path);
-  await runWorkload(await createSingleNode(stage, path, { points }), stepsAt(stage, steps), []);
-  const operations = readFileSync(points, 'utf8').trimEnd().split('\n');
+  await runWorkload(await createSingleNode(stage, path, { points: pointsFile }), stepsAt(stage, steps), []);
+  const operations = readFileSync(pointsFile, 'utf8').trimEnd().split('\n');
   rmSync(path, { recursive: true });
-  rmSync(points);
+  rmSync(pointsFile);
   const names = operations.map(line => line.slice(line.indexOf(' ') + 1));
   return selectCrashPoints(names, rng);
 }
@@ -162,13 +162,18 @@ async function crashOnce(
   point: number,
   path: string,
 ): Promise<boolean> {
-  const points = `${path}.points`;
-  const crash = { crashAt: point, moment, points, ...(isPowerCut && { powerCut: point * 7_919 }) };
+  const pointsFile = `${path}.points`;
+  const crash = {
+    crashAt: point,
+    moment,
+    points: pointsFile,
+    ...(isPowerCut && { powerCut: point * 7_919 }),
+  };
   const node = await createSingleNode(stage, path, crash);
   const acknowledged: Write[] = [];
   await runWorkload(node, stepsAt(stage, steps), acknowledged);
-  const context = `${name}: ${moment} ${lastLine(points)}${isPowerCut ? ', the power cut' : ''} (${path})`;
-  rmSync(points, { force: true });
+  const context = `${name}: ${moment} ${lastLine(pointsFile)}${isPowerCut ? ', the power cut' : ''} (${path})`;
+  rmSync(pointsFile, { force: true });
   if (node.exit?.signal !== 'SIGKILL') {
     const message = `${context}: it exited with ${node.exit?.status}: ${node.stderr.join('\n')}`;
     verdicts.check('the workload succeeds without a crash', node.exit?.status === 0, message);
@@ -235,8 +240,9 @@ async function retryUntilReply(
 ): Promise<RequestOutcome> {
   for (const deadline = performance.now() + 20_000; ; ) {
     const reply = await connection.request(request);
-    const isRetry = typeof reply === 'string' ? reply === 'unsent' : !reply.ok && reply.error?.retry === true;
-    if (!isRetry || performance.now() > deadline || (node !== undefined && node.pid === undefined))
+    const shouldRetry =
+      typeof reply === 'string' ? reply === 'unsent' : !reply.ok && reply.error?.retry === true;
+    if (!shouldRetry || performance.now() > deadline || (node !== undefined && node.pid === undefined))
       return reply;
     await pause(10);
   }
@@ -264,7 +270,7 @@ export async function createSingleNode(
   crash: Partial<DiskSetup> = {},
 ): Promise<NodeProcess> {
   const port = await nextPort();
-  const flags = ['--stage', String(stage), '--data', path, '--nodes', NODE_LIST, ...FAST_TIMING];
+  const flags = ['--stage', String(stage), '--data', path, '--nodes', NODE_LIST, ...FAST_TIMING_FLAGS];
   const nodeFlags = [diskFlag({ data: path, ...crash })];
   return new NodeProcess({ id: 'n1', address: `127.0.0.1:${port}` }, { flags, nodeFlags });
 }
@@ -273,15 +279,15 @@ export async function createSingleNode(
 async function prepareNearlyFull({ stage }: CrashOptions, path: string): Promise<void> {
   const node = await createSingleNode(stage, path);
   await runWorkload(node, Array(VALUES_TO_FILL_SEGMENT).fill([largeWrite('full')]), []);
-  const vote = join(path, 'vote.ndjson');
-  const lines = readFileSync(vote, 'utf8').trimEnd().split('\n');
+  const votePath = join(path, 'vote.ndjson');
+  const lines = readFileSync(votePath, 'utf8').trimEnd().split('\n');
   let { term } = JSON.parse(lines.at(-1)?.slice(9) ?? '') as { term: number };
-  for (let size = statSync(vote).size; ; ) {
+  for (let size = statSync(votePath).size; ; ) {
     term += 1;
     const line = `${encodeRecord({ term, vote: 'n1' })}\n`;
     size += line.length;
     if (size > VOTE_FILE_MAX_BYTES) break;
-    appendFileSync(vote, line);
+    appendFileSync(votePath, line);
   }
 }
 

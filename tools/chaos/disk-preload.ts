@@ -50,7 +50,7 @@ function sleep(milliseconds: number): void {
 }
 
 /** Runs a file operation, and crashes before or after it if this is the chosen point. */
-function atPoint<T>(label: string, operation: () => T): T {
+function withCrashPoint<T>(label: string, operation: () => T): T {
   pointCount += 1;
   const isCrashPoint = pointCount === setup.crashAt;
   if (pointsFile !== undefined) realFs.writeSync(pointsFile, `${pointCount} ${label}\n`);
@@ -86,7 +86,7 @@ fs.writeSync = ((file: number, buffer: Buffer, offset: number, length: number, p
   hadShortWrite = faults.full === true;
   const allowedBytes = hadShortWrite ? Math.floor(length / 2) : length;
   if (allowedBytes === 0) throw errnoError('ENOSPC', 'write');
-  return atPoint(`write ${path}`, () => {
+  return withCrashPoint(`write ${path}`, () => {
     const written = realFs.writeSync(file, buffer, offset, allowedBytes, position);
     unsynced.onWrite(path, position, written);
     trace({ kind: 'write', path, text: buffer.toString('utf8', offset, offset + written) });
@@ -97,13 +97,13 @@ fs.writeSync = ((file: number, buffer: Buffer, offset: number, length: number, p
 fs.ftruncateSync = (file, length = 0) => {
   const path = paths.get(file);
   if (path === undefined) return realFs.ftruncateSync(file, length);
-  atPoint(`truncate ${path}`, () => {
+  withCrashPoint(`truncate ${path}`, () => {
     realFs.ftruncateSync(file, length);
     unsynced.onTruncate(path, length ?? 0);
   });
 };
 
-function asyncSync(name: 'fsync' | 'fdatasync') {
+function patchedAsyncFsync(name: 'fsync' | 'fdatasync') {
   return (file: number, done: (error: NodeJS.ErrnoException | null) => void): void => {
     const path = paths.get(file);
     if (path === undefined) {
@@ -140,15 +140,15 @@ function asyncSync(name: 'fsync' | 'fdatasync') {
   };
 }
 
-fs.fsync = asyncSync('fsync') as typeof fs.fsync;
-fs.fdatasync = asyncSync('fdatasync') as typeof fs.fdatasync;
+fs.fsync = patchedAsyncFsync('fsync') as typeof fs.fsync;
+fs.fdatasync = patchedAsyncFsync('fdatasync') as typeof fs.fdatasync;
 
 fs.fsyncSync = file => {
   const path = paths.get(file);
   if (path === undefined) return realFs.fsyncSync(file);
   if (faults.failing) throw errnoError('EIO', 'fsync');
   sleep(faults.delay ?? 0);
-  atPoint(`fsync ${path}`, () => {
+  withCrashPoint(`fsync ${path}`, () => {
     syncCount += 1;
     const call = syncCount;
     trace({ kind: 'sync', path, call });
@@ -161,7 +161,7 @@ fs.fsyncSync = file => {
 
 fs.renameSync = (from, to) => {
   if (!isInDataDirectory(from) || !isInDataDirectory(to)) return realFs.renameSync(from, to);
-  atPoint(`rename ${to}`, () => {
+  withCrashPoint(`rename ${to}`, () => {
     unsynced.beforeRename(from, to);
     realFs.renameSync(from, to);
   });
@@ -169,7 +169,7 @@ fs.renameSync = (from, to) => {
 
 fs.unlinkSync = path => {
   if (!isInDataDirectory(path)) return realFs.unlinkSync(path);
-  atPoint(`remove ${path}`, () => {
+  withCrashPoint(`remove ${path}`, () => {
     realFs.unlinkSync(path);
     unsynced.onRemove(path);
   });

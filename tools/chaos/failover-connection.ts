@@ -41,7 +41,7 @@ export interface WorkloadClient {
   stop(): Promise<void>;
 }
 
-/** Repeats `step` until it is stopped, `depth` times in parallel. A long step can check `isStopping`. */
+/** Runs `depth` concurrent loops that repeat `step` until `stop` is called. A long step can check `isStopping`. */
 export function runInLoop(
   step: (isStopping: () => boolean) => Promise<void>,
   connection?: FailoverConnection,

@@ -35,9 +35,9 @@ export async function runFaultSchedule(
     const description = faults.map(describePlan).join(' + ');
     print(`${index + 1} of ${schedule.length}: ${description}`);
     // With an odd number of nodes, a majority remains after any two-way partition, and after the loss of any one node.
-    const isSafe = world.founders.length > 2 && world.founders.length % 2 === 1;
+    const toleratesSingleFault = world.founders.length > 2 && world.founders.length % 2 === 1;
     const leavesMajority =
-      isSafe && faults.length === 1 && faults.every(({ kind }) => FAULTS[kind].leavesMajority);
+      toleratesSingleFault && faults.length === 1 && faults.every(({ kind }) => FAULTS[kind].leavesMajority);
     workload.beginEpisode();
     if (leavesMajority) workload.beginFault();
     await Promise.all(faults.map(fault => runFault(world, workload, fault, counts)));

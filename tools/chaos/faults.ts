@@ -21,7 +21,7 @@ export const FAULTS: Readonly<Record<FaultKind, Fault>> = ALL_FAULTS;
 
 /** The kinds of faults that are possible at a stage, with this number of nodes. */
 export function kindsFor(stage: number, nodes: number): FaultKind[] {
-  const fits = ({ stage: minStage = 0, nodes: minNodes = 1 }: Fault) =>
+  const isApplicable = ({ stage: minStage = 0, nodes: minNodes = 1 }: Fault) =>
     minStage <= stage && minNodes <= nodes;
-  return (Object.keys(FAULTS) as FaultKind[]).filter(kind => fits(FAULTS[kind]));
+  return (Object.keys(FAULTS) as FaultKind[]).filter(kind => isApplicable(FAULTS[kind]));
 }

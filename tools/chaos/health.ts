@@ -4,17 +4,17 @@ import { runCommand } from './command.ts';
 import { maxCpuWait, readCpuWaits } from './cpu-wait.ts';
 import type { World } from './world.ts';
 
-/** Once writes have failed, or a member has made no progress, for this long, the nodes must report the cause. */
+/** The nodes must report the cause once an outage or a member's stall has lasted this long. */
 export const REPORT_WITHIN_MS = 10_000;
 /** The cluster counts as serving while the last write was acknowledged at most this long ago. */
-const SERVING_MS = 2_000;
+const MAX_WRITE_AGE_WHILE_SERVING_MS = 2_000;
 const POLL_INTERVAL_MS = 250;
 const REQUEST_TIMEOUT_MS = 5_000;
 /** How long a symptom may take to appear, and how long its reports may persist after the repair. */
-const GIVE_UP_MS = 40_000;
+const SYMPTOM_TIMEOUT_MS = 40_000;
 /** `raftline status` waits only 1.5 s for each member, so on a busy machine one attempt is not enough. */
-const MIN_ATTEMPTS = 3;
-/** A problem that recurs before it was logged as resolved is not logged again, so earlier warnings count too. */
+const MIN_CHECK_ATTEMPTS = 3;
+/** A node does not log an unresolved problem twice, so warnings from this long before the fault count too. */
 const LOG_LOOKBACK_MS = 60_000;
 
 export const HEALTH_CHECKS = {
@@ -45,7 +45,7 @@ export async function checkFaultIsReported(
   const waits = readCpuWaits(world.cluster.nodes);
   const symptom = await awaitSymptom(world, msSinceLastWrite);
   if (symptom === undefined) return;
-  // The timers of a node do not count the time for which it waits for a CPU.
+  // A node's timers do not advance while it waits for a CPU, so extend the deadline by that wait.
   const deadline = performance.now() + maxCpuWait(waits, readCpuWaits(world.cluster.nodes));
   for (let attempt = 1; ; attempt += 1) {
     const findings = [
@@ -56,8 +56,8 @@ export async function checkFaultIsReported(
         examineStatus(world, symptom, cause),
       ])),
     ];
-    const isLast = attempt >= MIN_ATTEMPTS && performance.now() >= deadline;
-    if (isLast || findings.every(([, holds]) => holds)) {
+    const isLastAttempt = attempt >= MIN_CHECK_ATTEMPTS && performance.now() >= deadline;
+    if (isLastAttempt || findings.every(([, holds]) => holds)) {
       const description =
         symptom.kind === 'outage' ? 'writes fail' : `${symptom.ids.join(', ')} made no progress`;
       for (const [name, holds, found] of findings)
@@ -77,7 +77,7 @@ export async function checkStallsEnd(world: World, faults: string): Promise<void
       .filter(status => status?.stalled || status?.members?.some(({ stuck }: { stuck?: boolean }) => stuck))
       .map(status => `${status?.node}: ${status?.notice}`);
     return notices.length === 0;
-  }, GIVE_UP_MS);
+  }, SYMPTOM_TIMEOUT_MS);
   world.check(HEALTH_CHECKS.recovery, haveEnded, `after ${faults}: ${notices.join('\n')}`);
 }
 
@@ -87,7 +87,7 @@ async function awaitSymptom(world: World, msSinceLastWrite: () => number): Promi
   const progress = new Map(world.ids.map(id => [id, { applied: 0, at: startedAt }]));
   // A new leader restarts its stall timers for all members.
   let election = { term: 0, at: startedAt };
-  while (performance.now() - startedAt < GIVE_UP_MS) {
+  while (performance.now() - startedAt < SYMPTOM_TIMEOUT_MS) {
     const statuses = await Promise.all(
       world.ids.map(id => world.request(id, { op: 'status' }, REQUEST_TIMEOUT_MS)),
     );
@@ -105,7 +105,8 @@ async function awaitSymptom(world: World, msSinceLastWrite: () => number): Promi
     const ids = [...progress].flatMap(([id, { at }]) =>
       now - Math.max(at, election.at) >= REPORT_WITHIN_MS ? [id] : [],
     );
-    if (ids.length > 0 && msSinceLastWrite() <= SERVING_MS) return { kind: 'members', ids };
+    if (ids.length > 0 && msSinceLastWrite() <= MAX_WRITE_AGE_WHILE_SERVING_MS)
+      return { kind: 'members', ids };
     await pause(POLL_INTERVAL_MS);
   }
   return undefined;
@@ -116,7 +117,7 @@ function runningIds(world: World): string[] {
 }
 
 /** Whether the lines name the cause. For stalled members, each must have its own matching line. */
-function explains(lines: readonly string[], symptom: Symptom, cause: RegExp): boolean {
+function mentionsCause(lines: readonly string[], symptom: Symptom, cause: RegExp): boolean {
   const reasons = lines.filter(line => cause.test(line));
   if (symptom.kind === 'outage') return reasons.length > 0;
   return symptom.ids.every(id => reasons.some(line => new RegExp(`\\b${id}\\b`).test(line)));
@@ -126,22 +127,23 @@ async function examineStatus(world: World, symptom: Symptom, cause: RegExp): Pro
   const [id] = runningIds(world);
   if (id === undefined) return [HEALTH_CHECKS.status, false, 'no node is running'];
   const { status, out, err } = await runCommand(['status', '--address', world.node(id).address]);
-  const isExitRight = status === (symptom.kind === 'outage' ? 1 : 0);
-  const holds = isExitRight && !out.includes('All is well') && explains(out.split('\n'), symptom, cause);
+  const hasExpectedExitStatus = status === (symptom.kind === 'outage' ? 1 : 0);
+  const holds =
+    hasExpectedExitStatus && !out.includes('All is well') && mentionsCause(out.split('\n'), symptom, cause);
   return [HEALTH_CHECKS.status, holds, `exit status ${status}\n${out}${err}`];
 }
 
 function examineLog(world: World, symptom: Symptom, cause: RegExp, startedAt: number): Finding {
   const warnings = world.ids.flatMap(id => {
-    const open = new Set<string>();
+    const unresolvedWarnings = new Set<string>();
     for (const line of world.logOf(id)) {
       const [, time = '', kind, message = ''] = /(\S+) (warn|solved): (.*)$/.exec(line) ?? [];
-      if (kind === 'solved') open.delete(message);
-      else if (Date.parse(time) >= startedAt - LOG_LOOKBACK_MS) open.add(message);
+      if (kind === 'solved') unresolvedWarnings.delete(message);
+      else if (Date.parse(time) >= startedAt - LOG_LOOKBACK_MS) unresolvedWarnings.add(message);
     }
-    return [...open];
+    return [...unresolvedWarnings];
   });
-  return [HEALTH_CHECKS.log, explains(warnings, symptom, cause), warnings.join('\n') || 'no warning'];
+  return [HEALTH_CHECKS.log, mentionsCause(warnings, symptom, cause), warnings.join('\n') || 'no warning'];
 }
 
 /** Checks the metrics against the alert conditions of examples/alerts.yaml (see test/examples/alerts.test.ts). */
@@ -150,12 +152,12 @@ async function examineMetrics(world: World, symptom: Symptom): Promise<Finding> 
   const samples = replies.flatMap(({ text }) =>
     text.split('\n').filter(line => /^raftline_(stalled|has_leader|member_(stuck|active))\b/.test(line)),
   );
-  const has = (sample: string) => samples.includes(`raftline_${sample}`);
+  const hasSample = (sample: string) => samples.includes(`raftline_${sample}`);
   const holds =
     symptom.kind === 'outage'
-      ? has('stalled{kind="commit"} 1') || (has('has_leader 0') && !has('has_leader 1'))
+      ? hasSample('stalled{kind="commit"} 1') || (hasSample('has_leader 0') && !hasSample('has_leader 1'))
       : symptom.ids.every(
-          id => has(`member_stuck{member="${id}"} 1`) || has(`member_active{member="${id}"} 0`),
+          id => hasSample(`member_stuck{member="${id}"} 1`) || hasSample(`member_active{member="${id}"} 0`),
         );
   return [HEALTH_CHECKS.alert, holds, [...new Set(samples)].join('\n')];
 }

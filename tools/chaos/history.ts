@@ -73,7 +73,7 @@ function outcomeOf(reply: RequestOutcome): string {
   return reply.ok ? 'ok' : (reply.error?.code ?? 'no code');
 }
 
-/** Whether it is certain that the request had an effect, or certain that it had none. */
+/** Whether the outcome is definite: the request certainly took effect, or certainly did not. */
 export function isOutcomeKnown(reply: RequestOutcome): boolean {
   return reply !== 'unknown' && (reply === 'unsent' || reply.ok || reply.error?.definite === true);
 }

@@ -9,12 +9,12 @@ import { GARBLED, parseReply } from './node-connection.ts';
 import type { Verdicts } from './verdicts.ts';
 import type { World } from './world.ts';
 
-/** Connections that send corrupt lines, and lines that each sends before it waits for the replies. */
+/** The number of fuzzing connections, and the number of lines that each sends before it waits for replies. */
 const CONNECTION_COUNT = 6;
 const BATCH_SIZE = 100;
 const BATCH_TIMEOUT_MS = 20_000;
 /** The allowed growth of a node's memory, including its log cache. */
-const MAX_GROWTH_MIB = 300;
+const MAX_MEMORY_GROWTH_MIB = 300;
 const MEMORY_POLL_INTERVAL_MS = 1_000;
 /** Prefixes of the keys that the other clients check. */
 const PROTECTED_PREFIXES = ['/inserted/', '/contended/', '/probe/'];
@@ -55,7 +55,11 @@ export async function sendHostileLines(world: World, lines: number, seed: number
   clearInterval(memoryTimer);
   for (const [id, mebibytes] of growth) {
     const message = `${id} has grown by ${mebibytes} MiB`;
-    world.check(`memory grows by no more than ${MAX_GROWTH_MIB} MiB`, mebibytes <= MAX_GROWTH_MIB, message);
+    world.check(
+      `memory grows by no more than ${MAX_MEMORY_GROWTH_MIB} MiB`,
+      mebibytes <= MAX_MEMORY_GROWTH_MIB,
+      message,
+    );
   }
   world.check('every reply is JSON', !counts.has(GARBLED), `${counts.get(GARBLED)} lines are not JSON`);
   return { lines, codes: Object.fromEntries(counts), growth: Object.fromEntries(growth) };
@@ -66,12 +70,12 @@ function harmlessLines(rng: Random, count: number): Buffer[] {
   const lines: Buffer[] = [];
   while (lines.length < count) {
     const line = mutatedLine(rng);
-    if (!isHarmful(line.toString())) lines.push(line);
+    if (!removesProtectedKeys(line.toString())) lines.push(line);
   }
   return lines;
 }
 
-function isHarmful(line: string): boolean {
+function removesProtectedKeys(line: string): boolean {
   if (!line.includes('remove')) return false;
   const prefixes = [...line.matchAll(/"prefix"\s*:\s*"([^"]*)/g)].map(([, prefix = '']) => prefix);
   return prefixes.some(prefix =>
@@ -81,27 +85,29 @@ function isHarmful(line: string): boolean {
 
 class FuzzConnection {
   readonly #socket: Socket;
-  readonly #counts: Map<string, number>;
-  #batch = 0;
-  #onMarker: ((isOpen: boolean) => void) | undefined;
+  readonly #replyCountByCode: Map<string, number>;
+  #batchNumber = 0;
+  #onPingReply: ((isOpen: boolean) => void) | undefined;
 
   constructor(address: string, counts: Map<string, number>) {
-    this.#counts = counts;
+    this.#replyCountByCode = counts;
     this.#socket = connect({ ...parseAddress(address), noDelay: true });
     this.#socket.on('error', () => {});
-    this.#socket.on('close', () => this.#onMarker?.(false));
+    this.#socket.on('close', () => this.#onPingReply?.(false));
     this.#socket.pipe(split2(), { end: false }).on('data', (line: string) => this.#onLine(line));
   }
 
-  /** Sends the lines, then a valid request. Resolves when it is answered, or with false if the connection closes first. */
+  /** Sends the lines followed by a ping. Resolves with true on the ping's reply, or false on a close or timeout. */
   async send(lines: readonly Buffer[], verdicts: Verdicts): Promise<boolean> {
-    this.#batch += 1;
+    this.#batchNumber += 1;
     let timer: NodeJS.Timeout | undefined;
     const outcome = new Promise<boolean | 'late'>(resolve => {
-      this.#onMarker = resolve;
+      this.#onPingReply = resolve;
       timer = setTimeout(() => resolve('late'), BATCH_TIMEOUT_MS);
     });
-    this.#socket.write(Buffer.concat([...lines, Buffer.from(`{"op":"ping","id":"mark ${this.#batch}"}\n`)]));
+    this.#socket.write(
+      Buffer.concat([...lines, Buffer.from(`{"op":"ping","id":"mark ${this.#batchNumber}"}\n`)]),
+    );
     const isOpen = await outcome;
     clearTimeout(timer);
     const message = `no reply within ${BATCH_TIMEOUT_MS} ms`;
@@ -117,8 +123,8 @@ class FuzzConnection {
   #onLine(line: string): void {
     const { id, ok, error } = parseReply(line);
     const code = ok === true ? 'ok' : (error?.code ?? 'push');
-    this.#counts.set(code, (this.#counts.get(code) ?? 0) + 1);
-    if (id === `mark ${this.#batch}`) this.#onMarker?.(true);
+    this.#replyCountByCode.set(code, (this.#replyCountByCode.get(code) ?? 0) + 1);
+    if (id === `mark ${this.#batchNumber}`) this.#onPingReply?.(true);
   }
 }
 

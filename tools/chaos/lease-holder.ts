@@ -6,7 +6,7 @@ import { isOk, type LineRequest } from './node-connection.ts';
 const REQUEST_TIMEOUT_MS = 1_000;
 const SECOND_MS = 1_000;
 const POLL_INTERVAL_MS = 40;
-/** How late a lease may expire, and when this client stops waiting for it. */
+/** The maximum tolerated delay of a lease's expiry, and the timeout for waiting for the expiry. */
 const MAX_EXPIRY_DELAY_MS = 2_000;
 const EXPIRY_TIMEOUT_MS = 60_000;
 
@@ -26,21 +26,21 @@ export function leaseHolder(options: ClientOptions): WorkloadClient {
 
   const step = async (isStopping: () => boolean) => {
     const ttl = 1 + rng.below(2);
-    let invoked = performance.now();
+    let ttlStartedAt = performance.now();
     const grant = await request('grant', { op: 'grant', ttl });
     if (!isOk(grant)) return;
     const { lease } = grant;
     count += 1;
     const key = `/leased/${name}/${count}`;
     if (!isOk(await request('set-leased', { op: 'set', key, value: `${lease}`, lease }))) return;
-    /** The time after which no renewal can arrive. */
+    /** When the last renewal request completed. No renewal can reach the cluster after this time. */
     let lastRenewalAt = performance.now();
     for (let renewals = rng.below(4); renewals > 0 && !isStopping(); renewals -= 1) {
       await pause(rng.below(ttl * SECOND_MS * 0.6));
       const sentAt = performance.now();
       const renewed = await request('renew', { op: 'renew', lease });
       lastRenewalAt = performance.now();
-      if (isOk(renewed)) invoked = sentAt;
+      if (isOk(renewed)) ttlStartedAt = sentAt;
       else if (typeof renewed !== 'string' && renewed.error?.code === 'LEASE_NOT_FOUND') break;
     }
     const ttlMs = ttl * SECOND_MS;
@@ -51,8 +51,8 @@ export function leaseHolder(options: ClientOptions): WorkloadClient {
       if (!isOk(reply)) continue;
       const now = performance.now();
       const isPresent = reply.value !== null;
-      const earlyMessage = `${key} expired ${Math.round(now - invoked)} ms after its lease of ${ttlMs} ms was renewed`;
-      verdicts.check('no lease expires early', isPresent || now >= invoked + ttlMs, earlyMessage);
+      const earlyMessage = `${key} expired ${Math.round(now - ttlStartedAt)} ms after its lease of ${ttlMs} ms was renewed`;
+      verdicts.check('no lease expires early', isPresent || now >= ttlStartedAt + ttlMs, earlyMessage);
       const sinceRenewalMs = Math.round(sentAt - lastRenewalAt);
       const isLate =
         isPresent &&

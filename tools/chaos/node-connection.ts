@@ -17,7 +17,7 @@ const DEFAULT_TIMEOUT_MS = 5_000;
 /** The error code of a line from a node that is not a JSON object. */
 export const GARBLED = 'GARBLED';
 
-/** A request. It gets an id if it has none. */
+/** A line protocol request. `NodeConnection` assigns an id if it is missing. */
 export interface LineRequest {
   readonly op: string;
   readonly id?: string;
@@ -104,7 +104,7 @@ export class NodeConnection {
   #onLine(line: string): void {
     const reply = parseReply(line);
     if (reply.error?.code === GARBLED) {
-      // The line has no id, so it is unknown which request it answers. It fails all pending requests.
+      // A garbled line cannot be matched to a request, so fail all pending requests.
       if (this.#pending.size === 0) this.#onPush(reply);
       for (const [id, settle] of [...this.#pending]) settle({ ...reply, id });
       this.#socket?.destroy();

@@ -24,16 +24,16 @@ export function repeater(options: ClientOptions): WorkloadClient {
   let seq = 0;
   let isStopping = () => false;
 
-  /** Repeats a request until it is answered. When the run ends, it stops early if no attempt can have had an effect. */
+  /** Retries a request until it gets a final reply. At shutdown, gives up early if no attempt can have been applied. */
   const retryUntilReply = async (line: LineRequest): Promise<RequestOutcome> => {
-    let mayHaveHappened = false;
+    let mayHaveBeenApplied = false;
     for (const deadline = performance.now() + RETRY_TIMEOUT_MS; ; ) {
       const reply = await connection.request(line);
       history.countOutcome(line.op === 'session' ? 'session' : 'once', reply);
       if (typeof reply !== 'string' && (reply.ok || reply.error?.retry !== true)) return reply;
-      mayHaveHappened ||= !isOutcomeKnown(reply);
-      if (performance.now() > deadline || (isStopping() && !mayHaveHappened))
-        return mayHaveHappened ? 'unknown' : 'unsent';
+      mayHaveBeenApplied ||= !isOutcomeKnown(reply);
+      if (performance.now() > deadline || (isStopping() && !mayHaveBeenApplied))
+        return mayHaveBeenApplied ? 'unknown' : 'unsent';
       await pause(rng.below(MAX_THINK_TIME_MS));
     }
   };
@@ -51,25 +51,25 @@ export function repeater(options: ClientOptions): WorkloadClient {
     const line = { op: 'set', key, value, ...condition, session, seq, timeout: REQUEST_TIMEOUT_MS };
     const invoked = history.now();
     const reply = await retryUntilReply(line);
-    const isDone = isOk(reply);
+    const isAcknowledged = isOk(reply);
     // A conflict would mean that an earlier attempt was applied, and that the session failed to deduplicate the retry.
-    const isExpected = isDone || typeof reply === 'string';
+    const isExpected = isAcknowledged || typeof reply === 'string';
     verdicts.check(
       'a retried write is applied once',
       isExpected,
       `${JSON.stringify(line)}: ${JSON.stringify(reply)}`,
     );
-    const mod = isDone ? Number(reply.mod) : 0;
-    const outcome = isDone ? 'done' : reply === 'unsent' ? 'failed' : 'unknown';
+    const mod = isAcknowledged ? Number(reply.mod) : 0;
+    const outcome = isAcknowledged ? 'done' : reply === 'unsent' ? 'failed' : 'unknown';
     history.insertions.push({ key, value, outcome, mod, invoked, returned: history.now() });
     history.observeRevision('change', invoked, reply, `${name} inserts ${key}`);
-    if (!isDone) return;
+    if (!isAcknowledged) return;
     availability.recordWrite();
     acknowledged.push({ line, mod });
     if (acknowledged.length > MAX_REPEATABLE_WRITES) acknowledged.shift();
   };
 
-  const repeat = async () => {
+  const resendAcknowledgedWrite = async () => {
     const { line, mod } = rng.pick(acknowledged);
     const reply = await retryUntilReply(line);
     if (typeof reply === 'string') return;
@@ -81,7 +81,7 @@ export function repeater(options: ClientOptions): WorkloadClient {
     isStopping = isLoopStopping;
     await pause(rng.below(MAX_THINK_TIME_MS));
     if (session === undefined) await openSession();
-    else if (acknowledged.length > 0 && rng.chance(0.2)) await repeat();
+    else if (acknowledged.length > 0 && rng.chance(0.2)) await resendAcknowledgedWrite();
     else await insert();
   };
   return runInLoop(step, connection);

@@ -75,13 +75,13 @@ async function runWithReport(
  * The number of entries after which a node compacts its log (stage 7). It is low, so that nodes compact often, but it grows
  * with the run's length: snapshots get larger, and must not take all of a node's time.
  */
-function compactEntries(durationMs: number): number {
+function compactionThreshold(durationMs: number): number {
   return 1_000 + 500 * Math.floor(durationMs / 60_000);
 }
 
 /** The `serve` flags for every node. */
 function flagsOf({ stage, transport }: RunOptions, durationMs = 0): string[] {
-  const compaction = stage >= 7 ? ['--compact-entries', String(compactEntries(durationMs))] : [];
+  const compaction = stage >= 7 ? ['--compact-entries', String(compactionThreshold(durationMs))] : [];
   // A watch that resumes at another node must find the history that it missed, however large the values are.
   const history = stage >= 4 ? ['--history-time', '60s'] : [];
   const flags = [...compaction, ...history];
@@ -121,7 +121,7 @@ export function runFaults(
   return runWithReport(`faults at stage ${stage}`, options, async verdicts => {
     // The store grows during the whole run. The disk must have room for the log and three snapshots.
     const smallDisk = 256 + Math.ceil(durationMs / 60_000) * 48;
-    // A small heap, as in a container.
+    // Limit the heap to the same size, as a container would.
     const heap = smallDisk;
     // From stage 8 on, spare nodes can be added to the cluster.
     const spares = stage < 8 ? 0 : nodes < 5 ? 1 : 2;
@@ -155,11 +155,11 @@ export function runCorruptLines(options: RunOptions, lines: number): Promise<Run
     );
     const { codes, growth } = outcome;
     const replies = Object.entries(codes).map(([code, count]) => [`line ${code}`, count] as const);
-    const grown = Object.entries(growth).map(([id, mebibytes]) => `${id} ${mebibytes} MiB`);
+    const growthByNode = Object.entries(growth).map(([id, mebibytes]) => `${id} ${mebibytes} MiB`);
     return {
       ...findings,
       outcomes: { ...findings.outcomes, ...Object.fromEntries(replies) },
-      notes: [`memory grew by at most ${grown.join(', ')}`],
+      notes: [`memory grew by at most ${growthByNode.join(', ')}`],
     };
   });
 }

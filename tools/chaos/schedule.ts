@@ -18,7 +18,7 @@ export interface Episode {
 
 export interface ScheduleOptions {
   readonly seed: number;
-  /** Milliseconds that the schedule may last, without the time to restart nodes. */
+  /** The maximum length of the schedule in milliseconds, excluding node restarts. */
   readonly length: number;
   readonly ids: readonly string[];
   readonly kinds: readonly FaultKind[];
@@ -30,22 +30,25 @@ export function drawSchedule({ seed, length, ids, kinds }: ScheduleOptions): Epi
   const episodes: Episode[] = [];
   let remainingKinds: FaultKind[] = [];
   // Every kind of fault happens once before any kind happens again.
-  const draw = (): FaultKind => {
+  const drawKind = (): FaultKind => {
     if (remainingKinds.length === 0) remainingKinds = [...kinds];
     return remainingKinds.splice(rng.below(remainingKinds.length), 1)[0] as FaultKind;
   };
   for (let remainingMs = length; remainingMs > 0; ) {
     const count = rng.pick([1, 1, 2, 2, 3]);
     const faults = Array.from({ length: count }, (): ScheduledFault => {
-      const kind = draw();
-      if (isLasting(kind)) return { kind, after: 0, hold: REPORT_WITHIN_MS, ...FAULTS[kind].draw(rng, ids) };
+      const kind = drawKind();
+      if (isLongLastingFault(kind))
+        return { kind, after: 0, hold: REPORT_WITHIN_MS, ...FAULTS[kind].draw(rng, ids) };
       const isAlone = count === 1;
       const after = isAlone ? 0 : rng.below(800);
       const hold = isAlone ? 1_000 + rng.below(4_000) : 500 + rng.below(2_500);
       return { kind, after, hold, ...FAULTS[kind].draw(rng, ids) };
     });
     // A fault whose reports are checked runs alone, so that there is only one cause to report.
-    const groups = faults.some(({ kind }) => isLasting(kind)) ? faults.map(fault => [fault]) : [faults];
+    const groups = faults.some(({ kind }) => isLongLastingFault(kind))
+      ? faults.map(fault => [fault])
+      : [faults];
     for (const group of groups) {
       if (remainingMs <= 0) break;
       const quietMs = 1_500 + rng.below(2_000);
@@ -56,20 +59,26 @@ export function drawSchedule({ seed, length, ids, kinds }: ScheduleOptions): Epi
   return episodes;
 }
 
-function isLasting(kind: FaultKind): boolean {
+function isLongLastingFault(kind: FaultKind): boolean {
   return FAULTS[kind].cause !== undefined;
 }
 
-/** Beyond this, only the number of links is shown. */
+/** For a fault with more links, the description shows only their count. */
 const MAX_LINKS_NAMED = 4;
 
-/** A fault in a few words. */
+/** Formats a one-line description of a fault. */
 export function describePlan(fault: ScheduledFault): string {
   const { kind, on = [], links = [], swapLeaderWith, sparesLeader } = fault;
   const names = links.map(link => link.join('→')).join(' ');
   const linkSummary = links.length > MAX_LINKS_NAMED ? `(${links.length} links)` : names;
-  const part = swapLeaderWith === undefined ? '' : `with the leader in place of ${swapLeaderWith}`;
-  return [kind, on.length > 1 ? '' : on.join(''), linkSummary, part, sparesLeader ? 'except the leader' : '']
+  const leaderSwapNote = swapLeaderWith === undefined ? '' : `with the leader in place of ${swapLeaderWith}`;
+  return [
+    kind,
+    on.length > 1 ? '' : on.join(''),
+    linkSummary,
+    leaderSwapNote,
+    sparesLeader ? 'except the leader' : '',
+  ]
     .filter(part => part !== '')
     .join(' ');
 }

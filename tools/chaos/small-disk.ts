@@ -48,7 +48,7 @@ export class SmallDisk {
 
   fill(): void {
     const file = openSync(this.#fillerPath, 'w');
-    // In large steps first, and then to the last byte.
+    // Write ever smaller chunks until not even one byte fits.
     for (let size = 1_048_576; size >= 1; size = Math.floor(size / 16)) {
       const chunk = Buffer.alloc(size);
       try {

@@ -64,7 +64,7 @@ export function readStrace(text: string): TraceEvent[] {
     const [, durationSeconds] =
       /(?:^f(?:data)?sync\(|^<\.\.\. f(?:data)?sync).* = 0 <([\d.]+)>$/s.exec(rest) ?? [];
     if (call === undefined || durationSeconds === undefined) continue;
-    // A line has the time when the call began. But if the call was interrupted, it has a second line with the time of its end.
+    // A line carries the call's start time, except for a `<... resumed>` line, which carries its end time.
     events.push({
       kind: 'synced',
       call,

@@ -16,12 +16,12 @@ const START_MODES = ['restored', 'recovered', 'started empty'] as const;
  * How long applications use each cluster. The first cluster is short-lived and an empty one follows, so the second
  * cluster's revisions soon exceed those that the clients know from the first.
  */
-const MAX_WORK_MS = 4_000;
-const SHORT_WORK_MS = 300;
+const MAX_WORKLOAD_MS = 4_000;
+const SHORT_WORKLOAD_MS = 300;
 const CONVERGE_TIMEOUT_MS = 15_000;
-/** Keys that are written once in each cluster. If a watch misses such a write, no later write hides the error. */
-const QUIET_KEY_COUNT = 20;
-/** Seconds until the lock of a lost holder is free. */
+/** The number of keys written only once per cluster, so that no later write can mask a missed watch event. */
+const WRITE_ONCE_KEY_COUNT = 20;
+/** The TTL of the lock, which frees it if its holder disappears. */
 const LOCK_TTL_SECONDS = 2;
 
 export interface SuccessorsOptions {
@@ -35,7 +35,7 @@ export interface SuccessorsOptions {
   readonly print: (line: string) => void;
 }
 
-/** The current cluster's number, and the application that wrote under each fencing token. */
+/** The current cluster's sequence number, and which application wrote under each fencing token. */
 interface Generation {
   number: number;
   readonly holders: Map<number, string>;
@@ -53,8 +53,8 @@ export async function replaceClusters(options: SuccessorsOptions): Promise<void>
   let survivor: NodeProcess | undefined;
   try {
     for (; ; generation.number += 1, generation.holders.clear()) {
-      await writeQuietKeys(cluster.addresses, generation.number);
-      await pause(generation.number === 0 ? SHORT_WORK_MS : rng.below(MAX_WORK_MS));
+      await setWriteOnceKeys(cluster.addresses, generation.number);
+      await pause(generation.number === 0 ? SHORT_WORKLOAD_MS : rng.below(MAX_WORKLOAD_MS));
       for (const application of applications) await application.stopWork();
       for (const application of applications) await application.checkConvergence();
       if (generation.number === count) return;
@@ -66,7 +66,7 @@ export async function replaceClusters(options: SuccessorsOptions): Promise<void>
       await runOrThrow(['backup', backup, '--address', cluster.addresses.join()]);
       // These writes are not in the backup. The next cluster must not reuse their revisions and fencing tokens.
       for (const application of applications) application.startWork();
-      await pause(rng.below(SHORT_WORK_MS));
+      await pause(rng.below(SHORT_WORKLOAD_MS));
       const running = survivor === undefined ? cluster.nodes : [survivor];
       await Promise.all(running.map(node => node.kill()));
       survivor = undefined;
@@ -86,10 +86,11 @@ export async function replaceClusters(options: SuccessorsOptions): Promise<void>
   }
 }
 
-async function writeQuietKeys(addresses: readonly string[], cluster: number): Promise<void> {
+async function setWriteOnceKeys(addresses: readonly string[], cluster: number): Promise<void> {
   const client = connect(addresses, { timeout: CONVERGE_TIMEOUT_MS });
   try {
-    for (let n = 0; n < QUIET_KEY_COUNT; n += 1) await client.set(`/jobs/quiet/${n}`, `cluster ${cluster}`);
+    for (let n = 0; n < WRITE_ONCE_KEY_COUNT; n += 1)
+      await client.set(`/jobs/quiet/${n}`, `cluster ${cluster}`);
   } finally {
     await client.close();
   }
@@ -176,14 +177,14 @@ class Application {
   async #writeUnderLock(): Promise<void> {
     const { number, holders } = this.#generation;
     const lock = await this.#client
-      .lock('job', { ttl: LOCK_TTL_SECONDS, signal: AbortSignal.timeout(MAX_WORK_MS) })
+      .lock('job', { ttl: LOCK_TTL_SECONDS, signal: AbortSignal.timeout(MAX_WORKLOAD_MS) })
       .catch(() => {});
     if (lock === undefined) return;
-    const isDone = await this.#client.set('/jobs/job', this.#name, { if: lock.guard }).then(
+    const isAcknowledged = await this.#client.set('/jobs/job', this.#name, { if: lock.guard }).then(
       () => true,
       () => false,
     );
-    if (isDone && number === this.#generation.number) {
+    if (isAcknowledged && number === this.#generation.number) {
       const other = holders.get(lock.fence) ?? this.#name;
       holders.set(lock.fence, this.#name);
       const message = `${other} and ${this.#name} wrote under fence ${lock.fence}`;
@@ -198,12 +199,12 @@ class Application {
     const [key, value] = [`/jobs/${this.#name}`, `${this.#count}`];
     const deadline = performance.now() + CONVERGE_TIMEOUT_MS;
     // An idle application may notice the new cluster only when its first write fails.
-    const isSet = () =>
+    const trySet = () =>
       this.#client.set(key, value).then(
         () => true,
         () => false,
       );
-    while (!(await isSet()) && performance.now() < deadline) await pause(50);
+    while (!(await trySet()) && performance.now() < deadline) await pause(50);
     const freshClient = connect(this.#addresses);
     try {
       const { value: found } = await freshClient.get(key);

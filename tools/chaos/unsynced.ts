@@ -34,11 +34,11 @@ interface PendingRename {
  */
 export class UnsyncedTracker {
   readonly #tails = new Map<string, Tail>();
-  readonly #newNames = new Set<string>();
+  readonly #unsyncedNewPaths = new Set<string>();
   #pendingRenames: PendingRename[] = [];
 
   onCreate(path: string): void {
-    this.#newNames.add(path);
+    this.#unsyncedNewPaths.add(path);
     this.#tails.set(path, { durable: 0, written: 0 });
   }
 
@@ -62,7 +62,8 @@ export class UnsyncedTracker {
   onSync(path: string, syncedUpTo: number): void {
     const tail = this.#tails.get(path);
     if (tail !== undefined) tail.durable = Math.max(tail.durable, syncedUpTo);
-    for (const name of this.#newNames) if (dirname(name) === path) this.#newNames.delete(name);
+    for (const name of this.#unsyncedNewPaths)
+      if (dirname(name) === path) this.#unsyncedNewPaths.delete(name);
     this.#pendingRenames = this.#pendingRenames.filter(({ to }) => dirname(to) !== path);
   }
 
@@ -72,12 +73,12 @@ export class UnsyncedTracker {
     const tail = this.#tails.get(from);
     if (tail !== undefined) this.#tails.set(to, tail);
     this.#tails.delete(from);
-    this.#newNames.delete(from);
+    this.#unsyncedNewPaths.delete(from);
   }
 
   onRemove(path: string): void {
     this.#tails.delete(path);
-    this.#newNames.delete(path);
+    this.#unsyncedNewPaths.delete(path);
   }
 
   /** Destroys a random part of what was not synced, or all of it, as a power loss does. */
@@ -92,7 +93,7 @@ export class UnsyncedTracker {
       renameSync(to, from);
       if (replaced !== undefined) write(to, 'w', replaced, 0);
     }
-    for (const path of this.#newNames) {
+    for (const path of this.#unsyncedNewPaths) {
       if ((isAllLost || rng.chance(0.5)) && existsSync(path)) unlinkSync(path);
     }
   }
@@ -108,7 +109,7 @@ export class UnsyncedTracker {
   }
 }
 
-/** Removes the bytes from `keptBytes` to `written` from a file. If the file was extended in advance, they become zeros. */
+/** Discards the bytes from offset `keptBytes` to `written`. In a preallocated file, they are zeroed instead. */
 function discardTail(path: string, keptBytes: number, written: number): void {
   if (!existsSync(path)) return;
   if (statSync(path).size <= written) truncateSync(path, keptBytes);

@@ -20,7 +20,7 @@ export class Watcher implements WorkloadClient {
   readonly name: string;
   readonly #options: ClientOptions;
   readonly #running: Promise<void>;
-  /** The changes of each revision since the first, by key. */
+  /** The received events, by revision and key. */
   readonly events = new Map<number, Map<string, { readonly type: string; readonly value: unknown }>>();
   #startRev: number | undefined;
   #lastRev = 0;
@@ -36,7 +36,7 @@ export class Watcher implements WorkloadClient {
     this.#running = this.#run();
   }
 
-  /** The range of received revisions: after the first value, up to and including the second. */
+  /** The revisions received so far: `after` is exclusive, and `last` is inclusive. */
   get range(): readonly [after: number, last: number] {
     return [this.#startRev ?? this.#lastRev, this.#lastRev];
   }

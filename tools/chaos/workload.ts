@@ -27,12 +27,12 @@ import { repeater } from './repeater.ts';
 import { Watcher } from './watcher.ts';
 import type { World } from './world.ts';
 
-const CONTENDERS = 6;
-const INSERTERS = 2;
-const REPEATERS = 2;
-const LEASE_HOLDERS = 3;
-const WATCHERS = 3;
-const CONTENDED_KEYS = 4;
+const CONTENDER_COUNT = 6;
+const INSERTER_COUNT = 2;
+const REPEATER_COUNT = 2;
+const LEASE_HOLDER_COUNT = 3;
+const WATCHER_COUNT = 3;
+const CONTENDED_KEY_COUNT = 4;
 /** A period without faults at the end of a run, in which every lease must expire on time. */
 const FINAL_QUIET_MS = 5_000;
 /** The time within which service must resume, and the time after which the run stops waiting. */
@@ -47,7 +47,7 @@ export class Workload {
   readonly recoveries: number[] = [];
   readonly #world: World;
   readonly #availability: AvailabilityMonitor;
-  readonly #keys = new ContendedKeys(CONTENDED_KEYS);
+  readonly #keys = new ContendedKeys(CONTENDED_KEY_COUNT);
   readonly #clients: readonly WorkloadClient[];
   #cpuWaitSinceFault: () => number = () => 0;
 
@@ -74,15 +74,19 @@ export class Workload {
       );
     const countIfSupported = (op: string, count: number) => (ops.includes(op) ? count : 0);
     this.#clients = [
-      ...startClients(CONTENDERS, 'c', contender),
-      ...startClients(INSERTERS, 'i', inserter),
-      ...startClients(countIfSupported('session', REPEATERS), 'r', repeater),
-      ...startClients(countIfSupported('grant', LEASE_HOLDERS), 'l', leaseHolder),
+      ...startClients(CONTENDER_COUNT, 'c', contender),
+      ...startClients(INSERTER_COUNT, 'i', inserter),
+      ...startClients(countIfSupported('session', REPEATER_COUNT), 'r', repeater),
+      ...startClients(countIfSupported('grant', LEASE_HOLDER_COUNT), 'l', leaseHolder),
       ...startClients(countIfSupported('txn', 1), 'm', bulkRemover),
       ...addresses().map((address, index) => pinnedReader(clientOptions(`o${index + 1}`, index), address)),
     ];
     this.#hasLeases = ops.includes('grant');
-    this.#watchers = startClients(countIfSupported('watch', WATCHERS), 'w', options => new Watcher(options));
+    this.#watchers = startClients(
+      countIfSupported('watch', WATCHER_COUNT),
+      'w',
+      options => new Watcher(options),
+    );
   }
 
   /** Starts the clients when there is a leader. */
@@ -97,7 +101,7 @@ export class Workload {
     return this.#availability.maxGapMs;
   }
 
-  /** Called before a fault during which a majority still works: measures the time without service from now on. */
+  /** Starts measuring the outage. Call this before a fault that leaves a majority working. */
   beginFault(): void {
     this.#availability.takeMaxGap();
     this.#cpuWaitSinceFault = this.#startCpuWaitTimer();
@@ -107,7 +111,7 @@ export class Workload {
   endFault(description: string): void {
     const outageMs = this.#availability.takeMaxGap();
     const cpuWaitMs = this.#cpuWaitSinceFault();
-    const message = `${description}: ${Math.round(outageMs)} ms without service${busyNote(cpuWaitMs)}`;
+    const message = `${description}: ${Math.round(outageMs)} ms without service${describeCpuWait(cpuWaitMs)}`;
     const hasRecovered = outageMs <= MAX_RECOVERY_MS + cpuWaitMs;
     this.#world.check('service is back within 3 s while a majority works', hasRecovered, message);
   }
@@ -137,7 +141,7 @@ export class Workload {
     const elapsedMs = await this.#availability.waitForRecovery(RECOVERY_TIMEOUT_MS);
     if (elapsedMs !== undefined) this.recoveries.push(Math.round(elapsedMs));
     const cpuWaitMs = readCpuWait();
-    const message = `after ${from}: ${elapsedMs === undefined ? 'never' : `${Math.round(elapsedMs)} ms`}${busyNote(cpuWaitMs)}`;
+    const message = `after ${from}: ${elapsedMs === undefined ? 'never' : `${Math.round(elapsedMs)} ms`}${describeCpuWait(cpuWaitMs)}`;
     const hasRecovered = elapsedMs !== undefined && elapsedMs <= MAX_RECOVERY_MS + cpuWaitMs;
     this.#world.check('service is back within 3 s of each repair', hasRecovered, message);
     this.#availability.setDisturbed(false);
@@ -196,13 +200,13 @@ export class Workload {
   }
 
   async #waitForLeaseExpiry(): Promise<void> {
-    const hasEnded = await poll(async () => {
+    const haveAllExpired = await poll(async () => {
       const reply = await this.#requestUntilOk({ op: 'leases' });
       return reply?.leases?.length === 0;
     }, RECOVERY_TIMEOUT_MS);
     this.#world.check(
       'every lease expires',
-      hasEnded,
+      haveAllExpired,
       `some leases are still there after ${RECOVERY_TIMEOUT_MS} ms`,
     );
   }
@@ -216,8 +220,8 @@ export class Workload {
       const invoked = this.history.now();
       const reply = await this.#requestUntilOk({ op: 'get', key }, [id]);
       const message = `${id}: ${JSON.stringify(reply)}`;
-      const isRead = this.#world.check('the store can be read at the end', reply?.ok === true, message);
-      if (!isRead || reply === undefined) return false;
+      const isReadOk = this.#world.check('the store can be read at the end', reply?.ok === true, message);
+      if (!isReadOk || reply === undefined) return false;
       const action = { op: 'get' } as const;
       const result = resultOf(action, reply);
       this.history.operations.push({
@@ -276,6 +280,6 @@ export class Workload {
 }
 
 /** Describes how long a node waited for a CPU, if that was long enough to matter. */
-function busyNote(cpuWaitMs: number): string {
+function describeCpuWait(cpuWaitMs: number): string {
   return cpuWaitMs < 100 ? '' : `, of which a node waited ${Math.round(cpuWaitMs)} ms for a CPU`;
 }

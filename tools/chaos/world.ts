@@ -46,7 +46,7 @@ function createNextProgram(): string {
 }
 
 /** How the last process of a node ended, and what it printed. */
-function describeEnd({ id, exit, stderr }: NodeProcess): string {
+function describeNodeExit({ id, exit, stderr }: NodeProcess): string {
   return `${id} ${exit === undefined ? 'still runs' : describeExit(exit)}: ${stderr.join('\n')}`;
 }
 
@@ -55,7 +55,7 @@ export class World {
   readonly cluster: Cluster;
   readonly verdicts: Verdicts;
   readonly disks: Disks;
-  /** The first members. They are the voters again after each episode. */
+  /** The initial voters. The membership is reset to them after each episode. */
   readonly founders: readonly string[];
   readonly #directory: string;
   readonly #members = new MembershipDriver(this);
@@ -63,10 +63,10 @@ export class World {
   /** Nodes that a fault is using. No other fault may affect them. */
   readonly #reserved = new Set<string>();
   readonly #allowedToExit: Set<string>;
-  /** The next version of the program, once nodes are upgraded to it. */
+  /** The path of the next version's executable; undefined until the first upgrade. */
   #nextProgram: string | undefined;
   /** For each link, the number of active faults that cut it. */
-  readonly #cuts = new Map<string, number>();
+  readonly #cutCountByLink = new Map<string, number>();
 
   private constructor(cluster: Cluster, options: WorldOptions, disks: Disks, allowedToExit: Set<string>) {
     this.cluster = cluster;
@@ -83,7 +83,8 @@ export class World {
     const disks = await Disks.open(directory, options.smallDisk);
     const allowedToExit = new Set<string>();
     const onEnd = (node: NodeProcess) => {
-      if (!allowedToExit.has(node.id)) verdicts.check('no node exits by itself', false, describeEnd(node));
+      if (!allowedToExit.has(node.id))
+        verdicts.check('no node exits by itself', false, describeNodeExit(node));
     };
     const cluster = await Cluster.start({
       stage,
@@ -117,7 +118,7 @@ export class World {
 
   /** Reserves nodes for a fault. Returns the targets that are running and not reserved by another fault. */
   reserve(targets: readonly Target[]): string[] {
-    const ids = targets.map(target => (target === LEADER ? this.#leader : target));
+    const ids = targets.map(target => (target === LEADER ? this.#lastKnownLeader : target));
     const free = [...new Set(ids)].filter(id => !this.#reserved.has(id) && this.node(id).state === 'running');
     for (const id of free) this.#reserved.add(id);
     return free;
@@ -128,14 +129,14 @@ export class World {
   }
 
   /** The last known leader. */
-  #leader = 'n1';
+  #lastKnownLeader = 'n1';
 
   /** Finds the leader. If two nodes claim leadership, the higher term wins. */
   async findLeader(): Promise<string | undefined> {
     const statuses = await Promise.all(this.ids.map(id => this.request(id, { op: 'status' }, 400)));
     const leaders = statuses.filter(status => status?.role === 'leader');
     const [leader] = leaders.sort((a, b) => Number(b?.term) - Number(a?.term));
-    if (leader !== undefined) this.#leader = String(leader.node);
+    if (leader !== undefined) this.#lastKnownLeader = String(leader.node);
     return leader === undefined ? undefined : String(leader.node);
   }
 
@@ -193,7 +194,7 @@ export class World {
   async stopCleanly(id: string): Promise<void> {
     const node = this.node(id);
     await node.stop();
-    this.check('a node exits with status 0 on SIGTERM', node.exit?.status === 0, describeEnd(node));
+    this.check('a node exits with status 0 on SIGTERM', node.exit?.status === 0, describeNodeExit(node));
   }
 
   /** Cuts the power of a node. A random part of what was not synced is lost, or all of it. */
@@ -211,10 +212,10 @@ export class World {
 
   async checkStopsWithError(id: string): Promise<void> {
     const node = this.node(id);
-    const hasEnded = await poll(() => node.pid === undefined, EXIT_TIMEOUT_MS);
+    const hasExited = await poll(() => node.pid === undefined, EXIT_TIMEOUT_MS);
     const isExpected = node.exit?.status === 1 && node.stderr.join('\n').includes('EIO');
-    this.check('a node whose fsync fails stops, and says why', isExpected, describeEnd(node));
-    if (!hasEnded) await node.kill();
+    this.check('a node whose fsync fails stops, and says why', isExpected, describeNodeExit(node));
+    if (!hasExited) await node.kill();
   }
 
   /** Checks that a node fails to start, with an error that matches `pattern`. */
@@ -282,7 +283,7 @@ export class World {
   /** The links that a fault affects, after applying the plan's `swapLeaderWith`. */
   linksOf({ links = [], swapLeaderWith }: FaultPlan): readonly DirectedLink[] {
     if (swapLeaderWith === undefined) return links;
-    const leader = this.#leader;
+    const leader = this.#lastKnownLeader;
     const afterSwap = (id: string) => (id === swapLeaderWith ? leader : id === leader ? swapLeaderWith : id);
     return links.map(([from, to]): DirectedLink => [afterSwap(from), afterSwap(to)]);
   }
@@ -290,7 +291,7 @@ export class World {
   cut(links: readonly DirectedLink[]): void {
     for (const [from, to] of links) {
       const name = `${from} ${to}`;
-      this.#cuts.set(name, (this.#cuts.get(name) ?? 0) + 1);
+      this.#cutCountByLink.set(name, (this.#cutCountByLink.get(name) ?? 0) + 1);
       this.cluster.cut(from, to);
     }
   }
@@ -298,8 +299,8 @@ export class World {
   mend(links: readonly DirectedLink[]): void {
     for (const [from, to] of links) {
       const name = `${from} ${to}`;
-      const remaining = (this.#cuts.get(name) ?? 0) - 1;
-      this.#cuts.set(name, remaining);
+      const remaining = (this.#cutCountByLink.get(name) ?? 0) - 1;
+      this.#cutCountByLink.set(name, remaining);
       if (remaining === 0) this.cluster.mend(from, to);
     }
   }

@@ -90,8 +90,8 @@ export const kubernetes: CompatCase = {
 
           await create(FAKE_NODE);
           await create(DEPLOYMENT);
-          const nodes = ['get', 'pods', '-n=shop', '-o=jsonpath={.items[*].spec.nodeName}'];
-          await eventually('one one one', ...nodes);
+          const podNodeNamesArgs = ['get', 'pods', '-n=shop', '-o=jsonpath={.items[*].spec.nodeName}'];
+          await eventually('one one one', ...podNodeNamesArgs);
           await record('apply', '--validate=strict', '-n=shop', `--filename=${RAFTLINE_MANIFEST}`);
 
           const restart = await server.killLeader();
@@ -105,7 +105,7 @@ export const kubernetes: CompatCase = {
           await restart();
           await record('get', 'configmaps', '-n=shop', '-o=name', '--chunk-size=7');
           await record('scale', 'deployment', 'web', '-n=shop', '--replicas=2');
-          await eventually('one one', ...nodes);
+          await eventually('one one', ...podNodeNamesArgs);
 
           await eventually('', 'get', 'event/started', '-n=shop', '--ignore-not-found');
           const compactedUrl =

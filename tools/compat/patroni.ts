@@ -50,7 +50,7 @@ export const patroni: CompatCase = {
         });
         type Node = (typeof nodes)[number];
 
-        const cluster = async ({ api }: Node): Promise<Cluster> => {
+        const fetchCluster = async ({ api }: Node): Promise<Cluster> => {
           const response = await fetch(`http://127.0.0.1:${api}/cluster`);
           return (await response.json()) as Cluster;
         };
@@ -58,7 +58,7 @@ export const patroni: CompatCase = {
           until(
             `${leader.name} leads with ${replicas} replicas`,
             async () => {
-              const { members } = await cluster(leader);
+              const { members } = await fetchCluster(leader);
               const isLeader = members.some(
                 ({ name, role, state }) => name === leader.name && role === 'leader' && state === 'running',
               );
@@ -184,7 +184,7 @@ function findPostgres(): string {
     ...(process.env.PATH ?? '').split(':'),
   ];
   const needed = ['postgres', 'initdb', 'pg_ctl', 'pg_basebackup', 'pg_rewind', 'psql'];
-  const result = directories.find(nodeDir => needed.every(name => existsSync(join(nodeDir, name))));
+  const result = directories.find(directory => needed.every(name => existsSync(join(directory, name))));
   if (result === undefined)
     throw new MissingDependencyError('PostgreSQL, such as the package postgresql of Debian');
   return result;

@@ -6,7 +6,7 @@ import { until } from '../../lab/cluster/poll.ts';
 import { type Etcd, postToEtcd, startEtcd } from '../bench/etcd.ts';
 import { freeAddress, freeAddresses } from '../shared/free-ports.ts';
 
-/** Milliseconds that a cluster has to elect a leader, to answer a request, and to bring all nodes to the same state. */
+/** The timeout for a leader election and for a single request. */
 const TIMEOUT_MS = 30_000;
 
 export interface ServerRequirements {

@@ -5,7 +5,7 @@ import { Daemon } from '../bench/processes.ts';
 import { freePorts } from '../shared/free-ports.ts';
 import { type CompatCase, findPrograms } from './compat-case.ts';
 
-/** Milliseconds that Vault has to start, and to take over from an instance that was killed. */
+/** The timeout for Vault's startup, and for the standby's takeover from a killed instance. */
 const TIMEOUT_MS = 60_000;
 
 /** Two Vault instances, one active and one standby, use the server as their storage backend. */

@@ -54,7 +54,8 @@ export function instrument(source: string, firstId: number): Instrumented {
       // The key and the value of a shorthand property overlap.
       if (child.start < position) continue;
       code +=
-        source.slice(position, child.start) + rewrite(child, node, innerPath, isDeferred || defers(node));
+        source.slice(position, child.start) +
+        rewrite(child, node, innerPath, isDeferred || runsAfterModuleLoad(node));
       position = child.end;
     }
     code += source.slice(position, node.end);
@@ -78,7 +79,7 @@ export function instrument(source: string, firstId: number): Instrumented {
 }
 
 /** Whether the code inside an AST node runs after the module has loaded. */
-function defers(node: AnyNode): boolean {
+function runsAfterModuleLoad(node: AnyNode): boolean {
   return node.type.includes('Function') || (node.type === 'PropertyDefinition' && !node.static);
 }
 

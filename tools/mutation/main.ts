@@ -81,7 +81,7 @@ async function mutate(target: Target, options: Options): Promise<boolean | undef
     equivalent: 0,
   };
   const survivors: string[] = [];
-  let isListCorrect = true;
+  let isEquivalentsListCorrect = true;
   const runner = new TestRunner(setup);
   try {
     print(
@@ -92,14 +92,14 @@ async function mutate(target: Target, options: Options): Promise<boolean | undef
       const isEquivalent = equivalents.has(keyOf(mutant));
       if (isEquivalent && options.survivors) continue;
       const verdict = await runner.judge(mutant.id);
-      const isAlive = verdict === 'survived' || verdict === 'unreached';
+      const hasSurvived = verdict === 'survived' || verdict === 'unreached';
       const description = `${mutant.file}:${mutant.line} ${mutant.name}`;
-      counts[isAlive && isEquivalent ? 'equivalent' : verdict] += 1;
-      if (isAlive && !isEquivalent) {
+      counts[hasSurvived && isEquivalent ? 'equivalent' : verdict] += 1;
+      if (hasSurvived && !isEquivalent) {
         survivors.push(keyOf(mutant));
         print(`${verdict} ${description}`);
-      } else if (!isAlive && isEquivalent) {
-        isListCorrect = false;
+      } else if (!hasSurvived && isEquivalent) {
+        isEquivalentsListCorrect = false;
         print(`killed, but listed in ${EQUIVALENTS_FILE}: ${description}`);
       }
     }
@@ -118,7 +118,7 @@ async function mutate(target: Target, options: Options): Promise<boolean | undef
   print(
     `${target.name}: score ${percent.toFixed(1)}% (${detected} of ${total}), target ${target.minPercent}%`,
   );
-  return percent >= target.minPercent && isListCorrect;
+  return percent >= target.minPercent && isEquivalentsListCorrect;
 }
 
 function positiveInteger(flag: string, value: string): number {
@@ -167,7 +167,7 @@ try {
   process.exitCode = await main();
 } catch (error) {
   const { code, message } = error as NodeJS.ErrnoException;
-  const isUsage = error instanceof UsageError || code?.startsWith('ERR_PARSE_ARGS');
-  process.stderr.write(`mutate: ${message}\n${isUsage ? `${USAGE}\n` : ''}`);
+  const isUsageError = error instanceof UsageError || code?.startsWith('ERR_PARSE_ARGS');
+  process.stderr.write(`mutate: ${message}\n${isUsageError ? `${USAGE}\n` : ''}`);
   process.exitCode = 2;
 }

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { Worker } from 'node:worker_threads';
 import type { Profile, Setup, Trial, TrialResult } from './worker.ts';
 
-/** A mutant runs its shortest tests, up to this many steps in total. Longer ones might kill it, so the score is a lower bound. */
+/** The step budget for a mutant's tests, shortest first. A skipped test might kill it, so scores are lower bounds. */
 const MAX_STEPS_PER_MUTANT = 8_000_000;
 /** A mutant counts as an endless loop if a test takes this many times its usual steps, plus `MIN_STEP_LIMIT`. */
 const STEP_LIMIT_FACTOR = 20;
@@ -21,7 +21,9 @@ export class TestRunner {
   #worker: Worker | undefined;
   /** Fewest steps first. */
   #profiles: Profile[] = [];
-  /** The test that killed the previous mutant. It often kills the next one too, which is in the same function. */
+  /**
+   * The test that killed the previous mutant. Consecutive mutants usually share a function, so it often kills again.
+   */
   #lastKiller: Profile | undefined;
 
   constructor(setup: Setup) {
@@ -39,7 +41,7 @@ export class TestRunner {
   async judge(mutant: number): Promise<Verdict> {
     const coveringTests = this.#testsFor(mutant);
     if (coveringTests.length === 0) return 'unreached';
-    const tests = this.#inOrder(coveringTests).map(({ index, steps }) => ({
+    const tests = this.#promoteLastKiller(coveringTests).map(({ index, steps }) => ({
       index,
       maxSteps: steps * STEP_LIMIT_FACTOR + MIN_STEP_LIMIT,
     }));
@@ -47,7 +49,7 @@ export class TestRunner {
     if (result?.outcome === 'contaminated') {
       await this.close();
       result = await this.#runTrial({ mutant, tests });
-      // The thread was new, so this mutant must have corrupted its state.
+      // Contamination in a fresh worker must come from this mutant, so discard that worker too.
       if (result?.outcome === 'contaminated') await this.close();
     }
     if (result === undefined || result.outcome === 'endless') return 'endless';
@@ -75,8 +77,8 @@ export class TestRunner {
     return tests.sort((a, b) => a.cpuMicros - b.cpuMicros);
   }
 
-  /** Moves the test that killed the previous mutant forward. Only cheap tests that together cost no more than it run first. */
-  #inOrder(tests: readonly Profile[]): readonly Profile[] {
+  /** Moves `#lastKiller` forward, behind only those cheap tests whose combined cost does not exceed its own. */
+  #promoteLastKiller(tests: readonly Profile[]): readonly Profile[] {
     const lastKiller = this.#lastKiller;
     if (lastKiller === undefined || !tests.includes(lastKiller)) return tests;
     const others = tests.filter(test => test !== lastKiller);

@@ -15,7 +15,7 @@ export interface Reply {
 /** How the peer ended the connection. */
 export type CloseReason = 'closed' | 'reset';
 
-/** Milliseconds on an idle machine. All deadlines here are longer on a busy one. */
+/** The default timeout on an idle machine. `onDeadline` extends every timeout when the machine is busy. */
 const DEFAULT_TIMEOUT_MS = 5_000;
 
 /**
@@ -114,7 +114,7 @@ export class LineClient {
     this.socket.end();
   }
 
-  /** Every further line until the other side closes; fails on a reset. */
+  /** Reads all remaining lines until the peer closes the connection. Rejects on a reset. */
   async readUntilClosed(timeoutMs = DEFAULT_TIMEOUT_MS): Promise<string[]> {
     if ((await this.waitForClose(timeoutMs)) === 'reset') throw new Error('the connection was reset');
     return this.#lines.splice(0);

@@ -20,13 +20,16 @@ function icon(name: keyof typeof ICONS): SVGSVGElement {
 export class TimeBar {
   isStopped = false;
   readonly #source: () => SceneSource;
-  readonly #toggle = button('', () => this.toggle());
-  readonly #step = button('', () => this.step(), { title: 'to the next event (→)', 'aria-label': 'Step' });
-  readonly #back = button('', () => this.back(), {
+  readonly #playPauseButton = button('', () => this.toggle());
+  readonly #stepButton = button('', () => this.step(), {
+    title: 'to the next event (→)',
+    'aria-label': 'Step',
+  });
+  readonly #backButton = button('', () => this.back(), {
     title: 'back to the previous event (←)',
     'aria-label': 'Back',
   });
-  readonly #track = html('input', {
+  readonly #timelineSlider = html('input', {
     type: 'range',
     class: 'track',
     'aria-label': 'Moment',
@@ -34,7 +37,7 @@ export class TimeBar {
     step: 'any',
   });
   readonly #clock = html('output', { class: 'clock' });
-  readonly #pace = html('input', {
+  readonly #paceSlider = html('input', {
     type: 'range',
     min: 0,
     max: SLOWDOWN_FACTORS.length - 1,
@@ -45,17 +48,25 @@ export class TimeBar {
 
   constructor(source: () => SceneSource) {
     this.#source = source;
-    this.#step.append(icon('step'));
-    this.#back.append(icon('back'));
-    const speed = html('label', { class: 'speed' }, 'Speed ', this.#pace, this.#paceText);
-    elementById('time').append(this.#back, this.#toggle, this.#step, this.#track, this.#clock, speed);
-    this.#track.addEventListener('input', () => {
+    this.#stepButton.append(icon('step'));
+    this.#backButton.append(icon('back'));
+    const speed = html('label', { class: 'speed' }, 'Speed ', this.#paceSlider, this.#paceText);
+    elementById('time').append(
+      this.#backButton,
+      this.#playPauseButton,
+      this.#stepButton,
+      this.#timelineSlider,
+      this.#clock,
+      speed,
+    );
+    this.#timelineSlider.addEventListener('input', () => {
       this.isStopped = true;
-      this.#source().history?.goTo(Number(this.#track.value));
+      this.#source().history?.goTo(Number(this.#timelineSlider.value));
     });
-    // After a click on a slider, the arrow keys step through time again.
-    for (const slider of [this.#track, this.#pace]) slider.addEventListener('pointerup', () => slider.blur());
-    this.#pace.addEventListener('input', () => this.#setPace(Number(this.#pace.value)));
+    // Release the focus after a click, so that the arrow keys step through time instead of moving the slider.
+    for (const slider of [this.#timelineSlider, this.#paceSlider])
+      slider.addEventListener('pointerup', () => slider.blur());
+    this.#paceSlider.addEventListener('input', () => this.#setPace(Number(this.#paceSlider.value)));
   }
 
   #setPace(index: number): void {
@@ -64,7 +75,7 @@ export class TimeBar {
   }
 
   changeSpeed(steps: number): void {
-    this.#setPace(Number(this.#pace.value) + steps);
+    this.#setPace(Number(this.#paceSlider.value) + steps);
   }
 
   toggle(): void {
@@ -84,25 +95,25 @@ export class TimeBar {
   draw({ now }: Scene): void {
     const { pace, history } = this.#source();
     const text = this.isStopped ? 'Go' : 'Stop';
-    if (this.#toggle.getAttribute('aria-label') !== text) {
-      setAttributes(this.#toggle, {
+    if (this.#playPauseButton.getAttribute('aria-label') !== text) {
+      setAttributes(this.#playPauseButton, {
         'aria-label': text,
         title: `${text.toLowerCase()} (space)`,
         class: 'main',
       });
-      this.#toggle.replaceChildren(icon(this.isStopped ? 'go' : 'stop'));
+      this.#playPauseButton.replaceChildren(icon(this.isStopped ? 'go' : 'stop'));
     }
-    for (const element of [this.#toggle, this.#step, this.#back, this.#track])
+    for (const element of [this.#playPauseButton, this.#stepButton, this.#backButton, this.#timelineSlider])
       element.hidden = history === undefined;
     if (history !== undefined) {
       const end = Math.max(history.end, now, 1);
-      if (Number(this.#track.max) !== end) this.#track.max = String(end);
-      this.#track.value = String(now);
+      if (Number(this.#timelineSlider.max) !== end) this.#timelineSlider.max = String(end);
+      this.#timelineSlider.value = String(now);
     }
     setText(this.#clock, `${(now / 1_000).toFixed(2)} s`);
     const slowdown = Math.round(1 / pace);
     const index = SLOWDOWN_FACTORS.indexOf(slowdown);
-    if (index !== -1 && document.activeElement !== this.#pace) this.#pace.value = String(index);
+    if (index !== -1 && document.activeElement !== this.#paceSlider) this.#paceSlider.value = String(index);
     setText(this.#paceText, slowdown === 1 ? 'real' : `1/${slowdown}`);
   }
 }
@@ -119,11 +130,11 @@ export class ActionBar {
 
   draw(scene: Scene, selectedId: string | undefined, isInteractive: boolean): void {
     const node = selectedId === undefined ? undefined : scene.nodes.get(selectedId);
-    const isLoaded = scene.load > 0;
+    const isLoadRunning = scene.load > 0;
     const hasCuts = scene.cuts.size > 0;
-    const isSlow = selectedId !== undefined && scene.delays.has(selectedId);
-    const nodeState = [selectedId, isSlow, node?.process, node?.view?.role];
-    const renderKey = [...nodeState, hasCuts, isLoaded, isInteractive, scene.stage].join();
+    const isDelayed = selectedId !== undefined && scene.delays.has(selectedId);
+    const nodeState = [selectedId, isDelayed, node?.process, node?.view?.role];
+    const renderKey = [...nodeState, hasCuts, isLoadRunning, isInteractive, scene.stage].join();
     if (this.#renderedKey === renderKey) return;
     this.#renderedKey = renderKey;
     this.#bar.hidden = !isInteractive;
@@ -134,7 +145,11 @@ export class ActionBar {
     };
     const clusterButtons = [
       actionButton('Set a key', SET_KEY_COMMAND, 'w'),
-      actionButton(isLoaded ? 'Stop writing' : 'Keep writing', isLoaded ? 'load off' : 'load on', 'l'),
+      actionButton(
+        isLoadRunning ? 'Stop writing' : 'Keep writing',
+        isLoadRunning ? 'load off' : 'load on',
+        'l',
+      ),
       ...(hasCuts ? [actionButton('Heal links', 'heal', 'h')] : []),
       ...(scene.stage >= 8 ? [actionButton('Add a node', 'add', 'a')] : []),
     ];
@@ -154,7 +169,7 @@ export class ActionBar {
       ...(hasCuts || others === ''
         ? []
         : [actionButton('Cut off', `partition ${selectedId} | ${others}`, 'c')]),
-      isSlow
+      isDelayed
         ? actionButton('No delay', `delay ${selectedId} 0`, 'd')
         : actionButton('Delay', `delay ${selectedId} 200ms`, 'd'),
       ...(scene.stage >= 8 ? [actionButton('Remove', `remove ${selectedId}`, 'r')] : []),

@@ -15,18 +15,18 @@ export function startVoteGame(picture: Picture): void {
         game.toggle(voter, candidate);
         draw();
       };
-      const made = button('', toggleVote, { 'aria-label': `${voter} votes for ${candidate}` });
-      return { voter, candidate, made };
+      const voteButton = button('', toggleVote, { 'aria-label': `${voter} votes for ${candidate}` });
+      return { voter, candidate, voteButton };
     }),
   );
   const draw = () => {
-    for (const { voter, candidate, made } of votes) {
+    for (const { voter, candidate, voteButton } of votes) {
       const isGiven = game.has(voter, candidate);
-      setAttributes(made, {
+      setAttributes(voteButton, {
         'aria-pressed': String(isGiven),
         class: isGiven && game.doubleVoters.includes(voter) ? 'vote wrong' : 'vote',
       });
-      setText(made, isGiven ? '✓' : '');
+      setText(voteButton, isGiven ? '✓' : '');
     }
     for (const [index, candidate] of game.candidates.entries()) {
       const tallyCell = tallyCells[index];
@@ -38,7 +38,9 @@ export function startVoteGame(picture: Picture): void {
     text === '' ? html('td') : html('th', { scope: 'col' }, text),
   );
   const rows = game.candidates.map((candidate, index) => {
-    const cells = votes.filter(vote => vote.candidate === candidate).map(({ made }) => html('td', {}, made));
+    const cells = votes
+      .filter(vote => vote.candidate === candidate)
+      .map(({ voteButton }) => html('td', {}, voteButton));
     const head = html('th', { scope: 'row' }, `for ${candidate}`);
     return html('tr', {}, head, ...cells, ...tallyCells.slice(index, index + 1));
   });

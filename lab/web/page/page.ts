@@ -9,14 +9,14 @@ import { showNotice, showWelcome } from './guide.ts';
 import { Picture } from './picture.ts';
 
 /** A new cluster runs for this many milliseconds before it is shown, so that it has just elected its first leader. */
-const HEAD_START_MS = 1_000;
+const WARM_UP_MS = 1_000;
 const CLUSTER_SIZE = 5;
 const LAST_STAGE = 8;
 
 /** Creates a cluster. The same seed gives the same cluster. */
 function createSandbox(stage: number, seed = 1 + Math.floor(Math.random() * 1e6)): Sandbox {
   const sandbox = new Sandbox({ stage, size: CLUSTER_SIZE, seed });
-  sandbox.goTo(HEAD_START_MS);
+  sandbox.goTo(WARM_UP_MS);
   return sandbox;
 }
 

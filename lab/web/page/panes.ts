@@ -7,7 +7,7 @@ const ENTRY_WIDTH_PX = 26;
 const NAME_WIDTH_PX = 44;
 const MAX_EVENTS_SHOWN = 60;
 
-/** The logs as rows of boxes, one row a node, as in Figure 7 of the paper. */
+/** Draws the logs as rows of boxes, one row per node, as in Figure 7 of the Raft paper. */
 export class LogsPane {
   readonly #pane = elementById('logs');
   /** Cells by row and column; the first row has the indexes. */
@@ -71,7 +71,7 @@ export class LogsPane {
   }
 
   #drawIndexes(first: number): void {
-    // Long indexes would overlap.
+    // Label only every fifth column once the indexes are long enough to overlap.
     const step = first + 99 >= 1_000 ? 5 : 1;
     for (const [column, cell] of this.#rows.get('')?.cells.entries() ?? [])
       setText(cell, (first + column) % step === 0 ? String(first + column) : '');
@@ -133,16 +133,16 @@ export class KeysPane {
   readonly #headerRow = html('tr', {}, html('td'));
   readonly #body = html('tbody');
   readonly #table = html('table', {}, html('thead', {}, this.#headerRow), this.#body);
-  readonly #empty = html('p', { class: 'empty' });
-  readonly #more = html('p', { class: 'empty' });
+  readonly #emptyNotice = html('p', { class: 'empty' });
+  readonly #truncationNotice = html('p', { class: 'empty' });
   readonly #rows: KeyRow[] = [];
 
   /** `run` executes the command that shows a whole value. */
   constructor(run: (line: string) => void) {
     this.#run = run;
     const list = button('List them all', () => run('list'), { class: 'quiet' });
-    this.#more.append(html('span'), ' ', list);
-    elementById('keys').append(this.#empty, this.#table, this.#more);
+    this.#truncationNotice.append(html('span'), ' ', list);
+    elementById('keys').append(this.#emptyNotice, this.#table, this.#truncationNotice);
   }
 
   draw(scene: Scene): void {
@@ -155,12 +155,12 @@ export class KeysPane {
     const emptyText = isDown
       ? 'No node runs, so nobody can read a key.'
       : 'No keys yet. Type: set /app/db pg';
-    setText(this.#empty, emptyText);
-    this.#empty.hidden = keys.length > 0;
+    setText(this.#emptyNotice, emptyText);
+    this.#emptyNotice.hidden = keys.length > 0;
     this.#table.hidden = keys.length === 0;
-    this.#more.hidden = size <= keys.length;
-    if (this.#more.firstElementChild)
-      setText(this.#more.firstElementChild, `The first ${keys.length} of ${size} keys.`);
+    this.#truncationNotice.hidden = size <= keys.length;
+    if (this.#truncationNotice.firstElementChild)
+      setText(this.#truncationNotice.firstElementChild, `The first ${keys.length} of ${size} keys.`);
     resize(this.#headerRow, nodes.length + 1, () => html('th', { scope: 'col' }));
     for (const [position, { id }] of nodes.entries())
       setText(this.#headerRow.children[position + 1] ?? this.#headerRow, id);

@@ -21,7 +21,7 @@ const IDLE_FRAME_MS = 150;
 /** Time without input after which fewer frames are drawn, and after which a simulated cluster is paused. */
 const IDLE_AFTER_MS = 20_000;
 const AUTO_PAUSE_AFTER_MS = 180_000;
-/** A reply with at most this many lines disappears after this many milliseconds. */
+/** A reply of up to `SHORT_REPLY_MAX_LINES` lines is hidden after `SHORT_REPLY_VISIBLE_MS`. */
 const SHORT_REPLY_MAX_LINES = 3;
 const SHORT_REPLY_VISIBLE_MS = 6_000;
 /** Characters of a command that are repeated above its reply. */
@@ -50,12 +50,12 @@ export class Picture {
   readonly #logs = new LogsPane();
   readonly #keys = new KeysPane(line => void this.run(line));
   readonly #events = new EventsPane();
-  /** Loaded when it is needed, since beginners see no code. */
+  /** Loaded lazily, because beginner mode never shows source code. */
   #rulePane: Promise<RulePane> | undefined;
   #lastFrameAt = performance.now();
   #lastInputAt = performance.now();
-  #drawnAt = 0;
-  #version = -1;
+  #panesDrawnAt = 0;
+  #drawnSceneVersion = -1;
   #scene: Scene | undefined;
   #nextValueIndex = 0;
   #isBeginnerMode = false;
@@ -101,7 +101,7 @@ export class Picture {
     elementById('ring').parentElement?.toggleAttribute('inert', this.#isBeginnerMode);
     classList.toggle('plain', this.#isBeginnerMode && this.#source.scene.stage < 4);
     for (const table of TABLES) classList.toggle(`with-${table}`, tables?.includes(table) === true);
-    this.#version = -1; // force a redraw, since the pane widths may have changed
+    this.#drawnSceneVersion = -1; // force a redraw, since the pane widths may have changed
   }
 
   get isStopped(): boolean {
@@ -114,7 +114,7 @@ export class Picture {
 
   #selectNode(id: string | undefined): void {
     this.#ring.select(id);
-    this.#version = -1;
+    this.#drawnSceneVersion = -1;
     this.#drawActions();
   }
 
@@ -128,16 +128,16 @@ export class Picture {
       line === SET_KEY_COMMAND
         ? `${SET_KEY_COMMAND} ${SAMPLE_VALUES[this.#nextValueIndex++ % SAMPLE_VALUES.length]}`
         : line;
-    const head = `› ${truncateText(command, MAX_ECHO_CHARS)}`;
-    const isWaiting = this.#timeBar.isStopped && this.#source.history !== undefined;
+    const commandEcho = `› ${truncateText(command, MAX_ECHO_CHARS)}`;
+    const isPlaybackPaused = this.#timeBar.isStopped && this.#source.history !== undefined;
     this.#showReply(
-      isWaiting
-        ? `${head}\nTime stands still. The answer comes when it goes on: space, or → step by step.`
-        : head,
+      isPlaybackPaused
+        ? `${commandEcho}\nTime stands still. The answer comes when it goes on: space, or → step by step.`
+        : commandEcho,
     );
     const text = await this.#source.execute?.(command);
     if (text === undefined) return;
-    const content = `${head}\n${text}`;
+    const content = `${commandEcho}\n${text}`;
     this.#showReply(content);
     // A short reply disappears automatically. A table stays until it is closed.
     const hide = () => {
@@ -161,11 +161,11 @@ export class Picture {
     if (!this.#timeBar.isStopped) this.#source.advance(elapsedMs);
     const { scene, pace } = this.#source;
     this.#ring.draw(scene, this.#timeBar.isStopped || isScenario ? 0 : pace);
-    const isNew = scene !== this.#scene || scene.version !== this.#version;
+    const hasSceneChanged = scene !== this.#scene || scene.version !== this.#drawnSceneVersion;
     const isMoving = !this.#timeBar.isStopped && (isScenario || pace < MIN_PACE_FOR_RATES);
-    if (this.#timeBar.isStopped || now - this.#drawnAt > PANE_REDRAW_INTERVAL_MS) {
-      this.#drawnAt = now;
-      if (isNew) this.#drawPanes(scene);
+    if (this.#timeBar.isStopped || now - this.#panesDrawnAt > PANE_REDRAW_INTERVAL_MS) {
+      this.#panesDrawnAt = now;
+      if (hasSceneChanged) this.#drawPanes(scene);
       this.#onRefresh();
     }
     this.#timeBar.draw(scene);
@@ -179,7 +179,7 @@ export class Picture {
     const { history } = this.#source;
     if (scene.stage !== this.#scene?.stage) drawLegend(scene.stage);
     this.#scene = scene;
-    this.#version = scene.version;
+    this.#drawnSceneVersion = scene.version;
     this.#logs.draw(scene);
     const hasKeys =
       this.#source.execute !== undefined || [...scene.nodes.values()].some(({ view }) => view?.size);

@@ -48,21 +48,21 @@ export class Ring {
   readonly #svg = svg('svg', { id: 'ring', viewBox: '0 0 520 448', 'aria-label': 'Nodes and their links' });
   readonly #actions: RingActions;
   readonly #links = svg('g', { class: 'links' });
-  readonly #flights = svg('g', { class: 'flights' });
+  readonly #messageLayer = svg('g', { class: 'flights' });
   readonly #nodes = svg('g', { class: 'nodes' });
   readonly #partitionLine = svg('line', { class: 'knife', visibility: 'hidden' });
   #positions: ReadonlyMap<string, Point> = new Map();
   readonly #nodeElements = new Map<string, NodeElements>();
   readonly #lanes = new Map<string, Lane>();
-  readonly #flightElements = new Map<InFlightMessage, SVGGElement>();
+  readonly #messageElements = new Map<InFlightMessage, SVGGElement>();
   readonly #reducedMotion = matchMedia('(prefers-reduced-motion: reduce)');
   #scene: Scene | undefined;
-  #version = -1;
+  #drawnSceneVersion = -1;
   #selectedId: string | undefined;
 
   constructor(actions: RingActions) {
     this.#actions = actions;
-    this.#svg.append(this.#links, this.#flights, this.#nodes, this.#partitionLine);
+    this.#svg.append(this.#links, this.#messageLayer, this.#nodes, this.#partitionLine);
     elementById('ring').replaceWith(this.#svg);
     this.#listenForPartitionStroke();
   }
@@ -73,7 +73,7 @@ export class Ring {
 
   select(id: string | undefined): void {
     this.#selectedId = id;
-    this.#version = -1;
+    this.#drawnSceneVersion = -1;
   }
 
   focus(id: string): void {
@@ -83,17 +83,17 @@ export class Ring {
   draw(scene: Scene, pace: number): void {
     if (scene !== this.#scene) {
       this.#scene = scene;
-      this.#version = -1;
-      for (const group of this.#flightElements.values()) group.remove();
-      this.#flightElements.clear();
+      this.#drawnSceneVersion = -1;
+      for (const group of this.#messageElements.values()) group.remove();
+      this.#messageElements.clear();
     }
-    if (scene.version !== this.#version) {
-      this.#version = scene.version;
-      this.#arrange(scene);
+    if (scene.version !== this.#drawnSceneVersion) {
+      this.#drawnSceneVersion = scene.version;
+      this.#redrawNodesAndLinks(scene);
     }
     for (const [id, elements] of this.#nodeElements)
       drawTimer(elements.timer, scene, scene.nodes.get(id), this.#reducedMotion.matches);
-    this.#drawFlights(scene, pace);
+    this.#drawMessagesInFlight(scene, pace);
     if (pace >= MIN_PACE_FOR_RATES || this.#svg.classList.contains('fast')) this.#drawRates(scene, pace);
   }
 
@@ -123,7 +123,7 @@ export class Ring {
     this.#positions = new Map(ids.map((id, index) => [id, { x: xs[index] ?? 0, y: ys[index] ?? 0 }]));
   }
 
-  #arrange(scene: Scene): void {
+  #redrawNodesAndLinks(scene: Scene): void {
     const ids = [...scene.nodes.keys()];
     this.#layOutNodes(ids);
     for (const [id, { group }] of this.#nodeElements) {
@@ -221,13 +221,13 @@ export class Ring {
     const [a, b] = this.#laneEndpoints(from, to, isSymmetric ? 0 : LANE_OFFSET_PX);
     const pointAt = (part: number) => ({ x: a.x + (b.x - a.x) * part, y: a.y + (b.y - a.y) * part });
     const line = (start: Point, end: Point) => ({ x1: start.x, y1: start.y, x2: end.x, y2: end.y });
-    // One of the two directions stands for the whole link.
-    const isFirst = from < to;
+    // Only one of the two lanes is exposed as a button, and it represents the whole link.
+    const isPrimaryLane = from < to;
     setAttributes(lane.group, {
       class: isCut ? 'lane cut' : 'lane',
-      role: isFirst ? 'button' : 'presentation',
-      tabindex: isFirst ? 0 : undefined,
-      'aria-pressed': isFirst ? String(isCut) : undefined,
+      role: isPrimaryLane ? 'button' : 'presentation',
+      tabindex: isPrimaryLane ? 0 : undefined,
+      'aria-pressed': isPrimaryLane ? String(isCut) : undefined,
     });
     setAttributes(lane.whole, line(a, b));
     setAttributes(lane.near, line(a, isCut ? pointAt(CUT_LINK_FRACTION) : b));
@@ -272,23 +272,23 @@ export class Ring {
 
   // Messages.
 
-  #drawFlights(scene: Scene, pace: number): void {
+  #drawMessagesInFlight(scene: Scene, pace: number): void {
     const isFast = pace >= MIN_PACE_FOR_RATES;
     const { now, inFlight: flights } = scene;
     const visible = new Set(isFast ? [] : flights);
-    for (const [flight, group] of this.#flightElements) {
+    for (const [flight, group] of this.#messageElements) {
       if (visible.has(flight)) continue;
       group.remove();
-      this.#flightElements.delete(flight);
+      this.#messageElements.delete(flight);
     }
     for (const flight of visible) {
       if (!scene.nodes.has(flight.from) || !scene.nodes.has(flight.to)) continue;
-      let group = this.#flightElements.get(flight);
+      let group = this.#messageElements.get(flight);
       if (group === undefined) {
         group = drawMessage(flight);
         group.addEventListener('click', () => this.#actions.explain(flight));
-        this.#flightElements.set(flight, group);
-        this.#flights.append(group);
+        this.#messageElements.set(flight, group);
+        this.#messageLayer.append(group);
       }
       const [a, b] = this.#laneEndpoints(flight.from, flight.to);
       const progress = Math.min(1, Math.max(0, (now - flight.sent) / (flight.arrives - flight.sent)));
@@ -372,14 +372,14 @@ function drawTimer(
   isReducedMotion: boolean,
 ): void {
   const { elapsed = 0, timeout = 0 } = node?.view?.timer ?? {};
-  const isOn = timeout > 0 && node?.process === 'running';
+  const isTimerRunning = timeout > 0 && node?.process === 'running';
   const sinceReportMs = scene.now - (node?.seenAt ?? 0);
   const waitedTicks = elapsed + Math.min(MAX_TICKS_AHEAD, sinceReportMs / scene.tick);
-  const remainingPercent = isOn ? Math.max(0, 1 - waitedTicks / timeout) * 100 : 0;
+  const remainingPercent = isTimerRunning ? Math.max(0, 1 - waitedTicks / timeout) * 100 : 0;
   const displayedPercent = isReducedMotion ? Math.round(remainingPercent / 10) * 10 : remainingPercent;
   setAttributes(timer, {
     'stroke-dasharray': `${displayedPercent.toFixed(1)} 100`,
-    visibility: isOn ? undefined : 'hidden',
+    visibility: isTimerRunning ? undefined : 'hidden',
   });
 }
 
@@ -391,25 +391,25 @@ function drawMessage(flight: InFlightMessage): SVGGElement {
 }
 
 function shapeOf({ type, entries = 0, granted, pre }: InFlightMessage): SVGElement[] {
-  const sign = (text: string) => svg('text', { y: 4 }, text);
+  const label = (text: string) => svg('text', { y: 4 }, text);
   switch (type) {
     case 'append':
     case 'replicate': {
       const count = type === 'replicate' ? 1 : entries;
       if (count === 0) return [svg('rect', { class: 'hollow', x: -5, y: -5, width: 10, height: 10, rx: 2 })];
-      return [svg('rect', { x: -9, y: -9, width: 18, height: 18, rx: 3 }), sign(String(count))];
+      return [svg('rect', { x: -9, y: -9, width: 18, height: 18, rx: 3 }), label(String(count))];
     }
     case 'appended':
     case 'replicated':
       return [svg('rect', { x: -4, y: -4, width: 8, height: 8, rx: 2 })];
     case 'append-refused':
-      return [svg('rect', { class: 'hollow', x: -8, y: -8, width: 16, height: 16, rx: 3 }), sign('✕')];
+      return [svg('rect', { class: 'hollow', x: -8, y: -8, width: 16, height: 16, rx: 3 }), label('✕')];
     case 'request-vote':
-      return [svg('circle', { class: pre ? 'hollow' : '', r: 10 }), sign('?')];
+      return [svg('circle', { class: pre ? 'hollow' : '', r: 10 }), label('?')];
     case 'vote':
-      return [svg('circle', { class: pre ? 'hollow' : '', r: 10 }), sign(granted ? '✓' : '✕')];
+      return [svg('circle', { class: pre ? 'hollow' : '', r: 10 }), label(granted ? '✓' : '✕')];
     case 'install':
-      return [svg('rect', { x: -13, y: -9, width: 26, height: 18, rx: 9 }), sign('snap')];
+      return [svg('rect', { x: -13, y: -9, width: 26, height: 18, rx: 9 }), label('snap')];
     case 'forward':
     case 'forwarded':
     case 'read-index':
@@ -460,10 +460,10 @@ const LEGEND: readonly [first: number, last: number, flight: Partial<InFlightMes
 
 export function drawLegend(stage: number): void {
   const items = LEGEND.filter(([first, last]) => first <= stage && stage <= last);
-  const unsent = { from: '', to: '', sent: 0, arrives: 0, type: 'heartbeat', term: 1 } as const;
+  const placeholderMessage = { from: '', to: '', sent: 0, arrives: 0, type: 'heartbeat', term: 1 } as const;
   elementById('legend').replaceChildren(
     ...items.map(([, , flight, text]) => {
-      const shape = drawMessage({ ...unsent, ...flight });
+      const shape = drawMessage({ ...placeholderMessage, ...flight });
       return html('span', {}, svg('svg', { viewBox: '-14 -11 28 22' }, shape), text);
     }),
   );

@@ -5,7 +5,7 @@ import { elementById, html } from './dom.ts';
 /** The source lines shown before and after the line of the decision. A tall window shows more. */
 const CONTEXT_LINES = 2;
 const TALL_CONTEXT_LINES = 8;
-const TALL_PAGE_PX = 900;
+const MIN_TALL_WINDOW_PX = 900;
 
 /** The source map of a module, which includes the source. */
 interface SourceMap {
@@ -27,7 +27,7 @@ export class RulePane {
   readonly #pane = elementById('rule');
   #shownEvent: SceneEvent | undefined;
 
-  /** Shows the line that caused an event. If the core runs in this browser, the line comes from its stack. */
+  /** Shows the source line behind an event. For simulated nodes, the line comes from the event's stack trace. */
   async show(event: SceneEvent): Promise<void> {
     if (event === this.#shownEvent) return;
     this.#shownEvent = event;
@@ -36,7 +36,7 @@ export class RulePane {
     if (this.#shownEvent !== event || location === undefined) return; // a newer event may have been selected meanwhile
     const { file, line, lines } = location;
     const directory = /^stages\/([^/]+)\//.exec(file)?.[1];
-    const contextLines = innerHeight >= TALL_PAGE_PX ? TALL_CONTEXT_LINES : CONTEXT_LINES;
+    const contextLines = innerHeight >= MIN_TALL_WINDOW_PX ? TALL_CONTEXT_LINES : CONTEXT_LINES;
     const first = Math.max(1, line - contextLines);
     const excerpt = lines.slice(first - 1, line + contextLines);
     const indent = Math.min(...excerpt.map(source => source.search(/\S/)).filter(column => column >= 0));
@@ -52,7 +52,7 @@ export class RulePane {
   }
 }
 
-/** The innermost stack frame that is in a chapter of the Raft core; undefined if there is none. */
+/** The source location of the innermost stack frame under `stages/`; undefined if there is none. */
 async function locationFromStack(rule: DecisionStack | undefined): Promise<SourceLocation | undefined> {
   const frame = /(\S*\/stages\/[^/]+\/[\w-]+\.js):(\d+):(\d+)/.exec(rule?.stack ?? '');
   if (frame === null) return undefined;
@@ -92,22 +92,22 @@ const BASE64_DIGITS = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz01234
 
 /** Finds the source line for a position in the compiled code: the last mapping at or before that position. */
 function originalLine(mappings: string, line: number, column: number): number {
-  let source = 0;
-  let best = 1;
+  let sourceLineIndex = 0;
+  let matchedLine = 1;
   for (const [index, text] of mappings.split(';').entries()) {
     if (index >= line) break;
-    let generated = 0;
+    let generatedColumn = 0;
     for (const segment of text.split(',')) {
-      const [columnDelta = 0, , lines = 0] = decodeVlq(segment);
-      generated += columnDelta;
-      source += lines;
-      if (segment !== '' && (index < line - 1 || generated < column)) best = source + 1;
+      const [columnDelta = 0, , lineDelta = 0] = decodeVlq(segment);
+      generatedColumn += columnDelta;
+      sourceLineIndex += lineDelta;
+      if (segment !== '' && (index < line - 1 || generatedColumn < column)) matchedLine = sourceLineIndex + 1;
     }
   }
-  return best;
+  return matchedLine;
 }
 
-/** The numbers of a segment, in base 64 with the lowest digits first and the sign in the lowest bit. */
+/** Decodes a Base64 VLQ segment of a source map: least significant digit first, with the sign in the lowest bit. */
 function decodeVlq(segment: string): number[] {
   const numbers: number[] = [];
   let value = 0;

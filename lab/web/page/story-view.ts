@@ -20,18 +20,18 @@ export async function startStory(picture: Picture, name: string): Promise<void> 
     return;
   }
   const response = await fetch(`lab/web/scenarios/${name}.txt`);
-  const play = new ScenarioPlayer(story.stage, await response.text());
+  const player = new ScenarioPlayer(story.stage, await response.text());
   let shownLine = -1;
   const onRefresh = () => {
-    if (play.line === shownLine) return;
-    shownLine = play.line;
-    showStory(play, name);
+    if (player.line === shownLine) return;
+    shownLine = player.line;
+    showStory(player, name);
   };
-  picture.show(play, { onRefresh });
+  picture.show(player, { onRefresh });
 }
 
 /** Shows a scenario with its current line, and a list of all scenarios. */
-function showStory(play: ScenarioPlayer, name: string): void {
+function showStory(player: ScenarioPlayer, name: string): void {
   const select = html('select', { 'aria-label': 'Scenario' });
   for (const stage of [...new Set(stories.map(story => story.stage))]) {
     const options = stories
@@ -43,17 +43,17 @@ function showStory(play: ScenarioPlayer, name: string): void {
     location.hash = select.value;
   });
   // A comment in a scenario comes before the commands that it explains.
-  const before = play.lines.slice(0, play.line);
+  const before = player.lines.slice(0, player.line);
   const last = before.findLastIndex(({ isComment }) => isComment);
   const first = before.findLastIndex(({ isComment }, index) => index < last && !isComment) + 1;
   const comments = before.slice(first, last + 1).map(({ text }) => text);
-  const commands = play.lines
+  const commands = player.lines
     .map((line, index) => ({ ...line, at: index }))
     .filter(({ isComment }) => !isComment);
-  const currentIndex = commands.findIndex(({ at }) => at === play.line);
+  const currentIndex = commands.findIndex(({ at }) => at === player.line);
   const lines = commands
     .slice(Math.max(0, currentIndex - 2), currentIndex + 4)
-    .map(({ text, at }) => html('li', { class: at === play.line ? 'it' : undefined }, text));
+    .map(({ text, at }) => html('li', { class: at === player.line ? 'it' : undefined }, text));
   const comment = comments.join(' ') || 'This is a scenario of the tests. It runs the production code.';
   showGuide(
     html('header', {}, select),

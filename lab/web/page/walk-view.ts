@@ -96,8 +96,8 @@ function renderStageStep(
   if (isNextStage) {
     if (phase !== 'seen')
       return [html('p', {}, `The same steps run at stage ${tour.next?.stage} now. Watch …`)];
-    const following = TOURS.find(({ stage }) => stage > tour.stage);
-    const links = following ? [link(`#tour-${following.stage}`, `Go on with stage ${following.stage}`)] : [];
+    const nextTour = TOURS.find(({ stage }) => stage > tour.stage);
+    const links = nextTour ? [link(`#tour-${nextTour.stage}`, `Go on with stage ${nextTour.stage}`)] : [];
     return [paragraph(tour.next?.outcome ?? '', { class: 'seen' }), actionRow(...links, restart)];
   }
   if (step === undefined) {
@@ -149,16 +149,24 @@ export function startFirstTour(picture: Picture, chapter = 0): void {
   }
   const stepsBefore = FIRST_TOUR.slice(0, chapter).reduce((sum, { steps }) => sum + steps.length, 0);
   const totalSteps = FIRST_TOUR.reduce((sum, { steps }) => sum + steps.length, 0);
-  startReading(picture, tour, { stepsBefore, totalSteps, onEnd: () => startFirstTour(picture, chapter + 1) });
+  startBeginnerTour(picture, tour, {
+    stepsBefore,
+    totalSteps,
+    onEnd: () => startFirstTour(picture, chapter + 1),
+  });
 }
 
 /** Starts an election tour that the voting game links to, and returns to the game afterwards. */
 export function startElection(picture: Picture, name: Election): void {
   const tour = ELECTION_TOURS[name];
-  const toVotes = () => {
+  const returnToVoteGame = () => {
     location.hash = 'votes';
   };
-  startReading(picture, tour, { stepsBefore: 0, totalSteps: tour.steps.length, onEnd: toVotes });
+  startBeginnerTour(picture, tour, {
+    stepsBefore: 0,
+    totalSteps: tour.steps.length,
+    onEnd: returnToVoteGame,
+  });
 }
 
 interface ReadingProgress {
@@ -168,7 +176,7 @@ interface ReadingProgress {
   readonly onEnd: () => void;
 }
 
-function startReading(picture: Picture, tour: Tour, progress: ReadingProgress): void {
+function startBeginnerTour(picture: Picture, tour: Tour, progress: ReadingProgress): void {
   const { stepsBefore, totalSteps, onEnd } = progress;
   const cluster = clusterFor(tour);
   const createWalk = () => new TourProgress(tour, cluster, line => cluster.execute(line));

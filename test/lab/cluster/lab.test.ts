@@ -209,7 +209,7 @@ describe('raftline lab', () => {
       ['kill n7', /unknown node "n7": did you mean n1\?/],
       ['status n1', /usage: status; @n2 status asks one node/],
       ['heal n1', /usage: heal/],
-      ['quit n1', /usage: quit/],
+      ['quit n1', /quit: takes no arguments/],
       ['kill', /missing argument NODE: the nodes are n1/],
       ['get', /usage: get KEY/],
       ['get /a --fresh', /get: unknown option --fresh; usage: get KEY/],

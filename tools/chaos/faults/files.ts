@@ -4,21 +4,21 @@ import { Random } from '../../shared/random.ts';
 import { lastSegment, lastSnapshot, voteFile } from '../node-files.ts';
 import { type Fault, onOneNode, randomSeed } from './fault.ts';
 
-/** Flips one bit in the first half of a file. Near the end, it could look like an interrupted write. */
+/** Flips one bit in the first half of a file, because corruption near the end could be mistaken for a torn write. */
 function flipRandomBit(bytes: Buffer, rng: Random): number {
   const offset = rng.below(Math.floor(bytes.length / 2));
   bytes[offset] = (bytes[offset] ?? 0) ^ (1 << rng.below(8));
   return offset;
 }
 
-const drawFile: Fault['draw'] = (rng, ids) => ({ on: [rng.pick(ids)], amount: randomSeed(rng) });
+const drawNodeAndSeed: Fault['draw'] = (rng, ids) => ({ on: [rng.pick(ids)], amount: randomSeed(rng) });
 
 /** Corruption of one node's files while it is down. */
 export const fileFaults = {
   'torn-tail': {
     leavesMajority: true,
     description: 'the last record of a log is incomplete: the node drops it with a warning',
-    draw: drawFile,
+    draw: drawNodeAndSeed,
     begin: onOneNode(async (world, id, { amount = 0 }) => {
       await world.node(id).kill();
       const rng = new Random(amount);
@@ -41,7 +41,7 @@ export const fileFaults = {
   'flipped-bit': {
     leavesMajority: true,
     description: 'one bit of the log or the vote is wrong: the node does not start with this file',
-    draw: drawFile,
+    draw: drawNodeAndSeed,
     begin: onOneNode(async (world, id, { amount = 0 }) => {
       await world.node(id).kill();
       const rng = new Random(amount);
@@ -72,7 +72,7 @@ export const fileFaults = {
     leavesMajority: true,
     description: 'one bit of the newest snapshot is wrong: the node reports it, and uses the older one',
     stage: 7,
-    draw: drawFile,
+    draw: drawNodeAndSeed,
     begin: onOneNode(async (world, id, { amount = 0 }) => {
       await world.node(id).kill();
       const path = lastSnapshot(world.disks.pathOf(id));

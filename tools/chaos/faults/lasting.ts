@@ -11,7 +11,7 @@ function reserveFollowers(world: World, ids: readonly string[]): string[] {
   return followers;
 }
 
-/** Faults that last until writes have failed, or a member has made no progress, for ten seconds. */
+/** Faults that stay active until writes have failed for ten seconds, or a member has been stuck for that long. */
 export const lastingFaults = {
   'stalled-sync': {
     description: 'fsync hangs for over 10 s at one follower, at all followers, or at all nodes',

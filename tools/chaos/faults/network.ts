@@ -10,7 +10,7 @@ function cutLinks(world: World, plan: FaultPlan) {
   return () => world.mend(links);
 }
 
-/** Half of the time, the fault hits the leader instead of this node, since an isolated leader does not notice at once. */
+/** Half of the time, retargets the fault at the leader, which is slow to notice that it is isolated. */
 function maybeSwapWithLeader(rng: Random, id: string): FaultPlan {
   return rng.chance(0.5) ? { swapLeaderWith: id } : {};
 }
@@ -26,8 +26,8 @@ function repeatedly(step: (world: World, links: readonly DirectedLink[]) => Prom
 function randomPartition(rng: Random, ids: readonly string[]): FaultPlan {
   const pivot = rng.pick(ids);
   const side = ids.filter(id => id === pivot || rng.chance(0.3));
-  const isAcross = ([from, to]: DirectedLink) => side.includes(from) !== side.includes(to);
-  return { links: linksBetween(ids).filter(isAcross), ...maybeSwapWithLeader(rng, pivot) };
+  const crossesPartition = ([from, to]: DirectedLink) => side.includes(from) !== side.includes(to);
+  return { links: linksBetween(ids).filter(crossesPartition), ...maybeSwapWithLeader(rng, pivot) };
 }
 
 export const networkFaults = {

@@ -12,7 +12,7 @@ const MISSED_WRITES = 100;
 const WRITE_INTERVAL_MS = 25;
 const CATCH_UP_TIMEOUT_MS = 10_000;
 
-/** Writes large values to a few keys until it is told to stop, through all nodes in turn. */
+/** Writes large values to a few keys, round-robin across the nodes, until `shouldStop` returns true. */
 async function writeLargeValues(world: World, shouldStop: (written: number) => boolean): Promise<void> {
   for (let count = 0; !shouldStop(count); count += 1) {
     const id = world.ids[count % world.ids.length] ?? '';
@@ -33,7 +33,7 @@ async function kill(world: World, { on = [] }: FaultPlan) {
   return ids.length === 0 ? undefined : () => world.restartNodes(ids);
 }
 
-/** Simulates a power loss: some or all unsynced data is lost. Slow syncs increase the amount. */
+/** Simulates a power loss, which discards some or all unsynced data. Syncs are often delayed first, to lose more. */
 async function cutPower(world: World, { on = [], amount = 0 }: FaultPlan) {
   const ids = world.reserve(on);
   const rng = new Random(amount);
@@ -140,9 +140,9 @@ export const processFaults = {
     draw: pickOneNode,
     begin: onOneNode(async (world, id) => {
       await world.node(id).kill();
-      const missed = writeLargeValues(world, written => written >= MISSED_WRITES);
+      const missedWrites = writeLargeValues(world, written => written >= MISSED_WRITES);
       return async () => {
-        await missed;
+        await missedWrites;
         const stopWriting = inBackground(isHealed => writeLargeValues(world, isHealed));
         await world.restartNodes([id]);
         // Another fault may keep the node from catching up. The final checks verify that it eventually does.
@@ -150,8 +150,8 @@ export const processFaults = {
           const [ownStatus, ...others] = await Promise.all(
             [id, ...world.ids].map(nodeId => world.request(nodeId, { op: 'status' })),
           );
-          const last = Math.max(...others.map(status => Number(status?.commit ?? 0)));
-          return Number(ownStatus?.applied ?? 0) > last - MISSED_WRITES;
+          const maxCommitIndex = Math.max(...others.map(status => Number(status?.commit ?? 0)));
+          return Number(ownStatus?.applied ?? 0) > maxCommitIndex - MISSED_WRITES;
         }, CATCH_UP_TIMEOUT_MS);
         await stopWriting();
       };
