@@ -6,7 +6,7 @@ import { encodeReply, failed } from '../wire/reply.ts';
 /** How long a rejected client has to close its connection. */
 const LINGER_MS = 2_000;
 
-/** The response status by Node.js parser error. The default is 400. */
+/** The HTTP status for each Node.js parser error code. The default is 400. */
 const STATUS_LINES: Readonly<Record<string, string>> = {
   ERR_HTTP_REQUEST_TIMEOUT: '408 Request Timeout',
   HPE_CHUNK_EXTENSIONS_OVERFLOW: '413 Payload Too Large',

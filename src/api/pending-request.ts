@@ -6,7 +6,7 @@ import type { Outcome } from '../wire/reply.ts';
 /**
  * A pending gRPC, HTTP or etcd request. Only its first outcome counts: the service's reply, or a timeout.
  *
- * The line protocol has its own leaner `LineRequest`; deriving that from this class made it 20% slower.
+ * The line protocol has its own leaner `LineRequest`, which was 20% slower as a subclass of this class.
  */
 export abstract class PendingRequest implements Responder {
   readonly #server: Frontend;

@@ -25,7 +25,7 @@ export function localStatus(service: Service): Status {
 
 /**
  * Why a node should not receive traffic; undefined if it is ready. The health checks of all protocols share this
- * definition. The cause may lie with other nodes, so it is not a reason to restart this one.
+ * definition. The cause may lie with other nodes, so being unready is no reason to restart this node.
  */
 export function unreadyReason(status: Status): string | undefined {
   const { node, role, removed, leader, members, commit, applied, notice, stalled } = status;

@@ -8,9 +8,9 @@ import type { Identity, Service } from '../ports/requests.ts';
 import type { MemoryBudget, Reservable } from './client-limits.ts';
 
 /** The baseline cost of an idle connection. */
-const CONNECTION_BYTES = 4_096;
+const IDLE_CONNECTION_COST_BYTES = 4_096;
 /** Eviction continues down to this fraction of the budget, so that the sort in `#shrink` is rarely needed. */
-const LOW_WATER_MARK = 0.875;
+const LOW_WATER_MARK_RATIO = 0.875;
 /** How long a connection has to log in before it can lose its slot to a new one. */
 const LOGIN_GRACE_MS = 1_000;
 
@@ -33,8 +33,8 @@ export class AnonymousClients {
   readonly #host: Host;
   readonly #maxBytes: number;
   /** The last measured size of each connection, oldest connection first. */
-  readonly #accounts = new Map<Account, number>();
-  #total = 0;
+  readonly #bytesByAccount = new Map<Account, number>();
+  #totalBytes = 0;
 
   constructor(host: Host, maxBytes: number) {
     this.#host = host;
@@ -49,15 +49,15 @@ export class AnonymousClients {
   open(socket: Socket): Account {
     const holder = { heldBytes: 0, evict: () => socket.destroy() };
     const account = new Account(this, this.#host.received, holder, this.#host.now());
-    this.#accounts.set(account, 0);
+    this.#bytesByAccount.set(account, 0);
     socket.once('close', () => this.remove(account));
     account.check();
     return account;
   }
 
   remove(account: Account): void {
-    this.#total -= this.#accounts.get(account) ?? 0;
-    this.#accounts.delete(account);
+    this.#totalBytes -= this.#bytesByAccount.get(account) ?? 0;
+    this.#bytesByAccount.delete(account);
   }
 
   /** Treats a client certificate as a login once its user exists, which can happen at any time. */
@@ -66,25 +66,25 @@ export class AnonymousClients {
     if (identity !== undefined && this.#host.service.recognizes?.(identity)) account.logIn();
   }
 
-  /** Measures a connection, and evicts some if the budget is exceeded. */
+  /** Updates a connection's recorded memory use, and evicts connections if the budget is exceeded. */
   measure(account: Account): void {
     this.checkCertificate(account);
-    const before = this.#accounts.get(account);
-    if (before === undefined) return;
-    const bytes = CONNECTION_BYTES + account.holder.heldBytes;
-    this.#accounts.set(account, bytes);
-    this.#total += bytes - before;
-    if (this.#total > this.#maxBytes) this.#shrink();
+    const previousBytes = this.#bytesByAccount.get(account);
+    if (previousBytes === undefined) return;
+    const bytes = IDLE_CONNECTION_COST_BYTES + account.holder.heldBytes;
+    this.#bytesByAccount.set(account, bytes);
+    this.#totalBytes += bytes - previousBytes;
+    if (this.#totalBytes > this.#maxBytes) this.#shrink();
   }
 
   /** Measures all connections periodically, since not every protocol reports each byte that it receives. */
   sweep(): void {
-    if (this.isEnforced) for (const account of this.#accounts.keys()) this.measure(account);
+    if (this.isEnforced) for (const account of this.#bytesByAccount.keys()) this.measure(account);
   }
 
   /** Evicts the oldest anonymous connection to free a slot. Returns false if none is past its grace period. */
   evictOldest(): boolean {
-    const [oldest] = this.#accounts.keys();
+    const [oldest] = this.#bytesByAccount.keys();
     if (!this.isEnforced || oldest === undefined) return false;
     if (this.#host.now() - oldest.openedAt < LOGIN_GRACE_MS) return false;
     this.#evict(oldest);
@@ -93,15 +93,17 @@ export class AnonymousClients {
 
   #shrink(): void {
     const now = this.#host.now();
-    const costs = Array.from(this.#accounts, ([account, bytes]) => ({
+    const costs = Array.from(this.#bytesByAccount, ([account, bytes]) => ({
       account,
       cost: bytes * (now - account.openedAt + 1),
     }));
-    // A single oversized connection is evicted first, so that it does not take others with it.
-    const offender = costs.find(({ account }) => (this.#accounts.get(account) ?? 0) > this.#maxBytes / 2);
-    if (offender !== undefined) offender.cost = Number.MAX_VALUE;
+    // Evict an oversized connection first, so that it does not cause smaller ones to be evicted.
+    const oversized = costs.find(
+      ({ account }) => (this.#bytesByAccount.get(account) ?? 0) > this.#maxBytes / 2,
+    );
+    if (oversized !== undefined) oversized.cost = Number.MAX_VALUE;
     for (const { account } of costs.sort((a, b) => b.cost - a.cost)) {
-      if (this.#total <= this.#maxBytes * LOW_WATER_MARK) return;
+      if (this.#totalBytes <= this.#maxBytes * LOW_WATER_MARK_RATIO) return;
       this.#evict(account);
     }
   }
@@ -118,13 +120,13 @@ export class Account implements Reservable {
   /** Replaced when the protocol of the connection is known. */
   holder: MemoryHolder;
   readonly #anonymous: AnonymousClients;
-  readonly #received: MemoryBudget;
+  readonly #requestBudget: MemoryBudget;
   #isLoggedIn = false;
-  #reserved = 0;
+  #reservedBytes = 0;
 
   constructor(anonymous: AnonymousClients, received: MemoryBudget, holder: MemoryHolder, now: number) {
     this.#anonymous = anonymous;
-    this.#received = received;
+    this.#requestBudget = received;
     this.holder = holder;
     this.openedAt = now;
   }
@@ -139,7 +141,7 @@ export class Account implements Reservable {
     this.#anonymous.remove(this);
   }
 
-  /** Call when the connection's memory use may have grown. If it is anonymous, this can evict it or others. */
+  /** Call when memory use may have grown. For an anonymous client, this can evict this or other connections. */
   check(): void {
     if (this.isAnonymous) this.#anonymous.measure(this);
   }
@@ -147,15 +149,15 @@ export class Account implements Reservable {
   /** Always succeeds for an anonymous client, whose memory is limited by `check` instead. */
   reserve(bytes: number): boolean {
     if (this.isAnonymous) return true;
-    if (!this.#received.reserve(bytes)) return false;
-    this.#reserved += bytes;
+    if (!this.#requestBudget.reserve(bytes)) return false;
+    this.#reservedBytes += bytes;
     return true;
   }
 
   release(bytes: number): void {
     // Some of these bytes may date from before the login, and were never reserved.
-    const reserved = Math.min(bytes, this.#reserved);
-    this.#reserved -= reserved;
-    this.#received.release(reserved);
+    const reserved = Math.min(bytes, this.#reservedBytes);
+    this.#reservedBytes -= reserved;
+    this.#requestBudget.release(reserved);
   }
 }

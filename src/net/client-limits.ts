@@ -5,14 +5,14 @@ import type { OpName } from '../wire/ops.ts';
 
 /** Backpressure: a connection is not read while this many of its requests are pending. */
 export const MAX_PENDING_REQUESTS = 1_024;
-/** Backpressure: a connection is not read while this many `list` requests, with large replies, are pending. */
+/** Backpressure: a connection is not read while this many `list` requests are pending, as their replies are large. */
 export const MAX_PENDING_LISTS = 8;
 /** Backpressure: a connection is not read while its pending request lines total this many characters. */
 export const MAX_PENDING_CHARS = 2_097_152;
 
 /**
- * Node.js defaults to 511, and a client beyond that waits a second before it retransmits its SYN. The kernel caps
- * this at `net.core.somaxconn`.
+ * The TCP accept backlog. With the Node.js default of 511, an excess client waits a second before it retransmits its
+ * SYN. The kernel caps this value at `net.core.somaxconn`.
  */
 export const LISTEN_BACKLOG = 65_535;
 
@@ -100,24 +100,24 @@ export interface Reservable {
 /** A memory budget in bytes, shared by all connections. */
 export class MemoryBudget implements Reservable {
   readonly #capacity: number;
-  #reserved = 0;
+  #reservedBytes = 0;
 
   constructor(capacity: number) {
     this.#capacity = capacity;
   }
 
   get reserved(): number {
-    return this.#reserved;
+    return this.#reservedBytes;
   }
 
   reserve(bytes: number): boolean {
-    if (this.#reserved + bytes > this.#capacity) return false;
-    this.#reserved += bytes;
+    if (this.#reservedBytes + bytes > this.#capacity) return false;
+    this.#reservedBytes += bytes;
     return true;
   }
 
   release(bytes: number): void {
-    this.#reserved -= bytes;
+    this.#reservedBytes -= bytes;
   }
 }
 

@@ -6,7 +6,7 @@ import type { RequestOf } from '../wire/ops.ts';
 import type { Outcome } from '../wire/reply.ts';
 import { formatIsoTime } from '../wire/time.ts';
 
-/** A connection's request rate covers the previous period and the current one. */
+/** A connection's request rate is averaged over the previous and the current period of this length. */
 export const RATE_PERIOD_MS = 5_000;
 /** Keeps a page within the line limit. */
 const MAX_CLIENTS_PER_PAGE = 4_000;
@@ -53,7 +53,7 @@ export interface ConnectedClient {
   /** The identity behind the latest request. */
   readonly caller: Identity;
   readonly socket: { readonly remoteAddress?: string | undefined; readonly remotePort?: number | undefined };
-  /** The targets of watch notifications. gRPC and HTTP have one per call. */
+  /** The receivers of watch notifications. gRPC and HTTP connections have one per call. */
   readonly receivers: Iterable<Client>;
 }
 

@@ -64,7 +64,7 @@ const RESERVED_PEER_CONNECTIONS = 32;
 const RESERVED_DESCRIPTORS = 64;
 const SHUTDOWN_TIMEOUT_MS = 3_000;
 const DEFAULT_MAX_RECEIVED_BYTES = 268_435_456;
-/** TLS connections use memory outside the heap, which limits their number. */
+/** Caps the off-heap memory of TLS connections, and thus their number. */
 const MAX_TLS_MEMORY_BYTES = 536_870_912;
 const BYTES_PER_TLS_CONNECTION = 65_536;
 const DEFAULT_MAX_UNSENT_CHARS = 268_435_456;
@@ -88,11 +88,11 @@ export abstract class Frontend {
   readonly received: MemoryBudget;
   readonly backlog: ReplyBacklog;
   readonly replies: ReplyBudget;
-  readonly #anonymous: AnonymousClients;
+  readonly #anonymousClients: AnonymousClients;
   readonly #accounts = new WeakMap<Socket, Account>();
   overflowConnections = new OverflowConnections(Number.POSITIVE_INFINITY);
   readonly #server: Server;
-  readonly #connections = new Set<LineConnection>();
+  readonly #lineConnections = new Set<LineConnection>();
   readonly #sniffingConnections = new Set<ProtocolSniffer>();
   readonly #httpConnections = new Set<HttpConnection>();
   readonly #partialLineTimeoutMs: number;
@@ -109,7 +109,7 @@ export abstract class Frontend {
     this.security = options.security ?? NO_SECURITY;
     const { maxReceivedBytes = boundedByHeap(DEFAULT_MAX_RECEIVED_BYTES) } = options;
     this.received = new MemoryBudget(maxReceivedBytes);
-    this.#anonymous = new AnonymousClients(this, Math.min(MAX_ANONYMOUS_BYTES, maxReceivedBytes / 2));
+    this.#anonymousClients = new AnonymousClients(this, Math.min(MAX_ANONYMOUS_BYTES, maxReceivedBytes / 2));
     this.backlog = new ReplyBacklog(options.maxUnsentChars ?? boundedByHeap(DEFAULT_MAX_UNSENT_CHARS));
     this.replies = new ReplyBudget(this.backlog);
     this.#partialLineTimeoutMs = options.partialLineTimeoutMs ?? 30_000;
@@ -135,14 +135,14 @@ export abstract class Frontend {
   /** The number of connected clients, excluding peers. */
   get connections(): number {
     let clients = this.#sniffingConnections.size;
-    for (const connection of this.#connections) if (!connection.isPeer) clients += 1;
+    for (const connection of this.#lineConnections) if (!connection.isPeer) clients += 1;
     for (const connection of this.#httpConnections) if (!connection.isPeer) clients += 1;
     return clients;
   }
 
   /** All client connections, except those whose protocol is not known yet. */
   get clients(): ConnectedClient[] {
-    return [...this.#connections, ...this.#httpConnections].filter(({ isPeer }) => !isPeer);
+    return [...this.#lineConnections, ...this.#httpConnections].filter(({ isPeer }) => !isPeer);
   }
 
   /** Authenticates and accepts peers. Set before `listen`; undefined on a standalone node. */
@@ -162,7 +162,7 @@ export abstract class Frontend {
   /** The number of pending requests of the line protocol. */
   get pending(): number {
     let pending = 0;
-    for (const connection of this.#connections) pending += connection.pending;
+    for (const connection of this.#lineConnections) pending += connection.pending;
     return pending;
   }
 
@@ -177,7 +177,10 @@ export abstract class Frontend {
   /** Negative while the connection limit is exceeded. */
   get #freeSlots(): number {
     return (
-      this.#maxClients - this.#connections.size - this.#sniffingConnections.size - this.#httpConnections.size
+      this.#maxClients -
+      this.#lineConnections.size -
+      this.#sniffingConnections.size -
+      this.#httpConnections.size
     );
   }
 
@@ -227,7 +230,7 @@ export abstract class Frontend {
   #accept(socket: Socket): void {
     const listener = this.#http2Listener;
     const start = (ready: Socket, protocol: Protocol, isOverflow: boolean) => {
-      if (protocol === 'lines') this.#startLines(ready, isOverflow);
+      if (protocol === 'lines') this.#addLineConnection(ready, isOverflow);
       else if (listener === undefined) ready.destroy();
       else this.addHttpConnection(ready, isOverflow, connection => listener.accept?.(connection));
     };
@@ -245,8 +248,8 @@ export abstract class Frontend {
   ): void {
     const { overflowConnections } = this;
     const { tls } = this.security;
-    const isOverLimit = this.#freeSlots <= 0 && !this.#anonymous.evictOldest();
-    const account = this.#anonymous.open(socket);
+    const isOverLimit = this.#freeSlots <= 0 && !this.#anonymousClients.evictOldest();
+    const account = this.#anonymousClients.open(socket);
     if (socket.destroyed) return;
     this.#accounts.set(socket, account);
     if (tls === undefined && !acceptsHttp2) {
@@ -269,16 +272,16 @@ export abstract class Frontend {
 
   #accountOf(socket: Socket): Account {
     const account = this.#accounts.get(socket);
-    if (account === undefined) throw new Error('broken invariant: a connection that was not admitted');
+    if (account === undefined) throw new Error('broken invariant: socket has no memory account');
     return account;
   }
 
-  #startLines(socket: Socket, isOverflow: boolean): void {
+  #addLineConnection(socket: Socket, isOverflow: boolean): void {
     const connection = this.createLineConnection(socket, this.#accountOf(socket));
-    this.#anonymous.checkCertificate(this.#accountOf(socket));
+    this.#anonymousClients.checkCertificate(this.#accountOf(socket));
     if (isOverflow) this.overflowConnections.add(socket, this.now(), connection);
-    this.#connections.add(connection);
-    socket.on('close', () => this.#onConnectionClosed(this.#connections, connection));
+    this.#lineConnections.add(connection);
+    socket.on('close', () => this.#onConnectionClosed(this.#lineConnections, connection));
     if (this.#isClosing) connection.shutDown();
   }
 
@@ -290,7 +293,7 @@ export abstract class Frontend {
     protocol: 'grpc' | 'http' = 'grpc',
   ): void {
     const connection = new HttpConnection(socket, protocol, this, this.#accountOf(socket));
-    this.#anonymous.checkCertificate(this.#accountOf(socket));
+    this.#anonymousClients.checkCertificate(this.#accountOf(socket));
     if (isOverflow) this.overflowConnections.add(socket, this.now(), connection);
     this.#httpConnections.add(connection);
     socket.on('close', () => this.#onConnectionClosed(this.#httpConnections, connection));
@@ -305,7 +308,7 @@ export abstract class Frontend {
 
   #sweep(): void {
     const now = this.now();
-    for (const connection of this.#connections) connection.sweep(now, this.#partialLineTimeoutMs);
+    for (const connection of this.#lineConnections) connection.sweep(now, this.#partialLineTimeoutMs);
     if (now - this.#ratePeriodStartedAt >= RATE_PERIOD_MS) {
       this.#ratePeriodStartedAt = now;
       for (const { record } of this.clients) record.startPeriod(now);
@@ -316,7 +319,7 @@ export abstract class Frontend {
     this.overflowConnections.sweep(now, this.#freeSlots >= 0);
     this.backlog.sweep();
     this.replies.sweep();
-    this.#anonymous.sweep();
+    this.#anonymousClients.sweep();
     for (const listener of this.listeners) listener.sweep(now);
   }
 
@@ -330,13 +333,13 @@ export abstract class Frontend {
     const clientsClosed = new Promise<void>(resolve => {
       this.#onClientsClosed = resolve;
     });
-    for (const connection of this.#connections) if (!connection.isPeer) connection.shutDown();
+    for (const connection of this.#lineConnections) if (!connection.isPeer) connection.shutDown();
     for (const { socket } of this.#sniffingConnections) socket.destroy();
     for (const listener of this.listeners) listener.shutDown();
     const timer = setTimeout(() => this.#onClientsClosed?.(), SHUTDOWN_TIMEOUT_MS);
     if (this.connections > 0) await clientsClosed;
     clearTimeout(timer);
-    for (const connection of this.#connections) connection.destroy();
+    for (const connection of this.#lineConnections) connection.destroy();
     for (const { socket } of this.#httpConnections) socket.destroy();
     await closed;
     for (const listener of this.listeners) listener.close();

@@ -7,16 +7,16 @@ import type { Store } from '../state/store.ts';
 const MEBIBYTE = 1_048_576;
 /** The largest default young generation among the supported V8 versions. */
 const MAX_YOUNG_GENERATION_BYTES = 192 * MEBIBYTE;
-/** At this heap limit and above, the young generation is too small to matter. */
+/** With a heap limit of at least this size, the young generation is negligible. */
 const LARGE_HEAP_BYTES = 4_096 * MEBIBYTE;
-const MEASURE_TIMEOUT_MS = 10_000;
+const HEAP_MEASUREMENT_TIMEOUT_MS = 10_000;
 /** The minimum heap that a node uses apart from the store. */
 const MIN_OVERHEAD_BYTES = 8_000_000;
 /** The memory of deleted keys is assumed to be freed within this many calls of `sample`. */
 const STORE_SIZE_SAMPLES = 20;
 /**
- * Memory counts as full from `FULL_RATIO` until usage drops below `RECOVERED_RATIO`. V8 aborts a process that stays
- * near 90% of its heap, and requests, snapshots and garbage collection need part of the remainder.
+ * Memory counts as full once usage exceeds `FULL_RATIO`, until it drops below `RECOVERED_RATIO`. V8 aborts a process
+ * that stays near 90% of its heap, and requests, snapshots and garbage collection need part of the remainder.
  */
 const FULL_RATIO = 0.65;
 const RECOVERED_RATIO = 0.6;
@@ -54,7 +54,7 @@ function measureCapacity(): number | undefined {
   try {
     const worker = new Worker(script, { eval: true, workerData: megabytes, env: {}, execArgv: [] });
     worker.on('error', () => {}).unref();
-    Atomics.wait(megabytes, 0, 0, MEASURE_TIMEOUT_MS);
+    Atomics.wait(megabytes, 0, 0, HEAP_MEASUREMENT_TIMEOUT_MS);
   } catch {
     return undefined;
   } finally {
@@ -65,7 +65,7 @@ function measureCapacity(): number | undefined {
   return limit === 0 ? undefined : (limit - youngMegabytes) * MEBIBYTE;
 }
 
-/** Caps a memory limit at an eighth of the heap, so that all limits together fit. */
+/** Caps a memory limit at an eighth of the heap, so that the sum of all such limits fits in the heap. */
 export function boundedByHeap(defaultBytes: number): number {
   return Math.min(defaultBytes, Math.floor(heapCapacity() / 8));
 }
@@ -133,7 +133,7 @@ export class Heap implements MemoryMonitor {
   }
 }
 
-/** `constants.NODE_PERFORMANCE_GC_MAJOR`, which the types leave out. */
+/** The value of `constants.NODE_PERFORMANCE_GC_MAJOR`, which the Node.js typings omit. */
 const GC_KIND_MAJOR = 4;
 
 /**

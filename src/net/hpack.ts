@@ -60,10 +60,10 @@ const STATIC_TABLE: readonly (readonly [name: string, value: string])[] = [
 ];
 
 /**
- * Symbols by the bit length of their Huffman code (RFC 7541, appendix B). The code is canonical, ordered by length
- * and then by symbol, so this determines it. The last 30-bit code is EOS, which never appears.
+ * Symbols by the bit length of their Huffman code (RFC 7541, appendix B). The code is canonical (ordered by length,
+ * then by symbol), so this table fully determines it. The last 30-bit code is EOS, which never appears.
  */
-const BYTES_BY_LENGTH: Readonly<Record<number, readonly number[]>> = {
+const SYMBOLS_BY_CODE_LENGTH: Readonly<Record<number, readonly number[]>> = {
   5: [48, 49, 50, 97, 99, 101, 105, 111, 115, 116],
   6: [
     32, 37, 45, 46, 47, 51, 52, 53, 54, 55, 56, 57, 61, 65, 95, 98, 100, 102, 103, 104, 108, 109, 110, 112,
@@ -115,7 +115,7 @@ function codesByLength(): (CodeLength | undefined)[] {
   let next = 0;
   for (let length = 1; length <= 30; length += 1) {
     next *= 2;
-    const bytes = BYTES_BY_LENGTH[length];
+    const bytes = SYMBOLS_BY_CODE_LENGTH[length];
     codes[length] = bytes && { first: next, bytes };
     next += bytes?.length ?? 0;
   }
@@ -148,14 +148,14 @@ export class HeaderDecoder {
     if (cached !== undefined) return cached;
     const headers = new Map<string, string>();
     let characters = 0;
-    let hasChanged = false;
+    let hasTableChanged = false;
     this.#block = block;
     this.#offset = 0;
     while (this.#offset < block.length) {
       const first = block[this.#offset] as number;
       if (first >= 0x20 && first < 0x40) {
         this.#resize(this.#readInteger(5));
-        hasChanged = true;
+        hasTableChanged = true;
         continue;
       }
       const isIndexed = first >= 0x80;
@@ -164,14 +164,14 @@ export class HeaderDecoder {
       const entry = isIndexed ? this.#lookUpEntry(index) : this.#readLiteral(index);
       if (addsToTable && !isIndexed) {
         this.#addEntry(entry);
-        hasChanged = true;
+        hasTableChanged = true;
       }
       const [name, value] = entry;
       characters += name.length + value.length + ENTRY_OVERHEAD_BYTES;
       if (characters > MAX_HEADER_LIST_CHARS) throw new RangeError('header list too large');
       headers.set(name, value);
     }
-    if (hasChanged || this.#blockCache.size >= MAX_CACHED_BLOCKS) this.#blockCache.clear();
+    if (hasTableChanged || this.#blockCache.size >= MAX_CACHED_BLOCKS) this.#blockCache.clear();
     else if (cacheKey !== '') this.#blockCache.set(cacheKey, headers);
     return headers;
   }
@@ -299,14 +299,14 @@ export class ReplyHeaderEncoder {
   #indexedCount = 0;
   #mayIndex = true;
   /** A pending table size update, which must come first in the next header block. */
-  #prefix = EMPTY_BUFFER;
+  #pendingSizeUpdate = EMPTY_BUFFER;
 
   /** Applies SETTINGS_HEADER_TABLE_SIZE. Anything below the default disables indexing. */
   setTableSize(size: number): void {
     if (size >= DEFAULT_TABLE_BYTES || !this.#mayIndex) return;
     this.#mayIndex = false;
     this.#indexedCount = 0;
-    this.#prefix = Buffer.from([0x20]); // a dynamic table size update to 0
+    this.#pendingSizeUpdate = Buffer.from([0x20]); // a dynamic table size update to 0
   }
 
   encodeHeaders(): Buffer {
@@ -337,8 +337,8 @@ export class ReplyHeaderEncoder {
   }
 
   #buildBlock(...fields: readonly Buffer[]): Buffer {
-    const block = Buffer.concat([this.#prefix, ...fields]);
-    this.#prefix = EMPTY_BUFFER;
+    const block = Buffer.concat([this.#pendingSizeUpdate, ...fields]);
+    this.#pendingSizeUpdate = EMPTY_BUFFER;
     return block;
   }
 }

@@ -10,10 +10,10 @@ import type { Recipient, ReplyBacklog } from './output.ts';
 import { LARGE_REPLY_BYTES, type Release, type ReplyBudget, ReplyQueue } from './reply-budget.ts';
 import type { Security } from './security.ts';
 
-/** What an anonymous client is charged for its connection, and for each open call. */
-const SESSION_BYTES = 16_384;
-const CALL_BYTES = 16_384;
-/** A client that exceeds this is disconnected: Node.js keeps reading pipelined requests despite backpressure. */
+/** The bytes charged to an anonymous client for its connection, and for each open call. */
+const ANONYMOUS_CONNECTION_COST_BYTES = 16_384;
+const ANONYMOUS_CALL_COST_BYTES = 16_384;
+/** A client with more pipelined requests is disconnected, since Node.js keeps reading them despite backpressure. */
 const MAX_PIPELINED_REQUESTS = 4_096;
 /** Longer credentials cannot be valid, and must not occupy the queue of password checks. */
 const MAX_AUTHORIZATION_LENGTH = 4_096;
@@ -42,13 +42,13 @@ export class HttpConnection implements Recipient, ConnectedClient, MemoryHolder 
   readonly account: Account;
   readonly #server: Host;
   /** Created for the first large reply. */
-  #replies: ReplyQueue | undefined;
+  #replyReservations: ReplyQueue | undefined;
   /** The close handlers of the open HTTP/1.1 responses. */
-  readonly #responses = new Set<() => void>();
+  readonly #responseCloseHandlers = new Set<() => void>();
   #openCalls = 0;
-  /** For an anonymous client: `bytesRead` when it last had no open call, and its message charges since then. */
-  #idleBytesRead: number | undefined;
-  #messageBytes = 0;
+  /** For an anonymous client: `bytesRead` when its last open call ended, and the message bytes charged since. */
+  #bytesReadWhenIdle: number | undefined;
+  #chargedMessageBytes = 0;
   #isPeer = false;
   #unreadBytes = 0;
   /** The `authorization` of the latest call, if it was accepted. */
@@ -63,19 +63,24 @@ export class HttpConnection implements Recipient, ConnectedClient, MemoryHolder 
     this.caller = this.identity;
     this.#server = server;
     account.holder = this;
-    if (account.isAnonymous) this.#idleBytesRead = 0;
+    if (account.isAnonymous) this.#bytesReadWhenIdle = 0;
     socket.on('close', () => {
       server.backlog.setUnread(this, 0);
-      for (const close of this.#responses) close();
+      for (const close of this.#responseCloseHandlers) close();
     });
   }
 
   /** The HTTP and gRPC libraries hide their buffers, so all input since the connection was last idle is counted. */
   get heldBytes(): number {
     const { bytesRead, writableLength } = this.socket;
-    this.#idleBytesRead ??= bytesRead;
-    const input = bytesRead - this.#idleBytesRead + this.#messageBytes;
-    return SESSION_BYTES + this.#openCalls * CALL_BYTES + input + Math.max(this.#unreadBytes, writableLength);
+    this.#bytesReadWhenIdle ??= bytesRead;
+    const input = bytesRead - this.#bytesReadWhenIdle + this.#chargedMessageBytes;
+    return (
+      ANONYMOUS_CONNECTION_COST_BYTES +
+      this.#openCalls * ANONYMOUS_CALL_COST_BYTES +
+      input +
+      Math.max(this.#unreadBytes, writableLength)
+    );
   }
 
   beginCall(): void {
@@ -86,14 +91,14 @@ export class HttpConnection implements Recipient, ConnectedClient, MemoryHolder 
   endCall(): void {
     this.#openCalls -= 1;
     if (this.#openCalls > 0) return;
-    this.#idleBytesRead = this.account.isAnonymous ? this.socket.bytesRead : undefined;
-    this.#messageBytes = 0;
+    this.#bytesReadWhenIdle = this.account.isAnonymous ? this.socket.bytesRead : undefined;
+    this.#chargedMessageBytes = 0;
   }
 
   /** Charges an anonymous client for the memory that a message ties up, which can far exceed its size. */
   chargeMessage(bytes: number): void {
     if (!this.account.isAnonymous) return;
-    this.#messageBytes += bytes;
+    this.#chargedMessageBytes += bytes;
     this.account.check();
   }
 
@@ -103,14 +108,14 @@ export class HttpConnection implements Recipient, ConnectedClient, MemoryHolder 
    */
   trackResponse(response: ServerResponse, onClosed?: () => void): void {
     const close = () => {
-      if (!this.#responses.delete(close)) return;
+      if (!this.#responseCloseHandlers.delete(close)) return;
       this.endCall();
       onClosed?.();
     };
-    this.#responses.add(close);
+    this.#responseCloseHandlers.add(close);
     response.once('close', close);
     this.beginCall();
-    if (this.#responses.size > MAX_PIPELINED_REQUESTS) this.disconnectSlowClient();
+    if (this.#responseCloseHandlers.size > MAX_PIPELINED_REQUESTS) this.disconnectSlowClient();
   }
 
   /** The estimated size of the reply to these requests, capped at `maxBytes`; 0 if it needs no reservation. */
@@ -126,11 +131,11 @@ export class HttpConnection implements Recipient, ConnectedClient, MemoryHolder 
 
   /** Calls `start` once memory for a large reply is reserved. */
   reserveReply(bytes: number, start: (release: Release) => void): Release {
-    this.#replies ??= new ReplyQueue(this.#server.replies, this, this.socket);
-    return this.#replies.reserve(bytes, start);
+    this.#replyReservations ??= new ReplyQueue(this.#server.replies, this, this.socket);
+    return this.#replyReservations.reserve(bytes, start);
   }
 
-  /** Like `reserveReply`, for HTTP/1.1. A pipelined response reserves only once those before it have been sent. */
+  /** Like `reserveReply`, for HTTP/1.1. A pipelined response reserves memory only after earlier ones are sent. */
   reserveResponse(response: ServerResponse, bytes: number, start: () => void): void {
     const reserve = () => response.once('close', this.reserveReply(bytes, start));
     if (response.socket === null) response.once('socket', reserve);
@@ -142,10 +147,11 @@ export class HttpConnection implements Recipient, ConnectedClient, MemoryHolder 
     const { service } = this.#server;
     if (authorization.length > MAX_AUTHORIZATION_LENGTH)
       return service.isAccessControlOn ? OVERSIZED_CREDENTIALS : this.identity;
-    const isRepeat = authorization === this.#acceptedAuthorization;
+    const isAlreadyAccepted = authorization === this.#acceptedAuthorization;
     // A proxy may send guesses over a legitimate client's connection, so a new credential is always throttled.
-    if (!isRepeat) this.#acceptedAuthorization = undefined;
-    const result = (await service.authenticate?.(authorization, this.identity.address ?? '', isRepeat)) ?? {};
+    if (!isAlreadyAccepted) this.#acceptedAuthorization = undefined;
+    const result =
+      (await service.authenticate?.(authorization, this.identity.address ?? '', isAlreadyAccepted)) ?? {};
     if ('code' in result) return result;
     if (result.login !== undefined) {
       this.#acceptedAuthorization = authorization;
@@ -184,7 +190,7 @@ export class HttpConnection implements Recipient, ConnectedClient, MemoryHolder 
     return this.#unreadBytes === 0;
   }
 
-  /** Closes without a reason: HTTP can report an error only in reply to a call, and calls are rejected one by one. */
+  /** Closes without an error message: HTTP can send errors only in reply to a call, and each call gets its own. */
   rejectOverLimit(): void {
     this.socket.destroy();
   }

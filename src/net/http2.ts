@@ -44,8 +44,8 @@ const MAX_WINDOW_BYTES = 2 ** 31 - 1;
 const RECEIVE_WINDOW_BYTES = 16_777_216;
 const STREAM_RECEIVE_WINDOW_BYTES = 4_194_304;
 /**
- * Deliberately high: a client queues calls beyond this limit, including the one that would release the lock that all
- * the others are waiting for.
+ * Deliberately high: a client queues calls beyond this limit, so calls waiting for a lock could block the Unlock call
+ * that they depend on.
  */
 const MAX_STREAMS = 16_384;
 const MAX_HEADER_BLOCK_BYTES = 65_536;
@@ -66,7 +66,7 @@ export interface StreamHandler {
   handleEnd(): void;
   /** The client has reset the stream, or its connection has closed. */
   handleCancel(): void;
-  /** `isFull` of the stream has become false. */
+  /** Called when the stream's `isFull` becomes false. */
   handleDrain(): void;
   /** Called periodically to enforce timeouts. */
   sweep(now: number): void;
@@ -99,9 +99,9 @@ export class Http2Session {
   /** A header block that awaits a CONTINUATION frame. */
   #headerBlock: { readonly id: number; readonly flags: number; readonly parts: Buffer[] } | undefined;
   /** DATA bytes received since the last connection-level WINDOW_UPDATE. */
-  #consumed = 0;
-  #resets = 0;
-  #resetsSince = 0;
+  #bytesSinceWindowUpdate = 0;
+  #resetCount = 0;
+  #resetCountStartedAt = 0;
   /** The connection's send window, and the initial send window of each stream. */
   #sendWindow = DEFAULT_WINDOW_BYTES;
   #initialStreamWindow = DEFAULT_WINDOW_BYTES;
@@ -119,8 +119,8 @@ export class Http2Session {
   lastReceivedAt = performance.now();
 
   /**
-   * `onStream` returns the handler of a new stream; the handler is not invoked before it has returned. `onUnread`
-   * reports changes in the number of bytes that the client has not read.
+   * `onStream` returns a new stream's handler, which is never called until `onStream` has returned. `onUnread` reports
+   * changes in the number of bytes that the client has not read.
    */
   constructor(
     socket: Socket,
@@ -254,10 +254,10 @@ export class Http2Session {
   }
 
   #onData(id: number, flags: number, payload: Buffer): void {
-    this.#consumed += payload.length;
-    if (this.#consumed >= RECEIVE_WINDOW_BYTES / 2) {
-      this.#sendUint32Frame(WINDOW_UPDATE, 0, this.#consumed);
-      this.#consumed = 0;
+    this.#bytesSinceWindowUpdate += payload.length;
+    if (this.#bytesSinceWindowUpdate >= RECEIVE_WINDOW_BYTES / 2) {
+      this.#sendUint32Frame(WINDOW_UPDATE, 0, this.#bytesSinceWindowUpdate);
+      this.#bytesSinceWindowUpdate = 0;
     }
     const stream = this.#streams.get(id);
     // Ignore frames that the client sent before it learned that the stream had ended.
@@ -288,7 +288,7 @@ export class Http2Session {
     const headers = this.#decoder.decode(parts.length === 1 ? (parts[0] as Buffer) : Buffer.concat(parts));
     const isLast = (flags & END_STREAM) !== 0;
     if (id <= this.#lastStreamId) {
-      // Trailers, or a stream that was ended meanwhile.
+      // These headers are trailers, or belong to a stream that has already ended.
       if (isLast) this.#streams.get(id)?.onRemoteEnd();
       return;
     }
@@ -307,12 +307,12 @@ export class Http2Session {
   #onReset(id: number): void {
     const stream = this.#streams.get(id);
     if (stream === undefined) return;
-    if (this.lastReceivedAt - this.#resetsSince > 1_000) {
-      this.#resetsSince = this.lastReceivedAt;
-      this.#resets = 0;
+    if (this.lastReceivedAt - this.#resetCountStartedAt > 1_000) {
+      this.#resetCountStartedAt = this.lastReceivedAt;
+      this.#resetCount = 0;
     }
-    this.#resets += 1;
-    if (this.#resets > MAX_RESETS_PER_SECOND)
+    this.#resetCount += 1;
+    if (this.#resetCount > MAX_RESETS_PER_SECOND)
       throw new ConnectionError('ENHANCE_YOUR_CALM', 'too many stream resets');
     this.#streams.delete(id);
     this.#awaitingDrain.delete(stream);
@@ -355,7 +355,7 @@ export class Http2Session {
     this.#sendFrame(HEADERS, END_HEADERS, id, this.#encoder.encodeHeaders());
   }
 
-  /** Sends as much data as the windows allow, and returns how much that was. */
+  /** Sends as much data as the flow-control windows allow, and returns the number of bytes sent. */
   sendData(stream: Stream, bytes: Buffer): number {
     let offset = 0;
     while (offset < bytes.length) {
@@ -488,9 +488,9 @@ export class Stream {
   readonly #session: Http2Session;
   /** Whether the client has half-closed the stream. */
   hasEnded = false;
-  #hasReplied = false;
+  #hasSentHeaders = false;
   #isClosed = false;
-  #consumed = 0;
+  #bytesSinceWindowUpdate = 0;
   /** Data blocked by flow control. */
   readonly #blockedChunks: Buffer[] = [];
   #pendingTrailers: { readonly status: number; readonly message: string } | undefined;
@@ -510,10 +510,10 @@ export class Stream {
 
   /** Counts received data, and returns the WINDOW_UPDATE increment to send, or 0. */
   consume(bytes: number): number {
-    this.#consumed += bytes;
-    if (this.#consumed < STREAM_RECEIVE_WINDOW_BYTES / 2) return 0;
-    const consumed = this.#consumed;
-    this.#consumed = 0;
+    this.#bytesSinceWindowUpdate += bytes;
+    if (this.#bytesSinceWindowUpdate < STREAM_RECEIVE_WINDOW_BYTES / 2) return 0;
+    const consumed = this.#bytesSinceWindowUpdate;
+    this.#bytesSinceWindowUpdate = 0;
     return consumed;
   }
 
@@ -534,8 +534,8 @@ export class Stream {
 
   write(bytes: Buffer): void {
     if (this.#isClosed) return;
-    if (!this.#hasReplied) {
-      this.#hasReplied = true;
+    if (!this.#hasSentHeaders) {
+      this.#hasSentHeaders = true;
       this.#session.sendHeaders(this.id);
     }
     const sent = this.isBlocked ? 0 : this.#session.sendData(this, bytes);
@@ -567,7 +567,7 @@ export class Stream {
       return;
     }
     this.#isClosed = true;
-    this.#session.sendTrailers(this, !this.#hasReplied, status, message);
+    this.#session.sendTrailers(this, !this.#hasSentHeaders, status, message);
     this.onClosed?.();
   }
 }

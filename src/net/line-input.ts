@@ -5,7 +5,7 @@ import type { Reservable } from './client-limits.ts';
 
 const NEWLINE = 0x0a;
 const EMPTY_BUFFER = Buffer.alloc(0);
-/** The first bytes of each partial line are not charged, so an exhausted budget rejects only long lines. */
+/** This many bytes of each partial line are exempt from the budget, so an exhausted budget rejects only long lines. */
 const UNBUDGETED_BYTES = 16_384;
 
 /** Why a connection's input is no longer accepted. */
@@ -108,9 +108,9 @@ export class LineBuffer {
     for (let start = 0; start < lines.length; ) {
       const newline = lines.indexOf(NEWLINE, start);
       const end = newline === -1 ? lines.length : newline;
-      const isLong = end - start > this.#maxLineBytes;
-      if (isLong || !isUtf8(lines.subarray(start, end))) {
-        this.#fail(isLong ? 'LINE_TOO_LONG' : 'BAD_ENCODING');
+      const isTooLong = end - start > this.#maxLineBytes;
+      if (isTooLong || !isUtf8(lines.subarray(start, end))) {
+        this.#fail(isTooLong ? 'LINE_TOO_LONG' : 'BAD_ENCODING');
         return;
       }
       this.#onLines(lines.subarray(start, end + 1));
@@ -133,13 +133,13 @@ interface PausableSource {
 export interface LineHandler {
   /** `bytes` is the raw line with its newline. It is only passed for long ASCII lines from a trusted sender. */
   onLine(line: string, bytes?: Buffer): void;
-  /** The input has ended, or has a `fault`. All lines before were handled. */
+  /** Called when the input has ended or has a `fault`, after all earlier lines were handled. */
   onEnd(): void;
 }
 
 /**
  * Splits a connection's input into lines, and can pause between any two of them. Piping `WholeLineStream` into split2
- * would take less code, but would cost a sixth of a read request's time when each client has one request pending.
+ * would take less code, but would cost a sixth of the time per read when clients do not pipeline their requests.
  */
 export class LineInput {
   readonly #source: PausableSource;
@@ -154,7 +154,7 @@ export class LineInput {
   #offset = 0;
   /** No line is handled until `resume`. */
   isPaused = false;
-  #isEnding = false;
+  #isSourceEnded = false;
   #isEnded = false;
 
   /** `maxLineBytes` excludes the newline. `budget` is shared by the partial lines of all connections. */
@@ -186,13 +186,13 @@ export class LineInput {
   receive(chunk: Buffer): void {
     this.#buffer.receive(chunk);
     if (this.#buffer.fault === undefined) return;
-    this.#isEnding = true;
+    this.#isSourceEnded = true;
     this.#endIfDone();
   }
 
   end(): void {
     this.#buffer.end();
-    this.#isEnding = true;
+    this.#isSourceEnded = true;
     this.#endIfDone();
   }
 
@@ -253,7 +253,7 @@ export class LineInput {
   }
 
   #endIfDone(): void {
-    if (!this.#isEnding || this.#isEnded || this.isPaused || this.#text !== '') return;
+    if (!this.#isSourceEnded || this.#isEnded || this.isPaused || this.#text !== '') return;
     this.#isEnded = true;
     this.#handler.onEnd();
   }

@@ -13,17 +13,17 @@ const SALT_BYTES = 16;
 /** The delay after a wrong password. It doubles with each further failure. */
 const INITIAL_BACKOFF_MS = 50;
 const MAX_BACKOFF_MS = 1_000;
-/** Delays rejections that needed no hash, to slow down login floods. */
+/** Delays rejections that skip the password hash, to slow down login floods. */
 const REJECTION_DELAY_MS = 200;
 const FAILURE_RETENTION_MS = 600_000;
 const MAX_TRACKED_ENTRIES = 10_000;
-/** Counted per user and address. */
+/** Failed logins are counted per pair of user and address. */
 const FAILURES_BEFORE_WARNING = 20;
 const MAX_WAITING_PER_ADDRESS = 32;
 const MAX_WAITING_ATTEMPTS = 1_024;
 /** The memory charged per attempt that joins a pending check, since such attempts outlive their connections. */
-const JOINED_ATTEMPT_BYTES = 8_192;
-const MAX_JOINED_BYTES = 268_435_456;
+const DUPLICATE_ATTEMPT_COST_BYTES = 8_192;
+const MAX_DUPLICATE_ATTEMPT_BYTES = 268_435_456;
 
 /** Whether a password is correct; undefined if it could not be checked, for example for lack of memory. */
 type Verdict = boolean | undefined;
@@ -61,12 +61,12 @@ export class PasswordVerifier {
   readonly #dummyHash = `$scrypt$${SCRYPT_COST}$${randomBytes(SALT_BYTES).toString('base64')}$`;
   readonly #cache = new PasswordCache();
   /** Queued attempts by address, in round-robin order. */
-  readonly #waiting = new Map<string, LoginAttempt[]>();
+  readonly #attemptsByAddress = new Map<string, LoginAttempt[]>();
   #waitingCount = 0;
-  #joinedCount = 0;
+  #duplicateAttemptCount = 0;
   /**
-   * Pending checks by address, user and password, and `false` for those that recently failed. A client that keeps
-   * retrying an old password thus costs one hash, not one per attempt.
+   * Maps each address, user and password to its pending check, or to `false` if the check recently failed. A client
+   * that keeps retrying an old password thus costs one hash, not one per attempt.
    */
   readonly #checks = new Map<string, Promise<Verdict> | false>();
   readonly #failedLogins = new Map<string, FailedLogins>();
@@ -105,7 +105,7 @@ export class PasswordVerifier {
     const id = `${attempt.source} ${attempt.hash} ${fingerprint}`;
     const existing = this.#checks.get(id);
     if (existing === false) return delayIfRejected(false);
-    const attempts = this.#waiting.get(address) ?? [];
+    const attempts = this.#attemptsByAddress.get(address) ?? [];
     // A full queue also rejects a password that is already being checked. Otherwise, not getting BUSY would confirm a
     // guess.
     if (attempts.length >= MAX_WAITING_PER_ADDRESS) return delayIfRejected(undefined);
@@ -115,7 +115,7 @@ export class PasswordVerifier {
     const check = new Promise<Verdict>(done => {
       attempts.push({ ...attempt, done });
     });
-    this.#waiting.set(address, attempts);
+    this.#attemptsByAddress.set(address, attempts);
     this.#waitingCount += 1;
     this.#checks.set(id, check);
     void check.then(isCorrect => {
@@ -128,12 +128,16 @@ export class PasswordVerifier {
     return check;
   }
 
-  /** Shares the result of a pending check; undefined if too many attempts do so already. */
+  /** Waits for the result of an identical pending check; undefined if too many attempts are already waiting. */
   async #joinPendingCheck(check: Promise<Verdict>): Promise<Verdict> {
-    if (this.#joinedCount * JOINED_ATTEMPT_BYTES >= boundedByHeap(MAX_JOINED_BYTES)) return undefined;
-    this.#joinedCount += 1;
+    if (
+      this.#duplicateAttemptCount * DUPLICATE_ATTEMPT_COST_BYTES >=
+      boundedByHeap(MAX_DUPLICATE_ATTEMPT_BYTES)
+    )
+      return undefined;
+    this.#duplicateAttemptCount += 1;
     const isCorrect = await check;
-    this.#joinedCount -= 1;
+    this.#duplicateAttemptCount -= 1;
     return isCorrect;
   }
 
@@ -143,7 +147,7 @@ export class PasswordVerifier {
    */
   #evictFromLongestQueue(ownQueueLength: number): boolean {
     let longestQueue: LoginAttempt[] = [];
-    for (const attempts of this.#waiting.values())
+    for (const attempts of this.#attemptsByAddress.values())
       if (attempts.length > longestQueue.length) longestQueue = attempts;
     if (longestQueue.length <= ownQueueLength + 1) return false;
     const last = longestQueue.pop();
@@ -171,14 +175,14 @@ export class PasswordVerifier {
   #takeNextAttempt(): LoginAttempt | undefined {
     const now = performance.now();
     let earliest = Number.POSITIVE_INFINITY;
-    for (const [address, attempts] of this.#waiting) {
+    for (const [address, attempts] of this.#attemptsByAddress) {
       for (const [index, { source }] of attempts.entries()) {
         const allowedAt = this.#nextAllowedAt(source);
         earliest = Math.min(earliest, allowedAt);
         if (allowedAt > now) continue;
         const [next] = attempts.splice(index, 1);
-        this.#waiting.delete(address);
-        if (attempts.length > 0) this.#waiting.set(address, attempts);
+        this.#attemptsByAddress.delete(address);
+        if (attempts.length > 0) this.#attemptsByAddress.set(address, attempts);
         this.#waitingCount -= 1;
         return next;
       }
@@ -197,12 +201,12 @@ export class PasswordVerifier {
   #recordFailure(source: string): void {
     const now = performance.now();
     const previous = this.#failedLogins.get(source);
-    // Deleted first, to keep the map in LRU order.
+    // Delete before setting, to keep the map in LRU order.
     this.#failedLogins.delete(source);
     const count = (previous?.count ?? 0) + 1;
     this.#failedLogins.set(source, { count, lastFailedAt: now });
     if (count === FAILURES_BEFORE_WARNING) {
-      // The name is left out, since a user may have typed the password in its place.
+      // Omit the user name, since the user may have typed the password there by mistake.
       const [address = ''] = source.split(' ');
       const message = `${address} has sent ${count} wrong passwords for one user`;
       emitEvent({ event: 'wrong-passwords', level: 'warn', message, address });
@@ -216,8 +220,8 @@ export class PasswordVerifier {
   /** Rejects the queued attempts with BUSY. Otherwise a node that has stopped would keep hashing their passwords. */
   dropQueuedAttempts(): void {
     clearTimeout(this.#timer);
-    for (const attempts of this.#waiting.values()) for (const { done } of attempts) done(undefined);
-    this.#waiting.clear();
+    for (const attempts of this.#attemptsByAddress.values()) for (const { done } of attempts) done(undefined);
+    this.#attemptsByAddress.clear();
     this.#waitingCount = 0;
   }
 

@@ -6,18 +6,18 @@ export interface Recipient {
   disconnectSlowClient(): void;
 }
 
-/** A client makes progress when it reads this many characters, or everything. */
+/** A client counts as making progress when it reads this many characters, or all of its unread output. */
 const MIN_PROGRESS_CHARS = 65_536;
 /**
  * A client is stalled after this many sweeps (two seconds) without progress. Counting sweeps rather than time keeps a
  * pause of this process from being blamed on its clients.
  */
-const STALL_SWEEPS = 40;
+const SWEEPS_UNTIL_STALLED = 40;
 
 /** The output that one client has not read yet. */
 interface UnreadOutput {
   size: number;
-  /** The sweep at which the client last made progress, and what it has read since. */
+  /** The sweep at which the client last made progress, and the characters that it has read since. */
   readonly since: number;
   read: number;
 }
@@ -28,8 +28,8 @@ interface UnreadOutput {
  */
 export class ReplyBacklog {
   readonly maxBytes: number;
-  #total = 0;
-  #sweeps = 0;
+  #totalUnreadChars = 0;
+  #sweepCount = 0;
   /** The client that has made no progress for the longest time comes first. */
   readonly #unreadByClient = new Map<Recipient, UnreadOutput>();
 
@@ -39,25 +39,25 @@ export class ReplyBacklog {
 
   /** The unread characters of all clients. */
   get total(): number {
-    return this.#total;
+    return this.#totalUnreadChars;
   }
 
   /** Updates how many characters a client has not read. */
   setUnread(recipient: Recipient, size: number): void {
     const unread = this.#unreadByClient.get(recipient);
-    this.#total += size - (unread?.size ?? 0);
+    this.#totalUnreadChars += size - (unread?.size ?? 0);
     if (unread !== undefined) {
       unread.read += Math.max(0, unread.size - size);
       unread.size = size;
     }
     if (unread === undefined || size === 0 || unread.read >= MIN_PROGRESS_CHARS) {
       this.#unreadByClient.delete(recipient);
-      if (size > 0) this.#unreadByClient.set(recipient, { size, since: this.#sweeps, read: 0 });
+      if (size > 0) this.#unreadByClient.set(recipient, { size, since: this.#sweepCount, read: 0 });
     }
     // Avoid the loop where possible: to find its first entry, a `Map` scans past all deleted ones.
-    if (this.#total <= this.maxBytes) return;
+    if (this.#totalUnreadChars <= this.maxBytes) return;
     for (const [slowest] of this.#unreadByClient) {
-      if (this.#total <= this.maxBytes) return;
+      if (this.#totalUnreadChars <= this.maxBytes) return;
       this.setUnread(slowest, 0);
       slowest.disconnectSlowClient();
     }
@@ -65,37 +65,40 @@ export class ReplyBacklog {
 
   /** Whether a client has unread replies, and has stopped reading them. */
   isStalled(recipient: Recipient): boolean {
-    return this.#sweeps - (this.#unreadByClient.get(recipient)?.since ?? this.#sweeps) >= STALL_SWEEPS;
+    return (
+      this.#sweepCount - (this.#unreadByClient.get(recipient)?.since ?? this.#sweepCount) >=
+      SWEEPS_UNTIL_STALLED
+    );
   }
 
   sweep(): void {
-    this.#sweeps += 1;
+    this.#sweepCount += 1;
   }
 }
 
 /** Backpressure: a connection is not read while its client has this many characters unread. */
 const MAX_UNSENT_CHARS = 1_048_576;
-/** For fairness, a connection is not read further in an event-loop iteration that produced this much output for it. */
+/** For fairness, reading from a connection pauses once it has this much output in one event-loop iteration. */
 const MAX_CHARS_PER_TICK = 65_536;
 /** Output of this size is written before the iteration ends, so that the client can start processing it. */
 const FLUSH_THRESHOLD_CHARS = 16_384;
 const LONG_LINE_CHARS_PER_TICK = 524_288;
-/** The threshold for the first write of an iteration is lower, since all clients are waiting until then. */
+/** The first write of an iteration has a lower threshold, since all clients are idle until that write. */
 const FIRST_FLUSH_THRESHOLD_CHARS = 8_192;
 
 /** Decides, across all connections, when replies are written before the event-loop iteration ends. */
 export class FlushThreshold {
-  #size = FIRST_FLUSH_THRESHOLD_CHARS;
+  #thresholdChars = FIRST_FLUSH_THRESHOLD_CHARS;
 
   shouldFlush(size: number): boolean {
-    if (size < this.#size) return false;
-    this.#size = FLUSH_THRESHOLD_CHARS;
+    if (size < this.#thresholdChars) return false;
+    this.#thresholdChars = FLUSH_THRESHOLD_CHARS;
     return true;
   }
 
   /** Called at the end of each iteration. */
   reset(): void {
-    this.#size = FIRST_FLUSH_THRESHOLD_CHARS;
+    this.#thresholdChars = FIRST_FLUSH_THRESHOLD_CHARS;
   }
 }
 
@@ -112,7 +115,7 @@ export class ReplyWriter {
   #charsThisTick = 0;
   /** The unwritten parts of a long line, in reverse order, and the replies queued behind it. */
   #longLineParts: string[] = [];
-  #afterLongLine = '';
+  #repliesAfterLongLine = '';
 
   constructor(socket: Socket, recipient: Recipient, backlog: ReplyBacklog, flushThreshold: FlushThreshold) {
     this.#socket = socket;
@@ -146,7 +149,7 @@ export class ReplyWriter {
 
   /**
    * Adds a long line as parts, which other clients may share. Parts are written only as fast as the client reads, so
-   * the line needs little memory and never blocks the event loop. The result has the same meaning as that of `add`.
+   * the line needs little memory and never blocks the event loop. Returns true if the caller must schedule a `flush`.
    */
   addLongLine(parts: readonly string[]): boolean {
     if (this.isInLongLine) return this.add(parts.join(''));
@@ -160,8 +163,8 @@ export class ReplyWriter {
   add(line: string): boolean {
     const isFirst = this.#charsThisTick === 0;
     if (this.isInLongLine) {
-      this.#afterLongLine += line;
-      this.#afterLongLine += '\n';
+      this.#repliesAfterLongLine += line;
+      this.#repliesAfterLongLine += '\n';
       this.#charsThisTick += line.length + 1;
       return isFirst;
     }
@@ -180,7 +183,7 @@ export class ReplyWriter {
     return this.isInLongLine && this.#writeLongLine();
   }
 
-  /** Writes some parts, and after the last one the replies behind it. Returns true if it can continue without a drain. */
+  /** Writes the next parts of a long line, then any queued replies. Returns true if more can be written right away. */
   #writeLongLine(): boolean {
     for (let size = 0; this.isInLongLine; ) {
       if (size >= LONG_LINE_CHARS_PER_TICK) return true;
@@ -191,8 +194,8 @@ export class ReplyWriter {
       this.updateBacklog();
       if (this.#unsentChars >= LONG_LINE_CHARS_PER_TICK && this.isInLongLine) return false; // the socket will emit `drain`
     }
-    this.#buffered = this.#afterLongLine;
-    this.#afterLongLine = '';
+    this.#buffered = this.#repliesAfterLongLine;
+    this.#repliesAfterLongLine = '';
     this.#write();
     return false;
   }

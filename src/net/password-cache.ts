@@ -27,9 +27,9 @@ export class PasswordCache {
   /** The pairs of login and address from which the correct password was received. */
   readonly #knownSources = new Set<string>();
   /** The pairs of login and wrong-password fingerprint that were already counted. */
-  readonly #misses = new Set<string>();
-  readonly #perAddress = new LeakyBuckets(RATE_PER_ADDRESS);
-  readonly #perUser = new LeakyBuckets(RATE_PER_USER);
+  readonly #countedMisses = new Set<string>();
+  readonly #missesPerAddress = new LeakyBuckets(RATE_PER_ADDRESS);
+  readonly #missesPerUser = new LeakyBuckets(RATE_PER_USER);
 
   add(login: number, fingerprint: Buffer, address: string): void {
     if (this.#fingerprints.size >= MAX_ENTRIES) this.#fingerprints.clear();
@@ -48,17 +48,17 @@ export class PasswordCache {
     if (!this.#fingerprints.has(login)) return false;
     const source = `${login} ${address}`;
     const isNewSource = !this.#knownSources.has(source);
-    if (this.#perAddress.isFull(source, now)) return false;
-    if (isNewSource && this.#perUser.isFull(`${login}`, now)) return false;
+    if (this.#missesPerAddress.isFull(source, now)) return false;
+    if (isNewSource && this.#missesPerUser.isFull(`${login}`, now)) return false;
     if (this.has(login, fingerprint)) {
       if (isNewSource) addBounded(this.#knownSources, source);
       return true;
     }
     const missKey = `${login} ${fingerprint.toString('base64')}`;
-    if (this.#misses.has(missKey)) return false;
-    addBounded(this.#misses, missKey);
-    this.#perAddress.add(source, now);
-    if (isNewSource) this.#perUser.add(`${login}`, now);
+    if (this.#countedMisses.has(missKey)) return false;
+    addBounded(this.#countedMisses, missKey);
+    this.#missesPerAddress.add(source, now);
+    if (isNewSource) this.#missesPerUser.add(`${login}`, now);
     return false;
   }
 }
@@ -84,7 +84,7 @@ class LeakyBuckets {
 
   add(key: string, now: number): void {
     const emptyAt = Math.max(now, this.#emptyAt.get(key) ?? now) + this.#rate.intervalMs;
-    // Deleted first, so that the least recently used bucket comes first in the map.
+    // Delete before setting, so that the least recently used bucket comes first in the map.
     this.#emptyAt.delete(key);
     this.#emptyAt.set(key, emptyAt);
     for (const [oldest, time] of this.#emptyAt) {

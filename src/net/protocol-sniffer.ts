@@ -18,7 +18,7 @@ export type Protocol = 'lines' | 'http2';
 /** The protocols that a new connection may use. */
 export interface ProtocolOptions {
   readonly tls: Tls | undefined;
-  /** Whether the connection may be HTTP/2, which the first bytes show. */
+  /** Whether this port accepts HTTP/2, which is detected by its connection preface. */
   readonly acceptsHttp2: boolean;
   /** The ALPN protocols that this port offers in the TLS handshake. */
   readonly alpn: Alpn;
@@ -105,7 +105,7 @@ export class ProtocolSniffer {
     this.#onReady(this.socket, matchesPreface ? 'http2' : 'lines');
   };
 
-  /** Hands the socket on: pushes the sniffed bytes back, and removes this sniffer's listeners. */
+  /** Prepares the socket for its next owner: unshifts the sniffed bytes, and removes this sniffer's listeners. */
   #releaseSocket(): void {
     if (this.#firstBytes.length > 0) this.socket.unshift(this.#firstBytes);
     this.socket.off('error', ignore);

@@ -18,7 +18,7 @@ export function serveRequest(
   const { isAccessControlOn = false } = service;
   // A `user` comes from a client certificate signed by the cluster's CA.
   const isUnprotected = !isAccessControlOn && !security.isInsecure && user === undefined;
-  // `auth` needs no permission, but is rejected too: a login would not help, and the error gives the fix.
+  // `auth` needs no permission, but is rejected too: logging in would not help, and the error explains the fix.
   const isPublicOp = OPS[request.op].right === 'none' && request.op !== 'auth';
   if (isRemote && isUnprotected && node === undefined && !isPublicOp)
     rejectRemote(service, request, responder);
@@ -26,14 +26,14 @@ export function serveRequest(
 }
 
 /**
- * Rejects a remote client, after confirming with the cluster that access control is off. This node's copy may be stale:
- * it may have lost its data or not have joined yet, in which case the client should fail over to another node.
+ * Rejects a remote client, after confirming with the cluster that access control is off. This node's setting may be
+ * stale if the node has lost its data or has not joined yet, in which case the client should fail over.
  */
 function rejectRemote(service: Service, request: Request, responder: Responder): void {
   const reject = () =>
     responder.reply(failed(service.notMemberFailure ?? remoteClientRejection(service.stage)));
-  const isAboutNode = OPS[request.op].kind === 'node' && request.op !== 'auth';
-  if (isAboutNode || service.catchUp === undefined) {
+  const isNodeLocalOp = OPS[request.op].kind === 'node' && request.op !== 'auth';
+  if (isNodeLocalOp || service.catchUp === undefined) {
     reject();
     return;
   }

@@ -6,14 +6,14 @@
 import type { Socket } from 'node:net';
 import type { Recipient, ReplyBacklog } from './output.ts';
 
-/** Smaller replies need no reservation. The limits for pending requests bound them. */
+/** Replies below this size need no reservation, since the limits on pending requests bound their total. */
 export const LARGE_REPLY_BYTES = 4_096;
-/** The cap per connection. It is lower if the node's budget is small. */
-const MAX_CONNECTION_BYTES = 4_194_304;
+/** The maximum bytes that one connection may reserve. The cap is lower if the node's budget is small. */
+const MAX_RESERVED_BYTES_PER_CONNECTION = 4_194_304;
 /** Replies up to this size can use the headroom, so that a slow reader of a huge reply does not block them. */
 const MAX_ORDINARY_REPLY_BYTES = 4_194_304;
 /** The fraction of the budget that ordinary replies can always reserve, even if huge ones have taken all of it. */
-const HEADROOM = 0.25;
+const HEADROOM_RATIO = 0.25;
 
 /** Frees a reservation, or stops waiting for it. Only the first call has an effect. */
 export type Release = () => void;
@@ -23,38 +23,38 @@ export class ReplyBudget {
   readonly maxConnectionBytes: number;
   readonly #maxBytes: number;
   readonly #backlog: ReplyBacklog;
-  readonly #holders = new Set<ReplyQueue>();
+  readonly #queuesWithReservations = new Set<ReplyQueue>();
   /** The connections whose next request waits only for this budget. */
   readonly #waiting: ReplyQueue[] = [];
-  #reserved = 0;
-  /** The part of `#reserved` that is for ordinary replies. */
+  #reservedBytes = 0;
+  /** The part of `#reservedBytes` that is for ordinary replies. */
   #ordinaryBytes = 0;
-  #tookNewest = false;
+  #servedNewestLast = false;
   #isScheduled = false;
 
-  /** Half of the backlog is left for notifications, small replies and underestimates. */
+  /** Uses half of the backlog limit, leaving the rest for notifications, small replies and underestimates. */
   constructor(backlog: ReplyBacklog) {
     this.#backlog = backlog;
     this.#maxBytes = backlog.maxBytes / 2;
-    this.maxConnectionBytes = Math.min(MAX_CONNECTION_BYTES, this.#maxBytes / 8);
+    this.maxConnectionBytes = Math.min(MAX_RESERVED_BYTES_PER_CONNECTION, this.#maxBytes / 8);
   }
 
-  /** Whether the budget admits these bytes, and no other connection is waiting for it. */
+  /** Whether these bytes fit in the budget, and no other connection is waiting. */
   isAvailable(bytes: number): boolean {
-    return this.#admits(bytes) && this.#waiting.length === 0;
+    return this.#hasCapacityFor(bytes) && this.#waiting.length === 0;
   }
 
-  #admits(bytes: number): boolean {
-    if (this.#reserved < this.#maxBytes) return true;
-    return bytes <= MAX_ORDINARY_REPLY_BYTES && this.#ordinaryBytes < this.#maxBytes * HEADROOM;
+  #hasCapacityFor(bytes: number): boolean {
+    if (this.#reservedBytes < this.#maxBytes) return true;
+    return bytes <= MAX_ORDINARY_REPLY_BYTES && this.#ordinaryBytes < this.#maxBytes * HEADROOM_RATIO;
   }
 
   /** Adds one reservation of a connection. `bytes` is negative for its release. */
   add(queue: ReplyQueue, bytes: number): void {
-    this.#reserved += bytes;
+    this.#reservedBytes += bytes;
     if (Math.abs(bytes) <= MAX_ORDINARY_REPLY_BYTES) this.#ordinaryBytes += bytes;
-    if (queue.reserved > 0) this.#holders.add(queue);
-    else this.#holders.delete(queue);
+    if (queue.reserved > 0) this.#queuesWithReservations.add(queue);
+    else this.#queuesWithReservations.delete(queue);
     if (bytes < 0) this.#schedule();
   }
 
@@ -66,8 +66,8 @@ export class ReplyBudget {
 
   /** While requests are waiting, disconnects stalled clients that hold reservations. */
   sweep(): void {
-    if (this.#waiting.length === 0 || this.#reserved < this.#maxBytes) return;
-    for (const { recipient } of this.#holders)
+    if (this.#waiting.length === 0 || this.#reservedBytes < this.#maxBytes) return;
+    for (const { recipient } of this.#queuesWithReservations)
       if (this.#backlog.isStalled(recipient)) recipient.disconnectSlowClient();
     // Reschedule, since a cancelled huge request may have been blocking an ordinary one.
     this.#schedule();
@@ -80,17 +80,19 @@ export class ReplyBudget {
   }
 
   /**
-   * Serves the oldest and the newest waiting connection alternately. No request starves, and a new client need not
-   * wait until a thousand stalled ones have each timed out.
+   * Serves the oldest and the newest waiting connection alternately, so that no request starves, and a new client need
+   * not wait for a thousand stalled clients to time out.
    */
   readonly #startWaiting = (): void => {
     // Connections rejoin only after this loop, so that each starts at most one request per event-loop iteration.
     const requeued: ReplyQueue[] = [];
-    const fits = (queue: ReplyQueue) => this.#admits(queue.nextBytes);
-    while (this.#admits(0)) {
-      const index = this.#tookNewest ? this.#waiting.findIndex(fits) : this.#waiting.findLastIndex(fits);
+    const fits = (queue: ReplyQueue) => this.#hasCapacityFor(queue.nextBytes);
+    while (this.#hasCapacityFor(0)) {
+      const index = this.#servedNewestLast
+        ? this.#waiting.findIndex(fits)
+        : this.#waiting.findLastIndex(fits);
       if (index === -1) break;
-      this.#tookNewest = !this.#tookNewest;
+      this.#servedNewestLast = !this.#servedNewestLast;
       const [queue] = this.#waiting.splice(index, 1);
       if (queue !== undefined) requeued.push(queue);
       queue?.startNext();
@@ -111,7 +113,7 @@ export class ReplyQueue {
   readonly #budget: ReplyBudget;
   readonly #waiting = new Set<Reservation>();
   readonly #granted = new Set<Reservation>();
-  #reserved = 0;
+  #reservedBytes = 0;
   /** True from `ReplyBudget.enqueue` until `rejoin`. */
   #isEnqueued = false;
   #isClosed = false;
@@ -124,7 +126,7 @@ export class ReplyQueue {
   }
 
   get reserved(): number {
-    return this.#reserved;
+    return this.#reservedBytes;
   }
 
   /** The size of the first waiting reservation; 0 if there is none. */
@@ -138,7 +140,7 @@ export class ReplyQueue {
     const release = () => this.#release(reservation);
     const reservation = { bytes, start: () => start(release) };
     if (this.#isClosed) return release;
-    if (this.#waiting.size === 0 && this.#hasRoom && this.#budget.isAvailable(bytes))
+    if (this.#waiting.size === 0 && this.#isBelowConnectionCap && this.#budget.isAvailable(bytes))
       this.#grant(reservation);
     else {
       this.#waiting.add(reservation);
@@ -160,19 +162,19 @@ export class ReplyQueue {
     this.#enqueue();
   }
 
-  get #hasRoom(): boolean {
-    return this.#reserved < this.#budget.maxConnectionBytes;
+  get #isBelowConnectionCap(): boolean {
+    return this.#reservedBytes < this.#budget.maxConnectionBytes;
   }
 
   #enqueue(): void {
-    if (this.#isEnqueued || this.#waiting.size === 0 || !this.#hasRoom) return;
+    if (this.#isEnqueued || this.#waiting.size === 0 || !this.#isBelowConnectionCap) return;
     this.#isEnqueued = true;
     this.#budget.enqueue(this);
   }
 
   #grant(reservation: Reservation): void {
     this.#granted.add(reservation);
-    this.#reserved += reservation.bytes;
+    this.#reservedBytes += reservation.bytes;
     this.#budget.add(this, reservation.bytes);
     reservation.start();
   }
@@ -180,7 +182,7 @@ export class ReplyQueue {
   #release(reservation: Reservation): void {
     this.#waiting.delete(reservation);
     if (!this.#granted.delete(reservation)) return;
-    this.#reserved -= reservation.bytes;
+    this.#reservedBytes -= reservation.bytes;
     this.#budget.add(this, -reservation.bytes);
     this.#enqueue();
   }

@@ -6,8 +6,8 @@ const MAX_RETRY_AFTER_MS = 1_000;
 const MAX_TRACKED_USERS = 10_000;
 
 /**
- * Node-local requests are exempt, since clients send them before their real requests. So are `renew` and `unwatch`: a
- * busy application must not lose its locks.
+ * Node-local requests are exempt from the rate limit, since clients send them before their real requests. `renew` and
+ * `unwatch` are exempt too, so that a busy application does not lose its locks.
  */
 function isRateLimited(op: OpName): boolean {
   return OPS[op].kind !== 'node' && op !== 'renew' && op !== 'unwatch';

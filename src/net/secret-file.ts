@@ -17,7 +17,7 @@ const MIN_DISTINCT_CHARS = 6;
 /** About half of all random bytes are invalid UTF-8 or control characters. Text in Latin-1 has far fewer. */
 const MIN_UNPRINTABLE_RATIO = 0.25;
 
-const HINT = `a secret is a line of at least ${MIN_SECRET_CHARS} characters; openssl rand -hex 32 creates a good one`;
+const SECRET_FORMAT_HINT = `a secret is a line of at least ${MIN_SECRET_CHARS} characters; openssl rand -hex 32 creates a good one`;
 
 /** Returns the secrets in the order of their lines. Throws BAD_REQUEST if the file has none, or an unsafe one. */
 export function parseSecretFile({ name, content }: NamedFile): readonly string[] {
@@ -28,7 +28,7 @@ export function parseSecretFile({ name, content }: NamedFile): readonly string[]
   if (text === undefined && looksBinary(bytes.toString()) && !lines.some(isProseComment)) {
     const secrets = lines.filter(line => line !== '');
     if (secrets.every(({ length }) => length >= MIN_SECRET_CHARS)) return secrets;
-    // Line feeds in a random binary secret can split it into short lines. Earlier releases reject that; use it whole.
+    // A random binary secret may contain line feeds. Earlier releases reject the short lines; use the whole file.
     if (bytes.length >= MIN_SECRET_CHARS) return [bytes.toString('base64')];
   }
 
@@ -38,15 +38,17 @@ export function parseSecretFile({ name, content }: NamedFile): readonly string[]
     const position = `${name}, line ${index + 1},`;
     // A PEM header is the same in every file, so it is not a secret.
     if (line.startsWith('-----'))
-      rejectRequest('BAD_REQUEST', `${position} belongs to a key or a certificate: ${HINT}`);
-    if (line.length < MIN_SECRET_CHARS) rejectRequest('BAD_REQUEST', `${position} is too short: ${HINT}`);
+      rejectRequest('BAD_REQUEST', `${position} belongs to a key or a certificate: ${SECRET_FORMAT_HINT}`);
+    if (line.length < MIN_SECRET_CHARS)
+      rejectRequest('BAD_REQUEST', `${position} is too short: ${SECRET_FORMAT_HINT}`);
     secrets.push(line);
   }
   if (secrets.length > 0) return secrets;
 
-  // Last resort: a generated secret may start with `#`. Next to a real secret, such a line may be a revoked one.
-  const generated = lines.filter(looksGenerated);
-  if (generated.length === 0) rejectFile(name, `it has no secret; ${HINT}`);
+  // A generated secret may start with `#`. Accept such lines only if the file has no other secret, since they could
+  // otherwise be revoked secrets that were commented out.
+  const generated = lines.filter(looksLikeGeneratedSecret);
+  if (generated.length === 0) rejectFile(name, `it has no secret; ${SECRET_FORMAT_HINT}`);
   return generated;
 }
 
@@ -68,6 +70,6 @@ function isProseComment(line: string): boolean {
   return line.startsWith('# ') && !looksBinary(line);
 }
 
-function looksGenerated(line: string): boolean {
+function looksLikeGeneratedSecret(line: string): boolean {
   return line.length >= MIN_SECRET_CHARS && !/\s/.test(line) && new Set(line).size >= MIN_DISTINCT_CHARS;
 }

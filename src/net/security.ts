@@ -76,8 +76,8 @@ export interface SignedStatement {
 }
 
 /**
- * The secret that all nodes share. Its file may have several lines: the first signs, and all of them verify, which
- * allows rotation without downtime.
+ * The secret that all nodes share. Its file may list several secrets, one per line, to allow rotation without downtime:
+ * the first is used for signing, and all are accepted for verification.
  */
 class ClusterSecret {
   readonly #files: CredentialFiles;
@@ -188,7 +188,7 @@ export class HandshakeInitiator {
 export interface PeerConnection {
   /** True if the peer uses the line transport while this node uses gRPC, so that this node could not reply. */
   readonly hasWrongTransport?: boolean;
-  /** Its certificate, if any, names the peer. */
+  /** The socket's certificate, if any, identifies the peer. */
   readonly socket?: Socket | undefined;
   destroy(): void;
   /** Replies on the same connection. Returns false if the transport or the message type does not allow that. */
@@ -207,7 +207,7 @@ export interface HandshakeResult {
   readonly outcome: Outcome;
   /** Set once the peer is accepted. */
   readonly session?: PeerSession;
-  /** Set if the handshake is not finished: the next line belongs to it, too. */
+  /** Set if the handshake continues with the next line. */
   readonly isUnfinished?: true;
   /** The authenticated id of a node that will send requests like a client. */
   readonly clientNode?: string;
@@ -273,7 +273,7 @@ export class PeerAuthenticator implements PeerAcceptor {
     if (handshake.op !== 'peer' || challenge === undefined || handshake.challenge !== challenge)
       return unauthenticated(`${caller} has not signed this handshake with ${id}`);
     const { nonce: callerNonce, from, to } = handshake;
-    // Check the addressee, or an attacker whom a node dials could relay the signed handshake here and impersonate it.
+    // Check the addressee. Otherwise an attacker could relay a handshake it received here, and impersonate the signer.
     if (handshake.asks === true && to !== undefined && to !== id)
       return unauthenticated(`this is ${id}, and ${caller} has signed a request for another node`);
     const reply = this.#admit(handshake, connection);

@@ -137,8 +137,8 @@ export class Tls {
   }
 
   /**
-   * Never replaces a valid certificate chain with one that is expired or not yet valid. At startup there is none to
-   * keep, so such a chain is accepted and reported in `notice`.
+   * Never replaces a valid certificate chain with one that is expired or not yet valid. At startup there is no previous
+   * chain, so an invalid one is accepted and reported in `notice`.
    */
   #rejectIfNotValidNow(chain: readonly X509Certificate[], certFile: NamedFile, caFile: NamedFile): void {
     if (this.#chain.length === 0 || this.#chain.some(x509 => describeInvalidPeriod(x509) !== undefined))

@@ -39,17 +39,17 @@ export function isForwardMessage(message: Readonly<Record<string, unknown>>): me
 }
 
 /** A definite failure: the request was not executed. */
-function unreachable({ id, address }: NodeAddress): Outcome {
+function leaderUnreachable({ id, address }: NodeAddress): Outcome {
   const message = `${id} at ${address} is the leader, but cannot be reached from this node; try again, or use another node`;
   return failed(failure('NO_LEADER', message));
 }
 
-const DEPOSED_TIMEOUT_MS = 1_000;
+const DEPOSED_LEADER_TIMEOUT_MS = 1_000;
 /**
  * Requests queue while the estimated size of outstanding replies exceeds this. The leader cannot hold back a reply,
  * and large replies share a connection with its heartbeats.
  */
-const MAX_OUTSTANDING_BYTES = 4_194_304;
+const MAX_OUTSTANDING_REPLY_BYTES = 4_194_304;
 
 interface ForwardedRequest {
   readonly to: NodeAddress;
@@ -72,40 +72,40 @@ export class RequestForwarder {
   readonly #pending = new Map<number, ForwardedRequest>();
   /** The term of each pending request that has not been sent yet, by request number, in order. */
   readonly #unsent = new Map<number, number>();
-  #outstandingBytes = 0;
+  #outstandingReplyBytes = 0;
   /** Requests from other nodes that this node has yet to reply to. */
-  readonly #inbound = new Set<Responder>();
+  readonly #inboundRequests = new Set<Responder>();
   readonly #deposedTimeoutMs: number;
-  #lastNumber: number;
+  #lastRequestNumber: number;
 
   /**
    * `firstNumber` is random, so that a reply to a request from before a restart matches no current request.
-   * `deposedTimeoutMs` bounds the wait for a former leader. A reachable one replies immediately, but a partitioned
-   * one may never receive the request, although the connection looks open.
+   * `deposedTimeoutMs` bounds the wait for a former leader's reply. A reachable node replies immediately, but a
+   * partitioned node may never receive the request, although the connection looks open.
    */
   constructor(
     transport: Transport<ForwardMessage>,
     service: Service,
     clock: Clock,
     firstNumber: number,
-    deposedTimeoutMs = DEPOSED_TIMEOUT_MS,
+    deposedTimeoutMs = DEPOSED_LEADER_TIMEOUT_MS,
   ) {
     this.#deposedTimeoutMs = deposedTimeoutMs;
     this.#transport = transport;
     this.#service = service;
     this.#clock = clock;
-    this.#lastNumber = firstNumber;
+    this.#lastRequestNumber = firstNumber;
   }
 
   /** `term`: the leader's term, from stage 4 on. */
   forward(request: Request, responder: Responder, to: NodeAddress, term = 0): void {
-    this.#lastNumber += 1;
+    this.#lastRequestNumber += 1;
     const forwarded = { to, request, responder, deposedAt: undefined, replyBytes: 0 };
-    this.#pending.set(this.#lastNumber, forwarded);
-    if (this.#unsent.size > 0 || this.#outstandingBytes >= MAX_OUTSTANDING_BYTES)
-      this.#unsent.set(this.#lastNumber, term);
-    else if (!this.#send(this.#lastNumber, forwarded, term))
-      this.#close(this.#lastNumber)?.responder.reply(unreachable(to));
+    this.#pending.set(this.#lastRequestNumber, forwarded);
+    if (this.#unsent.size > 0 || this.#outstandingReplyBytes >= MAX_OUTSTANDING_REPLY_BYTES)
+      this.#unsent.set(this.#lastRequestNumber, term);
+    else if (!this.#send(this.#lastRequestNumber, forwarded, term))
+      this.#removePending(this.#lastRequestNumber)?.responder.reply(leaderUnreachable(to));
   }
 
   /** Returns false if the transport dropped the request. */
@@ -113,7 +113,7 @@ export class RequestForwarder {
     const { to, request, responder } = forwarded;
     const timeoutMs = responder.deadline - this.#clock.now();
     forwarded.replyBytes = this.#service.estimateReply?.(request) ?? 0;
-    this.#outstandingBytes += forwarded.replyBytes;
+    this.#outstandingReplyBytes += forwarded.replyBytes;
     const { id, ...requestWithoutId } = request;
     const { login, who } = responder;
     const message = {
@@ -128,39 +128,39 @@ export class RequestForwarder {
     return this.#transport.send(to.id, message);
   }
 
-  /** Sends queued requests while their replies fit within `MAX_OUTSTANDING_BYTES`. */
+  /** Sends queued requests while their replies fit within `MAX_OUTSTANDING_REPLY_BYTES`. */
   #sendWaiting(): void {
     if (this.#unsent.size === 0) return;
     for (const [number, term] of this.#unsent) {
       const forwarded = this.#pending.get(number);
-      if (forwarded === undefined || this.#outstandingBytes >= MAX_OUTSTANDING_BYTES) return;
+      if (forwarded === undefined || this.#outstandingReplyBytes >= MAX_OUTSTANDING_REPLY_BYTES) return;
       if (!this.#send(number, forwarded, term)) break;
       this.#unsent.delete(number);
     }
-    // After a send fails, fail all queued requests: that one may be retried, and later ones must not overtake it.
-    const rejected = [...this.#unsent.keys()].flatMap(number => this.#close(number) ?? []);
-    for (const { to, responder } of rejected) responder.reply(unreachable(to));
+    // After a failed send, fail all queued requests too, so that none overtakes a retry of the failed request.
+    const rejected = [...this.#unsent.keys()].flatMap(number => this.#removePending(number) ?? []);
+    for (const { to, responder } of rejected) responder.reply(leaderUnreachable(to));
   }
 
   /** Removes a pending request and returns it. */
-  #close(number: number): ForwardedRequest | undefined {
+  #removePending(number: number): ForwardedRequest | undefined {
     const forwarded = this.#pending.get(number);
     this.#pending.delete(number);
     this.#unsent.delete(number);
-    this.#outstandingBytes -= forwarded?.replyBytes ?? 0;
+    this.#outstandingReplyBytes -= forwarded?.replyBytes ?? 0;
     return forwarded;
   }
 
   step(from: string, message: ForwardMessage): void {
     const { number } = message;
     if (message.type === 'forwarded') {
-      this.#close(number)?.responder.reply(message.outcome);
+      this.#removePending(number)?.responder.reply(message.outcome);
       this.#sendWaiting();
       return;
     }
     const { request, patience: timeoutMs, term = 0, login, who } = message;
     const reply = (outcome: Outcome) => {
-      this.#inbound.delete(responder);
+      this.#inboundRequests.delete(responder);
       this.#transport.send(from, { type: 'forwarded', number, op: request.op, outcome });
     };
     // `term` is 0 before stage 4, for requests other than writes, and if the sender runs an earlier version.
@@ -171,7 +171,7 @@ export class RequestForwarder {
       who,
       reply,
     };
-    this.#inbound.add(responder);
+    this.#inboundRequests.add(responder);
     try {
       // The sender has validated the request too, but a single invalid entry in the log would stop every node.
       const checked = checkRequest({ ...request, forward: false }, this.#service.stage);
@@ -183,7 +183,7 @@ export class RequestForwarder {
 
   get hasPendingReplies(): boolean {
     const now = this.#clock.now();
-    for (const { deadline } of this.#inbound) if (deadline > now) return true;
+    for (const { deadline } of this.#inboundRequests) if (deadline > now) return true;
     return false;
   }
 
@@ -197,8 +197,8 @@ export class RequestForwarder {
       if (wasUp)
         this.#failAsLost(number, `the connection to ${to} at ${node.address} was lost before it replied`);
       else {
-        this.#close(number);
-        responder.reply(unreachable(node));
+        this.#removePending(number);
+        responder.reply(leaderUnreachable(node));
       }
     }
   }
@@ -210,7 +210,7 @@ export class RequestForwarder {
   }
 
   #failAsLost(number: number, reason: string): void {
-    const forwarded = this.#close(number);
+    const forwarded = this.#removePending(number);
     if (forwarded === undefined) return;
     const isWrite = isMutating(forwarded.request.op);
     const hint = isWrite ? UNKNOWN_OUTCOME : 'try again';
@@ -224,12 +224,13 @@ export class RequestForwarder {
       const { to, responder } = forwarded;
       forwarded.deposedAt = to.id === leader ? undefined : (forwarded.deposedAt ?? now);
       if (responder.deadline < now) {
-        this.#close(number);
+        this.#removePending(number);
         responder.reply(timeoutOutcome(forwarded.request, true));
       } else if (forwarded.deposedAt !== undefined && now - forwarded.deposedAt >= this.#deposedTimeoutMs)
         this.#failAsLost(number, `${to.id} at ${to.address} is no longer the leader, and has not replied`);
     }
     this.#sendWaiting();
-    for (const responder of this.#inbound) if (responder.deadline < now) this.#inbound.delete(responder);
+    for (const responder of this.#inboundRequests)
+      if (responder.deadline < now) this.#inboundRequests.delete(responder);
   }
 }

@@ -1,7 +1,7 @@
 import type { Frame } from '../ports/transport.ts';
 
 const MAX_FRAME_LINES = 65_536;
-/** Far larger than a leader's batch, unless that contains an entry of the maximum length. */
+/** Far larger than a leader's batch of entries, unless the batch contains a maximum-length entry. */
 const MAX_FRAME_CHARS = 8_388_608;
 
 /** Serialises a frame without the final newline. The first line is the header, which counts the lines that follow. */
@@ -32,7 +32,7 @@ export class FrameReader {
   #expectedLines = 0;
   #lines: string[] = [];
   #bytes: (Buffer | undefined)[] | undefined;
-  #size = 0;
+  #frameChars = 0;
 
   /**
    * Returns the frame if this line completes it, and throws if the line is invalid. `bytes` is the raw line with its
@@ -47,14 +47,14 @@ export class FrameReader {
       }
       this.#lines.push(line);
     }
-    this.#size += line.length;
-    if (this.#size > MAX_FRAME_CHARS) throw new Error('frame too large');
+    this.#frameChars += line.length;
+    if (this.#frameChars > MAX_FRAME_CHARS) throw new Error('frame too large');
     if (this.#header === undefined || this.#lines.length < this.#expectedLines) return undefined;
     const frame = { header: this.#header, lines: this.#lines, ...(this.#bytes && { received: this.#bytes }) };
     this.#header = undefined;
     this.#lines = [];
     this.#bytes = undefined;
-    this.#size = 0;
+    this.#frameChars = 0;
     return frame;
   }
 

@@ -15,7 +15,7 @@ export interface Handshake {
   readonly to: string;
   /** The highest feature level that the caller supports; 1 if absent. */
   readonly level?: number | undefined;
-  /** From stage 8: the feature level at which an operator holds the cluster, and since when (see `LevelHold`). */
+  /** From stage 8: the feature level to which an operator has pinned the cluster, and since when (see `LevelHold`). */
   readonly held?: number | undefined;
   readonly since?: number | undefined;
   /** Before stage 8: the called node's data-directory id, as the caller recorded it at bootstrap. */
@@ -38,7 +38,7 @@ export interface Handshake {
 export interface MembershipView {
   readonly address: string;
   readonly member: number;
-  /** Log indexes of the latest configuration in its log, and of the latest committed one; 0 while there is none. */
+  /** The log indexes of the node's latest configuration and of its latest committed configuration; 0 if none. */
   readonly latestConfigIndex: number;
   readonly committedConfigIndex: number;
   readonly isRemoved: boolean;
@@ -56,7 +56,7 @@ export interface MembershipView {
   readonly storeInstance: (id: string, instance: string) => void;
   /** This node's etcd client URL, if it has one that others can reach. */
   readonly etcd?: string | undefined;
-  /** Set while an operator holds the feature level. */
+  /** Set while an operator has pinned the feature level with `hold-level`. */
   readonly hold: LevelHold | undefined;
   /** Stores a hold that was learned from another node. */
   readonly storeHold: (hold: LevelHold) => void;
@@ -217,7 +217,7 @@ export function lostDataMessage(id: string): string {
   return `${id} has lost its data, and so its votes: ${hint}, and it can join again`;
 }
 
-/** The hint appended to `lostDataMessage` if `--nodes` lists only this node, and so no member to rejoin through. */
+/** The hint appended to `lostDataMessage` if `--nodes` lists only this node, leaving no member to rejoin through. */
 export function soleFounderHint(id: string): string {
   return `to rejoin after that, restart ${id} with --join ADDRESS in place of --nodes (to abandon the old cluster instead, stop its nodes and run raftline init --force)`;
 }

@@ -7,9 +7,9 @@ export const MAX_PEER_LINE_BYTES = LIMITS.line + 65_536;
 const RECEIPT_DELAY_MS = 250;
 
 /**
- * Acknowledges a peer's data with an occasional blank line. Replies travel over this node's own outgoing connection, so
- * the peer would otherwise hear nothing on this one. TCP alone detects a loss too late: after a partition, its
- * retransmission backoff can last as long as the partition did.
+ * Acknowledges a peer's data with an occasional blank line (a receipt). Replies travel over this node's own outgoing
+ * connection, so the peer would otherwise receive nothing on this one. TCP alone detects a loss too late: after a
+ * partition, its retransmission backoff can last as long as the partition did.
  */
 export function sendReceipts(socket: Socket): void {
   let receiptTimer: NodeJS.Timeout | undefined;

@@ -18,9 +18,9 @@ export const INITIAL_BACKOFF_MS = 25;
 export const MAX_BACKOFF_MS = 1_000;
 /**
  * The maximum backoff while the peer's host refuses connections. The peer may restart at any moment with an empty disk,
- * and must be reached within its `BOOTSTRAP_DELAY_MS`. Such an attempt costs only two packets.
+ * and must be reached within its `BOOTSTRAP_DELAY_MS`. A refused attempt costs only two packets.
  */
-const MAX_CLOSED_PORT_WAIT_MS = 150;
+const MAX_CONNECTION_REFUSED_BACKOFF_MS = 150;
 
 const log = logger('link');
 
@@ -38,7 +38,7 @@ export interface Destination {
   readonly tls: Tls | undefined;
 }
 
-/** One connection to another node, from the attempt to open it until it ends. */
+/** One outgoing connection to a peer, including its connect phase. */
 export interface OutgoingConnection {
   /** Whether this attempt has reached the peer, so that a handshake reply should follow soon. */
   readonly isReached: boolean;
@@ -71,8 +71,8 @@ export interface OpenConnection<Encoded> {
 export interface HandshakeRejection {
   readonly reason: string;
   /**
-   * The error as the peer sent it. With `retry` it is temporary: the peer is waiting for its cluster, or has not
-   * learned that this node was added.
+   * The error that the peer sent. If `retry` is set, the rejection is temporary: the peer is waiting for its cluster,
+   * or has not learned that this node was added.
    */
   readonly error: Readonly<Record<string, unknown>>;
 }
@@ -92,8 +92,8 @@ export class Link<Encoded> implements PeerLink {
   #connection: OutgoingConnection | undefined;
   #outbox: Outbox<Encoded>;
   /** Identifies the current attempt, so that events of earlier ones can be ignored. */
-  #attempt = 0;
-  #timer: NodeJS.Timeout | undefined;
+  #attemptId = 0;
+  #connectTimer: NodeJS.Timeout | undefined;
   /** Whether this attempt uses plaintext, because the peer may not have enabled TLS yet. */
   #isPlaintext = false;
   #isUp = false;
@@ -155,11 +155,11 @@ export class Link<Encoded> implements PeerLink {
   }
 
   #dial(): void {
-    const attempt = this.#attempt;
-    const ifCurrent =
+    const attempt = this.#attemptId;
+    const ifCurrentAttempt =
       <Value>(handler: (value: Value) => void) =>
       (value: Value) => {
-        if (attempt === this.#attempt) handler(value);
+        if (attempt === this.#attemptId) handler(value);
       };
     const tls = this.#isPlaintext ? undefined : this.#security.tls;
     let initiator: HandshakeInitiator | undefined;
@@ -169,12 +169,12 @@ export class Link<Encoded> implements PeerLink {
     this.#connection = this.#connector.open(
       { peer: this.#peer, addresses: this.#addresses, tls },
       {
-        onOpen: ifCurrent(opened => {
+        onOpen: ifCurrentAttempt(opened => {
           connection = opened;
           initiator = new HandshakeInitiator(this.#handshake, this.#security, tls !== undefined);
           connection.sendHandshake(initiator.firstMessage);
         }),
-        onHandshakeReply: ifCurrent(reply => {
+        onHandshakeReply: ifCurrentAttempt(reply => {
           let next: object | undefined;
           try {
             next = initiator?.nextMessage(reply);
@@ -186,24 +186,24 @@ export class Link<Encoded> implements PeerLink {
           if (next !== undefined) connection?.sendHandshake(next);
           else if (connection !== undefined) this.#onAccepted(connection.finishHandshake(reply));
         }),
-        onRejected: ifCurrent(({ reason, error }) => {
+        onRejected: ifCurrentAttempt(({ reason, error }) => {
           if (error.retry !== true && !this.#isPlaintext)
             this.#backoff.onRejected(`rejected this node: ${reason}`);
           this.#onBroken(reason, true);
           this.#events.onRejected?.(initiator?.verifyRejection(error) ?? error);
         }),
-        onUntrusted: ifCurrent(reason => {
+        onUntrusted: ifCurrentAttempt(reason => {
           isUntrusted = true;
           if (tls?.isOptional !== true) this.#reportUntrusted(reason);
         }),
-        onBroken: ifCurrent(reason => this.#onBroken(reason, isUntrusted)),
-        onReply: ifCurrent(frame => this.#events.onReply(frame)),
+        onBroken: ifCurrentAttempt(reason => this.#onBroken(reason, isUntrusted)),
+        onReply: ifCurrentAttempt(frame => this.#events.onReply(frame)),
       },
     );
   }
 
   #startConnectTimer(): void {
-    this.#timer = setTimeout(() => {
+    this.#connectTimer = setTimeout(() => {
       if (this.#connection?.isStuck) this.#startConnectTimer();
       else this.#onBroken('connection timed out');
     }, CONNECT_TIMEOUT_MS).unref();
@@ -217,7 +217,7 @@ export class Link<Encoded> implements PeerLink {
   }
 
   #onAccepted(write: WriteBatch<Encoded>): void {
-    clearTimeout(this.#timer);
+    clearTimeout(this.#connectTimer);
     log('up: %s at %s', this.#peer.id, this.#peer.address);
     this.#isUp = true;
     this.#backoff.onSuccess();
@@ -226,8 +226,8 @@ export class Link<Encoded> implements PeerLink {
   }
 
   #destroyConnection(): void {
-    this.#attempt += 1;
-    clearTimeout(this.#timer);
+    this.#attemptId += 1;
+    clearTimeout(this.#connectTimer);
     this.#connection?.destroy();
     this.#connection = undefined;
   }
@@ -246,7 +246,9 @@ export class Link<Encoded> implements PeerLink {
     const isOptional = this.#security.tls?.isOptional === true;
     this.#isPlaintext = isOptional && mayLackTls && !wasUp && !this.#isPlaintext;
     if (!wasUp && !this.#isPlaintext) this.#addresses.advance();
-    this.#backoff.retryLater(reason.includes('ECONNREFUSED') ? MAX_CLOSED_PORT_WAIT_MS : MAX_BACKOFF_MS);
+    this.#backoff.retryLater(
+      reason.includes('ECONNREFUSED') ? MAX_CONNECTION_REFUSED_BACKOFF_MS : MAX_BACKOFF_MS,
+    );
     if (hasLostMessages) this.#events.onDown(wasUp);
   }
 }
@@ -284,7 +286,7 @@ class Backoff {
     this.#lastWarning = '';
   }
 
-  /** A rejection will repeat, so it is logged once and retried at the maximum delay. */
+  /** A rejection is likely to recur, so log it only once and retry at the maximum delay. */
   onRejected(warning: string): void {
     if (warning !== this.#lastWarning) {
       const { id, address } = this.#peer;

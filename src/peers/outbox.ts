@@ -11,7 +11,7 @@ const MAX_WAITING_BYTES_FOR_FORWARDS = 134_217_728;
 /** The size limit of one write; only a single larger message exceeds it. Over gRPC, a batch is one message. */
 const MAX_BATCH_BYTES = 1_048_576;
 /** An upper estimate for the header of a frame that has lines. */
-const HEADER_BYTES = 256;
+const ESTIMATED_HEADER_BYTES = 256;
 
 /** How long a commit-index update may wait to be piggybacked on the next entries. */
 const COMMIT_UPDATE_DELAY_MS = 2;
@@ -42,7 +42,7 @@ export class Outbox<Encoded> {
   #commitUpdateTimer: NodeJS.Timeout | undefined;
   #commitUpdateAt = Number.NEGATIVE_INFINITY;
   /** The latest entries closely followed a commit-index update, so the next ones probably will too. */
-  #isStreaming = false;
+  #expectsMoreEntries = false;
 
   constructor(encode: (frame: Frame) => Encoded, now = () => performance.now()) {
     this.#encode = encode;
@@ -73,7 +73,7 @@ export class Outbox<Encoded> {
     const hasEntries = frame.payloadKind === 'entries';
     if (hasEntries) {
       this.#heldCommitUpdate = undefined;
-      this.#isStreaming = this.#now() - this.#commitUpdateAt < COMMIT_UPDATE_DELAY_MS;
+      this.#expectsMoreEntries = this.#now() - this.#commitUpdateAt < COMMIT_UPDATE_DELAY_MS;
     } else this.#releaseCommitUpdate();
     const isQueued = this.#enqueue(frame);
     if (hasEntries) this.#flush();
@@ -85,7 +85,7 @@ export class Outbox<Encoded> {
   #holdCommitUpdate(commitUpdate: Frame): void {
     this.#heldCommitUpdate = commitUpdate;
     this.#commitUpdateAt = this.#now();
-    if (this.#isStreaming)
+    if (this.#expectsMoreEntries)
       this.#commitUpdateTimer ??= setTimeout(this.#releaseCommitUpdate, COMMIT_UPDATE_DELAY_MS).unref();
     else this.#releaseCommitUpdate();
   }
@@ -141,9 +141,9 @@ export class Outbox<Encoded> {
   }
 }
 
-/** The bytes of a frame. One without lines has its payload in the header, such as a forwarded request. */
+/** The size of a frame in bytes. A frame without lines, such as a forwarded request, has its payload in the header. */
 function frameBytes(frame: Frame, encoded: unknown): number {
-  if (frame.size !== undefined) return HEADER_BYTES + frame.size;
+  if (frame.size !== undefined) return ESTIMATED_HEADER_BYTES + frame.size;
   if (typeof encoded === 'string') return utf8Bytes(encoded);
   return frame.lines.reduce((sum, line) => sum + utf8Bytes(line), jsonBytesOf(frame.header));
 }

@@ -35,7 +35,7 @@ class OutgoingLines implements OutgoingConnection {
   isReached = false;
   readonly #events: OutgoingEvents<EncodedFrame>;
   /** The socket, or the tunnel that is being opened. */
-  #connecting: PendingConnection;
+  #socketOrTunnel: PendingConnection;
 
   constructor(destination: Destination, events: OutgoingEvents<EncodedFrame>, proxy: URL | undefined) {
     const { peer, addresses, tls } = destination;
@@ -47,7 +47,7 @@ class OutgoingLines implements OutgoingConnection {
         return;
       }
       const tlsSocket = tls.connect(socket, peer.id, () => this.#onOpen(tlsSocket));
-      this.#connecting = tlsSocket;
+      this.#socketOrTunnel = tlsSocket;
       tlsSocket.on('error', error => {
         const reason = describeTrustError(error);
         if (reason !== undefined) events.onUntrusted(reason);
@@ -55,7 +55,12 @@ class OutgoingLines implements OutgoingConnection {
       });
     };
     const onError = (error: Error) => events.onBroken(error.message);
-    this.#connecting = connectToNode(peer.address, { lookup: addresses.lookup, proxy }, onConnect, onError);
+    this.#socketOrTunnel = connectToNode(
+      peer.address,
+      { lookup: addresses.lookup, proxy },
+      onConnect,
+      onError,
+    );
   }
 
   get mayLackTls(): boolean {
@@ -64,7 +69,7 @@ class OutgoingLines implements OutgoingConnection {
 
   #onOpen(socket: Socket): void {
     const events = this.#events;
-    this.#connecting = socket;
+    this.#socketOrTunnel = socket;
     socket.setNoDelay(true);
     socket.on('error', error => events.onBroken(error.message));
     socket.once('close', () => events.onBroken('closed'));
@@ -89,7 +94,7 @@ class OutgoingLines implements OutgoingConnection {
   }
 
   destroy(): void {
-    this.#connecting.destroy();
+    this.#socketOrTunnel.destroy();
   }
 }
 

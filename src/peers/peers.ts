@@ -76,12 +76,12 @@ interface InboundConnection {
   readonly connection: PeerConnection;
   /** The log index of the configuration that made the peer a member, from its handshake; 0 if absent. */
   readonly member: number;
-  /** The peer's data-directory id from its handshake. Undefined once it is re-added with a different id. */
+  /** The data-directory id from the peer's handshake. Undefined once the peer is re-added with a different id. */
   readonly instance: () => string | undefined;
 }
 
 /**
- * The connections to other nodes: accepts theirs, opens one to each, and routes their messages to the local node.
+ * Manages peer connections: accepts inbound ones, dials each peer, and routes received messages to the local node.
  *
  * Each pair of nodes has one connection for each direction, on the same port as clients. With every transport, a
  * connection begins with a handshake.
@@ -99,7 +99,7 @@ export class Peers<Message> implements Transport<Message> {
   /** Why peers reject this node, excluding temporary reasons. */
   readonly #rejections = new Map<string, string>();
   /** Peers that were rejected for using the other transport, so that each is logged once. */
-  readonly #wrongTransports = new Set<string>();
+  readonly #wrongTransportPeers = new Set<string>();
   /** The highest feature level that each peer supports, from its last handshake. */
   readonly #featureLevels = new Map<string, number>();
   /** The etcd client URL of each peer, from its last handshake. */
@@ -156,15 +156,16 @@ export class Peers<Message> implements Transport<Message> {
   #closeStaleConnections(id: string): void {
     const address = getOwn(this.#contacts, id);
     const inbound = this.#inbound.get(id);
-    const mayStay = address === undefined && inbound !== undefined && this.#mayBeMember(id, inbound.member);
-    const dialled = this.#links.get(id);
-    if (dialled !== undefined && !mayStay && dialled.address !== address) {
+    const mayStayConnected =
+      address === undefined && inbound !== undefined && this.#mayBeMember(id, inbound.member);
+    const outbound = this.#links.get(id);
+    if (outbound !== undefined && !mayStayConnected && outbound.address !== address) {
       this.#links.delete(id);
       this.#rejections.delete(id);
-      dialled.link.close();
+      outbound.link.close();
       this.#listener.onLinkDown(id, true);
     }
-    if ((address === undefined && !mayStay) || this.#isOutdated(id)) inbound?.connection.destroy();
+    if ((address === undefined && !mayStayConnected) || this.#isOutdated(id)) inbound?.connection.destroy();
   }
 
   #mayBeMember(from: string, member: number): boolean {
@@ -253,7 +254,7 @@ export class Peers<Message> implements Transport<Message> {
     this.#inbound.set(from, {
       connection,
       member: typeof member === 'number' ? member : 0,
-      // A lost machine's connection stays open for a while. Its replacement must not be addressed as the old node.
+      // A failed machine's connection stays open for a while. Do not send its data-directory id to its replacement.
       instance: () => (typeof instance === 'string' && !isReplaced() ? instance : undefined),
     });
     if (!this.#links.has(from)) this.#dial({ id: from, address: String(handshake.address) });
@@ -285,12 +286,12 @@ export class Peers<Message> implements Transport<Message> {
     );
   }
 
-  /** Rejects a line-transport peer if this node uses gRPC. Logs that once; the peer logs the rejection too. */
+  /** Rejects a line-transport peer if this node uses gRPC, and logs the mismatch once. The peer logs it too. */
   #transportMismatch({ from }: RawFields, connection: PeerConnection): Failure | undefined {
     if (typeof from !== 'string') return undefined;
-    const wasReported = this.#wrongTransports.delete(from);
+    const wasReported = this.#wrongTransportPeers.delete(from);
     if (connection.hasWrongTransport !== true) return undefined;
-    this.#wrongTransports.add(from);
+    this.#wrongTransportPeers.add(from);
     const message = `${from} uses the line transport, but ${this.#options.id} uses gRPC: start both with the same --transport`;
     if (!wasReported) emitEvent({ event: 'attention', level: 'warn', message, node: this.#options.id });
     return failure('CLUSTER_MISMATCH', message);

@@ -91,9 +91,9 @@ interface Attempt {
 
 async function attemptQuery(node: TargetNode, request: object, attempt: Attempt): Promise<Outcome> {
   const { security, mode, addresses, proxy, login, timeBudgetMs, signal } = attempt;
-  let connecting: PendingConnection | undefined;
+  let socketOrTunnel: PendingConnection | undefined;
   let timer: NodeJS.Timeout | undefined;
-  const abort = () => connecting?.destroy(new Error('aborted'));
+  const abort = () => socketOrTunnel?.destroy(new Error('aborted'));
   signal?.addEventListener('abort', abort);
   try {
     return await new Promise<Outcome>((resolve, reject) => {
@@ -105,11 +105,11 @@ async function attemptQuery(node: TargetNode, request: object, attempt: Attempt)
       restartTimer();
       const lookup: LookupFunction = (name, options, done) =>
         addresses.lookup(name, options, (...found) => {
-          restartTimer(); // the number of addresses, and so the share, is known now
+          restartTimer(); // the lookup has found the address count, which determines the time budget
           done(...found);
         });
       const onOpen = (socket: Socket) => {
-        connecting = socket;
+        socketOrTunnel = socket;
         const { tls, id } = security;
         const handshake = { op: 'peer', protocol: 1, from: id, to: node.id, asks: true };
         const initiator = mode.usesSecret ? new HandshakeInitiator(handshake, security, false) : undefined;
@@ -124,12 +124,12 @@ async function attemptQuery(node: TargetNode, request: object, attempt: Attempt)
           });
         }
       };
-      connecting = connectToNode(node.address, { lookup, proxy }, onOpen, reject);
+      socketOrTunnel = connectToNode(node.address, { lookup, proxy }, onOpen, reject);
     });
   } finally {
     clearTimeout(timer);
     signal?.removeEventListener('abort', abort);
-    connecting?.destroy();
+    socketOrTunnel?.destroy();
   }
 }
 

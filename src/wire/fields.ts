@@ -57,7 +57,7 @@ function describeValue(input: unknown): string {
 }
 
 /** Checks a string. A lone surrogate is rejected, since UTF-8 cannot encode it. */
-function text(input: unknown, name: string, type: string, limit: number): string {
+function checkString(input: unknown, name: string, type: string, limit: number): string {
   if (typeof input !== 'string') rejectFieldType(name, type, input);
   if (isLongerThan(input, limit)) {
     rejectRequest('TOO_LARGE', `"${name}" is longer than ${limit} bytes of UTF-8`, { field: name, limit });
@@ -80,7 +80,7 @@ function integer(type: string, min: number, max: number): Field<number> {
 export const key: Field<string> = {
   type: 'a non-empty string',
   check: (input, name) =>
-    input === '' ? rejectFieldType(name, key.type, input) : text(input, name, key.type, LIMITS.key),
+    input === '' ? rejectFieldType(name, key.type, input) : checkString(input, name, key.type, LIMITS.key),
 };
 
 /**
@@ -89,7 +89,7 @@ export const key: Field<string> = {
  */
 export const rangeEnd: Field<string> = {
   type: 'a string',
-  check: (input, name) => text(input, name, rangeEnd.type, LIMITS.key + 1),
+  check: (input, name) => checkString(input, name, rangeEnd.type, LIMITS.key + 1),
 };
 
 /** The start of a range of keys. */
@@ -111,13 +111,13 @@ export function oneOf<const Choice extends string>(...choices: readonly Choice[]
 /** A prefix of keys. The empty one is a prefix of all keys. */
 export const prefix: Field<string> = {
   type: 'a string',
-  check: (input, name) => text(input, name, prefix.type, LIMITS.key),
+  check: (input, name) => checkString(input, name, prefix.type, LIMITS.key),
 };
 
 export const value: Field<string> = {
   type: 'a string',
   check: (input, name) => {
-    const checked = text(input, name, value.type, LIMITS.value);
+    const checked = checkString(input, name, value.type, LIMITS.value);
     if (isTooLongAsJson(checked)) {
       const errorMessage = `"${name}" exceeds ${MAX_VALUE_JSON_BYTES} bytes as JSON, including escapes`;
       rejectRequest('TOO_LARGE', errorMessage, { field: name, limit: MAX_VALUE_JSON_BYTES });
@@ -214,7 +214,7 @@ export const password: Field<string> = {
   },
 };
 
-/** A password hash in PHC string format. Its cost is bounded, since nodes pay it at each login. */
+/** A password hash in PHC string format. The scrypt cost is bounded, since nodes recompute the hash at each login. */
 export const passwordHash: Field<string> = {
   type: 'a hash as $scrypt$ln=14,r=8,p=5$salt$hash',
   check: (input, name) => {
@@ -268,7 +268,7 @@ export const leaseId: Field<LeaseId> = {
 const MAX_LEASES_PER_RENEW = 1_000;
 export const leaseIds = listOf(leaseId, 'a list of lease ids', MAX_LEASES_PER_RENEW);
 
-/** The lease that a key must have; 0 stands for none. */
+/** The lease that a condition expects a key to have; 0 means no lease. */
 export const leaseOrNone: Field<LeaseId> = {
   type: 'a lease id, or 0',
   check: (input, name, stage) => (input === 0 ? input : leaseId.check(input, name, stage)),

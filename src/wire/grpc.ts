@@ -20,7 +20,7 @@ export const schema: PackageDefinition = loadSync(protoPath, {
   oneofs: true,
 });
 
-/** A field of a message, and how JSON writes it. */
+/** A protobuf field, and its mapping to JSON. */
 interface SchemaField {
   readonly name: string;
   /** Its name in JSON: `prevIndex` for `prev_index`. */
@@ -192,7 +192,7 @@ const NULL_WHEN_UNSET: ReadonlySet<string> = new Set([
   'HelloReply.cluster',
   'StatusReply.cluster',
 ]);
-/** Messages that mean null when they are empty. In a request, an empty message stays an empty object. */
+/** Protobuf message types whose empty value decodes to null, except in requests, where it decodes to `{}`. */
 const NULL_WHEN_EMPTY: ReadonlySet<string> = new Set(['Previous', 'Node']);
 /** Lists that a request line must have, even if they are empty. */
 const REQUIRED_LISTS: ReadonlySet<string> = new Set(['TxnRequest.then', 'TxnStep.then']);
@@ -233,7 +233,7 @@ const MAP_FIELDS: ReadonlyMap<string, readonly [name: string, content: string]> 
 ]);
 
 /**
- * Converts the fields of a line to a message. Throws when the schema lacks a field, so that no field is lost
+ * Converts line-protocol fields to a protobuf message. Throws if the schema lacks a field, so that no field is lost
  * silently.
  */
 export function toMessage(messageType: MessageType, fields: Readonly<Fields>): Message {
@@ -273,7 +273,7 @@ function toValue(field: SchemaField, content: unknown): unknown {
   return field.enumPrefix + String(content).toUpperCase().replaceAll('-', '_');
 }
 
-/** Converts a message to the fields of a line. */
+/** Converts a protobuf message to line-protocol fields. */
 export function fromMessage(messageType: MessageType, message: Readonly<Message>): Fields {
   if (messageType.discriminator !== undefined) {
     const variant = messageType.fields.find(field => message[field.name] !== undefined);
@@ -322,7 +322,7 @@ function fromValue(field: SchemaField, content: unknown, isRequest: boolean): un
   if (type === 'number') return decodeInt64(content);
   if (type === 'bytes') return (content as Buffer).toString();
   if (type !== 'enum') return content;
-  // An enum value that the schema does not know comes as a number. It is rejected later.
+  // An enum value that is not in the schema decodes as a number, which request validation rejects later.
   if (typeof content !== 'string') return content;
   return content.slice(enumPrefix.length).toLowerCase().replaceAll('_', '-');
 }

@@ -47,7 +47,7 @@ export function findJsonFault(text: string): JsonFault | undefined {
       if (unit !== ':')
         return {
           at: position,
-          reason: describeOddCharacter(text, position) ?? 'a colon is missing after the name',
+          reason: describeUnexpectedCharacter(text, position) ?? 'a colon is missing after the name',
         };
       expected = 'value';
       position += 1;
@@ -57,7 +57,7 @@ export function findJsonFault(text: string): JsonFault | undefined {
       expected = expected.endsWith('name') ? 'colon' : 'comma';
       position = end;
     } else if (expected.endsWith('name')) {
-      const reason = describeOddCharacter(text, position) ?? 'a name in "double quotes" belongs here';
+      const reason = describeUnexpectedCharacter(text, position) ?? 'a name in "double quotes" belongs here';
       return { at: position, reason };
     } else if (unit === '{' || unit === '[') {
       openBrackets.push(unit);
@@ -67,7 +67,10 @@ export function findJsonFault(text: string): JsonFault | undefined {
       const length = matchLengthAt(NUMBER, text, position) || matchLengthAt(LITERAL, text, position);
       // In `007`, report an invalid number rather than a missing comma after the first 0.
       if (length === 0 || /[\w.+-]/.test(text[position + length] ?? ''))
-        return { at: position, reason: describeOddCharacter(text, position) ?? describeBadValue(unit) };
+        return {
+          at: position,
+          reason: describeUnexpectedCharacter(text, position) ?? describeBadValue(unit),
+        };
       expected = 'comma';
       position += length;
     }
@@ -151,7 +154,7 @@ function formatCodePoint(character: string): string {
 }
 
 /** Describes a comment, a look-alike quote or an invisible character; undefined for anything else. */
-function describeOddCharacter(text: string, position: number): string | undefined {
+function describeUnexpectedCharacter(text: string, position: number): string | undefined {
   const character = String.fromCodePoint(text.codePointAt(position) ?? 0);
   const code = formatCodePoint(character);
   if (character === '\ufeff') return `an invisible byte-order mark (${code}) is here; remove it`;
@@ -163,8 +166,8 @@ function describeOddCharacter(text: string, position: number): string | undefine
 
 function describeMissingComma(text: string, position: number, isComplete: boolean): string {
   if (isComplete)
-    return describeOddCharacter(text, position) ?? 'the value is complete, but more text follows';
-  return describeOddCharacter(text, position) ?? 'a comma is missing before it';
+    return describeUnexpectedCharacter(text, position) ?? 'the value is complete, but more text follows';
+  return describeUnexpectedCharacter(text, position) ?? 'a comma is missing before it';
 }
 
 function describeBadValue(unit: string): string {

@@ -8,7 +8,7 @@ export function jsonStringBytes(text: string): number {
   return Buffer.byteLength(JSON.stringify(text));
 }
 
-/** Objects with a string of at least this many characters are written by `stringifyLong`. */
+/** Objects that contain a string of at least this many characters are serialised with `stringifyLong`. */
 export const LONG_STRING_LENGTH = 2_048;
 
 /** A string as JSON. Most strings need no escape, and a quick test for that saves time. */
@@ -17,11 +17,11 @@ export function quoteJson(text: string): string {
   return isPlain ? `"${text}"` : JSON.stringify(text);
 }
 
-/** Characters of a long string that are encoded at a time. */
+/** Long strings are encoded in chunks of this many characters. */
 const ENCODE_CHUNK_LENGTH = 8_192;
 const encoder = new TextEncoder();
-const units = new Uint8Array(ENCODE_CHUNK_LENGTH * 3);
-const scratchWords = new Int32Array(units.buffer);
+const scratchBytes = new Uint8Array(ENCODE_CHUNK_LENGTH * 3);
+const scratchWords = new Int32Array(scratchBytes.buffer);
 
 /**
  * Whether a long string is ASCII without control characters, quotes or backslashes. It tests four bytes at a time,
@@ -29,8 +29,8 @@ const scratchWords = new Int32Array(units.buffer);
  */
 function needsNoEscaping(text: string): boolean {
   for (let start = 0; start < text.length; start += ENCODE_CHUNK_LENGTH) {
-    const { written } = encoder.encodeInto(text.slice(start, start + ENCODE_CHUNK_LENGTH), units);
-    units.fill(0x20, written, written + 3);
+    const { written } = encoder.encodeInto(text.slice(start, start + ENCODE_CHUNK_LENGTH), scratchBytes);
+    scratchBytes.fill(0x20, written, written + 3);
     let escapeBits = 0;
     for (let index = 0; index * 4 < written; index += 1) {
       const word = scratchWords[index] ?? 0;

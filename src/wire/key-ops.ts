@@ -64,18 +64,18 @@ export const CONDITION_FIELDS: Readonly<Record<keyof Condition, LoggedField<unkn
   is: fromLevel(5, oneOf('=', '!=', '<', '>')),
   lease: fromLevel(5, leaseOrNone),
 };
-const NON_TEST_FIELDS: ReadonlySet<string> = new Set(['key', 'to', 'is']);
+const NON_PREDICATE_FIELDS: ReadonlySet<string> = new Set(['key', 'to', 'is']);
 
-function condition(input: unknown, name: string, stage: number): Condition {
+function checkCondition(input: unknown, name: string, stage: number): Condition {
   if (!isObject(input)) rejectFieldType(name, 'a condition or a list of them', input);
-  let testCount = 0;
+  let predicateCount = 0;
   for (const [fieldName, operand] of Object.entries(input)) {
     if (!Object.hasOwn(CONDITION_FIELDS, fieldName))
       rejectField(name, `"${name}" has an unknown condition ${excerpt(fieldName)}: ${conditionFieldsHint}`);
     CONDITION_FIELDS[fieldName as keyof Condition].check(operand, `${name}.${fieldName}`, stage);
-    if (!NON_TEST_FIELDS.has(fieldName)) testCount += 1;
+    if (!NON_PREDICATE_FIELDS.has(fieldName)) predicateCount += 1;
   }
-  if (testCount === 0) rejectField(name, `"${name}" has an empty condition: ${conditionFieldsHint}`);
+  if (predicateCount === 0) rejectField(name, `"${name}" has an empty condition: ${conditionFieldsHint}`);
   return input;
 }
 
@@ -98,7 +98,7 @@ function conditionListField(check: (input: unknown, name: string, stage: number)
 
 /** The conditions of an operation on keys. */
 export const conditions: Field<readonly Condition[]> = conditionListField((input, name, stage) => {
-  const checked = condition(input, name, stage);
+  const checked = checkCondition(input, name, stage);
   if (checked.to === undefined) return checked;
   const message = `"${name}" cannot have "to": range conditions are allowed only in the "if" of a txn`;
   rejectField(`${name}.to`, message);
@@ -106,7 +106,7 @@ export const conditions: Field<readonly Condition[]> = conditionListField((input
 
 /** The conditions of a transaction. They decide between `then` and `else`. */
 export const txnConditions: Field<readonly Condition[]> = conditionListField((input, name, stage) => {
-  const checked = condition(input, name, stage);
+  const checked = checkCondition(input, name, stage);
   if (checked.key !== undefined) return checked;
   rejectField('if', 'in a txn, each condition in "if" requires a "key"');
 });
@@ -228,7 +228,7 @@ export const KEY_OPS = {
 
 const KEY_OP_NAMES = Object.keys(KEY_OPS).join(', ');
 
-/** Each operation with all fields that it may have in a transaction. */
+/** The schema of each operation inside a transaction. */
 const KEY_OP_SCHEMAS = new Map<unknown, LoggedOp & { readonly fields: ReadonlyMap<string, Field<unknown>> }>(
   Object.entries(KEY_OPS).map(([op, spec]: [string, LoggedOp]) => {
     const fields = new Map(Object.entries({ ...spec.optional, ...spec.required }));

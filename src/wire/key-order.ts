@@ -13,7 +13,7 @@ export function byCodePoint(a: string, b: string): number {
   return a.length - b.length;
 }
 
-/** Comparing fewer characters one by one is as fast as slicing them. */
+/** Below this length, comparing character by character is as fast as comparing slices. */
 const MIN_BLOCK_LENGTH = 64;
 
 /**

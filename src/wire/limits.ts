@@ -6,7 +6,7 @@ export const LIMITS = {
   key: 1_024,
   /** Bytes of UTF-8 in a value. It also has to fit on a line, escapes included. */
   value: 1_000_000,
-  /** Levels of arrays and objects in a line. */
+  /** The maximum nesting depth of arrays and objects in a line. */
   nesting: 16,
   /** The maximum absolute value of an integer. */
   integer: Number.MAX_SAFE_INTEGER,
@@ -16,7 +16,7 @@ export const LIMITS = {
   conditions: 128,
   /**
    * Operations in each of `then` and `else`. `import` and other commands fill their transactions up to this limit, so
-   * raising it breaks them against earlier versions unless they read the node's limit from `hello`.
+   * raising it would break them against older nodes unless they read the node's limit from `hello`.
    */
   operations: 128,
   /** Seconds that a lease or a session may live without being renewed or used: a year. */

@@ -67,8 +67,8 @@ export function parsePrivateKey({ name, content }: NamedFile): KeyObject {
 }
 
 /**
- * A certificate file and a key file as one pair. The certificate that belongs to the key may be anywhere in its file.
- * Throws BAD_REQUEST if there is none.
+ * Parses a certificate file and a key file into a key pair. The certificate that matches the key may be anywhere in its
+ * file. Throws BAD_REQUEST if no certificate matches.
  */
 export function parseKeyPair(certFile: NamedFile, keyFile: NamedFile): KeyPair {
   const certificates = parseCertificates(certFile);
@@ -140,7 +140,7 @@ export function certificateExpiry({ validTo }: X509Certificate): number {
   return Date.parse(validTo);
 }
 
-/** The day of a time, as in 2030-12-31. */
+/** Formats a timestamp as a date, such as 2030-12-31. */
 export function formatDay(time: number): string {
   return new Date(time).toISOString().slice(0, 10);
 }
@@ -154,7 +154,7 @@ function parsePemBlocks({ name, content }: NamedFile): PemBlock[] {
   if (content.length === 0) rejectFile(name, 'it is empty');
   rejectBinaryFormat(name, content);
   const bytes = Buffer.from(content.buffer, content.byteOffset, content.length);
-  // PEM is ASCII. The text around it is for people, and may have any encoding.
+  // PEM blocks are ASCII, but the explanatory text around them may have any encoding.
   const text = bytes.includes('-----BEGIN ') ? bytes.toString('latin1') : decodeTextFile(bytes, name);
   const blocks: PemBlock[] = [];
   for (const beginMatch of text.matchAll(/-----BEGIN ([^\r\n]*?)-----/g)) {
@@ -201,7 +201,7 @@ const BINARY_FORMATS: readonly (readonly [beginning: string, what: string, comma
   ['', 'in DER format', 'x509 -inform DER'],
 ];
 
-/** Rejects a file that is an ASN.1 sequence: 0x30, and then its length in one byte or in several. */
+/** Rejects a DER-encoded file, recognised by the ASN.1 SEQUENCE tag 0x30 followed by a short- or long-form length. */
 function rejectBinaryFormat(name: string, content: Uint8Array): void {
   const [type, length = 0] = content;
   const isLongForm = length >= 0x80;

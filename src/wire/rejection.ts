@@ -54,7 +54,7 @@ export interface Rejection<R extends RejectionReason = RejectionReason> {
 /** What the state machine returns for a command. */
 export type ApplyResult = Success | Rejection;
 
-/** A function for each reason that writes its message. */
+/** For each rejection reason, a function that formats its message. */
 export type RejectionMessages<R extends RejectionReason = RejectionReason> = {
   [Name in R]: (facts: Readonly<RejectionFacts[Name]>) => string;
 };

@@ -112,8 +112,8 @@ export function tolerableFailures(members: readonly MemberStatus[]): number {
 }
 
 /**
- * The lab's request for periodic reports, sent over the IPC channel to a child process. `every` is in milliseconds; 0
- * stops them.
+ * The lab's request for periodic reports, sent over the IPC channel to a child process. `every` is the interval in
+ * milliseconds; 0 stops the reports.
  */
 export interface ReportRequest {
   readonly raftline: 'look';
@@ -129,7 +129,7 @@ export interface NodeReport {
   readonly raftline: 'report';
   /** A `NodeView`, if it has changed. */
   readonly view?: unknown;
-  /** Messages to other nodes, each with how many milliseconds ago it left. */
+  /** The messages sent to other nodes. `at` is how many milliseconds ago each was sent. */
   readonly messages: readonly { readonly to: string; readonly type: string; readonly at: number }[];
   readonly counts: Readonly<Record<string, number>>;
 }

@@ -7,7 +7,7 @@ const BYTE_ORDER_MARKS: readonly (readonly [encoding: string, ...mark: readonly 
   ['utf-16be', 0xfe, 0xff],
 ];
 
-/** How many bytes are looked at to recognise UTF-16 without a byte-order mark. */
+/** How many leading bytes are inspected to detect UTF-16 without a byte-order mark. */
 const SAMPLE_BYTES = 512;
 /** Longer than any command with the largest value, however it is escaped. */
 const DEFAULT_MAX_LINE_CHARS = 16 * 1_048_576;
@@ -28,8 +28,8 @@ export function decodeTextFile(bytes: Uint8Array, name: string): string {
 }
 
 /**
- * The text of an input in chunks, as they arrive, decoded like a file by `decodeTextFile`. A chunk never ends within a
- * character. `name` is for error messages.
+ * Decodes a stream like `decodeTextFile`, and yields the text in chunks as it arrives. A chunk never ends within a
+ * character. `name` identifies the input in error messages.
  */
 export async function* decodeText(input: AsyncIterable<Uint8Array>, name: string): AsyncGenerator<string> {
   let encoding: string | undefined;
@@ -102,7 +102,7 @@ function decodeChunk(bytes: Uint8Array, encoding: string, name: string, line: nu
   }
 }
 
-/** Whether more bytes are needed to identify the byte-order mark. That of UTF-32LE starts like that of UTF-16LE. */
+/** Whether more bytes are needed to identify the byte-order mark. The UTF-32LE mark starts with the UTF-16LE mark. */
 function isIncompleteBom(bytes: Uint8Array): boolean {
   const isBomPrefix = BYTE_ORDER_MARKS.some(
     ([, ...bom]) => bytes.length < bom.length && bytes.every((byte, index) => byte === bom[index]),

@@ -51,7 +51,7 @@ function authError(name: keyof typeof AUTH_ERRORS): EtcdError {
   return new EtcdError(code, `etcdserver: ${text}`);
 }
 
-/** A user, as the operation `users` lists it. */
+/** A user in the reply to the `users` operation. */
 interface User {
   readonly user: string;
   readonly roles: readonly string[];
@@ -59,10 +59,10 @@ interface User {
   readonly password: boolean;
 }
 
-/** A role, as the operation `roles` lists it. */
+/** A role in the reply to the `roles` operation. */
 type Role = AccessRole & { readonly role: string };
 
-/** Makes a write conditional on no user or role having changed since it was read. */
+/** Makes a write conditional: it fails if any user or role has changed after revision `seen`. */
 type RevisionGuard = Pick<RequestOf<'set-role'>, 'seen'>;
 
 /**
@@ -176,8 +176,8 @@ export function createAuthService(node: EtcdNode) {
   const UserAdd = serialized<UserAddRequest>(async ({ name: user, password, options }, call, guard) => {
     if (user === '') throw authError('emptyUser');
     if ((await findUser(user, call)) !== undefined) throw authError('userExists');
-    const secret = options?.noPassword !== true && { password };
-    return writeAccess({ op: 'set-user', user, ...secret, ...guard }, call);
+    const passwordField = options?.noPassword !== true && { password };
+    return writeAccess({ op: 'set-user', user, ...passwordField, ...guard }, call);
   });
 
   const UserGet: UnaryMethod<NameRequest, RolesResponse> = async ({ name }, call) => {
@@ -234,8 +234,8 @@ export function createAuthService(node: EtcdNode) {
   const RoleGet: UnaryMethod<RoleRequest, RoleGetResponse> = async ({ role }, call) => {
     const { rev, roles } = await node.send({ op: 'whoami' }, call);
     // Users may see their own roles. Listing roles needs an administrator, so this uses the node's own identity.
-    const isOwn = (roles as readonly string[]).includes(role);
-    const caller = isOwn ? { ...withoutCancellation(call), identity: { node: '' } } : call;
+    const isOwnRole = (roles as readonly string[]).includes(role);
+    const caller = isOwnRole ? { ...withoutCancellation(call), identity: { node: '' } } : call;
     return { header: node.header(rev), perm: permissionsOf(await requireRole(role, caller)) };
   };
 
@@ -282,8 +282,8 @@ function rolesOf({ roles, all }: User): readonly string[] {
 
 /** Removes a prefix from a role. `limits` is omitted, which leaves the role's limits unchanged. */
 function withoutPrefix(prefix: string, { limits, ...role }: Role): Omit<Role, 'limits'> {
-  const isOther = (name: string) => name !== prefix;
-  return { ...role, read: role.read.filter(isOther), write: role.write.filter(isOther) };
+  const isOtherPrefix = (name: string) => name !== prefix;
+  return { ...role, read: role.read.filter(isOtherPrefix), write: role.write.filter(isOtherPrefix) };
 }
 
 const ALL_KEYS_END = Buffer.alloc(1);

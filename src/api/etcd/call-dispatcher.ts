@@ -15,7 +15,7 @@ const NO_LEADER_TIMEOUT_MS = 3_000;
 export class CallDispatcher {
   readonly #node: EtcdNode;
   readonly #tokenCache = new WeakMap<HttpConnection, { token: string; identity: Identity }>();
-  readonly #streams = new Set<ServerCall>();
+  readonly #streamingCalls = new Set<ServerCall>();
   #leaderCheckedAt = 0;
   #leaderSeenAt: number;
 
@@ -34,7 +34,7 @@ export class CallDispatcher {
         call.end(noLeader());
         return;
       }
-      if (endpoint.isStreaming) this.#streams.add(call);
+      if (endpoint.isStreaming) this.#streamingCalls.add(call);
       call.run(endpoint);
     };
     const cached = this.#tokenCache.get(connection);
@@ -52,17 +52,18 @@ export class CallDispatcher {
 
   /** Drops finished streams, and aborts those that require a leader if there is none. */
   sweep(now: number): void {
-    for (const call of this.#streams) if (call.isFinished) this.#streams.delete(call);
+    for (const call of this.#streamingCalls) if (call.isFinished) this.#streamingCalls.delete(call);
     if (now - this.#leaderCheckedAt < LEADER_CHECK_INTERVAL_MS) return;
     this.#leaderCheckedAt = now;
     if (this.#node.status.leader !== null) this.#leaderSeenAt = now;
     if (!this.#isLeaderless) return;
-    for (const call of this.#streams) if (call.needsLeader) call.abort(noLeader());
+    for (const call of this.#streamingCalls) if (call.needsLeader) call.abort(noLeader());
   }
 
   /** Aborts all streams, so that clients fail over. */
   shutDown(): void {
-    for (const call of this.#streams) call.abort(new EtcdError('UNAVAILABLE', 'etcdserver: server stopped'));
+    for (const call of this.#streamingCalls)
+      call.abort(new EtcdError('UNAVAILABLE', 'etcdserver: server stopped'));
   }
 
   async #identify(connection: HttpConnection, token: string): Promise<Identity> {

@@ -15,7 +15,7 @@ export interface Call {
   readonly identity: Identity;
   /** A `performance.now()` timestamp; infinite if the client has set no deadline. */
   readonly deadline: number;
-  /** The connection that carries this call. It does the client statistics and the memory accounting. */
+  /** The connection that carries this call, and tracks the client's statistics and memory use. */
   readonly connection: HttpConnection;
   /**
    * Registers a listener for when the client cancels the call or disconnects. Returns a function that removes it, so
@@ -38,7 +38,7 @@ export interface StreamCall<Request, Reply> extends Call {
   onMessage(listener: (message: Request) => void): void;
   /** Fires when the client half-closes the stream. */
   onEnd(listener: () => void): void;
-  /** `shared` holds further fields that are also sent to other clients, and is encoded only once. */
+  /** `shared` holds additional fields that other clients receive too, so they are encoded only once. */
   send(message: Reply, shared?: Partial<Reply>): void;
   /** The name of the call's encoding. Calls with the same encoding can share the result of `encodeItems`. */
   readonly encoding: string;
@@ -62,7 +62,7 @@ export type StreamingMethod<Request, Reply> = (call: StreamCall<Request, Reply>)
 // biome-ignore lint/suspicious/noExplicitAny: each method has messages of its own.
 export type Service = Readonly<Record<string, UnaryMethod<any, any> | StreamingMethod<any, any>>>;
 
-/** The node, as the etcd services see it. */
+/** The interface through which the etcd services use this node. */
 export interface EtcdNode {
   readonly server: Frontend;
   /**
@@ -73,8 +73,8 @@ export interface EtcdNode {
   /** The node's status, read without authentication. It must not be exposed to anonymous clients. */
   readonly status: Status;
   /**
-   * The next revision, if this node can determine it without the leader: it has applied every revision that this port
-   * has reported, and no permissions need checking.
+   * The next revision, or undefined if the leader must be consulted. It is known locally if this node has applied every
+   * revision that the etcd port has reported, and access control is off.
    */
   readonly nextRevision: number | undefined;
   header(revision: number): ResponseHeader;

@@ -36,7 +36,7 @@ export interface Method {
   readonly isStreaming: boolean;
   /** Throws if the bytes are not a valid request. */
   decode(bytes: Buffer): object;
-  /** Encodes a reply with gRPC's five-byte prefix. `sharedLength`: how many bytes from `encodeShared` will follow. */
+  /** Encodes a reply with gRPC's five-byte prefix. `sharedLength` counts the `encodeShared` bytes that follow. */
   encode(reply: object, sharedLength?: number): Buffer;
   /** Encodes a large reply incrementally, as consecutive parts without the prefix. */
   encodeInSteps(reply: object): Work<readonly Buffer[]>;
@@ -67,7 +67,7 @@ const DEFAULT_VALUES = {
 /** The original .proto field names, such as `range_end`, from before their conversion to camel case. */
 const protoFieldNames = new Map<protobuf.Field, string>();
 
-/** Renames fields to camel case and records their original names. Parsing once per spelling would slow startup. */
+/** Renames fields to camel case and records their original names. Parsing the files twice would slow startup. */
 function camelCaseFields(namespace: protobuf.NamespaceBase): void {
   for (const nested of namespace.nestedArray) {
     if (nested instanceof protobuf.Type) {
@@ -152,10 +152,10 @@ function* encodeParts(type: protobuf.Type, message: object): Work<Buffer[]> {
     if (!(resolvedType instanceof protobuf.Type) || items.length === 0) continue;
     if (resolvedType.fieldsArray.some(field => field.resolvedType instanceof protobuf.Type)) {
       for (const item of items) {
-        const inner = yield* encodeParts(resolvedType, item);
-        const size = inner.reduce((sum, { length }) => sum + length, 0);
-        const head = new MessageWriter().uint32((id << 3) | 2).uint32(size);
-        parts.push(head.finish() as Buffer, ...inner);
+        const nestedParts = yield* encodeParts(resolvedType, item);
+        const size = nestedParts.reduce((sum, { length }) => sum + length, 0);
+        const tagAndLength = new MessageWriter().uint32((id << 3) | 2).uint32(size);
+        parts.push(tagAndLength.finish() as Buffer, ...nestedParts);
       }
     } else if (repeated) {
       for (let offset = 0; offset < items.length; offset += ITEMS_PER_STEP) {
@@ -228,7 +228,7 @@ class MessageReader extends protobuf.BufferReader {
   }
 }
 
-/** A number if that is exact, otherwise a decimal string. */
+/** Returns a number if the value is a safe integer, and a decimal string otherwise. */
 export function int64Of(value: bigint): Int64 {
   const number = Number(value);
   return Number.isSafeInteger(number) ? number : String(value);

@@ -16,7 +16,7 @@ const MESSAGE_PREFIX_BYTES = 5;
 const KEEP_ALIVE_INTERVAL_MS = 60_000;
 const KEEP_ALIVE_TIMEOUT_MS = 20_000;
 const REQUEST_TIMEOUT_MS = 30_000;
-const CHECK_INTERVAL_MS = 5_000;
+const SESSION_SWEEP_INTERVAL_MS = 5_000;
 
 export class GrpcServer {
   readonly #server: Frontend;
@@ -24,7 +24,7 @@ export class GrpcServer {
   readonly #dispatcher: CallDispatcher;
   readonly #sessions = new Map<HttpConnection, Http2Session>();
   #isShuttingDown = false;
-  #checkedAt = 0;
+  #sessionsSweptAt = 0;
 
   constructor(server: Frontend, endpoints: ReadonlyMap<string, Endpoint>, dispatcher: CallDispatcher) {
     this.#server = server;
@@ -34,14 +34,14 @@ export class GrpcServer {
 
   accept(connection: HttpConnection): void {
     const { socket } = connection;
-    let countedUnread = 0;
+    let reportedUnreadBytes = 0;
     const session = new Http2Session(
       socket,
       (stream, headers) => this.#startCall(stream, headers, connection),
       unread => {
-        if (unread === countedUnread) return;
-        connection.addUnread(unread - countedUnread);
-        countedUnread = unread;
+        if (unread === reportedUnreadBytes) return;
+        connection.addUnread(unread - reportedUnreadBytes);
+        reportedUnreadBytes = unread;
       },
     );
     this.#sessions.set(connection, session);
@@ -60,14 +60,14 @@ export class GrpcServer {
 
   /** Closes dead connections, and during shutdown also idle ones. */
   sweep(now: number): void {
-    const isDue = now - this.#checkedAt >= CHECK_INTERVAL_MS;
-    if (isDue) this.#checkedAt = now;
+    const isSweepDue = now - this.#sessionsSweptAt >= SESSION_SWEEP_INTERVAL_MS;
+    if (isSweepDue) this.#sessionsSweptAt = now;
     for (const [{ socket }, session] of this.#sessions) {
-      if (isDue) session.sweep(now);
+      if (isSweepDue) session.sweep(now);
       const idleMs = now - session.lastReceivedAt;
       if (this.#isShuttingDown && session.streamCount === 0) socket.end();
       else if (idleMs > KEEP_ALIVE_INTERVAL_MS + KEEP_ALIVE_TIMEOUT_MS) socket.destroy();
-      else if (isDue && idleMs > KEEP_ALIVE_INTERVAL_MS) session.ping();
+      else if (isSweepDue && idleMs > KEEP_ALIVE_INTERVAL_MS) session.ping();
     }
   }
 
@@ -96,7 +96,7 @@ function parseGrpcTimeout(text: string | undefined): number {
 class GrpcCall extends ServerCall implements StreamHandler {
   readonly #stream: Stream;
   readonly #incoming = new IncomingBytes();
-  /** When a sweep first found a message incomplete. */
+  /** When a sweep first noticed that the current message was only partially received. */
   #incompleteSince: number | undefined;
   #releaseReply: Release | undefined;
 

@@ -26,7 +26,7 @@ export class IncomingBytes {
     return this.#buffer.subarray(0, size);
   }
 
-  /** Keeps what `append` returned, after the first `consumed` bytes. Decoded messages may use the old buffer. */
+  /** Buffers the unconsumed tail of `append`'s result. It is copied, as decoded messages may share the old buffer. */
   keepRemainder(bytes: Buffer, consumed: number): void {
     if (consumed === 0 && this.#size > 0) return;
     this.#buffer = consumed === bytes.length ? EMPTY_BUFFER : Buffer.from(bytes.subarray(consumed));

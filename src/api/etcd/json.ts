@@ -39,7 +39,7 @@ const MAX_REQUEST_BYTES = 3_145_728;
 /** Applies to the headers, and to the body of a unary call. */
 const REQUEST_TIMEOUT_MS = 30_000;
 const MAX_UNREAD_BYTES = 1_048_576;
-/** Replies are written chunk by chunk, which reveals whether the client is still reading. */
+/** Replies are written in chunks of this size, so that the server can tell whether the client is still reading. */
 const CHUNK_BYTES = 262_144;
 const BASE64_RATIO = 4 / 3;
 
@@ -75,7 +75,8 @@ export class JsonServer {
 
   #route(request: IncomingMessage, response: ServerResponse): void {
     const connection = this.#connections.get(request.socket);
-    if (connection === undefined) throw new Error('broken invariant: a connection that was not admitted');
+    if (connection === undefined)
+      throw new Error('broken invariant: received a request on an unregistered connection');
     let call: JsonCall | undefined;
     connection.trackResponse(response, () => call?.closed());
     if (connection.socket.destroyed) return;
@@ -130,7 +131,7 @@ function sendError(request: IncomingMessage, response: ServerResponse, error: Et
 class JsonCall extends ServerCall {
   readonly #request: IncomingMessage;
   readonly #response: ServerResponse;
-  readonly #input = new JsonObjectSplitter();
+  readonly #splitter = new JsonObjectSplitter();
   /** The serialised reply of a unary call. */
   #replyParts: Buffer[] | undefined;
   #unreadBytes = 0;
@@ -160,9 +161,9 @@ class JsonCall extends ServerCall {
     if (this.isFinished) return;
     this.reserveBytes(bytes.length);
     try {
-      for (const object of this.#input.read(bytes)) this.#handleMessage(object);
-      if (this.#input.size > MAX_REQUEST_BYTES) throw invalidArgument('etcdserver: request is too large');
-      this.releaseConsumed(this.#input.size);
+      for (const object of this.#splitter.read(bytes)) this.#handleMessage(object);
+      if (this.#splitter.size > MAX_REQUEST_BYTES) throw invalidArgument('etcdserver: request is too large');
+      this.releaseConsumed(this.#splitter.size);
       this.connection.account.check();
     } catch (error) {
       this.end(errorFromThrown(error));
@@ -183,7 +184,7 @@ class JsonCall extends ServerCall {
   #onRequestEnd(): void {
     if (this.isFinished) return;
     try {
-      const { rest } = this.#input;
+      const { rest } = this.#splitter;
       // An empty body is an empty message.
       if (rest !== '') this.#handleMessage(rest);
       else if (this.isAwaitingRequest) this.#handleMessage('{}');
@@ -193,7 +194,7 @@ class JsonCall extends ServerCall {
     }
   }
 
-  /** The response is complete, or its connection has closed. */
+  /** Called when the response is complete, or its connection has closed. */
   closed(): void {
     this.#addUnread(-this.#unreadBytes);
     this.handleCancel();
@@ -260,7 +261,7 @@ class JsonCall extends ServerCall {
   }
 
   #onWritten(characters: number): void {
-    if (this.#unreadBytes === 0) return; // the call is over
+    if (this.#unreadBytes === 0) return; // the call has already ended
     const wasFull = this.isFull;
     this.#addUnread(-characters);
     if (wasFull && !this.isFull) this.handleDrain();
@@ -312,7 +313,7 @@ class JsonObjectSplitter {
   #depth = 0;
   #isInString = false;
 
-  /** Bytes that belong to no complete object. */
+  /** The number of buffered bytes that do not yet form a complete object. */
   get size(): number {
     return this.#incoming.size;
   }

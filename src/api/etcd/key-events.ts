@@ -9,7 +9,7 @@ export interface KeyEvent extends Entry {
   readonly type: 'set' | 'remove';
 }
 
-/** The watches pause at this many buffered events. */
+/** Backpressure: the watches pause while this many events are buffered. */
 const MAX_BUFFERED_EVENTS = 64;
 
 /** A queue of the events on a few keys, for a call that waits on them. */
@@ -20,7 +20,7 @@ export class KeyEvents implements Client {
   readonly #removeCancelListener: () => void;
   #listener: ClientListener | undefined;
   #error: EtcdError | undefined;
-  #wake: (() => void) | undefined;
+  #wakeReader: (() => void) | undefined;
   #isClosed = false;
 
   constructor(node: EtcdNode, call: Call) {
@@ -51,7 +51,7 @@ export class KeyEvents implements Client {
       if (wasFull) this.#listener?.onDrain();
       if (event !== undefined) return event;
       await new Promise<void>(resolve => {
-        this.#wake = resolve;
+        this.#wakeReader = resolve;
       });
     }
   }
@@ -59,13 +59,13 @@ export class KeyEvents implements Client {
   push({ fields }: Notification): void {
     const { events = [], closed } = fields as { events?: readonly KeyEvent[]; closed?: Failure };
     for (const event of events) this.#events.push(event); // `push(...events)` could overflow the stack
-    if (closed === undefined) this.#wake?.();
+    if (closed === undefined) this.#wakeReader?.();
     else this.#fail(errorFromFailure(closed));
   }
 
   #fail(error: EtcdError): void {
     this.#error ??= error;
-    this.#wake?.();
+    this.#wakeReader?.();
   }
 
   get isFull(): boolean {

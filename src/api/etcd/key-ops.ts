@@ -15,12 +15,12 @@ import {
 } from './schema.ts';
 
 type Op<Name extends KeyOp['op']> = Extract<KeyOp, { op: Name }>;
-/** For objects that are built incrementally. */
+/** Removes `readonly` from all fields, for objects that are built incrementally. */
 export type Writable<Fields> = { -readonly [Name in keyof Fields]: Fields[Name] };
 
 const SORT_TARGETS = [undefined, 'version', 'create', 'mod', 'value'] as const;
 
-/** The caller adds the read mode and the revision. */
+/** Converts a RangeRequest to a `range` operation. The caller adds the read mode and the revision. */
 export function toRangeOp(request: RangeRequest): Op<'range'> {
   const { limit, sortTarget, sortOrder } = request;
   const op: Writable<Op<'range'>> = { op: 'range', ...toKeyRange(request.key, request.rangeEnd) };

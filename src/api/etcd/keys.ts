@@ -107,8 +107,8 @@ export function createKvService(node: EtcdNode) {
       remaining -= page.entries.length;
       if (!page.more || remaining <= 0) return;
       await yieldToEventLoop();
-      const last = page.entries.at(-1)?.key ?? '';
-      const cursor = desc ? { to: last } : { key: `${last}\0` };
+      const lastKey = page.entries.at(-1)?.key ?? '';
+      const cursor = desc ? { to: lastKey } : { key: `${lastKey}\0` };
       const rev = pageQuery.rev ?? page.rev;
       pageQuery = { ...pageQuery, ...cursor, rev, read: 'stale', limit: Math.min(KEYS_PER_PAGE, remaining) };
     }
@@ -133,7 +133,7 @@ export function createKvService(node: EtcdNode) {
     return reply;
   }
 
-  /** Sorts here, incrementally, because the node would block the event loop for the whole sort. */
+  /** Sorts incrementally in this adapter, because the store's own sort would block the event loop. */
   async function readSorted(
     query: RangeQuery,
     sortField: SortField,
@@ -147,14 +147,14 @@ export function createKvService(node: EtcdNode) {
       ((await runInSteps(sortInSteps(keys, sortField, desc))) ?? []).slice(0, limit);
     let kvs: KeyValue[] = [];
     let header: ResponseHeader | undefined;
-    let [found, total, size] = [0, 0, 0];
+    let [fetchedCount, total, size] = [0, 0, 0];
     const pageQuery = only === undefined || stripsValues ? unsortedQuery : { ...unsortedQuery, only };
     for await (const page of readPages(pageQuery, call)) {
       header ??= node.header(page.rev);
       total ||= page.count;
-      found += page.entries.length;
+      fetchedCount += page.entries.length;
       for (const entry of page.entries) kvs.push(keyValueOf(entry));
-      // Small limits are common, and need only the best `limit` keys to be kept after each page.
+      // With a small limit, which is common, keep only the first `limit` keys in sort order after each page.
       if (limit <= KEYS_PER_PAGE) kvs = await sortAndLimit(kvs);
       else size += estimateBytes(page.entries);
       if (size > MAX_REPLY_BYTES) return readUnpaged(query, call, countBytes);
@@ -164,7 +164,7 @@ export function createKvService(node: EtcdNode) {
     const bytes = estimateBytes(kvs);
     if (bytes > MAX_REPLY_BYTES) return readUnpaged(query, call, countBytes);
     countBytes(bytes);
-    return { ...(header && { header }), kvs, more: found > limit, count: total };
+    return { ...(header && { header }), kvs, more: fetchedCount > limit, count: total };
   }
 
   /**
@@ -193,8 +193,8 @@ export function createKvService(node: EtcdNode) {
   return {
     async Range(request: RangeRequest, call: UnaryCall): Promise<RangeResponse> {
       const query = toReadRequest(request);
-      const reserved = call.reserveReply([query]);
-      if (reserved !== undefined) await reserved;
+      const reservation = call.reserveReply([query]);
+      if (reservation !== undefined) await reservation;
       const reply = await read(query, call, () => {});
       const rev = clampToStoreRange(request.revision);
       // raftline can read at its last compacted revision, but etcd rejects that unless it is the current revision.

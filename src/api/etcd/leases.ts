@@ -19,7 +19,7 @@ import type {
 /** etcd's minimum TTL. Its clients rely on it: on a busy machine, they would renew a one-second lease too late. */
 const MIN_TTL_SECONDS = 2;
 
-/** A lease, as the operation `leases` lists it. */
+/** A lease in the reply to the `leases` operation. */
 interface Lease {
   readonly lease: Int64;
   readonly ttl: number;
@@ -119,13 +119,13 @@ class RenewalBatcher {
   async renew(lease: Int64, call: Call): Promise<Renewal> {
     // One invalid id would fail the whole batch.
     if (!isValidLeaseId(lease)) return { rev: (await this.#node.send({ op: 'ping' }, call)).rev, ttl: 0 };
-    // An anonymous client's request is rejected, so send it at once: a batch would retain the call after a disconnect.
+    // An anonymous request will be rejected. Send it unbatched, since a batch would retain the call after a disconnect.
     if (call.connection.account.isAnonymous) await this.#node.send({ op: 'renew', leases: [lease] }, call);
-    const user = batchKeyOf(call.identity);
-    let batch = this.#batches.get(user);
+    const batchKey = batchKeyOf(call.identity);
+    let batch = this.#batches.get(batchKey);
     if (batch === undefined || batch.leases.size === MAX_RENEWALS_PER_BATCH) {
-      batch = this.#startBatch(user, call);
-      this.#batches.set(user, batch);
+      batch = this.#startBatch(batchKey, call);
+      this.#batches.set(batchKey, batch);
     }
     const { leases, outcome } = batch;
     const index = leases.get(lease) ?? leases.size;
@@ -134,10 +134,10 @@ class RenewalBatcher {
     return { rev, ttl: ttls[index] ?? 0 };
   }
 
-  #startBatch(user: string, call: Call): RenewalBatch {
+  #startBatch(batchKey: string, call: Call): RenewalBatch {
     const leases = new Map<Int64, number>();
     const outcome = new Promise(resolve => setTimeout(resolve, RENEWAL_BATCH_WINDOW_MS)).then(async () => {
-      if (this.#batches.get(user)?.leases === leases) this.#batches.delete(user);
+      if (this.#batches.get(batchKey)?.leases === leases) this.#batches.delete(batchKey);
       const request: RequestOf<'renew'> = { op: 'renew', leases: [...leases.keys()] };
       const { rev, ttls } = await this.#node.send(request, withoutCancellation(call));
       return { rev, ttls: ttls as readonly number[] };

@@ -36,19 +36,19 @@ export function createClusterService(node: EtcdNode) {
       return { header: node.header(0), members: membersForAnonymous(node, error) };
     }
   };
-  const hintPrefix = 'change the members with raftline';
+  const memberHintPrefix = 'change the members with raftline';
   return {
     MemberList,
     MemberAdd: unimplementedMethod(
       'MemberAdd',
       `start the new node with raftline serve --join, or use raftline add-learner`,
     ),
-    MemberRemove: unimplementedMethod('MemberRemove', `${hintPrefix} remove-node`),
+    MemberRemove: unimplementedMethod('MemberRemove', `${memberHintPrefix} remove-node`),
     MemberUpdate: unimplementedMethod(
       'MemberUpdate',
-      `${hintPrefix} add-learner, which also changes the address of a member`,
+      `${memberHintPrefix} add-learner, which also changes the address of a member`,
     ),
-    MemberPromote: unimplementedMethod('MemberPromote', `${hintPrefix} change-membership`),
+    MemberPromote: unimplementedMethod('MemberPromote', `${memberHintPrefix} change-membership`),
   };
 }
 

@@ -7,9 +7,9 @@ import { EtcdError } from './errors.ts';
 import { KeyEvents } from './key-events.ts';
 import type { Int64 } from './schema.ts';
 
-/** For a client without its own lease. As in etcd, this lease is never renewed. */
+/** The TTL of the lease granted to a client that supplies none. As in etcd, this lease is never renewed. */
 const DEFAULT_TTL_SECONDS = 60;
-/** If every attempt fails, the entry is removed when its lease expires. */
+/** If every attempt to leave the queue fails, the entry is removed when its lease expires. */
 const MAX_LEAVE_ATTEMPTS = 50;
 const RETRY_DELAY_MS = 200;
 
@@ -37,28 +37,28 @@ export interface QueueEntry {
 export class WaitQueue {
   readonly #node: EtcdNode;
   /** The range of the queue's keys. It ends at `NAME0`, since `0` follows `/` in ASCII. */
-  readonly #keys: { readonly key: string; readonly to: string };
+  readonly #keyRange: { readonly key: string; readonly to: string };
   readonly #keyLostMessage: string;
 
   /** `keyLostMessage`: the error for a waiter whose key is deleted, for example because its lease expired. */
   constructor(node: EtcdNode, name: string, keyLostMessage: string) {
     this.#node = node;
-    this.#keys = { key: `${name}/`, to: `${name}0` };
+    this.#keyRange = { key: `${name}/`, to: `${name}0` };
     this.#keyLostMessage = keyLostMessage;
   }
 
   get prefix(): string {
-    return this.#keys.key;
+    return this.#keyRange.key;
   }
 
   /**
-   * Joins the queue and resolves on reaching the front. A client that is already queued keeps its position, and one
-   * whose call fails or is cancelled leaves. A `lease` of 0 grants a new lease.
+   * Joins the queue and resolves on reaching the front. A client that is already queued keeps its position. If the call
+   * fails or is cancelled, the client leaves the queue. A `lease` of 0 grants a new lease.
    */
   async enter(lease: Int64, value: string, call: Call): Promise<QueueEntry> {
     const events = new KeyEvents(this.#node, call);
     const send = (request: Request) => this.#node.send(request, withoutCancellation(call));
-    // Undefined until this call has definitely joined. If it fails before that, it must not remove the key of an
+    // Undefined until this call has definitely joined the queue. A call that fails sooner must not remove the key of an
     // earlier call with the same lease, since the client may retry and expects to keep its position.
     let leaveRequest: Request | undefined;
     try {
@@ -67,7 +67,7 @@ export class WaitQueue {
         leaseId = (await send({ op: 'grant', ttl: DEFAULT_TTL_SECONDS })).lease as Int64;
         leaveRequest = { op: 'revoke', lease: leaseId };
       }
-      const key = `${this.#keys.key}${BigInt(leaseId).toString(16)}`;
+      const key = `${this.#keyRange.key}${BigInt(leaseId).toString(16)}`;
       // The key is rewritten even if it exists. If an earlier call with the same lease is cancelled afterwards, its
       // conditional remove then fails on the new mod revision, and leaves the key in place.
       const { rev, results } = await send({
@@ -76,7 +76,7 @@ export class WaitQueue {
         then: [
           { op: 'get', key },
           { op: 'set', key, value, lease: leaseId },
-          { op: 'range', ...this.#keys, by: 'create', limit: 1, only: 'keys' },
+          { op: 'range', ...this.#keyRange, by: 'create', limit: 1, only: 'keys' },
         ],
       });
       const [existing, , { entries }] = results as [Entry, object, { entries: [Entry] }];
@@ -105,8 +105,8 @@ export class WaitQueue {
     send: (request: Request) => Promise<Success>,
   ): Promise<number> {
     for (let isWatchingOwnKey = false; ; isWatchingOwnKey = true) {
-      const last = { by: 'create', desc: true, limit: 1, only: 'keys' } as const;
-      const predecessorQuery = { ...this.#keys, ...last, maxCreate: create - 1 };
+      const newestKeyOptions = { by: 'create', desc: true, limit: 1, only: 'keys' } as const;
+      const predecessorQuery = { ...this.#keyRange, ...newestKeyOptions, maxCreate: create - 1 };
       const [ownKey, { rev, entries }] = await retryWhileLeaderless(events, () =>
         Promise.all([send({ op: 'get', key }), send({ op: 'range', ...predecessorQuery })]),
       );
@@ -121,7 +121,7 @@ export class WaitQueue {
 
   /** The first client in the queue; undefined if it is empty. */
   async first(call: Call): Promise<{ readonly rev: number; readonly entry: Entry | undefined }> {
-    const request = { op: 'range', ...this.#keys, by: 'create', limit: 1 } as const;
+    const request = { op: 'range', ...this.#keyRange, by: 'create', limit: 1 } as const;
     const { rev, entries } = await this.#node.send(request, call);
     return { rev, entry: (entries as readonly Entry[])[0] };
   }

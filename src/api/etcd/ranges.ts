@@ -22,7 +22,7 @@ export function toKeyRange(key: Buffer, end: Buffer): KeyRange {
  */
 export function rangeBetween(from: Buffer, end: Buffer): KeyRange {
   const key = ceilingString(from);
-  // A single zero byte means unbounded. So does a bound beyond the last valid string.
+  // The range is unbounded if `end` is a single zero byte, or sorts after every valid string.
   const to = end.length === 1 && end[0] === 0 ? '' : (ceilingString(end) ?? '');
   return key === undefined ? { key: '\0', to: '\0' } : { key, to };
 }

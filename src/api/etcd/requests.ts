@@ -17,7 +17,7 @@ export function numericIdOf(name: string): number {
   return createHash('sha256').update(name).digest().readUIntBE(0, 6);
 }
 
-/** Created and deleted to make revision 1. Users may come across it in the history. */
+/** This key is created and deleted to advance the store to revision 1. Users may see it in the history. */
 const BOOTSTRAP_KEY = 'the first revision, for the clients of etcd';
 
 /** Executes the requests of the etcd services on this node. */
@@ -26,7 +26,7 @@ export class RequestBridge implements EtcdNode {
   readonly #memberId: number;
   #clusterId = 0;
   readonly #pending = new Set<EtcdRequest>();
-  /** The highest revision in any response header. It is ahead of this node if the reply came from the leader. */
+  /** The highest revision in any response header. Replies from the leader can put it ahead of the local store. */
   #highestRepliedRev = 0;
   #hasFirstRevision = false;
   #bootstrapping: Promise<void> | undefined;
@@ -38,13 +38,13 @@ export class RequestBridge implements EtcdNode {
 
   send(request: Request, call: Call, client?: Client): Promise<Success> {
     // Bootstrapping needs a leader, but status requests matter most when there is none.
-    const isForNode =
+    const skipsBootstrap =
       !this.#hasFirstRevision && OPS[request.op].kind === 'node' && this.status.leader === null;
-    if (this.#hasFirstRevision || isForNode) return this.#send(request, call, client);
+    if (this.#hasFirstRevision || skipsBootstrap) return this.#send(request, call, client);
     this.#bootstrapping ??= this.#ensureFirstRevision(withoutCancellation(call));
     return this.#bootstrapping.then(async () => {
       const reply = await this.#send(request, call, client);
-      // Fail a stale read while this node lacks revision 1, except in stages without a log, which have no leader.
+      // Fail a stale read while this node lacks revision 1. Stages without a log are exempt, as they have no leader.
       const hasLog = this.server.service.rev !== undefined;
       if (hasLog && reply.rev === 0 && OPS[request.op].kind !== 'node') throw noLeader();
       return reply;
@@ -99,10 +99,10 @@ export class RequestBridge implements EtcdNode {
   /** Clients re-authenticate automatically when they recognise etcd's message for an invalid token. */
   #toEtcdError(failure: Failure, { identity: { login, user, isRemote } }: Call): EtcdError {
     // Logging in would not help a remote client while access control is off.
-    const isAboutLogin =
+    const isLoginFailure =
       failure.code === 'UNAUTHENTICATED' && (this.server.service.isAccessControlOn || !isRemote);
-    if (isAboutLogin && login !== undefined) return invalidToken();
-    if (isAboutLogin && user === undefined)
+    if (isLoginFailure && login !== undefined) return invalidToken();
+    if (isLoginFailure && user === undefined)
       return new EtcdError('INVALID_ARGUMENT', 'etcdserver: user name is empty', failure);
     return errorFromFailure(failure);
   }
@@ -156,7 +156,7 @@ class EtcdRequest extends PendingRequest {
 
   protected override sendReply(outcome: Outcome, onSent?: () => void): void {
     this.#onOutcome(outcome);
-    // Notifications follow once the caller has the outcome, which takes a microtask.
+    // Defer `onSent` by a microtask, so that the caller receives the outcome before any notification.
     if (onSent !== undefined) void Promise.resolve().then(onSent);
   }
 }

@@ -16,7 +16,7 @@ import type { RangeResponse, TxnResponse } from './schema.ts';
 
 const MAX_KEYS_ENCODED_AT_ONCE = 2_048;
 /** The bytes charged to an anonymous client per stream message. The charge is high because rejections cost time. */
-const MESSAGE_BYTES = 65_536;
+const ANONYMOUS_MESSAGE_COST_BYTES = 65_536;
 
 /** Whether a reply must be encoded incrementally. */
 export function isLargeReply(reply: object): boolean {
@@ -116,7 +116,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     else this.end(new EtcdError('RESOURCE_EXHAUSTED', 'etcdserver: too many requests'));
   }
 
-  /** On a stream, releases all reserved bytes but `bufferedBytes`. A unary request stays reserved until its reply. */
+  /** For a streaming call, releases all reserved bytes except `bufferedBytes`. Unary calls release when they end. */
   protected releaseConsumed(bufferedBytes: number): void {
     if (this.endpoint?.isStreaming && !this.#isFinished)
       this.#releaseBytes(this.#reservedBytes - bufferedBytes);
@@ -133,7 +133,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   }
 
   protected deliver(message: object): void {
-    if (this.endpoint?.isStreaming) this.connection.chargeMessage(MESSAGE_BYTES);
+    if (this.endpoint?.isStreaming) this.connection.chargeMessage(ANONYMOUS_MESSAGE_COST_BYTES);
     if (!this.connection.socket.destroyed) this.#onMessage?.(message);
   }
 

@@ -27,8 +27,8 @@ const FRAGMENT_BYTES = 1_572_864;
 const EVENT_OVERHEAD_BYTES = 64;
 /** The largest message that a gRPC client accepts with its default settings. */
 const DEFAULT_MAX_MESSAGE_BYTES = 4_194_304;
-/** An idle watch gets an unrequested progress notification after this many revisions, so that it can resume. */
-const FORCED_PROGRESS_REVISIONS = 2_500;
+/** After this many revisions, an idle watch gets an unrequested progress notification to resume from. */
+const FORCED_PROGRESS_INTERVAL_REVISIONS = 2_500;
 
 /** etcd's Watch service. A stream multiplexes any number of watches. */
 export function createWatchService(node: EtcdNode) {
@@ -41,7 +41,7 @@ interface Watch {
   readonly number: number;
   /** The start revision that the client requested; 0 if it named none. */
   readonly from: number;
-  /** The revision of the last event or progress notification sent. Initially, the one before the watch's start. */
+  /** The revision of the last event or progress notification sent. Initially, the start revision minus one. */
   lastSentRev: number;
   /** The store's revision when the watch started; events up to it are history. Set to 0 once an event is sent. */
   replaysUntil: number;
@@ -71,7 +71,7 @@ class WatchStream implements Client {
   readonly #node: EtcdNode;
   readonly #call: StreamCall<WatchRequest, WatchResponse>;
   readonly #watches = new Map<Int64, Watch>();
-  readonly #byNumber = new Map<number, Watch>();
+  readonly #watchesByNumber = new Map<number, Watch>();
   #nextId = 0;
   #requestChain: Promise<void> = Promise.resolve();
   /** Whether a progress request is being handled, and whether another has arrived meanwhile. */
@@ -155,7 +155,7 @@ class WatchStream implements Client {
         filter: createEventFilter(filters, includes),
       };
       this.#watches.set(id, watch);
-      this.#byNumber.set(watch.number, watch);
+      this.#watchesByNumber.set(watch.number, watch);
       this.#call.send({ header: this.#node.header(rev), watchId: id, created: true });
     } catch (error) {
       await this.#rejectWatch(id, errorFromThrown(error));
@@ -163,8 +163,8 @@ class WatchStream implements Client {
   }
 
   /**
-   * The start revision of a watch that names none. A stream's first watch uses 0, which makes the node consult the
-   * leader, so that no client stays on a lagging node. Later ones start at this node's next revision, as in etcd:
+   * The start revision for a watch that specifies none. A stream's first watch uses 0, which makes the node consult the
+   * leader, so that no client stays on a lagging node. Later watches start at this node's next revision, as in etcd:
    * clients create thousands of watches sequentially, and a round trip to the leader for each would take seconds.
    */
   get #defaultStartRev(): number {
@@ -177,9 +177,9 @@ class WatchStream implements Client {
     return this.#nextId - 1;
   }
 
-  /** If `first` is a future revision, watches from the next revision instead. If rate-limited, waits and retries. */
-  async #startWatch(request: RequestOf<'watch'>, first: number): Promise<Success> {
-    for (let from = first; ; ) {
+  /** If `startRev` is in the future, watches from the next revision instead. If rate-limited, waits and retries. */
+  async #startWatch(request: RequestOf<'watch'>, startRev: number): Promise<Success> {
+    for (let from = startRev; ; ) {
       try {
         const start = from === 0 ? {} : { from };
         return await this.#node.send({ ...request, ...start }, this.#call, this);
@@ -230,12 +230,12 @@ class WatchStream implements Client {
 
   #removeWatch({ id, number }: Watch): void {
     this.#watches.delete(id);
-    this.#byNumber.delete(number);
+    this.#watchesByNumber.delete(number);
   }
 
   /**
-   * Reports the revision up to which every watch of this stream has received all events. A slow reader may have to
-   * wait for it. One response covers all requests that arrive meanwhile.
+   * Reports the revision up to which every watch of this stream has received all events. The report is delayed while
+   * the client is behind on reading. One response covers all progress requests that arrive meanwhile.
    */
   async #reportProgress(): Promise<void> {
     this.#isReportingProgress = true;
@@ -243,27 +243,28 @@ class WatchStream implements Client {
       this.#isProgressRequested = false;
       const reply = await this.#node.send({ op: 'progress' }, this.#call, this).catch(() => undefined);
       if (reply === undefined) continue; // the client reads too slowly, and can repeat its request
-      // A client resumes all watches from the reported revision, so send nothing while one starts at a later one.
-      const isReached = [...this.#watches.values()].every(({ from }) => from <= reply.rev);
-      if (isReached) this.#call.send({ header: this.#node.header(reply.rev), watchId: NO_WATCH_ID });
+      // Clients resume all watches from the reported revision, so skip the report if any watch starts after it.
+      const haveAllWatchesStarted = [...this.#watches.values()].every(({ from }) => from <= reply.rev);
+      if (haveAllWatchesStarted)
+        this.#call.send({ header: this.#node.header(reply.rev), watchId: NO_WATCH_ID });
     }
     this.#isReportingProgress = false;
   }
 
   *prepare(notification: Notification, number: number): Work<void> {
-    const watch = this.#byNumber.get(number);
+    const watch = this.#watchesByNumber.get(number);
     const { revision } = notification;
     if (watch === undefined || revision === undefined || revision.rev < watch.from) return;
     // Watches without a filter of their own share the chunks.
-    const cache = watch.filter === undefined ? chunksOf(notification) : undefined;
+    const cache = watch.filter === undefined ? chunkCacheOf(notification) : undefined;
     const { encoding } = this.#call;
     const chunks: Buffer[] = [];
     for (const fields of revision.chunks()) {
       if (cache?.has(encoding)) break;
       const { events: nodeEvents = [] } = fields as WatchNotification;
       const batch = nodeEvents.map(event => toEtcdEvent(event, revision.rev));
-      const wanted = watch.filter === undefined ? batch : batch.filter(watch.filter);
-      for (const events of splitIntoFragments(wanted)) {
+      const filteredEvents = watch.filter === undefined ? batch : batch.filter(watch.filter);
+      for (const events of splitIntoFragments(filteredEvents)) {
         chunks.push(this.#call.encodeItems('events', events));
         yield;
       }
@@ -280,7 +281,7 @@ class WatchStream implements Client {
     if (chunks.length === 0) return;
     const bytes = chunks.reduce((sum, { length }) => sum + length, 0);
     if (!wantsFragments && rev <= watch.replaysUntil && bytes > DEFAULT_MAX_MESSAGE_BYTES) {
-      // Report it as compacted: a client that cannot accept this message would reconnect and request it forever.
+      // Cancel the watch as compacted, or a client that cannot accept this message would retry it forever.
       this.#unwatch(watch);
       this.#onWatchClosed(watch, { code: 'COMPACTED', message: '', compacted: rev });
       return;
@@ -296,7 +297,7 @@ class WatchStream implements Client {
   }
 
   push(notification: Notification, number = 0): void {
-    const watch = this.#byNumber.get(number);
+    const watch = this.#watchesByNumber.get(number);
     if (watch === undefined) return;
     const { revision } = notification;
     if (revision !== undefined && revision.rev < watch.from) return;
@@ -309,7 +310,7 @@ class WatchStream implements Client {
     else if (rev < watch.from) return;
     else if (progress === undefined) this.#sendEvents(watch, this.#batchOf(notification, rev));
     // Send occasional progress even if unrequested: the client resumes from its last revision, which may get compacted.
-    else if (watch.wantsProgress || rev - watch.lastSentRev >= FORCED_PROGRESS_REVISIONS) {
+    else if (watch.wantsProgress || rev - watch.lastSentRev >= FORCED_PROGRESS_INTERVAL_REVISIONS) {
       watch.lastSentRev = rev;
       this.#call.send({ header: this.#node.header(rev), watchId: watch.id });
     }
@@ -366,13 +367,13 @@ class WatchStream implements Client {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#watches.clear();
-    this.#byNumber.clear();
+    this.#watchesByNumber.clear();
     this.#call.connection.receivers.delete(this);
     this.#listener?.onClose();
   }
 }
 
-/** What the node watches, and a filter if that covers more than the requested range. */
+/** The key or prefix that the node watches, plus a key filter if that prefix is wider than the requested range. */
 interface WatchedRange {
   readonly watched: { readonly key: string } | { readonly prefix: string };
   readonly includes?: (key: string) => boolean;
@@ -392,12 +393,14 @@ function toWatchedRange(key: Buffer, end: Buffer): WatchedRange {
   }
   if (key.compare(end) >= 0) throw new EtcdError('INVALID_ARGUMENT', 'mvcc: watcher range is empty');
   // A prefix range ends at the prefix with its last byte incremented.
-  const stem = Buffer.from(end);
-  stem[stem.length - 1] = (stem.at(-1) ?? 0) - 1;
-  if (key.equals(stem) && isUtf8(key)) return { watched: { prefix: key.toString() } };
+  const decrementedEnd = Buffer.from(end);
+  decrementedEnd[decrementedEnd.length - 1] = (decrementedEnd.at(-1) ?? 0) - 1;
+  if (key.equals(decrementedEnd) && isUtf8(key)) return { watched: { prefix: key.toString() } };
   let length = 0;
   while (length < key.length && key[length] === end[length]) length += 1;
-  const commonPrefix = key.subarray(0, stem.length).equals(stem) ? stem : key.subarray(0, length);
+  const commonPrefix = key.subarray(0, decrementedEnd.length).equals(decrementedEnd)
+    ? decrementedEnd
+    : key.subarray(0, length);
   // A truncated character decodes to U+FFFD.
   const [prefix = ''] = commonPrefix.toString().split('\ufffd', 1);
   return {
@@ -425,7 +428,7 @@ const batchCache = new WeakMap<Notification, EventBatch>();
 /** The encoded chunks of large revisions, by encoding. */
 const encodedChunks = new WeakMap<Notification, Map<string, readonly Buffer[]>>();
 
-function chunksOf(notification: Notification): Map<string, readonly Buffer[]> {
+function chunkCacheOf(notification: Notification): Map<string, readonly Buffer[]> {
   const chunks = encodedChunks.get(notification) ?? new Map<string, readonly Buffer[]>();
   encodedChunks.set(notification, chunks);
   return chunks;
@@ -433,9 +436,9 @@ function chunksOf(notification: Notification): Map<string, readonly Buffer[]> {
 
 function toEtcdEvent({ prev, ...event }: NodeEvent, rev: number): Event {
   const { key } = event;
-  const before = prev ? { prevKv: keyValueOf({ key, ...prev }) } : {};
-  if (event.type === 'set') return { kv: keyValueOf(event), ...before };
-  return { type: EVENT.DELETE, kv: { key, modRevision: rev }, ...before };
+  const prevKvField = prev ? { prevKv: keyValueOf({ key, ...prev }) } : {};
+  if (event.type === 'set') return { kv: keyValueOf(event), ...prevKvField };
+  return { type: EVENT.DELETE, kv: { key, modRevision: rev }, ...prevKvField };
 }
 
 /** Splits a revision's events into fragments that each fit in one message. A single event is never split. */

@@ -61,14 +61,14 @@ export function readRequest(method: Method, bytes: Buffer): IncomingRequest {
 const DISCONNECTED_IDENTITY: Identity = { isRemote: true };
 
 /** Credential checks that started before their call's request arrived. */
-const earlyChecks = new WeakMap<Metadata, Promise<Identity | Failure>>();
+const earlyAuthChecks = new WeakMap<Metadata, Promise<Identity | Failure>>();
 
-/** Starts to check the `authorization` of a call before its request is received. Undefined if it has none. */
+/** Starts verifying a call's `authorization` metadata before its request arrives. Undefined if there is none. */
 export function identifyEarly(metadata: Metadata, connection: HttpConnection): Promise<unknown> | undefined {
   const [authorization] = metadata.get('authorization');
   if (authorization === undefined) return undefined;
   const check = connection.identify(String(authorization));
-  earlyChecks.set(metadata, check);
+  earlyAuthChecks.set(metadata, check);
   return check;
 }
 
@@ -99,7 +99,7 @@ function serveCall(
       pending.execute(request);
       return;
     }
-    const identified = earlyChecks.get(metadata) ?? connection.identify(String(authorization));
+    const identified = earlyAuthChecks.get(metadata) ?? connection.identify(String(authorization));
     void identified
       .then(caller => {
         if ('code' in caller) pending.reply(failed(caller));
@@ -120,9 +120,9 @@ export class UnaryCall extends PendingRequest {
   readonly #method: Method;
   readonly #server: Frontend;
   readonly #connection: HttpConnection | undefined;
-  readonly #done: sendUnaryData<Buffer>;
-  readonly #received: Reservable;
-  readonly #size: number;
+  readonly #sendUnaryData: sendUnaryData<Buffer>;
+  readonly #requestBudget: Reservable;
+  readonly #reservedBytes: number;
   #releaseReply: Release | undefined;
   identity: Identity;
   #unreadBytes = 0;
@@ -139,17 +139,17 @@ export class UnaryCall extends PendingRequest {
     this.#server = server;
     this.#connection = connection;
     this.identity = connection?.identity ?? DISCONNECTED_IDENTITY;
-    this.#done = done;
-    this.#received = connection?.account ?? server.received;
+    this.#sendUnaryData = done;
+    this.#requestBudget = connection?.account ?? server.received;
     const { size } = call.request;
     // Also emitted at the end of a successful call, when the client has read the whole reply.
     call.once('cancelled', () => this.#onCancelled());
-    if (!this.#received.reserve(size)) {
-      this.#size = 0;
+    if (!this.#requestBudget.reserve(size)) {
+      this.#reservedBytes = 0;
       this.reply(failed(failure('BUSY', 'too many requests in flight; try again later')));
       return;
     }
-    this.#size = size;
+    this.#reservedBytes = size;
     serveCall(server, call, this, connection, msUntilDeadline(call.getDeadline()));
   }
 
@@ -177,10 +177,10 @@ export class UnaryCall extends PendingRequest {
   }
 
   protected override sendReply(outcome: Outcome, onSent?: () => void): void {
-    this.#received.release(this.#size);
+    this.#requestBudget.release(this.#reservedBytes);
     if (this.#connection?.socket.destroyed) return;
     if (!outcome.ok) {
-      this.#done(serviceErrorOf(outcome.error));
+      this.#sendUnaryData(serviceErrorOf(outcome.error));
       return;
     }
     let bytes: Buffer;
@@ -189,12 +189,12 @@ export class UnaryCall extends PendingRequest {
     } catch (error) {
       this.#server.log('%s: cannot encode reply: %O', this.#method.op, error);
       // The request was executed; only its reply cannot be encoded.
-      this.#done(serviceErrorOf(failure('INTERNAL', `internal error: ${error}`)));
+      this.#sendUnaryData(serviceErrorOf(failure('INTERNAL', `internal error: ${error}`)));
       return;
     }
     this.#unreadBytes = bytes.length;
     this.#connection?.addUnread(bytes.length);
-    this.#done(null, bytes);
+    this.#sendUnaryData(null, bytes);
     onSent?.();
   }
 
@@ -209,7 +209,7 @@ export class UnaryCall extends PendingRequest {
     this.#unreadBytes = 0;
     this.#releaseReply?.();
     if (this.hasReplied) return;
-    this.#received.release(this.#size);
+    this.#requestBudget.release(this.#reservedBytes);
     this.abandon();
   }
 }
@@ -293,7 +293,7 @@ export class StreamCall extends PendingRequest implements Client {
     const replyType = this.#method.reply;
     const chunks: Buffer[] = [];
     for (const fields of notification.revision?.chunks() ?? []) {
-      if (encodedNotifications.get(notification)?.replyType === replyType) return; // another call was faster
+      if (encodedNotifications.get(notification)?.replyType === replyType) return; // already encoded by another call
       try {
         chunks.push(this.#encodeReply(fields));
       } catch {
@@ -321,7 +321,7 @@ export class StreamCall extends PendingRequest implements Client {
         encodedNotifications.set(notification, cached);
       }
       if (cached.bytes.length > DEFAULT_CLIENT_MAX_MESSAGE_BYTES && rev > 0 && rev <= this.#replayEndRev) {
-        // Report it as compacted: a client that cannot accept this message would reconnect and request it forever.
+        // End the watch as compacted, or a client that cannot accept this message would retry it forever.
         const reason = `revision ${rev} is ${cached.bytes.length} bytes long, more than most gRPC clients accept`;
         const hint = 'list again, then watch from its rev + 1';
         this.#endWithError('COMPACTED', `${reason}; ${hint}`, {

@@ -48,8 +48,8 @@ export function dialGrpc(proxy: string | undefined, security: Security, addresse
 }
 
 /**
- * An outbound peer connection that carries one gRPC call. Each has its own channel: a shared one would keep its first
- * address and certificate, and would apply its own reconnect backoff.
+ * An outbound peer connection that carries one gRPC call. Each connection has its own channel, since a shared channel
+ * would keep its first address and certificate, and would apply its own reconnect backoff.
  */
 class OutgoingCall implements OutgoingConnection {
   /** gRPC does not report whether an attempt failed before the TLS handshake or during it. */
@@ -84,7 +84,7 @@ class OutgoingCall implements OutgoingConnection {
     return this.#connectivityState === connectivityState.READY;
   }
 
-  /** A pending CONNECT request to a proxy cannot be cancelled. Only keep-alive ends it. */
+  /** A pending CONNECT request to a proxy cannot be cancelled. It ends only when the keep-alive times out. */
   get isStuck(): boolean {
     return this.#proxy !== undefined && this.#connectivityState === connectivityState.CONNECTING;
   }

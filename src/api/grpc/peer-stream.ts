@@ -83,7 +83,7 @@ function findDecodeError(bytes: Buffer = Buffer.alloc(0)): string | undefined {
   }
 }
 
-/** Encodes a frame. Throws when the schema has no field for something in it. */
+/** Encodes a frame. Throws if the frame has a field that the protobuf schema lacks. */
 export function encodeFrame({ header, lines }: Frame): Message {
   if (header.type === 'forwarded') return { forwarded: encodeForwarded(header) };
   return toMessage(PEER_MESSAGE, lines.length === 0 ? header : { ...header, lines });
@@ -199,7 +199,7 @@ export class RaftCall implements PeerConnection {
     const { node, cluster, protocol, statement, mac } = outcome;
     this.#session = session;
     this.#connection?.becomePeer();
-    // The welcome must precede any queued messages.
+    // The handshake reply (`welcome`) must precede any queued messages.
     this.#stream.write({ messages: [{ welcome: { node, cluster, protocol, statement, mac } }] });
     this.#outbox.open((messages, done) => this.#stream.write({ messages }, done));
   }

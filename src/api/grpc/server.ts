@@ -39,11 +39,11 @@ import {
 } from './calls.ts';
 import { MAX_MESSAGE_BYTES, type PeerMessages, RaftCall, readMessages } from './peer-stream.ts';
 
-/** The client queues any further calls. */
+/** The HTTP/2 limit on concurrent streams. Clients queue calls beyond it. */
 const MAX_CALLS_PER_CONNECTION = 256;
 const KEEP_ALIVE_INTERVAL_MS = 60_000;
 const KEEP_ALIVE_TIMEOUT_MS = 20_000;
-/** The same as for the line protocol. */
+/** Matches the shutdown timeout of the line protocol. */
 const SHUTDOWN_TIMEOUT_MS = 3_000;
 /** The methods that are rejected when the connection limit is exceeded. */
 const CONNECTION_LIMITED_PATHS: ReadonlySet<string> = new Set(
@@ -126,8 +126,8 @@ export class GrpcServer implements ProtocolListener {
 
   accept(connection: HttpConnection): void {
     const { name, socket } = connection;
-    // gRPC identifies a call's connection only by this name, so it must be unique. It can collide if a client
-    // connects from one port to two addresses of this machine.
+    // gRPC identifies a call's connection only by the client's address and port, so these must be unique. They can
+    // collide if a client connects from one port to two addresses of this machine.
     if (this.#http2Connections.has(name)) {
       socket.destroy();
       return;
@@ -223,10 +223,10 @@ const MAX_RECEIVING_CALLS = 16_384;
 /** A request that takes this long to arrive counts as slow. Slow requests are limited, since each may be large. */
 const SLOW_REQUEST_MS = 1_000;
 const MAX_SLOW_REQUESTS = 64;
-/** The same as the timeout for a partial line. */
+/** Matches the line protocol's timeout for a partially received line. */
 const REQUEST_TIMEOUT_MS = 30_000;
 /** The bytes charged to an anonymous client per message: about the size of a reflection reply. */
-const MESSAGE_BYTES = 32_768;
+const ANONYMOUS_MESSAGE_COST_BYTES = 32_768;
 
 const BUSY_FAILURE = failure('BUSY', 'too many partially received requests; try again later');
 const TIMEOUT_FAILURE = failure('TIMEOUT', `the request was not received within ${REQUEST_TIMEOUT_MS} ms`, {
@@ -240,7 +240,7 @@ const TIMEOUT_FAILURE = failure('TIMEOUT', `the request was not received within 
 class AdmissionControl {
   /** The start time of each call, the oldest first. */
   readonly #receivingSince = new Map<ServerInterceptingCallInterface, number>();
-  readonly #anonymous = new Map<ServerInterceptingCallInterface, number>();
+  readonly #anonymousReceivingSince = new Map<ServerInterceptingCallInterface, number>();
   readonly #server: Frontend;
   readonly #connections: ReadonlyMap<string, HttpConnection>;
 
@@ -265,14 +265,14 @@ class AdmissionControl {
       return new ServerInterceptingCall(call, { start: () => {} });
     }
     const isAnonymous = connection?.account.isAnonymous === true;
-    const calls = isAnonymous ? this.#anonymous : this.#receivingSince;
+    const calls = isAnonymous ? this.#anonymousReceivingSince : this.#receivingSince;
     calls.set(call, this.#server.now());
     connection?.beginCall();
     return new ServerInterceptingCall(call, {
       start: next =>
         next({
           onReceiveMetadata: (metadata, receive) => {
-            // Delay reading the request until the password is verified, since it may exceed the anonymous limit.
+            // Verify the password before reading the request, which may be too large for an anonymous client.
             const check = isAnonymous ? identifyEarly(metadata, connection) : undefined;
             const proceed = () => calls.has(call) && receive(metadata);
             if (check === undefined) receive(metadata);
@@ -280,7 +280,7 @@ class AdmissionControl {
           },
           onReceiveMessage: (message, receive) => {
             calls.delete(call);
-            connection?.chargeMessage(MESSAGE_BYTES);
+            connection?.chargeMessage(ANONYMOUS_MESSAGE_COST_BYTES);
             receive(message);
           },
           onCancel: () => {
@@ -293,26 +293,26 @@ class AdmissionControl {
 
   /** Ends calls that have taken too long, and the oldest slow ones when there are too many. */
   sweep(now: number): void {
-    for (const [call, since] of this.#anonymous) {
+    for (const [call, since] of this.#anonymousReceivingSince) {
       if (now - since <= REQUEST_TIMEOUT_MS) break;
       this.#end(call, TIMEOUT_FAILURE);
     }
-    let excess = -MAX_SLOW_REQUESTS;
+    let excessSlowCalls = -MAX_SLOW_REQUESTS;
     for (const since of this.#receivingSince.values()) {
       if (now - since <= SLOW_REQUEST_MS) break;
-      excess += 1;
+      excessSlowCalls += 1;
     }
     for (const [call, since] of this.#receivingSince) {
       const isTimedOut = now - since > REQUEST_TIMEOUT_MS;
-      if (!isTimedOut && excess <= 0) return;
+      if (!isTimedOut && excessSlowCalls <= 0) return;
       this.#end(call, isTimedOut ? TIMEOUT_FAILURE : BUSY_FAILURE);
-      excess -= 1;
+      excessSlowCalls -= 1;
     }
   }
 
   #end(call: ServerInterceptingCallInterface, reason: Failure): void {
     this.#receivingSince.delete(call);
-    this.#anonymous.delete(call);
+    this.#anonymousReceivingSince.delete(call);
     call.sendStatus(serviceErrorOf(reason));
   }
 }
@@ -363,7 +363,7 @@ const { FileDescriptorProto } = descriptor;
 function reflectionSchema(): PackageDefinition {
   const health = loadSync(protoPath, { keepCase: true });
   const files = [schema, health].flatMap(filesOf);
-  return { files: { fileDescriptorProtos: files.map(completeFile) } } as unknown as PackageDefinition;
+  return { files: { fileDescriptorProtos: files.map(patchFileDescriptor) } } as unknown as PackageDefinition;
 }
 
 /** Every type definition carries the file descriptors of its whole package. */
@@ -374,13 +374,13 @@ function filesOf(definitions: PackageDefinition): readonly Buffer[] {
   return [];
 }
 
-function completeFile(bytes: Buffer): Buffer {
+function patchFileDescriptor(bytes: Buffer): Buffer {
   const file = FileDescriptorProto.decode(bytes) as IFileDescriptorProto;
-  for (const message of file.messageType ?? []) completeMessage(message);
+  for (const message of file.messageType ?? []) patchMessageDescriptor(message);
   return Buffer.from(FileDescriptorProto.encode(file).finish());
 }
 
-function completeMessage(message: IDescriptorProto): void {
+function patchMessageDescriptor(message: IDescriptorProto): void {
   for (const field of message.field ?? []) {
     const oneof = Object.hasOwn(field, 'oneofIndex') ? message.oneofDecl?.[field.oneofIndex ?? 0] : undefined;
     // An optional field is in a oneof of its own, which protobuf names after the field.
@@ -394,5 +394,5 @@ function completeMessage(message: IDescriptorProto): void {
       field.typeName = entry.name;
     }
   }
-  for (const nested of message.nestedType ?? []) completeMessage(nested);
+  for (const nested of message.nestedType ?? []) patchMessageDescriptor(nested);
 }

@@ -49,17 +49,17 @@ function parseKeyUrl({ basePath, path, query }: KeyUrl): KeyQuery {
     rejectRequest('BAD_REQUEST', 'the HTTP API is read-only: omit op, and write keys with raftline', {
       field: 'op',
     });
-  const { wait, timeout, bytes, ...others } = queryParameters;
+  const { wait, timeout, bytes, ...otherParameters } = queryParameters;
   const hasKeyInQuery = 'key' in queryParameters || 'prefix' in queryParameters;
   if (hasKeyInQuery && path !== '' && path !== '/')
     rejectRequest('BAD_REQUEST', 'name the key in the path or in the query, not in both');
   const selector = hasKeyInQuery ? {} : selectorFromPath(path);
-  // `changes` does not support `wait`, which is passed on so that the node rejects it as an unknown field.
+  // Pass `wait` through, so that the node rejects it as an unknown field of `changes`.
   if (basePath === '/changes')
     return { fields: { ...selector, ...queryParameters, op: 'changes' }, wait: undefined, waitTimeout: 0 };
   const isList = 'prefix' in queryParameters || 'prefix' in selector;
   const values = isList && { values: true };
-  const fields = { ...selector, ...values, ...others, op: isList ? 'list' : 'get' };
+  const fields = { ...selector, ...values, ...otherParameters, op: isList ? 'list' : 'get' };
   if (bytes !== undefined && (isList || typeof bytes !== 'boolean'))
     rejectRequest('BAD_REQUEST', 'bytes applies only to a single key, as in /keys/app/keystore?bytes', {
       field: 'bytes',
@@ -247,7 +247,7 @@ function isOutsideHistory(code: string): boolean {
   return code === 'COMPACTED' || code === 'FUTURE_REV';
 }
 
-/** The client of a watch that ends with its first change. */
+/** Receives the notifications of a watch, and completes at the first event. */
 class LongPoll implements Client {
   readonly isFull = false;
   isClosed = false;

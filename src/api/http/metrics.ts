@@ -8,10 +8,10 @@ import type { HealthMetrics, MetricsRecorder } from '../../ports/requests.ts';
 import type { Outcome } from '../../wire/reply.ts';
 import { STALLS, type Status } from '../../wire/status.ts';
 
-/** A read from memory falls in the first bucket. A write takes one or two fsyncs. */
+/** In-memory reads fall into the first bucket. Writes take as long as one or two fsyncs. */
 const LATENCY_BUCKETS_SECONDS = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5];
 
-/** A disk that hangs must not hold up the metrics that report it. */
+/** A hung disk must not block the scrape that would report the hang. */
 const STATFS_TIMEOUT_MS = 1_000;
 
 type GaugeTable<Read> = Readonly<Record<string, readonly [help: string, read: Read]>>;
@@ -61,7 +61,7 @@ const GAUGES: GaugeTable<(status: Status, server: Frontend) => number> = {
 };
 
 /** Early-warning gauges (see examples/alerts.yaml). An unknown value is NaN. */
-const VITALS_GAUGES: GaugeTable<(metrics: HealthMetrics) => number> = {
+const HEALTH_GAUGES: GaugeTable<(metrics: HealthMetrics) => number> = {
   raftline_heap_used_bytes: [
     'Bytes of the heap in use, without garbage; the memory counts as full at 65 % of the limit',
     ({ heap }) => heap.used,
@@ -110,7 +110,7 @@ export class Metrics implements MetricsRecorder {
     const gauge = (name: string, help: string, labelNames: string[] = []) =>
       new Gauge({ name, help, labelNames, registers });
     this.#gauges = new Map(
-      Object.entries({ ...GAUGES, ...VITALS_GAUGES }).map(([name, [help]]) => [name, gauge(name, help)]),
+      Object.entries({ ...GAUGES, ...HEALTH_GAUGES }).map(([name, [help]]) => [name, gauge(name, help)]),
     );
     this.#info = gauge('raftline_info', 'Name, version, cluster and stage of this node; always 1', [
       'node',
@@ -213,7 +213,7 @@ export class Metrics implements MetricsRecorder {
   }
 
   #updateHealthGauges({ service: { healthMetrics }, security }: Frontend): void {
-    for (const [name, [, read]] of Object.entries(VITALS_GAUGES))
+    for (const [name, [, read]] of Object.entries(HEALTH_GAUGES))
       this.#gauges.get(name)?.set(healthMetrics === undefined ? Number.NaN : read(healthMetrics));
     for (const metric of [this.#memberConnected, this.#certificateExpiry]) metric.reset();
     for (const [member, isConnected] of healthMetrics?.connected ?? [])

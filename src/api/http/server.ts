@@ -33,7 +33,7 @@ export class HttpListener implements ProtocolListener {
   readonly #keyRoutes: KeyRoutes;
   readonly #metrics: Metrics;
   readonly #connections = new WeakMap<Socket, HttpConnection>();
-  #isLocal = true;
+  #listensOnLoopback = true;
   #isShuttingDown = false;
 
   constructor(server: Frontend, node: string, dataDir?: string) {
@@ -70,13 +70,14 @@ export class HttpListener implements ProtocolListener {
 
   /** Resolves with the bound port. */
   listen(address: Address): Promise<number> {
-    this.#isLocal = isLoopback(address.host);
+    this.#listensOnLoopback = isLoopback(address.host);
     return openPort(this.#http, address, this.#server.log);
   }
 
   async #route(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const connection = this.#connections.get(request.socket);
-    if (connection === undefined) throw new Error('broken invariant: a connection that was not admitted');
+    if (connection === undefined)
+      throw new Error('broken invariant: received a request on an unregistered connection');
     connection.trackResponse(response);
     if (connection.socket.destroyed) return;
     connection.record.countRequest();
@@ -123,13 +124,13 @@ export class HttpListener implements ProtocolListener {
   }
 
   /**
-   * Whether a web page may have made a browser send this request. With DNS rebinding, a page lets its own host name
-   * point to this machine, and so reads data that only the user can reach. Such a request comes from this machine, with
-   * a foreign host name. It can have any header, but no valid login, so it only matters while access control is off.
+   * Whether this request may be a DNS rebinding attack, in which a web page points its own host name at this machine to
+   * read data that only the local user can reach. Such a request comes from this machine with a foreign Host header. It
+   * cannot carry a valid login, so the attack matters only while access control is off.
    */
   #mayBeDnsRebinding({ headers }: IncomingMessage, { identity, socket }: HttpConnection): boolean {
     const { security, service } = this.#server;
-    const isLocalOnly = this.#isLocal || (identity.isRemote !== true && !security.isInsecure);
+    const isLocalOnly = this.#listensOnLoopback || (identity.isRemote !== true && !security.isInsecure);
     if (!isLocalOnly || 'encrypted' in socket || service.isAccessControlOn) return false;
     const host = (headers.host ?? 'localhost').replace(/:\d+$/, '').replace(/^\[(.*)\]$/, '$1');
     return !isLoopback(host) && isIP(host) === 0;

@@ -50,7 +50,7 @@ const INPUT_FAILURES: Readonly<Record<InputFault, Failure>> = {
   BUSY: failure('BUSY', 'too many partially received long lines; closing the connection: try again later'),
 };
 
-const EVICTED = failure(
+const EVICTED_FAILURE = failure(
   'BUSY',
   'too many unauthenticated clients; closing the connection: reconnect and log in',
 );
@@ -73,26 +73,26 @@ export class Connection
   readonly #output: ReplyWriter;
   readonly #account: Account;
   /** Created for the first large reply. */
-  #replies: ReplyQueue | undefined;
+  #replyReservations: ReplyQueue | undefined;
   /** A request is waiting for reply memory. Reading is paused meanwhile. */
-  #isReserving = false;
+  #isAwaitingReplyMemory = false;
   /** Requests without an id. Reading is paused while one is blocked behind earlier ones. */
   readonly pipeline: Pipeline;
   readonly #pendingWithId = new PendingSet();
-  /** The watches and backups that push to this client. */
+  /** Receives drain and close events for the watches and backups that push to this client. */
   #listener: ClientListener | undefined;
   #pendingChars = 0;
   #pendingLists = 0;
   identity: Identity;
   /** Reading is paused during a login, because later requests must run as the new user. */
   #pendingLogins = 0;
-  /** True while `onLine` handles a request. It calls `#updateFlowControl` afterwards, so other methods need not. */
+  /** True while `onLine` handles a request. Other methods then leave the `#updateFlowControl` call to `onLine`. */
   #isHandlingLine = false;
   #isClosed = false;
   /** No further line is handled, and the connection closes after its last reply. */
   #isClosing = false;
   /** Set once the connection is to be closed after `DISCONNECT_GRACE_MS`. Each further request gets this error. */
-  #disconnecting: { readonly reason: Failure; readonly since: number } | undefined;
+  #pendingDisconnect: { readonly reason: Failure; readonly since: number } | undefined;
   /** When this side ended the connection or, once `#isFlushed` is true, when the last output was flushed. */
   #endedAt: number | undefined;
   #isFlushed = false;
@@ -223,8 +223,8 @@ export class Connection
     const { overflowConnections } = this.#server;
     if (overflowConnections.has(this.socket) && !ALWAYS_SERVED_OPS.has(request.op))
       this.#startDisconnect(overflowConnections.rejection);
-    if (this.#disconnecting !== undefined) {
-      this.#replyImmediately(request.id, failed(this.#disconnecting.reason));
+    if (this.#pendingDisconnect !== undefined) {
+      this.#replyImmediately(request.id, failed(this.#pendingDisconnect.reason));
       return;
     }
     if (!this.#account.reserve(size)) {
@@ -237,13 +237,13 @@ export class Connection
     else this.#startWhenReserved(request, size, replyBytes);
   }
 
-  /** The request's timeout starts after the wait, as it does for the lines that remain unread meanwhile. */
+  /** The request's timeout starts only once memory is reserved, like the timeouts of the unread lines behind it. */
   #startWhenReserved(request: Request, size: number, replyBytes: number): void {
-    this.#isReserving = true;
-    this.#replies ??= new ReplyQueue(this.#server.replies, this, this.socket);
-    this.#replies.reserve(replyBytes, release => {
+    this.#isAwaitingReplyMemory = true;
+    this.#replyReservations ??= new ReplyQueue(this.#server.replies, this, this.socket);
+    this.#replyReservations.reserve(replyBytes, release => {
       this.#start(request, size, this.#server.now(), release);
-      this.#isReserving = false;
+      this.#isAwaitingReplyMemory = false;
       if (!this.#isHandlingLine) this.#updateFlowControl();
     });
   }
@@ -346,7 +346,7 @@ export class Connection
   /** Backpressure: pauses reading while too much is pending or unread. Closes the connection when all is done. */
   #updateFlowControl(): void {
     const { pending } = this;
-    const isBlocked = this.pipeline.blocked !== undefined || this.#isReserving;
+    const isBlocked = this.pipeline.blocked !== undefined || this.#isAwaitingReplyMemory;
     const isFull =
       isBlocked ||
       this.#pendingLogins > 0 ||
@@ -385,8 +385,8 @@ export class Connection
 
   /** Enforces the timeouts for pending requests, partial lines, and clients that do not read or do not close. */
   sweep(now: number, idleTimeoutMs: number): void {
-    const isGraceOver = now - (this.#disconnecting?.since ?? now) > DISCONNECT_GRACE_MS;
-    if (isGraceOver && !this.#isClosing) {
+    const isGracePeriodOver = now - (this.#pendingDisconnect?.since ?? now) > DISCONNECT_GRACE_MS;
+    if (isGracePeriodOver && !this.#isClosing) {
       this.#isClosing = true;
       this.#updateFlowControl();
     }
@@ -426,11 +426,11 @@ export class Connection
   }
 
   #startDisconnect(reason: Failure): void {
-    this.#disconnecting ??= { reason, since: this.#server.now() };
+    this.#pendingDisconnect ??= { reason, since: this.#server.now() };
   }
 
   rejectOverLimit(): void {
-    if (this.#disconnecting !== undefined || this.#isClosing) return;
+    if (this.#pendingDisconnect !== undefined || this.#isClosing) return;
     const { rejection } = this.#server.overflowConnections;
     this.#startDisconnect(rejection);
     this.#replyImmediately(null, failed(rejection));
@@ -444,7 +444,7 @@ export class Connection
 
   evict(): void {
     this.#server.log('closing %s: it has not logged in', this.socket.remoteAddress);
-    this.send(encodeReply(null, failed(EVICTED)));
+    this.send(encodeReply(null, failed(EVICTED_FAILURE)));
     this.#output.flush();
     this.destroy();
   }

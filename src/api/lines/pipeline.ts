@@ -19,7 +19,7 @@ export class LineRequest implements Responder {
   readonly deadline: number;
   /** Characters of the request line. */
   readonly size: number;
-  /** The index in a `PendingSet`; -1 if it is in none. */
+  /** This request's index in its `PendingSet`; -1 if it is not in a set. */
   setIndex = -1;
   login: number | undefined = undefined;
   /** The reply line; undefined while the request is pending. */
@@ -42,7 +42,7 @@ export class LineRequest implements Responder {
   }
 
   logIn(login: number): void {
-    // The login has already timed out, and the client was told so.
+    // Ignore a login whose request has already failed with a timeout.
     if (this.replyLine !== undefined) return;
     this.client.identity = { ...this.client.identity, login };
   }
@@ -122,7 +122,7 @@ export class Pipeline {
   readonly #slots: (LineRequest | QueuedReply)[] = [];
   #route: ReturnType<typeof routeOf>;
   #blocked: LineRequest | undefined;
-  #rev = 0;
+  #highestRev = 0;
 
   constructor(owner: PipelineOwner) {
     this.#owner = owner;
@@ -130,7 +130,7 @@ export class Pipeline {
 
   /** The highest revision in the replies so far. No later reply may show an earlier state. */
   get rev(): number {
-    return this.#rev;
+    return this.#highestRev;
   }
 
   /** The number of started requests and queued replies. */
@@ -159,7 +159,7 @@ export class Pipeline {
     this.#owner.execute(pending);
   }
 
-  /** Queues a reply that needs no execution, such as an error or the help text, behind those to earlier lines. */
+  /** Queues a reply that needs no execution, such as an error or the help text, behind all earlier replies. */
   enqueueReply(reply: string): void {
     this.#slots.push({ replyLine: reply });
     this.advance();
@@ -180,7 +180,7 @@ export class Pipeline {
 
   observeRevision(outcome: Outcome): void {
     const rev = outcome.ok ? outcome.rev : Number(outcome.error.mod ?? 0);
-    if (rev > this.#rev) this.#rev = rev;
+    if (rev > this.#highestRev) this.#highestRev = rev;
   }
 
   /** Sends the replies that are ready, in order. Once the pipeline is empty, starts the blocked request. */
