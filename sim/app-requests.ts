@@ -15,7 +15,7 @@ interface HeldLease {
 const TIMEOUTS_MS = [300, 1_000, 3_000];
 /** Keys that only transactions change. */
 const TXN_KEYS = ['/t/1', '/t/2', '/t/3', '/t/4'];
-/** Keys that change only through `add`, or when their lease ends. */
+/** Keys that change only through `add`, or when their lease expires or is revoked. */
 const COUNTER_KEYS = ['/l/count/1', '/l/count/2'];
 
 /** Generates the requests of an application: single-key writes, transactions, and leases with their keys. */
@@ -40,7 +40,7 @@ export class AppRequests {
     return { op: 'list', prefix: rng.pick(['/t/', '/l/']), timeout, ...read };
   }
 
-  /** A lease that is due for renewal takes priority. */
+  /** Returns the next write. The renewal of a lease that is due takes priority over other writes. */
   nextWrite(now: number): WriteRequest {
     const rng = this.#rng;
     const timeout = rng.pick(TIMEOUTS_MS);
@@ -86,7 +86,7 @@ export class AppRequests {
     return `${this.#name} ${this.#count} ${'y'.repeat(this.#rng.below(30))}`;
   }
 
-  /** Sometimes the key is new and gets a lease, and sometimes the sum overflows. */
+  /** An `add` that sometimes has a TTL, which applies if the key is new, and sometimes overflows the counter. */
   #addOp(key: string): Extract<KeyOp, { op: 'add' }> {
     const rng = this.#rng;
     const delta = rng.chance(0.05) ? rng.pick([1, -1]) * Number.MAX_SAFE_INTEGER : rng.between(-2, 5);

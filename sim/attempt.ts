@@ -19,7 +19,7 @@ export interface ClientContext {
   readonly rewriteRequest: (request: Request) => Request;
 }
 
-/** How a request ended: with a reply; lost, so its outcome is unknown; or refused, because the node was down. */
+/** How an attempt ended: `answered`, `lost` (the outcome is unknown), or `refused` (the node was down). */
 export type AttemptResult =
   | { readonly kind: 'answered'; readonly outcome: Outcome }
   | { readonly kind: 'lost' | 'refused'; readonly outcome?: undefined };
@@ -121,7 +121,7 @@ export class RequestSender {
     });
   }
 
-  /** Without a `login`, everything is allowed. */
+  /** Sends one attempt to a random node. Without a `login`, the request has all permissions. */
   send(
     request: Request,
     onResult: (result: AttemptResult) => void,

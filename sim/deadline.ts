@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { availableParallelism, loadavg } from 'node:os';
 
-/** A fixed amount of work, and the milliseconds that it takes on an idle machine. */
+/** The input of the calibration hash, and the time that hashing it takes on an idle machine. */
 const CALIBRATION_INPUT = Buffer.alloc(4_194_304);
 const IDLE_CALIBRATION_MS = 12;
 

@@ -21,7 +21,7 @@ interface FileCursor {
 export class DurableLog {
   readonly #disk: SimDisk;
   readonly #path: string;
-  /** The index before the first entry; the entry at index n is at n - 1 - base. */
+  /** The index before the first entry: log index n is stored at `#entries[n - 1 - base]`. */
   base = 0;
   #entries: DurableEntry[] = [];
   #segments: FileCursor[] = [];
@@ -112,7 +112,7 @@ export class DurableLog {
       this.#nextSegment = offset;
       if (segment.file.synced > segment.offset)
         for (const line of readNewLines(segment)) this.#parseRecord(line);
-      // If the end of a segment is missing, the segments after it do not count.
+      // A segment with an unsynced tail leaves a gap, so the later segments do not count as durable.
       if (segment.offset < segment.file.size) return;
     }
   }
@@ -154,7 +154,7 @@ export class DurableLog {
     const index = Number(line.slice(10, comma));
     const term = Number(line.slice(comma + 1, line.indexOf(',', comma + 1)));
     const offset = index - 1 - this.base;
-    if (offset > this.#entries.length || offset < 0) return; // after a gap
+    if (offset > this.#entries.length || offset < 0) return; // the entry is not contiguous with the log
     this.#entries.length = offset;
     this.#entries.push({ term, checksum: line.slice(0, 8) });
     this.highestIndex = Math.max(this.highestIndex, index);

@@ -36,7 +36,7 @@ export class FaultSchedule {
   readonly counts = new Map<Fault, number>();
   readonly #world: World;
   readonly #rng: Rng;
-  readonly #mix: readonly Fault[];
+  readonly #weightedFaults: readonly Fault[];
   /** The mean interval between two faults of a burst. */
   readonly #meanIntervalMs: number;
   #isStopped = false;
@@ -46,7 +46,7 @@ export class FaultSchedule {
     this.#rng = rng;
     this.#meanIntervalMs = rng.pick([150, 400, 1_000, 2_500]);
     const enabled = new Set(rng.shuffled(ALL_FAULTS).slice(0, rng.between(4, ALL_FAULTS.length)));
-    this.#mix = ALL_FAULTS.flatMap(fault =>
+    this.#weightedFaults = ALL_FAULTS.flatMap(fault =>
       Array<Fault>(enabled.has(fault) ? Math.round(FAULT_WEIGHTS[fault] * 10) : 0).fill(fault),
     );
     world.onFatal = node => this.#onFatal(node);
@@ -85,7 +85,7 @@ export class FaultSchedule {
         this.#scheduleQuietPeriod();
         return;
       }
-      const fault = this.#rng.pick(this.#mix);
+      const fault = this.#rng.pick(this.#weightedFaults);
       this.counts.set(fault, (this.counts.get(fault) ?? 0) + 1);
       this.#inject(fault);
       this.#injectUntil(until);

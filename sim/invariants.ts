@@ -270,7 +270,7 @@ export class Invariants {
 
   /** A committed entry is on the disks of a majority of the voters. Learners and removed nodes do not count. */
   #checkDurable(id: string, index: number, configuration: Configuration): void {
-    if (index === 1) return; // the first configuration, with which all nodes begin
+    if (index === 1) return; // the bootstrap configuration, which every initial member writes itself
     const entry = this.#ledger.entryAt(index);
     const holders = this.#nodes.filter(
       node => entry !== undefined && node.accountableDisk.hasEntry(index, entry),
@@ -298,7 +298,7 @@ export class Invariants {
       this.#checkDurable('the cluster', index, configuration);
   }
 
-  /** The configurations in the logs of all running nodes. */
+  /** The uncommitted configurations in the logs of all tracked nodes. */
   get uncommittedConfigurations(): readonly Configuration[] {
     const indexes = this.#configIndexes.filter(index => index > this.#ledger.lastIndex);
     return [...this.#tracked.values()].flatMap(({ terms }) =>

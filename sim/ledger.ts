@@ -6,7 +6,7 @@ import type { WriteRequest } from '../src/wire/ops.ts';
 import { type Effect, Model, payloadOf } from './model.ts';
 import { violated } from './violation.ts';
 
-/** A committed entry: its term, the checksum of its record, and the term of the first node that knew of the commit. */
+/** A committed entry: its term, its record checksum, and the current term of the first node to learn of the commit. */
 export interface CommittedEntry {
   readonly term: number;
   readonly checksum: string;
@@ -36,7 +36,7 @@ export class Ledger {
   readonly terms = new Set<number>();
   /** When each entry was first appended to any log, keyed by index and term. */
   readonly #appendedAt = new Map<number, number>();
-  /** The effects of each write. A write in a session can have several entries. */
+  /** The effects of each write, by its mark (see `markOf`). A retried session write can have several entries. */
   readonly #writesByMark = new Map<string, CommittedWrite[]>();
   /** The effects of the writes that have no mark, by their payload. */
   readonly #writesByPayload = new Map<string, CommittedWrite[]>();

@@ -26,9 +26,9 @@ const DEFAULT_MAX_STEPS = 2_000_000;
 export function checkLinearizable(history: readonly Operation[], options: { steps?: number } = {}): Verdict {
   const keys = new Map<string, Operation[]>();
   for (const operation of history) {
-    const ofKey = keys.get(operation.key);
-    if (ofKey === undefined) keys.set(operation.key, [operation]);
-    else ofKey.push(operation);
+    const keyOperations = keys.get(operation.key);
+    if (keyOperations === undefined) keys.set(operation.key, [operation]);
+    else keyOperations.push(operation);
   }
   const bySize = [...keys.entries()].sort(([, a], [, b]) => a.length - b.length);
   let steps = 0;
@@ -59,10 +59,10 @@ class Search {
   readonly #remaining: RemainingList;
   readonly #visited = new Set<string>();
   readonly #choices: Choice[] = [];
-  /** The number of required operations that are not linearized yet. */
+  /** The number of required operations (those with a known outcome) that are not linearized yet. */
   #requiredCount: number;
-  /** The completed operation that was invoked last. */
-  #lastDone = -1;
+  /** The highest index among the operations that are linearized so far. */
+  #maxLinearizedIndex = -1;
   #register: Register = EMPTY_REGISTER;
   steps = 0;
   /** The longest linearizable prefix found, the register after it, and the candidates at that point. */
@@ -71,7 +71,7 @@ class Search {
   longestNext: readonly number[];
 
   constructor(operations: readonly Operation[], maxSteps: number) {
-    this.operations = operations.filter(isSignificant).sort((a, b) => a.invoked - b.invoked);
+    this.operations = operations.filter(affectsLinearizability).sort((a, b) => a.invoked - b.invoked);
     this.#maxSteps = maxSteps;
     this.#remaining = new RemainingList(this.operations.length);
     this.#requiredCount = this.operations.filter(isRequired).length;
@@ -95,7 +95,10 @@ class Search {
     return 'linearizable';
   }
 
-  /** The operations that may be next: those invoked before any required operation has returned. Required ones come first. */
+  /**
+   * The operations that may be linearized next: those invoked before the earliest return of a remaining required
+   * operation. Required operations come first.
+   */
   #candidates(): readonly number[] {
     const required: number[] = [];
     const optional: number[] = [];
@@ -128,7 +131,7 @@ class Search {
 
   /** Revisions only grow, so an operation cannot precede a candidate that observed a lower revision. */
   #withLowestRevision(required: readonly number[]): readonly number[] {
-    const revision = (index: number) => revisionIn(this.#operation(index)) ?? 0;
+    const revision = (index: number) => observedRevision(this.#operation(index)) ?? 0;
     const revisions = required.map(revision).filter(mod => mod > 0);
     const minRevision = Math.min(...revisions);
     return required.filter(index => revision(index) <= minRevision).sort((a, b) => revision(b) - revision(a));
@@ -145,7 +148,7 @@ class Search {
     this.steps += 1;
     const after = applyOperation(this.#register, this.#operation(chosen));
     if (after === undefined) return false;
-    const lastDone = Math.max(this.#lastDone, chosen);
+    const lastDone = Math.max(this.#maxLinearizedIndex, chosen);
     this.#remaining.remove(chosen);
     const cacheKey = this.#cacheKey(after, lastDone);
     if (this.#visited.has(cacheKey)) {
@@ -153,9 +156,9 @@ class Search {
       return false;
     }
     this.#visited.add(cacheKey);
-    this.#choices.push({ chosen, register: this.#register, lastDone: this.#lastDone, others });
+    this.#choices.push({ chosen, register: this.#register, lastDone: this.#maxLinearizedIndex, others });
     this.#register = after;
-    this.#lastDone = lastDone;
+    this.#maxLinearizedIndex = lastDone;
     if (isRequired(this.#operation(chosen))) this.#requiredCount -= 1;
     if (this.#choices.length > this.longest.length) {
       this.longest = this.#choices.map(choice => choice.chosen);
@@ -168,7 +171,7 @@ class Search {
   #undo({ chosen, register, lastDone }: Choice): void {
     this.#remaining.restore(chosen);
     this.#register = register;
-    this.#lastDone = lastDone;
+    this.#maxLinearizedIndex = lastDone;
     if (isRequired(this.#operation(chosen))) this.#requiredCount += 1;
   }
 
@@ -218,7 +221,7 @@ class RemainingList {
 }
 
 /** The key's revision that an operation observed, if any. */
-function revisionIn({ result }: Operation): number | undefined {
+function observedRevision({ result }: Operation): number | undefined {
   return result.kind === 'ok' || result.kind === 'conflict' ? result.mod : undefined;
 }
 
@@ -232,7 +235,7 @@ function isReadOnly({ action, result }: Operation): boolean {
 }
 
 /** False for an operation that definitely had no effect and returned nothing, which the search can skip. */
-function isSignificant({ action, result }: Operation): boolean {
+function affectsLinearizability({ action, result }: Operation): boolean {
   return result.kind !== 'failed' && !(result.kind === 'unknown' && action.op === 'get');
 }
 

@@ -56,7 +56,7 @@ export class Machines {
     for (const node of list) this.#add(node, list);
   }
 
-  /** Adds a machine, whose node waits until it is added to the cluster. */
+  /** Adds a machine whose node stays uninitialised until a leader adds it to the cluster. */
   join(): SimNode {
     return this.#add(addressOf(this.nodes.length + 1), undefined);
   }

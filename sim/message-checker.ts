@@ -71,7 +71,7 @@ export class MessageChecker {
         `${id} acknowledged entry ${match}, but its disk ends at ${durable.highestIndex}`,
       );
     }
-    // Or that leader has already replaced the entry on disk, and its higher term is about to become durable.
+    // A leader of a higher term may also have replaced the entry on disk while that term is not durable yet.
     if (raft === undefined || raft.state.term > term || match === 0) return;
     if (match <= durable.snapshot || durable.entryAt(match)?.term === raft.state.log.termAt(match)) return;
     violated(
@@ -80,7 +80,7 @@ export class MessageChecker {
     );
   }
 
-  /** A commit index must not exceed the entries that the receiver will have verified. */
+  /** A message's commit index must be committed, and in a heartbeat must also be within the receiver's durable log. */
   #checkCommitIndex(
     from: string,
     to: string,

@@ -29,9 +29,9 @@ const FEATURE_LEVEL = { keyOwners: 4, seen: 6, workBudget: 7, implicitLeases: 7 
 /** Fields that a node adds to a request, or strips from it, before appending it to the log. */
 const ENVELOPE_FIELDS = ['id', 'timeout', 'forward', 'at', 'epoch', 'who', 'login'];
 
-/** What a write does, as a string: equal for a request, its log entry and all its retries. */
+/** Serializes a write without its envelope, so that a request, its log entry and its retries give the same string. */
 export function payloadOf(write: WriteRequest): string {
-  // Ignore the password hash, whose salt is random, and `by`, which is the login except in an `add`.
+  // Ignore the password hash, whose salt is random. Ignore `by` too, which holds the login, except in an `add`.
   const ignored = [...ENVELOPE_FIELDS, 'session', 'seq', 'answered', 'hash', write.op === 'add' ? '' : 'by'];
   return JSON.stringify(Object.entries(write).filter(([name]) => !ignored.includes(name)));
 }
@@ -50,12 +50,12 @@ export class Model {
   time = 0;
   /** The highest revision that was compacted on request. */
   compacted = 0;
-  /** The leases and sessions that expired at the last command. */
+  /** The leases and sessions that the last command expired. */
   expired: (Expiring & { readonly name: string })[] = [];
   #lastLease = 0;
   #lastSession = 0;
   #permissionsRev = 0;
-  #trueTime = 0;
+  #simulationTimeMs = 0;
 
   get rev(): number {
     return this.keys.rev;
@@ -64,7 +64,7 @@ export class Model {
   /** Applies the next command, which the leader appended at `trueTime` milliseconds of the simulation. */
   apply(command: Command, trueTime = 0): Effect {
     this.expired = [];
-    this.#trueTime = trueTime;
+    this.#simulationTimeMs = trueTime;
     if (command.op !== 'upgrade') this.time = Math.max(this.time, command.at ?? 0);
     if (command.op === 'upgrade') this.#upgrade(command.level);
     else if (command.op === 'time') this.#expire(command.most);
@@ -138,7 +138,7 @@ export class Model {
     this.level = Math.max(this.level, level);
   }
 
-  /** Applies a write, unless its session has applied it before. */
+  /** Applies a write, or returns the cached reply if the write is a retry within its session. */
   #applyOnce(write: WriteRequest, login: Login): ExpectedReply {
     const { session: id, seq, answered = 0 } = write;
     const rejection = this.#rejectionOf(write, login);
@@ -186,7 +186,7 @@ export class Model {
     const reply = replyOf(() => {
       const fields = this.#execute(write, login);
       if (this.keys.hasUncommitted) this.keys.commit();
-      this.#endEmptyImplicitLeases();
+      this.#removeEmptyImplicitLeases();
       return { rev: this.rev, ...fields };
     });
     if (reply.code === undefined) return reply;
@@ -196,7 +196,7 @@ export class Model {
     return reply;
   }
 
-  #endEmptyImplicitLeases(): void {
+  #removeEmptyImplicitLeases(): void {
     const implicit = [...this.leases].filter(([, { isImplicit }]) => isImplicit);
     if (implicit.length === 0) return;
     const used = new Set(this.keys.select({}).map(({ lease }) => lease));
@@ -294,7 +294,7 @@ export class Model {
     return entries.length;
   }
 
-  /** Expires leases in the order of their deadlines, and then sessions. `budget` counts leases and their keys. */
+  /** Expires leases in deadline order, then sessions. Each lease costs 1 of `budget`, plus 1 per key. */
   #expire(budget = Number.POSITIVE_INFINITY): void {
     const deadline = ({ renewedAt, ttl }: Expiring): number => renewedAt + ttl * 1_000 + EXPIRY_GRACE_MS;
     const due = [...this.leases].filter(([, lease]) => deadline(lease) <= this.time);
@@ -324,13 +324,13 @@ export class Model {
 
   #newExpiring(ttl: number, login: Login): Expiring {
     const owner = this.accounts.userOf(login)?.id;
-    return { ttl, owner, renewedAt: this.time, trulyRenewedAt: this.#trueTime };
+    return { ttl, owner, renewedAt: this.time, trulyRenewedAt: this.#simulationTimeMs };
   }
 
-  /** Restarts the ttl of a lease or a session, and returns it. */
+  /** Renews a lease or a session, and returns its TTL. */
   #renew(expiring: Expiring): number {
     expiring.renewedAt = this.time;
-    expiring.trulyRenewedAt = this.#trueTime;
+    expiring.trulyRenewedAt = this.#simulationTimeMs;
     return expiring.ttl;
   }
 }

@@ -32,7 +32,7 @@ async function withMutant<T>(mutant: Mutant, use: (tree: string) => Promise<T>):
   }
 }
 
-/** Whether one of the simulator's checks caught the bug. A plain exception does not count, since it tests no check. */
+/** Whether a simulator check caught the mutant. A plain exception does not count, since it exercises no check. */
 function isKill({ finding }: TaskResult): boolean {
   return finding !== undefined && finding.property !== NO_EXCEPTION_PROPERTY;
 }
@@ -76,7 +76,7 @@ async function runInFreshWorker(task: Task): Promise<TaskResult> {
 export interface MutationOptions {
   /** Set if other tests already cover the unmutated code. */
   readonly skipsBaseline?: boolean;
-  /** If the expected scenario does not catch a bug: tries all other scenarios, and then this many seeds. */
+  /** If set, a mutant that survives its expected test faces all other scenarios, and then this many seeds. */
   readonly fallbackSeeds?: number;
 }
 

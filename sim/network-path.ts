@@ -4,7 +4,7 @@ import type { Timeline } from './core/timeline.ts';
 /** How reliable the network between two machines is. The delay is in microseconds, and the other values are probabilities. */
 export interface NetworkConditions {
   readonly delayUs: number;
-  /** Every message has exactly this delay. Otherwise it varies. */
+  /** If true, every message takes exactly `delayUs`; otherwise the delay is random. */
   readonly isConstantDelay?: boolean;
   readonly loss: number;
   readonly duplication: number;
@@ -21,9 +21,9 @@ export class NetworkPath {
   isCut = false;
   /** The messages that are buffered while the path is cut. */
   #held: (() => void)[] | undefined;
-  #lastArrival = 0;
+  #lastUnreliableArrival = 0;
   /** The arrival time of the last reliable message. Reliable messages arrive once and in order, as over TCP. */
-  #lastInOrder = 0;
+  #lastReliableArrival = 0;
   /** Breaks the connection that uses this path, if there is one. */
   breakConnection: () => void = () => {};
 
@@ -60,12 +60,12 @@ export class NetworkPath {
     }
     let arrivesAt = this.#timeline.now + this.sampleDelay();
     if (!isUnreliable) {
-      arrivesAt = Math.max(arrivesAt, this.#lastInOrder);
-      this.#lastInOrder = arrivesAt;
+      arrivesAt = Math.max(arrivesAt, this.#lastReliableArrival);
+      this.#lastReliableArrival = arrivesAt;
     } else if (this.#rng.chance(this.conditions.reordering))
       arrivesAt += this.#rng.exponential(this.conditions.delayUs * 20);
-    else arrivesAt = Math.max(arrivesAt, this.#lastArrival);
-    if (isUnreliable) this.#lastArrival = Math.max(arrivesAt, this.#lastArrival);
+    else arrivesAt = Math.max(arrivesAt, this.#lastUnreliableArrival);
+    if (isUnreliable) this.#lastUnreliableArrival = Math.max(arrivesAt, this.#lastUnreliableArrival);
     this.#timeline.after(arrivesAt - this.#timeline.now, deliver);
   }
 

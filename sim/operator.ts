@@ -121,7 +121,10 @@ export class Operator {
     });
   }
 
-  /** `turn off` retires a non-member. `lose` destroys any machine that can be spared, and `wipe` erases its disk. */
+  /**
+   * `turn off` retires a non-member. `lose` destroys a machine that no quorum needs, and `wipe` erases such a machine's
+   * disk.
+   */
   #removeMachine(action: 'turn off' | 'lose' | 'wipe'): void {
     const world = this.#world;
     const node = this.#rng.pick(this.#intactNodes);
@@ -130,7 +133,7 @@ export class Operator {
       world.decommission(node);
       return;
     }
-    // An earlier change, which is not in a log yet, may need this machine.
+    // A pending membership change that is not in any log yet may need this machine.
     if (world.timeline.now < this.#busyUntil || !this.#canSpare(node)) return;
     if (action === 'lose') world.decommission(node);
     else if (this.#intactNodes.every(other => other === node || other.knowsInstanceOf(node)))

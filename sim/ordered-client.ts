@@ -10,7 +10,7 @@ import { violated } from './violation.ts';
 const ONE_WAY_DELAY_US = 200;
 /** How long a follower may wait to catch up with the revisions that its client has seen. */
 const MAX_FOLLOWER_LAG_MS = 1_500;
-/** The client disconnects after this. */
+/** The client disconnects if a reply takes longer than this. */
 const REPLY_TIMEOUT_MS = 6_000;
 
 export interface OrderedOptions extends ClientContext {
@@ -34,7 +34,7 @@ export class OrderedConnection {
   readonly #pending: PendingRequest[] = [];
   /** The marks of this connection's writes, in send order. */
   readonly #marks: string[] = [];
-  #rev = 0;
+  #highestSeenRev = 0;
 
   constructor(options: OrderedOptions, node: SimNode) {
     this.#options = options;
@@ -81,7 +81,7 @@ export class OrderedConnection {
       const rev = replyChecker.checkReply(this.#node.id, request, outcome, minRev);
       if (outcome.ok && timeline.now - sentAt < MAX_FOLLOWER_LAG_MS * MS)
         this.#checkRev(request, outcome.rev);
-      if (outcome.ok) this.#rev = Math.max(this.#rev, outcome.rev);
+      if (outcome.ok) this.#highestSeenRev = Math.max(this.#highestSeenRev, outcome.rev);
       timeline.after(ONE_WAY_DELAY_US, () => {
         replyChecker.markSeen(rev);
         onReply(outcome);
@@ -90,10 +90,10 @@ export class OrderedConnection {
   }
 
   #checkRev({ op }: Request, rev: number): void {
-    if (rev >= this.#rev) return;
+    if (rev >= this.#highestSeenRev) return;
     violated(
       ORDERING_PROPERTY,
-      `${this.#node.id} replies to ${op} at revision ${rev}, after a reply at ${this.#rev}`,
+      `${this.#node.id} replies to ${op} at revision ${rev}, after a reply at ${this.#highestSeenRev}`,
     );
   }
 

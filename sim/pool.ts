@@ -6,7 +6,7 @@ import type { Task, TaskResult } from './worker.ts';
 
 const WORKER_URL = new URL('./worker.js', import.meta.url);
 
-/** Applies to an idle machine, and is scaled up under load. */
+/** The timeout on an idle machine; it is scaled up under load. */
 const TASK_TIMEOUT_MS = 120_000;
 
 /** A seed allocates many short-lived objects. With a larger young generation, fewer of them survive a collection. */
@@ -62,7 +62,9 @@ export async function forEachConcurrently<T>(
   await Promise.all(Array.from({ length: concurrency }, runLane));
 }
 
-/** Runs seeds on all cores, until `onResult` stops it. `duration`: milliseconds of faults in each seed. */
+/**
+ * Runs seeds on all cores until `onResult` returns "stop". `duration` is the fault phase of each seed, in milliseconds.
+ */
 export async function runSeeds(
   seeds: Iterable<number>,
   onResult: (result: TaskResult) => 'go on' | 'stop',

@@ -9,7 +9,7 @@ import type { Model } from './model.ts';
 export interface RandomClientOptions extends GeneratorOptions {
   /** The mean time between two requests. */
   readonly intervalMs: number;
-  /** A burst is many large writes at once. */
+  /** How often the client sends a burst of large writes. */
   readonly burstsPerMinute: number;
 }
 
@@ -58,16 +58,16 @@ export class RandomClient {
       this.#send(rng.chance(0.1) ? { op: 'session', ttl: 10, timeout } : write, login, 1);
       return;
     }
-    // Occasionally it reuses a sequence number for a different write.
+    // Occasionally reuse a sequence number for a different write.
     if (session.lastSeq === 0 || rng.chance(0.97)) session.lastSeq += 1;
     const sessionWrite = { ...write, session: session.id, seq: session.lastSeq };
-    const acknowledging = { ...sessionWrite, answered: session.lastSeq - rng.between(1, 8) };
-    const { timeout: _timeout, ...logged } = acknowledging;
-    const mayAcknowledge = acknowledging.answered > 0 && requiredFeatureLevel(logged) <= this.#model.level;
-    this.#send(mayAcknowledge && rng.chance(0.3) ? acknowledging : sessionWrite, login, MAX_ATTEMPTS);
+    const writeWithAck = { ...sessionWrite, answered: session.lastSeq - rng.between(1, 8) };
+    const { timeout: _timeout, ...logged } = writeWithAck;
+    const mayAcknowledge = writeWithAck.answered > 0 && requiredFeatureLevel(logged) <= this.#model.level;
+    this.#send(mayAcknowledge && rng.chance(0.3) ? writeWithAck : sessionWrite, login, MAX_ATTEMPTS);
   }
 
-  /** Most of the bytes are in conditions, which fill the log but not every later snapshot. */
+  /** Sends large writes whose bytes are mostly in conditions, so they enlarge the log but not the snapshots. */
   #sendBurst(): void {
     if (this.attempts.isStopped) return;
     for (let count = 0; count < WRITES_PER_BURST; count += 1)

@@ -41,7 +41,7 @@ export interface Operation {
 export interface Register {
   /** Null while the key is absent. */
   readonly value: string | null;
-  /** Undefined if no client observed it; it is then some number above `floor`. */
+  /** The mod revision. Undefined if no client observed it, in which case it is only known to exceed `floor`. */
   readonly mod: number | undefined;
   /** A lower bound: every later revision is greater than this. */
   readonly floor: number;
@@ -90,7 +90,7 @@ function applyConflict(register: Register, action: Action, mod: number | undefin
   return observed.mod === condition.mod ? undefined : observed;
 }
 
-/** The observed result is empty when the outcome is unknown. */
+/** Applies an operation that took effect. `success` is undefined if the client never learned the outcome. */
 function applySuccess(
   register: Register,
   action: Action,
@@ -102,7 +102,7 @@ function applySuccess(
     return isSame ? markObserved(withKnownMod(register, success.mod)) : undefined;
   }
   const isBlindWrite = action.if === undefined && success?.removed === undefined;
-  // Prune: if the unobserved write had not happened yet, the result would be the same, and it could still happen later.
+  // Prune: skipping the unobserved write gives the same state, and leaves that write free to take effect later.
   if (isBlindWrite && register.isUnobserved) return undefined;
   const before = action.if === undefined ? register : assumeCondition(register, action.if);
   if (before === undefined) return undefined;

@@ -43,19 +43,19 @@ export class Replay implements SceneSource, TimeControl {
   readonly #messages: SentMessage[] = [];
   readonly #reports: { readonly at: number; readonly text: string }[] = [];
   scene = new Scene(8, TICK_MS);
-  /** How much of the recording the scene has received. */
+  /** How many frames, messages and reports have been played into the scene. */
   #cursor = { frames: 0, messages: 0, reports: 0 };
 
   /** `duration` is the length of the fault phase in milliseconds, as for `simulate`. */
   constructor(seedOrScenario: number | string, options: Pick<SimulateOptions, 'duration'> = {}) {
     let finish = () => 0;
-    const watch = (world: World) => {
+    const startRecording = (world: World) => {
       finish = this.#record(world);
     };
     const violation =
       typeof seedOrScenario === 'string'
-        ? playScenario(seedOrScenario, undefined, watch)
-        : simulate(seedOrScenario, { ...options, onWorld: watch }).violation;
+        ? playScenario(seedOrScenario, undefined, startRecording)
+        : simulate(seedOrScenario, { ...options, onWorld: startRecording }).violation;
     this.violation = violation?.message;
     const title =
       typeof seedOrScenario === 'string'

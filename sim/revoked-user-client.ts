@@ -8,7 +8,7 @@ import { violated } from './violation.ts';
 /** Any valid hash will do, since the simulation uses no passwords. */
 export const PASSWORD_HASH = `$scrypt$ln=10,r=8,p=1$${'a'.repeat(22)}$${'b'.repeat(43)}`;
 
-/** The time between the creation and the removal of the user. */
+/** One incarnation of the user, from its creation to its removal. */
 interface UserLifetime {
   readonly login: number;
   /** The revision that removed the user, when it is known. */

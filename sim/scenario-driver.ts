@@ -102,7 +102,7 @@ export class ScenarioDriver {
     this.waitForConvergence();
   }
 
-  /** Requests a new voter set, with `force`, so the voters may be unreachable. */
+  /** Requests a new voter set with `force`, so that the request is accepted even if voters are unreachable. */
   changeVoters(leader: SimNode, voters: readonly SimNode[]): RequestHandle {
     const members = voters.map(({ id }) => id);
     return this.request(leader, { op: 'change-membership', members, force: true });
@@ -199,14 +199,14 @@ export class ScenarioDriver {
   }
 
   openSession(node: SimNode, ttl: number): number {
-    return this.#requestId(node, { op: 'session', ttl }, 'session');
+    return this.#requestNewId(node, { op: 'session', ttl }, 'session');
   }
 
   grantLease(node: SimNode, ttl: number): number {
-    return this.#requestId(node, { op: 'grant', ttl }, 'lease');
+    return this.#requestNewId(node, { op: 'grant', ttl }, 'lease');
   }
 
-  #requestId(node: SimNode, request: Request, description: string): number {
+  #requestNewId(node: SimNode, request: Request, description: string): number {
     const handle = this.request(node, request);
     this.expectOk(handle, `a ${description}`);
     return handle.outcome?.ok === true ? Number(handle.outcome[description]) : 0;

@@ -8,7 +8,7 @@ import type { Action, Condition, Result } from './register.ts';
 
 export interface Workload {
   readonly keys: readonly string[];
-  /** The maximum pending operations, and the microseconds between two operations. */
+  /** The maximum number of pending operations, and the mean pause between two operations. */
   readonly maxPending: number;
   readonly meanPauseUs: number;
   /** The share of values that are large; 0 by default. */
@@ -139,7 +139,9 @@ export function actionOf(request: KeyRequest): Action {
     : { op: 'remove', ...conditionField };
 }
 
-/** The same request with a new mark, because the first attempt had no effect. */
+/**
+ * Copies a request with a new mark, since the ledger forbids the mark of a definitely failed attempt from committing.
+ */
 function withNewMark(request: KeyRequest, mark: string): KeyRequest {
   if (request.op === 'get') return request;
   return { ...request, if: [...(request.if ?? []).slice(0, -1), markCondition(mark)] };

@@ -42,7 +42,7 @@ export class SimConnection implements Client {
     this.pipeline.dropBlocked();
   }
 
-  /** Called when a line arrives. If the process was paused, the connection may have ended before. */
+  /** Called when a request line arrives. If the process was paused, the connection may already be closed. */
   receive(request: Request): void {
     if (this.#isClosed) return;
     this.#unread.push(request);

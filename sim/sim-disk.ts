@@ -29,7 +29,7 @@ export class SimDisk {
   readonly root = new SimDirectory();
   /** The approximate duration of a sync. */
   syncLatencyUs = 400;
-  /** Syncs of files for which this returns true wait for `unstall`. */
+  /** If this returns true for a path, syncs of that path block until `unstall` is called. */
   stalls: (path: string) => boolean = () => false;
   /** The next sync fails, and its data never becomes durable. */
   failsNextSync = false;

@@ -11,7 +11,7 @@ import { MS } from './event-loop.ts';
 import type { NetworkPath } from './network-path.ts';
 import { messageOf, violated } from './violation.ts';
 
-/** One end of a link: a process, or nothing while its machine is down. */
+/** One end of a link: a simulated node, which may be down. */
 export interface LinkEnd {
   readonly id: string;
   /** Incremented each time the node starts. */
@@ -37,7 +37,7 @@ export interface LinkOptions {
   readonly events: LinkEvents;
   /** Called for every message when it leaves. */
   readonly onSend: (from: string, to: string, message: NodeMessage) => void;
-  /** Called for every message when it arrives. If it returns false, the message is lost. */
+  /** Called for every message on arrival. Returning false drops the message. */
   readonly onArrival: (from: string, to: string, message: NodeMessage) => boolean;
   /** Whether messages may still arrive after their connection broke. */
   readonly deliversStaleMessages: boolean;
@@ -55,17 +55,17 @@ interface FramedMessage {
  * The message that was encoded or decoded last. A node sends a frame as soon as it is encoded, and decodes one as soon as it
  * arrives, so one slot is enough. A WeakMap of all frames is costly for the garbage collector.
  */
-let latest: FramedMessage | undefined;
+let lastFramedMessage: FramedMessage | undefined;
 
 /** The codec of real nodes, which also records the message for the simulated network. */
 export const simCodec: typeof raftCodec = {
   encode: message => {
     const frame = raftCodec.encode(message);
-    latest = { frame, message };
+    lastFramedMessage = { frame, message };
     return frame;
   },
   decode: (header, lines) =>
-    latest?.frame.header === header ? latest.message : raftCodec.decode(header, lines),
+    lastFramedMessage?.frame.header === header ? lastFramedMessage.message : raftCodec.decode(header, lines),
 };
 
 /** Reads a frame with the limits of a real node, which closes the connection if a frame exceeds them. */
@@ -90,10 +90,10 @@ export class SimLink implements PeerLink {
   #isHandshaking = false;
   /** Messages that wait for the connection. */
   #waitingFrames: FramedMessage[] | undefined;
-  /** The number of connections so far. */
-  #epoch = 0;
+  /** Incremented when a connection closes or is redialled, so that callbacks of older connections can be ignored. */
+  #connectionEpoch = 0;
   #queuedChars = 0;
-  /** The session at the receiving node, kept in order to close it. */
+  /** The session at the receiving node, which must be notified when the connection closes. */
   #session: PeerSession | undefined;
 
   constructor(options: LinkOptions) {
@@ -114,9 +114,9 @@ export class SimLink implements PeerLink {
 
   #dial(backoffUs: number): void {
     const { to, timeline, path } = this.#options;
-    const epoch = this.#epoch;
+    const epoch = this.#connectionEpoch;
     timeline.after(path.sampleDelay() * 2, () => {
-      if (epoch !== this.#epoch || this.#isDefunct) return;
+      if (epoch !== this.#connectionEpoch || this.#isDefunct) return;
       if (to?.isRunning === true && !path.isCut) this.#sendHandshake(to, backoffUs);
       else this.#dialLater(backoffUs);
     });
@@ -124,26 +124,26 @@ export class SimLink implements PeerLink {
 
   #dialLater(backoffUs: number): void {
     const { timeline, path } = this.#options;
-    const epoch = this.#epoch;
+    const epoch = this.#connectionEpoch;
     const next = Math.min(backoffUs * 2, MAX_BACKOFF_MS * MS);
     timeline.after(backoffUs / 2 + path.sampleDelay() + (path.chance(0.5) ? backoffUs / 2 : 0), () => {
-      if (epoch === this.#epoch && !this.#isDefunct) this.#dial(next);
+      if (epoch === this.#connectionEpoch && !this.#isDefunct) this.#dial(next);
     });
   }
 
   /** Called when the connection is open: sends the handshake, and waits for its reply. */
   #sendHandshake(to: LinkEnd, backoffUs: number): void {
     const { from, handshake } = this.#options;
-    const epoch = this.#epoch;
+    const epoch = this.#connectionEpoch;
     this.#isHandshaking = true;
     const parsedHandshake = JSON.parse(JSON.stringify(handshake)) as Readonly<Record<string, unknown>>;
     to.runIoCallback(() => {
-      if (epoch !== this.#epoch || this.#isDefunct) return;
+      if (epoch !== this.#connectionEpoch || this.#isDefunct) return;
       const { outcome, session } = to.accept(parsedHandshake, { destroy: () => this.#onRemoteClose(epoch) });
-      if (epoch !== this.#epoch) return;
+      if (epoch !== this.#connectionEpoch) return;
       this.#session = session;
       from.runIoCallback(() => {
-        if (epoch !== this.#epoch || this.#isDefunct) return;
+        if (epoch !== this.#connectionEpoch || this.#isDefunct) return;
         if (session !== undefined) {
           const waitingFrames = this.#waitingFrames ?? [];
           this.#isUp = true;
@@ -157,7 +157,7 @@ export class SimLink implements PeerLink {
 
   redial(): void {
     if (this.#isUp || this.#isHandshaking || this.#isDefunct) return;
-    this.#epoch += 1;
+    this.#connectionEpoch += 1;
     this.#waitingFrames ??= [];
     this.#dial(INITIAL_BACKOFF_MS * MS);
   }
@@ -174,7 +174,7 @@ export class SimLink implements PeerLink {
   }
 
   #onRemoteClose(epoch: number): void {
-    if (epoch !== this.#epoch) return;
+    if (epoch !== this.#connectionEpoch) return;
     this.#session = undefined;
     this.reset();
   }
@@ -186,9 +186,9 @@ export class SimLink implements PeerLink {
     this.#closeConnection();
     if (this.#isDefunct) return;
     if (wasUp) from.runIoCallback(() => events.onDown(true));
-    const epoch = this.#epoch;
+    const epoch = this.#connectionEpoch;
     timeline.after(path.sampleDelay() + (INITIAL_BACKOFF_MS * MS) / 2, () => {
-      if (epoch === this.#epoch && !this.#isDefunct) this.#dial(INITIAL_BACKOFF_MS * MS);
+      if (epoch === this.#connectionEpoch && !this.#isDefunct) this.#dial(INITIAL_BACKOFF_MS * MS);
     });
   }
 
@@ -202,14 +202,15 @@ export class SimLink implements PeerLink {
     this.#isUp = false;
     this.#isHandshaking = false;
     this.#waitingFrames = undefined;
-    this.#epoch += 1;
+    this.#connectionEpoch += 1;
     this.#session = undefined;
     if (session !== undefined) this.#options.to?.runIoCallback(() => session.onClosed());
   }
 
   send(frame: Frame): boolean {
-    if (latest?.frame !== frame) throw new Error('a frame must be sent before the next one is encoded');
-    return this.#transmit(latest);
+    if (lastFramedMessage?.frame !== frame)
+      throw new Error('a frame must be sent before the next one is encoded');
+    return this.#transmit(lastFramedMessage);
   }
 
   #transmit(framed: FramedMessage): boolean {
@@ -219,14 +220,14 @@ export class SimLink implements PeerLink {
     if (this.#queuedChars > MAX_QUEUED_CHARS) return false;
     if (to !== undefined) onSend(from.id, to.id, message);
     const text = frameText(frame);
-    const epoch = this.#epoch;
+    const epoch = this.#connectionEpoch;
     // Only Raft messages may be duplicated. A duplicate of a forwarded request would take effect twice.
     const { type } = frame.header;
     const isForwarding = type === 'forward' || type === 'forwarded';
     this.#queuedChars += text.length;
     path.transmit(!isForwarding, () => {
       this.#queuedChars = Math.max(0, this.#queuedChars - text.length);
-      const isStale = epoch !== this.#epoch;
+      const isStale = epoch !== this.#connectionEpoch;
       if (isStale && (isForwarding || !this.#options.deliversStaleMessages || path.chance(0.5))) return;
       this.#deliver(text, isStale);
     });
@@ -241,7 +242,7 @@ export class SimLink implements PeerLink {
       const frame = readFrame(text);
       if (frame === undefined || session === undefined) return;
       const message = raftCodec.decode(frame.header, frame.lines);
-      latest = { frame, message };
+      lastFramedMessage = { frame, message };
       if (onArrival(from.id, to.id, message)) session.receive(frame);
     });
   }

@@ -46,7 +46,7 @@ export interface NodeEvents {
 
 /** The settings that all nodes of a run share. */
 export interface NodeSettings {
-  /** The size of a segment of the log and of the vote file, in bytes. */
+  /** The size limits of a log segment and of the vote file, in bytes. */
   readonly segmentBytes?: number;
   readonly voteFileBytes?: number;
   /** When logs are compacted; almost never by default. */
@@ -117,7 +117,7 @@ export class SimNode implements LinkEnd {
     this.durable = new DurableLog(this.disk, DATA_DIR);
   }
 
-  /** The data that backs this node's votes and acknowledgements: that of the lost disk, if the disk was lost. */
+  /** The disk against which this node's votes and acknowledgements are checked: after a wipe, the old disk. */
   get accountableDisk(): DurableLog {
     return this.lostDisk ?? this.durable;
   }
@@ -154,7 +154,7 @@ export class SimNode implements LinkEnd {
     if (from >= firstCachedIndex) return log.range(from, to);
     const lastStored = Math.min(to, firstCachedIndex - 1);
     const stored = this.process.storage.read(from, lastStored, Number.POSITIVE_INFINITY);
-    // The storage returns entries that are not written yet one at a time, so recurse for the rest.
+    // The storage returns unwritten entries only one per call, so recurse for the rest.
     return [...stored, ...this.entries(from + stored.length, to)];
   }
 
@@ -218,11 +218,11 @@ export class SimNode implements LinkEnd {
     };
     this.process = process;
     node.start({ address: this.address }, nodes);
-    loop.clock.every(SWEEP_INTERVAL_MS, () => sweep(process));
+    loop.clock.every(SWEEP_INTERVAL_MS, () => timeOutExpiredRequests(process));
     events.onStart(this);
   }
 
-  /** Like `kill -9`: all writes survive, synced or not. */
+  /** Like `kill -9`: all file writes survive, synced or not. */
   kill(): void {
     this.process?.loop.end();
     this.process = undefined;
@@ -314,7 +314,7 @@ export class SimNode implements LinkEnd {
 }
 
 /** Answers expired requests with TIMEOUT, as a real connection does. */
-function sweep({ loop, pending, build }: SimProcess): void {
+function timeOutExpiredRequests({ loop, pending, build }: SimProcess): void {
   const now = loop.clock.now();
   for (const expiring of pending) {
     const { request, deadline } = expiring;

@@ -23,7 +23,7 @@ interface WatchMessage {
   readonly closed?: { readonly code: string; readonly resume?: number };
 }
 
-/** Milliseconds after which a silent connection is closed, and roughly the longest lifetime of a connection. */
+/** The idle time after which the watcher reconnects, and the mean time after which it reconnects anyway. */
 const IDLE_TIMEOUT_MS = 7_000;
 const MEAN_CONNECTION_LIFETIME_MS = 8_000;
 
@@ -59,7 +59,10 @@ export class SimWatcher {
     return `${this.#options.name} watches ${this.#options.prefix} at ${target}, received up to ${this.#lastRev ?? 'nothing'}`;
   }
 
-  /** From now on, uses only members. A node that was removed while it was down cannot serve, and may not know it. */
+  /**
+   * Restricts the watcher to these nodes. A node that was removed while down cannot serve watches, and may not know
+   * that.
+   */
   restrictTo(members: () => readonly SimNode[]): void {
     this.#candidateNodes = members;
     const connection = this.#connection;
@@ -196,10 +199,10 @@ class Connection implements Client {
   readonly #events: ConnectionEvents;
   #listener: ClientListener | undefined;
   #isClosed = false;
-  /** The characters in flight, and the time when the last message arrives. */
-  #inFlight = 0;
+  /** The number of messages in flight, and the arrival time of the last one. */
+  #inFlightCount = 0;
   #lastArrival = 0;
-  #isSlow = false;
+  #isReadingPaused = false;
 
   constructor(context: SimWatcherOptions, node: SimNode, events: ConnectionEvents) {
     this.#context = context;
@@ -213,9 +216,9 @@ class Connection implements Client {
   /** Simulates a client that occasionally stops reading. */
   #pauseReading(): void {
     const { timeline, rng } = this.#context;
-    this.#isSlow = true;
+    this.#isReadingPaused = true;
     timeline.after(rng.exponential(1_500) * MS, () => {
-      this.#isSlow = false;
+      this.#isReadingPaused = false;
       this.#notifyNode(listener => listener.onDrain());
     });
   }
@@ -229,7 +232,7 @@ class Connection implements Client {
   }
 
   get isFull(): boolean {
-    return this.#isSlow || this.#inFlight > 8;
+    return this.#isReadingPaused || this.#inFlightCount > 8;
   }
 
   send(request: RequestOf<'watch'>): void {
@@ -260,13 +263,13 @@ class Connection implements Client {
   #deliver(receive: () => void): void {
     const { timeline, rng, guard } = this.#context;
     this.#lastArrival = Math.max(this.#lastArrival, timeline.now + 100 + rng.exponential(300));
-    this.#inFlight += 1;
+    this.#inFlightCount += 1;
     timeline.after(this.#lastArrival - timeline.now, () => {
-      this.#inFlight -= 1;
+      this.#inFlightCount -= 1;
       if (this.#isClosed) return;
       this.lastReceivedAt = timeline.now;
       guard(receive);
-      if (this.#inFlight === 0) this.#notifyNode(listener => listener.onDrain());
+      if (this.#inFlightCount === 0) this.#notifyNode(listener => listener.onDrain());
     });
   }
 

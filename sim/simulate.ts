@@ -10,8 +10,8 @@ import { World } from './world.ts';
 /** The length of the fault phase, and the time limit for the recovery afterwards. */
 const DEFAULT_FAULT_DURATION_MS = 60_000;
 const RECOVERY_TIMEOUT_MS = 10_000;
-/** The random client deletes ranges without an end, so its keys come after those of all other clients. */
-const RANDOM_ROOT = '/z/';
+/** The random client deletes open-ended ranges, so its keys must sort after those of all other clients. */
+const RANDOM_CLIENT_PREFIX = '/z/';
 
 export interface SimulateOptions {
   /** The length of the fault phase in milliseconds; a minute by default. */
@@ -80,20 +80,20 @@ export function simulate(
       meanPauseUs: meanPauseUs * 2,
     });
   }
-  const ordered = rng.between(0, 2);
-  for (let client = 1; client <= ordered; client += 1) world.addOrderedClient(`o${client}`);
+  const orderedClients = rng.between(0, 2);
+  for (let client = 1; client <= orderedClients; client += 1) world.addOrderedClient(`o${client}`);
   const watchers = rng.between(0, 3);
   for (let watcher = 1; watcher <= watchers; watcher += 1) {
-    world.addWatcher(`w${watcher}`, rng.pick(['/', '/t/', '/l/', '/a', RANDOM_ROOT]));
+    world.addWatcher(`w${watcher}`, rng.pick(['/', '/t/', '/l/', '/a', RANDOM_CLIENT_PREFIX]));
   }
-  const hasLeavingUser = rng.chance(0.3);
-  if (hasLeavingUser) world.addRevokedUserClient('u');
+  const hasRevokedUser = rng.chance(0.3);
+  if (hasRevokedUser) world.addRevokedUserClient('u');
   const faultSchedule = new FaultSchedule(world, rng.fork());
   const operator = rng.chance(0.5) ? new Operator(world, rng.fork()) : undefined;
   const upgrades = rng.chance(0.3) ? new RollingUpgrades(world, rng.fork()) : undefined;
   world.addRandomClient({
-    root: RANDOM_ROOT,
-    keepsAccessOn: hasLeavingUser,
+    root: RANDOM_CLIENT_PREFIX,
+    keepsAccessOn: hasRevokedUser,
     intervalMs: rng.pick([80, 200]),
     bulkShare: rng.chance(0.1) ? 0.02 : 0,
     burstsPerMinute: rng.chance(0.12) ? 1 : 0,

@@ -6,7 +6,7 @@ import type { Task, TaskResult } from './worker.ts';
 /** The replay starts this long before the violation. */
 const REPLAY_LEAD_SECONDS = 1;
 
-/** The numbers of a run that are added up. */
+/** The fields of a `SeedResult` that are summed over all seeds. */
 const COUNTERS = [
   'seconds',
   'callbacks',

@@ -23,7 +23,8 @@ export class RollingUpgrades {
       node.build = this.#isFinishing || rng.chance(0.6) ? nextBuild() : CURRENT_BUILD;
     };
     world.onOutdated = (node, error) => {
-      // A node that was downgraded before it learnt of the new feature level meets that level in the log or in a snapshot.
+      // A node that was downgraded before it learnt of the new feature level finds that level in the log or in a
+      // snapshot.
       const isInSnapshot =
         error.message.includes('a snapshot') && world.ledger.model.level > MAX_FEATURE_LEVEL;
       if (isInSnapshot || error.message.includes('upgrade to feature level')) this.#upgrade(node);
@@ -43,7 +44,7 @@ export class RollingUpgrades {
   }
 }
 
-/** Session writes are left alone, because they may be retries. */
+/** Rewrites a `set` of `/a` to the next version's `put`. Session writes are left alone, because they may be retries. */
 function useNewOperation(request: Request): Request {
   const isNew = request.op === 'set' && request.key === '/a' && request.session === undefined;
   return isNew ? ({ ...request, op: 'put' } as unknown as Request) : request;

@@ -33,7 +33,7 @@ export interface WorldOptions extends NodeSettings {
   readonly trace?: ((line: string) => void) | undefined;
 }
 
-/** The limit for all nodes of one run together. The busiest runs need a tenth of this. */
+/** The callback limit for all nodes of one run together. The busiest runs need a tenth of this. */
 const MAX_CALLBACKS = 2_000_000;
 
 export type MessageFilter = (from: string, to: string, message: NodeMessage) => boolean;
@@ -384,7 +384,7 @@ export class World {
   }
 }
 
-/** Starts a node. If its data is from the next version, it starts with that version. */
+/** Starts a node, and switches it to the next version if that version wrote its data directory. */
 function startWithCompatibleBuild(node: SimNode): void {
   try {
     node.start();

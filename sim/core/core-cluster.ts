@@ -61,10 +61,10 @@ export class CoreCluster {
   readonly #snapshots = new Map<number, ModelSnapshot>();
   readonly #history: Entry[] = [];
   readonly #minReadIndexes = new Map<string, number>();
-  #campaigns = 0;
-  /** Whether a complete snapshot becomes durable only in the node's next Ready cycle, after other messages. */
+  #voteRequestCount = 0;
+  /** If true, a fully received snapshot is installed only in the node's next Ready cycle, after other messages. */
   installsLate = false;
-  /** Whether a leader keeps the entries that reachable followers still need when it compacts its log. */
+  /** If true, a compacting leader retains the entries that reachable followers still need. */
   holdsLogs = false;
   /** Called with every message that a node sends, delivered or not. */
   onSent: (from: string, envelope: Envelope) => void = () => {};
@@ -149,15 +149,15 @@ export class CoreCluster {
   timeOut(id: string): void {
     const { state } = this.core(id);
     const { term, role } = state;
-    const campaigns = this.#campaigns;
+    const campaigns = this.#voteRequestCount;
     for (let ticks = 0; ticks <= 2 * this.timing.electionTicks; ticks += 1) {
       this.tick(id);
-      if (state.role !== role || state.term !== term || this.#campaigns > campaigns) return;
+      if (state.role !== role || state.term !== term || this.#voteRequestCount > campaigns) return;
     }
     throw new Error(`${id} did not start an election: it is a ${state.role}`);
   }
 
-  /** Proposes commands. A command that starts with `large` fills a whole probe message. */
+  /** Proposes commands. A command that starts with `large` counts as 5,000 bytes, and so fills a probe message. */
   propose(id: string, ...commands: unknown[]): number {
     const sizeOf = (command: unknown) => (String(command).startsWith('large') ? 5_000 : 64);
     const index = this.core(id).propose(commands.map(command => ({ command, size: sizeOf(command) })));
@@ -256,8 +256,8 @@ export class CoreCluster {
     const node = this.#node(id);
     const { nodes, members = nodes, make } = this.#options;
     const { snapshot, ...durable } = node.disk.durable;
-    const founding = members.includes(id) ? configurationWithVoters(members) : NO_CONFIGURATION;
-    const { configuration = founding, base = { index: 0, term: 0 } } = snapshot ?? {};
+    const initialConfiguration = members.includes(id) ? configurationWithVoters(members) : NO_CONFIGURATION;
+    const { configuration = initialConfiguration, base = { index: 0, term: 0 } } = snapshot ?? {};
     const initialState = { id, configuration, base, ...durable, ...(snapshot && { snapshot }) };
     node.applied = this.#history.slice(0, snapshot?.index ?? 0);
     // Each node's election timeout is fixed and grows with its position in the list, so runs are deterministic.
@@ -403,7 +403,7 @@ export class CoreCluster {
     this.core(node.id).snapshots?.acknowledgeChunks(current, current.chunks);
   }
 
-  /** Installs a complete snapshot, unless the node has committed more by now. */
+  /** Installs a fully received snapshot, unless the node's commit index has reached it in the meantime. */
   #installSnapshot(node: Node): void {
     const { incoming } = node;
     const { state, snapshots } = this.core(node.id);
@@ -448,7 +448,7 @@ export class CoreCluster {
 
   #send(from: string, envelope: Envelope): void {
     this.onSent(from, envelope);
-    if (envelope.message.type === 'request-vote') this.#campaigns += 1;
+    if (envelope.message.type === 'request-vote') this.#voteRequestCount += 1;
     const key = `${from} ${envelope.to}`;
     const message = withChunkData(envelope.message);
     if (message.type === 'install') {

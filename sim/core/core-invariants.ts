@@ -162,7 +162,7 @@ export class CoreInvariants {
   /** A message that is sent without waiting for a sync must not depend on unsynced data. */
   checkSent(id: string, { message }: Envelope): void {
     const isVote = message.type === 'vote' && message.granted && !message.pre;
-    const isDurable = !isVote && message.type !== 'appended' && !isCandidacy(message);
+    const isDurable = !isVote && message.type !== 'appended' && !isRealVoteRequest(message);
     assertProperty(
       isDurable,
       'durable answers',
@@ -178,7 +178,7 @@ export class CoreInvariants {
     if (type === 'vote' && message.granted && !message.pre) {
       assertProperty(isOnDisk(to), 'durable votes', `${id} sent ${to} a vote that is not durable`);
       this.#recordVote(id, term, to);
-    } else if (isCandidacy(message)) {
+    } else if (isRealVoteRequest(message)) {
       assertProperty(
         isOnDisk(id),
         'durable votes',
@@ -211,6 +211,6 @@ function entryAt(entries: readonly Entry[], index: number): Entry | undefined {
   return entries[index - (entries[0]?.index ?? 0)];
 }
 
-function isCandidacy(message: Message): boolean {
+function isRealVoteRequest(message: Message): boolean {
   return message.type === 'request-vote' && !message.pre;
 }

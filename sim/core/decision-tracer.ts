@@ -10,7 +10,7 @@ const SEND_METHODS = ['send', 'sendWhenDurable'] as const;
  * show that line without a manually maintained list.
  */
 export class DecisionTracer {
-  /** Set while nothing is displayed, because capturing a stack costs more than the decision. */
+  /** Set while the page displays nothing, because capturing stack traces is expensive. */
   isDisabled = false;
   readonly #stackByMessage = new WeakMap<object, DecisionStack>();
   readonly #stackByNode = new Map<string, DecisionStack>();

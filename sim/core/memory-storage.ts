@@ -120,7 +120,7 @@ export class MemoryStorage implements Storage<Store> {
     this.#isSyncing = false;
   }
 
-  /** What a node reads on startup. `store` is the state in its newest snapshot. */
+  /** Returns what a node reads on startup. `store` is the state in the node's newest snapshot. */
   recover(): { readonly recovered: RecoveredState; readonly store: Store | undefined } {
     const snapshot = this.snapshots.newest;
     const durable = this.#durable;
@@ -139,7 +139,7 @@ export class MemoryStorage implements Storage<Store> {
     const { index, term, configuration } = snapshot.head;
     return {
       recovered: { ...recoveredLog, snapshot: { index, term }, configuration },
-      store: read(snapshot.lines)?.state,
+      store: decodeSnapshot(snapshot.lines)?.state,
     };
   }
 }
@@ -289,12 +289,12 @@ class MemoryIncoming implements SnapshotReceiver<Store> {
 
   append(lines: readonly string[]): boolean {
     this.lines.push(...lines);
-    this.loaded = read(this.lines);
+    this.loaded = decodeSnapshot(this.lines);
     return true;
   }
 }
 
-/** A header line, the state, and a trailer with the line count. */
+/** Encodes a snapshot as a header line, the state records, and a trailer with the line count. */
 function encodeSnapshot(head: SnapshotHeader, records: Iterator<unknown>): string[] {
   const lines = [JSON.stringify(head)];
   for (let next = records.next(); next.done !== true; next = records.next())
@@ -303,7 +303,7 @@ function encodeSnapshot(head: SnapshotHeader, records: Iterator<unknown>): strin
 }
 
 /** Decodes a snapshot. Returns undefined while lines are missing. */
-function read(lines: readonly string[]): SnapshotReceiver<Store>['loaded'] {
+function decodeSnapshot(lines: readonly string[]): SnapshotReceiver<Store>['loaded'] {
   const [head, ...records] = lines.map(line => JSON.parse(line));
   const { lines: count } = records.pop() ?? {};
   if (count !== lines.length - 1) return undefined;

@@ -11,7 +11,7 @@ export interface DurableState {
   readonly snapshot?: ModelSnapshot;
 }
 
-/** A snapshot without its state, and the position where the log begins. */
+/** A snapshot's metadata, without the store contents. `base` is the position after which the log starts. */
 export interface ModelSnapshot extends Position {
   readonly configuration: Configuration;
   readonly base: Position;

@@ -28,7 +28,7 @@ export class NaiveNodes implements Nodes {
   readonly ids: readonly string[];
   readonly #world: NodeEnvironment;
   readonly #nodes = new Map<string, Node>();
-  #lastNumber = 0;
+  #lastForwardId = 0;
 
   constructor(ids: readonly string[], world: NodeEnvironment) {
     this.ids = ids;
@@ -79,7 +79,7 @@ export class NaiveNodes implements Nodes {
     this.#world.onNodeChanged(to);
   }
 
-  /** A node never gets the writes that it missed while it was down. */
+  /** Does nothing: naive replication never resends the writes that a node missed while it was down. */
   linkUp(_id: string, _peer: string): void {}
 
   linkDown(id: string, peer: string): void {
@@ -134,8 +134,8 @@ export class NaiveNodes implements Nodes {
       if (number !== undefined)
         this.#world.after(id, REPLICATION_TIMEOUT_MS, () => replication.onTimeout(number));
     } else {
-      this.#lastNumber += 1;
-      const number = this.#lastNumber;
+      this.#lastForwardId += 1;
+      const number = this.#lastForwardId;
       forwarded.set(number, reply);
       if (this.#world.send(id, this.#leader, { type: 'forward', number, request } as Message)) return;
       forwarded.delete(number);

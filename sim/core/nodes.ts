@@ -2,7 +2,7 @@ import type { NodeView } from '../../src/replica/view.ts';
 import type { Request } from '../../src/wire/ops.ts';
 import type { Outcome } from '../../src/wire/reply.ts';
 
-/** Receives the outcome of a request; undefined if the node stopped before it answered. */
+/** Receives the outcome of a request, or undefined if the node stopped before replying. */
 export type ReplyCallback = (outcome: Outcome | undefined) => void;
 
 export interface AnyMessage {
@@ -15,7 +15,7 @@ export interface NodeEnvironment {
   readonly now: number;
   /** Uniform in [0, 1). */
   random(): number;
-  /** Sends a message. Returns false if the node is not connected, so the message cannot arrive. */
+  /** Sends a message. Returns false if the sender is not connected to the receiver. */
   send(from: string, to: string, message: AnyMessage): boolean;
   onNodeChanged(id: string): void;
   /** Runs a callback after a delay, unless the node has stopped by then. */

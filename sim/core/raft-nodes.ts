@@ -23,7 +23,7 @@ import { MemoryStorage } from './memory-storage.ts';
 import { configurationWithVoters } from './model-disk.ts';
 import type { AnyMessage, NodeEnvironment, Nodes, ReplyCallback } from './nodes.ts';
 
-/** The limits are low, so that compaction is visible on the page. */
+/** The limits are low, so that compaction is visible in the web UI. */
 const COMPACTION_LIMITS: CompactionLimits = { entries: 30, tail: 8, piece: 1_000 };
 const MEMBERSHIP_RETRY_MS = 250;
 const CLUSTER_ID = 'sandbox';
@@ -294,7 +294,7 @@ function needsRealNodes(op: string): ReturnType<typeof failure> {
   return failure('WRONG_STAGE', `the nodes in this page have no ${op}; npm start runs real ones`);
 }
 
-/** The connection of the page's user. Watch events appear in the event list. */
+/** The client connection of the web UI's user. Its watch events appear in the UI's event list. */
 class PageClient implements Client {
   readonly isFull = false;
   readonly isClosed = false;

@@ -23,7 +23,7 @@ export interface InFlightMessage extends MessageView {
   readonly rule?: DecisionStack | undefined;
 }
 
-/** The line of code that made a decision. The stack is read only if it is shown. */
+/** A stack trace that locates the source line of a Raft decision. `stack` is read only when it is displayed. */
 export interface DecisionStack {
   readonly stack: string | undefined;
 }
@@ -67,7 +67,7 @@ export interface SceneSource {
   execute?(line: string): Promise<string>;
   /** Present if the source can be paused and rewound. */
   readonly history?: TimeControl;
-  /** Whether single messages can be seen at any speed, as in a scenario. */
+  /** True for a scenario, whose messages are drawn individually at any playback speed. */
   readonly isScenario?: boolean;
 }
 
@@ -99,14 +99,14 @@ export class Scene {
   readonly nodes = new Map<string, SceneNode>();
   /** Directed links that are cut, as `from to`. */
   cuts: ReadonlySet<string> = new Set();
-  /** The delay of each node in milliseconds. */
+  /** The extra network delay of each node in milliseconds. */
   delays: ReadonlyMap<string, number> = new Map();
   inFlight: InFlightMessage[] = [];
   /** The load in writes per second. */
   load = 0;
   /** Why no node states are available; undefined while the nodes report. */
   noReportsReason: string | undefined;
-  /** Labels that replace a node's role. */
+  /** Labels, by node id, that are displayed instead of the node's role. */
   remarks: ReadonlyMap<string, string> = new Map();
   maxReportLagMs = 0;
   readonly events: SceneEvent[] = [];
@@ -120,7 +120,7 @@ export class Scene {
     this.tick = tick;
   }
 
-  /** Updates the state of a node, and adds an event for each change. The first state gives no events. */
+  /** Updates the state of a node, and adds an event for each change. A node's first report adds no events. */
   updateNode(id: string, process: ProcessState, view: NodeView | undefined, rule?: DecisionStack): void {
     const before = this.nodes.get(id);
     const isSameTimer = before?.view?.timer?.elapsed === view?.timer?.elapsed;
@@ -245,7 +245,7 @@ function votersOf({ voters = [], old }: NodeView): string {
 }
 
 function* diffLogs(id: string, before: LogView, after: LogView, isLeader: boolean): Generator<StateChange> {
-  const replaced = firstReplaced(before, after);
+  const replaced = firstReplacedIndex(before, after);
   if (replaced !== undefined) {
     const range = replaced === before.last ? `entry ${replaced}` : `entries ${replaced} to ${before.last}`;
     yield { kind: 'log', text: `${id} removes ${range}, which its leader does not have` };
@@ -263,7 +263,7 @@ export function termAt({ last, entries }: LogView, index: number): number | unde
 }
 
 /** The first entry that was removed from the log, or replaced by one of another term. */
-function firstReplaced(before: LogView, after: LogView): number | undefined {
+function firstReplacedIndex(before: LogView, after: LogView): number | undefined {
   for (let index = Math.max(before.commit, after.base) + 1; index <= before.last; index += 1) {
     const term = termAt(before, index);
     if (term !== undefined && (index > after.last || termAt(after, index) !== term)) return index;

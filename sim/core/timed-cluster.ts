@@ -66,13 +66,13 @@ export class TimedCluster {
   readonly #cuts = new Set<string>();
   readonly #delays = new Map<string, number>();
   /** The arrival time of the last message of each link. No message overtakes another. */
-  readonly #arrivals = new Map<string, number>();
+  readonly #lastArrivalByLink = new Map<string, number>();
   /** How often each link was cut. A cut loses the messages in flight. */
   readonly #cutCounts = new Map<string, number>();
   readonly #tracer = new DecisionTracer();
   /** While replaying, nothing is recorded for the scene. */
   #isReplaying = false;
-  #load = 0;
+  #writesPerSecond = 0;
   #loadGeneration = 0;
   #writeCount = 0;
 
@@ -110,7 +110,7 @@ export class TimedCluster {
   }
 
   get load(): number {
-    return this.#load;
+    return this.#writesPerSecond;
   }
 
   processOf(id: string): ProcessState | undefined {
@@ -194,7 +194,7 @@ export class TimedCluster {
     this.#timeline.after(milliseconds * MS, action);
   }
 
-  /** An exception stops the node. */
+  /** Runs a callback of a node, and stops the node if the callback throws. */
   #guard(id: string, run: () => void): void {
     try {
       run();
@@ -223,10 +223,10 @@ export class TimedCluster {
     slot.deferred = [];
     this.scene.dropMessages(flight => flight.to === id);
     this.#updateScene(id);
-    // The kernel closes its sockets, so the other nodes notice.
+    // The kernel closes a dead process's sockets, so the other nodes notice.
     for (const other of this.ids) {
       if (other === id || this.#isCut(id, other)) continue;
-      this.#after(other, this.#delay(id, other), () => this.#nodes.linkDown(other, id));
+      this.#after(other, this.#sampleDelayMs(id, other), () => this.#nodes.linkDown(other, id));
     }
   }
 
@@ -236,7 +236,7 @@ export class TimedCluster {
     return this.#cuts.has(`${from} ${to}`);
   }
 
-  #delay(from: string, to: string): number {
+  #sampleDelayMs(from: string, to: string): number {
     const extraDelayMs = (this.#delays.get(from) ?? 0) + (this.#delays.get(to) ?? 0);
     return extraDelayMs + MESSAGE_DELAY_MS + this.#rng.next() * MESSAGE_JITTER_MS;
   }
@@ -245,7 +245,7 @@ export class TimedCluster {
   #connect(a: string, b: string): void {
     if (this.#isCut(a, b) || this.#isCut(b, a) || !this.#nodes.isRunning(b)) return;
     const notify = (id: string, peer: string) =>
-      this.#after(id, this.#delay(peer, id), () => {
+      this.#after(id, this.#sampleDelayMs(peer, id), () => {
         if (this.#nodes.isRunning(peer)) this.#nodes.linkUp(id, peer);
       });
     notify(a, b);
@@ -256,13 +256,13 @@ export class TimedCluster {
     if (!this.#nodes.isRunning(to)) return false;
     const link = `${from} ${to}`;
     const { now } = this;
-    const arrives = Math.max(this.#arrivals.get(link) ?? 0, now + this.#delay(from, to));
+    const arrives = Math.max(this.#lastArrivalByLink.get(link) ?? 0, now + this.#sampleDelayMs(from, to));
     const isLost = this.#cuts.has(link);
     const rule = this.#tracer.stackOfMessage(message);
     this.scene.countMessages(from, to, 1);
     this.scene.addMessage({ ...messageViewOf(message), from, to, sent: now, arrives, isLost, rule });
     if (isLost) return true;
-    this.#arrivals.set(link, arrives);
+    this.#lastArrivalByLink.set(link, arrives);
     const cutCount = this.#cutCounts.get(link);
     this.#after(to, arrives - now, () => {
       if (this.#cutCounts.get(link) !== cutCount) return;
@@ -400,7 +400,7 @@ export class TimedCluster {
       }
       reply(outcome && encodeReply(parsed.id, outcome));
     };
-    // `status` and the like take no simulated time, so they work while time is stopped.
+    // Requests about the node itself, such as `status`, take no simulated time, so they work while time is stopped.
     const isNodeRequest = isOfKind(request, 'node') && this.processOf(id) === 'running';
     if (isNodeRequest) onOutcome(this.#nodes.handleNodeRequest(id, request));
     else this.#after(id, 0, () => this.#nodes.sendRequest(id, request, onOutcome));
@@ -410,7 +410,7 @@ export class TimedCluster {
 
   /** Writes keys continuously through random nodes. */
   #setLoad(rate: number): void {
-    this.#load = rate;
+    this.#writesPerSecond = rate;
     this.scene.load = rate;
     this.#loadGeneration += 1;
     const generation = this.#loadGeneration;

@@ -55,7 +55,7 @@ export class Timeline {
     heap[index] = event;
   }
 
-  /** Replaces the root of the heap. */
+  /** Replaces the root of the heap with `event`, and moves the event down to its place. */
   #siftDown(event: ScheduledEvent): void {
     const heap = this.#heap;
     let index = 0;

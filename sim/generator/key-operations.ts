@@ -79,7 +79,9 @@ export class KeyOperations {
     return ids.length > 0 && this.#rng.chance(0.9) ? this.#rng.pick(ids) : this.newLease();
   }
 
-  /** A client-chosen lease id. Some are just above the ids that the store has assigned, to provoke collisions. */
+  /**
+   * A client-chosen lease id. Some are just above the highest existing id, to collide with ids that the store assigns.
+   */
   newLease(): LeaseId {
     const rng = this.#rng;
     if (rng.chance(0.3))
@@ -221,7 +223,9 @@ export class KeyOperations {
     return { op: 'txn', then: [this.#operation(MAX_TXN_DEPTH), inner] };
   }
 
-  /** Repeats `make` until the feature level allows its result. `asCommand` embeds the result in a command. */
+  /**
+   * Calls `make` until the feature level supports the result. `asCommand` wraps the result in a command for that check.
+   */
   retryUntilSupported<T>(make: () => T, asCommand: (part: T) => unknown = part => part): T {
     const { largeValues } = this;
     for (;;) {
@@ -256,9 +260,9 @@ export class KeyOperations {
   #writeOptions(ownKey: string | undefined): { readonly if?: readonly Condition[]; readonly prev?: boolean } {
     const rng = this.#rng;
     const condition = (): Condition => {
-      if (ownKey !== undefined && rng.chance(0.7)) return this.#tests(ownKey);
+      if (ownKey !== undefined && rng.chance(0.7)) return this.#comparisons(ownKey);
       const key = this.key();
-      return { key, ...this.#tests(key) };
+      return { key, ...this.#comparisons(key) };
     };
     return {
       ...sometimes(rng, 0.25, () => ({ if: listOf(rng.pick([1, 1, 2]), condition) })),
@@ -269,18 +273,18 @@ export class KeyOperations {
   #txnCondition(): Condition {
     const make = (): Condition => {
       const keys = this.#rng.chance(0.3) ? this.#bounds() : { key: this.key() };
-      return { ...keys, ...this.#tests(this.#model.keys.select(keys)[0]?.key ?? keys.key) };
+      return { ...keys, ...this.#comparisons(this.#model.keys.select(keys)[0]?.key ?? keys.key) };
     };
     return this.retryUntilSupported(make, condition => ({ op: 'txn', if: [condition] }));
   }
 
   /** The comparisons of a condition. Their operands equal the key's current fields, or are slightly off. */
-  #tests(key: string): Condition {
+  #comparisons(key: string): Condition {
     const rng = this.#rng;
     const { value, mod, create, version, lease = 0 } = this.#model.keys.get(key);
     const jitter = (number: number): number => Math.max(0, number + rng.pick([0, 0, 0, 1, -1]));
     const isCopyable = value !== null && value.length < 5_000 && this.largeValues === 0;
-    const test = (): Condition =>
+    const comparison = (): Condition =>
       weighted<Condition>(rng, [
         [2, () => ({ mod: jitter(mod) })],
         [2, () => ({ create: jitter(create) })],
@@ -291,8 +295,8 @@ export class KeyOperations {
         [2, () => ({ exists: true })],
       ]);
     return {
-      ...test(),
-      ...sometimes(rng, 0.15, test),
+      ...comparison(),
+      ...sometimes(rng, 0.15, comparison),
       ...sometimes(rng, 0.4, () => ({ is: rng.pick(['=', '!=', '<', '>'] as const) })),
     };
   }

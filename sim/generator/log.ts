@@ -28,7 +28,7 @@ export class LogGenerator {
   readonly requests: RequestGenerator;
   readonly #rng: Rng;
   readonly #model: Model;
-  readonly #level: number;
+  readonly #targetLevel: number;
   readonly #retryable: { readonly write: WriteRequest; readonly login: Login }[] = [];
   readonly #lastSeq = new Map<number, number>();
 
@@ -36,14 +36,14 @@ export class LogGenerator {
     this.requests = new RequestGenerator(rng, model, options);
     this.#rng = rng;
     this.#model = model;
-    this.#level = Math.min(options.level, MAX_FEATURE_LEVEL);
+    this.#targetLevel = Math.min(options.level, MAX_FEATURE_LEVEL);
   }
 
   next(): Command {
     const rng = this.#rng;
     const { level } = this.#model;
-    if (level < this.#level && rng.chance(0.1))
-      return { op: 'upgrade', level: rng.between(Math.max(2, level), this.#level), version: '1.0.0' };
+    if (level < this.#targetLevel && rng.chance(0.1))
+      return { op: 'upgrade', level: rng.between(Math.max(2, level), this.#targetLevel), version: '1.0.0' };
     const command = weighted<Command>(rng, [
       [80, () => this.#write()],
       [this.#retryable.length > 0 ? 8 : 0, () => this.#retry()],
@@ -94,7 +94,7 @@ export class LogGenerator {
     } as Command;
   }
 
-  /** A third of the time entries fall on the exact millisecond when a lease or a session expires, or 1 ms earlier. */
+  /** A third of the `time` entries land exactly on the expiry of a lease or session, or 1 ms before it. */
   #timeEntry(): Command {
     const rng = this.#rng;
     const { leases, sessions, time } = this.#model;

@@ -14,7 +14,7 @@ export interface GeneratorOptions {
   readonly largeShare?: number;
   /** The share of writes that set as many keys as a transaction can. */
   readonly bulkShare?: number;
-  /** The share of writes that do about as much work as a transaction may. Each takes about a second. */
+  /** The share of writes that are transactions near the work limit. Each takes about a second. */
   readonly heavyShare?: number;
   /** Set if another client relies on access control staying on. */
   readonly keepsAccessOn?: boolean;
@@ -68,7 +68,9 @@ export class RequestGenerator {
     );
   }
 
-  /** A write with a string of up to 1 MB. With probability `conditionShare` the string is in a condition of a `set`. */
+  /**
+   * A write with a string of up to 1 MB. With probability `conditionShare`, that string is in the condition of a `set`.
+   */
   largeWrite(conditionShare: number): WriteRequest {
     const rng = this.#rng;
     const keys = this.#keys;
@@ -141,7 +143,12 @@ export class RequestGenerator {
     return weighted<WriteRequest>(rng, [
       [
         hasAdmin ? 0 : 8,
-        () => ({ op: 'set-user', user: ADMIN, all: true, ...sometimes(rng, 0.8, () => this.#hash()) }),
+        () => ({
+          op: 'set-user',
+          user: ADMIN,
+          all: true,
+          ...sometimes(rng, 0.8, () => this.#passwordHashField()),
+        }),
       ],
       [roles.size > 0 ? 8 : 1, () => this.#setUser()],
       [1, () => ({ op: 'remove-user', user: rng.pick([...USERS, ADMIN]) })],
@@ -162,7 +169,7 @@ export class RequestGenerator {
     return {
       op: 'set-user',
       user: rng.chance(0.05) ? ADMIN : rng.pick(USERS),
-      ...sometimes(rng, 0.4, () => this.#hash()),
+      ...sometimes(rng, 0.4, () => this.#passwordHashField()),
       ...sometimes(rng, 0.85, () => ({ roles: roles() })),
       ...sometimes(rng, 0.15, () => ({ all: rng.chance(0.5) })),
       ...sometimes(rng, 0.2, () => ({ seen: this.#keys.revision() })),
@@ -202,7 +209,7 @@ export class RequestGenerator {
     };
   }
 
-  #hash(): { readonly hash: string } {
+  #passwordHashField(): { readonly hash: string } {
     const salt = `${this.#rng.below(1_000_000)}`.padStart(22, 'a');
     return { hash: `$scrypt$ln=10,r=8,p=1$${salt}$${'b'.repeat(43)}` };
   }

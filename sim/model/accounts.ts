@@ -9,7 +9,7 @@ export type AccountChange = Extract<
   { op: 'set-user' | 'remove-user' | 'set-role' | 'remove-role' | 'access' }
 >;
 
-/** The login of a command; undefined if nobody has logged in. */
+/** The login id that a command carries; undefined if the client is not authenticated. */
 export type Login = number | undefined;
 
 export interface ModelUser {
@@ -39,7 +39,7 @@ export class Accounts {
   isOn = false;
   users = new Map<string, ModelUser>();
   roles = new Map<string, ModelRole>();
-  #lastNumber = 0;
+  #lastId = 0;
 
   /** Returns a copy with the change applied. */
   with(change: AccountChange, login: Login): Accounts {
@@ -47,15 +47,15 @@ export class Accounts {
     next.isOn = this.isOn;
     next.users = new Map(this.users);
     next.roles = new Map(this.roles);
-    next.#lastNumber = this.#lastNumber;
+    next.#lastId = this.#lastId;
     next.#apply(change);
     const canManage = (user: ModelUser): boolean =>
-      next.#hasAll(user) && (user.login > 0 || user.id === login);
+      next.#hasAllPermissions(user) && (user.login > 0 || user.id === login);
     if (next.isOn && ![...next.users.values()].some(canManage)) throw new Rejection('BAD_REQUEST');
     return next;
   }
 
-  /** A user logs in with a password, or with a certificate, whose login is the id of the user. */
+  /** Finds the user of a login id. A password has its own login id, and a certificate login uses the user's id. */
   userOf(login: Login): ModelUser | undefined {
     if (login === OWNER_LOGIN) return undefined;
     return [...this.users.values()].find(user => user.id === login || user.login === login);
@@ -83,12 +83,12 @@ export class Accounts {
     const user = this.userOf(login);
     if (user === undefined) throw new Rejection('UNAUTHENTICATED');
     const roles = user.roles.map(name => this.roles.get(name) ?? NO_PERMISSIONS);
-    const demand = (right: string, isGranted: boolean): void => {
+    const requirePermission = (right: string, isGranted: boolean): void => {
       if (!isGranted) throw new Rejection('DENIED', { user: user.name, right });
     };
-    const demandKeys = (right: 'read' | 'write', keys: Selector): void => {
+    const requireKeyPermission = (right: 'read' | 'write', keys: Selector): void => {
       const prefixes = roles.flatMap(({ read, write }) => (right === 'read' ? [...read, ...write] : write));
-      demand(
+      requirePermission(
         right,
         prefixes.some(prefix => covers(prefix, keys)),
       );
@@ -100,41 +100,41 @@ export class Accounts {
       case 'session':
         return;
       case 'leases':
-        if (request.lease === undefined) demandKeys('read', { prefix: '' });
+        if (request.lease === undefined) requireKeyPermission('read', { prefix: '' });
         return;
       case 'get':
       case 'list':
       case 'range':
-        demandKeys('read', request);
+        requireKeyPermission('read', request);
         return;
       case 'set':
       case 'add':
       case 'remove':
-        demandKeys('write', request);
-        for (const { key = request.key } of request.if ?? []) demandKeys('read', { key });
+        requireKeyPermission('write', request);
+        for (const { key = request.key } of request.if ?? []) requireKeyPermission('read', { key });
         return;
       case 'txn':
-        for (const condition of request.if ?? []) demandKeys('read', condition);
+        for (const condition of request.if ?? []) requireKeyPermission('read', condition);
         for (const op of [...request.then, ...(request.else ?? [])]) this.authorize(login, op);
         return;
       case 'note-backup':
-        demand(
+        requirePermission(
           'backup',
           roles.some(({ backup }) => backup),
         );
         return;
       default:
-        demand('all', false);
+        requirePermission('all', false);
     }
   }
 
   #isUnrestricted(login: Login): boolean {
     if (!this.isOn || login === OWNER_LOGIN) return true;
     const user = this.userOf(login);
-    return user !== undefined && this.#hasAll(user);
+    return user !== undefined && this.#hasAllPermissions(user);
   }
 
-  #hasAll({ all, roles }: ModelUser): boolean {
+  #hasAllPermissions({ all, roles }: ModelUser): boolean {
     return all || roles.some(role => this.roles.get(role)?.all);
   }
 
@@ -161,10 +161,10 @@ export class Accounts {
 
   #setUser({ user: name, hash, roles, all }: RequestOf<'set-user'>): void {
     if (roles?.some(role => !this.roles.has(role))) throw new Rejection('BAD_REQUEST', { field: 'role' });
-    const user = this.users.get(name) ?? { name, id: this.#nextNumber(), login: 0, roles: [], all: false };
+    const user = this.users.get(name) ?? { name, id: this.#nextId(), login: 0, roles: [], all: false };
     this.users.set(name, {
       ...user,
-      ...(hash !== undefined && { login: this.#nextNumber() }),
+      ...(hash !== undefined && { login: this.#nextId() }),
       ...((roles ?? all) !== undefined && { roles: roles ?? [], all: all ?? false }),
     });
   }
@@ -183,9 +183,9 @@ export class Accounts {
     });
   }
 
-  #nextNumber(): number {
-    this.#lastNumber += 1;
-    return this.#lastNumber;
+  #nextId(): number {
+    this.#lastId += 1;
+    return this.#lastId;
   }
 }
 
@@ -193,7 +193,7 @@ export class Accounts {
 function covers(granted: string, { key, to, prefix = '' }: Selector): boolean {
   if (!(key ?? prefix).startsWith(granted)) return false;
   if (to === undefined || granted === '') return true;
-  const points = [...granted];
-  const last = points.pop()?.codePointAt(0) ?? 0;
-  return to !== '' && compareStrings(to, points.join('') + String.fromCodePoint(last + 1)) <= 0;
+  const codePoints = [...granted];
+  const last = codePoints.pop()?.codePointAt(0) ?? 0;
+  return to !== '' && compareStrings(to, codePoints.join('') + String.fromCodePoint(last + 1)) <= 0;
 }

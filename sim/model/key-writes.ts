@@ -22,7 +22,7 @@ export interface WriteContext {
   readonly grant: (ttl: number) => LeaseId;
 }
 
-/** The branch that a transaction takes. The branches of nested transactions are also chosen before the first write. */
+/** The chosen branch of a transaction. All branches, nested ones included, are chosen before the first write. */
 interface Plan {
   readonly op: 'plan';
   readonly succeeded: boolean;
@@ -80,7 +80,7 @@ function set({ keys, owner, work, hasLease, grant }: WriteContext, op: OpOf<'set
     keep === 'lease' || keep === 'both' ? before.lease : op.ttl === undefined ? lease : grant(op.ttl),
     owner,
   );
-  return { mod, ...previous(op, before) };
+  return { mod, ...prevField(op, before) };
 }
 
 function add({ keys, owner, grant }: WriteContext, op: OpOf<'add'>): Fields {
@@ -88,22 +88,22 @@ function add({ keys, owner, grant }: WriteContext, op: OpOf<'add'>): Fields {
   checkConditions(keys, op.if, key);
   const before = keys.get(key);
   const digits = before.value ?? '0';
-  if (!/^(0|-?[1-9]\d{0,15})$/.test(digits) || !isSafe(BigInt(digits)))
+  if (!/^(0|-?[1-9]\d{0,15})$/.test(digits) || !isSafeInteger(BigInt(digits)))
     throw new Rejection('BAD_REQUEST', { field: 'key', key });
   const sum = BigInt(digits) + BigInt(by);
-  if (!isSafe(sum)) throw new Rejection('TOO_LARGE', { field: 'by', key });
+  if (!isSafeInteger(sum)) throw new Rejection('TOO_LARGE', { field: 'by', key });
   let { lease } = before;
   if (before.value === null && ttl !== undefined) lease = grant(ttl);
   if (lease === undefined && window !== undefined) lease = grant(window);
   const { mod, value } = keys.put(key, `${sum}`, lease, owner);
-  return { mod, value, ...previous(op, before) };
+  return { mod, value, ...prevField(op, before) };
 }
 
-function isSafe(integer: bigint): boolean {
+function isSafeInteger(integer: bigint): boolean {
   return -(2n ** 53n) < integer && integer < 2n ** 53n;
 }
 
-function previous({ prev }: { readonly prev?: boolean }, before: KeyState): Fields {
+function prevField({ prev }: { readonly prev?: boolean }, before: KeyState): Fields {
   return prev ? { prev: before.value === null ? null : before } : {};
 }
 

@@ -36,14 +36,17 @@ interface Version {
 }
 
 /** Long strings are compared in chunks of this many characters, which is faster. */
-const CHUNK = 4_096;
+const COMPARE_CHUNK_CHARS = 4_096;
 
 /** Compares by code point. JavaScript's `<` compares UTF-16 units, which puts emoji before U+FFFD. */
 export function compareStrings(a: string, b: string): number {
   if (a === b) return 0;
   let index = 0;
-  while (index + CHUNK < a.length && a.slice(index, index + CHUNK) === b.slice(index, index + CHUNK))
-    index += CHUNK;
+  while (
+    index + COMPARE_CHUNK_CHARS < a.length &&
+    a.slice(index, index + COMPARE_CHUNK_CHARS) === b.slice(index, index + COMPARE_CHUNK_CHARS)
+  )
+    index += COMPARE_CHUNK_CHARS;
   while (a.charCodeAt(index) === b.charCodeAt(index)) index += 1;
   return (a.codePointAt(index) ?? -1) - (b.codePointAt(index) ?? -1);
 }
@@ -53,7 +56,7 @@ export class VersionedKeys {
   readonly #versions = new Map<string, Version[]>();
   /** All keys that ever existed, in order. */
   readonly #names: string[] = [];
-  /** The changes of revision n are at n - 1. */
+  /** The changes of revision n are at array index n - 1. */
   readonly #revisions: (readonly KeyChange[])[] = [];
   readonly #uncommitted = new Set<string>();
 
@@ -90,7 +93,7 @@ export class VersionedKeys {
     }
   }
 
-  /** The keys that a user was the last to write, and the bytes of their names and values. */
+  /** Counts the keys whose latest version this user wrote, and the bytes of their names and values. */
   usageOf(user: number): { readonly keys: number; readonly bytes: number } {
     const usage = { keys: 0, bytes: 0 };
     for (const [key, versions] of this.#versions) {

@@ -3,7 +3,7 @@ import type { ExpectedReply } from './replies.ts';
 const MAX_REPLIES = 1_024;
 const MAX_REPLY_CHARACTERS = 8_388_608;
 /** An upper bound for the part of a reply that the model does not know, such as the message of an error. */
-const UNKNOWN_CHARACTERS = 1_000;
+const MAX_UNMODELLED_CHARS = 1_000;
 
 /** The fields that leases and sessions share. */
 export interface Expiring {
@@ -44,19 +44,21 @@ export class ReplyCache {
   }
 
   add(seq: number, payload: string, reply: ExpectedReply): void {
-    const characters = JSON.stringify(reply.fields).length + UNKNOWN_CHARACTERS;
+    const characters = JSON.stringify(reply.fields).length + MAX_UNMODELLED_CHARS;
     this.replies.set(seq, { payload, characters, reply });
     if (this.replies.size > MAX_REPLIES) this.evictThrough(Math.min(...this.replies.keys()));
     let total = 0;
     for (const cached of this.replies.values()) total += cached.characters;
     if (total <= MAX_REPLY_CHARACTERS) return;
     // Eviction depends on the length of error messages, which the model does not know, so any reply may be evicted.
-    for (const cached of this.replies.values()) cached.reply = droppable(cached.reply);
+    for (const cached of this.replies.values()) cached.reply = allowingEviction(cached.reply);
   }
 }
 
-/** Also accepts the SESSION_EXPIRED error with which a session reports that a write was applied but its reply evicted. */
-function droppable(reply: ExpectedReply): ExpectedReply {
+/**
+ * Also accepts SESSION_EXPIRED with `done`, which means that the write was applied but its cached reply was evicted.
+ */
+function allowingEviction(reply: ExpectedReply): ExpectedReply {
   if (reply.code !== undefined) return reply;
   return {
     ...reply,

@@ -80,7 +80,7 @@ scenario('a session evicts only the results that its client has received', drive
   );
 });
 
-/** A session is renewed by use more often than its expiry is checked. It must stay alive on every node. */
+/** Each write renews a session shortly before its TTL runs out. The session must stay alive on every node. */
 scenario('a session that is in use expires at no node', driver => {
   const [leader] = driver.startWithLeader();
   const session = driver.openSession(leader, 2);
@@ -110,7 +110,7 @@ scenario(
     driver.elapse(3_000);
     driver.requestOk(leader, { op: 'snapshot' }, 'a snapshot');
     heldAcks.release();
-    driver.elapse(1_000); // the node gets all of the snapshot, and its disk is slow to store it
+    driver.elapse(1_000); // the node receives the whole snapshot, but its disk stalls
     const { state } = node.raft ?? {};
     for (let count = 1; count <= appends.count() && state?.commitIndex !== removal; count += 1)
       appends.deliverCopies(count);
@@ -315,17 +315,17 @@ scenario('with full memory, a cluster rejects new data and still accepts removal
 
 /** A node with less memory than the others falls behind but keeps running, and catches up once it has more memory. */
 scenario('a node without free memory accepts no entries, and keeps running', driver => {
-  const [leader, , small] = driver.startWithLeader();
+  const [leader, , lowMemoryNode] = driver.startWithLeader();
   driver.expectOk(driver.set(leader, '/a', 'there'), 'a write');
   driver.elapse(500);
-  const before = small.replica?.store.rev;
-  Object.assign(small.memory, { isFull: true, isExhausted: true });
+  const before = lowMemoryNode.replica?.store.rev;
+  Object.assign(lowMemoryNode.memory, { isFull: true, isExhausted: true });
   for (let count = 0; count < 20; count += 1)
     driver.expectOk(driver.set(leader, '/b', `${count}`), 'a write');
   driver.elapse(3_000);
-  driver.expect(small.replica?.store.rev === before, 'the node accepts no more entries');
-  driver.expect(small.replica?.core.state.leader === leader.id, 'the node still follows its leader');
-  Object.assign(small.memory, { isFull: false, isExhausted: false });
+  driver.expect(lowMemoryNode.replica?.store.rev === before, 'the node accepts no more entries');
+  driver.expect(lowMemoryNode.replica?.core.state.leader === leader.id, 'the node still follows its leader');
+  Object.assign(lowMemoryNode.memory, { isFull: false, isExhausted: false });
 });
 
 /** Thousands of keys are removed over several Ready cycles. A watcher and a reader must see one atomic step. */

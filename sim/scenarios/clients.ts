@@ -33,7 +33,9 @@ scenario('writes of one connection keep their order when the leader changes', dr
   driver.expect(read.outcome?.ok === true && read.outcome.value === 'third', 'the last one wins');
 });
 
-/** A forwarded write arrives long after it failed, at a node that has since been deposed and re-elected. */
+/**
+ * A forwarded write arrives long after its client got an error, at a node that was deposed and re-elected meanwhile.
+ */
 scenario('a leader accepts no write that was forwarded to it in an earlier term', driver => {
   const [n1, n2, entryNode] = driver.startWithLeader();
   driver.elapse(300);
@@ -52,7 +54,10 @@ scenario('a leader accepts no write that was forwarded to it in an earlier term'
   driver.elapse(200);
 });
 
-/** A follower learns late that a write it forwarded is committed, and gets local requests in the meantime. */
+/**
+ * A follower learns late that a write it forwarded is committed. Meanwhile it gets requests that it could serve
+ * locally.
+ */
 scenario('a client never reads older data than it has already seen', driver => {
   const [, , entryNode] = driver.startWithLeader();
   driver.elapse(300);
@@ -90,10 +95,12 @@ scenario('everything works between nodes that are far apart', { timing: HIGH_LAT
     driver.requestOk(node, { op: 'list', prefix: '/' }, 'a list');
   }
   const connection = driver.connect(follower);
-  const series = ['1', '2', '3', '4'].map(value => driver.sendInOrder(connection, { key: '/b', value }));
+  const pipelinedWrites = ['1', '2', '3', '4'].map(value =>
+    driver.sendInOrder(connection, { key: '/b', value }),
+  );
   driver.requestOk(follower, { op: 'transfer-leader', to: third.id }, 'a transfer');
-  series.push(driver.sendInOrder(connection, { key: '/b', value: '5' }));
-  for (const write of series) driver.expectOk(write, 'a write of a series');
+  pipelinedWrites.push(driver.sendInOrder(connection, { key: '/b', value: '5' }));
+  for (const write of pipelinedWrites) driver.expectOk(write, 'a write of a series');
   const fourth = driver.world.machines.join();
   driver.setLatency(250);
   driver.world.start(fourth);
@@ -154,7 +161,7 @@ scenario('replies in a later term do not confirm a read of an earlier one', driv
   driver.dropMessages((_from, to) => to === n1.id);
   driver.establishLeader(n2);
   driver.requestOk(n2, { op: 'get', key: '/a' }, 'a read that shows the change');
-  // n1 resumes and gets a read, then the first message of the new leader, which has committed nothing yet.
+  // n1 resumes and gets a read, then the new leader's first AppendEntries, which does not commit the write yet.
   n1.process?.loop.resume();
   const read = driver.request(n1, { op: 'get', key: '/a' });
   driver.elapse(5);
@@ -233,13 +240,13 @@ scenario('a write that timed out and is committed later did not get a definite e
   driver.dropMessages((_from, to, message) => to === oldLeader.id && message.type !== 'request-vote');
   driver.dropMessages(sentBy(third, 'request-vote'));
   const before = lastIndexOf(oldLeader);
-  const adopted = driver.set(oldLeader, '/a', 'adopted');
+  const timedOutWrite = driver.set(oldLeader, '/a', 'adopted');
   driver.waitUntil(
     () => newLeader.durable.last === oldLeader.durable.last && oldLeader.durable.last > before,
     'a follower gets the entry',
   );
   driver.isolate(oldLeader);
-  driver.waitUntil(() => adopted.outcome !== undefined, 'the write times out', 6_000);
+  driver.waitUntil(() => timedOutWrite.outcome !== undefined, 'the write times out', 6_000);
   driver.establishLeader(newLeader);
 });
 

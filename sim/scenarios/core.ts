@@ -3,13 +3,13 @@ import { type Scenario, scenarioDeclarer } from '../scenario-driver.ts';
 import type { SimNode } from '../sim-node.ts';
 import { hasEntriesAfter, isAppend, lastIndexOf, sentBy } from './entries.ts';
 
-/** Fills a probe message by itself, so that the next entry is sent separately. */
+/** This value alone fills a probe message, so that the next entry is sent separately. */
 const LARGE_VALUE = 'x'.repeat(5_000);
 
 export const CORE_SCENARIOS: Scenario[] = [];
 const scenario = scenarioDeclarer(CORE_SCENARIOS);
 
-/** Figure 8 of the paper, (a) to (d): an entry of an old term reaches a majority, which does not commit it. */
+/** Figure 8 of the paper, (a) to (d): an entry of an old term reaches a majority, but must not count as committed. */
 scenario('an entry of an earlier term is not committed by counting (Figure 8)', { size: 5 }, driver => {
   const [s1, s2, s3, s5] = [driver.node(1), driver.node(2), driver.node(3), driver.node(5)];
   const { world } = driver;
@@ -168,11 +168,11 @@ scenario('a leader that had lost its majority can lead again', driver => {
 });
 
 scenario('a transfer to an unreachable node is cancelled, and writes continue', driver => {
-  const [leader, laggard] = driver.startWithLeader();
-  driver.isolate(laggard);
+  const [leader, unreachableNode] = driver.startWithLeader();
+  driver.isolate(unreachableNode);
   driver.elapse(200);
   driver.expectOk(driver.set(leader, '/a', 'before'), 'a write before the transfer');
-  const transfer = driver.request(leader, { op: 'transfer-leader', to: laggard.id });
+  const transfer = driver.request(leader, { op: 'transfer-leader', to: unreachableNode.id });
   driver.elapse(20);
   const write = driver.set(leader, '/a', 'meanwhile');
   driver.waitUntil(() => transfer.outcome !== undefined, 'the transfer is answered', 2_000);

@@ -60,7 +60,7 @@ scenario('a leader whose disk is full lets another lead', driver => {
   leader.disk.freeBytes = Number.POSITIVE_INFINITY;
 });
 
-/** A node's disk is full when it must first record its peers. The peers wait, and the node keeps running. */
+/** The disks are full when the nodes first have to record their peers. Every node must keep running. */
 scenario('a node with a full disk does not stop when other nodes connect to it', driver => {
   driver.start();
   for (const node of driver.nodes) node.disk.freeBytes = 20;
@@ -158,7 +158,10 @@ scenario('replaced entries do not come back after a restart', driver => {
   driver.restart(oldLeader);
 });
 
-/** A leader's entries are overwritten, and it is re-elected. Its next entry reuses a synced index, but is not durable yet. */
+/**
+ * A leader's entries are overwritten, and it is re-elected. Its next entry reuses an index that was once synced, but
+ * must not count as durable yet.
+ */
 scenario('a new entry in the place of a replaced one is not durable before it is written', driver => {
   const [leader, other, follower] = [driver.node(1), driver.node(2), driver.node(3)];
   for (const isWritten of [true, false]) {
@@ -186,7 +189,10 @@ scenario('a new entry in the place of a replaced one is not durable before it is
   }
 });
 
-/** The last voter campaigns while its disk is busy. An older write completes first, and its vote is not durable yet. */
+/**
+ * A sole voter campaigns while its disk is stalled. An older log write completes first, which must not make its vote
+ * count.
+ */
 scenario(
   "a candidate's own vote counts when it is durable, not when an earlier write is",
   { size: 2 },
@@ -263,24 +269,24 @@ scenario('no vote is lost in a file that a killed process created', driver => {
 /** A power loss tears a large record, and smaller records overwrite it. No bytes of the torn record may remain. */
 scenario('nothing remains of a record that was torn by a power loss', { segmentBytes: 500 }, driver => {
   const { world } = driver;
-  const [leader, torn] = [driver.node(1), driver.node(3)];
+  const [leader, crashingNode] = [driver.node(1), driver.node(3)];
   driver.start();
   for (let round = 0; round < 8; round += 1) {
-    driver.establishLeader(torn);
+    driver.establishLeader(crashingNode);
     driver.elapse(200);
-    torn.disk.stalls = path => path.endsWith('.ndjson');
-    driver.isolate(torn);
-    driver.set(torn, '/large', 'x'.repeat(4_000));
+    crashingNode.disk.stalls = path => path.endsWith('.ndjson');
+    driver.isolate(crashingNode);
+    driver.set(crashingNode, '/large', 'x'.repeat(4_000));
     driver.elapse(20);
-    world.losePower(torn);
+    world.losePower(crashingNode);
     driver.establishLeader(leader);
-    torn.disk.unstall();
+    crashingNode.disk.unstall();
     driver.healNetwork();
-    world.start(torn);
+    world.start(crashingNode);
     for (let count = 0; count < 4; count += 1)
       driver.expectOk(driver.set(leader, `/${count}`, 'x'.repeat(100)), 'a small change');
     driver.waitForConvergence();
-    driver.restart(torn);
+    driver.restart(crashingNode);
     driver.waitForConvergence();
   }
 });
@@ -313,11 +319,11 @@ scenario(
     driver.world.kill(survivor);
     for (const node of wiped) driver.world.wipe(node);
     driver.elapse(5_000);
-    const haveNoVote = () => wiped.every(({ raft }) => raft === undefined);
-    driver.expect(haveNoVote(), 'the empty nodes wait for the node with the data');
+    const areUninitialised = () => wiped.every(({ raft }) => raft === undefined);
+    driver.expect(areUninitialised(), 'the empty nodes wait for the node with the data');
     driver.world.start(survivor);
     driver.elapse(5_000);
-    driver.expect(haveNoVote(), 'the empty nodes have no vote when it is back');
+    driver.expect(areUninitialised(), 'the empty nodes have no vote when it is back');
     driver.expect(survivor.durable.last === last, 'the last copy is intact');
   },
 );

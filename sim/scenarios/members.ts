@@ -184,7 +184,9 @@ scenario('a node that was removed while it was down disturbs nobody', driver => 
   driver.expect(third.raft?.membership.isRemoved === true, 'the node knows that it was removed');
 });
 
-/** A candidate with an up-to-date log requests votes while every node hears the leader. No node helps to depose it. */
+/**
+ * A candidate with an up-to-date log requests votes while the leader is healthy. No node may help to depose the leader.
+ */
 scenario('no node votes against a leader that it still hears', driver => {
   const [leader, second, third] = driver.startWithLeader();
   driver.elapse(300);

@@ -16,7 +16,7 @@ function writeKeys(driver: ScenarioDriver, node: SimNode, count: number): void {
     driver.expectOk(driver.set(node, `/${keyNumber}`, `${keyNumber}`), 'a write');
 }
 
-/** After this the leader considers an isolated node inactive. */
+/** The time after which the leader considers an unresponsive node inactive. */
 const INACTIVE_AFTER_MS = 3_000;
 
 /** Makes a follower miss entries and compacts them, so that the follower will need a snapshot. */
@@ -40,7 +40,7 @@ function recordChunksTo(driver: ScenarioDriver, node: SimNode): NodeMessage[] {
   return chunks;
 }
 
-/** Compacts twice while a follower is slow. Returns the follower's progress. */
+/** Compacts the leader's log twice while a follower gets no entries. Returns the follower's last log index. */
 function compactWithSlowFollower(driver: ScenarioDriver, leader: SimNode, node: SimNode): number {
   driver.start();
   driver.establishLeader(leader);
@@ -253,7 +253,7 @@ scenario(
     for (let count = 0; count < 5; count += 1)
       driver.expectOk(driver.set(leader, '/large', 'x'.repeat(LARGE_VALUE_CHARS)), 'a large change');
     compact(driver, leader);
-    writeKeys(driver, leader, 3); // the leader applies them while it starts
+    writeKeys(driver, leader, 3); // the leader applies these on startup
     driver.restart(leader);
     driver.establishLeader(leader);
     driver.expect(
@@ -363,7 +363,9 @@ scenario('a lease in an installed snapshot expires on time', driver => {
   driver.waitUntil(() => node.replica?.store.get('/l') === undefined, 'the lease expires', (ttl + 2) * 1_000);
 });
 
-/** A node's disk is slow to store a new term. A snapshot of that term must wait, whether received or local. */
+/**
+ * A node's disk is slow to store a new term. Any snapshot of that term, received or local, must wait for that write.
+ */
 scenario('no snapshot is durable before its term', driver => {
   const [leader, newLeader, node] = [driver.node(1), driver.node(2), driver.node(3)];
   const { world } = driver;

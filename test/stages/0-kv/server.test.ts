@@ -93,7 +93,7 @@ describe('the small server', () => {
     expect(await client.request({ op: 'ping' })).to.include({ pong: true });
   });
 
-  it('serves a get with at most six source files and 800 lines', async () => {
+  it('serving a get executes code from at most six source files, which total at most 800 lines', async () => {
     await client.request({ op: 'set', key: '/app/db', value: 'pg' });
     const session = new Session();
     session.connect();
@@ -122,7 +122,7 @@ describe('the small server', () => {
     expect(lines.length, files.join()).to.be.at.most(800);
   });
 
-  it('runs as a standalone process, as does the small client', async () => {
+  it('the small server and the small client both run as standalone processes', async () => {
     const run = (file: string, ...args: string[]) =>
       spawn(process.execPath, [fileURLToPath(new URL(`stages/${file}`, DIST)), ...args]);
     const program = run('0-kv/server.js', '0');

@@ -83,7 +83,7 @@ class Model {
   }
 }
 
-/** The key itself, or its directory when it is more than `depth` levels below the prefix. */
+/** Returns the key, or its ancestor directory if the key is more than `depth` levels below the prefix. */
 function truncateToDepth(key: string, prefix: string, depth: number): string {
   const suffix = key.slice(prefix.length);
   const slash = suffix.startsWith('/') && !prefix.endsWith('/') ? '/' : '';
@@ -92,17 +92,17 @@ function truncateToDepth(key: string, prefix: string, depth: number): string {
   return `${prefix}${slash}${levels.slice(0, depth).join('/')}/`;
 }
 
-const PARTS = ['a', 'b', 'ab', '', '\uff5e', '\u{1f600}', '0'];
+const KEY_SEGMENTS = ['a', 'b', 'ab', '', '\uff5e', '\u{1f600}', '0'];
 
-function key(random: Random): string {
-  const parts = Array.from({ length: 1 + random.below(4) }, () => random.pick(PARTS));
+function randomKey(random: Random): string {
+  const parts = Array.from({ length: 1 + random.below(4) }, () => random.pick(KEY_SEGMENTS));
   return parts.join('/') || 'a';
 }
 
-function conditions(random: Random, index: number): { if?: Condition[] } {
+function randomConditions(random: Random, index: number): { if?: Condition[] } {
   if (random.chance(0.6)) return {};
   const randomCondition = (): Condition => ({
-    key: key(random),
+    key: randomKey(random),
     ...random.pick<Condition>([
       ...([
         { absent: true },
@@ -120,30 +120,30 @@ function conditions(random: Random, index: number): { if?: Condition[] } {
   return { if: Array.from({ length: random.below(3) }, randomCondition) };
 }
 
-function change(random: Random, index: number): KeyWrite {
-  const common = conditions(random, index);
+function randomWrite(random: Random, index: number): KeyWrite {
+  const common = randomConditions(random, index);
   if (random.chance(0.7)) {
     return {
       op: 'set',
-      key: key(random),
+      key: randomKey(random),
       value: String(random.below(5)),
       prev: random.chance(0.3),
       ...common,
     };
   }
-  if (random.chance(0.8)) return { op: 'remove', key: key(random), ...common };
-  return { op: 'remove', prefix: key(random), ...common };
+  if (random.chance(0.8)) return { op: 'remove', key: randomKey(random), ...common };
+  return { op: 'remove', prefix: randomKey(random), ...common };
 }
 
-function read(random: Random): KeyRead {
-  if (random.chance(0.4)) return { op: 'get', key: key(random) };
+function randomRead(random: Random): KeyRead {
+  if (random.chance(0.4)) return { op: 'get', key: randomKey(random) };
   return {
     op: 'list',
-    prefix: random.chance(0.4) ? '' : key(random),
+    prefix: random.chance(0.4) ? '' : randomKey(random),
     values: random.chance(0.5),
     ...(random.chance(0.5) ? { depth: 1 + random.below(4) } : {}),
     ...(random.chance(0.5) ? { limit: 1 + random.below(5) } : {}),
-    ...(random.chance(0.4) ? { after: key(random) } : {}),
+    ...(random.chance(0.4) ? { after: randomKey(random) } : {}),
   };
 }
 
@@ -213,15 +213,15 @@ describe('the store', () => {
 
   it('the store behaves like a plain map under random commands', () =>
     withSeed(random => {
-      for (let game = 0; game < 50; game += 1) {
+      for (let run = 0; run < 50; run += 1) {
         const store = new Store();
         const model = new Model();
         for (let step = 0; step < 150; step += 1) {
-          const write = change(random, model.rev);
+          const write = randomWrite(random, model.rev);
           expect(withoutMessage(apply(store, write)), JSON.stringify(write)).to.deep.equal(
             model.apply(write),
           );
-          const query = read(random);
+          const query = randomRead(random);
           expect(readStore(store, query), JSON.stringify(query)).to.deep.equal(model.replyTo(query));
           expect([store.rev, store.size]).to.deep.equal([model.rev, model.map.size]);
         }
@@ -230,13 +230,13 @@ describe('the store', () => {
 
   it('copies of a store change independently, and each copy’s hash matches its content', () =>
     withSeed(random => {
-      for (let game = 0; game < (RUNS_LONG_TESTS ? 20 : 4); game += 1) {
+      for (let run = 0; run < (RUNS_LONG_TESTS ? 20 : 4); run += 1) {
         const pairs = [{ store: new Store(), model: new Model() }];
         for (let step = 0; step < 200; step += 1) {
           const { store, model } = random.pick(pairs);
           if (random.chance(0.05))
             pairs.push({ store: new Store(store), model: new Model(new Map(model.map), model.rev) });
-          const write = change(random, model.rev);
+          const write = randomWrite(random, model.rev);
           expect(withoutMessage(apply(store, write))).to.deep.equal(model.apply(write));
         }
         for (const { store, model } of pairs) {
@@ -278,7 +278,7 @@ describe('the store', () => {
     withSeed(random => {
       const [first, other] = [new Store(), new Store()];
       for (let step = 0; step < 2_000; step += 1) {
-        const write = change(random, first.rev);
+        const write = randomWrite(random, first.rev);
         expect(apply(first, write)).to.deep.equal(apply(other, structuredClone(write)));
       }
       expect([...first.entries('')]).to.deep.equal([...other.entries('')]);
@@ -288,7 +288,7 @@ describe('the store', () => {
     }));
 
   long.it(
-    'an incremental removal of many keys is visible only when complete, and equals a removal in one step',
+    'an incremental mass removal is invisible until it completes, and has the same result as a one-step removal',
     () =>
       withSeed(random => {
         const [store, other] = [new Store(), new Store()];

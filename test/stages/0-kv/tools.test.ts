@@ -15,7 +15,7 @@ async function run(tool: string, args: readonly string[], input: string): Promis
     stdio: ['pipe', 'pipe', 'ignore'],
     timeout: Math.ceil(10_000 * slowdownFactor()),
   });
-  child.stdin.on('error', () => {}); // it may exit before it has read everything
+  child.stdin.on('error', () => {}); // the tool may exit before reading all input
   child.stdin.write(input);
   if (tool === 'nc') child.stdin.end();
   let output = '';
@@ -42,7 +42,7 @@ describe('standard tools as clients', () => {
   it('nc -N sends a file of lines and prints every reply, then exits', async function () {
     if (!isInstalled('nc')) skip(this, 'needs nc');
     if (!spawnSync('nc', ['-h'], { encoding: 'utf8' }).stderr.includes('-N'))
-      skip(this, 'needs an nc that has the option -N'); // another netcat
+      skip(this, 'needs an nc that has the option -N'); // a netcat variant without -N
     const sets = Array.from({ length: 1_000 }, (_, n) => `{"op":"set","key":"/nc/${n}","value":"ä"}\n`);
     const output = await run('nc', ['-N', ...args], `${sets.join('')}{"op":"list","prefix":"/nc/"}\nping`);
     const replies = output

@@ -35,7 +35,7 @@ describe('the client', () => {
     expect((await client.remove({ prefix: '/a/' })).removed).to.equal(2);
   });
 
-  it('an unknown option is rejected, so that no misspelt condition is ignored', async () => {
+  it('an unknown option is rejected, so that a misspelt condition is never silently ignored', async () => {
     const untyped = (options: object) => options as never;
     const calls: readonly (() => unknown)[] = [
       () => client.set('/a', '1', untyped({ ifMod: 7 })),
@@ -73,7 +73,7 @@ describe('the client', () => {
     const nodes = [node, await startNode(0), await startNode(0)];
     const addresses = nodes.map(({ address }) => address);
     const lookup = async () => ['127.0.0.1', '127.0.0.2'];
-    const firstOf = async (count: number, createClient: () => Client): Promise<string[]> => {
+    const addressesUsedBy = async (count: number, createClient: () => Client): Promise<string[]> => {
       const used: string[] = [];
       while (used.length < count) {
         const first = createClient();
@@ -84,11 +84,11 @@ describe('the client', () => {
       return used;
     };
     try {
-      const used = await firstOf(300, () => connect(addresses));
-      // 100 are expected at each, with a standard deviation of 8.
+      const used = await addressesUsedBy(300, () => connect(addresses));
+      // Each node should get about 100 clients, with a standard deviation of 8.
       for (const address of addresses)
         expect(used.filter(usedAddress => usedAddress === address).length, address).to.be.greaterThan(40);
-      const inOrder = await firstOf(20, () => connect(addresses, { shuffle: false }));
+      const inOrder = await addressesUsedBy(20, () => connect(addresses, { shuffle: false }));
       expect(new Set(inOrder)).to.deep.equal(new Set([node.address]));
       const { port } = parseAddress(node.address);
       const addressLists = Array.from(
@@ -171,7 +171,7 @@ describe('the client', () => {
     expect(await collect(client.list('/none'))).to.deep.equal([]);
   });
 
-  it('a list may be larger than the byte limit of a page', async () => {
+  it('list returns all entries even if they exceed the byte limit of one page', async () => {
     const value = 'x'.repeat(400_000);
     for (const name of ['/v/1', '/v/2', '/v/3', '/v/4']) await client.set(name, value);
     const sizes: (number | undefined)[] = [];
@@ -208,13 +208,13 @@ describe('the client', () => {
 
   it('a client accepts addresses in every notation, and tries them in turn', async () => {
     const deadAddress = await freeAddress();
-    const spellings = [
+    const notations = [
       `${deadAddress},${node.address}`,
       [deadAddress, `tcp://${node.address}`],
       [`http://${deadAddress}/`, ` ${node.address} `],
       `${node.address},${node.address},`,
     ];
-    for (const addresses of spellings) {
+    for (const addresses of notations) {
       const other = connect(addresses, { failFast: true });
       expect((await other.ping()).pong).to.equal(true);
       expect(other.address).to.equal(node.address);

@@ -64,7 +64,7 @@ describe('the small client', () => {
       (error: Error) => error,
     );
 
-  it('sets, gets, lists and removes keys, and throws a failed condition', async () => {
+  it('sets, gets, lists and removes keys, and throws CONFLICT if a condition fails', async () => {
     server = await listenOnLoopback(createKvServer());
     client = new KvClient({ port: portOf(server), timeoutMs: 60_000 });
     const value = 'a\u2028\r\n\u{1f600}';
@@ -111,7 +111,7 @@ describe('the small client', () => {
     expect(await errorOf(client.get('a'))).to.include({ code: 'TIMEOUT', definite: true });
   });
 
-  it('retries a write that was never sent until the server is back', async () => {
+  it('keeps retrying an unsent write until the server is reachable again', async () => {
     server = await listenOnLoopback(createKvServer());
     await server.close();
     const port = portOf(server);

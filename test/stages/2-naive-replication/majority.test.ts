@@ -6,7 +6,7 @@ import {
   NaiveReplication,
 } from '../../../stages/2-naive-replication/naive-replication.ts';
 
-/** A leader of a cluster of this size, without connections. */
+/** A leader with the given followers and one proposed write. Its messages are recorded instead of sent. */
 class Leader {
   readonly store = new Store();
   readonly outcomes: Outcome[] = [];

@@ -16,7 +16,7 @@ import { checkRequest } from '../../../src/wire/request.ts';
 const OTHER_MESSAGE_TYPES = ['greeting', 'welcome', 'forward', 'forwarded', 'replicate', 'replicated'];
 
 /** The message after encoding and decoding. */
-function sent(message: NodeMessage): NodeMessage {
+function roundTrip(message: NodeMessage): NodeMessage {
   const bytes = CONVERSE_METHOD.requestSerialize({ messages: [encodeFrame(raftCodec.encode(message))] });
   const { messages } = CONVERSE_METHOD.requestDeserialize(bytes) as PeerMessages;
   const { header, lines } = decodeFrame(messages[0] ?? {});
@@ -35,8 +35,8 @@ describe('peer messages in protobuf', () => {
     MESSAGE_FIELDS,
   )) {
     it(`${type} has the same fields in the schema`, () => {
-      const shape = messageTypeOf('PeerMessage').variants.get(type)?.messageType;
-      const fields = shape?.fields.map(field => field.jsonName).filter(field => field !== 'lines');
+      const messageType = messageTypeOf('PeerMessage').variants.get(type)?.messageType;
+      const fields = messageType?.fields.map(field => field.jsonName).filter(field => field !== 'lines');
       expect(fields?.sort()).to.deep.equal([...numbers, ...flags, ...texts, ...Object.keys(optional)].sort());
     });
 
@@ -51,12 +51,12 @@ describe('peer messages in protobuf', () => {
         ];
         const lists = { append: { entries: [] }, install: { piece: ['ü', ''] } };
         const message = { type, ...Object.fromEntries(content), ...lists[type as keyof typeof lists] };
-        expect(sent(message as NodeMessage)).to.deep.equal(message);
+        expect(roundTrip(message as NodeMessage)).to.deep.equal(message);
       }
     });
   }
 
-  it('an unknown field of a forwarded request is kept, so that the request is rejected', () => {
+  it('decoding keeps an unknown field of a forwarded request, so that validation rejects the request', () => {
     const part = (number: number, content: Buffer | string) =>
       Buffer.concat([Buffer.from([number * 8 + 2, content.length]), Buffer.from(content)]);
     const forwarded = (set: Buffer[]) => part(1, part(15, part(3, part(2, Buffer.concat(set)))));
@@ -69,7 +69,7 @@ describe('peer messages in protobuf', () => {
     expect(check(second)).to.throw(/set has no field "SetRequest has no field number 15/);
   });
 
-  it('a protobuf message is split into its parts, whatever their lengths', () => {
+  it('a protobuf message is split into its length-delimited fields, whatever their lengths', () => {
     for (const length of [0, 1, 127, 128, 300, 16_383, 16_384, 2_097_152]) {
       const content = Buffer.alloc(length, 'x');
       const bytes = Buffer.from(
@@ -94,7 +94,7 @@ describe('peer messages in protobuf', () => {
       entries: [entry],
       commit: 7,
     };
-    const arrived = sent(message);
+    const arrived = roundTrip(message);
     expect(arrived).to.have.nested.property('entries[0].line', line);
     expect(arrived).to.have.deep.nested.property('entries[0].command', {
       op: 'set',
@@ -117,7 +117,7 @@ describe('peer messages in protobuf', () => {
       request,
       term: 3,
     } as unknown as NodeMessage;
-    expect(sent(forward)).to.deep.equal(forward);
+    expect(roundTrip(forward)).to.deep.equal(forward);
     const results = [
       { mod: 4, prev: null },
       { removed: 0 },
@@ -133,7 +133,7 @@ describe('peer messages in protobuf', () => {
     ];
     const outcome = { ok: true, rev: 4, succeeded: true, results };
     const reply = { type: 'forwarded', number: 1, op: 'txn', outcome } as unknown as NodeMessage;
-    expect(sent(reply)).to.deep.equal(reply);
+    expect(roundTrip(reply)).to.deep.equal(reply);
   });
 
   it('a forwarded error keeps all its details', () => {
@@ -151,6 +151,6 @@ describe('peer messages in protobuf', () => {
       number: 2,
       outcome: { ok: false, error },
     } as unknown as NodeMessage;
-    expect(sent(rejected)).to.deep.equal(rejected);
+    expect(roundTrip(rejected)).to.deep.equal(rejected);
   });
 });

@@ -25,7 +25,7 @@ import { startNode } from '../../shared/nodes.ts';
 
 const LAST_STAGE = STAGES.at(-1)?.number ?? 0;
 
-const text = (length: number) => 'x'.repeat(length);
+const stringOfLength = (length: number) => 'x'.repeat(length);
 const txn = (then: object[], extraFields: object = {}) => ['txn', { then, ...extraFields }] as const;
 const set = (key: string, value: string, extraFields: object = {}) =>
   ['set', { key, value, ...extraFields }] as const;
@@ -51,9 +51,9 @@ const SESSION: readonly (readonly [op: string, fields: object])[] = [
   ['get', { key: 7 }],
   ['get', {}],
   ['get', { key: '/a', kez: 1 }],
-  ['get', { key: text(1_025) }],
+  ['get', { key: stringOfLength(1_025) }],
   ['get', { key: '\ud800' }],
-  set('/a', text(1_000_001)),
+  set('/a', stringOfLength(1_000_001)),
   ['set', { key: '/a' }],
   ['set', { key: '/a', value: null }],
   ['set', { key: '/a', value: 1e300 }],
@@ -127,7 +127,7 @@ const SESSION: readonly (readonly [op: string, fields: object])[] = [
 ];
 
 /** Fields that differ between any two runs, whatever the transport. */
-const VOLATILE = [
+const VOLATILE_FIELDS = [
   'uptime',
   'log',
   'term',
@@ -147,7 +147,7 @@ function withoutVolatileFields(value: unknown): unknown {
   if (typeof value !== 'object' || value === null) return value;
   return Object.fromEntries(
     Object.entries(value).map(([name, content]) =>
-      VOLATILE.includes(name) ? [name, typeof content] : [name, withoutVolatileFields(content)],
+      VOLATILE_FIELDS.includes(name) ? [name, typeof content] : [name, withoutVolatileFields(content)],
     ),
   );
 }
@@ -184,8 +184,8 @@ describe('the same requests over gRPC and the line protocol', function () {
     return replies;
   }
 
-  /** Replays the session with a generic client at a separate node, as far as the schema can express its requests. */
-  async function asCalls(stage: number): Promise<void> {
+  /** Replays `SESSION` at a fresh node with a generic gRPC client, skipping requests that the schema cannot express. */
+  async function runWithGenericClient(stage: number): Promise<void> {
     const data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     const nodes = [{ id: 'n1', address: `127.0.0.1:${port}` }];
     const listen = { host: '127.0.0.1', port };
@@ -216,7 +216,7 @@ describe('the same requests over gRPC and the line protocol', function () {
     return withoutVolatileFields(op === 'list' ? rest : reply);
   }
 
-  /** Whether a message carries exactly the fields of the line. */
+  /** Whether the request fields survive a protobuf round trip unchanged. */
   function canExpress({ request, definition }: Method, fields: Fields): boolean {
     try {
       const message = definition.requestDeserialize(definition.requestSerialize(toMessage(request, fields)));
@@ -237,7 +237,7 @@ describe('the same requests over gRPC and the line protocol', function () {
     }
   }
 
-  /** The events of a watch of the whole session, and the outcome of a watch that starts too late. */
+  /** Returns the events of a key watch from revision 1, followed by the first events of a cluster watch. */
   async function watch(client: Client): Promise<unknown[]> {
     const updates: unknown[] = [];
     const { rev } = await client.get('/a');
@@ -255,7 +255,7 @@ describe('the same requests over gRPC and the line protocol', function () {
   before(async () => {
     port = await freePort();
     for (const transport of ['lines', 'grpc'] as const) await run(transport, LAST_STAGE);
-    await asCalls(LAST_STAGE);
+    await runWithGenericClient(LAST_STAGE);
   });
 
   for (const [index, [op, fields]] of SESSION.entries()) {

@@ -74,7 +74,7 @@ describe('stage 4: where a leader resumes replication', () => {
     expect(node.state.progress.get('n2')?.mode).to.equal('stream');
   });
 
-  it('without snapshots, a follower that needs a compacted entry violates an invariant', () => {
+  it('without snapshot support, a leader throws if a follower needs a compacted entry', () => {
     const node = leader(0, AFTER_SNAPSHOT);
     expect(() => node.receive('n2', { type: 'append-refused', prevIndex: 5, hint: 0, hintTerm: 0 })).to.throw(
       'a follower needs entry 1,',
@@ -106,7 +106,7 @@ describe('stage 4: flow control (thesis §10.2.2)', () => {
 
 describe('stage 4: entries that the leader has only on its disk', () => {
   /** A leader with 5,000 entries, of which those up to `evicted` are only on disk. */
-  function leaderWithout(evicted: number): ScriptedNode<Raft> {
+  function leaderWithEvictedEntries(evicted: number): ScriptedNode<Raft> {
     const node = leader(5_000);
     node.acknowledge('n3');
     node.runReady();
@@ -120,22 +120,26 @@ describe('stage 4: entries that the leader has only on its disk', () => {
     return node.sent('append', 'n2').map(({ stored }) => stored);
   }
 
-  it('the host reads at most 4,096 entries for one AppendEntries, and one batch at a time', () => {
-    const node = leaderWithout(4_500);
+  it('the host reads at most 4,096 entries from disk per AppendEntries, one batch at a time', () => {
+    const node = leaderWithEvictedEntries(4_500);
     expect(diskReadsAfter(node, 10)).to.deep.equal([{ from: 11, to: 4_106 }]);
     expect(node.sent('append', 'n2')).to.deep.equal([]);
   });
 
-  it('the host reads no entry that is still in memory', () => {
-    expect(diskReadsAfter(leaderWithout(4_500), 4_000)).to.deep.equal([{ from: 4_001, to: 4_500 }]);
+  it('the host never reads an entry from disk that is still cached in memory', () => {
+    expect(diskReadsAfter(leaderWithEvictedEntries(4_500), 4_000)).to.deep.equal([
+      { from: 4_001, to: 4_500 },
+    ]);
   });
 
   it('the last entry of the log is read from the disk like any other', () => {
-    expect(diskReadsAfter(leaderWithout(5_000), 4_999)).to.deep.equal([{ from: 5_000, to: 5_000 }]);
+    expect(diskReadsAfter(leaderWithEvictedEntries(5_000), 4_999)).to.deep.equal([
+      { from: 5_000, to: 5_000 },
+    ]);
   });
 
   it('a probe reads nothing from the disk', () => {
-    const node = leaderWithout(4_500);
+    const node = leaderWithEvictedEntries(4_500);
     node.receive('n2', { type: 'append-refused', prevIndex: 5_000, hint: 10, hintTerm: 1 });
     expect(node.sent('append', 'n2')).to.deep.equal([
       { type: 'append', term: 1, prevIndex: 10, prevTerm: 1, commit: 5_000, entries: [] },

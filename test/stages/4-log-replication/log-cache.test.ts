@@ -62,13 +62,13 @@ describe('stage 4: the log in memory', () => {
     expect(log.findConflictByTerm(6, 1)).to.equal(5);
   });
 
-  it('reading a range that was evicted from memory violates an invariant', () => {
+  it('reading a range that was evicted from memory throws an invariant error', () => {
     const log = logOf(10, 10);
     log.shrinkCache(5, 10);
     expect(() => log.range(5, 10)).to.throw('entry 5 is not in memory');
   });
 
-  it('the cache shrinks only when it is a quarter over its limit', () => {
+  it('the cache shrinks only when it exceeds its limit by 25%', () => {
     const [belowLimit, overLimit] = [logOf(124, 1), logOf(125, 1)];
     for (const log of [belowLimit, overLimit]) log.shrinkCache(125, 100);
     expect([belowLimit.cachedBytes, overLimit.cachedBytes]).to.deep.equal([124, 100]);

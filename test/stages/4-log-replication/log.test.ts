@@ -38,7 +38,7 @@ describe('stage 4: the log', () => {
     });
   }
 
-  it('the search for the last entry at or below an index and a term agrees with a linear search', () => {
+  it('findConflictByTerm agrees with a linear search for every index and term', () => {
     const log = new Log({ index: 0, term: 0 }, diskWith(terms).entries);
     for (let index = 0; index <= 12; index += 1) {
       for (let term = 0; term <= 8; term += 1) {
@@ -108,11 +108,11 @@ describe('stage 4: a quorum', () => {
   });
 
   it('the quorum index is the highest index that a majority of voters have', () => {
-    const numbers: Readonly<Record<string, number>> = { n1: 9, n2: 3, n3: 7, n4: 5, n5: 1 };
-    const reached = [1, 2, 3, 4, 5].map(count =>
-      new Quorum(ids.slice(0, count)).majorityValue(id => numbers[id] ?? 0),
+    const matchIndexes: Readonly<Record<string, number>> = { n1: 9, n2: 3, n3: 7, n4: 5, n5: 1 };
+    const quorumIndexes = [1, 2, 3, 4, 5].map(count =>
+      new Quorum(ids.slice(0, count)).majorityValue(id => matchIndexes[id] ?? 0),
     );
-    expect(reached).to.deep.equal([9, 3, 7, 5, 5]);
+    expect(quorumIndexes).to.deep.equal([9, 3, 7, 5, 5]);
   });
 
   it('a vote is lost when a majority can no longer agree', () => {

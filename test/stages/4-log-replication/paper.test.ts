@@ -67,7 +67,7 @@ class Server {
     this.replication.propose(Array.from({ length: count }, () => ({ command: 'x', size: 64 })));
   }
 
-  /** Makes all of its own log durable. */
+  /** Makes this server's whole log durable. */
   sync(): void {
     this.state.onDurable(this.state.ready().mark);
     if (this.state.role === 'leader') this.replication.advanceCommitIndex();
@@ -176,12 +176,12 @@ describe('stage 4: the Raft paper’s rules for followers', () => {
 });
 
 describe('stage 4: the Raft paper’s rules for leaders', () => {
-  it('a new leader first assumes that every log is as long as its own (Figure 2, nextIndex)', () => {
+  it('a new leader initializes nextIndex to its last log index + 1 (Figure 2, nextIndex)', () => {
     const server = new Server([1, 1, 1]).lead();
     expect(server.sent('n2')[0]).to.include({ prevIndex: 3, prevTerm: 1 });
   });
 
-  it('a new leader first assumes that no other node has any of its entries (Figure 2, matchIndex)', () => {
+  it('a new leader initializes the matchIndex of every follower to 0 (Figure 2, matchIndex)', () => {
     const server = new Server([1, 1, 1]).lead();
     expect([...server.state.progress.values()].map(({ matchIndex: match }) => match)).to.deep.equal([0, 0]);
   });
@@ -343,7 +343,7 @@ describe('stage 4: the Raft paper’s rules for a whole cluster', () => {
     expect(cluster.applied('n2')).to.deep.equal(['a', 'b']);
   });
 
-  it('a minority of slow or crashed nodes delays no entry (§2, §5.3)', () => {
+  it('a minority of slow or crashed nodes does not delay commits (§2, §5.3)', () => {
     const cluster = makeCluster();
     cluster.crash('n3');
     cluster.propose('n1', 'a');

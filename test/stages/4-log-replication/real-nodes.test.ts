@@ -3,7 +3,7 @@ import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { eventually, healCluster, requesterFor, startCluster } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 
-/** The failure scenarios of stage 2, now with correct outcomes, and what still breaks. */
+/** Repeats the failure scenarios of stage 2, which stage 4 handles correctly, and shows what still breaks. */
 describe('log replication between real nodes', function () {
   this.timeout(60_000);
   let cluster: Cluster;
@@ -22,7 +22,7 @@ describe('log replication between real nodes', function () {
   beforeEach(() => healCluster(cluster));
   after(() => cluster.stop());
 
-  async function allAgree(): Promise<void> {
+  async function waitForEqualHashes(): Promise<void> {
     await eventually('all nodes have the same applied index and hash', async () => {
       const hashes = await Promise.all(cluster.ids.map(id => request(id, { op: 'hash' })));
       return hashes.every(({ applied, hash }) => applied === hashes[0]?.applied && hash === hashes[0]?.hash);
@@ -41,7 +41,7 @@ describe('log replication between real nodes', function () {
     for (const id of cluster.ids) {
       await eventually(`${id} has the value`, async () => (await valueAt(id, '/a')) === 'new');
     }
-    await allAgree();
+    await waitForEqualHashes();
   });
 
   it('a follower keeps its data across a restart, and gets the writes that it missed', async () => {
@@ -51,7 +51,7 @@ describe('log replication between real nodes', function () {
     await write('2');
     await cluster.node('n5').restart();
     await eventually('n5 has caught up', async () => (await valueAt('n5', '/a')) === '2');
-    await allAgree();
+    await waitForEqualHashes();
   });
 
   long.it('a follower can forward a write after a long outage', async () => {
@@ -75,7 +75,7 @@ describe('log replication between real nodes', function () {
       'n5 has the writes that it missed',
       async () => (await valueAt('n5', '/a')) === 'missed',
     );
-    await allAgree();
+    await waitForEqualHashes();
     const [atN1, atN5] = await Promise.all([
       request('n1', { op: 'get', key: '/a' }),
       request('n5', { op: 'get', key: '/a' }),

@@ -5,7 +5,7 @@ import { Raft } from '../../../stages/4-log-replication/raft.ts';
 
 const NODES = ['n1', 'n2', 'n3'];
 
-/** A log whose entries all have the fixed leader's term, and its commit index. */
+/** A disk with the given commit index and `count` entries, all in the fixed leader's term. */
 function diskOf(count: number, commit = 0): DurableState {
   return diskWith(
     Array.from({ length: count }, () => 1),
@@ -38,7 +38,7 @@ describe('stage 4: replication beyond the paper', () => {
     expect(() => new Raft({ ...initialState, ...cluster.durable('n2') }, 'n2')).to.throw('broken invariant');
   });
 
-  it('a node refuses to start on a log with terms of a later stage', () => {
+  it('a node refuses to start on a log with terms above 1, which only later stages write', () => {
     const initialState = {
       id: 'n2',
       configuration: configurationWithVoters(NODES),

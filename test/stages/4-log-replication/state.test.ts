@@ -60,7 +60,7 @@ describe('stage 4: the invariants of a node', () => {
     expect(state.commitIndex).to.equal(2);
   });
 
-  it('the host gets each snapshot chunk once', () => {
+  it('each snapshot chunk is handed to the host in exactly one Ready', () => {
     const state = new State(initialState());
     const chunk = { lastIndex: 9, lastTerm: 3, offset: 0, piece: [], bytes: 0, hash: '' };
     state.receiveChunk({ type: 'install', term: 3, ...chunk });

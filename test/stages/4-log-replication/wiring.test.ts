@@ -5,7 +5,7 @@ import type { InitialState } from '../../../src/raft/state.ts';
 import { RAFT_STAGES } from '../../../stages/raft-stages.ts';
 import { initialState, ScriptedNode } from '../../shared/scripted-node.ts';
 
-// Each stage repeats the wiring of the one before, so each is held to the same rules.
+// Each stage has its own copy of the code that wires the Raft modules together, so these tests run on every stage.
 for (const { number, make } of RAFT_STAGES) {
   const start = (leader: string, initial: InitialState = initialState()): ScriptedNode<Core> =>
     new ScriptedNode(make(leader)(initial, DEFAULT_TIMING, () => 0));

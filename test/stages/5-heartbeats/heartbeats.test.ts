@@ -23,7 +23,7 @@ describe('stage 5: what a node learns from heartbeats', () => {
     expect(start('n1').raft.heartbeats.ticksSinceLeader).to.equal(undefined);
   });
 
-  it('a follower reports full memory in its heartbeat replies', () => {
+  it('a follower reports in its heartbeat replies that it is out of memory', () => {
     const node = start('n2');
     node.state.isFull = true;
     node.receive('n2', { type: 'heartbeat', commit: 0, round: 4 });
@@ -54,7 +54,7 @@ describe('stage 5: what a node learns from heartbeats', () => {
     expect(node.reads).to.deep.equal([]);
   });
 
-  it('a new commit index needs no separate AppendEntries while entries are in flight, or after a heartbeat carried it', () => {
+  it('a leader sends no extra AppendEntries for a new commit index if entries are in flight or a heartbeat carried it', () => {
     const node = start('n1', ['n1', 'n2', 'n3', 'n4', 'n5']);
     node.acknowledge('n2');
     node.propose(1);

@@ -16,7 +16,7 @@ function clusterWithLeader(nodes: readonly string[] = NODES): CoreCluster {
   return cluster;
 }
 
-function typesOn(cluster: CoreCluster, from: string, to: string): readonly string[] {
+function queuedMessageTypes(cluster: CoreCluster, from: string, to: string): readonly string[] {
   return cluster.queue(from, to).map(({ type }) => type);
 }
 
@@ -26,17 +26,17 @@ describe('stage 5: heartbeats', () => {
       nodes: NODES,
       make: (initialState, timing) => new Raft(initialState, timing, 'n1'),
     });
-    expect(typesOn(cluster, 'n1', 'n2')).to.include('heartbeat');
-    expect(typesOn(cluster, 'n1', 'n3')).to.include('heartbeat');
+    expect(queuedMessageTypes(cluster, 'n1', 'n2')).to.include('heartbeat');
+    expect(queuedMessageTypes(cluster, 'n1', 'n3')).to.include('heartbeat');
   });
 
   it('an idle leader sends a heartbeat in every interval (Figure 2, leaders; §5.2)', () => {
     const cluster = clusterWithLeader();
     for (let round = 0; round < 5; round += 1) {
       cluster.tick('n1', cluster.timing.heartbeatTicks - 1);
-      expect(typesOn(cluster, 'n1', 'n2')).to.deep.equal([]);
+      expect(queuedMessageTypes(cluster, 'n1', 'n2')).to.deep.equal([]);
       cluster.tick('n1');
-      expect(typesOn(cluster, 'n1', 'n2')).to.deep.equal(['heartbeat']);
+      expect(queuedMessageTypes(cluster, 'n1', 'n2')).to.deep.equal(['heartbeat']);
       cluster.deliverAll();
     }
   });
@@ -55,7 +55,7 @@ describe('stage 5: heartbeats', () => {
     expect(cluster.applied('n2')).to.deep.equal(['a']);
   });
 
-  it('a heartbeat contains no commit index beyond the entries that the follower is known to have', () => {
+  it('the commit index in a heartbeat never exceeds the follower’s matchIndex', () => {
     const cluster = clusterWithLeader();
     cluster.cutOneWay('n3', 'n1');
     cluster.propose('n1', 'a');
@@ -190,7 +190,7 @@ describe('stage 5: linearizable reads (§8, thesis §6.4)', () => {
     expect(cluster.grantedReads('n1').map(({ number }) => number)).to.deep.equal([1, 2]);
   });
 
-  it('a read waits until the entries that were committed at its start are applied', () => {
+  it('a read’s index covers all entries that were committed when the read started', () => {
     const cluster = clusterWithLeader();
     cluster.propose('n1', 'a', 'b');
     cluster.deliverAll();

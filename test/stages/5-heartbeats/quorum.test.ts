@@ -24,7 +24,7 @@ describe('heartbeats between real nodes', function () {
   it('an isolated leader replies with NO_QUORUM instead of hanging', async () => {
     const client = await LineClient.connect(cluster.node('n1').address);
     cluster.partition([['n1'], ['n2', 'n3']]);
-    // Immediately, since a leader that has been without a quorum for a while rejects the write.
+    // Send the write immediately: a leader that has already noticed the loss of its quorum would reject it up front.
     const inFlight = client.request({ op: 'set', key: '/a', value: '2', timeout: 10_000 }, 20_000);
     expect((await inFlight).error).to.include({ code: 'NO_QUORUM', definite: false });
     await client.close();

@@ -10,8 +10,8 @@ import { Raft } from '../../../stages/5-heartbeats/raft.ts';
 
 const CONFIGURATION = initialConfiguration(['n1', 'n2', 'n3'].map(id => ({ id, address: `${id}:1` })));
 
-/** Starts n2 with this random source, and returns the ids of its first ReadIndex requests to n1. */
-function numbersOfFirstReads(randomValue: number): readonly number[] {
+/** Starts n2 with an RNG that always returns `randomValue`, and returns the ids of its first ReadIndex requests. */
+function firstReadIndexIds(randomValue: number): readonly number[] {
   const sent: NodeMessage[] = [];
   const callbacks: (() => void)[] = [];
   const entry = { index: 1, term: 1, command: CONFIGURATION, size: 64 };
@@ -54,8 +54,8 @@ function numbersOfFirstReads(randomValue: number): readonly number[] {
 
 describe('stage 5: ReadIndex request ids', () => {
   it('a restarted node uses new read ids, so that a late reply confirms none of its reads', () => {
-    const before = numbersOfFirstReads(0.2);
-    const after = numbersOfFirstReads(0.7);
+    const before = firstReadIndexIds(0.2);
+    const after = firstReadIndexIds(0.7);
     expect(before).to.have.length(3);
     expect(new Set([...before, ...after]).size).to.equal(6);
   });

@@ -5,7 +5,13 @@ import { Raft } from '../../../stages/6-election/raft.ts';
 import { initialState, ScriptedNode } from '../../shared/scripted-node.ts';
 
 const { electionTicks } = DEFAULT_TIMING;
-const REQUEST = { type: 'request-vote', pre: false, transfer: false, lastIndex: 9, lastTerm: 9 } as const;
+const VOTE_REQUEST = {
+  type: 'request-vote',
+  pre: false,
+  transfer: false,
+  lastIndex: 9,
+  lastTerm: 9,
+} as const;
 const HEARTBEAT = { type: 'heartbeat', commit: 0, round: 1 } as const;
 
 function start(initial: InitialState = initialState(), random = () => 0): ScriptedNode<Raft> {
@@ -20,7 +26,7 @@ describe('stage 6: votes and terms', () => {
     expect(node.runReady().map(({ type }) => type)).to.deep.equal(['append-refused', 'heartbeat-answer']);
   });
 
-  it('a granted vote from a later term elects nobody, and its term is adopted (§5.1)', () => {
+  it('a candidate that receives a granted vote from a later term adopts that term and becomes a follower (§5.1)', () => {
     const node = start().campaign();
     node.receive('n2', { type: 'vote', term: 7, pre: false, granted: true });
     expect(node.state).to.include({ role: 'follower', term: 7 });
@@ -29,11 +35,11 @@ describe('stage 6: votes and terms', () => {
   it('a node that knows the leader of its term grants no vote in that term', () => {
     const node = start();
     node.receive('n2', { ...HEARTBEAT, term: 1 });
-    node.receive('n3', REQUEST);
+    node.receive('n3', VOTE_REQUEST);
     expect(node.sent('vote')).to.deep.equal([{ type: 'vote', term: 1, pre: false, granted: false }]);
   });
 
-  it('a pre-candidate that a majority rejects becomes a follower', () => {
+  it('a pre-candidate becomes a follower when a majority rejects its pre-vote', () => {
     const node = start().timeOut();
     for (const peer of ['n2', 'n3']) node.receive(peer, { type: 'vote', pre: true, granted: false });
     expect(node.state.role).to.equal('follower');
@@ -42,7 +48,7 @@ describe('stage 6: votes and terms', () => {
   it('a candidate still counts a rival’s rejection after receiving that rival’s RequestVote', () => {
     const node = start().campaign();
     node.receive('n2', { type: 'vote', pre: false, granted: false });
-    node.receive('n2', REQUEST);
+    node.receive('n2', VOTE_REQUEST);
     node.receive('n3', { type: 'vote', pre: false, granted: false });
     expect(node.state.role).to.equal('follower');
   });
@@ -66,11 +72,11 @@ describe('stage 6: the election timer', () => {
     expect(node.state).to.include({ role: 'follower', leader: 'n2' });
   });
 
-  it('a leader that won a slow election still ignores vote requests (thesis §4.2.3)', () => {
+  it('a leader ignores vote requests even if its election took a whole election timeout (thesis §4.2.3)', () => {
     const node = start(initialState(), () => 0.999).campaign();
     node.tick(electionTicks);
     node.receive('n2', { type: 'vote', pre: false, granted: true });
-    node.receive('n3', { ...REQUEST, term: 2 });
+    node.receive('n3', { ...VOTE_REQUEST, term: 2 });
     expect(node.state).to.include({ role: 'leader', term: 1 });
   });
 
@@ -90,7 +96,7 @@ describe('stage 6: leader state is reset between terms', () => {
     expect([progress.size, transfer]).to.deep.equal([0, undefined]);
   });
 
-  it('a leader that steps down restarts its time since last leader contact', () => {
+  it('a leader that steps down resets ticksSinceLeader to 0', () => {
     const { raft } = start().lead();
     raft.election.stepDown();
     expect(raft.heartbeats.ticksSinceLeader).to.equal(0);

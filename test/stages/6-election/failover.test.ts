@@ -24,7 +24,7 @@ for (const [transport, { stage, kills }] of Object.entries(RUNS))
     beforeEach(() => healCluster(cluster));
     after(() => cluster.stop());
 
-    async function hashesAgree(): Promise<void> {
+    async function waitForEqualHashes(): Promise<void> {
       await eventually('all nodes have the same applied index and hash', async () => {
         const hashes = await Promise.all(cluster.ids.map(id => request(id, { op: 'hash' })));
         const [first] = hashes;
@@ -64,7 +64,7 @@ for (const [transport, { stage, kills }] of Object.entries(RUNS))
       await client.close();
       const lost = acknowledged.filter(number => found.get(`/written/${number}`) !== `${number}`);
       expect(lost).to.deep.equal([]);
-      await hashesAgree();
+      await waitForEqualHashes();
     });
 
     // The remaining tests do not depend on the transport.
@@ -114,6 +114,6 @@ for (const [transport, { stage, kills }] of Object.entries(RUNS))
       await leaderOf(cluster.ids, request);
       const { keys } = await request('n3', { op: 'list', prefix: '/a/' });
       expect(keys).to.have.length(20);
-      await hashesAgree();
+      await waitForEqualHashes();
     });
   });

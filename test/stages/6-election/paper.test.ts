@@ -34,7 +34,11 @@ function clusterWithLeader(
   return cluster;
 }
 
-function request(term: number, [lastIndex, lastTerm]: readonly [number, number], pre = false): RequestVote {
+function voteRequest(
+  term: number,
+  [lastIndex, lastTerm]: readonly [number, number],
+  pre = false,
+): RequestVote {
   return { type: 'request-vote', term, pre, transfer: false, lastIndex, lastTerm };
 }
 
@@ -86,8 +90,8 @@ describe('stage 6: terms (§5.1)', () => {
   for (const message of [
     { type: 'append', term: 1, prevIndex: 0, prevTerm: 0, entries: [], commit: 0 },
     { type: 'heartbeat', term: 1, commit: 0, round: 3 },
-    request(1, [9, 9]),
-    request(1, [9, 9], true),
+    voteRequest(1, [9, 9]),
+    voteRequest(1, [9, 9], true),
   ] as const) {
     const name = `${message.type}${'pre' in message && message.pre ? ' (pre)' : ''}`;
     it(`${name}: a request from an earlier term is rejected with the current term (Figure 2, AppendEntries 1 and RequestVote 1)`, () => {
@@ -109,7 +113,7 @@ describe('stage 6: terms (§5.1)', () => {
     { type: 'read-index-answer', term: 0, number: 1, index: 1 },
     { type: 'timeout-now', term: 0 },
   ] as const) {
-    it(`a reply of type ${message.type} from an earlier term changes nothing (§5.1)`, () => {
+    it(`a ${message.type} message from an earlier term changes nothing (§5.1)`, () => {
       const cluster = clusterWithLeader();
       cluster.read('n1', 1);
       for (const id of ['n2', 'n3']) cluster.drop('n1', id);
@@ -125,7 +129,7 @@ describe('stage 6: terms (§5.1)', () => {
     });
   }
 
-  it('a leader stops if another node leads the same term, since a vote was lost (§5.2)', () => {
+  it('a leader stops if another node leads the same term, which implies a lost vote record (§5.2)', () => {
     const cluster = clusterWithLeader();
     expect(() => cluster.step('n3', 'n1', { type: 'heartbeat', term: 1, commit: 0, round: 1 })).to.throw(
       TwoLeadersError,
@@ -137,29 +141,29 @@ describe('stage 6: terms (§5.1)', () => {
 describe('stage 6: votes (§5.2, §5.4.1)', () => {
   it('a node votes for the first candidate of a term, and for no other (Figure 2, RequestVote 2)', () => {
     const cluster = clusterOf();
-    expect(requestVote(cluster, 'n1', request(1, [0, 0]))?.granted).to.equal(true);
-    expect(requestVote(cluster, 'n3', request(1, [0, 0]))?.granted).to.equal(false);
-    expect(requestVote(cluster, 'n1', request(1, [0, 0]))?.granted).to.equal(true);
+    expect(requestVote(cluster, 'n1', voteRequest(1, [0, 0]))?.granted).to.equal(true);
+    expect(requestVote(cluster, 'n3', voteRequest(1, [0, 0]))?.granted).to.equal(false);
+    expect(requestVote(cluster, 'n1', voteRequest(1, [0, 0]))?.granted).to.equal(true);
   });
 
   it('a node can vote again in the next term (§5.2)', () => {
     const cluster = clusterOf();
-    requestVote(cluster, 'n1', request(1, [0, 0]));
-    expect(requestVote(cluster, 'n3', request(2, [0, 0]))?.granted).to.equal(true);
+    requestVote(cluster, 'n1', voteRequest(1, [0, 0]));
+    expect(requestVote(cluster, 'n3', voteRequest(2, [0, 0]))?.granted).to.equal(true);
   });
 
   it('a node remembers its vote after a crash (Figure 2, votedFor)', () => {
     const cluster = clusterOf();
-    requestVote(cluster, 'n1', request(1, [0, 0]));
+    requestVote(cluster, 'n1', voteRequest(1, [0, 0]));
     cluster.crash('n2');
     cluster.restart('n2');
-    expect(requestVote(cluster, 'n3', request(1, [0, 0]))?.granted).to.equal(false);
+    expect(requestVote(cluster, 'n3', voteRequest(1, [0, 0]))?.granted).to.equal(false);
   });
 
   it('a vote is sent only when it is durable (Figure 2, “updated on stable storage before responding”)', () => {
     const cluster = clusterOf();
     cluster.holdDisk('n2');
-    expect(requestVote(cluster, 'n1', request(1, [0, 0]))).to.equal(undefined);
+    expect(requestVote(cluster, 'n1', voteRequest(1, [0, 0]))).to.equal(undefined);
     cluster.sync('n2');
     expect(cluster.queue('n2', 'n1')).to.deep.equal([{ type: 'vote', term: 1, pre: false, granted: true }]);
   });
@@ -174,21 +178,21 @@ describe('stage 6: votes (§5.2, §5.4.1)', () => {
     for (const pre of [false, true]) {
       it(`${description}${pre ? ', also in a pre-vote' : ''} (§5.4.1)`, () => {
         const cluster = clusterOf({ n2: diskWith([1, 2, 3]) });
-        expect(requestVote(cluster, 'n1', request(5, last, pre))?.granted).to.equal(granted);
+        expect(requestVote(cluster, 'n1', voteRequest(5, last, pre))?.granted).to.equal(granted);
       });
     }
   }
 
   it('a node that rejects a candidate with an outdated log still adopts its term (§5.1)', () => {
     const cluster = clusterOf({ n2: diskWith([1, 2, 3]) });
-    expect(requestVote(cluster, 'n1', request(5, [1, 1]))).to.include({ granted: false, term: 5 });
+    expect(requestVote(cluster, 'n1', voteRequest(5, [1, 1]))).to.include({ granted: false, term: 5 });
     expect(cluster.core('n2').state).to.include({ term: 5, votedFor: null });
   });
 
   it('granting a vote restarts the election timeout of the voter (Figure 2, followers)', () => {
     const cluster = clusterOf();
     cluster.tick('n2', 14);
-    requestVote(cluster, 'n1', request(1, [0, 0]));
+    requestVote(cluster, 'n1', voteRequest(1, [0, 0]));
     cluster.tick('n2', 14);
     expect(cluster.core('n2').state.role).to.equal('follower');
   });
@@ -196,7 +200,7 @@ describe('stage 6: votes (§5.2, §5.4.1)', () => {
   it('denying a vote does not restart the election timeout (Figure 2, followers)', () => {
     const cluster = clusterOf({ n2: diskWith([1, 2, 3]) });
     cluster.tick('n2', 14);
-    requestVote(cluster, 'n1', request(5, [1, 1]));
+    requestVote(cluster, 'n1', voteRequest(5, [1, 1]));
     cluster.tick('n2', 1);
     expect(cluster.core('n2').state.role).to.equal('pre-candidate');
   });
@@ -237,7 +241,7 @@ describe('stage 6: elections (§5.2)', () => {
     cluster.deliverRound();
     expect(cluster.core('n1').state).to.include({ term: 3, role: 'candidate', votedFor: 'n1' });
     for (const voter of ['n2', 'n3']) {
-      expect(cluster.queue('n1', voter)).to.deep.equal([request(3, [2, 2])]);
+      expect(cluster.queue('n1', voter)).to.deep.equal([voteRequest(3, [2, 2])]);
     }
   });
 
@@ -264,7 +268,7 @@ describe('stage 6: elections (§5.2)', () => {
     expect(raft.state.role).to.equal('leader');
   });
 
-  it('the only voter of a cluster leads without a timeout, as soon as its vote is durable', () => {
+  it('a sole voter becomes leader as soon as its vote is durable, without waiting for an election timeout', () => {
     const raft = onlyVoter();
     const { role, term } = raft.state;
     expect(role).to.equal('candidate');
@@ -414,7 +418,7 @@ describe('stage 6: pre-votes (thesis §9.6)', () => {
   it('a pre-vote changes no term and no vote, and writes nothing', () => {
     const cluster = clusterOf();
     cluster.holdDisk('n2');
-    expect(requestVote(cluster, 'n1', request(1, [0, 0], true))).to.include({ granted: true, term: 1 });
+    expect(requestVote(cluster, 'n1', voteRequest(1, [0, 0], true))).to.include({ granted: true, term: 1 });
     expect(cluster.core('n2').state).to.include({ term: 0, votedFor: null });
     expect(cluster.durable('n2').vote).to.deep.equal({ term: 0, votedFor: null });
   });
@@ -431,8 +435,8 @@ describe('stage 6: pre-votes (thesis §9.6)', () => {
 
   it('a node can grant pre-votes to several nodes', () => {
     const cluster = clusterOf();
-    expect(requestVote(cluster, 'n1', request(1, [0, 0], true))?.granted).to.equal(true);
-    expect(requestVote(cluster, 'n3', request(1, [0, 0], true))?.granted).to.equal(true);
+    expect(requestVote(cluster, 'n1', voteRequest(1, [0, 0], true))?.granted).to.equal(true);
+    expect(requestVote(cluster, 'n3', voteRequest(1, [0, 0], true))?.granted).to.equal(true);
   });
 
   it('a pre-vote for another term does not count', () => {
@@ -466,27 +470,27 @@ describe('stage 6: disruptive servers (§6, thesis §4.2.3)', () => {
   for (const pre of [true, false]) {
     it(`a follower that hears from its leader ignores a ${pre ? 'pre-vote' : 'vote'} request`, () => {
       const cluster = clusterWithLeader();
-      expect(requestVote(cluster, 'n3', request(9, [99, 9], pre))).to.equal(undefined);
+      expect(requestVote(cluster, 'n3', voteRequest(9, [99, 9], pre))).to.equal(undefined);
       expect(cluster.core('n2').state).to.include({ term: 1, leader: 'n1' });
     });
 
     it(`a leader ignores a ${pre ? 'pre-vote' : 'vote'} request`, () => {
       const cluster = clusterWithLeader();
-      cluster.step('n3', 'n1', request(9, [99, 9], pre));
+      cluster.step('n3', 'n1', voteRequest(9, [99, 9], pre));
       expect(cluster.core('n1').state).to.include({ term: 1, role: 'leader' });
     });
   }
 
-  it('a follower votes at once in an election that its leader has requested (thesis §3.10)', () => {
+  it('a follower grants its vote at once in an election started by a leadership transfer (thesis §3.10)', () => {
     const cluster = clusterWithLeader();
-    const expected: RequestVote = { ...request(2, [1, 1]), transfer: true };
+    const expected: RequestVote = { ...voteRequest(2, [1, 1]), transfer: true };
     expect(requestVote(cluster, 'n3', expected)?.granted).to.equal(true);
   });
 
   it('a follower that hears from no leader for an election timeout votes for a candidate', () => {
     const cluster = clusterWithLeader();
     cluster.tick('n2', cluster.timing.electionTicks);
-    expect(requestVote(cluster, 'n3', request(2, [1, 1]))?.granted).to.equal(true);
+    expect(requestVote(cluster, 'n3', voteRequest(2, [1, 1]))?.granted).to.equal(true);
   });
 
   it('an isolated node with a higher term can rejoin, and the others adopt that term', () => {
@@ -495,17 +499,17 @@ describe('stage 6: disruptive servers (§6, thesis §4.2.3)', () => {
     cluster.crash('n3');
     cluster.propose('n1', 'a');
     cluster.deliverAll();
-    const later = clusterOf({
+    const restartedCluster = clusterOf({
       n1: { ...cluster.durable('n1') },
       n2: { ...cluster.durable('n2') },
       n3: { ...cluster.durable('n3'), vote: { term: 8, votedFor: 'n3' } },
     });
     for (let ticks = 0; ticks < 80; ticks += 1) {
-      later.tickAll();
-      later.deliverAll();
+      restartedCluster.tickAll();
+      restartedCluster.deliverAll();
     }
-    expect(later.leaders).to.have.length(1);
-    expect(later.applied('n3')).to.include('a');
+    expect(restartedCluster.leaders).to.have.length(1);
+    expect(restartedCluster.applied('n3')).to.include('a');
   });
 });
 

@@ -16,7 +16,7 @@ function clusterWithLeader(): CoreCluster {
 }
 
 describe('stage 6: leadership transfer (thesis §3.10)', () => {
-  it('a transfer completes in the next term, without a timeout', () => {
+  it('a transfer completes in the next term, without waiting for an election timeout', () => {
     const cluster = clusterWithLeader();
     cluster.transfer('n1', 'n3');
     cluster.deliverAll();
@@ -81,12 +81,12 @@ describe('stage 6: leadership transfer (thesis §3.10)', () => {
   it('a TimeoutNow from an earlier term is ignored', () => {
     const cluster = clusterWithLeader();
     cluster.transfer('n1', 'n3');
-    const [order] = cluster.queue('n1', 'n3').filter(({ type }) => type === 'timeout-now');
+    const [timeoutNow] = cluster.queue('n1', 'n3').filter(({ type }) => type === 'timeout-now');
     cluster.deliverAll();
     cluster.transfer('n3', 'n1');
     cluster.deliverAll();
-    if (order === undefined) throw new Error('no TimeoutNow was sent');
-    cluster.step('n1', 'n3', order);
+    if (timeoutNow === undefined) throw new Error('no TimeoutNow was sent');
+    cluster.step('n1', 'n3', timeoutNow);
     cluster.deliverAll();
     expect(cluster.leaders).to.deep.equal(['n1']);
     expect(cluster.core('n1').state.term).to.equal(3);

@@ -51,7 +51,7 @@ describe('leadership transfer between real nodes', function () {
     await client.close();
   });
 
-  it('transfer-leader without a name chooses a successor', async () => {
+  it('transfer-leader without a target node chooses a successor', async () => {
     const leader = await leaderOf(cluster.ids, request);
     const reply = await request(leader, { op: 'transfer-leader' });
     expect(reply.ok, JSON.stringify(reply)).to.equal(true);

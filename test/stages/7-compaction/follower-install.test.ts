@@ -49,15 +49,17 @@ describe('stage 7: installing a snapshot at a follower (§7)', () => {
   });
 
   it('the on-disk log is reset to the snapshot index, unless it contains the snapshot’s last entry', () => {
-    const isWritten = follower();
-    expect(isWritten.restore({ index: 3, term: 1 }, configurationWithVoters(THREE_NODES))).to.equal(true);
-    expect(isWritten.ready().resetTo).to.equal(undefined);
+    const withWrittenEntry = follower();
+    expect(withWrittenEntry.restore({ index: 3, term: 1 }, configurationWithVoters(THREE_NODES))).to.equal(
+      true,
+    );
+    expect(withWrittenEntry.ready().resetTo).to.equal(undefined);
 
     const snapshot = { index: 4, term: 2 };
-    const isAppended = follower();
-    isAppended.append([{ ...snapshot, command: null, size: 32 }]);
-    expect(isAppended.restore(snapshot, configurationWithVoters(THREE_NODES))).to.equal(false);
-    expect(isAppended.ready().resetTo).to.deep.equal(snapshot);
+    const withUnwrittenEntry = follower();
+    withUnwrittenEntry.append([{ ...snapshot, command: null, size: 32 }]);
+    expect(withUnwrittenEntry.restore(snapshot, configurationWithVoters(THREE_NODES))).to.equal(false);
+    expect(withUnwrittenEntry.ready().resetTo).to.deep.equal(snapshot);
   });
 
   it('a node that is missing from the configuration in the snapshot remembers that it was a member', () => {

@@ -9,7 +9,7 @@ type Node = ScriptedNode<Raft7 | Raft8>;
 
 const WINDOW_BYTES = 4 * 1_048_576;
 const MAX_RETRIES = 20;
-const HOLD_NOTHING = { minIndex: 0, isHeldFor: () => false };
+const RETAIN_NOTHING = { minIndex: 0, isHeldFor: () => false };
 const FIRST_SNAPSHOT = { index: 5, term: 2 };
 
 function progressOfN3({ state }: Node): Progress {
@@ -28,10 +28,10 @@ function takeSnapshot(node: Node, entries: number): void {
   node.raft.snapshots.compact({ index, term });
 }
 
-/** Takes a snapshot at entry 8, and compacts the log there although n3 is receiving an older one. */
+/** Takes a snapshot at entry 8 and compacts the log up to it, although n3 is still receiving an older snapshot. */
 function compactPastN3(node: Node): void {
   takeSnapshot(node, 3);
-  node.raft.snapshots.compactLog(8, { ...HOLD_NOTHING, minIndex: 8 });
+  node.raft.snapshots.compactLog(8, { ...RETAIN_NOTHING, minIndex: 8 });
 }
 
 /** The chunks that this Ready cycle sends to n3. */
@@ -39,12 +39,12 @@ function chunks(node: Node): string[] {
   return node.sent('install', 'n3').map(({ lastIndex, offset }) => `${lastIndex} from ${offset}`);
 }
 
-function confirm(node: Node, offset: number, lastIndex = FIRST_SNAPSHOT.index): void {
+function acknowledgeOffset(node: Node, offset: number, lastIndex = FIRST_SNAPSHOT.index): void {
   node.receive('n3', { type: 'installed', lastIndex, lastTerm: 2, offset });
 }
 
 /** Restarts the transfer to n3, as a timeout or a new connection does, and returns the chunks that follow. */
-function retry(node: Node): string[] {
+function retryTransfer(node: Node): string[] {
   node.raft.onLinkUp('n3');
   return chunks(node);
 }
@@ -56,14 +56,14 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
   function compactedLeader(): Node {
     const node = start().elect();
     takeSnapshot(node, 1);
-    node.raft.snapshots.compactLog(5, HOLD_NOTHING);
+    node.raft.snapshots.compactLog(5, RETAIN_NOTHING);
     return node;
   }
 
-  /** The same leader, whose host has sent n3 the first 100 bytes of the snapshot. */
+  /** Like `compactedLeader`, but the host has already sent n3 the first 100 bytes of the snapshot. */
   function sendingLeader(): Node {
     const node = compactedLeader();
-    expect(retry(node)).to.deep.equal(['5 from 0']);
+    expect(retryTransfer(node)).to.deep.equal(['5 from 0']);
     node.raft.snapshots.onChunksSent('n3', 5, 100);
     return node;
   }
@@ -105,14 +105,14 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
       expect(chunks(node)).to.deep.equal(['8 from 0']);
     });
 
-    it('a corrupt in-flight snapshot is replaced by the newest, and corruption of other snapshots is ignored', () => {
+    it('a leader switches to its newest snapshot if the one in flight is corrupt, and ignores corruption of others', () => {
       const node = sendingLeader();
       compactPastN3(node);
       node.raft.snapshots.onSnapshotCorrupt({ index: 4, term: 2 });
       expect(node.raft.snapshots.inFlight).to.deep.equal([FIRST_SNAPSHOT]);
       node.raft.snapshots.onSnapshotCorrupt(FIRST_SNAPSHOT);
       expect(node.raft.snapshots.inFlight).to.deep.equal([]);
-      expect(node.raft.snapshots.compactLog(8, HOLD_NOTHING).index).to.equal(8);
+      expect(node.raft.snapshots.compactLog(8, RETAIN_NOTHING).index).to.equal(8);
       expect([...chunks(node), ...chunks(node)]).to.deep.equal(['8 from 0']);
     });
 
@@ -121,9 +121,9 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
       node.acknowledge('n3');
       takeSnapshot(node, 3);
       expect(node.raft.snapshots.inFlight).to.deep.equal([]);
-      expect(node.raft.snapshots.compactLog(8, HOLD_NOTHING).index).to.equal(8);
+      expect(node.raft.snapshots.compactLog(8, RETAIN_NOTHING).index).to.equal(8);
       node.tick(3);
-      confirm(node, 100);
+      acknowledgeOffset(node, 100);
       expect(progressOfN3(node).ticksWithoutProgress).to.equal(3);
     });
 
@@ -146,42 +146,44 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
       const node = sendingLeader();
       node.raft.snapshots.onChunksSent('n3', 5, WINDOW_BYTES);
       expect(chunks(node)).to.deep.equal([]);
-      confirm(node, 1);
+      acknowledgeOffset(node, 1);
       expect(chunks(node)).to.deep.equal([`5 from ${WINDOW_BYTES}`]);
     });
 
-    it('a leader resumes a snapshot at the follower’s offset, whether that is ahead of or behind what was sent', () => {
+    it('a leader resumes a snapshot transfer at the offset that the follower reports, whether higher or lower', () => {
       const node = sendingLeader();
-      confirm(node, 700);
+      acknowledgeOffset(node, 700);
       expect(chunks(node)).to.deep.equal(['5 from 700']);
       node.raft.snapshots.onChunksSent('n3', 5, 800);
-      confirm(node, 0);
+      acknowledgeOffset(node, 0);
       expect(chunks(node)).to.deep.equal(['5 from 0']);
     });
 
     it('only an acknowledgement of a new offset in the same snapshot counts as progress', () => {
       const node = sendingLeader();
       node.tick(3);
-      confirm(node, 0);
-      confirm(node, 50, 4);
+      acknowledgeOffset(node, 0);
+      acknowledgeOffset(node, 50, 4);
       expect(progressOfN3(node).ticksWithoutProgress).to.equal(3);
-      confirm(node, 50);
+      acknowledgeOffset(node, 50);
       expect(progressOfN3(node).ticksWithoutProgress).to.equal(0);
     });
 
     it('a transfer of the newest snapshot resumes at the acknowledged offset, however often it stalls', () => {
       const node = sendingLeader();
-      confirm(node, 50);
-      for (let done = 0; done < 2 * MAX_RETRIES; done += 1) expect(retry(node)).to.deep.equal(['5 from 50']);
+      acknowledgeOffset(node, 50);
+      for (let done = 0; done < 2 * MAX_RETRIES; done += 1)
+        expect(retryTransfer(node)).to.deep.equal(['5 from 50']);
     });
 
     it('a transfer switches to a newer snapshot after 20 retries without progress', () => {
       const node = sendingLeader();
       compactPastN3(node);
-      retry(node);
-      confirm(node, 50);
-      for (let done = 0; done < MAX_RETRIES; done += 1) expect(retry(node)).to.deep.equal(['5 from 50']);
-      expect(retry(node)).to.deep.equal(['8 from 0']);
+      retryTransfer(node);
+      acknowledgeOffset(node, 50);
+      for (let done = 0; done < MAX_RETRIES; done += 1)
+        expect(retryTransfer(node)).to.deep.equal(['5 from 50']);
+      expect(retryTransfer(node)).to.deep.equal(['8 from 0']);
     });
   });
 

@@ -8,20 +8,20 @@ import { eventually, healCluster, leaderOf, requesterFor, startCluster } from '.
 import { long, RUNS_LONG_TESTS } from '../../shared/long.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 
-/** The failures that remain at stage 6, and their fixes, with real nodes on a real disk. */
+/** Shows what still breaks at stage 6 and how stage 7 fixes it, with real nodes on a real disk. */
 describe('compaction by real nodes', function () {
   this.timeout(120_000);
   let cluster: Cluster;
   let client: Client;
   let data: string;
   let output: string[];
-  let settings = '';
+  let runningConfig = '';
   const request = requesterFor(() => cluster);
 
-  /** Starts a cluster, unless the last test has left one of this stage with these flags. */
+  /** Starts a cluster, or reuses that of the previous test if its stage and flags are the same. */
   async function start(stage: number, ...flags: string[]): Promise<void> {
-    const expected = [stage, ...flags].join(' ');
-    if (settings !== expected) {
+    const requestedConfig = [stage, ...flags].join(' ');
+    if (runningConfig !== requestedConfig) {
       await stop();
       data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
       output = [];
@@ -32,15 +32,15 @@ describe('compaction by real nodes', function () {
         flags,
         onLine: (_, line) => output.push(line),
       });
-      settings = expected;
+      runningConfig = requestedConfig;
     }
     await healCluster(cluster);
     client = connectWithLongTimeout(cluster.addresses);
   }
 
   async function stop(): Promise<void> {
-    if (settings === '') return;
-    settings = '';
+    if (runningConfig === '') return;
+    runningConfig = '';
     await cluster.stop();
     rmSync(data, { recursive: true, force: true });
   }
@@ -58,7 +58,7 @@ describe('compaction by real nodes', function () {
     }
   }
 
-  async function allAgree(): Promise<void> {
+  async function waitForEqualHashes(): Promise<void> {
     await eventually('all nodes have the same applied index and hash', async () => {
       const hashes = await Promise.all(cluster.ids.map(id => request(id, { op: 'hash' })));
       return hashes.every(({ applied, hash }) => applied === hashes[0]?.applied && hash === hashes[0]?.hash);
@@ -95,12 +95,12 @@ describe('compaction by real nodes', function () {
       const names = readdirSync(join(data, id, 'snapshots')).filter(name => !name.endsWith('.tmp'));
       expect(names.length, `${names}`).to.be.within(1, 3);
     }
-    await allAgree();
+    await waitForEqualHashes();
     const before = await request('n1', { op: 'hash' });
     await Promise.all(cluster.nodes.map(node => node.kill()));
     await Promise.all(cluster.nodes.map(node => node.restart()));
     await leaderOf(cluster.ids, request);
-    await allAgree();
+    await waitForEqualHashes();
     expect((await request('n1', { op: 'hash' })).hash).to.equal(before.hash);
     expect((await client.get('/k/49')).value).to.equal('2399');
   });
@@ -119,22 +119,22 @@ describe('compaction by real nodes', function () {
     const pendingWrites = write(1_000);
     await cluster.node(follower).restart();
     await pendingWrites;
-    await allAgree();
+    await waitForEqualHashes();
     const { snapshot, log } = await request(follower, { op: 'status' });
     expect(snapshot.index).to.be.greaterThan(1_600);
     expect(log.first, 'the log begins right behind the snapshot').to.equal(snapshot.index + 1);
     await cluster.node(follower).kill();
     await cluster.node(follower).restart();
-    await allAgree();
+    await waitForEqualHashes();
   });
 
   long.it(
-    'the snapshot command compacts the log at once, and returns the same reply if nothing is new',
+    'the snapshot command compacts the log at once, and returns the same snapshot if there are no new entries',
     async () => {
       await start(7);
       await write(1_600);
       const id = await findFollower();
-      await allAgree();
+      await waitForEqualHashes();
       const first = await request(id, { op: 'snapshot' });
       expect(first).to.include({ ok: true });
       const { log, snapshot } = await request(id, { op: 'status' });
@@ -146,23 +146,20 @@ describe('compaction by real nodes', function () {
     },
   );
 
-  long.it(
-    'a node starts without a corrupt snapshot that it does not need, and stops if it needs that snapshot',
-    async () => {
-      await start(7);
-      await write(1_000);
-      const id = await findFollower();
-      const { index, term } = await request(id, { op: 'snapshot' });
-      const path = join(data, id, 'snapshots', `${index}-${term}.ndjson`);
-      await cluster.node(id).kill();
-      const bytes = readFileSync(path);
-      bytes[700] = (bytes[700] ?? 0) ^ 1;
-      writeFileSync(path, bytes);
-      await cluster.node(id).restart();
-      expect(output.join('\n'))
-        .to.include(path)
-        .and.to.match(/corrupt at byte \d+.*not needed/);
-      await allAgree();
-    },
-  );
+  long.it('a node starts despite a corrupt snapshot if it does not need that snapshot', async () => {
+    await start(7);
+    await write(1_000);
+    const id = await findFollower();
+    const { index, term } = await request(id, { op: 'snapshot' });
+    const path = join(data, id, 'snapshots', `${index}-${term}.ndjson`);
+    await cluster.node(id).kill();
+    const bytes = readFileSync(path);
+    bytes[700] = (bytes[700] ?? 0) ^ 1;
+    writeFileSync(path, bytes);
+    await cluster.node(id).restart();
+    expect(output.join('\n'))
+      .to.include(path)
+      .and.to.match(/corrupt at byte \d+.*not needed/);
+    await waitForEqualHashes();
+  });
 });

@@ -38,7 +38,8 @@ describe('stage 7: the snapshot of a leader', () => {
     cluster.deliver('n1', 'n2');
     cluster.deliver('n2', 'n1');
     cluster.compact('n1');
-    // Compact the log as the leader does when a follower is too far behind to retain entries for it.
+    // Compact past the follower, as a leader does when it stops retaining entries for a follower that is too far
+    // behind.
     const { state, snapshots } = cluster.core('n1');
     snapshots?.compactLog(state.snapshot.index, { minIndex: state.snapshot.index, isHeldFor: () => false });
     cluster.deliverAll();

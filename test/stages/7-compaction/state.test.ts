@@ -29,7 +29,7 @@ describe('stage 7: the invariants of compaction (§7)', () => {
     expect(() => follower().compact({ index: 3, term: 1 })).to.throw('does not match the log');
   });
 
-  it('a snapshot that is finished late does not replace a newer one', () => {
+  it('a snapshot that completes late does not replace a newer snapshot', () => {
     const state = follower();
     state.compact({ index: 3, term: 2 });
     state.compact({ index: 2, term: 2 });
@@ -55,7 +55,7 @@ describe('stage 7: the invariants of compaction (§7)', () => {
     expect(() => state.configurationAt(5)).to.throw('entry 5 is compacted');
   });
 
-  it('a compacted entry matches any term up to the base’s term, and the base matches only its own term', () => {
+  it("checkCommitted accepts any term up to the log base's term for a compacted index, but requires the exact term at the base", () => {
     const state = follower();
     state.compact({ index: 3, term: 2 });
     state.compactLog(3);
@@ -74,7 +74,7 @@ describe('stage 7: the state after a snapshot is installed (§7)', () => {
     expect(() => state.restore({ index: 9, term: 3 }, MEMBERS)).to.throw('broken invariant');
   });
 
-  it('an installed snapshot is the newest one, and everything in it is durable and applied', () => {
+  it('installing a snapshot advances the durable, commit and applied indexes to the snapshot index', () => {
     const state = follower();
     const snapshot = { index: 9, term: 3 };
     state.restore(snapshot, MEMBERS);
@@ -87,7 +87,7 @@ describe('stage 7: the state after a snapshot is installed (§7)', () => {
     });
   });
 
-  it('the log reset after a snapshot is a separate batch, which the acknowledgement can wait for', () => {
+  it('the log reset after a snapshot install gets its own write batch, so the acknowledgement can wait for its sync', () => {
     const state = follower();
     state.restore({ index: 9, term: 3 }, MEMBERS);
     expect(state.ready()).to.deep.include({ mark: 1, resetTo: { index: 9, term: 3 } });

@@ -9,7 +9,7 @@ import {
 import { type InitialState, State } from '../../../src/raft/state.ts';
 
 describe('stage 8: the final configuration (§6)', () => {
-  it('the final configuration drops the old voters and their directory ids, and keeps the learners', () => {
+  it('the final configuration drops removed voters and their data-directory ids, and keeps the learners', () => {
     const nodes = { n1: 'a:1', n2: 'b:1', learner: 'c:1' };
     const from: Configuration = {
       op: 'configure',

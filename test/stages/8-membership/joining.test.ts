@@ -47,7 +47,7 @@ describe('stage 8: adding a node', function () {
     });
   });
 
-  long.it('a leader that was itself added can add further nodes', async () => {
+  long.it('a node that joined later can add further nodes once it is the leader', async () => {
     await cluster.start('n3');
     await cluster.addLearner('n3');
     await cluster.setVoters(['n1', 'n2', 'n3']);
@@ -73,27 +73,30 @@ describe('stage 8: adding a node', function () {
     await eventually('two of three are enough', async () => (await cluster.set('n3', '/a', '1')).ok);
   });
 
-  long.it('a node with a wrong address, id or cluster is rejected before the log changes', async () => {
-    await cluster.start('n3');
-    const other = await InProcessCluster.of('n9');
-    try {
-      const before = (await cluster.status(await cluster.leader())).log.last;
-      for (const [node, code] of [
-        [{ id: 'n3', address: UNREACHABLE_ADDRESS }, 'NODE_UNREACHABLE'],
-        [{ id: 'n4', address: cluster.address('n3') }, 'UNKNOWN_NODE'],
-        [{ id: 'n4', address: cluster.address('n1') }, 'BAD_REQUEST'],
-        [{ id: 'n9', address: other.address('n9') }, 'CLUSTER_MISMATCH'],
-      ] as const) {
-        const { error } = await cluster.request('n1', { op: 'add-learner', node });
-        expect(error, JSON.stringify(node)).to.include({ code, definite: true });
+  long.it(
+    'add-learner rejects a node with a wrong address, id or cluster, and appends no entry',
+    async () => {
+      await cluster.start('n3');
+      const other = await InProcessCluster.of('n9');
+      try {
+        const before = (await cluster.status(await cluster.leader())).log.last;
+        for (const [node, code] of [
+          [{ id: 'n3', address: UNREACHABLE_ADDRESS }, 'NODE_UNREACHABLE'],
+          [{ id: 'n4', address: cluster.address('n3') }, 'UNKNOWN_NODE'],
+          [{ id: 'n4', address: cluster.address('n1') }, 'BAD_REQUEST'],
+          [{ id: 'n9', address: other.address('n9') }, 'CLUSTER_MISMATCH'],
+        ] as const) {
+          const { error } = await cluster.request('n1', { op: 'add-learner', node });
+          expect(error, JSON.stringify(node)).to.include({ code, definite: true });
+        }
+        expect((await cluster.status(await cluster.leader())).log.last).to.equal(before);
+        expect(await cluster.status('n3')).to.include({ role: 'uninitialised' });
+        expect(await other.status('n9')).to.include({ role: 'leader' });
+      } finally {
+        await other.close();
       }
-      expect((await cluster.status(await cluster.leader())).log.last).to.equal(before);
-      expect(await cluster.status('n3')).to.include({ role: 'uninitialised' });
-      expect(await other.status('n9')).to.include({ role: 'leader' });
-    } finally {
-      await other.close();
-    }
-  });
+    },
+  );
 
   long.it('adding a node is idempotent', async () => {
     await cluster.start('n3');
@@ -112,7 +115,7 @@ describe('stage 8: adding a node', function () {
     await cluster.waitForEqualState('n1', 'n2', 'n3');
   });
 
-  it('a node that has lost its data is rejected under its id until it is removed', async () => {
+  it('a member that has lost its data cannot be added again under the same id until it is removed', async () => {
     await cluster.start('n3');
     await cluster.addLearner('n3');
     await cluster.setVoters(['n1', 'n2', 'n3']);
@@ -133,7 +136,7 @@ describe('stage 8: adding a node', function () {
   });
 
   long.it(
-    'a node with data of an earlier cluster is rejected, even if both were bootstrapped with the same nodes',
+    'a node with data from an earlier cluster is rejected, even if both clusters had the same initial members',
     async () => {
       await cluster.start('n3');
       await cluster.addLearner('n3');
@@ -145,7 +148,7 @@ describe('stage 8: adding a node', function () {
         cluster.wipe(id);
         await cluster.start(id, { nodes });
       }
-      await cluster.leader('n1', 'n2'); // if started earlier, n3 would report that they have lost their data
+      await cluster.leader('n1', 'n2'); // if n3 started first, it would report that n1 and n2 lost their data
       await cluster.start('n3');
       await cluster.set('n1', '/b', 'of the later');
       const { error } = await cluster.addLearner('n3', 'n1');
@@ -162,7 +165,7 @@ describe('stage 8: adding a node', function () {
     },
   );
 
-  long.it('a member moves to a new address with add-learner', async () => {
+  long.it('add-learner updates the address of an existing member', async () => {
     await cluster.start('n3');
     await cluster.addLearner('n3');
     await cluster.setVoters(['n1', 'n2', 'n3']);

@@ -32,9 +32,9 @@ describe('stage 8: removing a node', function () {
         return removed === true && now === 'learner';
       });
       expect((await cluster.status(removedId)).notice).to.contain('was removed');
-      const next = await cluster.leader(...remaining);
-      const { term } = await cluster.status(next);
-      expect(await cluster.set(next, '/a', '1')).to.include({ ok: true });
+      const newLeader = await cluster.leader(...remaining);
+      const { term } = await cluster.status(newLeader);
+      expect(await cluster.set(newLeader, '/a', '1')).to.include({ ok: true });
       await cluster.stop(removedId);
       await cluster.start(removedId);
       await eventually(
@@ -43,7 +43,7 @@ describe('stage 8: removing a node', function () {
       );
       for (let count = 0; count < 30; count += 1)
         expect((await cluster.set(remaining[0] ?? '', '/a', String(count))).ok).to.equal(true);
-      expect(await cluster.status(next)).to.include({ role: 'leader', term });
+      expect(await cluster.status(newLeader)).to.include({ role: 'leader', term });
     });
   }
 
@@ -53,7 +53,8 @@ describe('stage 8: removing a node', function () {
     await cluster.stop(removed);
     await cluster.remove(removed, leader);
     await cluster.start(removed);
-    // While the leader still contacts it, it forwards requests. That may resume after a first rejection.
+    // The removed node forwards requests as long as the leader contacts it, and may do so again after a first
+    // rejection.
     let errors: Reply['error'][] = [];
     await eventually('the removed node rejects writes', async () => {
       const change = await cluster.set(removed, '/a', '1');
@@ -85,7 +86,7 @@ describe('stage 8: removing a node', function () {
       'the node knows of its removal',
       async () => (await cluster.status(removed)).removed === true,
     );
-    // This holds even when its log no longer mentions the removal.
+    // The node still knows of its removal after the removal entry is compacted.
     const limits = { entries: 1_000_000, bytes: 1_000_000_000, tail: 0 };
     await cluster.stop(removed);
     await cluster.start(removed, { limits });
@@ -175,7 +176,7 @@ describe('stage 8: changing the voters', function () {
   long.it(
     'a membership change that lists the current voters succeeds at once, without a log entry',
     async () => {
-      // Entries from the bootstrap or an election may intervene once, but not every time.
+      // Retry, because the bootstrap or an election may append an unrelated entry during one attempt.
       await eventually('the change appends no entry', async () => {
         const { last } = (await cluster.status(await cluster.leader())).log;
         expect((await cluster.setVoters(['n3', 'n2', 'n1'])).ok).to.equal(true);
@@ -201,7 +202,8 @@ describe('stage 8: changing the voters', function () {
       const second = await cluster.request(leader, { op: 'remove-node', node: removed });
       return second.error?.code === 'CHANGE_IN_PROGRESS';
     });
-    // The change cannot complete while the node is down. Whichever node leads when it returns completes it.
+    // The change cannot complete while the stopped node is down. Once that node is back, the leader completes the
+    // change.
     await cluster.start(removed);
     await forced;
     await eventually('the membership change is complete', async () => {

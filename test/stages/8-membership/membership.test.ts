@@ -25,13 +25,13 @@ function startWith(configurations: readonly Configuration[], commit: number): No
   return start({ entries, commit });
 }
 
-/** Commits the whole log with n2 and n3, and leaves the next Ready cycle to the test. */
+/** Commits the whole log with acknowledgements from n2 and n3. The caller runs the next Ready cycle. */
 function commitAll(node: Node): void {
   node.runReady();
   node.acknowledge('n2', 'n3');
 }
 
-/** n2 leads the next term, and commits a configuration. */
+/** Deposes the node: n2 leads the next term, and sends it `command` as a committed configuration. */
 function deposeWith(node: Node, command: Configuration): Node {
   const { index, term } = node.state.log.last;
   const entries = [{ index: index + 1, term: node.depose().state.term, command, size: 64 }];
@@ -78,7 +78,7 @@ describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
     return node;
   }
 
-  /** Whether the leader waits for n4 after some ticks, in which n4 replies and n5 keeps the change from starting. */
+  /** Whether n4 counts as lagging after `ticks`. n4 keeps replying, while the silent n5 keeps the change pending. */
   function waitsForN4After(ticks: number): boolean | undefined {
     const fiveVoters = configurationWithVoters([...FOUR_VOTERS.voters, 'n5']);
     const node = start({ configuration: { ...fiveVoters, voters: THREE_VOTERS.voters } }).lead();
@@ -91,7 +91,7 @@ describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
     return node.raft.membership.laggingVoters?.includes('n4');
   }
 
-  it('a configuration without voters violates an invariant', () => {
+  it('proposing a configuration without voters throws an invariant error', () => {
     expect(() =>
       start()
         .lead()
@@ -191,7 +191,7 @@ describe('stage 8: removing a member (thesis §4.2.2)', () => {
     expect(node.state.progress.has('n4')).to.equal(false);
   });
 
-  it('a re-elected leader keeps replicating to a node that it once removed and another leader added again', () => {
+  it('a re-elected leader keeps replicating to a node that it removed earlier, if another leader re-added the node', () => {
     const node = deposeWith(removingN4(), THREE_AND_LEARNER).lead();
     node.tick(2 * REMOVAL_NOTICE_TICKS, ['n2']);
     expect(node.state.progress.has('n4')).to.equal(true);

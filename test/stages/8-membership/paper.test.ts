@@ -16,7 +16,7 @@ function clusterOf(members: readonly string[] = THREE_NODES): CoreCluster {
   });
 }
 
-/** A cluster of three that n1 leads, with n4 as a learner that has everything. */
+/** A cluster of three voters that n1 leads, with n4 as a caught-up learner. */
 function clusterWithLeader(): CoreCluster {
   const cluster = clusterOf();
   cluster.timeOut('n1');
@@ -150,7 +150,7 @@ describe('stage 8: one change at a time (§6, thesis §4.1)', () => {
     expect(membership?.changeBlocker).to.equal('change');
   });
 
-  it('a new leader completes a joint configuration only after its own no-op', () => {
+  it('a new leader appends the final configuration only after its own no-op is committed', () => {
     const cluster = clusterWithLeader();
     cluster.changeMembership('n1', ['n2', 'n3', 'n4'], ['n2', 'n3', 'n4']);
     cluster.deliverRound();
@@ -192,7 +192,7 @@ describe('stage 8: new voters catch up first (thesis §4.2.1)', () => {
     expect(cluster.core('n1').membership?.laggingVoters).to.deep.equal(['n4']);
     cluster.heal();
     cluster.deliverAll();
-    // The catch-up round that just ended took too long, so the next one decides.
+    // That catch-up round took longer than an election timeout, so the promotion needs another round.
     expect(votersAt(cluster, 'n1')).to.deep.equal(THREE_NODES);
     cluster.propose('n1', 'c');
     cluster.deliverAll();
@@ -281,7 +281,7 @@ describe('stage 8: votes and candidates (thesis §4.1, §4.2)', () => {
     expect(cluster.core('n2').state.configuration).to.deep.equal(configurationWithVoters(['n2']));
   });
 
-  it('a removed server cannot depose a leader that the others hear from (thesis §4.2.3)', () => {
+  it('a removed server cannot depose a leader that is still in contact with its followers (thesis §4.2.3)', () => {
     const cluster = clusterWithLeader();
     cluster.isolate('n3');
     cluster.changeMembership('n1', ['n1', 'n2'], ['n1', 'n2', 'n4']);

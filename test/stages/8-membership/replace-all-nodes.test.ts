@@ -5,9 +5,9 @@ import { eventually, leaderOf, requesterFor, startCluster } from '../../shared/c
 import { long } from '../../shared/long.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 
-/** The compaction threshold in entries. The log may keep as many again, plus a tail. */
-const COMPACT = 500;
-const MAX_LOG_ENTRIES = 3 * COMPACT + 1_000;
+/** The compaction threshold in entries. The log may retain that many entries before the snapshot too, plus a tail. */
+const COMPACT_AFTER_ENTRIES = 500;
+const MAX_LOG_ENTRIES = 3 * COMPACT_AFTER_ENTRIES + 1_000;
 
 long.describe('five nodes under constant writes', function () {
   this.timeout(240_000);
@@ -15,12 +15,12 @@ long.describe('five nodes under constant writes', function () {
   const request = requesterFor(() => cluster);
 
   before(async () => {
-    cluster = await startCluster({ nodes: 5, flags: ['--compact-entries', String(COMPACT)] });
+    cluster = await startCluster({ nodes: 5, flags: ['--compact-entries', String(COMPACT_AFTER_ENTRIES)] });
   });
   after(() => cluster.stop());
 
   it('replacing all five nodes one by one, with crashes in between, loses no acknowledged write', async () => {
-    const founders = [...cluster.ids];
+    const initialMembers = [...cluster.ids];
     let client = connectWithLongTimeout(cluster.addresses);
     const acknowledged = new Map<string, string>();
     let isDone = false;
@@ -38,14 +38,14 @@ long.describe('five nodes under constant writes', function () {
         }
       }),
     );
-    for (const [round, id] of founders.entries()) {
+    for (const [round, id] of initialMembers.entries()) {
       const joined = await cluster.add();
-      // A client knows only its initial addresses and the leaders it was redirected to, and no initial member will be
-      // left.
+      // Replace the client: it knows only its initial addresses and the leaders that it was redirected to, and all
+      // initial members are eventually removed.
       const before = client;
       client = connectWithLongTimeout(cluster.addresses);
       await before.close();
-      // Every other time the removed node is already dead, and each time the leader is killed as well.
+      // In even rounds the node is killed before its removal. In every round the leader is killed afterwards.
       if (round % 2 === 0) await cluster.node(id).kill();
       await cluster.remove(id);
       const leader = await leaderOf(cluster.ids, request);
@@ -60,11 +60,12 @@ long.describe('five nodes under constant writes', function () {
       });
     }
     // Keep waiting as long as there is progress, however slow the machine is.
-    const lastEntry = async () => (await request(cluster.ids[0] ?? '', { op: 'status' })).log.last as number;
-    for (let last = await lastEntry(); last <= MAX_LOG_ENTRIES; ) {
+    const lastLogIndex = async () =>
+      (await request(cluster.ids[0] ?? '', { op: 'status' })).log.last as number;
+    for (let last = await lastLogIndex(); last <= MAX_LOG_ENTRIES; ) {
       const before = last;
       await eventually(`more than ${before} entries were written`, async () => {
-        last = await lastEntry();
+        last = await lastLogIndex();
         return last > before + 50;
       });
     }
@@ -73,10 +74,10 @@ long.describe('five nodes under constant writes', function () {
     expect(cluster.ids).to.deep.equal(['n6', 'n7', 'n8', 'n9', 'n10']);
     await client.close();
 
-    const now = connectWithLongTimeout(cluster.addresses);
+    const finalClient = connectWithLongTimeout(cluster.addresses);
     const found = new Map<string, string | null>();
-    for await (const { key, value } of now.list('/written/', { values: true })) found.set(key, value);
-    await now.close();
+    for await (const { key, value } of finalClient.list('/written/', { values: true })) found.set(key, value);
+    await finalClient.close();
     const lost = [...acknowledged].filter(([key, value]) => found.get(key) !== value);
     expect(lost).to.deep.equal([]);
     expect(acknowledged.size).to.be.greaterThan(500);

@@ -19,7 +19,7 @@ describe('stage 8: replacing nodes during writes', function () {
    * Writes keys one after the other until it is stopped. Every write must succeed, except one for each node that shuts
    * down: a request that was just forwarded to that node has an unknown outcome.
    */
-  function writer(ids: readonly string[]) {
+  function startWriter(ids: readonly string[]) {
     // Without a session, a write with an unknown outcome is not retried, so every reply must be definite.
     const client = connectWithLongTimeout(
       ids.map(id => cluster.address(id)),
@@ -54,7 +54,7 @@ describe('stage 8: replacing nodes during writes', function () {
     };
   }
 
-  const checkAll = async (id: string, { written, open }: { written: number; open: number }) => {
+  const checkWrittenKeys = async (id: string, { written, open }: { written: number; open: number }) => {
     expect(written).to.be.greaterThan(0);
     expect(open).to.be.at.most(3);
     const { removed } = await cluster.request(id, { op: 'remove', prefix: '/w/' });
@@ -66,19 +66,19 @@ describe('stage 8: replacing nodes during writes', function () {
       await cluster.start(id);
       expect((await cluster.addLearner(id)).ok).to.equal(true);
     }
-    const writeLoop = writer(['n1', 'n2', 'n3', 'n4', 'n5', 'n6']);
+    const writeLoop = startWriter(['n1', 'n2', 'n3', 'n4', 'n5', 'n6']);
     const reply = await cluster.setVoters(['n4', 'n5', 'n6'], 'n2');
     expect(reply.ok, JSON.stringify(reply)).to.equal(true);
     expect(reply.members.map(({ id }: { id: string }) => id)).to.have.members(['n4', 'n5', 'n6']);
     await cluster.leader('n4', 'n5', 'n6');
     for (const id of ['n1', 'n2', 'n3']) await cluster.stop(id);
-    await checkAll('n5', await writeLoop.stop());
+    await checkWrittenKeys('n5', await writeLoop.stop());
     await cluster.waitForEqualState('n4', 'n5', 'n6');
   });
 
   long.it('the nodes of a cluster can be replaced one by one while a client writes', async () => {
     for (const id of ['n4', 'n5', 'n6']) await cluster.start(id);
-    const writeLoop = writer(['n1', 'n2', 'n3', 'n4', 'n5', 'n6']);
+    const writeLoop = startWriter(['n1', 'n2', 'n3', 'n4', 'n5', 'n6']);
     let voters = ['n1', 'n2', 'n3'];
     for (const [old, newId] of [
       ['n1', 'n4'],
@@ -92,7 +92,7 @@ describe('stage 8: replacing nodes during writes', function () {
       expect(reply.ok, JSON.stringify(reply)).to.equal(true);
       await cluster.stop(old);
     }
-    await checkAll('n5', await writeLoop.stop());
+    await checkWrittenKeys('n5', await writeLoop.stop());
     await cluster.waitForEqualState('n4', 'n5', 'n6');
   });
 });

@@ -37,15 +37,15 @@ for (const transport of RUNS_LONG_TESTS ? TRANSPORTS : ['lines'])
         try {
           for (const id of cluster.ids) {
             const leader = await leaderOf(cluster.ids, request);
-            const next = id === cluster.ids.at(-1) ? leader : id;
-            const others = cluster.ids.filter(other => other !== next);
+            const restartedId = id === cluster.ids.at(-1) ? leader : id;
+            const others = cluster.ids.filter(other => other !== restartedId);
             const { term } = await request(leader, { op: 'status' });
-            await cluster.node(next).stop();
+            await cluster.node(restartedId).stop();
             const after = await request(await leaderOf(others, request), { op: 'status' });
-            if (next === leader) expect(after.term).to.equal(term + 1);
+            if (restartedId === leader) expect(after.term).to.equal(term + 1);
             else expect(after).to.include({ node: leader, term });
-            await cluster.node(next).start();
-            await eventually(`${next} has rejoined`, async () => {
+            await cluster.node(restartedId).start();
+            await eventually(`${restartedId} has rejoined`, async () => {
               const { members } = await request(after.node, { op: 'status' });
               return members.every(({ active }: { active: boolean }) => active);
             });
