@@ -101,7 +101,7 @@ describe('the command line', () => {
     expect((await run(['set', '/new', 'b', '--if-changed'])).status).to.equal(0);
   });
 
-  it('remove --prefix asks for --yes before it removes all keys', async () => {
+  it('remove --prefix requires --yes if the prefix matches all keys', async () => {
     for (let n = 0; n < 12; n += 1) await run(['set', `/many/${n}`, '']);
     for (const prefix of ['', '/', '//']) {
       const { status, err } = await run(['remove', prefix, '--prefix']);
@@ -165,7 +165,7 @@ describe('the command line', () => {
         let screen = '';
         child.stdout.on('data', text => {
           screen += text;
-          // The terminal echoes the answer, so more output follows.
+          // Stdin is closed only once, although the echoed answer triggers this listener again.
           if (input !== '' && screen.includes('[y/N]') && !child.stdin.writableEnded)
             child.stdin.end(`${input}\n`);
         });
@@ -446,7 +446,7 @@ describe('the command line', () => {
     );
   });
 
-  it('the exit status follows from the error code', async () => {
+  it('each error code maps to its exit status', async () => {
     let response: object = {};
     const server: ScriptedServer = await startScriptedServer((request, socket) =>
       reply(socket, request.id, response),

@@ -97,7 +97,7 @@ type Line = keyof typeof COMMANDS;
 
 /** Commands that need a data directory. `checkRecovery` runs them. */
 const OFFLINE_COMMANDS = ['log', 'recover', 'reset-user', 'restore'];
-/** These have their own tests of the features, or do not depend on the content of a store. */
+/** Commands that have their own feature tests, or do not depend on the content of a store. */
 const OTHER_COMMANDS = ['import', 'mirror', 'serve', 'lab', 'discover', 'certs'];
 
 const FILES = {
@@ -186,7 +186,7 @@ const auth: Feature = {
       expect(status).to.equal(0);
     });
 
-    it('env and export --as accept the permitted prefix without its trailing slash', async () => {
+    it('env and export --as accept a permitted prefix even if its trailing slash is omitted', async () => {
       await fixture().admin.set('/app/slash', '1');
       expect(await fixture().run('env', '/app')).to.include({ status: 0 });
       expect(await fixture().run('export', '/app', '--as', '/copy')).to.include({ status: 0 });
@@ -427,7 +427,7 @@ function restoredCluster(): Feature {
         }
       });
 
-      it('reading at a revision from before the restore returns the correct value or an error', async () => {
+      it('a read at a revision from before the restore fails if the key was overwritten later, and succeeds otherwise', async () => {
         const [first, , last] = overwrites.map(String);
         expect(await fixture().run('get', '/past/a', '--rev', first ?? '')).to.include({
           status: 1,
@@ -580,7 +580,7 @@ describe('each command combined with each feature', function () {
   );
 
   long.it(
-    'after an upgrade from a feature level without timestamps, export --at returns the correct keys or an error',
+    'after an upgrade, export --at fails for a time before timestamps were recorded, and works for a later time',
     async () => {
       const fixture = new FeatureFixture();
       try {

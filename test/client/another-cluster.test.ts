@@ -31,7 +31,7 @@ describe('a client whose node now belongs to another cluster', function () {
     rmSync(directory, { recursive: true });
   });
 
-  /** Starts the only node of a cluster, whose data directory has this name. */
+  /** Starts a single-node cluster in the data directory `name`. */
   async function startCluster(name: string): Promise<void> {
     const nodes = [{ id: 'n1', address }];
     const listen = parseAddress(address);
@@ -139,7 +139,7 @@ describe('a client whose node now belongs to another cluster', function () {
     expect((await client.get('/app/stock')).value).to.equal('2');
   });
 
-  it('a restart of the node keeps locks, leases and watches', async () => {
+  it('locks, leases and watches survive a restart of the node', async () => {
     const client = closeLater(connect(address));
     const lease = await client.lease(60);
     const lock = await client.lock('job');

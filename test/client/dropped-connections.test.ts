@@ -7,7 +7,7 @@ import { long } from '../shared/long.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
 
 /** The request timeout in milliseconds, long enough for a busy machine. */
-const TIMEOUT = 30_000;
+const REQUEST_TIMEOUT_MS = 30_000;
 
 for (const transport of TRANSPORTS)
   (transport === 'grpc' ? long.describe : describe)(
@@ -29,7 +29,7 @@ for (const transport of TRANSPORTS)
 
       const newClient = (options: ClientOptions = {}): Client => {
         const client = connect(`${transport === 'grpc' ? 'grpc://' : ''}${balancer.address}`, {
-          timeout: TIMEOUT,
+          timeout: REQUEST_TIMEOUT_MS,
           ...options,
         });
         open.push(client);
@@ -49,22 +49,25 @@ for (const transport of TRANSPORTS)
 
       long.it('a dropped connection causes no error, even for a request with a short timeout', async () => {
         const client = newClient();
-        for (const timeout of [5_000, 2_000].map(idleMs => Math.ceil(idleMs * timeoutFactor()))) {
+        for (const timeout of [5_000, 2_000].map(timeoutMs => Math.ceil(timeoutMs * timeoutFactor()))) {
           await client.get('/forgotten/any');
           balancer.blackholeConnections();
           await client.get('/forgotten/any', { timeout });
         }
       });
 
-      long.it('a write without a session is not sent over a connection that was idle for long', async () => {
-        const client = newClient({ session: false });
-        await client.set('/forgotten/alone', '0');
-        balancer.blackholeConnections();
-        await new Promise(resolve => setTimeout(resolve, 5_100)); // too long to reuse the idle connection
-        const { version } = await fixture.client().get('/forgotten/alone');
-        await client.set('/forgotten/alone', '1');
-        expect(await client.get('/forgotten/alone')).to.include({ value: '1', version: version + 1 });
-      });
+      long.it(
+        'a sessionless write uses a new connection if the current one has been idle for over 5 s',
+        async () => {
+          const client = newClient({ session: false });
+          await client.set('/forgotten/alone', '0');
+          balancer.blackholeConnections();
+          await new Promise(resolve => setTimeout(resolve, 5_100)); // too long to reuse the idle connection
+          const { version } = await fixture.client().get('/forgotten/alone');
+          await client.set('/forgotten/alone', '1');
+          expect(await client.get('/forgotten/alone')).to.include({ value: '1', version: version + 1 });
+        },
+      );
 
       long.it(
         'watches, caches and service lists miss no change when their connection is dropped',
@@ -99,13 +102,13 @@ for (const transport of TRANSPORTS)
 
       long.it('leases and locks with a short ttl survive a dropped connection', async () => {
         const client = newClient();
-        const times = timeoutFactor();
-        const lease = await client.lease(Math.ceil(2 * times));
-        const lock = await client.lock('forgotten', { ttl: Math.ceil(3 * times) });
+        const loadFactor = timeoutFactor();
+        const lease = await client.lease(Math.ceil(2 * loadFactor));
+        const lock = await client.lock('forgotten', { ttl: Math.ceil(3 * loadFactor) });
         balancer.blackholeConnections();
         const { accepted } = balancer;
         await eventually('the client has reconnected', () => balancer.accepted > accepted);
-        await new Promise(resolve => setTimeout(resolve, 4_000 * times)); // longer than the lease and lock TTLs
+        await new Promise(resolve => setTimeout(resolve, 4_000 * loadFactor)); // longer than the lease and lock TTLs
         expect([lease.lost.aborted, lock.lost.aborted]).to.deep.equal([false, false]);
         await client.set('/forgotten/guarded', 'yes', { if: lock.guard });
         await lock.release();

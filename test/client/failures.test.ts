@@ -112,13 +112,13 @@ describe('the client during failures', () => {
     const timeout = Math.ceil(100 * timeoutFactor());
     const client = newClient(silentServer.address, { timeout });
     const startedAt = performance.now();
-    const [read, change] = await Promise.all([
+    const [read, write] = await Promise.all([
       failureOf<ClientError>(client.get('/k')),
       failureOf<ClientError>(client.set('/k', 'v')),
     ]);
     expect(read, 'a read that times out changed nothing').to.include({ code: 'TIMEOUT', definite: true });
-    expect(change).to.include({ code: 'TIMEOUT', definite: false, retry: true });
-    expect(change.message).to.include(`within ${timeout} ms`).and.include('check before you retry');
+    expect(write).to.include({ code: 'TIMEOUT', definite: false, retry: true });
+    expect(write.message).to.include(`within ${timeout} ms`).and.include('check before you retry');
     expect(performance.now() - startedAt).to.be.at.least(timeout - 5);
     expect(silentServer.received[0]?.timeout, 'the request carries the remaining timeout').to.be.within(
       1,
@@ -126,7 +126,7 @@ describe('the client during failures', () => {
     );
   });
 
-  it('a request with a password times out after a minute, unless the application sets a timeout', async () => {
+  it('a request that contains a password has a default timeout of one minute', async () => {
     const node = await server((request, socket) => reply(socket, request.id));
     const client = newClient(node.address);
     const fields = { user: 'ann', password: 'secret' };
@@ -139,7 +139,7 @@ describe('the client during failures', () => {
     expect(defaultTimeout).to.be.at.most(5_000);
   });
 
-  long.it('an unresponsive node is detected as quickly with a password as without one', async () => {
+  long.it('a request that contains a password still detects an unresponsive node within 5 s', async () => {
     const silentServer = await server(() => {}, { greets: false });
     const client = newClient(silentServer.address, { session: false });
     const error = await failureOf<ClientError>(
@@ -173,7 +173,7 @@ describe('the client during failures', () => {
     expect(client.address).to.equal(node.address);
   });
 
-  it('a write without a session is sent only to a node that has responded before', async () => {
+  it('a sessionless write is sent only to a node that has answered the initial status request', async () => {
     const silentServer = await server(() => {}, { greets: false });
     const node = closeLater(await startNode(0));
     const client = newClient([silentServer.address, node.address], { session: false });
@@ -181,7 +181,7 @@ describe('the client during failures', () => {
     expect(silentServer.received.map(({ op }) => op)).to.deep.equal(['status']);
   });
 
-  it('a write that was not sent because the node is unresponsive fails with an error that says so', async () => {
+  it('a write that was never sent to an unresponsive node fails with a definite TIMEOUT', async () => {
     const silentServer = await server(() => {}, { greets: false });
     const client = newClient(silentServer.address, { timeout: 500, session: false });
     const error = await failureOf<ClientError>(client.set('/k', 'v'));
@@ -242,21 +242,21 @@ describe('the client during failures', () => {
     });
     const client = newClient(node.address);
     const warnings: Error[] = [];
-    const warned = (warning: Error) => warnings.push(warning);
-    process.on('warning', warned);
+    const onWarning = (warning: Error) => warnings.push(warning);
+    process.on('warning', onWarning);
     const abort = new AbortController();
     const { signal } = abort;
-    const changes = Array.from({ length: 100 }, () =>
+    const writes = Array.from({ length: 100 }, () =>
       failureOf<ClientError>(client.set('/k', 'v', { signal })),
     );
     await Promise.all(Array.from({ length: 100 }, () => client.get('/k', { signal })));
     expect(getEventListeners(signal, 'abort')).to.have.length(1);
     abort.abort();
-    for (const error of await Promise.all(changes)) expect(error.name).to.equal('AbortError');
+    for (const error of await Promise.all(writes)) expect(error.name).to.equal('AbortError');
     const after = new AbortController();
     await client.get('/k', { signal: after.signal });
     expect(getEventListeners(after.signal, 'abort')).to.have.length(0);
-    process.off('warning', warned);
+    process.off('warning', onWarning);
     expect(warnings).to.deep.equal([]);
   });
 
@@ -278,10 +278,10 @@ describe('the client during failures', () => {
           }),
         ),
       );
-      const done = healthyServer.received.filter(({ op }) => op === 'set').map(({ key }) => key);
+      const resentKeys = healthyServer.received.filter(({ op }) => op === 'set').map(({ key }) => key);
       expect(lost).to.not.deep.equal([]);
-      expect(done).to.not.deep.equal([]);
-      expect([...lost, ...done].sort(), 'each once, here or there').to.deep.equal(names.sort());
+      expect(resentKeys).to.not.deep.equal([]);
+      expect([...lost, ...resentKeys].sort(), 'each once, here or there').to.deep.equal(names.sort());
     });
 
     it('a read is retried when its connection is lost', async () => {
@@ -301,7 +301,7 @@ describe('the client during failures', () => {
       expect(node.received, 'sent once').to.have.length(1);
     });
 
-    for (const [code, definite, retry, times] of [
+    for (const [code, definite, retry, expectedAttempts] of [
       ['BUSY', true, true, 3],
       ['NO_LEADER', true, true, 3],
       ['CONFLICT', true, false, 1],
@@ -309,20 +309,20 @@ describe('the client during failures', () => {
       ['LEADER_LOST', false, true, 1],
       ['INTERNAL', false, false, 1],
     ] as const) {
-      it(`a write rejected with ${code} is sent ${times === 1 ? 'once' : 'again'}`, async () => {
+      it(`a write rejected with ${code} is sent ${expectedAttempts === 1 ? 'once' : 'again'}`, async () => {
         const node = await server((request, socket, requestNumber) => {
           reply(socket, request.id, requestNumber < 3 ? rejection(code, definite, retry) : undefined);
         });
         const outcome = newClient(node.address).set('/k', 'v');
-        if (times === 1) {
+        if (expectedAttempts === 1) {
           expect(await failureOf<ClientError>(outcome)).to.include({ code, definite, retry });
         } else {
           expect((await outcome).ok).to.equal(true);
         }
-        expect(node.received).to.have.length(times);
+        expect(node.received).to.have.length(expectedAttempts);
         expect(new Set(node.received.map(({ id }) => id)), 'an id for each attempt').to.have.property(
           'size',
-          times,
+          expectedAttempts,
         );
       });
     }
@@ -348,7 +348,7 @@ describe('the client during failures', () => {
       expect(node.received).to.have.length(1);
     });
 
-    it('retries end at the deadline with the last rejection', async () => {
+    it('a request that is retried until its deadline fails with the last rejection', async () => {
       const node = await server((request, socket) =>
         reply(socket, request.id, rejection('BUSY', true, true)),
       );
@@ -376,11 +376,11 @@ describe('the client during failures', () => {
   });
 
   it('a client tries another node when one has no leader', async () => {
-    const lost = await server((request, socket) =>
+    const leaderlessServer = await server((request, socket) =>
       reply(socket, request.id, rejection('NO_LEADER', true, true)),
     );
     const node = closeLater(await startNode(0));
-    const client = newClient([lost.address, node.address]);
+    const client = newClient([leaderlessServer.address, node.address]);
     await client.set('/k', 'v');
     expect(client.address).to.equal(node.address);
   });
@@ -422,8 +422,8 @@ describe('the client during failures', () => {
       const read = await failureOf<ClientError>(client.get('/k'));
       expect(read).to.include({ code: 'NODE_UNREACHABLE', definite: true });
       expect(read.message).to.include(foreignServer.address).and.include(message);
-      const change = await failureOf<ClientError>(client.set('/k', 'v'));
-      expect(change.definite).to.equal(false);
+      const write = await failureOf<ClientError>(client.set('/k', 'v'));
+      expect(write.definite).to.equal(false);
     });
   }
 
@@ -435,7 +435,7 @@ describe('the client during failures', () => {
     expect((await newClient(pushingServer.address).get('/k')).value).to.equal('v');
   });
 
-  it('an unterminated reply is cut off at a size limit', async () => {
+  it('a reply line that exceeds the size limit fails the request', async () => {
     const endlessLineServer = await server((_, socket) => socket.write('x'.repeat(5_000_000)));
     const error = await failureOf<ClientError>(
       newClient(endlessLineServer.address, { failFast: true }).get('/k'),
@@ -443,27 +443,30 @@ describe('the client during failures', () => {
     expect(error.message).to.include('sent a line of more than');
   });
 
-  long.it('a client buffers little for a node that does not read, and its requests time out', async () => {
-    const pingOnlyServer = await server((request, socket) => {
-      if (request.op === 'ping') reply(socket, request.id);
-      else socket.pause();
-    });
-    const client = newClient(pingOnlyServer.address, { session: false });
-    await client.ping();
-    const value = 'x'.repeat(100_000);
-    const setAll = (count: number, timeout: number) =>
-      Array.from({ length: count }, () => failureOf<ClientError>(client.set('/k', value, { timeout })));
-    const first = setAll(200, 60_000);
-    for (const error of await Promise.all(setAll(20, 500))) {
-      expect(error).to.include({ code: 'TIMEOUT', definite: true });
-      expect(error.message).to.include('is not reading requests');
-    }
-    await client.close();
-    const sent = (await Promise.all(first)).filter(({ definite }) => !definite).length;
-    // Writes that fit the two kernel buffers and the client's bounded buffer may have been applied. The rest were never
-    // sent.
-    expect(sent).to.be.within(1, 150);
-  });
+  long.it(
+    'a client bounds its send buffer for a node that does not read, and further requests time out',
+    async () => {
+      const pingOnlyServer = await server((request, socket) => {
+        if (request.op === 'ping') reply(socket, request.id);
+        else socket.pause();
+      });
+      const client = newClient(pingOnlyServer.address, { session: false });
+      await client.ping();
+      const value = 'x'.repeat(100_000);
+      const setAll = (count: number, timeout: number) =>
+        Array.from({ length: count }, () => failureOf<ClientError>(client.set('/k', value, { timeout })));
+      const first = setAll(200, 60_000);
+      for (const error of await Promise.all(setAll(20, 500))) {
+        expect(error).to.include({ code: 'TIMEOUT', definite: true });
+        expect(error.message).to.include('is not reading requests');
+      }
+      await client.close();
+      const sent = (await Promise.all(first)).filter(({ definite }) => !definite).length;
+      // Writes that fit the two kernel buffers and the client's bounded buffer may have been applied. The rest were
+      // never sent.
+      expect(sent).to.be.within(1, 150);
+    },
+  );
 
   it('a client resumes sending when a node resumes reading', async () => {
     const slowServer = await server(null);
@@ -490,13 +493,13 @@ describe('the client during failures', () => {
     it('closing a client rejects its pending requests, and each error reports whether the outcome is definite', async () => {
       const silentServer = await server(() => {});
       const client = newClient(silentServer.address);
-      const [change, read] = [client.set('/k', 'v'), client.get('/k')].map(promise =>
+      const [write, read] = [client.set('/k', 'v'), client.get('/k')].map(promise =>
         failureOf<ClientError>(promise),
       );
       await silentServer.waitForRequests(2);
       const unsent = failureOf<ClientError>(client.set('/k', 'v'));
       await client.close();
-      expect(await change).to.include({ code: 'LEADER_LOST', definite: false });
+      expect(await write).to.include({ code: 'LEADER_LOST', definite: false });
       expect(await read).to.include({ code: 'SHUTTING_DOWN', definite: true, retry: false });
       expect(await unsent).to.include({ code: 'SHUTTING_DOWN', definite: true });
       expect(await failureOf<ClientError>(client.get('/k'))).to.include({ code: 'SHUTTING_DOWN' });

@@ -13,7 +13,7 @@ import { collect, failureOf } from '../shared/scripted-server.ts';
  */
 
 /** `prefix` has the key `a` with `value`, and the key `b` with `2`, which was written at `rev`. */
-interface Given {
+interface RecipeContext {
   readonly client: Client;
   readonly name: string;
   readonly prefix: string;
@@ -134,7 +134,7 @@ const RECIPES = {
     await eventually('the instance is deregistered', () => services.list().length === 0);
     services.close();
   },
-} satisfies Record<string, (given: Given) => Promise<void>>;
+} satisfies Record<string, (given: RecipeContext) => Promise<void>>;
 type RecipeName = keyof typeof RECIPES;
 const NAMES = Object.keys(RECIPES) as RecipeName[];
 
@@ -171,12 +171,13 @@ function heldUpgrade(release: string): Feature {
   };
 }
 
-const failing = (code: string, ...names: RecipeName[]) => Object.fromEntries(names.map(name => [name, code]));
+const errorsFor = (code: string, ...names: RecipeName[]) =>
+  Object.fromEntries(names.map(name => [name, code]));
 
 const FEATURES: Readonly<Record<string, Feature>> = {
   'a user with one prefix': {
     setUp: asUser({ write: ['/app/'] }),
-    errors: failing('DENIED', 'lock', 'lead', 'once', 'services'),
+    errors: errorsFor('DENIED', 'lock', 'lead', 'once', 'services'),
   },
   'a namespace in the prefix of a user with the documented quotas': {
     isQuick: true,
@@ -193,7 +194,7 @@ const FEATURES: Readonly<Record<string, Feature>> = {
       await fixture.admin.request('set-role', { role: 'app', limits: { keys: 1, leases: 1 } });
       return client;
     },
-    errors: failing(
+    errors: errorsFor(
       'LIMIT_REACHED',
       'create',
       'transaction',

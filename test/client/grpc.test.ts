@@ -103,7 +103,7 @@ describe('the client over gRPC', function () {
     const client = connect(address);
     const file = join(data, 'backup.ndjson');
     await client.set('/kept', 'é'.repeat(50_000));
-    // The backup's timestamp is recorded in the log afterwards, which changes the hash.
+    // Read the hash first: a backup records its timestamp in the log, which changes the hash.
     const { hash } = (await client.request('hash')) as unknown as { hash: string };
     const { status, out, err } = await run('backup', file);
     expect(status, err).to.equal(0);
@@ -143,8 +143,8 @@ describe('the client over gRPC', function () {
 
   it('a client can have many pending calls, and rejects new ones after it is closed', async () => {
     const client = connect(address);
-    const changes = Array.from({ length: 50 }, (_, n) => client.set(`/many/${n}`, `${n}`));
-    await Promise.all(changes);
+    const writes = Array.from({ length: 50 }, (_, n) => client.set(`/many/${n}`, `${n}`));
+    await Promise.all(writes);
     const found: string[] = [];
     for await (const key of client.list('/many/')) found.push(key);
     expect(found).to.have.length(50);

@@ -20,13 +20,14 @@ describe('the table of pending requests', () => {
         model.set(id, call);
       };
       let next = 1;
-      let ownRev = -1;
+      let nextInternalId = -1;
       for (let step = 0; step < (RUNS_LONG_TESTS ? 100_000 : 20_000); step += 1) {
         // Requests on other connections leave gaps in the ids, occasionally very large ones.
         if (random.chance(0.01)) next += random.below(100);
         if (random.chance(0.0002)) next += 40_000;
         // The table alternately fills and empties, and some requests never get a reply.
-        if (random.chance(step % 20_000 < 10_000 ? 0.55 : 0.4)) set(random.chance(0.01) ? ownRev-- : next++);
+        if (random.chance(step % 20_000 < 10_000 ? 0.55 : 0.4))
+          set(random.chance(0.01) ? nextInternalId-- : next++);
         else {
           const [oldest = 0] = model.keys();
           const id = random.chance(0.8) ? oldest : next - random.below(2_000);
@@ -49,16 +50,16 @@ describe('the table of pending requests', () => {
   it('entries may be added and deleted during an iteration', () => {
     const calls = new InFlightCalls();
     for (let id = 5; id < 10; id += 1) calls.set(id, callOf(id));
-    const revisions: number[] = [];
+    const visitedIds: number[] = [];
     for (const [id] of calls) {
-      revisions.push(id);
+      visitedIds.push(id);
       calls.delete(id);
       calls.delete(7);
       if (id === 6) calls.set(100_000, callOf(100_000));
     }
-    expect(revisions).to.include.members([5, 6, 8, 9]).and.not.include(7);
+    expect(visitedIds).to.include.members([5, 6, 8, 9]).and.not.include(7);
     expect([...calls.values()].map(({ id }) => id)).to.deep.equal(
-      revisions.includes(100_000) ? [] : [100_000],
+      visitedIds.includes(100_000) ? [] : [100_000],
     );
   });
 

@@ -32,7 +32,7 @@ describe('convenience methods for keys', function () {
     expect(await failureOf<ClientError>(withCondition)).to.include({ code: 'BAD_REQUEST' });
   });
 
-  it('many keys are read in one request, and come back in the order requested', async () => {
+  it('getMany() returns entries in the order of the requested keys', async () => {
     const client = fixture.client();
     await client.set('/short/a', '1');
     const [missing, a] = await client.getMany(['/short/missing', '/short/a']);
@@ -58,7 +58,7 @@ describe('convenience methods for keys', function () {
     expect([mod, value]).to.deep.equal([reply.rev, '2']);
   });
 
-  it('the error for a client without an address says what to do', () => {
+  it('connect() without addresses throws an error that explains how to pass them', () => {
     for (const addresses of [undefined, null])
       expect(() => connect(addresses as never)).to.throw(/^no node addresses were given: pass them/);
   });

@@ -13,25 +13,30 @@ describe('the events of a client', function () {
   this.timeout(90_000).slow(20_000);
   const fixture = TestCluster.forSuite();
 
-  long.it('events show which node the client uses, and why it has left the previous one', async () => {
-    const [first = '', ...others] = fixture.cluster.ids;
-    const addressOf = (id: string) => fixture.cluster.node(id).address;
-    const client = fixture.client(undefined, { timeout: 30_000 });
-    const events: string[] = [];
-    client.on('connected', ({ address }) => events.push(`connected ${address}`));
-    client.on('disconnected', ({ address, reason }) => events.push(`disconnected ${address} ${reason}`));
-    await client.set('/a', '1');
-    await eventually('the first connection is reported', () => events.length > 0);
-    expect(events).to.deep.equal([`connected ${addressOf(first)}`]);
-    await fixture.cluster.node(first).kill();
-    await client.set('/a', '2');
-    await eventually('the next connection is reported', () => events.length > 2);
-    expect(events[1]).to.match(new RegExp(`^disconnected ${addressOf(first)} (closed|reset) the connection`));
-    expect(others.map(id => `connected ${addressOf(id)}`)).to.include(events[2]);
-    const { length } = events;
-    await client.close();
-    expect(events, 'closing it is no news').to.have.length(length);
-  });
+  long.it(
+    'connected and disconnected events report the node address and the reason for a disconnect',
+    async () => {
+      const [first = '', ...others] = fixture.cluster.ids;
+      const addressOf = (id: string) => fixture.cluster.node(id).address;
+      const client = fixture.client(undefined, { timeout: 30_000 });
+      const events: string[] = [];
+      client.on('connected', ({ address }) => events.push(`connected ${address}`));
+      client.on('disconnected', ({ address, reason }) => events.push(`disconnected ${address} ${reason}`));
+      await client.set('/a', '1');
+      await eventually('the first connection is reported', () => events.length > 0);
+      expect(events).to.deep.equal([`connected ${addressOf(first)}`]);
+      await fixture.cluster.node(first).kill();
+      await client.set('/a', '2');
+      await eventually('the next connection is reported', () => events.length > 2);
+      expect(events[1]).to.match(
+        new RegExp(`^disconnected ${addressOf(first)} (closed|reset) the connection`),
+      );
+      expect(others.map(id => `connected ${addressOf(id)}`)).to.include(events[2]);
+      const { length } = events;
+      await client.close();
+      expect(events, 'closing it is no news').to.have.length(length);
+    },
+  );
 
   long.it('an unreachable cluster is reported once', async () => {
     const addresses = [await freeAddress(), await freeAddress()];

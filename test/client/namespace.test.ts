@@ -7,7 +7,7 @@ import { failureOf } from '../shared/scripted-server.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
 
 describe('a namespace', () => {
-  it('a range read stays inside the namespace, and preserves key order', async () => {
+  it('a range request is confined to the namespace, and an inverted range stays empty', async () => {
     const requests: Fields[] = [];
     const request = async (_op: string, fields: Fields) => {
       requests.push(fields);

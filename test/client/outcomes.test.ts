@@ -34,7 +34,7 @@ describe('the outcome of writes when leaders fail', function () {
     expect(unsent).to.include({ code: 'NODE_UNREACHABLE', definite: true });
   });
 
-  it('a write whose condition fails is still rejected with CONFLICT', async () => {
+  it('a write whose condition fails is rejected with a definite CONFLICT', async () => {
     const client = fixture.client();
     await client.set('/reasons/a', '1');
     const conflict = await failureOf<ClientError>(client.set('/reasons/a', '2', { if: { absent: true } }));

@@ -23,7 +23,7 @@ describe('the session of a client', () => {
   });
 
   const newClient = (...args: Parameters<typeof connect>): Client => closeLater(connect(...args));
-  const DONE = { ok: true, rev: 1, mod: 1 };
+  const WRITE_REPLY = { ok: true, rev: 1, mod: 1 };
 
   /** A server that opens the sessions 1, 2, … itself. `handler` gets all other requests, numbered from 1. */
   async function server(
@@ -48,18 +48,20 @@ describe('the session of a client', () => {
     );
   }
 
-  const numbers = ({ received }: ScriptedServer) =>
+  const sessionAndSeqPairs = ({ received }: ScriptedServer) =>
     received.flatMap(({ op, session, seq }) => (op === 'session' ? [] : [[session, seq]]));
 
   it('the first write opens a session, and every write has a sequence number in it', async () => {
-    const node = await server((request, socket) => reply(socket, request.id, { ...DONE, value: null }));
+    const node = await server((request, socket) =>
+      reply(socket, request.id, { ...WRITE_REPLY, value: null }),
+    );
     const client = newClient(node.address);
     await client.get('/k');
     expect(node.received.map(({ op }) => op)).to.deep.equal(['get']);
     await Promise.all([client.set('/a', '1'), client.set('/b', '2'), client.remove('/c'), client.get('/k')]);
     expect(node.received.filter(({ op }) => op === 'session')).to.have.length(1);
-    const changes = node.received.filter(({ op }) => op === 'set' || op === 'remove');
-    expect(changes.map(({ session, seq }) => [session, seq])).to.deep.equal([
+    const writes = node.received.filter(({ op }) => op === 'set' || op === 'remove');
+    expect(writes.map(({ session, seq }) => [session, seq])).to.deep.equal([
       [1, 1],
       [1, 2],
       [1, 3],
@@ -68,7 +70,7 @@ describe('the session of a client', () => {
   });
 
   it('session: false sends writes without a session, and ttl sets how long a session lasts', async () => {
-    const node = await server((request, socket) => reply(socket, request.id, DONE));
+    const node = await server((request, socket) => reply(socket, request.id, WRITE_REPLY));
     await newClient(node.address, { session: false }).set('/k', 'v');
     expect(node.received.map(({ op }) => op)).to.deep.equal(['set']);
     await newClient(node.address, { session: { ttl: 60 } }).set('/k', 'v');
@@ -76,7 +78,7 @@ describe('the session of a client', () => {
   });
 
   it('a session and sequence number given by the caller are sent unchanged', async () => {
-    const node = await server((request, socket) => reply(socket, request.id, DONE));
+    const node = await server((request, socket) => reply(socket, request.id, WRITE_REPLY));
     await newClient(node.address).request('set', { key: '/k', value: 'v', session: 9, seq: 4 });
     expect(node.received.map(({ op, session, seq }) => [op, session, seq])).to.deep.equal([['set', 9, 4]]);
   });
@@ -84,10 +86,10 @@ describe('the session of a client', () => {
   it('a write whose connection is lost is retried with the same sequence number', async () => {
     const node = await server((request, socket, requestNumber) => {
       if (requestNumber === 1) socket.destroy();
-      else reply(socket, request.id, DONE);
+      else reply(socket, request.id, WRITE_REPLY);
     });
     expect((await newClient(node.address).set('/k', 'v')).mod).to.equal(1);
-    expect(numbers(node)).to.deep.equal([
+    expect(sessionAndSeqPairs(node)).to.deep.equal([
       [1, 1],
       [1, 1],
     ]);
@@ -95,10 +97,10 @@ describe('the session of a client', () => {
 
   it('a write with an unknown outcome is retried with the same sequence number', async () => {
     const node = await server((request, socket, requestNumber) =>
-      reply(socket, request.id, requestNumber === 1 ? rejection('LEADER_LOST', false, true) : DONE),
+      reply(socket, request.id, requestNumber === 1 ? rejection('LEADER_LOST', false, true) : WRITE_REPLY),
     );
     await newClient(node.address).set('/k', 'v');
-    expect(numbers(node)).to.deep.equal([
+    expect(sessionAndSeqPairs(node)).to.deep.equal([
       [1, 1],
       [1, 1],
     ]);
@@ -108,26 +110,26 @@ describe('the session of a client', () => {
     const deposed = await server((request, socket) =>
       reply(socket, request.id, rejection('LEADER_LOST', false, true, { leader: null })),
     );
-    const other = await server((request, socket) => reply(socket, request.id, DONE));
+    const other = await server((request, socket) => reply(socket, request.id, WRITE_REPLY));
     await newClient([deposed.address, other.address], { shuffle: false }).set('/k', 'v');
-    expect(numbers(deposed)).to.deep.equal([[1, 1]]);
-    expect(numbers(other)).to.deep.equal([[1, 1]]);
+    expect(sessionAndSeqPairs(deposed)).to.deep.equal([[1, 1]]);
+    expect(sessionAndSeqPairs(other)).to.deep.equal([[1, 1]]);
   });
 
   it('a write moves to another node if the first one does not respond', async () => {
-    const other = await server((request, socket) => reply(socket, request.id, DONE));
+    const other = await server((request, socket) => reply(socket, request.id, WRITE_REPLY));
     const silentServer = await server(() => {});
     const stallingServer = await server((request, socket) => {
       if (request.op === 'get') reply(socket, request.id);
     });
-    const changes = [silentServer, stallingServer].map(async node => {
+    const writes = [silentServer, stallingServer].map(async node => {
       const client = newClient([node.address, other.address], { shuffle: false });
       const change = client.set('/k', node.address);
       await node.waitForRequests(2);
       if (node === stallingServer) await client.get('/k');
       await change;
     });
-    await Promise.all(changes);
+    await Promise.all(writes);
     for (const node of [silentServer, stallingServer]) {
       const [seq] = node.received.flatMap(({ op, session, seq }) => (op === 'set' ? [[session, seq]] : []));
       expect(seq).to.deep.equal([1, 1]);
@@ -163,11 +165,15 @@ describe('the session of a client', () => {
 
   it('a write that is rejected because its session expired is retried in a new session', async () => {
     const node = await server((request, socket) =>
-      reply(socket, request.id, request.session === 1 ? rejection('SESSION_EXPIRED', true, false) : DONE),
+      reply(
+        socket,
+        request.id,
+        request.session === 1 ? rejection('SESSION_EXPIRED', true, false) : WRITE_REPLY,
+      ),
     );
     const client = newClient(node.address);
     await Promise.all([client.set('/a', '1'), client.set('/b', '2')]);
-    expect(numbers(node).sort()).to.deep.equal([
+    expect(sessionAndSeqPairs(node).sort()).to.deep.equal([
       [1, 1],
       [1, 2],
       [2, 1],
@@ -180,21 +186,21 @@ describe('the session of a client', () => {
     const node = await server((request, socket, requestNumber) => {
       if (requestNumber === 1) socket.destroy();
       else if (request.session === 1) reply(socket, request.id, rejection('SESSION_EXPIRED', true, false));
-      else reply(socket, request.id, DONE);
+      else reply(socket, request.id, WRITE_REPLY);
     });
     const client = newClient(node.address);
     const error = await failureOf<ClientError>(client.set('/k', 'v'));
     expect(error).to.include({ code: 'SESSION_EXPIRED', definite: false });
     expect(error.message).to.include('may or may not have been applied');
-    expect(numbers(node)).to.deep.equal([
+    expect(sessionAndSeqPairs(node)).to.deep.equal([
       [1, 1],
       [1, 1],
     ]);
     await client.set('/k', 'again');
-    expect(numbers(node).at(-1)).to.deep.equal([2, 1]);
+    expect(sessionAndSeqPairs(node).at(-1)).to.deep.equal([2, 1]);
   });
 
-  it('no request is sent to a reconnected node before it has confirmed its cluster', async () => {
+  it('after a reconnect, a client verifies the cluster identity before it sends any request', async () => {
     const received: string[] = [];
     let connections = 0;
     const origins = new WeakMap<object, string>();
@@ -212,7 +218,7 @@ describe('the session of a client', () => {
           else if (request.op === 'session')
             reply(socket, request.id, { ok: true, rev: 0, session: 1, ttl: 60 });
           else if (request.value === 'last') socket.destroy();
-          else reply(socket, request.id, DONE);
+          else reply(socket, request.id, WRITE_REPLY);
         },
         { hasSessions: true, greets: false },
       ),
@@ -235,28 +241,28 @@ describe('the session of a client', () => {
     expect(received.slice(7)).to.deep.equal(['3 session', '3 set']);
   });
 
-  it('at most 1,024 writes are sent ahead of the oldest unanswered write', async () => {
-    let first: (() => void) | undefined;
+  it('a client keeps at most 1,024 sequence numbers in flight, counted from the oldest unanswered write', async () => {
+    let sendFirstReply: (() => void) | undefined;
     const node = await server((request, socket) => {
-      const sendReply = () => reply(socket, request.id, DONE);
-      if (request.seq === 1) first = sendReply;
+      const sendReply = () => reply(socket, request.id, WRITE_REPLY);
+      if (request.seq === 1) sendFirstReply = sendReply;
       else sendReply();
     });
     const client = newClient(node.address);
     const writes = Array.from({ length: 1_500 }, (_, n) => client.set(`/k/${n}`, ''));
     await Promise.all(writes.slice(1, 1_024));
     await client.get('/k');
-    expect(Math.max(...numbers(node).map(([, seq]) => Number(seq ?? 0)))).to.equal(1_024);
-    first?.();
+    expect(Math.max(...sessionAndSeqPairs(node).map(([, seq]) => Number(seq ?? 0)))).to.equal(1_024);
+    sendFirstReply?.();
     await Promise.all(writes);
-    expect(numbers(node)).to.have.length(1_501);
+    expect(sessionAndSeqPairs(node)).to.have.length(1_501);
   });
 
-  it('a client acknowledges the highest sequence number with no earlier reply missing, even if replies arrive out of order', async () => {
+  it('a client acknowledges only contiguous sequence numbers when replies arrive out of order', async () => {
     const delayedReplies: (() => void)[] = [];
     const node = await server(
       (request, socket) => {
-        const sendReply = () => reply(socket, request.id, DONE);
+        const sendReply = () => reply(socket, request.id, WRITE_REPLY);
         if (request.seq === 20) delayedReplies.push(sendReply);
         else sendReply();
       },
@@ -279,7 +285,7 @@ describe('the session of a client', () => {
 
   it('a client sends no acknowledgements to a cluster at an older feature level', async () => {
     const node = await server(
-      (request, socket) => reply(socket, request.id, DONE),
+      (request, socket) => reply(socket, request.id, WRITE_REPLY),
       () => 3,
     );
     const client = newClient(node.address);
@@ -290,7 +296,7 @@ describe('the session of a client', () => {
   it('a client that connected before an upgrade detects the new feature level automatically', async () => {
     let level = 1;
     const node = await server(
-      (request, socket) => reply(socket, request.id, DONE),
+      (request, socket) => reply(socket, request.id, WRITE_REPLY),
       () => level,
     );
     const client = newClient(node.address);
@@ -303,8 +309,10 @@ describe('the session of a client', () => {
     });
   });
 
-  it('writes are sent without sequence numbers to a node without sessions', async () => {
-    const old = closeLater(await startScriptedServer((request, socket) => reply(socket, request.id, DONE)));
+  it('a client falls back to sessionless writes if the node does not support sessions', async () => {
+    const old = closeLater(
+      await startScriptedServer((request, socket) => reply(socket, request.id, WRITE_REPLY)),
+    );
     const client = newClient(old.address);
     await Promise.all([client.set('/a', '1'), client.set('/b', '2')]);
     expect(old.received.map(({ op, seq }) => [op, seq])).to.deep.equal([
@@ -319,7 +327,7 @@ describe('the session of a client', () => {
         (request, socket, requestNumber) => {
           if (request.op === 'session') {
             reply(socket, request.id, rejection('BUSY', true, true, { limit: 100_000 }));
-          } else if (requestNumber < 4) reply(socket, request.id, DONE);
+          } else if (requestNumber < 4) reply(socket, request.id, WRITE_REPLY);
           else socket.destroy();
         },
         { hasSessions: true },

@@ -5,12 +5,12 @@ import { failureOf, rejection, reply, startScriptedServer } from '../shared/scri
 import { closeAfterEach } from './recipes/closing.ts';
 
 /** The lines of a stack trace, without the frames of Node.js itself, which may come first. */
-const withoutNode = (stack: string) => stack.split('\n').filter(line => !line.includes('(node:'));
+const withoutNodeFrames = (stack: string) => stack.split('\n').filter(line => !line.includes('(node:'));
 
 describe('the stack of a client error', () => {
   const closeLater = closeAfterEach();
 
-  async function rejectedClient(): Promise<Client> {
+  async function clientOfDenyingNode(): Promise<Client> {
     const node = closeLater(
       await startScriptedServer((request, socket) =>
         reply(socket, request.id, rejection('DENIED', true, false)),
@@ -19,8 +19,8 @@ describe('the stack of a client error', () => {
     return closeLater(connect(node.address));
   }
 
-  it('the stack begins with the line of the caller, followed by the functions that await it', async () => {
-    const client = await rejectedClient();
+  it('the stack starts at the call site, followed by the async functions that await the call', async () => {
+    const client = await clientOfDenyingNode();
     async function saveSettings() {
       await client.set('/a', '1');
     }
@@ -28,14 +28,14 @@ describe('the stack of a client error', () => {
       await Promise.all([saveSettings()]);
     }
     const { stack = '' } = await failureOf(start());
-    const [message, first, ...others] = withoutNode(stack);
+    const [message, first, ...others] = withoutNodeFrames(stack);
     expect(message).to.equal('ClientError: DENIED it is');
     expect(first).to.match(/at async saveSettings \(.*stacks\.test\.(js|ts):\d+:\d+\)/);
     expect(others.join('\n')).to.match(/at async Promise\.all .*\n.*at async start /);
   });
 
   it('the stack of a failed watch, lock or transaction names the caller', async () => {
-    const client = await rejectedClient();
+    const client = await clientOfDenyingNode();
     const calls = {
       async followKeys() {
         for await (const _ of client.watch('/a/')) break;
@@ -59,7 +59,7 @@ describe('the stack of a client error', () => {
     async function readSettings() {
       await client.get('/a');
     }
-    const [message, first] = withoutNode((await failureOf(readSettings())).stack ?? '');
+    const [message, first] = withoutNodeFrames((await failureOf(readSettings())).stack ?? '');
     expect(message).to.match(/^ClientError: no node is reachable/);
     expect(first).to.match(/at async readSettings/);
   });

@@ -158,17 +158,17 @@ describe('server-push streams in the client', () => {
   });
 
   it('a stream disconnects from a node that no longer knows a leader', async () => {
-    const lost = await server((request, socket) => {
+    const leaderlessServer = await server((request, socket) => {
       if (request.op === 'hello') reply(socket, request.id, { ...HELLO, leader: null });
       else reply(socket, request.id, { ok: true, rev: 4, watch: 1 });
     });
     const other = await server((request, socket) => reply(socket, request.id, { ...HELLO, watch: 1 }));
-    const exchange = newExchange([lost.address, other.address], { checkEvery: 100 });
+    const exchange = newExchange([leaderlessServer.address, other.address], { checkEvery: 100 });
     const { ends } = follow(exchange);
     await eventually('the stream has ended', () => ends.length > 0);
     expect(ends[0]).to.include({ code: 'LEADER_LOST', retry: true });
     expect(exchange.address).to.equal(other.address);
-    await eventually('the connection is closed', () => lost.sockets.size === 0);
+    await eventually('the connection is closed', () => leaderlessServer.sockets.size === 0);
   });
 
   it('a stream disconnects from a node that does not respond', async () => {

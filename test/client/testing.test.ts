@@ -13,14 +13,14 @@ import { long } from '../shared/long.ts';
 import { failureOf } from '../shared/scripted-server.ts';
 import { collectProcessWarnings } from '../shared/warnings.ts';
 
-/** The variable that names the temporary directory. */
-const TEMPORARY = process.platform === 'win32' ? 'TEMP' : 'TMPDIR';
+/** The environment variable that sets the temporary directory. */
+const TEMP_DIR_VARIABLE = process.platform === 'win32' ? 'TEMP' : 'TMPDIR';
 const MODULE = new URL('../../client/testing.js', import.meta.url).href;
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
 
 describe('startStore: a store for application tests', function () {
   this.timeout(90_000).slow(10_000);
-  const settings = [TEMPORARY, 'RAFTLINE_USER', 'RAFTLINE_DATA', 'NODE_OPTIONS'];
+  const settings = [TEMP_DIR_VARIABLE, 'RAFTLINE_USER', 'RAFTLINE_DATA', 'NODE_OPTIONS'];
   const before = settings.map(name => [name, process.env[name]] as const);
   const children: ChildProcess[] = [];
   const stores: TestStore[] = [];
@@ -29,7 +29,7 @@ describe('startStore: a store for application tests', function () {
 
   beforeEach(() => {
     directory = mkdtempSync(join(tmpdir(), 'raftline-traces-'));
-    process.env[TEMPORARY] = directory;
+    process.env[TEMP_DIR_VARIABLE] = directory;
   });
   afterEach(async () => {
     for (const [name, value] of before) {
@@ -96,12 +96,12 @@ describe('startStore: a store for application tests', function () {
   it('a store that cannot start reports the reason', async () => {
     const file = join(directory, 'file');
     writeFileSync(file, '');
-    process.env[TEMPORARY] = file;
+    process.env[TEMP_DIR_VARIABLE] = file;
     expect((await failureOf(startStore())).message).to.match(/did not start: .*file/);
   });
 
   /** A process that starts a store and never closes it. */
-  async function runWithoutStop(after: string) {
+  async function spawnWithUnclosedStore(after: string) {
     const script = `import { startStore } from '${MODULE}'; console.log((await startStore()).address); ${after}`;
     const child = spawn(process.execPath, ['--input-type=module', '--eval', script], {
       cwd: ROOT,
@@ -119,13 +119,13 @@ describe('startStore: a store for application tests', function () {
   }
 
   long.it('a store that is never closed does not keep its process alive, and exits with it', async () => {
-    const { exit, address } = await runWithoutStop('');
+    const { exit, address } = await spawnWithUnclosedStore('');
     expect(await exit).to.deep.equal([0, null]);
     await waitUntilClosed(address);
   });
 
   long.it('a store exits when the process that has started it is killed', async () => {
-    const { child, exit, address } = await runWithoutStop('setInterval(() => {}, 1_000);');
+    const { child, exit, address } = await spawnWithUnclosedStore('setInterval(() => {}, 1_000);');
     await clientOf({ address }).set('/a', '1');
     child.kill('SIGKILL');
     await exit;

@@ -132,7 +132,7 @@ describe('a client whose addresses lead to two clusters', function () {
     },
   );
 
-  long.it('a leftover node without a leader causes a warning, and no error', async () => {
+  long.it('a leaderless node from another cluster causes a warning instead of an error', async () => {
     for (const id of ['n1', 'n2']) await start(id);
     await cluster.initialise('n1', 'n2');
     await cluster.stop('n2');

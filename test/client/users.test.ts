@@ -23,7 +23,7 @@ import { type RunOptions, raftline } from '../shared/program.ts';
 import { failureOf, rejection, reply, startScriptedServer } from '../shared/scripted-server.ts';
 
 /** The permissions that the recipes need for an application called jobs. */
-const JOBS = {
+const JOBS_PERMISSIONS = {
   write: [
     '/jobs/',
     '/locks/jobs/',
@@ -51,7 +51,7 @@ describe('the client with a user and password', function () {
       'the cluster supports users',
       async () => (await root.request('status')).level === MAX_FEATURE_LEVEL,
     );
-    await expectOk({ op: 'set-role', role: 'jobs', ...JOBS });
+    await expectOk({ op: 'set-role', role: 'jobs', ...JOBS_PERMISSIONS });
     await expectOk({ op: 'set-user', user: 'root', hash: cheapHash('root'), all: true });
     await expectOk({ op: 'set-user', user: 'app', hash: cheapHash('first'), roles: ['jobs'] });
     await expectOk({ op: 'access', on: true });
@@ -111,7 +111,7 @@ describe('the client with a user and password', function () {
       .and.not.include('wrong password');
   });
 
-  it('a client and its watches continue with the new password in its password file', async () => {
+  it('a client and its watches log in again with the new password after the password file changes', async () => {
     const file = join(data, 'password');
     writeFileSync(file, 'first\n', { mode: 0o600 });
     process.env.RAFTLINE_PASSWORD_FILE = file;
@@ -169,7 +169,7 @@ describe('the client with a user and password', function () {
     },
   );
 
-  /** Runs a command with a long timeout: passwords are slow to check, above all when other tests run. */
+  /** Runs a command with a long timeout, because password checks are slow, especially while other tests run. */
   const run = (args: readonly string[], options: RunOptions) =>
     raftline([...args, '--timeout', '60000'], options);
 
@@ -193,7 +193,7 @@ describe('the client with a user and password', function () {
     expect(listed.out).to.equal('app\tjobs\nnew\tjobs\nroot\tall\n');
     expect(denied.status).to.equal(4);
     expect(denied.err).to.match(/new may not read \/secret; .*--read.*\(DENIED\)/);
-    expect(whoami.out).to.equal(`new may write ${JOBS.write.join(' ')}\n`);
+    expect(whoami.out).to.equal(`new may write ${JOBS_PERMISSIONS.write.join(' ')}\n`);
     expect(wrongPassword.status).to.equal(4);
     expect([listed, denied, whoami, wrongPassword].map(({ err }) => err).join()).not.to.include('typed');
   });

@@ -86,7 +86,7 @@ describe('a client that starts before its cluster', function () {
   });
 
   long.it(
-    'an explicit timeout rejects the waiting call, but settings, lead(), once() and unawaited caches keep retrying',
+    'with a client timeout, waiting calls reject, but settings, lead(), once() and unawaited caches keep retrying',
     async () => {
       await fixture.client().set('/late/size', '7');
       await Promise.all(fixture.cluster.nodes.map(node => node.kill()));

@@ -1,7 +1,7 @@
 import { spawn, spawnSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
 import { request } from 'node:http';
-import { request as securely } from 'node:https';
+import { request as httpsRequest } from 'node:https';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -22,11 +22,11 @@ import { PROGRAM, raftline } from '../shared/program.ts';
 import { skip } from '../shared/skip.ts';
 
 const RULES = fileURLToPath(new URL('../../../examples/alerts.yaml', import.meta.url));
-const LOCAL = { host: '127.0.0.1', port: 0 };
-/** Hours for which the rules see the same metrics. The longest `for` of a rule is shorter. */
+const LOOPBACK_ANY_PORT = { host: '127.0.0.1', port: 0 };
+/** How many hours the rules are evaluated on constant metrics. This exceeds the longest `for` of any rule. */
 const HOURS = 3;
 
-/** The disk of the machine that runs this test may be nearly full, too. */
+/** The disk alerts to expect if the disk of the test machine itself is nearly full. */
 function alertsOfThisDisk(): string[] {
   const { bavail, blocks } = statfsSync(tmpdir());
   return bavail / blocks < 0.1 ? ['RaftlineDiskNearlyFull'] : [];
@@ -43,7 +43,7 @@ function scrape(address: string, ca?: string): Promise<string> {
         for await (const chunk of response) text += chunk;
         return text;
       })().then(resolve, reject);
-    const sent = ca === undefined ? request(options, read) : securely({ ...options, ca }, read);
+    const sent = ca === undefined ? request(options, read) : httpsRequest({ ...options, ca }, read);
     sent.on('error', reject).end();
   });
 }
@@ -83,7 +83,7 @@ function expectAlerts(
   evaluateRules(directory, series, alerts);
 }
 
-/** Checks which alerts fire at the end, with these series in the notation of promtool. */
+/** Checks which alerts are firing after `HOURS`, given input series in promtool notation. */
 function evaluateRules(directory: string, series: readonly object[], alerts: readonly string[]): void {
   const file = join(directory, 'alerts-test.yaml');
   const firingQuery = {
@@ -126,7 +126,7 @@ long.describe('examples/alerts.yaml', function () {
           id,
           nodes,
           listen: parseAddress(address),
-          http: LOCAL,
+          http: LOOPBACK_ANY_PORT,
           data: join(directory, id),
           ...options,
         }),
@@ -157,7 +157,7 @@ long.describe('examples/alerts.yaml', function () {
     expect(readFileSync(RULES, 'utf8').match(/- alert:/g)).to.have.length(12);
   });
 
-  it('a healthy cluster fires no alert, and a member that is down fires one', async () => {
+  it('a healthy cluster fires no alert, and a member that is down fires RaftlineMemberAway', async () => {
     const nodes = await startAll(3);
     const [first, second, third] = nodes as [RunningNode, RunningNode, RunningNode];
     await backUp(first);
@@ -179,7 +179,7 @@ long.describe('examples/alerts.yaml', function () {
     expectAlerts(directory, texts, ['RaftlineMemberAway', ...alertsOfThisDisk()]);
   });
 
-  it('a cluster whose nodes are all down fires one alert', async () => {
+  it('a cluster whose nodes are all down fires RaftlineClusterDown', async () => {
     const texts = await scrapeAll(await startAll(3));
     expectAlerts(directory, texts, ['RaftlineClusterDown'], { upMinutes: 10 });
   });
@@ -223,7 +223,7 @@ long.describe('examples/alerts.yaml', function () {
       expectAlerts(directory, texts, [...alerts, ...alertsOfThisDisk()]);
     }
 
-    it('a follower that is frozen fires one alert', async () => {
+    it('a paused follower fires RaftlineMemberUnresponsive', async () => {
       const [pausedId] = await findFollowers();
       world.node(pausedId).pause();
       const samples = [`raftline_member_active{member="${pausedId}"} 0`];
@@ -252,7 +252,7 @@ long.describe('examples/alerts.yaml', function () {
     });
   });
 
-  it('a cluster without a complete backup fires one alert, and an interrupted backup does not count', async () => {
+  it('RaftlineBackupMissing fires if the only backup failed before it was complete', async () => {
     const [node] = (await startAll(1)) as [RunningNode];
     let text = '';
     await eventually('the cluster counts backups', async () => {
@@ -353,7 +353,7 @@ long.describe('examples/alerts.yaml', function () {
     }
     await client.close();
     // The last value may have filled the memory.
-    const diskFullAlerts = metric(text, 'raftline_needs_attention') === 1 ? ['RaftlineNeedsAttention'] : [];
-    expectAlerts(directory, [text], ['RaftlineHeapNearlyFull', ...diskFullAlerts, ...alertsOfThisDisk()]);
+    const memoryFullAlerts = metric(text, 'raftline_needs_attention') === 1 ? ['RaftlineNeedsAttention'] : [];
+    expectAlerts(directory, [text], ['RaftlineHeapNearlyFull', ...memoryFullAlerts, ...alertsOfThisDisk()]);
   });
 });

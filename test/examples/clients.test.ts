@@ -19,14 +19,14 @@ const clients = fileURLToPath(new URL('../../../examples/clients/', import.meta.
 const programs = fileURLToPath(new URL('../../../test/examples/clients/', import.meta.url));
 
 /** What both programs print first, each line as JSON. */
-const BASICS = [
+const EXPECTED_BASIC_OUTPUT = [
   ['set', true, 'pg', null],
   ['refused', 'CONFLICT', true],
   ['txn', true, 2],
   ['list', ['/p/a=pg', '/p/b=ü']],
   ['removed', 2],
 ];
-const TOTAL = 200;
+const INCREMENT_COUNT = 200;
 
 const LANGUAGES = {
   Python: { tool: ['python3', '--version'], build: () => ['python3', join(programs, 'drive.py')] },
@@ -91,12 +91,16 @@ for (const [language, { tool, build }] of Object.entries(LANGUAGES)) {
           'the cluster is at the highest feature level',
           async () => (await request(leader, { op: 'status' })).level === MAX_FEATURE_LEVEL,
         );
-        const env = { ADDRESSES: cluster.addresses.join(), TOTAL: String(TOTAL) };
+        const env = { ADDRESSES: cluster.addresses.join(), TOTAL: String(INCREMENT_COUNT) };
         const { said, errors } = await run(program, env, async () => {
           // The next write is sent to a cluster that does not know yet that its leader is dead.
           await cluster.node(await connectedLeader(cluster)).kill();
         });
-        expect(said, errors).to.deep.equal([...BASICS, ['counting'], ['counted', String(TOTAL), true]]);
+        expect(said, errors).to.deep.equal([
+          ...EXPECTED_BASIC_OUTPUT,
+          ['counting'],
+          ['counted', String(INCREMENT_COUNT), true],
+        ]);
       } finally {
         await cluster.stop();
       }
@@ -122,7 +126,7 @@ for (const [language, { tool, build }] of Object.entries(LANGUAGES)) {
           expect(await root.request(request)).to.include({ ok: true });
         const env = { ADDRESSES: node.address, CA: certificates.path('ca.crt'), DB_USER: 'app' };
         const { said, errors } = await run(program, { ...env, DB_PASSWORD: 'secret' });
-        expect(said, errors).to.deep.equal(BASICS);
+        expect(said, errors).to.deep.equal(EXPECTED_BASIC_OUTPUT);
         const denied = await run(program, { ...env, DB_PASSWORD: 'wrong' });
         expect(denied.said).to.deep.equal([]);
         expect(denied.errors).to.include('UNAUTHENTICATED');

@@ -85,7 +85,7 @@ describe('the migration guide for users of other stores', function () {
   /** Runs a line in a shell. A long-running command gets Ctrl-C once it has printed something. */
   async function run(line: string): Promise<string> {
     const isEndless = LONG_RUNNING_COMMAND.test(line);
-    // Without a shell between, the signal reaches the program itself.
+    // `exec` replaces the shell, so that the signal reaches the program itself.
     const child = spawn('sh', ['-c', isEndless ? `exec ${line}` : line], { cwd: directory, env });
     let out = '';
     let err = '';
@@ -140,7 +140,7 @@ describe('the migration guide for users of other stores', function () {
     await client.remove({ prefix: '' });
     for (const [key, value] of Object.entries(UNUSUAL_ENTRIES)) await client.set(key, value);
   }
-  async function expectAll(): Promise<void> {
+  async function expectAllEntries(): Promise<void> {
     const found = await collect(client.list('/move/', { values: true }));
     expect(Object.fromEntries(found.map(({ key, value }) => [key, value]))).to.deep.equal(UNUSUAL_ENTRIES);
   }
@@ -169,7 +169,7 @@ describe('the migration guide for users of other stores', function () {
     await run(to);
     await client.remove({ prefix: '' });
     await run(from);
-    await expectAll();
+    await expectAllEntries();
   });
 
   long.it('the commands for users of Consul work, and keys can be exported and imported', async function () {
@@ -177,7 +177,7 @@ describe('the migration guide for users of other stores', function () {
     const { rows, from, to } = sectionOf('Consul');
     for (const [, raftlineCommand] of rows) await run(raftlineCommand);
     if (!hasPrograms('jq')) skip(this, 'export and import need jq');
-    // It keeps what `consul kv import` gets, and gives it back as `consul kv export` does.
+    // A fake `consul` stores the input of `kv import`, and prints it for `kv export`.
     program('bin/consul', 'case "$2" in import) cat > kv.json;; export) cat kv.json;; *) exit 1;; esac');
     await fill();
     await run(to);
@@ -189,7 +189,7 @@ describe('the migration guide for users of other stores', function () {
     });
     await client.remove({ prefix: '' });
     await run(from);
-    await expectAll();
+    await expectAllEntries();
   });
 
   long.it(
@@ -214,7 +214,7 @@ describe('the migration guide for users of other stores', function () {
       await run(to);
       await client.remove({ prefix: '' });
       await run(from);
-      await expectAll();
+      await expectAllEntries();
     },
   );
 });

@@ -21,7 +21,7 @@ describe('the feature levels of log commands', () => {
 
     it(`every newer command has a feature level above ${highest}, so that version ${release} never receives it`, () => {
       const added = Object.keys(COMMAND_LEVELS).filter(name => recorded[name] === undefined);
-      // A field needs its own feature level or that of its command, which is listed under "op", whichever is higher.
+      // A field needs the higher of its own feature level and its command's, which is listed under "op".
       const levelWith = (name: string) =>
         Math.max(COMMAND_LEVELS[name] ?? 0, COMMAND_LEVELS[name.replace(/\S+$/, 'op')] ?? 0);
       for (const name of added) expect(levelWith(name), name).to.be.above(highest);

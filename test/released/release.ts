@@ -10,7 +10,7 @@ import { slowdownFactor } from '../../sim/deadline.ts';
 export interface Output {
   readonly status: number | null;
   readonly out: string;
-  /** Standard error. It is for people, so it may change. */
+  /** Standard error. It is human-readable text, and may change between releases. */
   readonly err: string;
 }
 

@@ -20,7 +20,7 @@ const directoriesIn = (path: string) =>
  * Compares a reply with the one in a PROTOCOL.md, where `…` stands for anything. The reply may have more fields, since
  * clients ignore unknown ones, and a different error message, since messages are meant for people.
  */
-function expectShown(found: string, expected: string): void {
+function expectMatchesDocumented(found: string, expected: string): void {
   const check = (value: unknown, expected: unknown): void => {
     if (typeof expected === 'string' && expected.includes('…')) expect(value, found).to.be.a('string');
     else if (typeof expected !== 'object' || expected === null) expect(value, found).to.equal(expected);
@@ -37,7 +37,7 @@ for (const release of directoriesIn(releases))
     const releasePath = (...path: readonly string[]) => join(releases, release, ...path);
     const { numbered, ...content } = JSON.parse(readFileSync(releasePath('content.json'), 'utf8'));
 
-    it('a data directory opens with all its data, and a repeated write is not applied again', () =>
+    it('a data directory opens with all its data, and a retried session write is not applied again', () =>
       withTempDirectory(async directory => {
         const data = join(directory, 'n1');
         cpSync(releasePath('data'), data, { recursive: true });
@@ -64,7 +64,7 @@ for (const release of directoriesIn(releases))
         });
       }));
 
-    it('a node replies to each example request as that release’s protocol documents', () =>
+    it('a node replies to the example requests as the PROTOCOL.md of that release specifies', () =>
       withTempDirectory(async directory => {
         const address = `127.0.0.1:${await freePort()}`;
         const data = join(directory, 'n1');
@@ -76,7 +76,7 @@ for (const release of directoriesIn(releases))
           );
           for (const line of protocolExamples(releasePath('PROTOCOL.md'))) {
             if (line.startsWith('> ')) client.send(line.slice(2));
-            else expectShown(await client.readLine(), line);
+            else expectMatchesDocumented(await client.readLine(), line);
           }
           await client.close();
         });

@@ -136,7 +136,7 @@ function isBelow(module: string, other: string): boolean {
   return levelOf(module) !== -1 && levelOf(module) < levelOf(other);
 }
 
-/** A stage may import chapters from itself and from earlier stages, but never an earlier stage's wiring. */
+/** A stage may import its own files and those of earlier stages, except an earlier stage's `raft.ts`. */
 function mayImportStage(importer: string, imported: string): boolean {
   const [, stage, name] = /^stages\/([^/]+)\/(.+)$/.exec(imported) ?? [];
   if (stage === undefined) return false;

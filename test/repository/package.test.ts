@@ -23,9 +23,10 @@ import { skip } from '../shared/skip.ts';
 
 const root = fileURLToPath(new URL('../../../', import.meta.url));
 /** npm's messages for a network failure, as opposed to a fault of the package. */
-const OFFLINE = /ENOTFOUND|EAI_AGAIN|ECONNREFUSED|ECONNRESET|ENETUNREACH|ETIMEDOUT|ENOTCACHED|network/;
+const NPM_NETWORK_ERROR =
+  /ENOTFOUND|EAI_AGAIN|ECONNREFUSED|ECONNRESET|ENETUNREACH|ETIMEDOUT|ENOTCACHED|network/;
 /** The npm flags that avoid unnecessary registry requests. */
-const INSTALL = ['--prefer-offline', '--no-audit', '--no-fund', '--fetch-retries=0'];
+const NPM_INSTALL_FLAGS = ['--prefer-offline', '--no-audit', '--no-fund', '--fetch-retries=0'];
 /** The other packages that the examples and the documentation use. They are installed together to save time. */
 const EXAMPLE_DEPENDENCIES = [
   'vitest@5.1.2',
@@ -81,7 +82,7 @@ describe('the files of the package', function () {
     expect(paths).to.have.members(['package.json', ...expected]);
   });
 
-  it('git ignores the credentials and backups that the manual creates', function () {
+  it('git ignores the credentials and backups that the documented commands create', function () {
     cpSync(join(root, '.gitignore'), join(directory, '.gitignore'));
     if (run('git', ['init', '-q'], directory).status !== 0) skip(this, 'needs git');
     const files = [
@@ -99,7 +100,7 @@ describe('the files of the package', function () {
     'a global install from git fails and prints working alternatives, instead of silently installing no binary',
     function () {
       this.timeout(600_000);
-      // The install ends before it needs a source file or a dependency.
+      // The install fails before it needs source files or dependencies, so they are not copied.
       const { name, version, bin, scripts } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
       writeFileSync(join(directory, 'package.json'), JSON.stringify({ name, version, bin, scripts }));
       for (const path of ['tools/build', 'package-lock.json'])
@@ -148,8 +149,9 @@ long.describe('the package', function () {
     files = tarball.files.map((file: { path: string }) => file.path);
     writeFileSync(join(project, 'package.json'), '{"name":"project","private":true,"type":"module"}');
     archive = join(project, tarball.filename);
-    const installed = run('npm', ['install', ...INSTALL, archive], project);
-    if (installed.status !== 0 && OFFLINE.test(installed.stderr)) skip(this, 'needs the npm registry');
+    const installed = run('npm', ['install', ...NPM_INSTALL_FLAGS, archive], project);
+    if (installed.status !== 0 && NPM_NETWORK_ERROR.test(installed.stderr))
+      skip(this, 'needs the npm registry');
     expect(installed.status, installed.stderr).to.equal(0);
   });
 
@@ -157,7 +159,7 @@ long.describe('the package', function () {
     if (project !== undefined) rmSync(project, { recursive: true, force: true });
   });
 
-  it('the package contains all necessary files, and neither tests nor sources', () => {
+  it('the package contains the program, the page and the licence, but no tests or TypeScript sources', () => {
     const expected =
       /^(package\.json|LICENSE|[A-Z]+\.md|docs\/.+\.(md|webp)|examples\/.+|stages\/[^/]+\/README\.md|proto\/.*\.proto)$/;
     const builtPattern =
@@ -172,14 +174,14 @@ long.describe('the package', function () {
     const home = join(project, 'node_modules', 'raftline');
     const maps = files.filter(file => file.endsWith('.map'));
     expect(maps).not.to.have.length(0);
-    const lost = maps.filter(file => {
+    const mapsWithMissingSources = maps.filter(file => {
       const { sources, sourcesContent } = JSON.parse(readFileSync(join(home, file), 'utf8'));
-      const isThere = (source: string) => existsSync(normalize(join(home, dirname(file), source)));
+      const isPackaged = (source: string) => existsSync(normalize(join(home, dirname(file), source)));
       return !sources.every(
-        (source: string, index: number) => sourcesContent?.[index] !== undefined || isThere(source),
+        (source: string, index: number) => sourcesContent?.[index] !== undefined || isPackaged(source),
       );
     });
-    expect(lost).to.deep.equal([]);
+    expect(mapsWithMissingSources).to.deep.equal([]);
   });
 
   it('the installed program runs', () => {
@@ -232,11 +234,15 @@ long.describe('the package', function () {
   let areOthersInstalled = false;
 
   /** Copies examples into the project, as a reader does, and installs the packages that any of them needs. */
-  function take(...examples: readonly string[]): void {
+  function installExamples(...examples: readonly string[]): void {
     for (const file of examples)
       cpSync(join(root, 'examples', file), join(project, file), { recursive: true });
     if (areOthersInstalled) return;
-    const { status, stderr } = run('npm', ['install', ...INSTALL, ...EXAMPLE_DEPENDENCIES], project);
+    const { status, stderr } = run(
+      'npm',
+      ['install', ...NPM_INSTALL_FLAGS, ...EXAMPLE_DEPENDENCIES],
+      project,
+    );
     expect(status, stderr).to.equal(0);
     areOthersInstalled = true;
   }
@@ -247,7 +253,7 @@ long.describe('the package', function () {
     ['Mocha', ['node_modules/mocha/bin/mocha.js', '--timeout=60000', 'testing/mocha.test.js']],
   ] as const) {
     it(`the examples for tests with ${runner} pass with the installed package`, () => {
-      take('testing');
+      installExamples('testing');
       const { status, stdout, stderr } = run(process.execPath, args, project);
       expect(status, stdout + stderr).to.equal(0);
       expect(stdout).to.match(/2 pass|pass 2/);
@@ -255,7 +261,7 @@ long.describe('the package', function () {
   }
 
   it('the example for node-cron runs each task on one instance at a time', async () => {
-    take('cron.js', 'address.js');
+    installExamples('cron.js', 'address.js');
     const store = await startStore();
     try {
       const env = { ...process.env, RAFTLINE_ADDRESS: store.address };
@@ -275,7 +281,7 @@ long.describe('the package', function () {
     ['node-schedule', 'schedule'],
   ] as const) {
     it(`the documented ${name} snippet runs its job only once`, async () => {
-      take();
+      installExamples();
       const page = readFileSync(join(root, 'docs', 'guides', 'coordination.md'), 'utf8');
       const line = page.split('\n').find(text => text.startsWith(`${variable}.schedule`)) ?? '';
       const store = await startStore();
@@ -290,7 +296,7 @@ long.describe('the package', function () {
         writeFileSync(join(project, 'schedule.js'), program);
         const { status, stdout, stderr } = run(process.execPath, ['schedule.js'], project);
         expect(status, stderr).to.equal(0);
-        // Both instances name a run by the same planned time, so each second has one record at most.
+        // Both instances use the scheduled time as the run id, so there is at most one marker key per second.
         const client = connect(store.address);
         const seconds: number[] = [];
         for await (const key of client.list('/once/report/'))
@@ -353,7 +359,7 @@ long.describe('the package', function () {
   });
 
   it('the installed client checks settings with the validators of zod, valibot and arktype', () => {
-    take();
+    installExamples();
     writeFileSync(
       join(project, 'validators.mts'),
       `import { type } from 'arktype';
@@ -522,7 +528,7 @@ describe('the client-only package', function () {
   );
 
   long.it(
-    'npm can install the client from a branch of a git repository, and later versions extend that branch',
+    'npm can install the client from a git branch, and committing an unchanged client adds no commit',
     async function () {
       const before = process.env;
       const git = (...args: string[]) => {
@@ -548,8 +554,13 @@ describe('the client-only package', function () {
       } finally {
         process.env = before;
       }
-      const installed = run('npm', ['install', ...INSTALL, `git+file://${repository}#client`], directory);
-      if (installed.status !== 0 && OFFLINE.test(installed.stderr)) skip(this, 'needs the npm registry');
+      const installed = run(
+        'npm',
+        ['install', ...NPM_INSTALL_FLAGS, `git+file://${repository}#client`],
+        directory,
+      );
+      if (installed.status !== 0 && NPM_NETWORK_ERROR.test(installed.stderr))
+        skip(this, 'needs the npm registry');
       expect(installed.status, installed.stderr).to.equal(0);
       const packages = readdirSync(join(directory, 'node_modules')).filter(name => !name.startsWith('.'));
       expect(packages).to.deep.equal(['raftline-client']);
@@ -591,9 +602,10 @@ long.describe('an installation from a git repository', function () {
       const project = join(directory, 'project');
       mkdirSync(project);
       writeFileSync(join(project, 'package.json'), '{"private":true}');
-      const args = ['install', ...INSTALL, `git+file://${source}`];
+      const args = ['install', ...NPM_INSTALL_FLAGS, `git+file://${source}`];
       const installed = spawnSync('npm', args, { cwd: project, encoding: 'utf8' });
-      if (installed.status !== 0 && OFFLINE.test(installed.stderr)) skip(this, 'needs the npm registry');
+      if (installed.status !== 0 && NPM_NETWORK_ERROR.test(installed.stderr))
+        skip(this, 'needs the npm registry');
       expect(installed.status, installed.stderr).to.equal(0);
       const program = join(project, 'node_modules', '.bin', 'raftline');
       const { status, stdout, stderr } = run(program, ['--version'], project);

@@ -26,12 +26,12 @@ import { startNode } from '../shared/nodes.ts';
  * Operations that gRPC itself provides: cancelling a watch call, closing the channel, and call metadata. `progress`
  * covers all watches of a connection, but in gRPC each watch has its own call.
  */
-const OPS_OF_GRPC = ['unwatch', 'quit', 'auth', 'progress'];
+const GRPC_NATIVE_OPS = ['unwatch', 'quit', 'auth', 'progress'];
 /** Cluster operations that the receiving node executes itself. */
-const OPS_OF_ONE_NODE = ['init', 'snapshot'];
+const NODE_LOCAL_OPS = ['init', 'snapshot'];
 
-/** Operations whose examples need other nodes, roles and users that exist, or an upgrade that is under way. */
-const MULTI_NODE_OPS = [
+/** Operations whose examples need other nodes, existing roles and users, or an upgrade in progress. */
+const OPS_NEEDING_SETUP = [
   'access',
   'add-learner',
   'change-membership',
@@ -44,16 +44,16 @@ const MULTI_NODE_OPS = [
 ];
 
 /** The places that a failure message tells the developer to update. */
-const IN_SCHEMA = 'the methods of the services in proto/raftline.proto';
-const FORWARDED = 'the operations of AnyRequest and AnyReply in proto/raftline.proto';
+const SERVICE_METHODS_HINT = 'the methods of the services in proto/raftline.proto';
+const FORWARDED_OPS_HINT = 'the operations of AnyRequest and AnyReply in proto/raftline.proto';
 
 const fieldsOf = ({ fields }: MessageType): string[] => fields.map(field => field.jsonName);
 
 describe('the gRPC schema and the line protocol', () => {
   it('both transports have the same operations', () => {
-    const onLines = Object.keys(OPS).filter(op => !OPS_OF_GRPC.includes(op));
+    const onLines = Object.keys(OPS).filter(op => !GRPC_NATIVE_OPS.includes(op));
     const inSchema = new Set(METHODS.map(method => method.op));
-    expect([...inSchema].sort(), IN_SCHEMA).to.deep.equal(onLines.sort());
+    expect([...inSchema].sort(), SERVICE_METHODS_HINT).to.deep.equal(onLines.sort());
   });
 
   it('PROTOCOL.md mentions every operation', () => {
@@ -131,10 +131,12 @@ describe('the gRPC schema and the line protocol', () => {
   it('every operation that the leader serves can be forwarded', () => {
     const [requests, replies] = ['AnyRequest', 'AnyReply'].map(name => messageTypeOf(name).variants);
     const leaderOps = (Object.entries(OPS) as [string, Op][]).filter(
-      ([op, { kind }]) => ['read', 'change', 'cluster'].includes(kind) && !OPS_OF_ONE_NODE.includes(op),
+      ([op, { kind }]) => ['read', 'change', 'cluster'].includes(kind) && !NODE_LOCAL_OPS.includes(op),
     );
-    expect([...(requests?.keys() ?? [])].sort(), FORWARDED).to.deep.equal(leaderOps.map(([op]) => op).sort());
-    expect([...(requests?.keys() ?? [])], FORWARDED).to.deep.equal([...(replies?.keys() ?? [])]);
+    expect([...(requests?.keys() ?? [])].sort(), FORWARDED_OPS_HINT).to.deep.equal(
+      leaderOps.map(([op]) => op).sort(),
+    );
+    expect([...(requests?.keys() ?? [])], FORWARDED_OPS_HINT).to.deep.equal([...(replies?.keys() ?? [])]);
     for (const [op, field] of requests ?? []) {
       const method = METHODS.find(candidate => candidate.op === op);
       expect(field.messageType, op).to.equal(method?.request);
@@ -167,7 +169,7 @@ describe('the gRPC schema and the line protocol', () => {
         }
       }
       expect(missing, 'fields that proto/raftline.proto lacks').to.deep.equal([]);
-      expect(failed.sort(), 'operations whose example fails').to.deep.equal(MULTI_NODE_OPS);
+      expect(failed.sort(), 'operations whose example fails').to.deep.equal(OPS_NEEDING_SETUP);
     } finally {
       await client.close();
       await node.close();

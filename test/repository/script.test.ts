@@ -40,7 +40,7 @@ class Script {
     this.exit = once(this.child, 'close').then(([status]) => status);
   }
 
-  /** What it has printed so far, without the colours that an environment may ask for (CI=true and FORCE_COLOR do). */
+  /** The script's output so far, without the colour codes that CI=true or FORCE_COLOR enable. */
   get output(): string {
     return stripVTControlCharacters(this.#printed);
   }
@@ -61,7 +61,7 @@ describe('a fresh clone', () => {
 });
 
 describe('flags that npm consumes', () => {
-  it('a flag that npm has consumed is rejected with the correct command', () => {
+  it('the error for a flag consumed by npm shows the command with --', () => {
     const script = join(root, 'tools', 'build', 'raftline.mjs');
     const env = { ...process.env, npm_config_secure: 'true' };
     const { status, stderr } = spawnSync(process.execPath, [script, 'start', '0'], { encoding: 'utf8', env });
@@ -144,7 +144,7 @@ long.describe('tools/build/raftline.mjs', function () {
     expect(await build()).to.match(BUILD_MESSAGE);
   });
 
-  it('build installs packages if one is missing or has another version', async () => {
+  it('build installs packages if one is missing', async () => {
     rmSync(join(project, 'node_modules'));
     const lock = JSON.parse(readFileSync(join(project, 'package-lock.json'), 'utf8'));
     write('node_modules/.package-lock.json', JSON.stringify({ packages: lock.packages }));

@@ -16,7 +16,7 @@ interface ClusterConformanceOptions {
   readonly exceptions?: Exceptions;
 }
 
-/** Tests nodes of a cluster against PROTOCOL.md, one after the other. */
+/** Runs the PROTOCOL.md conformance suite against one node of each given role. */
 export function clusterConformance({
   stage,
   roles,

@@ -9,7 +9,7 @@ import { LineClient, type Reply } from '../../tools/shared/line-client.ts';
 import { eventually, leaderOf } from './cluster.ts';
 import { startNode } from './nodes.ts';
 
-const TEMPORARY: ReadonlySet<string> = new Set(['CHANGE_IN_PROGRESS', 'NO_LEADER', 'NODE_UNREACHABLE']);
+const RETRYABLE_CODES: ReadonlySet<string> = new Set(['CHANGE_IN_PROGRESS', 'NO_LEADER', 'NODE_UNREACHABLE']);
 
 /** Stage 8 nodes in this process, for tests that need no faults. Each keeps its data and port across restarts. */
 export class InProcessCluster {
@@ -46,7 +46,7 @@ export class InProcessCluster {
 
   /** Starts a node, or starts it again. */
   async start(id: string, options: Partial<NodeOptions> = {}): Promise<void> {
-    // A port that the system chose could be in use when the node restarts.
+    // Avoid port 0: an ephemeral port could be in use by the time the node restarts.
     const listen = parseAddress(this.#addresses.get(id) ?? (await freeAddress()));
     const data = this.directory(id);
     const node = await startNode(8, { id, listen, data, ...options });
@@ -141,7 +141,7 @@ export class InProcessCluster {
     for (let attempts = 0; ; attempts += 1) {
       const reply = await this.request(id, request);
       const { code } = reply.error ?? {};
-      if (reply.ok || !TEMPORARY.has(code ?? '') || attempts === 100) return reply;
+      if (reply.ok || !RETRYABLE_CODES.has(code ?? '') || attempts === 100) return reply;
       await new Promise(resolve => setTimeout(resolve, 50));
     }
   }

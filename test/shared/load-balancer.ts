@@ -10,7 +10,7 @@ export class LoadBalancer {
   readonly #server: Server;
   readonly #nodes: readonly string[];
   readonly #connections: (readonly [Socket, Socket])[] = [];
-  /** How many connections it has accepted. */
+  /** The number of connections that the load balancer has accepted. */
   accepted = 0;
 
   private constructor(nodes: readonly string[]) {

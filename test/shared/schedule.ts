@@ -40,7 +40,7 @@ interface StepThresholds {
   readonly disk: number;
 }
 
-/** Some schedules have many faults and some few, some much load and some little. Each kind finds other bugs. */
+/** Randomises the mix of steps, since different ratios of faults and load find different bugs. */
 function randomThresholds(random: Random): StepThresholds {
   const [deliver, round, tick, request, disk, links] = [0.9, 0.2, 0.5, 0.2, 0.15, 0.15].map(
     maxWeight => maxWeight * (0.1 + random.next()),
@@ -149,7 +149,7 @@ class Schedule {
     }
   }
 
-  /** Some nodes become learners, and some of the members become the voters. */
+  /** Proposes a random membership change: either adds and removes learners, or chooses new voters. */
   #changeMembership(leader: string): void {
     const core = this.cluster.core(leader);
     if (this.#random.chance(0.1)) core.membership?.cancelChange();

@@ -76,7 +76,7 @@ export class SmallHeapNode {
 
   http2(name: PortName, settings: Settings = {}): ClientHttp2Session {
     const session = connectHttp2(`http://${this.address(name)}`, { settings, maxSessionMemory: 1_000 });
-    // The window of the connection would stay at 64 KiB, which takes thousands of round trips for large replies.
+    // Enlarge the connection's 64 KiB flow-control window, or large replies take thousands of round trips.
     session.once('connect', () => session.setLocalWindowSize(16_777_216));
     this.#connections.push(session.on('error', () => {}));
     return session;

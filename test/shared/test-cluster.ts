@@ -85,7 +85,7 @@ export class TestCluster {
 
   async #start(): Promise<void> {
     const { transport = 'lines', nodes = 3, flags = [], hasEtcd } = this.#options;
-    // The lab's own choice of etcd ports is not reserved against test files that run in parallel.
+    // The etcd ports that the lab picks could collide with those of test files running in parallel.
     if (hasEtcd) this.#etcdPorts = await freePorts(nodes);
     this.#cluster = await startCluster({
       nodes,

@@ -1,6 +1,6 @@
 import { addEventsListener, printErrorSync } from '../../src/ports/events.ts';
 
-/** Always allowed: a node polls for these only while it has an event listener, such as the one below. */
+/** These events are always allowed: a node polls for them only while a listener like the one below exists. */
 const POLLED_EVENTS = ['no-leader', 'attention'];
 
 /**

@@ -24,13 +24,13 @@ describe('a leader that cannot commit', () => {
         driver.establishLeader(leader);
         driver.elapse(300);
         for (const follower of driver.nodes.slice(1)) follower.disk.stalls = () => true;
-        const changes: RequestHandle[] = [];
-        const isBusy = () => changes.some(change => change.outcome !== undefined);
-        while (!isBusy() && changes.length < 200) {
-          changes.push(driver.set(leader, `/${changes.length}`, VALUE));
+        const writes: RequestHandle[] = [];
+        const hasRejectedWrite = () => writes.some(write => write.outcome !== undefined);
+        while (!hasRejectedWrite() && writes.length < 200) {
+          writes.push(driver.set(leader, `/${writes.length}`, VALUE));
           driver.elapse(1);
         }
-        const pending = changes.filter(({ outcome }) => outcome === undefined);
+        const pending = writes.filter(({ outcome }) => outcome === undefined);
         expect(pending.length * VALUE.length).to.be.within(
           MAX_BUFFERED_BYTES - 2 * VALUE.length,
           MAX_BUFFERED_BYTES,
@@ -41,7 +41,7 @@ describe('a leader that cannot commit', () => {
         expect(errorOf(rejected)).to.include({ code: 'BUSY', definite: true, retry: true });
         expect(small.outcome, 'a write that still fits is accepted').to.equal(undefined);
         for (const follower of driver.nodes.slice(1)) follower.disk.unstall();
-        for (const change of [...pending, small]) driver.expectOk(change, 'an accepted write');
+        for (const write of [...pending, small]) driver.expectOk(write, 'an accepted write');
         driver.expectOk(driver.set(leader, '/more', VALUE), 'a write that was rejected before');
         driver.recover();
       });

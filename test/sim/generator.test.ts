@@ -27,7 +27,7 @@ function namesIn(content: Content, owner = String(content.op)): string[] {
   });
 }
 
-/** The values of the fields that take one of a few words. Their `type` lists the words. */
+/** The allowed values of enum fields, which are parsed from each field's `type` description. */
 function choicesIn(owner: string, fields: Fields): string[] {
   return Object.entries(fields).flatMap(([field, { type }]) =>
     /^"[^"]+"( or "[^"]+")*$/.test(type)

@@ -31,7 +31,7 @@ class Cluster {
     this.driver = driver;
   }
 
-  /** The stalls of the running nodes that have some. */
+  /** The reported stalls by node id. Nodes that are down or have no stall are omitted. */
   get stalls(): Record<string, readonly string[]> {
     const running = this.driver.nodes.filter(({ isRunning }) => isRunning).map(statusOf);
     return Object.fromEntries(running.flatMap(({ node, stalled }) => (stalled ? [[node, stalled]] : [])));
@@ -150,7 +150,7 @@ describe('health is derived from progress', () => {
     );
   });
 
-  it('a cluster whose disks are all full cannot commit, and says why', () => {
+  it('a cluster whose disks are all full reports the full disk as the cause of its commit stall', () => {
     simulate((cluster, ...nodes) => {
       for (const { disk } of nodes) disk.freeBytes = 0;
       cluster.write();
@@ -177,14 +177,17 @@ describe('health is derived from progress', () => {
     });
   });
 
-  long.it('a follower that gets heartbeats but no entries is stuck, and reports it', () => {
-    simulate((cluster, _n1, _n2, n3) => {
-      cluster.driver.dropMessages((_from, to, { type }) => to === n3.id && type === 'append');
-      cluster.write();
-      expect(cluster.stalls).to.deep.equal({ n3: ['replication'] });
-      expect(cluster.stuckMembers).to.deep.equal(['n3']);
-    });
-  });
+  long.it(
+    'a follower that gets heartbeats but no entries reports a replication stall, and the leader marks it stuck',
+    () => {
+      simulate((cluster, _n1, _n2, n3) => {
+        cluster.driver.dropMessages((_from, to, { type }) => to === n3.id && type === 'append');
+        cluster.write();
+        expect(cluster.stalls).to.deep.equal({ n3: ['replication'] });
+        expect(cluster.stuckMembers).to.deep.equal(['n3']);
+      });
+    },
+  );
 
   long.it('a stuck follower is still reported as stuck when its connection flaps', () => {
     simulate((cluster, _n1, _n2, n3) => {
@@ -200,7 +203,7 @@ describe('health is derived from progress', () => {
   });
 
   long.it(
-    'a follower that hears its leader but cannot reply reports the one-way link, even in an idle cluster',
+    'a follower whose replies to the leader are lost reports a replication stall, even in an idle cluster',
     () => {
       simulate((cluster, _n1, _n2, n3) => {
         cluster.driver.dropMessages(from => from === n3.id);

@@ -244,7 +244,7 @@ describe('the linearizability checker', () => {
     const found = { good: 0, bad: 0 };
     for (let round = 0; round < 3_000; round += 1) {
       const history = smallHistory(random);
-      const expected = isLinearizableSlowly(history);
+      const expected = isLinearizableByBruteForce(history);
       found[expected ? 'good' : 'bad'] += 1;
       expect(checkLinearizable(history).ok, JSON.stringify(history, null, 1)).to.equal(expected);
     }
@@ -271,7 +271,7 @@ describe('the linearizability checker', () => {
   });
 });
 
-/** Up to six operations with results that may or may not fit. */
+/** A random history of up to six operations, which may or may not be linearizable. */
 function smallHistory(random: Random): readonly Operation[] {
   return Array.from({ length: 2 + random.below(5) }, () => {
     const invokedAt = random.below(8);
@@ -302,7 +302,10 @@ function smallResult(random: Random, action: Action, mod: { readonly mod?: numbe
 }
 
 /** Brute force: tries every order of every subset of the unknown operations. */
-function isLinearizableSlowly(history: readonly Operation[], register: Register = EMPTY_REGISTER): boolean {
+function isLinearizableByBruteForce(
+  history: readonly Operation[],
+  register: Register = EMPTY_REGISTER,
+): boolean {
   const isRequired = ({ result }: Operation) => result.kind !== 'unknown' && result.kind !== 'failed';
   if (!history.some(isRequired)) return true;
   return history.some((operation, index) => {
@@ -310,7 +313,7 @@ function isLinearizableSlowly(history: readonly Operation[], register: Register 
     if (history.some(other => isRequired(other) && other.returned < operation.invoked)) return false;
     // The brute-force search must not use the checker's pruning.
     const after = applyOperation({ ...register, isUnobserved: false }, operation);
-    return after !== undefined && isLinearizableSlowly(history.toSpliced(index, 1), after);
+    return after !== undefined && isLinearizableByBruteForce(history.toSpliced(index, 1), after);
   });
 }
 

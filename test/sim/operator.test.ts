@@ -17,7 +17,7 @@ describe('the simulated operator', () => {
     }
   });
 
-  long.it('a majority of every configuration stays intact', () => {
+  long.it('the operator never removes or wipes a majority of the voters', () => {
     for (let seed = 1; seed <= 5; seed += 1) {
       const world = new World({ seed, size: 3 });
       for (const node of world.nodes) world.start(node);

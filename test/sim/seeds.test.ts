@@ -4,8 +4,8 @@ import { describeFinding, Summary } from '../../sim/summary.ts';
 import type { TaskResult } from '../../sim/worker.ts';
 import { long } from '../shared/long.ts';
 
-/** How many worlds are simulated, and the seconds of fault injection in each. They are the same on every machine. */
-const SEEDS = 60;
+/** The number of seeds, and the simulated seconds of fault injection per seed. Neither scales with machine speed. */
+const SEED_COUNT = 60;
 const FAULT_SECONDS = 60;
 
 describe('random simulations', () => {
@@ -16,7 +16,7 @@ describe('random simulations', () => {
       summary.add(result);
       return summary.findings.length > 0 ? 'stop' : 'go on';
     };
-    const seeds = Array.from({ length: SEEDS }, (_, index) => index + 1);
+    const seeds = Array.from({ length: SEED_COUNT }, (_, index) => index + 1);
     await runSeeds(seeds, onResult, { duration: FAULT_SECONDS * 1_000 });
     expect(summary.findings.map(describeFinding).join('\n')).to.equal('');
   });

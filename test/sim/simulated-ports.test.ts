@@ -25,7 +25,7 @@ function write(files: FileSystem, fd: number, text: string, position: number): n
   return files.write(fd, Buffer.from(text), 0, text.length, position);
 }
 
-/** What a path holds, or undefined where there is no such file. */
+/** The content of a file, or undefined if the file does not exist. */
 function contentOf({ disk }: Machine, path: string): string | undefined {
   const files = disk.filesFor(run => run());
   try {
@@ -36,14 +36,14 @@ function contentOf({ disk }: Machine, path: string): string | undefined {
   }
 }
 
-/** What a power loss leaves of a file, over many seeds. */
+/** The possible contents of a file after a power loss, collected over many seeds. */
 function contentAfterCrash(path: string, prepare: (machine: Machine) => void): Set<string | undefined> {
   const contents = new Set<string | undefined>();
   for (let seed = 0; seed < 2_000; seed += 1) {
-    const first = machine(seed);
-    prepare(first);
-    first.disk.losePower();
-    contents.add(contentOf(first, path));
+    const simulated = machine(seed);
+    prepare(simulated);
+    simulated.disk.losePower();
+    contents.add(contentOf(simulated, path));
   }
   return contents;
 }
@@ -125,7 +125,7 @@ describe('the simulated process', () => {
     };
   }
 
-  function pass(timeline: Timeline, milliseconds: number): void {
+  function advanceTime(timeline: Timeline, milliseconds: number): void {
     const until = timeline.now + milliseconds * MS;
     while (timeline.step(until));
   }
@@ -135,7 +135,7 @@ describe('the simulated process', () => {
     process.clock.every(10, () => seen.push('tick'));
     process.pause();
     process.runIoCallback(() => seen.push('message'));
-    pass(timeline, 100);
+    advanceTime(timeline, 100);
     expect(seen).to.deep.equal([]);
     process.resume();
     expect(seen).to.deep.equal(['tick', 'message']);
@@ -147,13 +147,13 @@ describe('the simulated process', () => {
     process.clock.soon(() => seen.push('soon'));
     process.end();
     process.runIoCallback(() => seen.push('message'));
-    pass(timeline, 100);
+    advanceTime(timeline, 100);
     expect(seen).to.deep.equal([]);
   });
 
   it('the clock of a process can run fast or slow', () => {
     const { loop: process, timeline } = loop(1.5);
-    pass(timeline, 100);
+    advanceTime(timeline, 100);
     expect(process.clock.now()).to.be.closeTo(150, 0.1);
   });
 });

@@ -15,8 +15,8 @@ import { connectWithLongTimeout } from '../shared/patient-client.ts';
 // directory, and an address for each node.
 const [directory = '', ...addresses] = process.argv.slice(2);
 
-/** Each round of writes gives this many keys a new value. A node then makes a snapshot. */
-const KEYS = 300;
+/** The number of keys that each round of writes updates. A round is enough to trigger a snapshot. */
+const KEY_COUNT = 300;
 
 interface Member {
   readonly id: string;
@@ -27,7 +27,7 @@ interface Member {
 
 const nodes = addresses.map((address, index) => `n${index + 1}=${address}`).join(',');
 
-/** Runs `raftline`. What it prints is our output. */
+/** Runs `raftline`, and forwards its output to this process's standard output. */
 function run(...args: readonly string[]): ChildProcess {
   const child = spawn(process.execPath, [join(PACKAGE.directory, 'dist', 'raftline.cjs'), ...args]);
   child.stdout.on('data', text => process.stdout.write(text));
@@ -37,10 +37,10 @@ function run(...args: readonly string[]): ChildProcess {
 
 function start(id: string, data: string): ChildProcess {
   const flags = ['--id', id, '--nodes', nodes, '--data', data, '--stop-with-stdin'];
-  return run('serve', ...flags, '--compact-entries', `${KEYS}`);
+  return run('serve', ...flags, '--compact-entries', `${KEY_COUNT}`);
 }
 
-async function endOf(child: ChildProcess): Promise<number | null> {
+async function exitCodeOf(child: ChildProcess): Promise<number | null> {
   if (child.exitCode === null && child.signalCode === null) await once(child, 'exit');
   return child.exitCode;
 }
@@ -60,7 +60,7 @@ let written = 0;
 async function write(): Promise<void> {
   written += 1;
   const text = `${written}`;
-  await Promise.all(Array.from({ length: KEYS }, (_, key) => client.set(`/${key}`, text)));
+  await Promise.all(Array.from({ length: KEY_COUNT }, (_, key) => client.set(`/${key}`, text)));
 }
 
 await write();
@@ -69,27 +69,27 @@ const killed = members.find(({ id }) => id === leaderId);
 assert(killed, `${leaderId} leads`);
 const writeLoop = write();
 killed.process.kill('SIGKILL');
-await Promise.all([writeLoop, endOf(killed.process)]);
+await Promise.all([writeLoop, exitCodeOf(killed.process)]);
 
 // The others compact their logs past the killed node's last entry, so that it needs a snapshot.
 const alive = members.filter(member => member !== killed);
-const max = 3 * KEYS;
+const killedNodeMaxIndex = 3 * KEY_COUNT;
 await eventually('the log begins after all that the killed node had', async () => {
   await write();
-  return (await Promise.all(alive.map(statusOf))).every(({ log }) => (log?.first ?? 0) > max);
+  return (await Promise.all(alive.map(statusOf))).every(({ log }) => (log?.first ?? 0) > killedNodeMaxIndex);
 });
 killed.process = start(killed.id, killed.data);
 const [other] = alive;
 assert(other);
 const second = run('serve', '--id', other.id, '--listen', '127.0.0.1:0', '--data', other.data);
 const backup = join(directory, 'backup.ndjson');
-assert.equal(await endOf(run('backup', backup, '--address', other.address)), 0, 'the backup');
-assert.equal(await endOf(second), 1, 'a second process on the same directory');
+assert.equal(await exitCodeOf(run('backup', backup, '--address', other.address)), 0, 'the backup');
+assert.equal(await exitCodeOf(second), 1, 'a second process on the same directory');
 await eventually('all nodes have the same hash', async () => {
   const statuses = await Promise.all(members.map(statusOf)).catch(() => []);
   return statuses.length > 0 && new Set(statuses.map(({ hash }) => hash)).size === 1;
 });
-const found = await Promise.all(Array.from({ length: KEYS }, (_, key) => client.get(`/${key}`)));
+const found = await Promise.all(Array.from({ length: KEY_COUNT }, (_, key) => client.get(`/${key}`)));
 assert(
   found.every(({ value }) => value === `${written}`),
   'every key has its last value',
@@ -97,14 +97,14 @@ assert(
 client.close();
 
 for (const member of members) member.process.stdin?.end();
-for (const member of members) assert.equal(await endOf(member.process), 0, `${member.id} shuts down`);
+for (const member of members) assert.equal(await exitCodeOf(member.process), 0, `${member.id} shuts down`);
 for (const { id, data } of members) {
   const { storage, recovered } = await openJournal(data, { node: id });
-  assert(recovered.commit >= written * KEYS, `${id} finds its log`);
+  assert(recovered.commit >= written * KEY_COUNT, `${id} finds its log`);
   await storage.close();
 }
 const data = join(directory, 'restored');
 mkdirSync(data);
 const restored = await restore({ backup, data, id: 'n1', nodes: [{ id: 'n1', address: '127.0.0.1:1' }] });
-assert.equal(restored.keys, KEYS);
+assert.equal(restored.keys, KEY_COUNT);
 rmSync(directory, { recursive: true });

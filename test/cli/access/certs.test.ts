@@ -48,10 +48,14 @@ describe('raftline certs', () => {
   });
 
   it('existing certificates are renewed by the same CA, and a conflicting name is rejected', async () => {
-    const before = ['ca', 'n1', 'admin'].map(name => read(name).serialNumber);
+    const oldSerialNumbers = ['ca', 'n1', 'admin'].map(name => read(name).serialNumber);
     expect(await makeCertificates(directory, { days: 60 })).to.have.members(['n1', 'n2', 'admin']);
     const [ca, n1, admin] = ['ca', 'n1', 'admin'].map(name => read(name).serialNumber);
-    expect([ca === before[0], n1 === before[1], admin === before[2]]).to.deep.equal([true, false, false]);
+    expect([
+      ca === oldSerialNumbers[0],
+      n1 === oldSerialNumbers[1],
+      admin === oldSerialNumbers[2],
+    ]).to.deep.equal([true, false, false]);
     expect(read('n2').checkHost('db.example')).to.equal('db.example');
     const rejectionOf = (options: object) =>
       makeCertificates(directory, { days: 1, ...options }).then(
@@ -132,7 +136,7 @@ describe('raftline certs', () => {
     expect(error).to.include('ENOENT');
   });
 
-  long.it('--user names the owner of a new certificate, and certs asks for no password', async () => {
+  long.it('certs --user creates a user certificate, and does not prompt for a password', async () => {
     const dir = join(directory, '..', 'user');
     const variables = { RAFTLINE_USER: 'me', RAFTLINE_PASSWORD: '', RAFTLINE_PASSWORD_FILE: '' };
     for (const args of [

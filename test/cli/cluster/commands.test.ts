@@ -40,9 +40,9 @@ describe('managing a cluster from the command line', function () {
         return status === 0 && out === `${to} at ${address(to === 'a' ? 0 : 1)} leads\n`;
       });
     }
-    const retried = await run(['init', '--address', address(0), '--nodes', list]);
-    expect(retried.status).to.equal(1);
-    expect(retried.err).to.contain('ALREADY_INITIALISED');
+    const secondInit = await run(['init', '--address', address(0), '--nodes', list]);
+    expect(secondInit.status).to.equal(1);
+    expect(secondInit.err).to.contain('ALREADY_INITIALISED');
   });
 
   long.it('init rejects an invalid node list with the reason', async () => {

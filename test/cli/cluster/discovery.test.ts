@@ -111,8 +111,8 @@ describe('discovery through another cluster', function () {
 
       await a.end();
       await registry.end();
-      const retried = discover('a', 1);
-      await retried.waitForOutput(/ listens on /);
+      const restarted = discover('a', 1);
+      await restarted.waitForOutput(/ listens on /);
       await eventually('the node has rejoined without the registry', async () => {
         const { role } = JSON.parse((await run(['status', '--json', '--address', addressAt(1)])).out);
         return role === 'follower' || role === 'leader';

@@ -44,7 +44,7 @@ describe('joining a cluster with --join', () => {
       'is a learner now, and catches up',
       'is a voter now',
     ]);
-    // After a restart it is already a member.
+    // A restarted node is already a member, so it reports no steps.
     reported.length = 0;
     await join();
     expect(reported).to.deep.equal([]);

@@ -32,7 +32,7 @@ describe('raftline recover --survivor', function () {
   const recover = (...flags: string[]) => raftline(['recover', '--data', join(data, 'n2'), ...flags]);
 
   /** Writes something, waits until n2 has it, and kills every node. */
-  async function loseAll(): Promise<void> {
+  async function writeThenKillAll(): Promise<void> {
     await leaderOf(cluster.ids, request);
     const client = connectWithLongTimeout(cluster.addresses);
     for (let number = 0; number < 20; number += 1) await client.set(`/kept/${number}`, `${number}`);
@@ -42,7 +42,7 @@ describe('raftline recover --survivor', function () {
   }
 
   long.it('without --yes, recover lists what may be lost, and changes nothing', async () => {
-    await loseAll();
+    await writeThenKillAll();
     const { status, out } = await recover('--survivor');
     expect(status).to.equal(0);
     expect(out)
@@ -72,7 +72,7 @@ describe('raftline recover --survivor', function () {
   long.it(
     'recover --yes makes the node the only member of a new cluster, which ignores the old members',
     async () => {
-      await loseAll();
+      await writeThenKillAll();
       const before = readFileSync(join(data, 'n2', 'node.json'), 'utf8');
       const { status, out } = await recover('--survivor', '--yes');
       expect(status).to.equal(0);

@@ -55,7 +55,7 @@ const n3 = statusOf('n3');
 const refusedMessage = (id: string) => `${address(id)} refused the connection (ECONNREFUSED)`;
 
 describe('the output of raftline status', () => {
-  it('status of a removed node only advises stopping the node', () => {
+  it('for a removed node, the only finding is the advice to stop the node', () => {
     const notice = 'n2 was removed from its cluster: stop it';
     expect(collectFindings({ ...n2, removed: true, notice }, probesOf({ n2 }))).to.deep.equal([notice]);
   });
@@ -75,7 +75,7 @@ describe('the output of raftline status', () => {
     ]);
   });
 
-  it('status fails when the leader cannot commit, even if the leader hides its status', () => {
+  it('status fails when the leader cannot commit, even if the leader denies the status request', () => {
     const notice = 'the cluster cannot commit writes';
     const leader = statusOf('n1', { stalled: ['commit'], notice });
     expect(isClusterAvailable(n2, probesOf({ n1: leader, n2, n3 }))).to.equal(false);
@@ -286,7 +286,7 @@ describe('the output of raftline status', () => {
     }
   });
 
-  it('a member that hides its status from remote clients still counts as available', () => {
+  it('a member that denies status requests from remote clients still counts as available', () => {
     const reason = 'without access control, this node serves only clients on its own machine';
     const deniedProbe = (id: string): MemberProbe => {
       return { member: { id, address: address(id), role: 'voter' }, problem: reason, isUp: true };
@@ -303,7 +303,7 @@ describe('the output of raftline status', () => {
     ).to.equal(false);
   });
 
-  it('status reports two clusters that were bootstrapped with the same list of nodes as a fault', () => {
+  it('status reports a split brain if two clusters were bootstrapped with the same node list', () => {
     const [first, second] = [statusOf('n1', { origin: 'o1' }), statusOf('n2', { origin: 'o2' })];
     const statuses = probesOf({ n1: first, n2: second, n3: statusOf('n3', { origin: 'o1' }) });
     expect(isClusterAvailable(first, statuses)).to.equal(false);

@@ -66,12 +66,12 @@ describe('managing a cluster with processes and the command line', function () {
 
   /** Waits until a node reports these roles. It may learn of a change later than the node that got the request. */
   function hasRoles(index: number, expected: Record<string, string>): Promise<void> {
-    let addressById: Record<string, string> = {};
+    let actualRoles: Record<string, string> = {};
     return eventually(
-      () => `${addressAt(index)} knows ${JSON.stringify(expected)} and not ${JSON.stringify(addressById)}`,
+      () => `${addressAt(index)} knows ${JSON.stringify(expected)} and not ${JSON.stringify(actualRoles)}`,
       async () => {
-        addressById = await roles(index);
-        return isDeepStrictEqual(addressById, expected);
+        actualRoles = await roles(index);
+        return isDeepStrictEqual(actualRoles, expected);
       },
     );
   }
@@ -96,7 +96,7 @@ describe('managing a cluster with processes and the command line', function () {
       await raftline('change-membership', '--address', addressAt(1), '--members', '1,2,3');
       await hasRoles(0, { 1: 'voter', 2: 'voter', 3: 'voter' });
       expect(await raftline('get', '/app/name', '--address', addressAt(2))).to.equal('confer\n');
-      // Three voters: any one of them may be lost.
+      // With three voters, the cluster tolerates the loss of any one.
       await programs[0]?.end();
       await eventually('the other nodes accept writes', async () => {
         return (await run(['set', '/app/name', 'raftline', '--address', addressAt(1)])).status === 0;

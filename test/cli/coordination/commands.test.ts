@@ -273,12 +273,12 @@ describe('the transaction, watch, lease, lock, election and service commands', f
       },
     );
 
-    for (const [end, script, stop] of [
+    for (const [trigger, script, stop] of [
       ['a signal', 'sleep 600 & echo $!; wait', 'SIGTERM'],
       ['its own end', 'sleep 600 & echo $!', undefined],
       ['kill -9 of raftline, before another may have the lock', 'sleep 600 & echo $!; wait', 'SIGKILL'],
     ] as const) {
-      long.it(`the child processes of a lock command are terminated at ${end}`, async function () {
+      long.it(`the child processes of a lock command are terminated at ${trigger}`, async function () {
         this.retries(2); // raftline may be killed before its watchdog has the process id of the command
         const name = `children-${stop}`;
         const lock = startCommand('lock', name, '--ttl', '60', '--', 'sh', '-c', script);
@@ -296,7 +296,7 @@ describe('the transaction, watch, lease, lock, election and service commands', f
         skip(this, 'there is no program that makes a terminal (script, of util-linux)');
       }
       const command = `trap 'echo told; told=1' INT; echo ready; while [ -z "$told" ]; do sleep 0.1; done; sleep 0.5; exit 9`;
-      // `exec` leaves no shell that Ctrl-C would also kill. Not every shell execs its last command by itself.
+      // `exec` replaces the shell, which would otherwise get Ctrl-C too. Not every shell does so by itself.
       const line = `exec "${process.execPath}" "${PROGRAM}" lock terminal -- sh -c "$COMMAND"`;
       const terminal = spawn('script', ['-qec', line, '/dev/null'], {
         env: { ...process.env, ...env(), COMMAND: command },
@@ -353,7 +353,7 @@ describe('the transaction, watch, lease, lock, election and service commands', f
     });
 
     long.it(
-      'lock --once runs its command until it has succeeded on one machine, and then never again',
+      'lock --once reruns its command until one run succeeds, and skips the command afterwards',
       async () => {
         const args = (script: string) => ['lock', 'nightly', '--once', 'day 1', '--', 'sh', '-c', script];
         const first = startCommand(...args('echo in; read -r _; exit 5'));
@@ -377,7 +377,7 @@ describe('the transaction, watch, lease, lock, election and service commands', f
     );
 
     long.it(
-      'Ctrl-C interrupts lock --once while it cannot reach a node to record that its command succeeded',
+      'Ctrl-C interrupts lock --once while it waits for a node to record the successful run',
       async () => {
         const command = ['--', 'sh', '-c', 'echo in; read -r _'];
         const timeout = ['--timeout', String(Math.ceil(500 * timeoutFactor()))];
@@ -453,7 +453,7 @@ describe('the transaction, watch, lease, lock, election and service commands', f
     });
 
     long.it(
-      'elect without a value prints the leader, and with a command leads until the command exits',
+      'elect prints the leader if given no value, and holds leadership while its command runs if given one',
       async () => {
         expect(await run(['elect', 'command'])).to.include({ status: 1, out: '' });
         const script = 'echo "$RAFTLINE_FENCE $RAFTLINE_LOCK_KEY"; read -r line; exit 6';

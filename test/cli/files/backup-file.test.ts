@@ -36,15 +36,15 @@ import {
 } from '../../shared/scripted-server.ts';
 
 /** The backup of an empty store. */
-const TEXT = (() => {
+const BACKUP_TEXT = (() => {
   const position = { index: 1, term: 1 };
   const head = { ...position, configuration: NO_CONFIGURATION, base: position };
   return new SnapshotSource(head, serializeStore(new Store())).read(() => false);
 })();
-const CHUNK = `${JSON.stringify({ chunk: TEXT })}\n`;
-const DONE = `${JSON.stringify({ ok: true, rev: 1, applied: 1, hash: 'abc' })}\n`;
+const CHUNK_LINE = `${JSON.stringify({ chunk: BACKUP_TEXT })}\n`;
+const DONE_LINE = `${JSON.stringify({ ok: true, rev: 1, applied: 1, hash: 'abc' })}\n`;
 
-/** The backups come from a fake node. */
+/** The backups come from a scripted server instead of a real node. */
 describe('the file that raftline backup writes', function () {
   this.timeout(30_000);
   let directory: string;
@@ -58,7 +58,7 @@ describe('the file that raftline backup writes', function () {
     return server;
   }
   function handle({ op, id }: ReceivedRequest, socket: Socket): void {
-    if (op === 'backup') socket.write(CHUNK + DONE);
+    if (op === 'backup') socket.write(CHUNK_LINE + DONE_LINE);
     else reply(socket, id, OK);
   }
   const backUp = (path: string, address = node.address) => {
@@ -77,11 +77,11 @@ describe('the file that raftline backup writes', function () {
     rmSync(directory, { recursive: true, force: true });
   });
 
-  it('a backup file is readable only by its owner, and replaces an older file atomically', async () => {
+  it('a backup file is readable only by its owner, and replaces an existing file without leaving a temporary file', async () => {
     writeFileSync(file, 'old', { mode: 0o644 });
     writeFileSync(`${file}.tmp`, 'mine', { mode: 0o644 });
     expect(await backUp(file)).to.include({ status: 0, err: '' });
-    expect(readFileSync(file, 'utf8')).to.equal(TEXT);
+    expect(readFileSync(file, 'utf8')).to.equal(BACKUP_TEXT);
     expect(statSync(file).mode & 0o777).to.equal(0o600);
     expect(readFileSync(`${file}.tmp`, 'utf8')).to.equal('mine');
     expect(readdirSync(directory)).to.have.members(['all.ndjson', 'all.ndjson.tmp']);
@@ -89,8 +89,8 @@ describe('the file that raftline backup writes', function () {
 
   it('two backups can write to the same file at once', async () => {
     const results = await Promise.all([backUp(file), backUp(file)]);
-    for (const end of results) expect(end, end.err).to.include({ status: 0, err: '' });
-    expect(readFileSync(file, 'utf8')).to.equal(TEXT);
+    for (const result of results) expect(result, result.err).to.include({ status: 0, err: '' });
+    expect(readFileSync(file, 'utf8')).to.equal(BACKUP_TEXT);
     expect(readdirSync(directory)).to.deep.equal(['all.ndjson']);
   });
 
@@ -100,7 +100,7 @@ describe('the file that raftline backup writes', function () {
     for (const _ of ['first', 'again']) {
       expect(await backUp(file)).to.include({ status: 0, err: '' });
       expect(readlinkSync(file)).to.equal('far/target');
-      expect(readFileSync(join(directory, 'far/target'), 'utf8')).to.equal(TEXT);
+      expect(readFileSync(join(directory, 'far/target'), 'utf8')).to.equal(BACKUP_TEXT);
       rmSync(join(directory, 'far/target'));
       writeFileSync(join(directory, 'far/target'), 'old');
     }
@@ -111,7 +111,7 @@ describe('the file that raftline backup writes', function () {
     expect(spawnSync('mkfifo', [file]).status).to.equal(0);
     const [read, result] = await Promise.all([readFile(file, 'utf8'), backUp(file)]);
     expect(result, result.err).to.include({ status: 0, err: '' });
-    expect(read).to.equal(TEXT);
+    expect(read).to.equal(BACKUP_TEXT);
     expect(lstatSync(file).isFIFO()).to.equal(true);
     // Use a link, so that a faulty backup cannot replace the real device.
     const device = join(directory, 'device');
@@ -130,14 +130,14 @@ describe('the file that raftline backup writes', function () {
     for (const name of ['-', '/dev/stdout']) {
       const { status, out, err } = await backUp(name);
       expect(status, err).to.equal(0);
-      expect(out).to.equal(TEXT);
+      expect(out).to.equal(BACKUP_TEXT);
       expect(err).to.include(`${name}: revision 1`);
     }
   });
 
   it('a backup to a name that ends with .gz is compressed, and is never left incomplete', async () => {
     const failingServer = await scriptedNode(({ op, id }, socket) => {
-      if (op === 'backup') socket.end(CHUNK);
+      if (op === 'backup') socket.end(CHUNK_LINE);
       else reply(socket, id, OK);
     });
     const compressed = `${file}.gz`;
@@ -145,15 +145,15 @@ describe('the file that raftline backup writes', function () {
       status: 0,
       err: '',
     });
-    expect(gunzipSync(readFileSync(compressed)).toString()).to.equal(TEXT);
+    expect(gunzipSync(readFileSync(compressed)).toString()).to.equal(BACKUP_TEXT);
     expect((await backUp(compressed, failingServer.address)).status).to.equal(3);
-    expect(gunzipSync(readFileSync(compressed)).toString()).to.equal(TEXT);
+    expect(gunzipSync(readFileSync(compressed)).toString()).to.equal(BACKUP_TEXT);
     expect(readdirSync(directory)).to.deep.equal(['all.ndjson.gz']);
   });
 
-  long.it('--json prints the reply with its hash, or the error', async () => {
+  long.it('backup --json prints the reply with the state hash, or the error', async () => {
     const args = ['backup', file, '--json', '--address'];
-    expect(await raftline([...args, node.address])).to.deep.equal({ status: 0, out: DONE, err: '' });
+    expect(await raftline([...args, node.address])).to.deep.equal({ status: 0, out: DONE_LINE, err: '' });
     const rejectingServer = await scriptedNode(({ op, id }, socket) => {
       reply(socket, id, op === 'backup' ? rejection('BUSY', true, true) : OK);
     });
@@ -183,10 +183,10 @@ describe('the file that raftline backup writes', function () {
   });
 
   long.it('a closed pipe makes a backup to standard output fail', async () => {
-    let signalStarted = () => {};
+    let sendBackup = () => {};
     node = await scriptedNode(({ op, id }, socket) => {
       if (op !== 'backup') reply(socket, id, OK);
-      else signalStarted = () => void socket.write(CHUNK + DONE);
+      else sendBackup = () => void socket.write(CHUNK_LINE + DONE_LINE);
     });
     const child = startProgram(['backup', '/dev/stdout', '--address', node.address]);
     let message = '';
@@ -195,14 +195,14 @@ describe('the file that raftline backup writes', function () {
     });
     await eventually('the backup has started', () => backupRequests() === 1);
     child.stdout.destroy();
-    signalStarted();
+    sendBackup();
     const [status] = await once(child, 'close');
     expect([status, message]).to.satisfy(() => status !== 0 && message.startsWith('raftline: backup'));
   });
 
   long.it('an interrupted backup leaves the previous file unchanged', async () => {
     node = await scriptedNode(({ op, id }, socket) => {
-      if (op === 'backup') socket.write(CHUNK);
+      if (op === 'backup') socket.write(CHUNK_LINE);
       else reply(socket, id, OK);
     });
     writeFileSync(file, 'old');
@@ -214,8 +214,8 @@ describe('the file that raftline backup writes', function () {
       expect(await once(child, 'exit')).to.deep.equal([null, signal]);
       expect(readdirSync(directory)).to.deep.equal(['all.ndjson']);
     }
-    const half = CHUNK.slice(0, -5);
-    for (const last of [CHUNK, `${CHUNK}${half}`, half]) {
+    const truncatedChunk = CHUNK_LINE.slice(0, -5);
+    for (const last of [CHUNK_LINE, `${CHUNK_LINE}${truncatedChunk}`, truncatedChunk]) {
       node = await scriptedNode(({ op, id }, socket) => {
         if (op === 'backup') socket.end(last);
         else reply(socket, id, OK);
@@ -233,7 +233,7 @@ describe('the file that raftline backup writes', function () {
     const silentServer = await scriptedNode(null);
     const result = await backUp(file, `${silentServer.address},${node.address}`);
     expect(result, result.err).to.include({ status: 0, err: '' });
-    expect(readFileSync(file, 'utf8')).to.equal(TEXT);
+    expect(readFileSync(file, 'utf8')).to.equal(BACKUP_TEXT);
     const failed = await backUp(join(directory, 'none'), silentServer.address);
     expect(failed).to.include({ status: 3, out: '' });
     expect(failed.err).to.include(`${silentServer.address} did not respond within`);
@@ -241,16 +241,16 @@ describe('the file that raftline backup writes', function () {
 
   long.it('a backup fails over to the next node when its connection stalls', async () => {
     const dyingServer = await scriptedNode(({ op, id }, socket) => {
-      if (op === 'backup') socket.write(`${CHUNK.slice(0, 40)}`);
+      if (op === 'backup') socket.write(`${CHUNK_LINE.slice(0, 40)}`);
       else if (id !== ('alive' as unknown)) reply(socket, id, OK);
     });
     expect(await backUp(file, `${dyingServer.address},${node.address}`)).to.include({ status: 0, err: '' });
     expect(dyingServer.received.map(({ op }) => op)).to.include('ping');
   });
 
-  long.it('a backup waits for a slow node that still serves other requests', async () => {
+  long.it('a backup waits for a slow node as long as the node responds to pings', async () => {
     const slowServer = await scriptedNode((request, socket) => {
-      if (request.op === 'backup') setTimeout(() => socket.write(CHUNK + DONE), 14_000);
+      if (request.op === 'backup') setTimeout(() => socket.write(CHUNK_LINE + DONE_LINE), 14_000);
       else reply(socket, request.id, OK);
     });
     expect(await backUp(file, slowServer.address)).to.include({ status: 0, err: '' });
@@ -259,14 +259,14 @@ describe('the file that raftline backup writes', function () {
   long.it(
     'a backup is retried on the same node after a lost connection if there is no other node',
     async () => {
-      let isLost = false;
-      const only = await scriptedNode((request, socket) => {
-        if (request.op !== 'backup' || isLost) return handle(request, socket);
-        isLost = true;
-        socket.end(CHUNK);
+      let hasDroppedConnection = false;
+      const onlyNode = await scriptedNode((request, socket) => {
+        if (request.op !== 'backup' || hasDroppedConnection) return handle(request, socket);
+        hasDroppedConnection = true;
+        socket.end(CHUNK_LINE);
       });
-      expect(await backUp(file, only.address)).to.include({ status: 0, err: '' });
-      expect(isLost).to.equal(true);
+      expect(await backUp(file, onlyNode.address)).to.include({ status: 0, err: '' });
+      expect(hasDroppedConnection).to.equal(true);
     },
   );
 
@@ -274,20 +274,20 @@ describe('the file that raftline backup writes', function () {
     'an interrupted backup is retried on the next node, unless output has already been written',
     async () => {
       const failingServer = await scriptedNode(({ op, id }, socket) => {
-        if (op === 'backup') socket.end(CHUNK);
+        if (op === 'backup') socket.end(CHUNK_LINE);
         else reply(socket, id, OK);
       });
       const addresses = `${failingServer.address},${node.address}`;
       expect(await backUp(file, addresses)).to.include({ status: 0, err: '' });
-      expect(readFileSync(file, 'utf8')).to.equal(TEXT);
+      expect(readFileSync(file, 'utf8')).to.equal(BACKUP_TEXT);
       const { status, out, err } = await backUp('/dev/stdout', addresses);
-      expect({ status, out }).to.deep.equal({ status: 3, out: TEXT });
+      expect({ status, out }).to.deep.equal({ status: 3, out: BACKUP_TEXT });
       expect(err).to.include('interrupted the backup');
     },
   );
 });
 
-/** The lines of a backup with these keys. */
+/** The text of a backup that contains these keys. */
 function backupOf(...keys: readonly (readonly [key: string, value: string])[]): string {
   const store = new Store();
   for (const [key, value] of keys) {
@@ -340,11 +340,11 @@ describe('raftline backup --check', () => {
     },
   );
 
-  it('a corrupt backup is rejected with the position and the reason, and exit status 2', async () => {
+  it('backup --check exits with 2 for a corrupt backup, and reports the byte offset and the reason', async () => {
     const lines = backup.split('\n');
-    const third = Buffer.byteLength(lines.slice(0, 2).join('\n')) + 1;
+    const thirdLineOffset = Buffer.byteLength(lines.slice(0, 2).join('\n')) + 1;
     for (const [content, message] of [
-      [backup.replace('"pg"', '"pq"'), `is corrupt at byte ${third}: the checksum`],
+      [backup.replace('"pg"', '"pq"'), `is corrupt at byte ${thirdLineOffset}: the checksum`],
       [lines.slice(0, 4).join('\n'), 'it ends before its last record'],
       [gzipSync(backup).subarray(0, 200), 'is a corrupt gzip file: unexpected end of file'],
       ['', 'is empty'],

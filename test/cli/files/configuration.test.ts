@@ -272,7 +272,7 @@ describe('managing configuration from the command line', function () {
       }
     });
 
-    it('values that are plain words with a trailing newline are not mistaken for base64', async () => {
+    it('import does not mistake plain words with a trailing newline for base64', async () => {
       const list = ['prod\n', 'DEV1\n'].map(value => ({ key: `/words/${value.trim()}`, value }));
       expect((await run('import', write('words.json', JSON.stringify(list)))).status).to.equal(0);
       expect((await contentOf('/words/')).map(({ value }) => value)).to.deep.equal(['DEV1\n', 'prod\n']);
@@ -330,7 +330,7 @@ describe('managing configuration from the command line', function () {
     });
 
     long.it(
-      'an input of zero bytes is an error without --allow-empty, but an export without keys is not',
+      'import rejects a zero-byte input without --allow-empty, but accepts an export that has no keys',
       async () => {
         for (const content of ['', gzipSync('')]) {
           const rejected = await run('import', write('zero.ndjson', content));
@@ -342,8 +342,14 @@ describe('managing configuration from the command line', function () {
         }
         expect((await pipe('', 'import')).err).to.include('standard input is empty');
         const leased = '{"key":"/leased","value":"","lease":7}';
-        const sorted = '{"count":0,"header":{"revision":2}}';
-        for (const text of ['[]', '\n', sorted, '{"header":{"cluster_id":1,"revision":2},"count":0}', leased])
+        const emptyEtcdResponse = '{"count":0,"header":{"revision":2}}';
+        for (const text of [
+          '[]',
+          '\n',
+          emptyEtcdResponse,
+          '{"header":{"cluster_id":1,"revision":2},"count":0}',
+          leased,
+        ])
           expect(await run('import', write('none.json', text))).to.include({
             status: 0,
             out: '0 keys imported\n',
@@ -458,7 +464,7 @@ describe('managing configuration from the command line', function () {
     });
   });
 
-  it('history and get --rev show earlier values while a node has them in its history', async () => {
+  it('history and get --rev show earlier values of a key until they are compacted', async () => {
     await client.set('/past/first', '');
     const revs: number[] = [];
     for (const value of ['one', 'two\nlines']) revs.push((await client.set('/past/a', value)).mod);
@@ -522,8 +528,8 @@ describe('managing configuration from the command line', function () {
     expect((await client.get('/edit/site.conf')).value).to.equal('port 81');
     expect((await edit('true')).out).to.equal('/edit/site.conf is unchanged\n');
     expect(await edit('echo no > "$1"; exit 1')).to.include({ status: 2, out: '' });
-    const other = `"${process.execPath}" "${PROGRAM}" set /edit/site.conf theirs --quiet; echo mine > "$1"`;
-    const staleEdit = await edit(other);
+    const racingScript = `"${process.execPath}" "${PROGRAM}" set /edit/site.conf theirs --quiet; echo mine > "$1"`;
+    const staleEdit = await edit(racingScript);
     expect(staleEdit.status).to.equal(1);
     const [, file = ''] = /your edits are saved in (\S+)/.exec(staleEdit.err) ?? [];
     expect(readFileSync(file, 'utf8')).to.equal('mine\n');
@@ -531,7 +537,7 @@ describe('managing configuration from the command line', function () {
     expect((await client.get('/edit/site.conf')).value).to.equal('theirs');
   });
 
-  it('env passes keys as environment variables to a command, and rejects names that collide', async () => {
+  it('env passes keys to a command as environment variables, and rejects keys that map to the same variable', async () => {
     await client.set('/env/db/host', 'pg');
     await client.set('/env/GREETING', "it's\nme");
     const output = await run('env', '/env/');
@@ -576,7 +582,7 @@ describe('managing configuration from the command line', function () {
     }
   });
 
-  it('env /app takes the keys below /app/, and not those of /application', async () => {
+  it('env /app reads the keys under /app/, but not those under /application/', async () => {
     await client.set('/names/app/db', 'mine');
     await client.set('/names/app/web_port', '80');
     await client.set('/names/application/db', 'theirs');
@@ -587,7 +593,7 @@ describe('managing configuration from the command line', function () {
     expect((await run('env', '/names/a')).err).to.include('env /names/a/ at');
   });
 
-  it('env rejects a key that would replace PATH by accident', async () => {
+  it('env rejects a lowercase path key that would override PATH, but accepts an explicit PATH key', async () => {
     await client.set('/accident/path', '/data');
     const result = await run('env', '/accident/', '--', 'true');
     expect(result).to.include({ status: 2, out: '' });
@@ -601,7 +607,7 @@ describe('managing configuration from the command line', function () {
   });
 
   long.it(
-    'env --watch restarts its command when a variable has changed, but not for invalid keys',
+    'env --watch restarts its command when a variable changes, but not while variable names collide',
     async () => {
       await client.set('/again/port', '80');
       const command = ['sh', '-c', 'echo "port $PORT"; exec sleep 60'];
@@ -636,7 +642,7 @@ describe('managing configuration from the command line', function () {
     'a SIGHUP while env --watch restarts its command terminates env, unless the command handles the signal',
     async () => {
       await client.set('/hangup/port', '80');
-      const restarted = async (port: number, onHangup: string) => {
+      const hangUpDuringRestart = async (port: number, onHangup: string) => {
         const script = `process.on('SIGTERM', () => console.log('ends')); ${onHangup}
         setInterval(() => {}, 1_000); console.log('port', process.env.PORT);`;
         const command = [process.execPath, '-e', script];
@@ -647,17 +653,17 @@ describe('managing configuration from the command line', function () {
         running.child.kill('SIGHUP');
         return running;
       };
-      const restart = await restarted(81, '');
+      const unhandled = await hangUpDuringRestart(81, '');
       try {
-        const hasExited = () => restart.child.exitCode !== null || restart.output.includes('port 81');
+        const hasExited = () => unhandled.child.exitCode !== null || unhandled.output.includes('port 81');
         await eventually('it has ended or restarted', hasExited);
-        expect(restart.output).to.equal('port 80\nends\n');
-        expect(await restart.exit).to.deep.equal({ status: 129, signal: null });
+        expect(unhandled.output).to.equal('port 80\nends\n');
+        expect(await unhandled.exit).to.deep.equal({ status: 129, signal: null });
       } finally {
-        await restart.end();
+        await unhandled.end();
       }
       // If the command handles SIGHUP, the signal may mean "reload", so the restart continues with the latest settings.
-      const reloaded = await restarted(82, "process.on('SIGHUP', () => process.exit());");
+      const reloaded = await hangUpDuringRestart(82, "process.on('SIGHUP', () => process.exit());");
       try {
         await reloaded.waitForOutput(/port 82\n/);
         reloaded.child.kill('SIGHUP');
@@ -693,15 +699,15 @@ describe('managing configuration from the command line', function () {
       expect(await run('render', template)).to.deep.equal({ status: 0, out: text, err: '' });
       const out = write('site.conf', 'old');
       chmodSync(out, 0o640);
-      const count = pathOf('reloads');
-      const args = ['render', template, '--out', out, '--then', `echo x >> ${count}; exit 3`];
+      const reloadLog = pathOf('reloads');
+      const args = ['render', template, '--out', out, '--then', `echo x >> ${reloadLog}; exit 3`];
       const first = await run(...args);
       expect(first.status).to.equal(3);
       expect(first.err).to.include('site.conf is written, but').and.include('exited with 3');
       expect(readFileSync(out, 'utf8')).to.equal(text);
       expect(statSync(out).mode & 0o777).to.equal(0o640);
       expect(await run(...args)).to.deep.equal({ status: 0, out: `${out} is unchanged\n`, err: '' });
-      expect(readFileSync(count, 'utf8')).to.equal('x\n');
+      expect(readFileSync(reloadLog, 'utf8')).to.equal('x\n');
 
       await client.set('/render/port', 'eighty');
       const check = ['--check', 'grep -q "port [0-9]" "$RAFTLINE_FILE"'];
@@ -850,7 +856,7 @@ describe('managing configuration from the command line', function () {
       expect((await run('render', write('loop.liquid', piped))).out).to.equal('a|b');
     });
 
-    long.it('render --watch continues after a key was missing', async () => {
+    long.it('render --watch waits for a missing key, and renders once the key exists', async () => {
       const template = write('watched.liquid', '{{ "/watched/a" | key }}{{ "/watched/b" | key }}');
       const out = pathOf('watched.conf');
       await client.set('/watched/a', '1');

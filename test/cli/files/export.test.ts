@@ -35,7 +35,7 @@ describe('raftline export and import', () => {
     await client.close();
   }
 
-  it('an export that is imported again restores every key and value exactly', async () => {
+  it('importing an export restores every key and value exactly', async () => {
     await fill(KEYS);
     const { status, out, err } = await raftline(['export', ...address]);
     expect({ status, err }).to.deep.equal({ status: 0, err: '' });
@@ -48,17 +48,20 @@ describe('raftline export and import', () => {
     expect(await raftline(['list', '--values', ...address])).to.deep.equal(before);
   });
 
-  long.it('import --json prints its counts as JSON, and export prints the same with --json', async () => {
-    await fill(KEYS);
-    const { status, out } = await raftline(['export', '--json', ...address]);
-    expect(status).to.equal(0);
-    expect(out).to.equal((await raftline(['export', ...address])).out);
-    const imported = await raftline(['import', '--json', ...address], { input: out });
-    const reply = '{"imported":0,"unchanged":5,"removed":0}\n';
-    expect(imported).to.deep.equal({ status: 0, out: reply, err: '' });
-  });
+  long.it(
+    'import --json prints its counts as JSON, and --json does not change the output of export',
+    async () => {
+      await fill(KEYS);
+      const { status, out } = await raftline(['export', '--json', ...address]);
+      expect(status).to.equal(0);
+      expect(out).to.equal((await raftline(['export', ...address])).out);
+      const imported = await raftline(['import', '--json', ...address], { input: out });
+      const reply = '{"imported":0,"unchanged":5,"removed":0}\n';
+      expect(imported).to.deep.equal({ status: 0, out: reply, err: '' });
+    },
+  );
 
-  long.it('export takes a prefix, and import accepts Windows line ends and empty lines', async () => {
+  long.it('export filters by prefix, and import accepts CRLF line endings and empty lines', async () => {
     const manyEntries = Array.from({ length: 2_500 }, (_, index) => [`/many/${index}`, `${index}`] as const);
     const input = `\r\n${manyEntries.map(([key, value]) => JSON.stringify({ key, value, mod: 7 })).join('\r\n')}\n\n`;
     expect(await raftline(['import', ...address], { input })).to.include({
@@ -118,7 +121,7 @@ describe('raftline export and import', () => {
     expect(err).to.match(/^([\d,]+ keys? read\n)*([\d,]+ of 5,000 keys imported\n)+$/);
   });
 
-  long.it('a node that does not respond makes export exit with 3', async () => {
+  long.it('export exits with 3 if no node is reachable', async () => {
     const { status, err } = await raftline(['export', '--address', '127.0.0.1:1']);
     expect(status).to.equal(3);
     expect(err).to.include('127.0.0.1:1');

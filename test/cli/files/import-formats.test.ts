@@ -60,7 +60,7 @@ describe('detecting and reading the input of import', () => {
       expect(await keysOf(name, text), name).to.deep.equal(keys);
   });
 
-  it('fields next to "key" and "value" in a single object are never dropped silently', async () => {
+  it('extra fields in an object with "key" and "value" are imported, reported or rejected, never dropped silently', async () => {
     const header = { key: 'Accept', value: 'text', retries: 3 };
     expect(await rejectionOf('a.json', header)).to.include('specify --format json');
     expect(await keysOf('a.json', header, 'json')).to.have.keys('key', 'value', 'retries');
@@ -99,7 +99,7 @@ describe('detecting and reading the input of import', () => {
     expect(await rejectionOf('a.json', { a: 1 }, 'etcd')).to.include('has no "kvs" list');
   });
 
-  it('an etcd response with only some of the keys causes a warning, and a truncated one an error', async () => {
+  it('a partial etcd response causes a warning, and truncated JSON causes an error', async () => {
     expect((await read('etcd.json', { header, kvs, more: true, count: 5 })).warnings).to.include(
       '1 of 5 keys',
     );

@@ -89,7 +89,7 @@ describe('raftline import', function () {
       expect(await valuesOf('/helm/')).to.have.keys('name');
     });
 
-    it('a namespace reads what was imported under its prefix, and --prune stays inside it', async () => {
+    it('keys imported under a prefix are readable through that namespace, and --prune does not affect a sibling prefix', async () => {
       for (const name of ['/shop', '/shop2']) await client.namespace(`${name}/`).set('old', '1');
       await run('import', write('shop.json', '{"db":{"host":"a"}}'), '--prefix', '/shop', '--prune');
       expect(await collect(client.namespace('/shop/').list(''))).to.deep.equal(['db/host']);
@@ -129,7 +129,7 @@ describe('raftline import', function () {
       );
     });
 
-    it('an oversized file in a directory is rejected based on its file size', async () => {
+    it('an oversized file in a directory is rejected without being read', async () => {
       // Node.js cannot read a file of this size at once, so reading before the size check would give a different error.
       truncateSync(write('huge/disk.img', ''), 2 ** 31 + 1);
       for (const flags of [[], ['--bytes']]) {
@@ -198,16 +198,16 @@ describe('raftline import', function () {
       expect(await valuesOf('/shared/')).to.deep.equal({});
     });
 
-    long.it('--prune replaces all keys of a user who is at the quota', async () => {
+    long.it('import --prune can replace all keys of a user who has reached the key quota', async () => {
       const importAsBob = await importerFor('bob', { write: ['/bob/'], limits: { keys: 300 } });
       for (const name of ['OLD', 'NEW']) {
-        const ran = await importAsBob(
+        const result = await importAsBob(
           repeat(300, n => `${name}${n}=1`),
           '--prefix',
           '/bob/',
           '--prune',
         );
-        expect(ran).to.include({ status: 0, err: '' });
+        expect(result).to.include({ status: 0, err: '' });
         const names = Object.keys(await valuesOf('/bob/'));
         expect(names.filter(key => key.startsWith(name))).to.have.length(300);
         expect(names).to.have.length(300);
@@ -227,12 +227,12 @@ describe('raftline import', function () {
 
     long.it('an import is throttled by the rate quota instead of failing', async () => {
       const importAsDi = await importerFor('di', { write: ['/di/'], limits: { rate: 15 } });
-      const ran = await importAsDi(
+      const result = await importAsDi(
         repeat(130, n => `A${n}=1`),
         '--prefix',
         '/di/',
       );
-      expect(ran).to.deep.equal({ status: 0, out: '130 keys imported\n', err: '' });
+      expect(result).to.deep.equal({ status: 0, out: '130 keys imported\n', err: '' });
     });
   });
 

@@ -104,16 +104,19 @@ describe('a command that is interrupted between two file renames', function () {
     return data;
   }
 
-  long.it('restore can also be interrupted while it cleans up after an earlier attempt', async () => {
-    for (let step = 1; ; step += 1) {
-      const data = await almostRestored();
-      if (!(await interruptAt(step, () => restore(data)))) break;
-      expect(await restore(data), `step ${step}`).to.include({ status: 0, err: '' });
-      expect(await openAsNode(data), `step ${step}`).to.equal(NEW_CLUSTER_OFFSET + 3);
-    }
-  });
+  long.it(
+    'restore succeeds when rerun after an interruption during the cleanup of an earlier attempt',
+    async () => {
+      for (let step = 1; ; step += 1) {
+        const data = await almostRestored();
+        if (!(await interruptAt(step, () => restore(data)))) break;
+        expect(await restore(data), `step ${step}`).to.include({ status: 0, err: '' });
+        expect(await openAsNode(data), `step ${step}`).to.equal(NEW_CLUSTER_OFFSET + 3);
+      }
+    },
+  );
 
-  it('restore keeps the data of an interrupted restore once a node has run on it', async () => {
+  it('rerunning an interrupted restore is rejected once a node has opened the data directory', async () => {
     const data = await almostRestored();
     expect(await openAsNode(data)).to.equal(NEW_CLUSTER_OFFSET + 3);
     expect((await restore(data)).err).to.include('is not empty');
@@ -154,7 +157,7 @@ describe('a command that is interrupted between two file renames', function () {
     });
   }
 
-  long.it('certs creates a complete set of files when it is run again', async () => {
+  long.it('rerunning an interrupted certs command creates a complete set of files', async () => {
     const options = { nodes: [{ id: 'n1', address: '127.0.0.1:1' }], days: 1 };
     for (let step = 1; ; step += 1) {
       const path = newPath();

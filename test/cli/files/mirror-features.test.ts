@@ -40,7 +40,7 @@ describe('raftline mirror with other features', function () {
     return mirror.events;
   }
   const set = async (key: string, value = '1') => (await source.client.set(key, value)).rev;
-  /** Makes the next mirror resync. */
+  /** Compacts the history of the source, which forces the next mirror to resync. */
   async function compactSource(): Promise<number> {
     const rev = await set('/unrelated');
     await source.client.request('compact', { rev });
@@ -112,7 +112,7 @@ describe('raftline mirror with other features', function () {
       expect(mirror.mirror.progress.removed).to.equal(140_000);
       expect(mirror.events).to.deep.equal(['resumed']);
       expect(await contentOf(target.client)).to.deep.equal({});
-      // The backups of later tests would contain this history.
+      // Compact this large history, which would otherwise end up in the backups of later tests.
       for (const { client } of [source, target])
         await client.request('compact', { rev: (await client.get('/')).rev });
     });
@@ -170,7 +170,7 @@ describe('raftline mirror with other features', function () {
       });
     }
 
-    it('target prefixes that differ only in a leading slash neither overlap nor share a checkpoint', async () => {
+    it('target prefixes that differ only in a leading slash do not overlap, but cannot use the same checkpoint key', async () => {
       const rev = await set('/app/a');
       await mirrorUntil(rev, { to: '/copy/' });
       await mirrorUntil(rev, { to: 'copy/inner/' });
@@ -229,7 +229,7 @@ describe('raftline mirror with other features', function () {
 
   describe('restores', () => {
     long.it(
-      'a mirror follows every restore of its source, also from a checkpoint of version 0.3.0',
+      'a mirror resyncs after each restore of its source, even from a checkpoint written by version 0.3.0',
       async () => {
         await set('/app/a', 'old');
         const backup = await source.backup();
@@ -347,7 +347,7 @@ describe('raftline mirror with other features', function () {
     long.it(
       'a quota on the target blocks the mirror only while the source data exceeds that quota',
       async () => {
-        // The mirror's position and election keys take two of the four.
+        // The mirror's position and election keys use two of the four keys in the quota.
         await root.request('set-role', {
           role: 'copier',
           write: ['/app/', '/mirrors/app/'],

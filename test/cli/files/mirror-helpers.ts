@@ -54,7 +54,7 @@ export class RunningMirror {
     this.finished.catch(() => {});
   }
 
-  /** Waits until the copy has a revision of the source. Rejects if the mirror fails first. */
+  /** Waits until the target has caught up with source revision `rev`. Rejects if the mirror fails first. */
   async reach(rev: number): Promise<void> {
     let isFinished = false;
     const hasReached = eventually(
@@ -179,7 +179,7 @@ export class SingleNode {
     await eventually('it has an origin', async () => (await this.#cluster.status('n1')).origin);
   }
 
-  /** Rewrites a position as version 0.3.0 wrote it. */
+  /** Rewrites a mirror checkpoint in the format of version 0.3.0. */
   async downgradePosition(key: string): Promise<void> {
     const { to, ancestors, ...position } = JSON.parse(
       (await this.client.get(key)).value ?? '',

@@ -6,10 +6,10 @@ import { Random } from '../../../tools/shared/random.ts';
 import { long } from '../../shared/long.ts';
 import { RunningMirror, SingleNode, setsOf, writeAtomically } from './mirror-helpers.ts';
 
-const STEPS = 150;
+const WORKLOAD_STEPS = 150;
 const MAPPING = { from: '/app/', to: '/copy-' };
 const STATE_PREFIX = '/mirrors/copy-/';
-/** Keys of the target that the mirror must not touch. Their names are close to those that it does write. */
+/** Target keys that the mirror must not touch. Their names resemble those of the mirrored keys. */
 const OUTSIDE_KEYS = ['/app/0', '/copy', '/copy.', '/copy/0', '/mirrors/copy'];
 
 type Content = ReadonlyMap<string, string>;
@@ -129,7 +129,7 @@ async function checkHistory(
   expect(copiedRev).to.equal([...expected.keys()].at(-1));
 }
 
-async function runTrial(seed: number, target: SingleNode, maxWrites: number): Promise<void> {
+async function runRandomWorkload(seed: number, target: SingleNode, maxWrites: number): Promise<void> {
   const random = new Random(seed);
   const source = await SingleNode.start({ history: { revisions: 8, characters: 67_108_864 } });
   let mirror: RunningMirror | undefined;
@@ -141,13 +141,13 @@ async function runTrial(seed: number, target: SingleNode, maxWrites: number): Pr
       )) + 1;
     const workload = new Workload(source.client, random);
     await workload.write([{ op: 'set', key: '/app/0', value: 'first' }]);
-    for (let step = 0; step < STEPS; step += 1) {
+    for (let step = 0; step < WORKLOAD_STEPS; step += 1) {
       await workload.step(String(step));
       if (step % 25 === 24) await (step % 50 === 24 ? source : target).restart();
       if (!random.chance(0.15)) continue;
       if (mirror === undefined) mirror = new RunningMirror(source, target, MAPPING);
       else {
-        // A mirror is stopped either when it has caught up, or wherever it is.
+        // Half of the time, let the mirror catch up before it is stopped.
         if (random.chance(0.5))
           await mirror.reach(await workload.write([{ op: 'set', key: '/app/mark', value: String(step) }]));
         await mirror.stop();
@@ -169,10 +169,10 @@ long.describe('a mirror whose process and clusters restart at random', function 
   const seed = Number(process.env.SEED ?? 1);
 
   it(`the target always equals some revision of the source, and other keys are untouched (SEED=${seed})`, async () => {
-    await runTrial(seed, await SingleNode.start(), Number.POSITIVE_INFINITY);
+    await runRandomWorkload(seed, await SingleNode.start(), Number.POSITIVE_INFINITY);
   });
 
   it(`at an older feature level on the target, only revisions too large for one transaction are split (SEED=${seed})`, async () => {
-    await runTrial(seed + 1, await SingleNode.startHeld(), LIMITS.operations - 1);
+    await runRandomWorkload(seed + 1, await SingleNode.startHeld(), LIMITS.operations - 1);
   });
 });

@@ -31,7 +31,7 @@ class ChildNode {
     return store;
   }
 
-  /** Starts it, and resolves when it serves. */
+  /** Starts the node, and resolves when it serves requests. */
   async restart(): Promise<void> {
     const nodes = this.#flags.includes('--data') ? ['--nodes', `n1=${this.address}`] : [];
     this.#program = new Program(['serve', '--listen', this.address, ...nodes, ...this.#flags], 'ignore');
@@ -76,7 +76,7 @@ describe('raftline mirror', function () {
   const run = (...args: string[]) =>
     runInProcess(['mirror', '/app/', '--address', source.address, '--to', target.address, ...args]);
 
-  it('a mirror copies every key without a lease, and then applies each change in one revision', async () => {
+  it('a mirror copies all unleased keys, and then applies each source revision atomically', async () => {
     const { client } = source;
     for (const key of ['/app/a', '/app/b', '/other']) await client.set(key, '1');
     await client.set('/app/leased', 'x', { ttl: 600 });
@@ -105,7 +105,7 @@ describe('raftline mirror', function () {
       expect(update.type === 'events' && update.events).to.have.length(3);
       break;
     }
-    // A key that gets a lease is removed from the copy, where it would stay forever if it expired with the mirror down.
+    // A key that gets a lease is removed from the target. Otherwise it would stay if it expired with the mirror down.
     await client.set('/app/a', '3', { ttl: 600 });
     await waitForCopy({ '/copy/c': '2' });
     await client.set('/app/a', '4');
@@ -300,13 +300,13 @@ describe('raftline mirror', function () {
         const root = connect(`raftline://root@${ownStore.address}`, { password: 'secret' });
         await root.request('access', { on: true });
         const env = { RAFTLINE_ADDRESS: source.address, RAFTLINE_TO_PASSWORD: 'secret' };
-        const rejection = async () => {
+        const runNestedMirror = async () => {
           program = new Program(
             ['mirror', '/web', '--as', '/copy/web', '--to', `raftline://copier@${ownStore.address}`],
             'ignore',
             env,
           );
-          // Its exit status may be known before its last output is read.
+          // The program may exit before its last output has been read.
           let hasEnded = false;
           void program.exit.then(() => {
             hasEnded = true;
@@ -314,10 +314,10 @@ describe('raftline mirror', function () {
           await eventually('the mirror is rejected', () => hasEnded || program?.output !== '');
           return `${program.output}${program.errors}`;
         };
-        expect(await rejection()).to.include('overlaps /copy/, the target of another mirror');
+        expect(await runNestedMirror()).to.include('overlaps /copy/, the target of another mirror');
         await root.set('/copy/web/c', '3');
         await root.request('set-role', { ...role, write: ['/copy/web/', '/mirrors/copy/web/'] });
-        expect(await rejection())
+        expect(await runNestedMirror())
           .to.include('already has other keys, such as /copy/web/c')
           .and.include('which may belong to another mirror: let this user read /mirrors/ to find out');
         await root.close();

@@ -112,7 +112,7 @@ describe('raftline restore', function () {
     }
   });
 
-  it('files restored by root belong to the owner of the directory or of its parent', async function () {
+  it('files restored by root are owned by the owner of the data directory or its nearest existing ancestor', async function () {
     if (process.getuid?.() !== 0) skip(this, 'needs root');
     const owned = join(directory, 'owned');
     mkdirSync(join(owned, 'empty'), { recursive: true });
@@ -156,7 +156,7 @@ describe('raftline restore', function () {
     }
   });
 
-  long.it('a node does not start empty in a directory where a restore was interrupted', async () => {
+  long.it('serve refuses to start in the directory of an interrupted restore', async () => {
     const data = join(directory, 'interrupted');
     mkdirSync(join(data, 'restoring', 'snapshots'), { recursive: true });
     const result = await raftline(['serve', '--listen', '127.0.0.1:0', '--data', data]);
@@ -165,7 +165,7 @@ describe('raftline restore', function () {
     expect(readdirSync(data).sort()).to.deep.equal(['lock', 'restoring']);
   });
 
-  it('restore changes nothing in a directory that a node has started to use while the backup was read', async () => {
+  it('restore fails without writing if a node locks or writes to the directory while the backup is read', async () => {
     const data = join(directory, 'begun');
     const options = { backup, data, id: 'n1', nodes: [{ id: 'n1', address: '127.0.0.1:1' }] };
     mkdirSync(data);
@@ -216,7 +216,7 @@ describe('raftline restore', function () {
       ]);
       return result.status === 0 ? result.out.replace(/^.*?: /, '') : result.err;
     };
-    const right = await restore('as it was', text);
+    const expectedOutput = await restore('as it was', text);
     const crlf = text.replaceAll('\n', '\r\n');
     const variants = {
       'with CR LF': crlf,
@@ -229,7 +229,7 @@ describe('raftline restore', function () {
       'with CR LF, compressed': gzipSync(crlf),
     };
     for (const [name, content] of Object.entries(variants))
-      expect(await restore(name, content), name).to.equal(right);
+      expect(await restore(name, content), name).to.equal(expectedOutput);
 
     const lines = text.trimEnd().split('\n');
     const alteredBackups = {

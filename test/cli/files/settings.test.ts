@@ -176,7 +176,7 @@ describe('reading settings from configuration files', () => {
     expect(await read(text, 'yaml', [1, 2])).to.deep.equal({ 'db/host': 'a', name: '' });
   });
 
-  it('#--- splits a properties file into documents, and one must be selected if they conflict or name a profile', async () => {
+  it('#--- splits a properties file into documents, which require a selection if they conflict or name a profile', async () => {
     expect(await read('a=1\n#---\nb=2', 'properties')).to.deep.equal({ a: '1', b: '2' });
     expect(await read('a=1\n#---\nb=2', 'properties', [2])).to.deep.equal({ b: '2' });
     expect(await read('a=1\nb=1\n!---\nb=2', 'properties', [1, 2])).to.deep.equal({ a: '1', b: '2' });
@@ -254,7 +254,7 @@ describe('reading settings from configuration files', () => {
     });
   });
 
-  it('a .env file may have Windows paths, and \\n in a PEM key', async () => {
+  it('a .env file keeps backslashes in Windows paths, and expands \\n in a quoted PEM key', async () => {
     const text =
       'A=C:\\new\\\nB=\'C:\\new\'\nC="C:\\data"\nD="-----BEGIN KEY-----\\nabc\\n-----END KEY-----\\n"';
     expect(await read(text, 'env')).to.deep.equal({

@@ -84,7 +84,7 @@ describe('raftline move', function () {
     await counterLoop;
     const sum = async () => Object.values(await entries()).reduce((sum, value) => sum + Number(value), 0);
     expect(await sum()).to.equal(added);
-    // Neither the keys that were rewritten under the old names nor those under the new names are discarded.
+    // The rerun must discard neither the rewritten source keys nor the keys that were already moved.
     const retried = await move('/a/', '/b/');
     if (retried.status !== 0) expect(retried.err).to.include('would be replaced');
     expect(await sum()).to.equal(added);

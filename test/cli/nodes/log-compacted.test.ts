@@ -16,7 +16,7 @@ const journals = new TempJournals();
 afterEach(() => journals.clean());
 
 /** A log up to entry 60, compacted by a snapshot at 50 with a tail of two entries. */
-async function compacted(): Promise<string> {
+async function createCompactedLog(): Promise<string> {
   const path = journals.directory();
   const journal = await journals.open(path);
   journal.write({ vote: { term: 1, votedFor: null }, entries: keyedEntries(1, 50) });
@@ -28,7 +28,7 @@ async function compacted(): Promise<string> {
 }
 
 /** A log of 5 entries that restarted after a snapshot at 70 from another node. */
-async function restartedLog(): Promise<string> {
+async function createRestartedLog(): Promise<string> {
   const path = journals.directory();
   const journal = await journals.open(path);
   journal.write({ vote: { term: 2, votedFor: null }, entries: keyedEntries(1, 5) });
@@ -41,7 +41,7 @@ async function restartedLog(): Promise<string> {
 
 describe('raftline log after a compaction', () => {
   it('the output names the snapshot that replaces the beginning of the log', async () => {
-    const { status, out, err } = await raftline(['log', '--data', await compacted()]);
+    const { status, out, err } = await raftline(['log', '--data', await createCompactedLog()]);
     expect({ status, err }).to.deep.equal({ status: 0, err: '' });
     const [, snapshot, first, ...rest] = out.trimEnd().split('\n');
     expect(snapshot).to.equal(
@@ -51,13 +51,13 @@ describe('raftline log after a compaction', () => {
     expect(rest.at(-1)).to.match(/committed up to 60$/);
   });
 
-  long.it('--from prints entries before the snapshot while they are still on the disk', async () => {
-    const { out } = await raftline(['log', '--data', await compacted(), '--from', '10']);
+  long.it('log --from prints entries older than the snapshot if they are still on disk', async () => {
+    const { out } = await raftline(['log', '--data', await createCompactedLog(), '--from', '10']);
     expect(out.split('\n')[2]).to.match(/^ +10 {2}term 1/);
   });
 
   long.it('the output shows where the log restarts after an installed snapshot', async () => {
-    const path = await restartedLog();
+    const path = await createRestartedLog();
     const fullLog = await raftline(['log', '--data', path, '--from', '1']);
     expect(fullLog.out).to.include(
       'the log restarts after a snapshot of entry 70 of term 2\n      71  term 2',
@@ -68,7 +68,7 @@ describe('raftline log after a compaction', () => {
   });
 
   long.it('a corrupt snapshot is skipped with a warning if the log does not need it', async () => {
-    const path = await compacted();
+    const path = await createCompactedLog();
     const [name = ''] = snapshotsIn(path);
     corruptByte(`${path}/snapshots/${name}`, 20);
     const { status, out, err } = await raftline(['log', '--data', path]);
@@ -80,7 +80,7 @@ describe('raftline log after a compaction', () => {
   long.it(
     'a corrupt snapshot that the log needs is reported with the error that serve would give',
     async () => {
-      const path = await restartedLog();
+      const path = await createRestartedLog();
       const [name = ''] = snapshotsIn(path);
       const file = `${path}/snapshots/${name}`;
       corruptByte(file, statSync(file).size - 20);

@@ -49,7 +49,7 @@ async function run(flags: Record<string, unknown>, max = Number.POSITIVE_INFINIT
 }
 
 /** Returns the data directory of a journal that is still open, and in whose log a suffix was replaced. */
-async function running(): Promise<string> {
+async function createOpenJournal(): Promise<string> {
   const path = journals.directory();
   const journal = await journals.open(path, { segmentBytes: 100 });
   journal.opened.directory.joinCluster('c1');
@@ -63,8 +63,8 @@ async function running(): Promise<string> {
   return path;
 }
 
-/** Removes the line that contains a string from the only segment. */
-function withoutLine(path: string, text: string): void {
+/** Removes every line that contains `text` from the log's only segment. */
+function removeLines(path: string, text: string): void {
   const [segment = ''] = segments(path);
   const lines = readFileSync(segment, 'utf8').split('\n');
   writeFileSync(segment, lines.filter(line => !line.includes(text)).join('\n'));
@@ -72,7 +72,7 @@ function withoutLine(path: string, text: string): void {
 
 describe('raftline log', () => {
   it('raftline log prints the entries, terms and commit indexes of a running node without changing a file', async () => {
-    const path = await running();
+    const path = await createOpenJournal();
     const before = contents(path);
     const { status, out, err } = await run({ data: path });
     expect(err).to.equal('');
@@ -95,7 +95,7 @@ describe('raftline log', () => {
   });
 
   it('--from sets the first entry, and --json prints each record as JSON', async () => {
-    const path = await running();
+    const path = await createOpenJournal();
     const { out } = await run({ data: path, from: 3, json: true });
     const lines = out.trimEnd().split('\n');
     const values = lines.map(line => JSON.parse(line) as unknown[]);
@@ -108,7 +108,7 @@ describe('raftline log', () => {
   });
 
   it('an incomplete last record is left out with a warning', async () => {
-    const path = await running();
+    const path = await createOpenJournal();
     const last = segments(path).at(-1) ?? '';
     const size = readFileSync(last).length;
     appendFileSync(last, encodeEntryLine(entry(5, 2)).slice(0, 20));
@@ -119,7 +119,7 @@ describe('raftline log', () => {
   });
 
   it('a corrupt record is reported, the records after it are printed, and the exit status is 1', async () => {
-    const path = await running();
+    const path = await createOpenJournal();
     const [first = ''] = segments(path);
     const bytes = readFileSync(first);
     const corruptOffset = bytes.indexOf('"/3"');
@@ -144,7 +144,7 @@ describe('raftline log', () => {
   for (const [description, corrupt, expected] of [
     [
       'an entry is missing in the middle',
-      (path: string) => withoutLine(path, '"/3"'),
+      (path: string) => removeLines(path, '"/3"'),
       'entry 4 follows entry 2',
     ],
     ['the only segment is missing', (path: string) => rmSync(segments(path)[0] ?? ''), 'entry 1 is missing'],
@@ -199,10 +199,10 @@ describe('raftline log', () => {
       for (let index = 1; index <= 2_000; index += 1)
         writeSync(fd, `${encodeEntryLine(entry(index, 1, text))}\n`);
       closeSync(fd);
-      const intact = await run({ data: path, memory: true });
-      expect(intact.status).to.equal(0);
-      expect(intact.out.length).to.be.greaterThan(200_000_000);
-      expect(Number(intact.err), 'bytes of memory').to.be.lessThan(190_000_000);
+      const fullRun = await run({ data: path, memory: true });
+      expect(fullRun.status).to.equal(0);
+      expect(fullRun.out.length).to.be.greaterThan(200_000_000);
+      expect(Number(fullRun.err), 'bytes of memory').to.be.lessThan(190_000_000);
       const head = await run({ data: path }, 1_000);
       expect(head.status).to.equal(0);
       expect(head.err).to.equal('');

@@ -15,7 +15,7 @@ import { long } from '../../shared/long.ts';
 import { Program } from '../../shared/program.ts';
 
 /** Kills the process group that a child leads, if it still exists. */
-function endGroup({ pid = 0 }: ChildProcess): void {
+function killProcessGroup({ pid = 0 }: ChildProcess): void {
   try {
     process.kill(-pid, 'SIGKILL');
   } catch (error) {
@@ -60,31 +60,26 @@ describe('raftline serve', () => {
     });
   }
 
-  long.it(
-    'a node keeps running when the parent process that observes it in slow motion disconnects',
-    async () => {
-      const data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-      const child = spawn(process.execPath, [PROGRAM, 'serve', '--listen', '127.0.0.1:0', '--data', data], {
-        stdio: ['ignore', 'pipe', 'ignore', 'ipc'],
-      });
-      const exit = once(child, 'exit');
-      const [line] = await once(child.stdout as Readable, 'data');
-      const address = / listens on (\S+)/.exec(String(line))?.[1] ?? '';
-      child.send({ raftline: 'look', every: 1, isDetailed: true, pace: 0.1 });
-      await once(child, 'message');
-      // `init` changes the node's state after the disconnect, so the node has events to report.
-      child.disconnect();
-      expect(
-        await requestOnce(address, JSON.stringify({ op: 'init', nodes: { n1: address } }), 30_000),
-      ).to.contain('"ok":true');
-      expect(await requestOnce(address, '{"op":"set","key":"/a","value":"1"}', 10_000)).to.contain(
-        '"ok":true',
-      );
-      child.kill();
-      expect(await exit).to.deep.equal([0, null]);
-      rmSync(data, { recursive: true, force: true });
-    },
-  );
+  long.it('a node keeps running when the lab that observes it over IPC disconnects', async () => {
+    const data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    const child = spawn(process.execPath, [PROGRAM, 'serve', '--listen', '127.0.0.1:0', '--data', data], {
+      stdio: ['ignore', 'pipe', 'ignore', 'ipc'],
+    });
+    const exit = once(child, 'exit');
+    const [line] = await once(child.stdout as Readable, 'data');
+    const address = / listens on (\S+)/.exec(String(line))?.[1] ?? '';
+    child.send({ raftline: 'look', every: 1, isDetailed: true, pace: 0.1 });
+    await once(child, 'message');
+    // `init` changes the node's state after the disconnect, so the node has events to report.
+    child.disconnect();
+    expect(
+      await requestOnce(address, JSON.stringify({ op: 'init', nodes: { n1: address } }), 30_000),
+    ).to.contain('"ok":true');
+    expect(await requestOnce(address, '{"op":"set","key":"/a","value":"1"}', 10_000)).to.contain('"ok":true');
+    child.kill();
+    expect(await exit).to.deep.equal([0, null]);
+    rmSync(data, { recursive: true, force: true });
+  });
 
   long.it('SIGHUP does not stop a node', async () => {
     const node = serve();
@@ -157,7 +152,7 @@ describe('raftline serve', () => {
   for (const signal of ['SIGTERM', 'SIGKILL'] as const) {
     long.it(`a node exits when its parent npm process is terminated by ${signal}`, async () => {
       const script = `"${process.execPath}" "${PROGRAM}" serve --stage 0 --listen 127.0.0.1:0`;
-      // Its own process group, so that all of it can be killed whatever happens.
+      // Run npm in its own process group, so that the test can kill all its descendants.
       const npm = spawn('npm', ['exec', '-c', script], {
         stdio: ['ignore', 'pipe', 'ignore'],
         detached: true,
@@ -168,12 +163,12 @@ describe('raftline serve', () => {
         npm.kill(signal);
         await exited;
       } finally {
-        endGroup(npm);
+        killProcessGroup(npm);
       }
     });
   }
 
-  long.it('a node that npm has started as a daemon outlives npm', () => {
+  long.it('a node exits with npm only if the npm script runs it directly in the foreground', () => {
     const module = JSON.stringify(new URL('../../../cli/program/npm.js', import.meta.url).href);
     const code = `import(${module}).then(npm => console.log(String(npm.endWithNpm())))`;
     for (const [script, endsWithNpm] of [

@@ -60,8 +60,8 @@ describe('the settings of serve', () => {
   }
 
   const nodes = 'n1=127.0.0.1:7001,n2=127.0.0.1:7002';
-  const written: [text: string | Buffer, meant: Record<string, unknown>][] = [
-    // As systemd reads it from EnvironmentFile=, see systemd.exec(5).
+  const syntaxCases: [text: string | Buffer, meant: Record<string, unknown>][] = [
+    // Syntax of systemd's EnvironmentFile=, see systemd.exec(5).
     ['RAFTLINE_DATA="./data"', { data: './data' }],
     ["RAFTLINE_DATA = './my data' ", { data: './my data' }],
     ['RAFTLINE_DATA="a \\"b\\" \\$c \\d"', { data: 'a "b" $c \\d' }],
@@ -72,11 +72,11 @@ describe('the settings of serve', () => {
     [`RAFTLINE_NODES=${nodes.replace(',', ',\\\n')}\nid=n2`, { nodes, id: 'n2' }],
     [`RAFTLINE_NODES="${nodes.replace(',', ',\\\r\n')}"\r\nid=n2`, { nodes, id: 'n2' }],
     ['# a comment \\\n; another\nid=n1', { id: 'n1' }],
-    // As a shell reads it.
+    // Shell syntax.
     ['export RAFTLINE_DATA="./data" # of this node', { data: './data' }],
     ['data=a#b;c', { data: 'a#b;c' }],
     ['data = ./data # not C:\\\nid = n1', { data: './data', id: 'n1' }],
-    // As people write INI.
+    // Common INI conventions.
     ['[node]\ndata = ./data ; of this node\n[timing] # of all\ntick = 10', { data: './data', tick: 10 }],
     ['data = "./a ; b" ; of this node', { data: './a ; b' }],
     ['data = C:\\data', { data: 'C:\\data' }],
@@ -85,16 +85,16 @@ describe('the settings of serve', () => {
     ['data = \\\\disks\\$1', { data: '\\\\disks\\$1' }],
     ['data = ; not yet\nhttp =\nid = n1', { id: 'n1' }],
     ['tick =\ntick = 10', { tick: 10 }],
-    // As editors save it.
+    // Byte order marks, encodings and line endings that editors write.
     ['\ufeffid = n1\r\ntick = 10\r\n', { id: 'n1', tick: 10 }],
     [Buffer.from('\ufeffdata = ./Größe\r\n', 'utf16le'), { data: './Größe' }],
-    ...['true', 'yes', 'on', '1', 'YES', '"1"'].map((word): (typeof written)[number] => [
+    ...['true', 'yes', 'on', '1', 'YES', '"1"'].map((word): (typeof syntaxCases)[number] => [
       `RAFTLINE_INSECURE=${word}`,
       { insecure: true },
     ]),
     ['RAFTLINE_INSECURE=0\ntls-optional = no', { insecure: false, 'tls-optional': false }],
   ];
-  for (const [text, expected] of written)
+  for (const [text, expected] of syntaxCases)
     it(`a settings file with ${JSON.stringify(String(text))} means ${JSON.stringify(expected)}`, () => {
       writeFileSync(file, text);
       const { config, ...found } = flags(['--config', file]);
@@ -119,10 +119,12 @@ describe('the settings of serve', () => {
 
   it('a line without a value in the settings file is ignored with a warning', () => {
     writeFileSync(file, 'id = n1\netcd =\nhttp = "" # later\ntick =\n');
-    const settled = withSettings(serve, parseInvocation(serve, ['--config', file]), { RAFTLINE_TICK: '10' });
-    expect(settled.flags).to.deep.equal({ config: file, id: 'n1', tick: 10 });
+    const resolvedSettings = withSettings(serve, parseInvocation(serve, ['--config', file]), {
+      RAFTLINE_TICK: '10',
+    });
+    expect(resolvedSettings.flags).to.deep.equal({ config: file, id: 'n1', tick: 10 });
     const message = 'has no value, so this line has no effect: add the value, or remove the line';
-    expect(settled.notices).to.deep.equal([
+    expect(resolvedSettings.notices).to.deep.equal([
       `${file}, line 2: etcd ${message}`,
       `${file}, line 3: http ${message}`,
     ]);
@@ -141,23 +143,23 @@ describe('the settings of serve', () => {
     });
   });
 
-  it('a data directory is still found if an earlier version included a trailing config comment in its name', () => {
+  it('a data directory is still found if an earlier version parsed a trailing comment as part of its path', () => {
     const expectedPath = join(directory, 'data');
     const previousText = `${expectedPath} ; of n1`;
     writeFileSync(file, `data = ${previousText}\n`);
-    const settled = () => withSettings(serve, parseInvocation(serve, ['--config', file]), {});
-    const store = (path: string) => {
+    const resolvedSettings = () => withSettings(serve, parseInvocation(serve, ['--config', file]), {});
+    const createDataDirectory = (path: string) => {
       mkdirSync(path);
       writeFileSync(join(path, 'node.json'), '');
     };
-    expect(settled()).to.deep.include({ notices: [], flags: { config: file, data: expectedPath } });
-    store(previousText);
-    expect(settled().flags.data).to.equal(previousText);
-    expect(settled().notices.join()).to.match(
+    expect(resolvedSettings()).to.deep.include({ notices: [], flags: { config: file, data: expectedPath } });
+    createDataDirectory(previousText);
+    expect(resolvedSettings().flags.data).to.equal(previousText);
+    expect(resolvedSettings().notices.join()).to.match(
       /conf, line 1: the data is in ".* ; of n1": stop the node, and rename/,
     );
-    store(expectedPath);
-    expect(settled()).to.deep.include({ notices: [], flags: { config: file, data: expectedPath } });
+    createDataDirectory(expectedPath);
+    expect(resolvedSettings()).to.deep.include({ notices: [], flags: { config: file, data: expectedPath } });
   });
 
   it('errors name the invalid environment variable or the missing settings file', () => {

@@ -81,7 +81,7 @@ describe('parsing the arguments of a command', () => {
     });
   }
 
-  it('the unknown-option error does not suggest passing the flag as an argument if the command takes none', () => {
+  it('the unknown-option error does not suggest -- if the command takes no positional arguments', () => {
     const status: Command = { ...get, name: 'status', arity: [0, 0] };
     for (const flag of ['--port', '-p'])
       expect(() => parseInvocation(status, [flag]))
@@ -101,7 +101,7 @@ describe('parsing the arguments of a command', () => {
 });
 
 describe('splitting a line of the prompt into arguments', () => {
-  for (const [line, positionals] of [
+  for (const [line, expectedWords] of [
     ['get  /a', ['get', '/a']],
     ['set /a "two words"', ['set', '/a', 'two words']],
     ['set /a \'two "words"\'', ['set', '/a', 'two "words"']],
@@ -112,7 +112,7 @@ describe('splitting a line of the prompt into arguments', () => {
     ['\tget /語\t', ['get', '/語']],
   ] as const) {
     it(`the prompt splits ${JSON.stringify(line)} into its arguments`, () =>
-      expect(splitWords(line)).to.deep.equal(positionals));
+      expect(splitWords(line)).to.deep.equal(expectedWords));
   }
 
   it('an open quote or an invalid JSON string is rejected', () => {

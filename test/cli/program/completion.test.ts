@@ -33,7 +33,7 @@ describe('shell completion', () => {
       powershell: ['function raftline { ', '& $env:NODE $env:PROGRAM @args }'],
     }[shell] ?? ['raftline() { ', '"$NODE" "$PROGRAM" "$@"; }'];
     const env = { ...process.env, NODE: process.execPath, PROGRAM, RAFTLINE_ADDRESS: node.address };
-    // The node is in this process, which must not block.
+    // Spawn asynchronously: the node runs in this process, so blocking would stop it from replying.
     const child = spawn(
       shell === 'powershell' ? 'pwsh' : shell,
       ['-c', `${out}\n${prelude}${program}\n${lines}`],

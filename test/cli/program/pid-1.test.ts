@@ -43,7 +43,7 @@ describe('raftline as PID 1 of a container', () => {
     }
   });
 
-  long.it('a warning names the missing init process when a command leaves processes behind', async () => {
+  long.it('a warning recommends an init process when a command leaves orphaned processes', async () => {
     const node = await startNode(0);
     await LineClient.request(node.address, { op: 'set', key: '/a', value: '1' });
     try {

@@ -2,7 +2,7 @@ import { expect } from 'chai';
 import { quoteWord, splitWords, withoutComment } from '../../../cli/program/split-words.ts';
 
 describe('comments at the prompt', () => {
-  it('a comment starts at a # that starts a word outside quotes', () => {
+  it('a # starts a comment only at the beginning of an unquoted word', () => {
     for (const [line, expectedArgs] of [
       ['set /a pg   # note', ['set', '/a', 'pg']],
       ['# nothing', []],

@@ -3,7 +3,7 @@ import { formatLocalTime, parseSeconds, parseTime } from '../../../cli/program/t
 
 /** Shortly after noon, local time. */
 const NOW = new Date(2026, 11, 22, 12, 30, 15);
-const HOUR = 3_600_000;
+const HOUR_MS = 3_600_000;
 
 describe('parsing human-readable times', () => {
   for (const [text, expected] of [
@@ -20,9 +20,9 @@ describe('parsing human-readable times', () => {
     ['2026-12-22T18:00:00Z', new Date(Date.UTC(2026, 11, 22, 18))],
     ['2026-12-22 18:00 +01:30', new Date(Date.UTC(2026, 11, 22, 16, 30))],
     ['2026-12-22T18:00-0800', new Date(Date.UTC(2026, 11, 23, 2))],
-    ['2h', new Date(NOW.getTime() - 2 * HOUR)],
+    ['2h', new Date(NOW.getTime() - 2 * HOUR_MS)],
     ['90 s ago', new Date(NOW.getTime() - 90_000)],
-    ['7d', new Date(NOW.getTime() - 7 * 24 * HOUR)],
+    ['7d', new Date(NOW.getTime() - 7 * 24 * HOUR_MS)],
   ] as const) {
     it(`${JSON.stringify(text)} is ${formatLocalTime(expected.getTime())} at ${formatLocalTime(NOW.getTime())}`, () => {
       expect(parseTime(text, NOW)).to.equal(expected.getTime());

@@ -107,7 +107,7 @@ describe('the command line on Windows', () => {
     expect(findGitBashMangledArg(['get', '/usr/bin/x'], { SHELL: '/usr/bin/bash' })).to.equal(undefined);
   });
 
-  it('the error for JSON that lost its quotes points to the Windows shell', () => {
+  it('on Windows, the error for JSON without quotes hints that the shell stripped them', () => {
     for (const text of ['{a:1}', "'{then:[]}'", '{ a-b : x }']) {
       expect(strippedQuotesHint(text, 'win32'), text).to.include('write \\" for each');
       expect(strippedQuotesHint(text, 'linux')).to.equal('');

@@ -79,7 +79,7 @@ describe('the prompt', () => {
     ).to.equal(0);
   });
 
-  long.it('input in UTF-16 is accepted, and a line that is not text ends the prompt', async () => {
+  long.it('the prompt accepts UTF-16 input, and exits at a line that is not valid UTF-8', async () => {
     const text = '\ufeffset /saved ä\r\nget /saved';
     const { status, out } = await raftline(['repl', '--address', node.address], {
       input: Buffer.from(text, 'utf16le'),

@@ -10,7 +10,7 @@ import { long } from '../../shared/long.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { Program, runInProcess } from '../../shared/program.ts';
 
-describe('the commands that act on keys', function () {
+describe('the env, render and watch commands', function () {
   this.timeout(120_000).slow(20_000);
   const programs: Program[] = [];
   let directory: string;
@@ -91,7 +91,7 @@ describe('the commands that act on keys', function () {
         'echo "port $PORT"; exec sleep 600',
       );
       await program.waitForOutput(/port 80\n/);
-      // Together these exceed the size limit of the environment. With 4 kB pages, each also exceeds that of a variable.
+      // Together these values exceed the environment size limit. With 4 kB pages, each exceeds the per-variable limit.
       const blob = encodeBinaryValue(Buffer.alloc(700_000, 0xff));
       for (let index = 0; index < 8; index += 1) await client.set(`/kept/blob/${index}`, blob);
       await eventually('the size is reported', () =>

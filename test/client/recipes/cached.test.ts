@@ -8,16 +8,16 @@ import { long } from '../../shared/long.ts';
 import { collect, failureOf } from '../../shared/scripted-server.ts';
 import { SINGLE_NODE_IF_QUICK, TestCluster } from '../../shared/test-cluster.ts';
 
-const READER = fileURLToPath(new URL('watch-reader.js', import.meta.url));
+const WATCH_READER_SCRIPT = fileURLToPath(new URL('watch-reader.js', import.meta.url));
 
-/** The revisions that the nodes keep for watches. */
-const HISTORY = 1_000;
+/** The number of revisions that the nodes retain for watches. */
+const HISTORY_REVISIONS = 1_000;
 
 describe('caches and watches of a real cluster', function () {
   this.timeout(120_000).slow(30_000);
   const fixture = TestCluster.forSuite({
     ...SINGLE_NODE_IF_QUICK,
-    flags: ['--history-revisions', String(HISTORY)],
+    flags: ['--history-revisions', String(HISTORY_REVISIONS)],
   });
 
   it('a cache has the current keys, and follows every change', async () => {
@@ -62,7 +62,7 @@ describe('caches and watches of a real cluster', function () {
   });
 
   long.it(
-    'a watch gets every revision once and in order, although all nodes are killed and restarted',
+    'a watch gets every revision once and in order, even if all nodes are killed and restarted',
     async () => {
       const client = fixture.client();
       const { rev } = await client.set('/every/0', '0');
@@ -94,10 +94,10 @@ describe('caches and watches of a real cluster', function () {
     },
   );
 
-  /** Makes more revisions than the nodes keep. */
+  /** Writes enough revisions to push all earlier ones out of the nodes' history. */
   const compactHistory = (client: Client) =>
     Promise.all(
-      Array.from({ length: HISTORY + 100 }, (_, n) =>
+      Array.from({ length: HISTORY_REVISIONS + 100 }, (_, n) =>
         client.set(`/filler/${n % 100}`, '', { timeout: 60_000 }),
       ),
     );
@@ -119,46 +119,43 @@ describe('caches and watches of a real cluster', function () {
     await updates.return();
   });
 
-  long.it(
-    'a watch resumes automatically after the node cancels it because its process was paused',
-    async () => {
-      const client = fixture.client();
-      const [id = ''] = fixture.cluster.ids;
-      const node = fixture.client([id]);
-      const { rev } = await client.set('/slow/begin', '');
-      const args = [READER, fixture.cluster.node(id).address, '/slow/', String(rev)];
-      const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'inherit'], timeout: 90_000 });
-      try {
-        const received: { readonly type: string; readonly rev: number; readonly keys: readonly string[] }[] =
-          [];
-        child.stdout.pipe(split2()).on('data', (line: string) => received.push(JSON.parse(line)));
-        await eventually('the watch has started', () => received.length === 1);
-        const written = [rev];
-        const pauseReader = async (whilePaused?: () => Promise<unknown>) => {
-          child.kill('SIGSTOP');
-          while ((await node.status()).watches > 0) {
-            written.push((await client.set('/slow/large', 'x'.repeat(500_000))).rev);
-          }
-          await whilePaused?.();
-          child.kill('SIGCONT');
-        };
-        await pauseReader();
-        await eventually('the watch has caught up', () => received.at(-1)?.rev === written.at(-1));
-        expect(received.map(update => update.rev)).to.deep.equal(written);
+  long.it('a watch resumes after the node cancels it as a slow consumer', async () => {
+    const client = fixture.client();
+    const [id = ''] = fixture.cluster.ids;
+    const node = fixture.client([id]);
+    const { rev } = await client.set('/slow/begin', '');
+    const args = [WATCH_READER_SCRIPT, fixture.cluster.node(id).address, '/slow/', String(rev)];
+    const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'inherit'], timeout: 90_000 });
+    try {
+      const received: { readonly type: string; readonly rev: number; readonly keys: readonly string[] }[] =
+        [];
+      child.stdout.pipe(split2()).on('data', (line: string) => received.push(JSON.parse(line)));
+      await eventually('the watch has started', () => received.length === 1);
+      const written = [rev];
+      const pauseReader = async (whilePaused?: () => Promise<unknown>) => {
+        child.kill('SIGSTOP');
+        while ((await node.status()).watches > 0) {
+          written.push((await client.set('/slow/large', 'x'.repeat(500_000))).rev);
+        }
+        await whilePaused?.();
+        child.kill('SIGCONT');
+      };
+      await pauseReader();
+      await eventually('the watch has caught up', () => received.at(-1)?.rev === written.at(-1));
+      expect(received.map(update => update.rev)).to.deep.equal(written);
 
-        await pauseReader(() => compactHistory(client));
-        await eventually('the watch has reset', () => received.at(-1)?.type === 'reset');
-        expect(received.at(-1)?.keys).to.deep.equal(['/slow/begin', '/slow/large']);
-        const before = received.slice(0, -1).map(update => update.rev);
-        expect(before, 'what it had been sent by then').to.deep.equal(written.slice(0, before.length));
-        const last = await client.set('/slow/last', '');
-        await eventually('the watch continues', () => received.at(-1)?.rev === last.rev);
-        expect(received.filter(({ type }) => type === 'reset')).to.have.length(1);
-      } finally {
-        child.kill('SIGKILL');
-      }
-    },
-  );
+      await pauseReader(() => compactHistory(client));
+      await eventually('the watch has reset', () => received.at(-1)?.type === 'reset');
+      expect(received.at(-1)?.keys).to.deep.equal(['/slow/begin', '/slow/large']);
+      const before = received.slice(0, -1).map(update => update.rev);
+      expect(before, 'what it had been sent by then').to.deep.equal(written.slice(0, before.length));
+      const last = await client.set('/slow/last', '');
+      await eventually('the watch continues', () => received.at(-1)?.rev === last.rev);
+      expect(received.filter(({ type }) => type === 'reset')).to.have.length(1);
+    } finally {
+      child.kill('SIGKILL');
+    }
+  });
 
   const set = (key: string) => ({ op: 'set', key, value: '1' }) as const;
   // biome-ignore lint/suspicious/noThenProperty: a field of the protocol

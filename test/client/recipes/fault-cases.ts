@@ -48,7 +48,7 @@ function repeatPastFault(
       if (faultInjected.aborted) remaining -= 1;
     }
   })();
-  // Prevents an unhandled rejection. The caller that awaits it still sees the failure.
+  // Prevents an unhandled rejection. A caller that awaits `done` still sees the failure.
   done.catch(() => {});
   return { firstRun: Promise.race([started, done]), done };
 }

@@ -10,14 +10,14 @@ const FAULTS = {
   'is paused': (cluster: Cluster, leader: string) => cluster.node(leader).pause(),
 } as const;
 
-/** Over gRPC, the faults that affect connections are enough. */
+/** The gRPC runs use only the faults that affect connections. */
 const FAULTS_BY_TRANSPORT: Readonly<Record<TransportName, readonly (keyof typeof FAULTS)[]>> = {
   lines: ['is killed', 'is cut off', 'is paused'],
   grpc: ['is killed', 'is cut off'],
 };
 
 /** The request timeout in milliseconds. It is generous, since only outcomes matter here. */
-const TIMEOUT = 30_000;
+const REQUEST_TIMEOUT_MS = 30_000;
 
 for (const transport of TRANSPORTS)
   long.describe(`the recipes over ${transport}`, function () {
@@ -28,7 +28,7 @@ for (const transport of TRANSPORTS)
 
     for (const fault of FAULTS_BY_TRANSPORT[transport])
       describe(`when the leader ${fault}`, () => {
-        const expected = new Map<string, () => Promise<void>>();
+        const checksByTitle = new Map<string, () => Promise<void>>();
 
         // All recipes run at once, so that one fault tests them all.
         before(async () => {
@@ -39,13 +39,13 @@ for (const transport of TRANSPORTS)
           let waitPastTtl: Promise<void> | undefined;
           const context = {
             faultedLeader: () => faultedLeader,
-            leaderClient: () => fixture.client([leader, ...others], { timeout: TIMEOUT }),
-            followerClient: () => fixture.client([...others, leader], { timeout: TIMEOUT }),
+            leaderClient: () => fixture.client([leader, ...others], { timeout: REQUEST_TIMEOUT_MS }),
+            followerClient: () => fixture.client([...others, leader], { timeout: REQUEST_TIMEOUT_MS }),
             faultInjected: faultController.signal,
             waitPastTtl: async () => waitPastTtl,
           };
           const started = Object.entries(RECIPE_CASES).map(async ([title, testCase]) => {
-            expected.set(title, await testCase(context));
+            checksByTitle.set(title, await testCase(context));
           });
           await Promise.all(started);
           // On a busy machine another node may lead by now.
@@ -55,7 +55,7 @@ for (const transport of TRANSPORTS)
           faultController.abort();
         });
 
-        for (const title of Object.keys(RECIPE_CASES)) it(title, () => expected.get(title)?.());
+        for (const title of Object.keys(RECIPE_CASES)) it(title, () => checksByTitle.get(title)?.());
 
         after(() => fixture.reset());
       });

@@ -43,7 +43,7 @@ describe('keys with a TTL in the client', function () {
     expect(await failureOf<ClientError>(client.grant(600))).to.include({ code: 'LIMIT_REACHED' });
   });
 
-  it('a transaction merges several increments of a windowed counter into one write', async () => {
+  it('a transaction accepts more increments of one windowed counter than its operation limit', async () => {
     await client.transaction(tx => {
       for (let count = 0; count < 200; count += 1) tx.add('/limits/bob', 1, { window: 600 });
     });

@@ -91,7 +91,7 @@ describe('leases in the client', function () {
     await lease.revoke();
   });
 
-  it('closing a client ends its leases', async () => {
+  it('closing a client revokes its leases', async () => {
     const [owner, client] = [fixture.client(), fixture.client()];
     const lease = await owner.lease(60);
     await owner.set('/l/closed', '1', { lease: lease.id });

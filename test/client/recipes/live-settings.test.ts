@@ -142,7 +142,7 @@ describe('live settings in the client', function () {
     await eventually('the default is back', () => settings.db === db);
   });
 
-  it('a default of an unsupported type and a reserved name are rejected', () => {
+  it('settings() rejects defaults of unsupported types and reserved setting names', () => {
     const client = fixture.client();
     for (const defaults of [{ id: 1n }, { run: () => {} }, { $ready: 1 }])
       expect(() => client.settings('/wrong/', defaults)).to.throw(/^the setting "/);

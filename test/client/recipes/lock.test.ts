@@ -16,7 +16,7 @@ import { collect, failureOf } from '../../shared/scripted-server.ts';
 import { skip } from '../../shared/skip.ts';
 import { SINGLE_NODE_IF_QUICK, TestCluster } from '../../shared/test-cluster.ts';
 
-const HOLDER = fileURLToPath(new URL('lock-holder.js', import.meta.url));
+const LOCK_HOLDER_SCRIPT = fileURLToPath(new URL('lock-holder.js', import.meta.url));
 
 describe('locks and elections in the client', function () {
   this.timeout(90_000).slow(20_000);
@@ -28,10 +28,14 @@ describe('locks and elections in the client', function () {
   });
 
   /** A process that competes for the lock, and its output so far. */
-  function holder(name: string, ttl: number) {
-    const child = spawn(process.execPath, [HOLDER, fixture.cluster.addresses.join(','), name, String(ttl)], {
-      stdio: ['pipe', 'pipe', 'inherit'],
-    });
+  function startHolder(name: string, ttl: number) {
+    const child = spawn(
+      process.execPath,
+      [LOCK_HOLDER_SCRIPT, fixture.cluster.addresses.join(','), name, String(ttl)],
+      {
+        stdio: ['pipe', 'pipe', 'inherit'],
+      },
+    );
     children.push(child);
     const messages: Record<string, unknown>[] = [];
     child.stdout.pipe(split2()).on('data', (line: string) => messages.push(JSON.parse(line)));
@@ -42,7 +46,7 @@ describe('locks and elections in the client', function () {
     return { child, said: messages, hears: waitForField };
   }
 
-  const waiting = async (client: Client, name: string) =>
+  const queueLength = async (client: Client, name: string) =>
     (await collect(client.list(`/locks/${name}/`))).length;
 
   it('a lock is held by one client at a time, in the order of the requests, with increasing fencing tokens', async () => {
@@ -62,7 +66,7 @@ describe('locks and elections in the client', function () {
           order.push(index);
           fences.push(lock.fence);
           if (index === 0)
-            await eventually('all the others wait', async () => (await waiting(client, 'fair')) === 6);
+            await eventually('all the others wait', async () => (await queueLength(client, 'fair')) === 6);
           await client.set('/locks-test/fair', String(index), { if: lock.guard });
           holderCount -= 1;
           await lock.release();
@@ -71,13 +75,13 @@ describe('locks and elections in the client', function () {
         })(),
       );
       await eventually('the client is queued', async () => {
-        return order.includes(index) || (await waiting(clients[0] as Client, 'fair')) > index;
+        return order.includes(index) || (await queueLength(clients[0] as Client, 'fair')) > index;
       });
     }
     await Promise.all(attempts);
     expect(order).to.deep.equal([0, 1, 2, 3, 4, 5]);
     expect(fences).to.deep.equal([...fences].sort((a, b) => a - b));
-    expect(await waiting(clients[0] as Client, 'fair')).to.equal(0);
+    expect(await queueLength(clients[0] as Client, 'fair')).to.equal(0);
   });
 
   it('withLock releases the lock when the callback finishes, and propagates its result or error', async () => {
@@ -87,29 +91,29 @@ describe('locks and elections in the client', function () {
       return lock;
     });
     expect(result.isHeld).to.equal(false);
-    const failed = new Error('the migration is wrong');
+    const workError = new Error('the migration is wrong');
     const work = client.withLock('work', () => {
-      throw failed;
+      throw workError;
     });
-    expect(await failureOf(work)).to.equal(failed);
-    expect(await waiting(client, 'work')).to.equal(0);
+    expect(await failureOf(work)).to.equal(workError);
+    expect(await queueLength(client, 'work')).to.equal(0);
   });
 
   long.it('an error from the critical section is not masked by a failed release', async () => {
-    const failed = new Error('the migration is wrong');
+    const workError = new Error('the migration is wrong');
     const work = async () => {
       await Promise.all(fixture.cluster.nodes.map(node => node.kill()));
-      throw failed;
+      throw workError;
     };
     const client = fixture.client(undefined, { timeout: Math.ceil(300 * timeoutFactor()) });
-    expect(await failureOf(client.withLock('outage', work, { ttl: 2 }))).to.equal(failed);
+    expect(await failureOf(client.withLock('outage', work, { ttl: 2 }))).to.equal(workError);
     await Promise.all(fixture.cluster.nodes.map(node => node.start()));
     await fixture.idsFromLeader();
     const inBlock = async () => {
       await using _lock = await client.lock('outage', { ttl: 2 });
       await work();
     };
-    expect(await failureOf(inBlock())).to.equal(failed);
+    expect(await failureOf(inBlock())).to.equal(workError);
   });
 
   it('await using releases locks, leases, registrations and clients at the end of their block', async () => {
@@ -144,7 +148,7 @@ describe('locks and elections in the client', function () {
     const stopped = await failureOf<ClientError>(second.lock('taken', { signal: stop.signal, onWait }));
     expect(stopped).to.include({ name: 'AbortError' });
     expect(stopped.message).to.equal('the wait for the lock "taken" was interrupted: "machine 1" has it');
-    await eventually('the queue has no waiters', async () => (await waiting(first, 'taken')) === 1);
+    await eventually('the queue has no waiters', async () => (await queueLength(first, 'taken')) === 1);
     await lock.release();
     await (await second.lock('taken', { wait: 0 })).release();
     expect(await failureOf(second.lock('taken', { wait: -1 }))).to.include({ code: 'BAD_REQUEST' });
@@ -158,7 +162,7 @@ describe('locks and elections in the client', function () {
     expect(await failureOf<ClientError>(client.lock(''))).to.include({ code: 'BAD_REQUEST' });
   });
 
-  it('a key without a lease does not hold a lock', async () => {
+  it('an unleased key under a lock or election prefix does not count as a holder', async () => {
     const client = fixture.client();
     for (const key of ['/locks/hand/README', '/locks/hand/17', '/elections/hand/17'])
       await client.set(key, 'x');
@@ -166,14 +170,14 @@ describe('locks and elections in the client', function () {
     const lock = await client.lock('hand');
     const leadership = await client.elect('hand', 'me');
     expect((await client.leader('hand'))?.value).to.equal('me');
-    // If this key still counted as a queue entry, the lock would never be released.
+    // Overwriting the key detaches its lease. If it still counted as the holder, the lock would never expire.
     await client.set(lock.key, 'x', { if: lock.guard });
     await eventually('the lock is lost', () => lock.lost.aborted);
     await leadership.resign();
   });
 
   long.it(
-    'a release that reaches no node is retried, and its error reports when the lock expires',
+    'a release that reaches no node fails with the expiry time of the lock, and is retried in the background',
     async () => {
       const client = fixture.client(undefined, { timeout: Math.ceil(500 * timeoutFactor()) });
       const lock = await client.lock('unheard', { ttl: 60 });
@@ -185,7 +189,10 @@ describe('locks and elections in the client', function () {
       expect(Date.parse(String(error.failure.until))).to.be.within(startedAt + 60_000, Date.now() + 62_000);
       const closingClient = connect(fixture.cluster.addresses);
       for (const node of fixture.cluster.nodes) node.resume();
-      await eventually('the lock is released', async () => (await waiting(closingClient, 'unheard')) === 0);
+      await eventually(
+        'the lock is released',
+        async () => (await queueLength(closingClient, 'unheard')) === 0,
+      );
       await closingClient.lock('unclosed', { ttl: 60 });
       for (const node of fixture.cluster.nodes) node.pause();
       await closingClient.close();
@@ -203,14 +210,17 @@ describe('locks and elections in the client', function () {
     const first = await firstClient.lock('left');
     const abort = new AbortController();
     const second = failureOf<ClientError>(secondClient.lock('left', { signal: abort.signal }));
-    await eventually('the client is queued', async () => (await waiting(firstClient, 'left')) === 2);
+    await eventually('the client is queued', async () => (await queueLength(firstClient, 'left')) === 2);
     const third = failureOf<ClientError>(thirdClient.lock('left'));
-    await eventually('the client is queued', async () => (await waiting(firstClient, 'left')) === 3);
+    await eventually('the client is queued', async () => (await queueLength(firstClient, 'left')) === 3);
     const fourth = fourthClient.lock('left');
-    await eventually('the client is queued', async () => (await waiting(firstClient, 'left')) === 4);
+    await eventually('the client is queued', async () => (await queueLength(firstClient, 'left')) === 4);
     abort.abort('enough');
     expect(await second).to.include({ name: 'AbortError', cause: 'enough' });
-    await eventually('the queue entry is removed', async () => (await waiting(firstClient, 'left')) === 3);
+    await eventually(
+      'the queue entry is removed',
+      async () => (await queueLength(firstClient, 'left')) === 3,
+    );
     await thirdClient.close();
     expect(await third).to.be.instanceOf(Error);
     await firstClient.close();
@@ -231,7 +241,7 @@ describe('locks and elections in the client', function () {
 
   long.it('a paused holder loses its lock, and its late write is rejected', async function () {
     if (process.platform === 'win32') skip(this, 'does not run on Windows'); // Windows has no SIGSTOP
-    const pausedHolder = holder('paused', Math.ceil(2 * timeoutFactor()));
+    const pausedHolder = startHolder('paused', Math.ceil(2 * timeoutFactor()));
     const { fence } = await pausedHolder.hears('fence');
     pausedHolder.child.stdin?.write('before\n');
     expect(await pausedHolder.hears('wrote')).to.include({ wrote: 'before', isHeld: true });
@@ -242,7 +252,7 @@ describe('locks and elections in the client', function () {
     expect(next.fence).to.be.above(Number(fence));
     await client.set('/guarded', 'of the next', { if: next.guard });
 
-    // Once resumed, it handles the queued write before it notices that time has passed.
+    // Once resumed, the holder handles the queued write before it notices that its lease has expired.
     pausedHolder.child.stdin?.write('late\n');
     pausedHolder.child.kill('SIGCONT');
     expect(await pausedHolder.hears('refused')).to.include({ refused: 'late', code: 'CONFLICT' });
@@ -251,7 +261,7 @@ describe('locks and elections in the client', function () {
   });
 
   long.it('the lock of a killed process passes to the next client when its lease expires', async () => {
-    const killed = holder('killed', 2);
+    const killed = startHolder('killed', 2);
     await killed.hears('fence');
     killed.child.kill('SIGKILL');
     await once(killed.child, 'exit');
@@ -272,7 +282,7 @@ describe('locks and elections in the client', function () {
     await eventually('the lock is lost', () => revoked.lost.aborted);
   });
 
-  for (const [cause, end] of Object.entries({
+  for (const [cause, invalidateEntry] of Object.entries({
     'its key was removed': (client: Client, { key }: Entry) => client.remove(key),
     'its lease was revoked': (client: Client, { lease = 0 }: Entry) => client.revoke(lease),
   })) {
@@ -286,7 +296,7 @@ describe('locks and elections in the client', function () {
       const [ticket] = (await queue()).filter(({ key }) => key !== first.key);
       const third = thirdClient.lock('again', { ttl: 60 });
       await eventually('the client is queued', async () => (await queue()).length === 3);
-      await end(firstClient, ticket as Entry);
+      await invalidateEntry(firstClient, ticket as Entry);
       await eventually('the client is queued again', async () => {
         const keys = (await queue()).map(({ key }) => key);
         return keys.length === 3 && !keys.includes(ticket?.key ?? '');
@@ -341,10 +351,10 @@ describe('locks and elections in the client', function () {
     const heldEntries: QueueEntry[] = [];
     /** The queue entries of the clients that read only their neighbours. */
     const limitedEntries = new Set<QueueEntry>();
-    const entrants = Array.from({ length: 20 }, async (_, n) => {
-      const isEarlier = n % 3 === 0;
-      const ticket = await (isEarlier ? oldLevelQueue : queue).acquire(String(n), { ttl: 60 });
-      if (!isEarlier) limitedEntries.add(ticket);
+    const acquisitions = Array.from({ length: 20 }, async (_, n) => {
+      const isLegacyClient = n % 3 === 0;
+      const ticket = await (isLegacyClient ? oldLevelQueue : queue).acquire(String(n), { ttl: 60 });
+      if (!isLegacyClient) limitedEntries.add(ticket);
       heldEntries.push(ticket);
     });
     const client = fixture.client();
@@ -370,7 +380,7 @@ describe('locks and elections in the client', function () {
       const next = heldEntries[index + 1];
       if (next !== undefined && limitedEntries.has(next)) expect(requestCounts.entries).to.equal(1);
     }
-    await Promise.all(entrants);
+    await Promise.all(acquisitions);
     expect(heldEntries.map(({ create }) => create)).to.deep.equal(
       heldEntries.map(({ create }) => create).sort((a, b) => a - b),
     );

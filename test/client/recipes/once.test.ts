@@ -9,7 +9,7 @@ import { collect, failureOf } from '../../shared/scripted-server.ts';
 import { skip } from '../../shared/skip.ts';
 import { SINGLE_NODE_IF_QUICK, TestCluster } from '../../shared/test-cluster.ts';
 
-const WORKER = fileURLToPath(new URL('once-worker.js', import.meta.url));
+const WORKER_SCRIPT = fileURLToPath(new URL('once-worker.js', import.meta.url));
 
 /** Resolves when the signal is aborted. */
 const aborted = (signal: AbortSignal) =>
@@ -25,8 +25,8 @@ describe('once(): running a task on only one instance', function () {
   });
 
   /** Another process that does the work, and its output so far. */
-  function worker(name: string, ttl = 2) {
-    const args = [WORKER, fixture.cluster.addresses.join(','), name, 'run', String(ttl)];
+  function startWorker(name: string, ttl = 2) {
+    const args = [WORKER_SCRIPT, fixture.cluster.addresses.join(','), name, 'run', String(ttl)];
     const child = spawn(process.execPath, args, { stdio: ['pipe', 'pipe', 'inherit'] });
     children.push(child);
     const messages: Record<string, unknown>[] = [];
@@ -36,7 +36,7 @@ describe('once(): running a task on only one instance', function () {
     return { child, said: messages, says: waitForField };
   }
 
-  const waiting = async (client: Client, name: string) =>
+  const queueLength = async (client: Client, name: string) =>
     (await collect(client.list(`/locks/once/${name}/run/`))).length;
 
   it('exactly one of several instances does the work, and later ones skip it', async () => {
@@ -44,7 +44,10 @@ describe('once(): running a task on only one instance', function () {
     let runs = 0;
     const work = async () => {
       runs += 1;
-      await eventually('all instances wait', async () => (await waiting(fixture.client(), 'shared')) === 5);
+      await eventually(
+        'all instances wait',
+        async () => (await queueLength(fixture.client(), 'shared')) === 5,
+      );
     };
     const results = await Promise.all(clients.map(client => client.once('shared', 'run', work)));
     expect(results.filter(Boolean)).to.have.length(1);
@@ -54,11 +57,11 @@ describe('once(): running a task on only one instance', function () {
   });
 
   long.it('another instance takes over when the process that does the work is killed', async () => {
-    const first = worker('killed');
+    const first = startWorker('killed');
     await first.says('began');
     const fences: number[] = [];
     const second = fixture.client().once('killed', 'run', async ({ fence }) => fences.push(fence));
-    await eventually('the second waits', async () => (await waiting(fixture.client(), 'killed')) === 2);
+    await eventually('the second waits', async () => (await queueLength(fixture.client(), 'killed')) === 2);
     expect(fences).to.deep.equal([]);
     first.child.kill('SIGKILL');
     expect(await second).to.equal(true);
@@ -81,7 +84,7 @@ describe('once(): running a task on only one instance', function () {
 
   long.it('a paused instance cannot write after another one has taken over', async function () {
     if (process.platform === 'win32') skip(this, 'does not run on Windows'); // Windows has no SIGSTOP
-    const first = worker('paused', 1);
+    const first = startWorker('paused', 1);
     await first.says('began');
     first.child.kill('SIGSTOP');
     const client = fixture.client();
@@ -245,7 +248,7 @@ describe('lead(): running a task on the elected leader', function () {
     expect(await Promise.all([leading, waitingCandidate])).to.deep.equal([undefined, undefined]);
   });
 
-  it('lead() ends when it is aborted', async () => {
+  it('lead() resigns and returns when its signal is aborted', async () => {
     const client = fixture.client();
     const stop = new AbortController();
     await client.lead(

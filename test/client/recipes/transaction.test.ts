@@ -53,7 +53,7 @@ describe('transactions in the client', function () {
     expect(await failureOf<ClientError>(client.add('/count/a'))).to.include({ code: 'BAD_REQUEST' });
   });
 
-  it('a transaction adds to a number without reading it, so concurrent adds do not conflict with it', async () => {
+  it('tx.add() does not read the key, so concurrent adds cause no transaction retry', async () => {
     const client = fixture.client();
     await client.remove({ prefix: '/adds/' });
     await client.set('/adds/a', '1');
@@ -116,12 +116,12 @@ describe('transactions in the client', function () {
       // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
       then: keys.map(key => ({ op: 'set', key, value: '1000' }) as const),
     });
-    const transfer = async (_: unknown, requestNumber: number) => {
-      const [from, to] = requestNumber % 2 === 0 ? keys : ([keys[1], keys[0]] as const);
+    const transfer = async (_: unknown, index: number) => {
+      const [from, to] = index % 2 === 0 ? keys : ([keys[1], keys[0]] as const);
       await client.transaction(
         async tx => {
-          tx.set(from, String(Number(await tx.get(from)) - (requestNumber + 1)));
-          tx.set(to, String(Number(await tx.get(to)) + (requestNumber + 1)));
+          tx.set(from, String(Number(await tx.get(from)) - (index + 1)));
+          tx.set(to, String(Number(await tx.get(to)) + (index + 1)));
         },
         { timeout: 60_000 },
       );
@@ -235,13 +235,13 @@ describe('transactions in the client', function () {
     expect((await client.get('/late/a')).value).to.equal('1');
   });
 
-  it('a transaction fails with the cause when a read fails, and its timeout may exceed the Node.js timer limit', async () => {
-    const lost = connect('127.0.0.1:1');
+  it('a transaction rejects with the error of a failed read, and accepts a timeout beyond the Node.js timer limit', async () => {
+    const unreachableClient = connect('127.0.0.1:1');
     const read = (tx: Transaction) => tx.get('/a');
-    expect(await failureOf<ClientError>(lost.transaction(read, { timeout: 300 }))).to.include({
+    expect(await failureOf<ClientError>(unreachableClient.transaction(read, { timeout: 300 }))).to.include({
       code: 'NODE_UNREACHABLE',
     });
-    await lost.close();
+    await unreachableClient.close();
     const slowWork = () => new Promise<string>(resolve => setTimeout(resolve, 50, 'done'));
     expect(await fixture.client().transaction(slowWork, { timeout: 3_000_000_000 })).to.equal('done');
   });
@@ -283,7 +283,7 @@ describe('transactions in the client', function () {
     expect(reads).to.be.at.least(2);
   });
 
-  it('a condition with a comparison, a range or a lease is told apart from a conflict', async () => {
+  it('a transaction is retried after a read conflict, but not when a comparison, range or lease condition fails', async () => {
     const client = fixture.client().namespace('/compared/');
     await client.set('a', '1');
     let runs = 0;
@@ -329,7 +329,7 @@ describe('transactions in the client', function () {
     expect(runs).to.equal(2);
   });
 
-  it('a transaction with too many writes is rejected with the limit', async () => {
+  it('a transaction with more than 128 writes is rejected with an error that names the limit', async () => {
     const client = fixture.client();
     const error = await failureOf<ClientError>(
       client.transaction(tx => {

@@ -85,7 +85,7 @@ describe('watches in the client', () => {
     expect(node.received.map(({ from }) => from)).to.deep.equal([undefined, 14]);
   });
 
-  it('a watch resumes after the last progress message, or from its start revision', async () => {
+  it('a watch resumes after the revision of its last progress notification, or from its start revision', async () => {
     const node = await server((request, socket, requestNumber) => {
       acceptWatch(socket, request, 10 * requestNumber);
       if (requestNumber === 2) socket.write('{"watch":1,"rev":500,"progress":true}\n');
@@ -159,10 +159,10 @@ describe('watches in the client', () => {
   }
 
   it('at the watch quota, an interrupted watch waits to resume, but a new watch is rejected', async () => {
-    const full = rejection('LIMIT_REACHED', true, false, { resource: 'watches' });
+    const quotaRejection = rejection('LIMIT_REACHED', true, false, { resource: 'watches' });
     const node = await server((request, socket, requestNumber) => {
       if (requestNumber === 2 || requestNumber === 3 || request.prefix === '/new/')
-        reply(socket, request.id, full);
+        reply(socket, request.id, quotaRejection);
       else {
         acceptWatch(socket, request, 10);
         push(socket, 10 + requestNumber);
@@ -178,16 +178,16 @@ describe('watches in the client', () => {
 
   for (const delivery of ['as a rejection', 'as a push'] as const) {
     it(`a watch whose revision was compacted resets to the current keys, reported ${delivery}`, async () => {
-      let isLost = false;
+      let hasReportedCompaction = false;
       const node = await server((request, socket) => {
         const error = { code: 'COMPACTED', message: 'gone', definite: true, retry: false, compacted: 50 };
         if (request.op === 'list') {
           reply(socket, request.id, { ok: true, rev: 60, entries: [ENTRY], next: null });
-        } else if (isLost) {
+        } else if (hasReportedCompaction) {
           acceptWatch(socket, request, 60);
           push(socket, 61);
         } else {
-          isLost = true;
+          hasReportedCompaction = true;
           if (delivery === 'as a rejection') reply(socket, request.id, { ok: false, error });
           else {
             acceptWatch(socket, request, 40);
@@ -221,7 +221,7 @@ describe('watches in the client', () => {
     expect(updates[1]).to.include({ type: 'events', rev: 61 });
   });
 
-  it('a watch never sends an older state of a key than its initial list', async () => {
+  it('a watch skips events that are older than the entries in its initial list', async () => {
     const node = await server((request, socket) => {
       const { op, id, after } = request;
       if (op === 'list' && after === undefined) {
@@ -244,7 +244,7 @@ describe('watches in the client', () => {
     expect(node.received.at(-1)).to.include({ from: 61 });
   });
 
-  it('a watch waits for a node that is behind, and resets if the whole cluster stays behind', async () => {
+  it('a watch retries on FUTURE_REV, and resets if the cluster never reaches its revision', async () => {
     const node = await server((request, socket, requestNumber) => {
       if (request.op === 'list') {
         reply(socket, request.id, { ok: true, rev: 2, entries: [], next: null });
@@ -320,32 +320,32 @@ describe('watches in the client', () => {
   });
 
   long.it(
-    'a watch with a slow reader buffers little, delays no other request, and loses nothing',
+    'a watch with a slow consumer is cancelled and resumed without losing events or blocking other requests',
     async () => {
-      const COUNT = 200;
+      const EVENT_COUNT = 200;
       const value = 'x'.repeat(100_000);
-      let max = 0;
+      let maxEventsPerWatch = 0;
       const node = await server((request, socket) => {
         if (request.op === 'watch') {
           acceptWatch(socket, request, 0);
           let rev = Number(request.from ?? 1);
           const first = rev;
-          for (; rev <= COUNT; rev += 1) {
+          for (; rev <= EVENT_COUNT; rev += 1) {
             const events = [{ type: 'set', key: '/a/k', value, mod: rev, version: rev }];
             socket.write(`${JSON.stringify({ watch: 1, rev, events })}\n`);
           }
-          max = Math.max(max, rev - first);
+          maxEventsPerWatch = Math.max(maxEventsPerWatch, rev - first);
         } else if (request.op === 'get') reply(socket, request.id);
       });
       const client = newClient(node.address);
       const updates = client.watch('/a/');
       expect(revs(await take(updates, 1))).to.deep.equal([1]);
       expect((await client.get('/k')).ok, 'while unread events are pending').to.equal(true);
-      const others = await take(updates, COUNT - 1);
-      expect(revs(others)).to.deep.equal(Array.from({ length: COUNT - 1 }, (_, n) => n + 2));
+      const others = await take(updates, EVENT_COUNT - 1);
+      expect(revs(others)).to.deep.equal(Array.from({ length: EVENT_COUNT - 1 }, (_, n) => n + 2));
       const watches = node.received.filter(({ op }) => op === 'watch');
       expect(watches.length, 'it was given up and taken up again').to.be.within(2, 20);
-      expect(max).to.equal(COUNT);
+      expect(maxEventsPerWatch).to.equal(EVENT_COUNT);
     },
   );
 });

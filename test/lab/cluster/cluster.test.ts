@@ -31,7 +31,7 @@ describe('a test cluster of real processes', () => {
       timeout + 1_000,
     );
 
-  long.it('a node process shows whether it was stopped, was killed or exited on its own', async () => {
+  long.it('a node process reports whether it was stopped, was killed or exited on its own', async () => {
     const exits: string[] = [];
     const cluster = await start({ stage: 0, onEnd: node => exits.push(node.id) });
     const node = cluster.node('n1');
@@ -120,8 +120,8 @@ describe('a test cluster of real processes', () => {
   });
 
   long.it('a node can be paused where the system has no SIGSTOP', async () => {
-    const system = Object.getOwnPropertyDescriptor(process, 'platform') as PropertyDescriptor;
-    Object.defineProperty(process, 'platform', { ...system, value: 'win32' });
+    const originalPlatform = Object.getOwnPropertyDescriptor(process, 'platform') as PropertyDescriptor;
+    Object.defineProperty(process, 'platform', { ...originalPlatform, value: 'win32' });
     try {
       const cluster = await start({ stage: 0 });
       const node = cluster.node('n1');
@@ -139,7 +139,7 @@ describe('a test cluster of real processes', () => {
       await node.stop();
       expect(node.exit).to.deep.equal({ status: 0, signal: null });
     } finally {
-      Object.defineProperty(process, 'platform', system);
+      Object.defineProperty(process, 'platform', originalPlatform);
     }
   });
 

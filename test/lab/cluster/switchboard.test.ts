@@ -75,7 +75,7 @@ describe('the switchboard between nodes', () => {
     return { status: response.statusCode, socket };
   }
 
-  /** A tunnel from a to b, and what a receives in it. */
+  /** Opens a tunnel from a to b, and records what a receives through it. */
   async function tunnel() {
     const { status, socket } = await dial('a');
     expect(status).to.equal(200);
@@ -91,7 +91,7 @@ describe('the switchboard between nodes', () => {
     return local;
   }
 
-  /** Long enough for bytes to arrive if anything let them through. */
+  /** Waits long enough for any bytes that are not blocked to arrive. */
   const settle = () => new Promise(resolve => setTimeout(resolve, 150));
 
   it('a connection carries bytes in both directions, and supports half-close', async () => {
@@ -180,7 +180,7 @@ describe('the switchboard between nodes', () => {
     await eventually('the bytes of a arrive', () => b.received === 'lost?');
   });
 
-  it('healing one direction leaves other cuts in place', async () => {
+  it('healing one direction of a link leaves the opposite direction cut', async () => {
     const local = await tunnel();
     board.cut('a', 'b');
     board.cut('b', 'a');
@@ -245,10 +245,10 @@ describe('the switchboard between nodes', () => {
     const local = await tunnel();
     board.delay('b', 60_000);
     const block = Buffer.alloc(1_048_576);
-    let receivedBytes = 0;
+    let sentMebibytes = 0;
     const pump = () => {
-      while (receivedBytes < 256 && local.socket.writable) {
-        receivedBytes += 1;
+      while (sentMebibytes < 256 && local.socket.writable) {
+        sentMebibytes += 1;
         if (!local.socket.write(block)) return;
       }
     };
@@ -256,11 +256,11 @@ describe('the switchboard between nodes', () => {
     pump();
     let before = -1;
     await eventually('the sender is held up', async () => {
-      before = receivedBytes;
+      before = sentMebibytes;
       await settle();
-      return receivedBytes === before;
+      return sentMebibytes === before;
     });
-    expect(receivedBytes).to.be.lessThan(64);
+    expect(sentMebibytes).to.be.lessThan(64);
   });
 
   it('a reset closes existing connections, and new ones can be opened at once', async () => {

@@ -94,9 +94,9 @@ long.describe('npm run learn', function () {
   it('with --once, the exit status says whether every test passes', async () => {
     expect(await learn('2/majority', '--once').exit).to.equal(1);
     edit(WRONG_SOLUTION, `proposal.written.size + 1 >= majorty`);
-    const misspeltFlag = learn('2/majority', '--once');
-    expect(await misspeltFlag.exit).to.equal(1);
-    expect(misspeltFlag.output).to.include('majorty');
+    const runWithTypo = learn('2/majority', '--once');
+    expect(await runWithTypo.exit).to.equal(1);
+    expect(runWithTypo.output).to.include('majorty');
     edit('majorty', 'majority');
     expect(await learn('2/majority', '--once').exit).to.equal(0);
   });
@@ -112,15 +112,15 @@ long.describe('npm run learn', function () {
   it('hints are revealed one at a time', async () => {
     const [first = '', second = ''] = EXERCISES.find(({ name }) => name === '2/majority')?.hints ?? [];
     const excerpt = (text: string) => text.slice(0, 30);
-    const firstClient = learn('2/majority', '--hint');
-    await firstClient.exit;
-    expect(firstClient.output).to.include(excerpt(first)).and.not.include(excerpt(second));
-    const secondClient = learn('2/majority', '--hint');
-    await secondClient.exit;
-    expect(secondClient.output).to.include(excerpt(first)).and.include(excerpt(second));
+    const firstRun = learn('2/majority', '--hint');
+    await firstRun.exit;
+    expect(firstRun.output).to.include(excerpt(first)).and.not.include(excerpt(second));
+    const secondRun = learn('2/majority', '--hint');
+    await secondRun.exit;
+    expect(secondRun.output).to.include(excerpt(first)).and.include(excerpt(second));
   });
 
-  it('restarting an exercise keeps the learner’s file', async () => {
+  it('--again resets an exercise, and saves the previous attempt with the suffix .old', async () => {
     await learn('2/majority', '--hint').exit;
     edit(WRONG_SOLUTION, CORRECT_SOLUTION);
     await learn('2/majority', '--again', '--hint').exit;

@@ -35,7 +35,7 @@ function verdictFor(exercise: Exercise, text: string): Promise<Verdict> {
   return judge(exercise, { text, directory: directoryOf(exercise), path: fileOf(exercise) });
 }
 
-/** The exercise with only the first of its tests. If that one fails, all of them together fail, too. */
+/** The exercise with only its first test, which is enough to show that a solution fails. */
 function withFirstTestOnly(exercise: Exercise): Exercise {
   // A "find the bug" exercise needs no test here, since the scenario that catches its bug runs first.
   return { ...exercise, tests: exercise.kind === 'find the bug' ? [] : exercise.tests.slice(0, 1) };
@@ -80,7 +80,7 @@ const WRONG_SOLUTIONS: readonly (readonly [name: string, code: string])[] = [
     '5/stale-read',
     'if (!quorum.hasMajority(voter => voter === id || (progress.get(voter)?.ackedRound ?? 0) > roundNumber)) return;',
   ],
-  // No empty log gets a vote, so most tests wait for a leader that never comes.
+  // With this mistake a node with an empty log gets no votes, so no leader is ever elected.
   [
     '6/up-to-date',
     'const isUpToDate = lastTerm > lastEntry.term || (lastTerm === lastEntry.term && lastIndex > lastEntry.index);',
@@ -219,8 +219,8 @@ describe('the exercises', () => {
       });
     }
 
-    /** The exercise of this name, and its file with other code in the place of the rule. */
-    const verdictForSolution = (name: string, code: string) => {
+    /** Finds the named exercise, and returns it with its source, in which `code` replaces the rule. */
+    const exerciseWithSolution = (name: string, code: string) => {
       const exercise = EXERCISES.find(other => other.name === name);
       if (exercise?.kind !== 'write the rule') throw new Error(`${name} has no rule to write`);
       return { exercise, text: sourceOf(exercise).replace(exercise.code, () => code) };
@@ -229,14 +229,14 @@ describe('the exercises', () => {
     it('a failure reports the line number of an exception, even if paths contain backslashes', async () => {
       const stack = 'Error: mine\n    at C:\\raftline\\src\\kv\\replies.ts:7:3';
       const code = `throw Object.assign(new Error('mine'), { stack: ${JSON.stringify(stack)} });`;
-      const { exercise, text } = verdictForSolution('0/get', code);
+      const { exercise, text } = exerciseWithSolution('0/get', code);
       const [failure] = (await verdictFor(exercise, text)).failures;
       expect(failure?.location).to.equal('src/kv/replies.ts:7');
     });
 
     for (const [name, code] of WRONG_SOLUTIONS) {
       it(`a typical mistake fails ${name}, and the tests explain what is wrong`, async () => {
-        const { exercise, text } = verdictForSolution(name, code);
+        const { exercise, text } = exerciseWithSolution(name, code);
         const verdict = await verdictFor(withFirstTestOnly(exercise), text);
         expect(verdict.error).to.equal(undefined);
         expect(verdict.failures).to.not.deep.equal([]);
@@ -245,7 +245,7 @@ describe('the exercises', () => {
 
     for (const [name, code] of OTHER_SOLUTIONS) {
       it(`another correct solution passes ${name}`, async () => {
-        const { exercise, text } = verdictForSolution(name, code);
+        const { exercise, text } = exerciseWithSolution(name, code);
         const verdict = await verdictFor(exercise, text);
         expect(verdict.error).to.equal(undefined);
         expect(verdict.failures).to.deep.equal([]);

@@ -21,7 +21,7 @@ const ADDRESSES: Readonly<Record<string, Route>> = {
 
 describe('URL fragments of the page', () => {
   for (const [address, location] of Object.entries(ADDRESSES)) {
-    it(`the address ${address || 'without #'} still opens the same view`, () => {
+    it(`the address ${address || 'without #'} opens its view`, () => {
       expect(parseRoute(address)).to.deep.equal(location);
     });
   }

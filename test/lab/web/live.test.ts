@@ -47,7 +47,7 @@ describe('the web page of a running lab', () => {
     expect(describeLeadership(lab.scene)).to.equal('n1 leads term 2.');
   });
 
-  it('the request for votes is listed before the votes, and the votes before the leader', () => {
+  it('the event list shows an election in causal order, even if node reports arrive out of order', () => {
     const lab = labWith({ n1: 'running', n2: 'running', n3: 'running' });
     for (const id of ['n1', 'n2', 'n3']) lab.handleEvent(view(id, FOLLOWER_VIEW));
     lab.handleEvent(view('n2', { ...FOLLOWER_VIEW, term: 2, votedFor: 'n1' }));

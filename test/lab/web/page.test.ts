@@ -12,10 +12,10 @@ import { skip } from '../../shared/skip.ts';
 import { CHROMIUM, NO_BROWSER, openBrowser, openPage } from './browser.ts';
 
 /** The speed-up of the clock in a page without a lab. */
-const SPEED = 6;
+const CLOCK_SPEEDUP = 6;
 
 /** The maximum number of bytes transferred for the first view. */
-const FIRST_VIEW = 165_000;
+const MAX_FIRST_VIEW_BYTES = 165_000;
 
 /** The accessibility violations that axe-core finds. */
 interface AxeResults {
@@ -172,7 +172,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
     before(async () => {
       server = new PageServer();
       address = await server.open();
-      page = await open(address, SPEED);
+      page = await open(address, CLOCK_SPEEDUP);
     });
 
     after(async () => {
@@ -206,7 +206,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       });
       await first.goto(address, { waitUntil: 'networkidle' });
       await first.locator('.node.leader').waitFor();
-      expect(bytes).to.be.within(10_000, FIRST_VIEW);
+      expect(bytes).to.be.within(10_000, MAX_FIRST_VIEW_BYTES);
       await first.close();
     });
 
@@ -218,9 +218,9 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
         'stage-5': 'heartbeat, entries, on disk, request',
         'stage-8': 'heartbeat, entries, on disk, vote for me?, vote, request',
       };
-      for (const [position, legend] of Object.entries(legends)) {
-        await show(position);
-        await until(`the legend of ${position}`, async () => (await legendLabels()) === legend);
+      for (const [fragment, legend] of Object.entries(legends)) {
+        await show(fragment);
+        await until(`the legend of ${fragment}`, async () => (await legendLabels()) === legend);
       }
     });
 
@@ -283,7 +283,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
     it('a command entered while the simulation is paused runs on resume, even after a click on the timeline', async () => {
       await showCluster();
       await type(page, 'speed 1');
-      // The click stops the time; the page then draws the moment that was clicked.
+      // The click pauses the simulation, and the page then draws the clicked point in time.
       await page.click('.track');
       await page.locator('#time button[aria-label=Go]').waitFor();
       const clock = () => page.locator('.clock').textContent();
@@ -297,7 +297,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
     });
 
     it('a simulated cluster still runs when it is shown after a long idle time', async () => {
-      const { page: other } = await openPage(browser, address, 10 * SPEED);
+      const { page: other } = await openPage(browser, address, 10 * CLOCK_SPEEDUP);
       await other.locator('#time button[aria-label=Go]').waitFor({ state: 'attached' });
       await other.evaluate(`location.hash = 'stage-8'`);
       const clock = async () => Number.parseFloat((await other.locator('.clock').textContent()) ?? '');
@@ -371,7 +371,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       expect(found.join('\n')).to.equal('');
     });
 
-    it('the URL can select a scenario, and the page shows the source code of the last step', async () => {
+    it('the URL can select a scenario, and the page shows the source code of the latest step', async () => {
       await show('figure-8-overwritten');
       await page.locator('#guide option:checked:has-text("Figure 8")').waitFor({ state: 'attached' });
       await page.keyboard.press('Space');

@@ -8,9 +8,9 @@ import { long } from '../../shared/long.ts';
 
 /** The timeout of a step, in milliseconds of simulated time. */
 const TIMEOUT_MS = 40_000;
-const FRAME = 20;
+const FRAME_MS = 20;
 /** Each seed is another cluster, with other leaders and other elections. */
-const SEEDS = 3;
+const QUICK_SEED_COUNT = 3;
 const MORE_SEEDS = 20;
 
 /** Advances simulated time until the step has its expected result. */
@@ -23,7 +23,7 @@ async function expectStepOutcome(walk: TourProgress, sandbox: Sandbox, seed: num
         `stage ${sandbox.stage}, seed ${seed}, step ${walk.stepIndex + 1}: ${recentEvents.join('; ')}`,
       );
     }
-    sandbox.goTo(sandbox.scene.now + FRAME);
+    sandbox.goTo(sandbox.scene.now + FRAME_MS);
     await Promise.resolve(); // lets pending commands start
   }
 }
@@ -55,13 +55,15 @@ async function playAll(play: (tour: Tour, seed: number) => Promise<void>, tour: 
 describe('each step of the tour shows what its text says, whichever node leads', () => {
   for (const tour of TOURS) {
     const test = long.unless(tour === TOURS[0]);
-    test(`the stage ${tour.stage} tour matches its text: ${tour.title}`, () => playAll(play, tour, SEEDS));
+    test(`the stage ${tour.stage} tour matches its text: ${tour.title}`, () =>
+      playAll(play, tour, QUICK_SEED_COUNT));
     long.it(`the tour of stage ${tour.stage} works in ${MORE_SEEDS} clusters`, () =>
       playAll(play, tour, MORE_SEEDS),
     );
     const { next } = tour;
     if (next === undefined) continue;
-    test(`the fault of the tour does not occur at stage ${next.stage}`, () => playAll(playNext, tour, SEEDS));
+    test(`the fault of the tour does not occur at stage ${next.stage}`, () =>
+      playAll(playNext, tour, QUICK_SEED_COUNT));
     long.it(
       `the fault shown in the tour no longer occurs at stage ${next.stage}, in ${MORE_SEEDS} clusters`,
       () => playAll(playNext, tour, MORE_SEEDS),
@@ -85,7 +87,7 @@ describe('each step of the tour shows what its text says, whichever node leads',
 describe('the first tour, whichever node leads', () => {
   for (const tour of [...FIRST_TOUR, ...Object.values(ELECTION_TOURS)]) {
     long.unless(tour === FIRST_TOUR[0])(`the first tour matches its text: ${tour.title}`, () =>
-      playAll(play, tour, SEEDS),
+      playAll(play, tour, QUICK_SEED_COUNT),
     );
     long.it(`the first tour works in ${MORE_SEEDS} clusters: ${tour.title}`, () =>
       playAll(play, tour, MORE_SEEDS),

@@ -10,11 +10,11 @@ function gameWith(...votes: readonly (readonly [voter: string, candidate: string
 
 describe('the voting game', () => {
   it('a term never has two leaders while each node votes once', () => {
-    // Each of the five votes for n1, for n2, or not at all.
-    for (let path = 0; path < 3 ** 5; path += 1) {
+    // Enumerate all combinations: each of the five nodes votes for n1, for n2, or not at all.
+    for (let combination = 0; combination < 3 ** 5; combination += 1) {
       const game = new VoteGame();
       for (const [index, voter] of game.voters.entries()) {
-        const candidate = game.candidates[Math.floor(path / 3 ** index) % 3];
+        const candidate = game.candidates[Math.floor(combination / 3 ** index) % 3];
         if (candidate !== undefined) game.toggle(voter, candidate);
       }
       expect(game.doubleVoters).to.deep.equal([]);

@@ -134,7 +134,7 @@ export function keys({ connect, uniquePrefix, exceptions }: Subject): void {
       expect((await client.request({ op: 'get', key })).value).to.equal('');
     });
 
-    it('stale reads always work, and linearizable reads from stage 5 on', async () => {
+    it('stale reads work at every stage, and linearizable reads work from stage 5', async () => {
       const client = await connect();
       const key = `${uniquePrefix()}a`;
       const mod = await setAll(client, [key], 'here');

@@ -133,7 +133,7 @@ export function leases({ connect, uniquePrefix }: Subject): void {
       for (const lease of [firstLease, other]) await client.request({ op: 'revoke', lease });
     });
 
-    it('a lease lasts from one second to one year, and its id is an integer', async () => {
+    it('a lease TTL must be between one second and one year, and a lease id must be a positive integer', async () => {
       const client = await connect();
       for (const request of [
         { op: 'grant', ttl: 0 },

@@ -36,7 +36,7 @@ export function ranges({ connect, uniquePrefix, exceptions }: Subject): void {
       }
     });
 
-    it('a page of a range continues after its last key', async () => {
+    it('a truncated range read can be continued after its last key, but fails with TOO_LARGE in a transaction', async () => {
       const client = await connect();
       const keyPrefix = uniquePrefix();
       await setAll(client, [`${keyPrefix}a`, `${keyPrefix}b`, `${keyPrefix}c`], 'x'.repeat(400_000));
@@ -89,7 +89,7 @@ export function ranges({ connect, uniquePrefix, exceptions }: Subject): void {
       expect(await client.request({ op: 'remove', prefix: keyPrefix })).to.include({ removed: 3 });
     });
 
-    it('set can keep the value of a key that exists', async () => {
+    it('set with keep: value increments the version of an existing key without changing its value', async () => {
       const client = await connect();
       const key = `${uniquePrefix()}a`;
       const keepValue = { op: 'set', key, value: '', keep: 'value' };
@@ -133,8 +133,8 @@ export function ranges({ connect, uniquePrefix, exceptions }: Subject): void {
       const mod = await setAll(client, [`${keyPrefix}a`]);
       const set = { op: 'set', key: `${keyPrefix}a`, value: 'new' };
       const get = { op: 'get', key: `${keyPrefix}a` };
-      const isOld = txn([get], { if: { key: `${keyPrefix}a`, value: 'v' } });
-      const reply = await client.request(txn([set, isOld]));
+      const nestedTxn = txn([get], { if: { key: `${keyPrefix}a`, value: 'v' } });
+      const reply = await client.request(txn([set, nestedTxn]));
       const entry = { key: `${keyPrefix}a`, value: 'new', create: mod, mod: mod + 1, version: 2 };
       expect(reply).to.deep.equal({
         ...{ ok: true, rev: mod + 1, succeeded: true },

@@ -44,7 +44,7 @@ export function sessions({ connect, uniquePrefix }: Subject): void {
       expect(await client.request(write)).to.deep.equal(first);
     });
 
-    it('a different write with a used sequence number is rejected', async () => {
+    it('reusing a sequence number for a different write is rejected', async () => {
       const client = await connect();
       const key = `${uniquePrefix()}a`;
       const { session } = await client.request({ op: 'session' });

@@ -2,9 +2,9 @@ import { expect } from 'chai';
 import type { LineClient, Reply } from '../../../tools/shared/line-client.ts';
 import { timeoutFactor } from '../cluster.ts';
 
-/** Where a stage's replies differ from the contract's, on purpose. */
+/** Intentional differences between a stage's replies and PROTOCOL.md. */
 export interface Exceptions {
-  /** Fields that replies to `get` and `list` carry beyond the contract's. */
+  /** Extra fields in replies to `get` and `list` that PROTOCOL.md does not specify. */
   readonly reads?: Readonly<Record<string, unknown>>;
   /** False if the stage cannot confirm a read, and rejects `"read":"linearizable"`. */
   readonly linearizable?: false;

@@ -17,11 +17,11 @@ export function watches({ connect, uniquePrefix, exceptions }: Subject): void {
       return pushes;
     }
 
-    // The node may notice only now that the connections of earlier tests are closed.
+    // The node may not have noticed yet that the connections of earlier tests are closed.
     beforeEach(async () => {
       const client = await connect();
-      const hasNone = async () => (await client.request('status')).watches === 0;
-      await eventually('the watches of earlier tests have ended', hasNone);
+      const hasNoWatches = async () => (await client.request('status')).watches === 0;
+      await eventually('the watches of earlier tests have ended', hasNoWatches);
     });
 
     it('a watch of a prefix sends one push for each revision', async () => {
@@ -171,7 +171,7 @@ export function watches({ connect, uniquePrefix, exceptions }: Subject): void {
       while ((await writer.request('status')).watches > 0) await writer.request('ping');
     });
 
-    it('a progress notification follows the events that it covers', async () => {
+    it('the reply to a progress request arrives after all events up to its revision', async () => {
       const client = await connect();
       const keyPrefix = uniquePrefix();
       const { rev } = await client.request({ op: 'set', key: `${keyPrefix}a`, value: 'v' });
@@ -206,7 +206,7 @@ export function watches({ connect, uniquePrefix, exceptions }: Subject): void {
       );
     });
 
-    it('a cluster watch sends the leader and the members, and then every change to them', async () => {
+    it('a cluster watch starts with the current leader and members', async () => {
       const client = await connect();
       expect(await client.request({ op: 'watch', cluster: true })).to.include({ ok: true, watch: 1 });
       const { watch, events } = await client.readReply();

@@ -119,7 +119,7 @@ export function byteLevelTests({ node, connect }: Target): void {
     expect((await client.request({ op: 'get', key: '/slow' })).value).to.equal(value);
   });
 
-  it('a line with a million spaces does not delay other clients', async () => {
+  it('a line with a million white space characters gets BAD_JSON, and other clients are still served', async () => {
     const [client, other] = [await connect(), await connect()];
     for (const [start, space] of [
       ['x', ' '],

@@ -35,7 +35,7 @@ export function loadTests({ node, connect }: Target): void {
     nonReader.reset();
   });
 
-  it('requests of a disconnected client use no more CPU time', async () => {
+  it('a node stops processing the queued requests of a disconnected client', async () => {
     const bystander = await connect();
     await fillPage(bystander);
     const disconnecting = await connect();
@@ -86,17 +86,17 @@ export function loadTests({ node, connect }: Target): void {
 
   long.it('a client that sends requests without a pause does not delay others', async () => {
     const bystander = await connect();
-    const nonReader = await connect();
-    nonReader.socket.resume();
-    nonReader.socket.removeAllListeners('data');
+    const floodingClient = await connect();
+    floodingClient.socket.resume();
+    floodingClient.socket.removeAllListeners('data');
     const sets = '{"op":"set","key":"/greedy","value":"x"}\n'.repeat(2_000);
     const fillSocket = () => {
-      while (nonReader.socket.write(sets));
+      while (floodingClient.socket.write(sets));
     };
-    nonReader.socket.on('drain', fillSocket);
+    floodingClient.socket.on('drain', fillSocket);
     fillSocket();
     for (let round = 0; round < 50; round += 1) expect((await bystander.request('ping')).pong).to.equal(true);
-    nonReader.reset();
+    floodingClient.reset();
   });
 }
 

@@ -44,7 +44,7 @@ const IS_VALID_BY_FIELD: Readonly<Record<string, (sample: string) => boolean>> =
     backup: isBoolean,
     who: isBoolean,
   },
-  // Lists of prefixes for set-role, and limits, of which a role may have none.
+  // `read`, `write` and `roles` are lists. `{}` is valid for `limits`, since a role may have no limits.
   ...{ read: isList, write: isList, roles: isList, limits: sample => sample === '{}' },
   ...{ prev: isBoolean, values: isBoolean, forward: isBoolean, cluster: isBoolean, force: isBoolean },
   ...{

@@ -13,7 +13,7 @@ const entry = (index: number, value: string): Step => {
   const record = encodeRecord([index, 1, { op: 'set', key: '/a', value }]);
   return { kind: 'write', path: LOG, text: `${record}\n` } as Step;
 };
-const ballot = (term: number): Step =>
+const voteWrite = (term: number): Step =>
   ({ kind: 'write', path: VOTE, text: `${encodeRecord({ term, vote: 'n2' })}\n` }) as Step;
 const sync = (call: number, path = LOG): Step => ({ kind: 'sync', call, path }) as Step;
 const synced = (call: number): Step => ({ kind: 'synced', call }) as Step;
@@ -33,13 +33,13 @@ function passesAudit(...steps: Step[]): boolean {
 describe('the durability audit', () => {
   it('the audit accepts a reply after the fsync that it depends on', () => {
     expect(passesAudit(entry(1, 'm1'), sync(1), synced(1), appended, reply)).to.equal(true);
-    expect(passesAudit(ballot(2), sync(1, VOTE), synced(1), vote)).to.equal(true);
+    expect(passesAudit(voteWrite(2), sync(1, VOTE), synced(1), vote)).to.equal(true);
   });
 
   it('the audit flags a reply sent before its fsync has completed', () => {
     expect(passesAudit(entry(1, 'm1'), sync(1), appended, synced(1))).to.equal(false);
     expect(passesAudit(entry(1, 'm1'), sync(1), reply, synced(1))).to.equal(false);
-    expect(passesAudit(ballot(2), sync(1, VOTE), vote, synced(1))).to.equal(false);
+    expect(passesAudit(voteWrite(2), sync(1, VOTE), vote, synced(1))).to.equal(false);
   });
 
   it('the audit flags a reply whose fsync started before the write', () => {
@@ -60,9 +60,9 @@ describe('the durability audit', () => {
       durable: new Map(durable),
       acknowledged: new Map(acknowledged),
     });
-    const verdictAt = (second: number) => {
+    const verdictAt = (secondDurableAt: number) => {
       const verdicts = new Verdicts();
-      const nodes = [times([['m1', 1]], [['m1', 5]]), times([['m1', second]], []), times([], [])];
+      const nodes = [times([['m1', 1]], [['m1', 5]]), times([['m1', secondDurableAt]], []), times([], [])];
       expect(checkAcknowledgements(nodes, verdicts, 0)).to.equal(1);
       return verdicts.allPassed;
     };

@@ -56,13 +56,13 @@ describe('the checks of a chaos run', () => {
     expect(failuresForObservations(...observations)).to.deep.equal([]);
   });
 
-  it('the checks find a write with a lower revision than a client saw before', () => {
+  it('the checks flag a write whose revision is lower than one that a client saw earlier', () => {
     expect(
       failuresForObservations(observation('change', 1, 2, 9), observation('change', 3, 4, 8)),
     ).to.have.length(1);
   });
 
-  it('the checks find a read with a lower revision than a client saw before', () => {
+  it('the checks flag a read whose revision is lower than one that a client saw earlier', () => {
     expect(
       failuresForObservations(observation('change', 1, 2, 9), observation('read', 3, 4, 8)),
     ).to.have.length(1);

@@ -25,10 +25,10 @@ describe('choosing crash points', () => {
   });
 
   it('the requested number of points is chosen, and equal seeds choose equal points', () => {
-    const revisions = Array.from({ length: 40 }, (_, index) => index + 1);
-    const draw = () => samplePoints(revisions, new Random(7), 5);
+    const points = Array.from({ length: 40 }, (_, index) => index + 1);
+    const draw = () => samplePoints(points, new Random(7), 5);
     expect(draw()).to.have.length(5);
     expect(draw()).to.deep.equal(draw());
-    expect(samplePoints(revisions, new Random(7))).to.deep.equal(revisions);
+    expect(samplePoints(points, new Random(7))).to.deep.equal(points);
   });
 });

@@ -129,7 +129,7 @@ long.describe('health checks on real processes whose fsync stalls', function () 
     const tree = makeVariant(variant, ['bin', 'src', 'stages', 'client', 'cli', 'lab'], [NO_STALL_DETECTION]);
     const verdicts = await stallFollowers(join(tree, 'bin/raftline.js'));
     const failed = verdicts.all.filter(({ failures }) => failures.length > 0).map(({ name }) => name);
-    // If a busy machine costs the leader its term, the metrics and the probes rightly show that there is no leader.
+    // If the leader is deposed on a busy machine, the metrics and probes correctly report that there is no leader.
     expect(failed).to.include.members([HEALTH_CHECKS.status, HEALTH_CHECKS.log]);
     const status = verdicts.all.find(({ name }) => name === HEALTH_CHECKS.status)?.failures.join() ?? '';
     if (status.includes('All is well'))

@@ -11,18 +11,21 @@ describe('invalid JSON from a node', () => {
     const server = await startScriptedServer((_request, socket, requestNumber) => {
       if (requestNumber === 2) socket.write('{"id":1,"ok":tru\n');
     });
-    const wire = new NodeConnection(server.address);
-    const replies = await Promise.all([wire.request({ op: 'ping' }), wire.request({ op: 'ping' })]);
+    const connection = new NodeConnection(server.address);
+    const replies = await Promise.all([
+      connection.request({ op: 'ping' }),
+      connection.request({ op: 'ping' }),
+    ]);
     expect(replies.map(codeOf)).to.deep.equal(['GARBLED', 'GARBLED']);
     expect(isExpectedCode('GARBLED')).to.equal(false);
-    wire.close();
+    connection.close();
     await server.close();
   });
 
   it('an incomplete line from a node that has stopped leaves the outcome of requests unknown', async () => {
     const server = await startScriptedServer((_request, socket) => socket.end('{"id":1,"ok":tru'));
-    const wire = new NodeConnection(server.address);
-    const reply = await wire.request({ op: 'ping' });
+    const connection = new NodeConnection(server.address);
+    const reply = await connection.request({ op: 'ping' });
     await server.close();
     expect(reply).to.equal('unknown');
   });
@@ -33,11 +36,11 @@ describe('invalid JSON from a node', () => {
       socket.write(`{"id":${request.id},"ok":true}\n`);
       setImmediate(() => socket.write('nonsense\n'));
     });
-    const wire = new NodeConnection(server.address, push => pushes.push(push));
-    await wire.request({ op: 'watch', prefix: '/' });
+    const connection = new NodeConnection(server.address, push => pushes.push(push));
+    await connection.request({ op: 'watch', prefix: '/' });
     while (pushes.length === 0) await new Promise(setImmediate);
     expect(pushes[0]?.error).to.include({ code: 'GARBLED', message: 'nonsense' });
-    wire.close();
+    connection.close();
     await server.close();
   });
 });

@@ -50,7 +50,7 @@ long.describe('chaos on real processes', function () {
     const program = fileURLToPath(new URL('../../../tools/chaos/main.js', import.meta.url));
     const json = join(directory, 'report.json');
     const { seed } = options(3);
-    // In its own process, since it may need its own mount namespace.
+    // Run chaos in a child process, since it may need its own mount namespace.
     const args = ['--minutes', '0.2', '--nodes', '3', '--seed', String(seed), '--json', json];
     const child = spawn(process.execPath, [program, ...args], { stdio: ['ignore', 'pipe', 'pipe'] });
     let output = '';
@@ -75,7 +75,7 @@ long.describe('chaos on real processes', function () {
     expectNoViolation(await runCorruptLines(options(3), 6_000));
   });
 
-  it('replacing all nodes while applications use the cluster finds no violation', async () => {
+  it('replacing all nodes under client load violates no invariant', async () => {
     expectNoViolation(await runSuccessors(options(3), 2));
   });
 
@@ -89,7 +89,7 @@ long.describe('chaos on real processes', function () {
     expectNoViolation(await runCrashPoints(options(1), 1));
   });
 
-  it('a disk that ignores fsync is detected by the writes lost after a power loss', async () => {
+  it('the checks detect acknowledged writes that are lost in a power loss because the disk ignores fsync', async () => {
     const verdicts = new Verdicts();
     const world = await World.start({ stage, nodes: 1, directory, verdicts });
     const workload = await Workload.start(world, 1);
@@ -116,9 +116,9 @@ long.describe('chaos on real processes', function () {
       const follower = world.ids.find(id => id !== leader) ?? '';
       await world.disks.setFaults(follower, { lying: true });
       const trace = await Strace.attach(world.node(follower).pid ?? 0, join(directory, 'strace'));
-      const wire = new NodeConnection(world.node(leader).address);
-      for (let count = 0; count < 10; count += 1) await writeWithId(wire, `m${count}`);
-      wire.close();
+      const connection = new NodeConnection(world.node(leader).address);
+      for (let count = 0; count < 10; count += 1) await writeWithId(connection, `m${count}`);
+      connection.close();
       auditTrace(follower, await trace.detach(), verdicts);
     });
     rmSync(directory, { recursive: true });

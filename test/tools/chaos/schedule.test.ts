@@ -61,7 +61,7 @@ describe('the fault schedule of a chaos run', () => {
     }
   });
 
-  it('a fault whose health reports are checked never overlaps another fault', () => {
+  it('a fault that triggers health-report checks never overlaps another fault', () => {
     const withLastingFaults = draw(6).filter(({ faults }) =>
       faults.some(({ kind }) => FAULTS[kind].cause !== undefined),
     );
@@ -73,14 +73,17 @@ describe('the fault schedule of a chaos run', () => {
   });
 
   it('a schedule lasts as long as requested', () => {
-    const last = ({ after, hold }: { after: number; hold: number }) => after + hold;
-    const length = draw(4).reduce((sum, { faults, quiet }) => sum + quiet + Math.max(...faults.map(last)), 0);
+    const endTimeOf = ({ after, hold }: { after: number; hold: number }) => after + hold;
+    const length = draw(4).reduce(
+      (sum, { faults, quiet }) => sum + quiet + Math.max(...faults.map(endTimeOf)),
+      0,
+    );
     expect(length).to.be.within(600_000, 614_000);
   });
 });
 
 describe('the keys that clients of a chaos run share', () => {
-  it('a key never has more pending and unknown operations than the linearizability check can search', () => {
+  it('the pending and indeterminate operations on a key never exceed the limit of the linearizability checker', () => {
     const rng = new Random(1);
     const keys = new ContendedKeys(2);
     const open = new Map<string, number>();

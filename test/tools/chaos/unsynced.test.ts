@@ -37,8 +37,8 @@ describe('simulating a power loss', () => {
     unsynced.onWrite(to, position, text.length);
   }
 
-  /** What is left of the file, over many seeds. */
-  function outcomes(prepare: () => void, isAllLost = false): Set<string> {
+  /** The possible contents of the file after a power loss, collected over many seeds. */
+  function contentsAfterPowerLoss(prepare: () => void, isAllLost = false): Set<string> {
     const found = new Set<string>();
     for (let seed = 1; seed <= 60; seed += 1) {
       rmSync(path, { force: true });
@@ -51,7 +51,7 @@ describe('simulating a power loss', () => {
   }
 
   it('a power loss destroys an arbitrary part of the unsynced writes, and no synced data', () => {
-    const found = outcomes(() => {
+    const found = contentsAfterPowerLoss(() => {
       write('abc', 0);
       unsynced.onSync(directory, 0);
       const writtenEnd = unsynced.writtenEnd(path);
@@ -68,12 +68,12 @@ describe('simulating a power loss', () => {
       unsynced.onSync(path, unsynced.writtenEnd(path));
       write('de', 3);
     };
-    expect([...outcomes(prepare, true)]).to.deep.equal(['abc']);
-    expect([...outcomes(() => write('a', 0), true)]).to.deep.equal(['gone']);
+    expect([...contentsAfterPowerLoss(prepare, true)]).to.deep.equal(['abc']);
+    expect([...contentsAfterPowerLoss(() => write('a', 0), true)]).to.deep.equal(['gone']);
   });
 
   it('a power loss may remove a new file whose directory was not synced', () => {
-    const found = outcomes(() => {
+    const found = contentsAfterPowerLoss(() => {
       write('a', 0);
       unsynced.onSync(path, unsynced.writtenEnd(path));
     });
@@ -81,7 +81,7 @@ describe('simulating a power loss', () => {
   });
 
   it('a power loss may undo a rename whose directory was not synced', () => {
-    const found = outcomes(() => {
+    const found = contentsAfterPowerLoss(() => {
       write('old', 0);
       unsynced.onSync(path, unsynced.writtenEnd(path));
       unsynced.onSync(directory, 0);
