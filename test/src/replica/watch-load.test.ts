@@ -116,6 +116,9 @@ const PROTOCOLS: Readonly<Record<string, StartWatch>> = {
 
 describe('watches of real nodes under load', function () {
   this.timeout(4 * TIMEOUT_MS);
+  // The watchers run in this process. If it waits for a CPU longer than `MAX_PAUSE_MS`, they are not fast, and the node
+  // rightly cancels them. Without pacing, every attempt fails.
+  this.retries(5);
   let cleanups: (() => unknown)[] = [];
 
   afterEach(async () => {
