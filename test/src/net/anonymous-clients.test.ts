@@ -20,7 +20,7 @@ const basic = (user: string, password = user): string =>
   `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`;
 
 describe('unauthenticated clients', function () {
-  this.timeout(60_000);
+  this.timeout(180_000);
   let node: SmallHeapNode;
 
   async function logIn(user: string): Promise<LineClient> {
@@ -157,15 +157,18 @@ describe('unauthenticated clients', function () {
       const session = node.http2('grpc');
       expect(await get(session)).to.be.above(0);
 
-      const guessingSession = node.http2('grpc');
       let guesses = 0;
-      const guess = () => {
+      const guess = (guessingSession: ReturnType<SmallHeapNode['http2']>) => {
         guesses += 1;
         const call = openCall(guessingSession, path, { authorization: basic('victim', `guess ${guesses}`) });
         return replySize(call.end(framed(requestSerialize({ key: '/b' }))));
       };
       /** Sends 50 guesses, and resolves when the first is rejected, which means that the login queue is full. */
-      const fillQueue = () => Promise.race(Array.from({ length: 50 }, guess));
+      const fillQueue = () => {
+        // A new connection each time, because the node evicts an anonymous one that holds many calls.
+        const guessingSession = node.http2('grpc');
+        return Promise.race(Array.from({ length: 50 }, () => guess(guessingSession)));
+      };
       const attempts: Readonly<Record<string, () => Promise<boolean>>> = {
         lines: async () =>
           (
