@@ -41,7 +41,9 @@ export interface RunResult {
   readonly recoveries?: readonly number[];
 }
 
-type Findings = Partial<Omit<RunResult, 'title' | 'seed' | 'nodes' | 'milliseconds' | 'verdicts' | 'folder'>>;
+type Findings = Partial<
+  Omit<RunResult, 'title' | 'seed' | 'nodes' | 'milliseconds' | 'verdicts' | 'directory'>
+>;
 
 async function runWithReport(
   title: string,
