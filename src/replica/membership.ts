@@ -1,6 +1,6 @@
 import { featureLevelMismatch, lostDataMessage, otherOriginMessage } from '../peers/handshake.ts';
 import type { Responder } from '../ports/requests.ts';
-import { type Configuration, configurationOf, haveSameVoters } from '../raft/configuration.ts';
+import { type Configuration, configurationOf, haveSameVoters, Quorum } from '../raft/configuration.ts';
 import type { MembershipCore } from '../raft/core.ts';
 import type { NodeAddress } from '../wire/address.ts';
 import { type Failure, failure, RaftlineError, rejectRequest, UNKNOWN_OUTCOME } from '../wire/errors.ts';
@@ -253,7 +253,7 @@ export class MembershipChanges {
     const unreachable = this.#status.members.flatMap(({ id, active }) =>
       to.voters.includes(id) && active !== true ? [id] : [],
     );
-    if ((to.voters.length - unreachable.length) * 2 > to.voters.length) return;
+    if (new Quorum(to.voters).hasMajority(id => !unreachable.includes(id))) return;
     const message = `the leader cannot reach ${unreachable.join(', ')}, so the voters ${to.voters.join(', ')} would have no majority; restart them, name other voters, or add "force": true`;
     rejectRequest('NO_QUORUM', message);
   }
@@ -265,8 +265,9 @@ export class MembershipChanges {
    */
   #hasMajorityRespondedAfter(round: number, { voters }: Configuration): boolean {
     const { id, progress } = this.#context.state;
-    const responding = voters.filter(voter => voter === id || (progress.get(voter)?.ackedRound ?? 0) > round);
-    return responding.length * 2 > voters.length;
+    return new Quorum(voters).hasMajority(
+      voter => voter === id || (progress.get(voter)?.ackedRound ?? 0) > round,
+    );
   }
 
   #successOutcome(): Outcome {
