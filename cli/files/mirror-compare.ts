@@ -1,5 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Client, Entry } from '../../client/client.ts';
+import { listEntries } from '../keys/prefix.ts';
 import { positionKeyOf } from './mirror-position.ts';
 import type { PrefixMapping } from './prefix-mapping.ts';
 
@@ -88,8 +89,7 @@ export async function compareWithSource(
   target: Client,
   mapping: PrefixMapping,
 ): Promise<{ readonly keys: number; readonly leased: number; readonly different: readonly Difference[] }> {
-  const entries: Entry[] = [];
-  for await (const entry of source.list(mapping.from, { values: true })) entries.push(entry);
+  const entries = await listEntries(source, mapping.from);
   const { expected, leased, different } = await compareWithEntries(entries, target, mapping);
   let remaining = different;
   for (

@@ -2,7 +2,7 @@
  * their checkpoints in the target cluster. */
 
 import { type Client, ClientError, type Entry } from '../../client/client.ts';
-import { endsWithName } from '../keys/prefix.ts';
+import { endsWithName, listEntries } from '../keys/prefix.ts';
 import { quoteIfNeeded } from '../program/output.ts';
 import {
   MirrorConfigError,
@@ -82,12 +82,6 @@ async function readMirrorState(
     ],
     isComplete: inner !== undefined && !outer.includes(undefined),
   };
-}
-
-async function listEntries(target: Client, prefix: string): Promise<readonly Entry[]> {
-  const entries: Entry[] = [];
-  for await (const entry of target.list(prefix, { values: true })) entries.push(entry);
-  return entries;
 }
 
 /** The result of a read, or undefined if permission is denied. */

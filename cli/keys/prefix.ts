@@ -1,3 +1,5 @@
+import type { Client, Entry } from '../../client/client.ts';
+
 /* Prefixes on the command line: `/app` names a directory of keys, like a path, and `/app/web_` is a plain prefix. */
 
 /**
@@ -27,4 +29,11 @@ export function joinKey(prefix: string, key: string): string {
 /** Whether a prefix contains a name. A prefix such as `/` may come from an empty variable. */
 export function containsName(prefix: string): boolean {
   return /[^/\s]/.test(prefix);
+}
+
+/** Reads all entries with a prefix into memory. */
+export async function listEntries(client: Client, prefix: string): Promise<readonly Entry[]> {
+  const entries: Entry[] = [];
+  for await (const entry of client.list(prefix, { values: true })) entries.push(entry);
+  return entries;
 }

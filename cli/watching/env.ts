@@ -1,6 +1,6 @@
 import type { Cached, Client, Entry } from '../../client/client.ts';
 import { sleep } from '../../client/recipes/context.ts';
-import { keyPrefix } from '../keys/prefix.ts';
+import { keyPrefix, listEntries } from '../keys/prefix.ts';
 import { ChildCommand, exitCodeForSignal, findSpawnProblem } from '../program/child-command.ts';
 import { clientCommand, reportNoResult } from '../program/command-context.ts';
 import { type Invocation, UsageError } from '../program/command-spec.ts';
@@ -62,8 +62,7 @@ so that several machines do not restart at once.
     const hasCommand = invocation.childArgv.length > 0;
     validateFlags(invocation);
     if (invocation.flags.watch) return runWithRestarts(prefix, invocation, client);
-    const entries: Entry[] = [];
-    for await (const entry of client.list(prefix, { values: true })) entries.push(entry);
+    const entries = await listEntries(client, prefix);
     const isJson = invocation.flags.json === true && !hasCommand;
     // JSON output overrides no shell variables, so no name is reserved.
     const variables = variablesOf(entries, prefix, isJson ? new Set() : RESERVED_VARIABLES);
