@@ -150,7 +150,7 @@ describe('the chain of a certificate', () => {
     ).to.equal(undefined);
   });
 
-  it('of two CA certificates with the same key, the chain uses the one that expires last', async () => {
+  it('a certificate chain uses the CA certificate that expires last if two have the same key', async () => {
     const old = await issueCertificate('root', { isAuthority: true, from: -9, to: -1 });
     const renewed = await issueCertificate('root', { isAuthority: true, keys: old.keys });
     const leaf = await issueCertificate('leaf', { issuer: old });
