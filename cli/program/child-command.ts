@@ -274,6 +274,9 @@ function tryKill(target: number, signal: NodeJS.Signals | 0): boolean {
 /**
  * Starts a shell that terminates the child if this process is killed, for example by `kill -9`. The first line of its
  * stdin names the process or group; end of input means that this process has died.
+ *
+ * If this process is killed between spawning the child and writing that line, the child keeps running. Node.js cannot
+ * run code between fork and exec, and a wrapper shell would change the child's environment and its spawn errors.
  */
 function spawnWatchdog(stopTimeout: number): ChildProcess {
   const script = `read -r it || exit; read -r _; kill -TERM "$it"; left=$1

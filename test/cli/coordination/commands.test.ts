@@ -273,13 +273,18 @@ describe('the transaction, watch, lease, lock, election and service commands', f
       },
     );
 
+    // raftline gives its watchdog the process id before it handles any signal, so a forwarded signal shows that it has.
+    const awaitWatchdog = `trap 'ready=1' HUP; kill -HUP $PPID; until [ -n "$ready" ]; do sleep 0.05; done`;
     for (const [trigger, script, stop] of [
       ['a signal', 'sleep 600 & echo $!; wait', 'SIGTERM'],
       ['its own end', 'sleep 600 & echo $!', undefined],
-      ['kill -9 of raftline, before another may have the lock', 'sleep 600 & echo $!; wait', 'SIGKILL'],
+      [
+        'kill -9 of raftline, before another may have the lock',
+        `${awaitWatchdog}; sleep 600 & echo $!; wait`,
+        'SIGKILL',
+      ],
     ] as const) {
-      long.it(`the child processes of a lock command are terminated at ${trigger}`, async function () {
-        this.retries(2); // raftline may be killed before its watchdog has the process id of the command
+      long.it(`the child processes of a lock command are terminated at ${trigger}`, async () => {
         const name = `children-${stop}`;
         const lock = startCommand('lock', name, '--ttl', '60', '--', 'sh', '-c', script);
         await eventually('it runs', () => lock.out.length === 1);
