@@ -1,5 +1,8 @@
 import { getHeapStatistics } from 'node:v8';
 import {
+  Composer,
+  type CST,
+  type Document,
   isAlias,
   isMap,
   isPair,
@@ -8,7 +11,7 @@ import {
   LineCounter,
   type Pair,
   type ParsedNode,
-  parseAllDocuments,
+  Parser,
   type Scalar,
   type YAMLError,
 } from 'yaml';
@@ -51,24 +54,48 @@ const HEAP_BYTES_PER_TOKEN = 300;
 export function parse(text: string): ConfigDocument[] {
   checkHeapLimit(text);
   const lines = new LineCounter();
-  // The failsafe schema has only strings; the others would convert numbers, dates and booleans. The library's check
-  // for duplicate names and its resolution of aliases take quadratic time, so TreeBuilder does both.
-  const documents = parseAllDocuments(text, {
-    schema: 'failsafe',
-    uniqueKeys: false,
-    prettyErrors: false,
-    lineCounter: lines,
-  });
-  for (const { errors, warnings } of 'empty' in documents ? [documents] : documents) {
-    const problem = errors[0] ?? warnings.find(({ message }) => !LITERAL_TAG.test(message));
-    if (problem !== undefined) throw new SettingsError(describeProblem(problem, lines));
-  }
+  const documents = parseDocuments(text, lines);
   const builder = new TreeBuilder(text, lines);
   return documents.flatMap(({ contents, range }) => {
     const root = contents === null ? null : builder.buildDocument(contents);
     const isEmpty = root === null || (root instanceof Literal && root.text === '');
     return isEmpty ? [] : [{ line: lines.linePos(range[0]).line, root }];
   });
+}
+
+/** Throws a `SettingsError` for the first syntax error or unknown tag. */
+function parseDocuments(text: string, lines: LineCounter): Document.Parsed[] {
+  // The failsafe schema has only strings; the others would convert numbers, dates and booleans. The library's check
+  // for duplicate names and its resolution of aliases take quadratic time, so TreeBuilder does both.
+  const composer = new Composer({ schema: 'failsafe', uniqueKeys: false });
+  const tokens = untilFirstError(new Parser(lines.addNewLine).parse(text));
+  const documents = withoutStackTraces(() => [...composer.compose(tokens)]);
+  for (const { errors, warnings } of documents.length === 0 ? [composer.streamInfo()] : documents) {
+    const problem = errors[0] ?? warnings.find(({ message }) => !LITERAL_TAG.test(message));
+    if (problem !== undefined) throw new SettingsError(describeProblem(problem, lines));
+  }
+  return documents;
+}
+
+function* untilFirstError(tokens: Iterable<CST.Token>): Generator<CST.Token> {
+  for (const token of tokens) {
+    yield token;
+    if (token.type === 'error') return;
+  }
+}
+
+/**
+ * The composer cannot be stopped within a document, and creates an `Error` for each problem in it. Capturing their
+ * stack traces would take several times as long as parsing.
+ */
+function withoutStackTraces<T>(run: () => T): T {
+  const { stackTraceLimit } = Error;
+  Error.stackTraceLimit = 0;
+  try {
+    return run();
+  } finally {
+    Error.stackTraceLimit = stackTraceLimit;
+  }
 }
 
 /** Throws a clear error if parsing would exhaust the heap. Node's default heap fits any file within the size limit. */

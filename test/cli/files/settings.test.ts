@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { YAMLError } from 'yaml';
 import { SettingsError } from '../../../cli/files/formats/tree.ts';
 import { parseSettings, type SettingFormat, settingFormatsOf } from '../../../cli/files/settings.ts';
 import { long } from '../../shared/long.ts';
@@ -22,6 +23,23 @@ async function warningsOf(text: string, format: SettingFormat): Promise<string[]
   const warnings: string[] = [];
   await parseSettings(text, format, { warn: message => warnings.push(message) });
   return warnings;
+}
+
+/** The rejection of a YAML text, and all errors that the library created for it. */
+async function yamlErrorsOf(text: string): Promise<{ rejection: string; errors: Error[] }> {
+  const errors: Error[] = [];
+  class RecordedError extends Error {
+    constructor() {
+      super();
+      errors.push(this);
+    }
+  }
+  Object.setPrototypeOf(YAMLError, RecordedError);
+  try {
+    return { rejection: await rejectionOf(text, 'yaml'), errors };
+  } finally {
+    Object.setPrototypeOf(YAMLError, Error);
+  }
 }
 
 function repeat(count: number, line: (index: number) => string): string {
@@ -286,6 +304,26 @@ describe('reading settings from configuration files', () => {
     expect(await rejectionOf(`a: ${list}`, 'yaml')).to.include('nesting depth');
     const chain = `a0: &a0 x\n${repeat(200, n => `a${n + 1}: &a${n + 1} [*a${n}]`)}`;
     expect(await rejectionOf(chain, 'yaml')).to.include('nesting depth');
+  });
+
+  it('YAML parsing stops at the first stray token', async () => {
+    for (const [start, line] of [
+      ['', 1],
+      ['a: 1\n---\n', 3],
+    ] as const) {
+      const { rejection, errors } = await yamlErrorsOf(start + ']'.repeat(1_000));
+      expect(rejection).to.include(`"]" at line ${line}, column 1`);
+      expect(errors).to.have.length(1);
+    }
+  });
+
+  it('no stack traces are captured for the errors within a YAML document', async () => {
+    const { stackTraceLimit } = Error;
+    const { rejection, errors } = await yamlErrorsOf(`a: [${','.repeat(100)}]`);
+    expect(rejection).to.include('Unexpected , in flow sequence at line 1');
+    expect(errors).not.to.have.length(0);
+    for (const { stack } of errors) expect(stack).not.to.match(/^\s+at /m);
+    expect(Error.stackTraceLimit).to.equal(stackTraceLimit);
   });
 
   const rejected: [format: SettingFormat, text: string, message: string][] = [
