@@ -18,7 +18,7 @@ import {
   whenAborted,
 } from '../program/command-context.ts';
 import { type Invocation, UsageError } from '../program/command-spec.ts';
-import { printError, quoteIfNeeded, write } from '../program/output.ts';
+import { formatCount, printError, quoteIfNeeded, write } from '../program/output.ts';
 import { ChangeTracker, SETTLE_FLAG, settleMsOf } from './change-tracker.ts';
 import { warnWhenStale } from './stale-warning.ts';
 
@@ -48,8 +48,8 @@ Templates use the Liquid language (liquidjs.com) with the filters below. Include
   {{ env.HOSTNAME }}                 an environment variable
   {{ env.PORT | default: "80" }}     an environment variable, or 80
 
-A binary value is rendered as its data URL, or with --bytes as its bytes. For a file with nothing else, write the template
-{{ "/app/keystore" | key -}}, whose dash drops the newline after it.
+A binary value is rendered as its data URL, with a warning, or with --bytes as its bytes. For a file with nothing else, write the
+template {{ "/app/keystore" | key -}}, whose dash drops the newline after it.
 
 If a key is missing, nothing is written, and the exit status is 1. With --watch, FILE stays unchanged, and a message is printed.
 
@@ -78,6 +78,7 @@ If a key is missing, nothing is written, and the exit status is 1. With --watch,
       isWatching: watch === true,
       settleMs: Math.max(settleMsOf(invocation), DEBOUNCE_MS),
       decodesBinary: invocation.flags.bytes === true,
+      isQuiet: invocation.flags.quiet === true,
     });
     return runUntilStopped(context, stopSignal =>
       watch ? renderOnChanges(renderer, invocation, stopSignal) : renderOnce(renderer, invocation),
@@ -192,6 +193,7 @@ interface RendererOptions {
   readonly settleMs: number;
   /** Whether binary values are written as bytes instead of data URLs. */
   readonly decodesBinary: boolean;
+  readonly isQuiet: boolean;
 }
 
 /** A template, and the keys that it reads. Watches keep them up to date. */
@@ -206,6 +208,7 @@ class TemplateRenderer {
   readonly #services = new Map<string, Services>();
   /** The `ready` promises of the caches that the current rendering pass has opened. */
   #pendingLoads: Promise<void>[] = [];
+  #hasWarnedOfDataUrls = false;
 
   constructor(path: string, client: Client, options: RendererOptions) {
     this.#changeTracker = new ChangeTracker(options.settleMs);
@@ -251,7 +254,9 @@ class TemplateRenderer {
       }
       if (this.#pendingLoads.length === 0) {
         if (renderError !== undefined) throw renderError;
-        return this.#options.decodesBinary ? replaceWithBytes(text, this.#binaryValues()) : text;
+        if (this.#options.decodesBinary) return replaceWithBytes(text, this.#binaryValues());
+        this.#warnOfDataUrls(text);
+        return text;
       }
       await Promise.all(this.#pendingLoads);
       // The caches may be at different revisions, because they were loaded one after the other. Give their watches time
@@ -264,6 +269,17 @@ class TemplateRenderer {
   async waitForChange(signal: AbortSignal): Promise<void> {
     await this.#changeTracker.waitForChange(signal);
     for (const { failure } of this.#allCaches()) if (failure !== undefined) throw failure;
+  }
+
+  /** Warns only once, so that `--watch` does not repeat the warning at every change. */
+  #warnOfDataUrls(text: string): void {
+    if (this.#options.isQuiet || this.#hasWarnedOfDataUrls) return;
+    const count = new Set(this.#binaryValues().filter(dataUrl => text.includes(dataUrl))).size;
+    if (count === 0) return;
+    this.#hasWarnedOfDataUrls = true;
+    printError(
+      `render: ${formatCount(count, 'binary value')} rendered as a data URL (--bytes writes the raw bytes)`,
+    );
   }
 
   #binaryValues(): string[] {

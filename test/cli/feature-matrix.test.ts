@@ -352,6 +352,21 @@ const binaryValues: Feature = {
         expect(readFileSync(join(copy, name)).equals(bytes), name).to.equal(true);
     });
 
+    it('render warns of the binary values that it writes as data URLs', async () => {
+      await seed(fixture().admin, '/warned/', BINARY_VALUE);
+      const value = fixture().write('value.liquid', '{{ "/warned/a" | key }}');
+      const asText = await fixture().run('render', value);
+      expect(asText).to.include({ status: 0, out: BINARY_VALUE });
+      expect(asText.err).to.include('1 binary value rendered as a data URL (--bytes');
+      const out = join(fixture().directory, 'warned');
+      expect((await fixture().run('render', value, '--out', out)).err).to.equal(asText.err);
+      expect(readFileSync(out, 'utf8')).to.equal(BINARY_VALUE);
+      for (const flag of ['--quiet', '--bytes'])
+        expect(await fixture().run('render', value, '--out', out, flag)).to.include({ status: 0, err: '' });
+      const names = fixture().write('names.liquid', '{{ "/warned/" | keys | map: "name" | join }}');
+      expect(await fixture().run('render', names)).to.deep.equal({ status: 0, out: 'a b', err: '' });
+    });
+
     it('render --bytes writes each binary value intact, even if one value is a prefix of another', async () => {
       const out = join(fixture().directory, 'rendered');
       await fixture().admin.set('/parts/long', BINARY_VALUE);
