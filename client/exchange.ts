@@ -21,6 +21,7 @@ import {
   timeoutError,
   withTotalTimeout,
   withUncertainOutcome,
+  withUpgradeHint,
 } from './errors.ts';
 import type { Dial, Link, LinkOwner, Reply, Stream, StreamListener } from './link.ts';
 import { ConnectionMonitor } from './monitor.ts';
@@ -366,7 +367,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     else if (reply.ok && link === this.#link && this.#clusterCheck.isPending && isDiscardable(call))
       this.#clusterCheck.heldReplies.push({ call, reply, line });
     else if (!reply.ok) {
-      const error = replyError(reply.error, call.op, link.name, line);
+      const error = withUpgradeHint(replyError(reply.error, call.op, link.name, line));
       this.#handleErrorReply(link, call, withTotalTimeout(call, error));
     } else {
       if (call.attempts > 1) this.#removeFromInFlight(call);
