@@ -46,7 +46,7 @@ export interface HeldMessages {
   readonly some: (test: (message: NodeMessage) => boolean) => boolean;
   /** Delivers the held messages, and stops holding new ones. */
   readonly release: () => void;
-  /** Delivers copies of the first `maxCount` held messages; of all by default. */
+  /** Delivers the first `maxCount` held messages (default: all). They stay held, so they can be delivered again. */
   readonly deliverCopies: (maxCount?: number) => void;
 }
 

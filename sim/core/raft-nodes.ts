@@ -287,11 +287,14 @@ function addressOf(id: string): string {
 
 const NO_PASSWORDS = failure(
   'WRONG_STAGE',
-  'the nodes in this page keep no passwords; npm start -- --secure runs real ones with users',
+  'the simulated nodes on this page do not support passwords; run real nodes with npm start -- --secure',
 );
 
 function needsRealNodes(op: string): ReturnType<typeof failure> {
-  return failure('WRONG_STAGE', `the nodes in this page have no ${op}; npm start runs real ones`);
+  return failure(
+    'WRONG_STAGE',
+    `the simulated nodes on this page do not support ${op}; run real nodes with npm start`,
+  );
 }
 
 /** The client connection of the web UI's user. Its watch events appear in the UI's event list. */

@@ -98,13 +98,14 @@ export async function initialisePeers(
       const message = `${node.id} at ${node.address} already belongs to cluster ${hello.cluster}`;
       rejectRequest(
         'ALREADY_INITIALISED',
-        `${message}; if it has the last copy of your data, see raftline recover --help; otherwise leave it out, or give it another data directory and keep this one`,
+        `${message}; if it has the last copy of your data, see raftline recover --help; otherwise remove it from the node list, or restart it with an empty data directory and keep the old directory`,
       );
     }
   }
   const initialised = reachable.filter(({ hello }) => hello.ok && hello.role !== 'uninitialised');
   const nodeWithData = initialised.find(({ status }) => !status.ok || hasClientData(status));
-  // Empty nodes must not outvote the only copy of the data. Adding one is harmless if a majority is initialised.
+  // Unless a majority is already initialised, the empty nodes could elect a leader that lacks this node's data, and
+  // overwrite what may be the only copy.
   if (nodeWithData !== undefined && initialised.length * 2 <= nodes.length) {
     const message = `${nodeWithData.node.id} at ${nodeWithData.node.address} has data of this cluster, and most other nodes have none`;
     const hint = 'to continue with that data, see raftline recover --help';

@@ -301,7 +301,10 @@ function smallResult(random: Random, action: Action, mod: { readonly mod?: numbe
   return { kind: 'ok', ...(random.below(2) === 0 ? { removed: random.below(2) } : {}) };
 }
 
-/** Brute force: tries every order of every subset of the unknown operations. */
+/**
+ * The reference for the checker: tries every order that respects real time. An operation with an unknown outcome may
+ * be left out, and a failed one always is.
+ */
 function isLinearizableByBruteForce(
   history: readonly Operation[],
   register: Register = EMPTY_REGISTER,
