@@ -61,7 +61,8 @@ export function parsePosition(key: string, value: string): MirrorPosition {
   );
 }
 
-export function isSameCluster(
+/** Stricter than the client's `isSameCluster`: a missing origin matches only another missing origin. */
+export function hasSameClusterAndOrigin(
   first: Pick<MirrorPosition, 'cluster'> & { readonly origin?: string | undefined },
   other: SourceIdentity,
 ): boolean {
@@ -74,7 +75,7 @@ export function isSameCluster(
  * running after the restore or recovery, and lacks everything written to its descendant.
  */
 export function sharesLineage(position: MirrorPosition, source: SourceIdentity): boolean {
-  if (isSameCluster(position, source)) return true;
+  if (hasSameClusterAndOrigin(position, source)) return true;
   if (descendsFrom(position, source)) return false;
   const lineage = [position.origin, ...(position.ancestors ?? [])];
   return (source.ancestors ?? []).some(origin => lineage.includes(origin));
@@ -91,5 +92,9 @@ export function hasSamePrefixes({ from, to }: MirrorPosition, mapping: PrefixMap
 
 /** Whether the mirror can catch up from the checkpoint without a resync. */
 export function canResume(position: MirrorPosition, source: SourceIdentity, mapping: PrefixMapping): boolean {
-  return isSameCluster(position, source) && hasSamePrefixes(position, mapping) && position.comparing !== true;
+  return (
+    hasSameClusterAndOrigin(position, source) &&
+    hasSamePrefixes(position, mapping) &&
+    position.comparing !== true
+  );
 }

@@ -24,8 +24,8 @@ import { checkOverlap } from './mirror-overlap.ts';
 import {
   canResume,
   descendsFrom,
+  hasSameClusterAndOrigin,
   hasSamePrefixes,
-  isSameCluster,
   MirrorConfigError,
   type MirrorPosition,
   readPosition,
@@ -180,7 +180,7 @@ export class Mirror {
     const [from, to] = [quoteIfNeeded(mapping.from), quoteIfNeeded(mapping.to)];
     if (clusterIdOf(status) === undefined)
       throw new TransientMirrorError(`${source.address} does not know its cluster yet`);
-    if (isSameCluster(targetStatus, status) && prefixesOverlap(mapping.from, mapping.to))
+    if (hasSameClusterAndOrigin(targetStatus, status) && prefixesOverlap(mapping.from, mapping.to))
       throw new MirrorConfigError(
         `the source and the target are the same cluster, and ${to} overlaps ${from}: correct --to or --as`,
       );
@@ -212,7 +212,7 @@ export class Mirror {
     { entries, minRev }: SourceReset,
     verifiedStatus: StatusReply,
   ): Promise<SourceSnapshot> {
-    if (!isSameCluster(verifiedStatus, await this.#options.source.status()))
+    if (!hasSameClusterAndOrigin(verifiedStatus, await this.#options.source.status()))
       throw new TransientMirrorError('the source cluster was replaced');
     return { entries: new Map(entries.map(entry => [entry.key, entry])), minRev };
   }
