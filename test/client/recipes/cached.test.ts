@@ -94,13 +94,22 @@ describe('caches and watches of a real cluster', function () {
     },
   );
 
-  /** Writes enough revisions to push all earlier ones out of the nodes' history. */
-  const compactHistory = (client: Client) =>
-    Promise.all(
+  /** Writes enough revisions to push all earlier ones out of the history of every node. */
+  async function compactHistory(client: Client): Promise<void> {
+    const { rev } = await client.set('/filler/0', '');
+    await Promise.all(
       Array.from({ length: HISTORY_REVISIONS + 100 }, (_, n) =>
         client.set(`/filler/${n % 100}`, '', { timeout: 60_000 }),
       ),
     );
+    // A follower may apply the writes after they are acknowledged.
+    for (const id of fixture.cluster.ids) {
+      await eventually(`${id} has compacted revision ${rev}`, async () => {
+        const reply = await fixture.request(id, { op: 'watch', key: '/filler/0', from: rev });
+        return reply.error?.code === 'COMPACTED';
+      });
+    }
+  }
 
   it('a watch whose revision was compacted resets to the current keys', async () => {
     const client = fixture.client();
