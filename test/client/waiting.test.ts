@@ -1,4 +1,3 @@
-import { once } from 'node:events';
 import { expect } from 'chai';
 import type { ClientError } from '../../client/client.ts';
 import { eventually, timeoutFactor } from '../shared/cluster.ts';
@@ -120,10 +119,11 @@ describe('a client that starts before its cluster', function () {
       const options = { ttl: 1, onWait: () => (isWaiting = true) };
       const standby = client.elect('standby', 'second', options);
       await eventually('the standby waits', () => isWaiting);
-      const warned = once(process, 'warning');
       await Promise.all(fixture.cluster.nodes.map(node => node.kill()));
-      const [warning] = await Promise.race([warned, standby.then(() => [])]);
-      expect(warning.message).to.include('a candidate in the election "standby" waits');
+      const hasWarned = eventually('the standby says that it waits', () =>
+        warnings.some(warning => warning.includes('a candidate in the election "standby" waits')),
+      );
+      await Promise.race([hasWarned, standby]);
       await Promise.all(fixture.cluster.nodes.map(node => node.start()));
       await holder.resign();
       expect((await standby).isHeld).to.equal(true);
