@@ -1,3 +1,5 @@
+import { once } from 'node:events';
+import { request as httpRequest, type RequestOptions } from 'node:http';
 import { Socket } from 'node:net';
 import { expect } from 'chai';
 import { AnonymousClients } from '../../../src/net/anonymous-clients.ts';
@@ -38,6 +40,12 @@ describe('unauthenticated clients', function () {
   function authenticate(name: string, password: string): Promise<Response> {
     const body = JSON.stringify({ name, password });
     return fetch(`http://${node.address('etcd')}/v3/auth/authenticate`, { method: 'POST', body });
+  }
+
+  /** Whether an HTTP request succeeds on a new connection. One that `fetch` reuses may already be logged in. */
+  async function succeedsOnNewConnection(url: string, options: RequestOptions, body = ''): Promise<boolean> {
+    const [response] = await once(httpRequest(url, { ...options, agent: false }).end(body), 'response');
+    return response.resume().statusCode === 200;
   }
 
   before(async () => {
@@ -177,9 +185,18 @@ describe('unauthenticated clients', function () {
             ).request({ op: 'auth', user: 'victim', password: 'victim' }, DEADLINE_MS)
           ).ok,
         gRPC: async () => (await get(node.http2('grpc'))) > 0,
-        HTTP: async () => (await node.get('/keys/a', { authorization: basic('victim') })).ok,
-        etcd: async () => (await authenticate('victim', 'victim')).ok,
+        HTTP: () =>
+          succeedsOnNewConnection(`http://${node.address('http')}/keys/`, {
+            headers: { authorization: basic('victim') },
+          }),
+        etcd: () =>
+          succeedsOnNewConnection(
+            `http://${node.address('etcd')}/v3/auth/authenticate`,
+            { method: 'POST' },
+            JSON.stringify({ name: 'victim', password: 'victim' }),
+          ),
       };
+      for (const [port, attempt] of Object.entries(attempts)) expect(await attempt(), port).to.equal(true);
       for (const [port, attempt] of Object.entries(attempts)) {
         // Retry, because the rate limit occasionally admits an attempt. Unthrottled, every attempt would succeed.
         await eventually(`the right password is throttled among guesses over ${port}`, async () => {
