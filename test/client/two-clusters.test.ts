@@ -4,8 +4,11 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { joinCluster } from '../../cli/cluster/join.ts';
 import { type ClientError, connect } from '../../client/client.ts';
-import { SURVEY_TIMEOUT_MS } from '../../client/cluster-survey.ts';
+import { ClusterSurvey, type Sighting, SURVEY_TIMEOUT_MS } from '../../client/cluster-survey.ts';
+import { LineLink } from '../../client/line-link.ts';
+import type { Dial } from '../../client/link.ts';
 import { Security } from '../../src/net/security.ts';
+import { parseAddress } from '../../src/wire/address.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';
 import { eventually } from '../shared/cluster.ts';
 import { InProcessCluster } from '../shared/in-process-cluster.ts';
@@ -60,21 +63,19 @@ describe('a client whose addresses lead to two clusters', function () {
     });
   }
 
-  long.it(
-    'a client detects the cluster mismatch even if its event loop stalls during the check',
-    async () => {
-      const client = closeLater(connect(addresses(['a', 'b']), { shuffle: false }));
-      // Block every event-loop iteration for the whole timeout of the cluster check.
-      const stall = setInterval(
-        () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, SURVEY_TIMEOUT_MS),
-        1,
-      );
-      const error = await failureOf<ClientError>(client.get('/name', { timeout: 60_000 })).finally(() =>
-        clearInterval(stall),
-      );
-      expect(error).to.include({ code: 'CLUSTER_MISMATCH' });
-    },
-  );
+  long.it('the survey of other addresses finds a cluster even if the event loop stalls', async () => {
+    // Block every event-loop iteration for the whole timeout of the survey.
+    const stall = setInterval(
+      () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, SURVEY_TIMEOUT_MS),
+      1,
+    );
+    const dial: Dial = (address, owner) => new LineLink(address, owner);
+    const sightings = await new Promise<readonly Sighting[]>(
+      resolve => new ClusterSurvey([parseAddress(cluster.address('b'))], dial, SURVEY_TIMEOUT_MS, resolve),
+    );
+    clearInterval(stall);
+    expect(sightings.map(({ address }) => address)).to.deep.equal(addresses(['b']));
+  });
 
   long.it('commands fail and name both clusters', async () => {
     const file = join(directory, 'backup');
