@@ -2,15 +2,15 @@ import { LineClient } from '../../tools/shared/line-client.ts';
 import { byteLevelTests } from './hostile/bytes.ts';
 import { loadTests } from './hostile/load.ts';
 import { mutatedLineTests } from './hostile/mutations.ts';
-import { MID_LINE_IDLE_TIMEOUT_MS, type Target } from './hostile/target.ts';
+import type { Target } from './hostile/target.ts';
 import { wrongTypeTests } from './hostile/wrong-types.ts';
 import { RUNS_LONG_TESTS } from './long.ts';
-import type { ForkedNode, TestOptions } from './nodes.ts';
+import type { ForkedNode } from './nodes.ts';
 
 /** A node for hostile input, in its own process. `start` resolves when the node accepts writes. */
 export interface HostileInputTarget {
   readonly name: string;
-  readonly start: (options: TestOptions) => Promise<ForkedNode>;
+  readonly start: () => Promise<ForkedNode>;
 }
 
 /** Sends what attackers and broken clients send. The node must keep running, limit its memory, and serve other clients. */
@@ -29,7 +29,7 @@ export function hostileInputSuite({ name, start }: HostileInputTarget): void {
     };
 
     before(async () => {
-      node = await start({ partialLineTimeoutMs: MID_LINE_IDLE_TIMEOUT_MS });
+      node = await start();
     });
     afterEach('is alive, and serves a new client', async () => {
       if (!node.isAlive) throw new Error('the node has exited');

@@ -24,13 +24,13 @@ export class SmallHeapNode {
   readonly #connections: { destroy(): void }[] = [];
 
   /** Starts a cluster, and resolves when every node accepts all requests. */
-  static async startCluster(size: number): Promise<SmallHeapNode[]> {
+  static async startCluster(size: number, flags: readonly string[] = []): Promise<SmallHeapNode[]> {
     const grpcAddresses = await freeAddresses(size);
     const grpcAddressOf = (id: string) => grpcAddresses[Number(id.slice(1)) - 1] ?? '';
     const cluster = await startCluster({
       nodes: size,
       nodeFlags: () => [`--max-old-space-size=${HEAP_MIB}`],
-      flags: ['--etcd', '127.0.0.1:0', '--http', '127.0.0.1:0'],
+      flags: ['--etcd', '127.0.0.1:0', '--http', '127.0.0.1:0', ...flags],
       flagsOf: id => ['--grpc-listen', grpcAddressOf(id)],
     });
     await waitUntilReady(cluster);

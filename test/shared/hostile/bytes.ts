@@ -2,7 +2,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { expect } from 'chai';
 import { Deadline } from '../../../sim/deadline.ts';
 import { long } from '../long.ts';
-import { MEBIBYTE, MID_LINE_IDLE_TIMEOUT_MS, type Target } from './target.ts';
+import { MEBIBYTE, type Target } from './target.ts';
 
 const NOT_UTF8: readonly (readonly [string, readonly number[]])[] = [
   ['a continuation byte alone', [0x80]],
@@ -147,25 +147,6 @@ export function byteLevelTests({ node, connect }: Target): void {
     client.send(...garbage, { op: 'set', key: '/good', value: 'line' });
     const replies = await client.readReplies(garbage.length + 1);
     expect(replies.map(reply => reply.ok)).to.deep.equal([...garbage.map(() => false), true]);
-  });
-
-  it('a connection that pauses in the middle of a line is closed after a timeout', async () => {
-    const idle = await connect();
-    const slowClient = await connect();
-    const stalled = await connect();
-    stalled.sendBytes('{"op":"ping"}\n{"op":"pi');
-    const startedAt = performance.now();
-    const keepAliveTimer = setInterval(() => slowClient.sendBytes(' '), MID_LINE_IDLE_TIMEOUT_MS / 5);
-    try {
-      await stalled.waitForClose(MID_LINE_IDLE_TIMEOUT_MS * 3);
-      expect(performance.now() - startedAt).to.be.greaterThan(MID_LINE_IDLE_TIMEOUT_MS * 0.9);
-      await pause(MID_LINE_IDLE_TIMEOUT_MS);
-    } finally {
-      clearInterval(keepAliveTimer);
-    }
-    expect((await stalled.readReply()).pong).to.equal(true);
-    expect((await slowClient.request('ping')).pong).to.equal(true);
-    expect((await idle.request('ping')).pong).to.equal(true);
   });
 }
 

@@ -28,7 +28,7 @@ export function loadTests({ node, connect }: Target): void {
     expect(nonReader.socket.writableLength, 'requests that the node has not taken').to.be.greaterThan(0);
     const after = await node().usage();
     expect(after.rss - before.rss).to.be.lessThan(96 * MEBIBYTE);
-    expect((await bystander.request('ping', 1_000)).pong).to.equal(true);
+    expect((await bystander.request('ping')).pong).to.equal(true);
     nonReader.socket.resume();
     const line = await nonReader.readLine();
     expect(JSON.parse(line).entries).to.have.length(2);

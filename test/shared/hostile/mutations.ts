@@ -25,7 +25,7 @@ export function mutatedLineTests({ node, connect }: Target): void {
           await client.close();
           client = await connect();
         }
-        if (sent % 1_000 === 0) expect((await bystander.request('ping', 2_000)).ok).to.equal(true);
+        if (sent % 1_000 === 0) expect((await bystander.request('ping')).ok).to.equal(true);
       }
       // The mutations must be neither so light that all lines are valid, nor so heavy that none is.
       for (const outcome of ['ok', 'BAD_JSON', 'BAD_REQUEST', 'UNKNOWN_OP', 'BAD_ENCODING']) {

@@ -8,9 +8,6 @@ export interface Target {
   readonly connect: (options?: { readonly halfOpen?: boolean }) => Promise<LineClient>;
 }
 
-/** Milliseconds after which the node closes a connection that is idle in the middle of a line. */
-export const MID_LINE_IDLE_TIMEOUT_MS = 1_000;
-
 export const MEBIBYTE = 1_048_576;
 
 /** The error codes for an invalid request. */

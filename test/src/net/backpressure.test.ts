@@ -137,7 +137,8 @@ describe('backpressure for large replies', function () {
   });
 
   long.it('a follower forwards transactions only as fast as their replies are read', async () => {
-    const nodes = await SmallHeapNode.startCluster(3);
+    // The large replies delay heartbeats, and an election would fail the forwarded transactions.
+    const nodes = await SmallHeapNode.startCluster(3, ['--election-timeout', '3000']);
     try {
       const statuses = await Promise.all(
         nodes.map(member => LineClient.request(member.address('lines'), 'status')),

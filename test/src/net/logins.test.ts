@@ -77,7 +77,8 @@ describe('logins', () => {
     let guesses = 0;
     const flood = Array.from({ length: 100 }, async (_, guess) => {
       const reply = await logins.logIn('app', `guess ${guess}`, `2001:db8:0:0:${guess}::1`);
-      guesses += 1;
+      // Guesses beyond the queue limit get BUSY from a timer, whatever is being verified at the time.
+      if ((reply as { code: string }).code !== 'BUSY') guesses += 1;
       return reply;
     });
     expect(await logins.logIn('app', 'app', '2001:db9::1')).to.equal(login);

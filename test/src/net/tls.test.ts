@@ -8,7 +8,7 @@ import type { RunningNode } from '../../../src/node/options.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
-import { eventually, timeoutFactor } from '../../shared/cluster.ts';
+import { eventually } from '../../shared/cluster.ts';
 import { issueCertificate } from '../../shared/issue-certificate.ts';
 import { long } from '../../shared/long.ts';
 import { startNode } from '../../shared/nodes.ts';
@@ -84,24 +84,33 @@ describe('TLS', () => {
     expect((await (await connectSecurely(address)).request('ping')).pong).to.equal(true);
   });
 
-  it('an unfinished TLS handshake times out, and delays no other client', async () => {
-    // The timeout must be long enough for a normal handshake to complete.
-    const address = await start({}, { partialLineTimeoutMs: 400 * timeoutFactor() });
-    // One byte, and the start of a 512-byte TLS handshake.
-    const prefixes = [[0x16], [0x16, 0x03, 0x01, 0x02, 0x00, 0x01]];
-    const stuck = prefixes.map(bytes => {
+  /** Opens two connections: one sends a single byte, and the other the start of a 512-byte TLS handshake. */
+  function startHandshakes(address: string): LineClient[] {
+    return [[0x16], [0x16, 0x03, 0x01, 0x02, 0x00, 0x01]].map(bytes => {
       const socket = connectPlain(parseAddress(address));
       sockets.push(socket);
       const client = new LineClient(socket);
       client.sendBytes(Buffer.from(bytes));
       return client;
     });
+  }
+
+  it('an unfinished TLS handshake delays no other client', async () => {
+    const address = await start();
+    startHandshakes(address);
     expect((await (await connectSecurely(address)).request('ping')).pong).to.equal(true);
-    // One client that half-closes during the handshake, and one that does so afterwards.
+  });
+
+  it('a connection is closed when its client half-closes it right after the TLS handshake', async () => {
+    const client = await connectSecurely(await start(), undefined, { allowHalfOpen: true });
+    client.end();
+    await client.waitForClose();
+  });
+
+  it('an unfinished TLS handshake times out, even if the client has half-closed the connection', async () => {
+    const stuck = startHandshakes(await start({}, { partialLineTimeoutMs: 200 }));
     stuck[0]?.end();
-    const halfOpen = await connectSecurely(address, undefined, { allowHalfOpen: true });
-    halfOpen.end();
-    for (const client of [...stuck, halfOpen]) await client.waitForClose();
+    for (const client of stuck) await client.waitForClose();
   });
 
   it('--tls-client-auth rejects a client without a certificate with UNAUTHENTICATED', async () => {

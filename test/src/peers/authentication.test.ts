@@ -5,7 +5,7 @@ import { parseAddress } from '../../../src/wire/address.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
-import { eventually } from '../../shared/cluster.ts';
+import { eventually, retryUntilFinal } from '../../shared/cluster.ts';
 import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { long } from '../../shared/long.ts';
 
@@ -338,9 +338,14 @@ describe('peer authentication', () => {
                 await cluster.start(id, { transport, security: new Security(id, options(id)) });
                 const leader = await cluster.leader();
                 count += 1;
-                expect(await cluster.set(leader, '/count', String(count)), `step ${step}, ${id}`).to.include({
-                  ok: true,
-                });
+                // The restart may have started an election.
+                const write = { op: 'set', key: '/count', value: String(count) };
+                const reply = await retryUntilFinal(
+                  (to, request) => cluster.request(to, request),
+                  leader,
+                  write,
+                );
+                expect(reply, `step ${step}, ${id}`).to.include({ ok: true });
                 await cluster.waitForEqualState(...IDS);
               }
             }

@@ -16,7 +16,7 @@ import { serializeStore } from '../../../src/state/image.ts';
 import { Store } from '../../../src/state/store.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
-import { eventually, leaderOf, requesterFor, startCluster } from '../../shared/cluster.ts';
+import { eventually, leaderOf, requesterFor, retryUntilFinal, startCluster } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { raftline } from '../../shared/program.ts';
@@ -138,9 +138,8 @@ describe('backups of a real cluster', function () {
       const slowSocket = createConnection({ ...parseAddress(cluster.node(leader).address) });
       slowSocket.write('{"op":"backup","timeout":30000}\n'); // the reply stays unread for now
       for (let index = 0; index < 20; index += 1) {
-        expect((await request(leader, { op: 'set', key: '/meanwhile', value: `${index}` })).ok).to.equal(
-          true,
-        );
+        const write = { op: 'set', key: '/meanwhile', value: `${index}` };
+        expect(await retryUntilFinal(request, leader, write)).to.include({ ok: true });
       }
       let last = '';
       for await (const line of slowSocket.pipe(split2()) as AsyncIterable<string>) {

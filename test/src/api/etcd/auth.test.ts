@@ -140,7 +140,10 @@ describe('etcd Auth: users and roles', function () {
         const { token } = await client.auth.authenticate({ name: 'ann', password: 'first' });
         expect(await callOnAllNodes(token)).to.deep.equal(onAllNodes('answered'));
         await root.auth.userChangePassword({ name: 'ann', password: 'second' });
-        await eventually('the token is invalid', async () => (await request('n3', token)) !== 'answered');
+        await eventually(
+          'every node has applied the new password',
+          async () => !(await callOnAllNodes(token)).includes('answered'),
+        );
         expect(await callOnAllNodes(token)).to.deep.equal(onAllNodes('16 etcdserver: invalid auth token'));
         const secondLogin = await client.auth.authenticate({ name: 'ann', password: 'second' });
         expect(await callOnAllNodes(secondLogin.token)).to.deep.equal(onAllNodes('answered'));
@@ -164,6 +167,8 @@ describe('etcd Auth: users and roles', function () {
         for (const role of ['own', 'other']) await root.role(role).create();
         await root.user('ann').addRole('own');
         const ann = etcdClient('n3', { auth: { username: 'ann', password: 'second' } });
+        // A node reports a user's own roles from its local state, which may lag.
+        await eventually('n3 has applied the grant', async () => (await ann.user('ann').roles()).length > 0);
         expect((await ann.user('ann').roles()).map(({ name }) => name)).to.deep.equal(['own']);
         expect(await ann.role('own').permissions()).to.deep.equal([]);
         const denied = 'etcdserver: permission denied';

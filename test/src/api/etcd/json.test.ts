@@ -3,6 +3,7 @@ import { expect } from 'chai';
 import { methodsOf } from '../../../../src/api/etcd/codec.ts';
 import { messageFromJson, messageToJson, stringifyInSteps } from '../../../../src/api/etcd/json-messages.ts';
 import { long } from '../../../shared/long.ts';
+import { startNode } from '../../../shared/nodes.ts';
 import { EtcdNode } from './etcd-node.ts';
 import { kv } from './key-client.ts';
 
@@ -62,8 +63,9 @@ describe('the etcd JSON gateway', () => {
   });
 
   it('idle connections do not delay a shutdown', async () => {
-    const stopped = await EtcdNode.start();
-    await (await fetch(`http://${stopped.address}/version`)).text();
+    // Stage 0 has no files to sync, so its shutdown waits only for connections.
+    const stopped = await startNode(0, { etcd: { host: '127.0.0.1', port: 0 } });
+    await (await fetch(`http://${stopped.etcdAddress}/version`)).text();
     // Shutdown force-closes connections after three seconds, so finishing sooner shows that it did not wait.
     const startedAt = performance.now();
     await stopped.close();

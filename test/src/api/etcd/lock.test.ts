@@ -4,7 +4,7 @@ import { errorFromFailure } from '../../../../src/api/etcd/errors.ts';
 import { WaitQueue } from '../../../../src/api/etcd/queue.ts';
 import { failure } from '../../../../src/wire/errors.ts';
 import type { Request } from '../../../../src/wire/ops.ts';
-import { eventually, timeoutFactor } from '../../../shared/cluster.ts';
+import { eventually, retryUntilFinal } from '../../../shared/cluster.ts';
 import { long } from '../../../shared/long.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 import { type RawCall, RawClient } from './raw-client.ts';
@@ -130,14 +130,25 @@ long.describe('the lock service of etcd', function () {
   long.it('the first waiter gets the lock after the holder and the leader are killed', async () => {
     const leader = await fixture.leader();
     const [first = '', other = ''] = fixture.cluster.ids.filter(id => id !== leader);
-    // The holder's lease must outlast the queuing of both waiters, even on a slow machine.
-    await lock('killed', await grant(Math.ceil(2 * timeoutFactor())), leader);
+    const holder = await lock('killed', await grant(), leader);
     const entries = async () => {
-      const { entries } = await fixture.request(first, { op: 'list', prefix: 'killed/', values: true });
+      const list = { op: 'list', prefix: 'killed/', values: true };
+      const { entries } = await retryUntilFinal((id, request) => fixture.request(id, request), first, list);
       return entries as readonly { readonly key: string; readonly create: number }[];
     };
     const waiting = [first, other].map(async node => lock('killed', await grant(), node));
     await eventually('both clients are queued', async () => (await entries()).length === 3);
+    // A call fails if the leader dies before replying to its write. A node that watches the queue has that reply.
+    for (const id of [first, other])
+      await eventually(
+        `${id} watches the queue`,
+        async () => (await fixture.request(id, { op: 'status' })).watches > 0,
+      );
+    // The holder gets a short lease only now, so that it cannot expire while the waiters are joining.
+    await eventually('the holder has a short lease', async () => {
+      const set = { op: 'set', key: String(holder.key), value: '', lease: await grant(2) };
+      return (await fixture.request(leader, set)).ok;
+    });
     await fixture.cluster.node(leader).kill();
     const { key } = await Promise.race(waiting);
     const remaining = await entries();

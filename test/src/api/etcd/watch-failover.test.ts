@@ -20,7 +20,10 @@ describe('watches of etcd clients when nodes fail', function () {
       const watcher = await etcd.watch().prefix('/w/').create();
       watcher.on('put', ({ key, mod_revision }) => events.push(`${mod_revision} ${key}`));
       for (const id of IDS) {
-        for (let count = 0; count < 20; count += 1) await writer.set(`/w/${count}`, id);
+        let lastRev = 0;
+        for (let count = 0; count < 20; count += 1) lastRev = (await writer.set(`/w/${count}`, id)).mod;
+        // `etcd3` skips the revisions that it has missed if it is disconnected again before they are replayed.
+        await eventually('the watch has caught up', () => events.includes(`${lastRev} /w/19`));
         await fixture.cluster.node(id).kill();
         for (let count = 0; count < 20; count += 1) await writer.set(`/w/${count}`, `without ${id}`);
         await fixture.cluster.node(id).start();

@@ -13,7 +13,7 @@ import type { RunningNode } from '../../../../src/node/options.ts';
 import { formatAddress, type NodeAddress } from '../../../../src/wire/address.ts';
 import { freePort } from '../../../../tools/shared/free-ports.ts';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
-import { eventually, timeoutFactor } from '../../../shared/cluster.ts';
+import { eventually } from '../../../shared/cluster.ts';
 import { GrpcClient, methodOf } from '../../../shared/grpc-client.ts';
 import { ManualService } from '../../../shared/manual-service.ts';
 import { startNode } from '../../../shared/nodes.ts';
@@ -278,10 +278,18 @@ describe('a call over gRPC', () => {
   });
 
   it('a call ends at its gRPC deadline, and the handler gets that deadline', async () => {
-    const timeout = 300 * timeoutFactor();
+    const timeout = 300;
     const startedAt = performance.now();
-    const { code } = await client.call('Set', { key: '/a', value: '1' }, { deadline: Date.now() + timeout });
-    expect(code).to.equal(status.DEADLINE_EXCEEDED);
+    // On a busy machine, a call may expire before it is sent.
+    await eventually('a call reaches the service', async () => {
+      const { code } = await client.call(
+        'Set',
+        { key: '/a', value: '1' },
+        { deadline: Date.now() + timeout },
+      );
+      expect(code).to.equal(status.DEADLINE_EXCEEDED);
+      return service.pending.length > 0;
+    });
     const remainingMs = (service.pending[0]?.responder.deadline ?? 0) - startedAt;
     expect(remainingMs).to.be.within(0, performance.now() - startedAt + timeout);
   });

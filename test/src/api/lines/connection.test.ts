@@ -4,7 +4,7 @@ import type { Connection } from '../../../../src/api/lines/connection.ts';
 import type { ServerOptions } from '../../../../src/net/frontend.ts';
 import { Notification } from '../../../../src/ports/requests.ts';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
-import { eventually, timeoutFactor } from '../../../shared/cluster.ts';
+import { eventually } from '../../../shared/cluster.ts';
 import { ManualService } from '../../../shared/manual-service.ts';
 
 const KIBIBYTE = 1_024;
@@ -24,6 +24,25 @@ describe('a client connection whose handler replies late', () => {
     const client = await LineClient.connect(address);
     clients.push(client);
     return client;
+  }
+
+  /** Stops the server's clock. The returned function advances it, and waits until timeouts have been checked. */
+  function stopClock(): (milliseconds: number) => Promise<void> {
+    const { server } = service;
+    let now = Math.ceil(server.now());
+    let sweptAt = 0;
+    server.now = () => now;
+    server.listeners.push({
+      sweep: time => {
+        sweptAt = time;
+      },
+      shutDown: () => {},
+      close: () => {},
+    });
+    return milliseconds => {
+      now += milliseconds;
+      return eventually('the server has checked its timeouts', () => sweptAt === now);
+    };
   }
 
   const pendingRequests = () =>
@@ -242,9 +261,11 @@ describe('a client connection whose handler replies late', () => {
     const client = await start();
     client.send(set('a'), get);
     await waitForPending(1);
+    const advanceClock = stopClock();
     const closed = service.server.close();
     const lateReply = await client.request(set('late', { id: 'late' }));
     service.reply(0);
+    await advanceClock(1_000); // ends the grace period in which lines are still answered
     const [done, waiting, ...rest] = (await client.readUntilClosed()).map(line => JSON.parse(line));
     expect(done).to.deep.equal({ ok: true, rev: 0 });
     expect(rest).to.deep.equal([]);
@@ -268,18 +289,45 @@ describe('a client connection whose handler replies late', () => {
     await eventually('both are closed', () => service.server.connections === 0, 5_000);
   });
 
+  it('a connection that pauses in the middle of a line is closed after a timeout', async () => {
+    const idle = await start({ partialLineTimeoutMs: 1_000 });
+    const advanceClock = stopClock();
+    const [slowClient, stalled] = [await connect(), await connect()];
+    const socketAtServer = ({ socket }: LineClient) =>
+      (service.server.clients as Connection[]).find(other => other.socket.remotePort === socket.localPort)
+        ?.socket;
+    const deliver = (client: LineClient, text: string) => {
+      client.sendBytes(text);
+      return eventually(
+        'the bytes arrive',
+        () => socketAtServer(client)?.bytesRead === client.socket.bytesWritten,
+      );
+    };
+    const passWithSlowLine = async (milliseconds: number) => {
+      await deliver(slowClient, ' ');
+      await advanceClock(milliseconds);
+    };
+    await deliver(stalled, '{"op":"nope","id":1}\n{"op":"pi');
+    expect((await stalled.readReply()).id).to.equal(1);
+    await passWithSlowLine(900);
+    expect(socketAtServer(stalled)?.destroyed).to.equal(false);
+    await passWithSlowLine(900);
+    await stalled.waitForClose();
+    await passWithSlowLine(900);
+    for (const client of [slowClient, idle])
+      expect((await client.request({ op: 'nope', id: 2 })).id).to.equal(2);
+  });
+
   it('the idle timeout does not count time in which the server itself has paused reading', async () => {
-    const idleTimeoutMs = 300 * timeoutFactor();
+    const idleTimeoutMs = 300;
     const client = await start({ partialLineTimeoutMs: idleTimeoutMs });
-    // On a busy machine, the pauses below outlast the default timeout.
-    const timeout = 600_000;
-    client.send(set('a', { timeout }), { ...get, timeout });
-    client.sendBytes('{"op":"ping",');
+    const advanceClock = stopClock();
+    client.sendBytes(`${JSON.stringify(set('a'))}\n${JSON.stringify(get)}\n{"op":"ping",`);
     await waitForPending(1);
-    await pause(2 * idleTimeoutMs);
+    await advanceClock(2 * idleTimeoutMs);
     service.reply(0);
     await waitForPending(2);
-    await pause(0.4 * idleTimeoutMs);
+    await advanceClock(0.9 * idleTimeoutMs);
     client.sendBytes('"id":"end"}\n');
     service.reply(1);
     await client.readReplies(2);

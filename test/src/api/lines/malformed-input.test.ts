@@ -1,4 +1,4 @@
 import { hostileInputSuite } from '../../../shared/hostile.ts';
 import { forkNode } from '../../../shared/nodes.ts';
 
-hostileInputSuite({ name: 'stage 0', start: options => forkNode(0, options) });
+hostileInputSuite({ name: 'stage 0', start: () => forkNode(0) });
