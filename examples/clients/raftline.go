@@ -305,7 +305,10 @@ func (c *Client) ask(op string, fields Fields, reply any, end time.Time) error {
 			}
 			last, isOpen = refusal, isOpen || !refusal.Definite
 		default:
-			last = &Error{Code: "TIMEOUT", Message: c.options.Addresses[0] + ": " + err.Error(), Retry: true}
+			// An attempt that the deadline cut short must not hide why the earlier ones failed.
+			if tries == 1 || time.Now().Before(end) {
+				last = &Error{Code: "TIMEOUT", Message: c.options.Addresses[0] + ": " + err.Error(), Retry: true}
+			}
 			isOpen = isOpen || sent && fields["seq"] != nil
 		}
 		// No answer, or a temporary error: try the next node.

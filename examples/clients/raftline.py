@@ -150,7 +150,9 @@ class Raftline:
                 raise RaftlineError(error) from None
             except (OSError, ValueError) as problem:
                 is_open = is_open or (sent and "seq" in request)
-                error = {"code": "TIMEOUT", "message": f"{self._addresses[0]}: {problem}", "retry": True}
+                # An attempt that the deadline cut short must not hide why the earlier ones failed.
+                if tries == 0 or time.monotonic() < end:
+                    error = {"code": "TIMEOUT", "message": f"{self._addresses[0]}: {problem}", "retry": True}
             # No answer, or a temporary error: try the next node.
             self.close()
             self._addresses.append(self._addresses.pop(0))

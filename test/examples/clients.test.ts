@@ -13,6 +13,7 @@ import { connectedLeader, eventually, requesterFor, startCluster } from '../shar
 import { long } from '../shared/long.ts';
 import { startNode } from '../shared/nodes.ts';
 import { cheapHash } from '../shared/passwords.ts';
+import { rejection, startScriptedServer } from '../shared/scripted-server.ts';
 import { skip } from '../shared/skip.ts';
 
 const clients = fileURLToPath(new URL('../../../examples/clients/', import.meta.url));
@@ -106,6 +107,21 @@ for (const [language, { tool, build }] of Object.entries(LANGUAGES)) {
       }
     });
 
+    it(`the client for ${language} reports the earlier error if the deadline interrupts its last attempt`, async () => {
+      const server = await startScriptedServer(
+        (_request, socket, requestNumber) => {
+          if (requestNumber === 1) socket.write(`${JSON.stringify(rejection('NO_LEADER', true, true))}\n`);
+        },
+        { greets: false },
+      );
+      try {
+        const { errors } = await run(program, { ADDRESSES: server.address, TIMEOUT: '3' });
+        expect(errors).to.include('NO_LEADER');
+      } finally {
+        await server.close();
+      }
+    });
+
     it(`the client for ${language} speaks TLS, accepts only nodes signed by its CA, and logs in`, async () => {
       const certificates = await TestCertificates.make();
       const others = await TestCertificates.make();
@@ -130,7 +146,7 @@ for (const [language, { tool, build }] of Object.entries(LANGUAGES)) {
         const denied = await run(program, { ...env, DB_PASSWORD: 'wrong' });
         expect(denied.said).to.deep.equal([]);
         expect(denied.errors).to.include('UNAUTHENTICATED');
-        const foreignEnv = { ...env, CA: others.path('ca.crt'), DB_PASSWORD: 'secret', TIMEOUT: '1' };
+        const foreignEnv = { ...env, CA: others.path('ca.crt'), DB_PASSWORD: 'secret', TIMEOUT: '3' };
         const rejected = await run(program, foreignEnv);
         expect(rejected.said).to.deep.equal([]);
         expect(rejected.errors).to.match(/certificate/i);
