@@ -207,15 +207,18 @@ describe('the client during failures', () => {
   });
 
   it('a slow node can still answer a request that was also sent to another node', async () => {
-    const replySlowly = (request: ReceivedRequest, socket: Socket) =>
-      void setTimeout(() => reply(socket, request.id), 2_700);
-    const [first, second] = [await server(replySlowly), await server(replySlowly)];
+    let sendLateReply = () => {};
+    const first = await server((request, socket) => {
+      sendLateReply = () => reply(socket, request.id);
+    });
+    const second = await server(() => sendLateReply());
     const client = newClient([first.address, second.address]);
-    expect(await client.get('/k', { timeout: 4_000 })).to.include({ ok: true });
+    expect(await client.get('/k', { timeout: 30_000 })).to.include({ ok: true });
     expect(
       second.received.filter(({ op }) => op === 'get'),
       'another node was tried',
     ).to.have.length(1);
+    expect(first.received, 'the reply was to the first attempt').to.have.length(1);
   });
 
   it('the error for an aborted request reports whether the request may have been executed', async () => {

@@ -8,7 +8,7 @@ import { ClientError, connect } from '../../client/client.ts';
 import type { RunningNode } from '../../src/node/options.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 import { STAGES } from '../../stages/stages.ts';
-import { freePort } from '../../tools/shared/free-ports.ts';
+import { freeAddress, freePort } from '../../tools/shared/free-ports.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
 import { eventually } from '../shared/cluster.ts';
 import { long } from '../shared/long.ts';
@@ -27,7 +27,8 @@ describe('the client over gRPC', function () {
   before(async () => {
     data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     port = await freePort();
-    node = await start('127.0.0.1:0');
+    // Avoid port 0: an ephemeral port could be in use by the time the node restarts.
+    node = await start(await freeAddress());
     address = `grpc://${node.grpcAddress}`;
     const lines = await LineClient.connect(node.address);
     await eventually(

@@ -165,16 +165,22 @@ long.describe('examples/alerts.yaml', function () {
     await eventually('all nodes are connected, and know of the backup', async () => {
       texts = await scrapeAll(nodes);
       const isHealthy = (text: string) =>
-        !/^raftline_member_connected\{.*\} 0$/m.test(text) &&
+        metric(text, 'raftline_has_leader') === 1 &&
+        !/^raftline_member_(connected|active)\{.*\} 0$/m.test(text) &&
         Number(metric(text, 'raftline_last_backup_timestamp_seconds')) > 0;
       return texts.every(isHealthy);
     });
     expectAlerts(directory, texts, alertsOfThisDisk());
     running.splice(running.indexOf(third), 1);
     await third.close();
-    await eventually('both survivors report the third node as disconnected', async () => {
+    await eventually('both survivors have a leader, and report the third node as disconnected', async () => {
       texts = await scrapeAll([first, second]);
-      return texts.every(text => metric(text, 'raftline_member_connected{member="n3"}') === 0);
+      return texts.every(
+        text =>
+          metric(text, 'raftline_has_leader') === 1 &&
+          metric(text, 'raftline_member_connected{member="n3"}') === 0 &&
+          !/^raftline_member_active\{member="n[12]"\} 0$/m.test(text),
+      );
     });
     expectAlerts(directory, texts, ['RaftlineMemberAway', ...alertsOfThisDisk()]);
   });

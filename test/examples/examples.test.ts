@@ -7,7 +7,7 @@ import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import type { Cluster } from '../../lab/cluster/cluster.ts';
 import { slowdownFactor } from '../../sim/deadline.ts';
-import { startCluster } from '../shared/cluster.ts';
+import { startCluster, waitUntilReady } from '../shared/cluster.ts';
 import { long, RUNS_LONG_TESTS } from '../shared/long.ts';
 import { skip } from '../shared/skip.ts';
 
@@ -90,7 +90,7 @@ describe('the examples', function () {
   before(async () => {
     data = mkdtempSync(join(tmpdir(), 'raftline-examples-'));
     cluster = await startCluster({ nodes: RUNS_LONG_TESTS ? 3 : 1, data });
-    await cluster.waitForLeader();
+    await waitUntilReady(cluster);
   });
 
   after(async () => {

@@ -1,6 +1,6 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
 import { type ClientError, connect, type LeaseStatus } from '../../../client/client.ts';
-import { slowdownFactor } from '../../../sim/deadline.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { collect, failureOf, rejection, reply, startScriptedServer } from '../../shared/scripted-server.ts';
@@ -70,14 +70,10 @@ describe('leases in the client', function () {
   long.it('a lease is reported as lost before it can expire if no node can be reached', async () => {
     const client = fixture.client();
     const lease = await client.lease(3);
-    const lost = new Promise<number>(resolve =>
-      lease.lost.addEventListener('abort', () => resolve(performance.now())),
-    );
-    const paused = performance.now();
     for (const node of fixture.cluster.nodes) node.pause();
-    expect((await lost) - paused, 'from the last renewal on, which was before').to.be.below(
-      3_000 * slowdownFactor(),
-    );
+    // Timers fire in the order of their deadlines, even after a stall, so the lease's timer precedes this one.
+    await sleep(lease.ttl * 1_000);
+    expect(lease.lost.aborted).to.equal(true);
     expect(lease.isHeld).to.equal(false);
     expect(lease.lost.reason).to.include({ code: 'LEASE_NOT_FOUND' });
   });

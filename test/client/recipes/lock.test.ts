@@ -105,7 +105,8 @@ describe('locks and elections in the client', function () {
       await Promise.all(fixture.cluster.nodes.map(node => node.kill()));
       throw workError;
     };
-    const client = fixture.client(undefined, { timeout: Math.ceil(300 * timeoutFactor()) });
+    // With `failFast`, the release fails as soon as every node has refused the connection.
+    const client = fixture.client(undefined, { timeout: 30_000, failFast: true });
     expect(await failureOf(client.withLock('outage', work, { ttl: 2 }))).to.equal(workError);
     await Promise.all(fixture.cluster.nodes.map(node => node.start()));
     await fixture.idsFromLeader();
@@ -179,7 +180,8 @@ describe('locks and elections in the client', function () {
   long.it(
     'a release that reaches no node fails with the expiry time of the lock, and is retried in the background',
     async () => {
-      const client = fixture.client(undefined, { timeout: Math.ceil(500 * timeoutFactor()) });
+      // The release waits out this timeout, but the requests that acquire the lock must also fit within it.
+      const client = fixture.client(undefined, { timeout: 3_000 });
       const lock = await client.lock('unheard', { ttl: 60 });
       for (const node of fixture.cluster.nodes) node.pause();
       const startedAt = Date.now();

@@ -11,6 +11,9 @@ import { SINGLE_NODE_IF_QUICK, TestCluster } from '../../shared/test-cluster.ts'
 
 const WORKER_SCRIPT = fileURLToPath(new URL('once-worker.js', import.meta.url));
 
+/** A TTL that a test can wait out, and whose lease survives a stall of two seconds. */
+const SHORT_TTL_SECONDS = 4;
+
 /** Resolves when the signal is aborted. */
 const aborted = (signal: AbortSignal) =>
   eventually('the work is aborted', () => signal.aborted).then(() => undefined);
@@ -25,8 +28,8 @@ describe('once(): running a task on only one instance', function () {
   });
 
   /** Another process that does the work, and its output so far. */
-  function startWorker(name: string, ttl = 2) {
-    const args = [WORKER_SCRIPT, fixture.cluster.addresses.join(','), name, 'run', String(ttl)];
+  function startWorker(name: string) {
+    const args = [WORKER_SCRIPT, fixture.cluster.addresses.join(','), name, 'run', String(SHORT_TTL_SECONDS)];
     const child = spawn(process.execPath, args, { stdio: ['pipe', 'pipe', 'inherit'] });
     children.push(child);
     const messages: Record<string, unknown>[] = [];
@@ -70,7 +73,7 @@ describe('once(): running a task on only one instance', function () {
 
   long.it('the lock is renewed while the work takes longer than its ttl', async () => {
     const client = fixture.client();
-    const ttl = Math.ceil(timeoutFactor());
+    const ttl = SHORT_TTL_SECONDS;
     const startedAt = performance.now();
     const work = ({ signal }: Turn) =>
       eventually('twice the ttl has passed', () => {
@@ -84,7 +87,7 @@ describe('once(): running a task on only one instance', function () {
 
   long.it('a paused instance cannot write after another one has taken over', async function () {
     if (process.platform === 'win32') skip(this, 'does not run on Windows'); // Windows has no SIGSTOP
-    const first = startWorker('paused', 1);
+    const first = startWorker('paused');
     await first.says('began');
     first.child.kill('SIGSTOP');
     const client = fixture.client();

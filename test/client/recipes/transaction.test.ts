@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { type ClientError, connect, type Transaction } from '../../../client/client.ts';
-import { timeoutFactor } from '../../shared/cluster.ts';
+import { eventually, timeoutFactor } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { collect, failureOf, reply, startScriptedServer } from '../../shared/scripted-server.ts';
 import { SINGLE_NODE_IF_QUICK, TestCluster } from '../../shared/test-cluster.ts';
@@ -257,8 +257,13 @@ describe('transactions in the client', function () {
       tx.set('/busy/b', '1');
     };
     const timeout = Math.ceil(400 * timeoutFactor());
-    const timeoutError = await failureOf<ClientError>(client.transaction(work, { timeout }));
-    expect(timeoutError).to.include({ code: 'CONFLICT', definite: true, retry: true });
+    // The error is a TIMEOUT if the deadline passes before the first conflict, or during a commit.
+    await eventually('the deadline passes between two commits', async () => {
+      const error = await failureOf<ClientError>(client.transaction(work, { timeout }));
+      if (error.code === 'TIMEOUT') return false;
+      expect(error).to.include({ code: 'CONFLICT', definite: true, retry: true });
+      return true;
+    });
     const abort = new AbortController();
     const running = failureOf<ClientError>(client.transaction(work, { signal: abort.signal }));
     abort.abort();

@@ -10,6 +10,7 @@ import { connectionExamples } from '../../../lab/cluster/lab.ts';
 import { requestOnce } from '../../../lab/cluster/node-process.ts';
 import { portBlocks } from '../../../lab/cluster/ports.ts';
 import { Session } from '../../../lab/cluster/session.ts';
+import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { isAlive, LabProgram, Program } from '../../shared/program.ts';
@@ -50,6 +51,14 @@ describe('raftline lab', () => {
       return found !== null;
     });
     return found as unknown as RegExpExecArray;
+  }
+
+  /** Waits until n1 accepts every write. A new cluster raises its feature level just after its first election. */
+  function waitForLatestLevel({ nodes }: LabProgram): Promise<void> {
+    return eventually('n1 is at the highest feature level', async () => {
+      const { level } = JSON.parse(await requestOnce(nodes[0]?.address ?? '', 'status', 30_000));
+      return level === MAX_FEATURE_LEVEL;
+    });
   }
 
   describe('with one node', () => {
@@ -103,10 +112,11 @@ describe('raftline lab', () => {
 
     long.it('after a login, the lab sends all requests as that user', async () => {
       const program = await lab(['8', '--nodes', '1']);
+      await waitForLatestLevel(program);
       await program.sendAndWait('{"op":"set-user","user":"root","password":"a b","all":true}', /"ok":true/);
       await program.sendAndWait('{"op":"access","on":true}', /"ok":true/);
       await program.sendAndWait('get /a', /UNAUTHENTICATED/);
-      await program.sendAndWait('status', /n1 .*needs a login[\s\S]*log in with \{"op":"auth"/);
+      await status(program, /n1 .*needs a login[\s\S]*log in with \{"op":"auth"/);
       await program.sendAndWait('{"op":"auth","user":"root","password":"a b"}', /"user":"root"/);
       await program.sendAndWait('get /a', /"value":null/);
       await status(program, /n1 .*leader/);
@@ -133,6 +143,7 @@ describe('raftline lab', () => {
 
     long.it('the lab prints the endpoint for etcd clients', async () => {
       const program = await lab(['8', '--nodes', '1']);
+      await waitForLatestLevel(program);
       const [, address] = /^for etcdctl and all other clients of etcd: (\S+)$/m.exec(program.output) ?? [];
       const response = await fetch(`http://${address}/health`);
       expect(await response.json()).to.deep.equal({ health: 'true', reason: '' });
@@ -173,6 +184,7 @@ describe('raftline lab', () => {
 
     long.it('add and remove change the members of the cluster', async () => {
       const program = await lab(['8', '--nodes', '3']);
+      await waitForLatestLevel(program);
       await program.sendAndWait('set n2 a key', /"ok":true/);
       const [, pid] = await program.sendAndWait('add', /n4 at \S+ votes now \(pid (\d+)\)/);
       program.nodes.push({ id: 'n4', address: '', pid: Number(pid) });

@@ -200,8 +200,8 @@ describe('the switchboard between nodes', () => {
     const startedAt = performance.now();
     local.socket.write('slow');
     local.far.write('fast');
-    await eventually('the bytes of b arrive', () => local.received === 'fast');
-    expect(b.received).to.equal('');
+    await once(local.socket, 'data');
+    expect([local.received, b.received]).to.deep.equal(['fast', '']);
     await eventually('the bytes of a arrive', () => b.received === 'slow');
     expect(performance.now() - startedAt).to.be.at.least(delay - 1);
   });

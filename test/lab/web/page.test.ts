@@ -55,6 +55,15 @@ async function allNodesShow(page: Page, key: string, value: string): Promise<boo
 const until = (description: string, condition: () => Promise<boolean>) =>
   eventually(description, condition, 40_000);
 
+/** Types an idempotent write until the page shows its effect. The lab does not retry a write after a leader change. */
+function writeUntilShown(page: Page, line: string, isShown: () => Promise<boolean>): Promise<void> {
+  return until(`the page shows the effect of ${line}`, async () => {
+    await type(page, line);
+    await eventually('the write is shown', isShown, 3_000).catch(() => {});
+    return isShown();
+  });
+}
+
 long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})` : ''}`, function () {
   this.timeout(120_000).slow(20_000);
   let browser: Browser;
@@ -104,7 +113,9 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
         const [next] = await leaders(page);
         return next !== undefined && next !== leader;
       });
-      await type(page, 'set /app/db pg');
+      await writeUntilShown(page, 'set /app/db pg', async () =>
+        (await valuesOf(page, '/app/db')).includes('pg'),
+      );
       await page.click('#actions button:has-text("Restart")');
       await until('all have the key', () => allNodesShow(page, '/app/db', 'pg'));
       const rows = () =>
@@ -113,7 +124,10 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
     });
 
     it('commands typed at the prompt appear on the page, and commands from the page appear at the prompt', async () => {
-      await lab.sendAndWait('set /by prompt', /"ok":true/);
+      await until('the write succeeds', async () => {
+        const [, ok] = await lab.sendAndWait('set /by prompt', /"ok":(true|false)/);
+        return ok === 'true';
+      });
       await until('the page shows it', () => allNodesShow(page, '/by', 'prompt'));
       await type(page, 'set /by page');
       await lab.waitForOutput(/page> set \/by page\n/);
@@ -135,9 +149,9 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
 
     it('a value with HTML is shown as text', async () => {
       const hostile = '<img src=x onerror="document.title=1"></td><script>document.title=2</script>';
-      await type(page, JSON.stringify({ op: 'set', key: '/<b>x', value: hostile }));
-      await until(
-        'it is shown',
+      await writeUntilShown(
+        page,
+        JSON.stringify({ op: 'set', key: '/<b>x', value: hostile }),
         async () => (await valuesOf(page, '/<b>x'))[0]?.startsWith('<img src=x') === true,
       );
       expect(await page.locator('#keys img, #keys b, #logs img, #events img, #answer img').count()).to.equal(
@@ -374,14 +388,17 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
     it('the URL can select a scenario, and the page shows the source code of the latest step', async () => {
       await show('figure-8-overwritten');
       await page.locator('#guide option:checked:has-text("Figure 8")').waitFor({ state: 'attached' });
+      // Pause and rewind, since the scenario may already have played past its first election.
       await page.keyboard.press('Space');
       await page.locator('#time button[aria-label=Go]').waitFor();
+      await page.locator('.track').fill('0');
+      await page.locator('.track').blur();
+      const clock = async () => Number.parseFloat((await page.locator('.clock').textContent()) ?? '');
+      await until('the first step is drawn', async () => (await clock()) === 0);
       await until('a leader is elected', async () => {
-        const before = await page.content();
+        const before = await clock();
         await page.keyboard.press('ArrowRight');
-        const hasRedrawn = async () => (await page.content()) !== before;
-        // A step that does not advance the time may leave the page unchanged.
-        await eventually('the step is drawn', hasRedrawn, 2_000).catch(() => {});
+        await until('the step is drawn', async () => (await clock()) > before);
         return (await leaders(page)).length > 0;
       });
       await page.locator(`.rule .it:has-text("this.#state.role = 'leader'")`).waitFor();

@@ -3,7 +3,6 @@ import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { setTimeout as pause } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { STAGES } from '../../../stages/stages.ts';
@@ -22,6 +21,7 @@ import { canTrace, Strace } from '../../../tools/chaos/strace.ts';
 import { Verdicts } from '../../../tools/chaos/verdicts.ts';
 import { Workload } from '../../../tools/chaos/workload.ts';
 import { World } from '../../../tools/chaos/world.ts';
+import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { skip } from '../../shared/skip.ts';
 
@@ -94,7 +94,14 @@ long.describe('chaos on real processes', function () {
     const world = await World.start({ stage, nodes: 1, directory, verdicts });
     const workload = await Workload.start(world, 1);
     await world.disks.setFaults('n1', { lying: true });
-    await pause(1_000);
+    const lyingSince = workload.history.now();
+    await eventually(
+      'many writes are acknowledged without an fsync',
+      () =>
+        workload.history.insertions.filter(
+          ({ outcome, invoked }) => outcome === 'done' && invoked > lyingSince,
+        ).length >= 200,
+    );
     await world.cutPower('n1', 1);
     await world.restartNodes(['n1']);
     await workload.checkRecovery('a loss of power');
