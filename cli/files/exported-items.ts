@@ -20,6 +20,9 @@ export interface ExportedItem {
 /** The end of the list of keys in an etcd response, and the fields after it. */
 const ETCD_LIST_END = /^\s*\](?:\s*,\s*"\w+"\s*:\s*(?:[\w"]+|\{[^{}]*\}))*\s*\}\s*$/;
 
+/** Wrapped base64 whose lines were indented or joined with spaces, as by an unquoted `$(base64 FILE)`. */
+const WRAPPED_WITH_SPACES = /^\s*\S{60,}\s/;
+
 /** The items of `raftline export`: one JSON object on each line. */
 export async function* lineItems(lines: AsyncIterable<string>): AsyncGenerator<ExportedItem> {
   let lineNumber = 0;
@@ -115,7 +118,10 @@ function parseExportedItem(text: string, line: number): ExportedItem {
 }
 
 function decodeField(field: unknown, name: string, line: number): Buffer {
-  const bytes = typeof field === 'string' ? decodeBase64(field) : undefined;
+  const bytes =
+    typeof field === 'string'
+      ? decodeBase64(WRAPPED_WITH_SPACES.test(field) ? field.replace(/\s/g, '') : field)
+      : undefined;
   // Many plain words are valid unpadded base64, so accept unpadded input only if it decodes to UTF-8.
   const isPlausible =
     bytes !== undefined && (String(field).replace(/\s/g, '').length % 4 === 0 || isUtf8(bytes));

@@ -136,9 +136,12 @@ function detectObjectLayout(from: string, firstObject: FirstObject, kind: 'lines
   const ignoredFields = Object.keys(firstObject.fields).filter(name => !RECORD_FIELDS.includes(name));
   if (firstObject.isFollowedByObject || ignoredFields.length === 0) return { kind };
   if (typeof key !== 'string' || typeof value !== 'string') return JSON_SETTINGS;
-  if (key.startsWith('/') || /\.(?:ndjson|jsonl)(?:\.gz)?$/i.test(from)) return { kind, ignoredFields };
+  // Scripts add fields such as "comment" to a record. A nested object suggests a section of a configuration file.
+  const hasSection = ignoredFields.some(name => isJsonObject(firstObject.fields[name]));
+  if (!hasSection || key.startsWith('/') || /\.(?:ndjson|jsonl)(?:\.gz)?$/i.test(from))
+    return { kind, ignoredFields };
   throw new UsageError(
-    `import: ${from === '-' ? 'standard input' : from} has "key", "value" and other fields: specify --format json to import each field, or --format raftline to import one key`,
+    `import: ${from === '-' ? 'standard input' : from} has "key", "value" and a nested object: specify --format json to import each field, or --format raftline to import one key`,
   );
 }
 
@@ -169,6 +172,10 @@ async function readEtcdTotals(
     if (!hasHeader && !isEtcdRequested) return undefined;
   }
   return { count: Number(response?.count ?? 0), hasMore: response?.more === true };
+}
+
+function isJsonObject(value: unknown): boolean {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
 function hasOnlyFields(value: unknown, names: readonly string[]): boolean {

@@ -14,6 +14,9 @@ import { readKeyFiles } from './key-directory.ts';
 import { RepeatableInput } from './repeatable-input.ts';
 import { MAX_SETTINGS_CHARS, parseSettings, type SettingFormat } from './settings.ts';
 
+/** An indented `name: value`, which the .env parser would accept and move to the top level. */
+const NESTED_YAML_ENTRY = /^[ \t]+[\w.-]+:\s/m;
+
 /** A key-value pair read from an import source. */
 export interface SourceItem {
   readonly key: string;
@@ -116,7 +119,7 @@ async function fileSource(from: string, input: RepeatableInput, options: SourceO
   };
 }
 
-/** Parses a configuration file with each candidate format in turn. If all fail, reports the first error. */
+/** Parses a configuration file with each candidate format in turn. If all fail, reports the error of `formats[0]`. */
 async function readSettings(
   chunks: AsyncIterable<string>,
   name: string,
@@ -132,8 +135,10 @@ async function readSettings(
         `import: ${name} exceeds the limit of ${MAX_SETTINGS_CHARS} characters for a configuration file; split it, or convert it to JSON lines`,
       );
   }
-  let firstError: UsageError | undefined;
-  for (const format of formats) {
+  // A valid .env file stays one under a name such as `.env.toml`, whose parser would change `a.b` or `[1, 2]`.
+  const prefersEnv = formats.includes('env') && !NESTED_YAML_ENTRY.test(text);
+  let primaryError: UsageError | undefined;
+  for (const format of prefersEnv ? new Set(['env', ...formats] as const) : formats) {
     try {
       const settings = await parseSettings(text, format, {
         documents,
@@ -145,11 +150,12 @@ async function readSettings(
       );
     } catch (error) {
       if (!(error instanceof SettingsError)) throw error;
-      firstError ??= new UsageError(`import: ${name} cannot be read as ${format}: ${error.message}`);
+      if (format === formats[0])
+        primaryError = new UsageError(`import: ${name} cannot be read as ${format}: ${error.message}`);
       warnings.clear();
     }
   }
-  throw firstError;
+  throw primaryError;
 }
 
 async function isEmpty(chunks: AsyncIterable<Buffer>): Promise<boolean> {

@@ -40,7 +40,7 @@ const MAX_LISTED_ITEMS = 5;
 const MANGLED_WINDOWS_PATH = /^[A-Za-z]:[\b\f\n\r\t]\w/;
 
 /**
- * The formats that the name of a file suggests, in the order in which to try them. Empty if the content has to decide,
+ * The formats that the name of a file suggests, the most likely one first. Empty if the content has to decide,
  * as for `.json`, which is also the extension of exports.
  */
 export function settingFormatsOf(path: string): SettingFormat[] {
@@ -50,7 +50,7 @@ export function settingFormatsOf(path: string): SettingFormat[] {
   );
   const format = formats.findLast(candidate => candidate !== undefined);
   if (format === undefined) return [];
-  // The suffix of `.env.SUFFIX` names a format or an environment. Try INI and properties last: they accept any .env
+  // The suffix of `.env.SUFFIX` names a format or an environment. INI and properties come last: they accept any .env
   // file.
   if (stem === '' && formats[0] === 'env' && format !== 'env')
     return format === 'ini' || format === 'properties' ? ['env', format] : [format, 'env'];

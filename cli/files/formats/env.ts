@@ -3,11 +3,13 @@ import { type ConfigDocument, type ConfigMap, rejectDuplicate, rejectLine } from
 
 /** The first line of a setting: its name, the opening quote of its value, and the rest. */
 const SETTING = /^\s*(?:export\s+)?([\w.-]+)\s*[=:]\s*(["'`]?)(.*)$/s;
+const BLANK_OR_COMMENT = /^\s*(?:#|$)/;
 const NOT_A_SETTING = 'is not NAME=value; correct it, or comment it out with #';
-/**
- * Matches a likely Windows path: a leading drive, `.\` or `%VARIABLE%\`, or a backslash that starts no known escape.
- */
-const WINDOWS_PATH = /(?:^|[;=])(?:[A-Za-z]:|\.\.?|%\w+%)\\|\\[A-Za-mo-qsv-z]/;
+/** Matches a leading drive, `.\` or `%VARIABLE%\`. */
+const WINDOWS_PATH_START = /(?:^|[;=])(?:[A-Za-z]:|\.\.?|%\w+%)\\/;
+const UNKNOWN_ESCAPE = /\\[A-Za-mo-qsv-z]/;
+/** Characters that suggest a regular expression or a terminal escape sequence rather than a path. */
+const NON_PATH_CHARACTER = /[*?<>|^+[]/;
 
 /** Reads values as dotenv does, and rejects syntax that a shell or Docker Compose would read differently. */
 export function parse(text: string): ConfigDocument[] {
@@ -16,7 +18,7 @@ export function parse(text: string): ConfigDocument[] {
   for (let index = 0; index < lines.length; index += 1) {
     const line = index + 1;
     const firstLine = lines[index] ?? '';
-    if (/^\s*(?:#|$)/.test(firstLine)) continue;
+    if (BLANK_OR_COMMENT.test(firstLine)) continue;
     const [, name, quote, rest = ''] = SETTING.exec(firstLine) ?? [];
     if (name === undefined) rejectLine(line, NOT_A_SETTING);
     // A quoted value may span lines.
@@ -50,7 +52,7 @@ function hasClosingQuote(part: string, quote: string): boolean {
 function checkEscapes(setting: string, line: number): void {
   const [, raw = ''] = /"((?:\\.|[^"\\])*)/s.exec(setting) ?? [];
   const [ambiguous] =
-    /\\["$\\]/.exec(raw) ?? (WINDOWS_PATH.test(raw) ? /\\[nr](?=\w)/.exec(raw) : null) ?? [];
+    /\\["$\\]/.exec(raw) ?? (looksLikeWindowsPath(raw) ? /\\[nr](?=\w)/.exec(raw) : null) ?? [];
   if (ambiguous !== undefined)
     rejectLine(
       line,
@@ -59,14 +61,18 @@ function checkEscapes(setting: string, line: number): void {
   if (raw.includes('\\\n')) rejectContinuation(line);
 }
 
+function looksLikeWindowsPath(raw: string): boolean {
+  return WINDOWS_PATH_START.test(raw) || (UNKNOWN_ESCAPE.test(raw) && !NON_PATH_CHARACTER.test(raw));
+}
+
 function checkUnquoted(content: string, nextLine: string, line: number): void {
   const [beforeComment = ''] = content.split(/\s#/, 1);
   if (beforeComment.includes('#'))
     rejectLine(line, 'has a # in a value, which starts a comment in some parsers; put the value in quotes');
-  // `DIR=C:\data\` before another setting is a path, not a continuation.
-  const looksContinued = /[\s,;=&|]\\$/.test(content) || /^[\s-]/.test(nextLine);
-  if (beforeComment === content && content.endsWith('\\') && nextLine.trim() !== '' && looksContinued)
-    rejectContinuation(line);
+  if (beforeComment !== content || !content.endsWith('\\') || BLANK_OR_COMMENT.test(nextLine)) return;
+  // `DIR=C:\data\` or `SEPARATOR=\` before another setting is a complete value, not a continuation.
+  const isNextIndented = nextLine.search(/\S/) > content.search(/\S/);
+  if (/[\s,;&|]\\$/.test(content) || isNextIndented || /^\s*-/.test(nextLine)) rejectContinuation(line);
 }
 
 function rejectContinuation(line: number): never {

@@ -60,14 +60,40 @@ describe('detecting and reading the input of import', () => {
       expect(await keysOf(name, text), name).to.deep.equal(keys);
   });
 
+  it('a valid .env file is read as one, whatever format its suffix names', async () => {
+    for (const [name, text, keys] of [
+      ['.env.toml', 'db.host="a"\nPORTS=[1, 2]', { 'db.host': 'a', PORTS: '[1, 2]' }],
+      ['.env.yaml', 'A: null\nPORTS: [1, 2]', { A: 'null', PORTS: '[1, 2]' }],
+      ['.env.toml', '[db]\nhost="a"', { 'db/host': 'a' }],
+      ['.env.yaml', 'db: \n  host: a', { 'db/host': 'a' }],
+    ] as const)
+      expect(await keysOf(name, text), text).to.deep.equal(keys);
+    expect(await keysOf('.env.toml', 'db.host="a"', 'toml')).to.deep.equal({ 'db/host': 'a' });
+    expect(await rejectionOf('.env.toml', '[db')).to.include('cannot be read as toml');
+  });
+
+  it('a backslash in a .env file is accepted if it neither continues a line nor corrupts a path', async () => {
+    for (const [text, value] of [
+      ['A=\\\nB=2', '\\'],
+      ['  A=C:\\data\\\n  B=2', 'C:\\data\\'],
+      ['A=C:\\data\\\n  # comment\nB=2', 'C:\\data\\'],
+      ['A="\\e[1mone\\ntwo"\nB=2', '\\e[1mone\ntwo'],
+      ['A="\\d+\\ntwo"\nB=2', '\\d+\ntwo'],
+    ] as const)
+      expect(await keysOf('.env', text), text).to.deep.equal({ A: value, B: '2' });
+    for (const text of ['A=\\\n  b=2', 'A=\\\n-b=2'])
+      expect(await rejectionOf('.env', text), text).to.include('line 1 ends with \\');
+  });
+
   it('extra fields in an object with "key" and "value" are imported, reported or rejected, never dropped silently', async () => {
-    const header = { key: 'Accept', value: 'text', retries: 3 };
+    const header = { key: 'Accept', value: 'text', retries: { max: 3 } };
     expect(await rejectionOf('a.json', header)).to.include('specify --format json');
-    expect(await keysOf('a.json', header, 'json')).to.have.keys('key', 'value', 'retries');
+    expect(await keysOf('a.json', header, 'json')).to.have.keys('key', 'value', 'retries/max');
     expect(await keysOf('a.json', header, 'raftline')).to.deep.equal({ Accept: 'text' });
-    expect(await keysOf('a.json', { ...header, value: 1 })).to.have.keys('key', 'value', 'retries');
+    expect(await keysOf('a.json', { ...header, value: 1 })).to.have.keys('key', 'value', 'retries/max');
     for (const { keys, warnings } of [
       await read('a.ndjson', header),
+      await read('a.json', { ...header, retries: 3 }),
       await read('a.json', { ...header, key: '/a' }),
     ]) {
       expect(Object.values(keys)).to.deep.equal(['text']);
@@ -126,6 +152,8 @@ describe('detecting and reading the input of import', () => {
     const text = '???>'.repeat(25);
     const wrapped = btoa(text).replace(/.{76}/, '$&\n');
     expect(await keysOf('a.json', [{ key: 'a', value: wrapped }])).to.deep.equal({ a: text });
+    for (const value of [wrapped.replace('\n', ' '), wrapped.replace('\n', '\n\t')])
+      expect(await keysOf('a.json', [{ key: 'a', flags: 0, value }])).to.deep.equal({ a: text });
     const value = Buffer.from(text).toString('base64url');
     expect(await keysOf('a.json', [{ key: 'a', value }], 'consul')).to.deep.equal({ a: text });
   });
