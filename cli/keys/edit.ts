@@ -14,17 +14,23 @@ import { printError, quoteIfNeeded } from '../program/output.ts';
 export const edit = clientCommand({
   name: 'edit',
   about: 'opens a key in an editor',
-  usage: 'edit KEY [--bytes]',
+  usage: 'edit KEY [--bytes] [--keep-lease]',
   details: `Opens the value in VISUAL or EDITOR (default: vi, or notepad on Windows), and writes it back when the editor exits. Nothing
 is written if the value is unchanged or the editor failed. If another client has modified the key in the meantime, nothing is
 written, the exit status is 1, and the error names a file that contains your edits.
 
 A missing key is created. The final newline that most editors add is removed if the old value did not end with one, or if the
-value of a new key is a single line. A key keeps its lease. With --bytes, the editor gets the raw bytes of a binary value instead of
-its data URL, and the file is stored exactly as it was saved.
+value of a new key is a single line. With --bytes, the editor gets the raw bytes of a binary value instead of its data URL, and
+the file is stored exactly as it was saved.
+
+Like set, edit detaches a key from its lease, and warns that the key will not expire. --keep-lease keeps the lease, which must be
+your own unless you have all permissions.
 
   raftline edit /nginx/site.conf`,
-  flags: { bytes: { type: 'boolean', about: 'edit a binary value as raw bytes' } },
+  flags: {
+    bytes: { type: 'boolean', about: 'edit a binary value as raw bytes' },
+    'keep-lease': { type: 'boolean', about: 'keep the key attached to its lease' },
+  },
   arity: [1, 1],
   async perform(invocation, { client }) {
     const [key = ''] = invocation.args;
@@ -46,9 +52,13 @@ its data URL, and the file is stored exactly as it was saved.
       const edited = isBinary ? encodeBinaryValue(bytes) : editedText(bytes, file, original);
       const isUnchanged = edited === original || bytes.equals(initialBytes);
       const condition = mod === 0 ? { absent: true as const } : { mod };
-      if (!isUnchanged)
-        await client.set(key, edited, { if: condition, ...(lease !== undefined && { lease }) });
+      const keepsLease = lease !== undefined && invocation.flags['keep-lease'] === true;
+      if (!isUnchanged) await client.set(key, edited, { if: condition, ...(keepsLease && { lease }) });
       keepsTempFile = false;
+      if (!isUnchanged && lease !== undefined && !keepsLease && !invocation.flags.quiet)
+        printError(
+          `edit: ${quoteIfNeeded(key)} was detached from lease ${lease} and will not expire; --keep-lease prevents this`,
+        );
       await printConfirmation(invocation, `${quoteIfNeeded(key)} is ${isUnchanged ? 'unchanged' : 'set'}`);
       return 0;
     } catch (error) {

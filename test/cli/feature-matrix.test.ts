@@ -301,12 +301,12 @@ const leasedKeys: Feature = {
     'set {p}b 2 --if-changed': [0, 'is set'],
   },
   tests(fixture) {
-    it('edit, add and move keep the lease of a key', async () => {
+    it('edit --keep-lease, add and move keep the lease of a key', async () => {
       const { admin, env } = fixture();
       const { lease } = await admin.grant(3_600);
       await admin.set('/leased/a', '1', { lease });
       env.VISUAL = `sh ${fixture().write('editor.sh', FILES['editor.sh'])}`;
-      await fixture().run('edit', '/leased/a');
+      await fixture().run('edit', '/leased/a', '--keep-lease');
       await fixture().run('add', '/leased/a');
       await fixture().run('move', '/leased/a', '/leased/b');
       expect(await admin.get('/leased/b')).to.include({ value: '4', lease });
