@@ -6,11 +6,13 @@ import type { Invocation } from '../program/command-spec.ts';
 
 /*
  * Debounces key changes for the commands that watch keys. A large `move` or `import` takes several revisions, and
- * nothing marks the last one, so a command waits for a quiet period. After a revision that looks like one batch of a
- * bulk write, the period is extended, to outlast a slow link or a leader election between two batches.
+ * nothing marks the last one, so a command can wait for a quiet period. After a revision that looks like one batch of a
+ * bulk write, the period is extended, to outlast a slow link or a leader election between two batches. Waiting merges
+ * changes, and scripts may rely on a run for each, so `watch` and `render` wait only with `--settle`.
  */
 
-const DEFAULT_SETTLE_MS = 250;
+/** The settle time of `waitForBulkWrites`. */
+const BULK_WRITE_SETTLE_MS = 250;
 /** How much longer the quiet period is after a batch. */
 const BATCH_SETTLE_FACTOR = 20;
 /** The maximum wait, in quiet periods, if the keys never stop changing. */
@@ -27,13 +29,33 @@ const MIN_BATCH_CHARACTERS = LIMITS.line / 4;
 export const SETTLE_FLAG = {
   settle: {
     type: 'duration',
-    about: `wait until the keys have not changed for this time, or ${BATCH_SETTLE_FACTOR} times as long after a bulk write (default: ${DEFAULT_SETTLE_MS}ms)`,
+    about: `wait until the keys have not changed for this time, or ${BATCH_SETTLE_FACTOR} times as long after a bulk write`,
     min: 0,
   },
 } as const;
 
-export function settleMsOf({ flags }: Invocation): number {
-  return Number(flags.settle ?? DEFAULT_SETTLE_MS);
+/** Returns the time for which the keys must stay unchanged after the changes of one revision. */
+export type SettlePolicy = (changes: readonly CacheChange[]) => number;
+
+/** The policy that `--settle` selects. Without the flag, `fallback` applies, which by default never waits. */
+export function settlePolicyOf(
+  { flags }: Pick<Invocation, 'flags'>,
+  fallback: SettlePolicy = () => 0,
+): SettlePolicy {
+  return flags.settle === undefined ? fallback : changes => quietPeriodMs(changes, Number(flags.settle));
+}
+
+/**
+ * Waits only after a revision that may be part of a bulk write. Any removal may be, because a batch that moves a wider
+ * prefix can contain just a few of the watched keys.
+ */
+export function waitForBulkWrites(changes: readonly CacheChange[]): number {
+  const mayBePartial = isBatch(changes) || changes.some(({ entry }) => entry === undefined);
+  return mayBePartial ? quietPeriodMs(changes, BULK_WRITE_SETTLE_MS) : 0;
+}
+
+function quietPeriodMs(changes: readonly CacheChange[], settleMs: number): number {
+  return settleMs * (isBatch(changes) ? BATCH_SETTLE_FACTOR : 1);
 }
 
 /** The changes that have not been acted on. Times are those of `performance.now()`. */
@@ -47,13 +69,13 @@ interface PendingChanges {
 
 /** Records whether caches have changed, so that no change is missed while a command runs. */
 export class ChangeTracker {
-  readonly #settleMs: number;
+  readonly #settlePolicy: SettlePolicy;
   readonly #now: () => number;
   #pending: PendingChanges | undefined;
   #wake = () => {};
 
-  constructor(settleMs: number, now: () => number = () => performance.now()) {
-    this.#settleMs = settleMs;
+  constructor(settlePolicy: SettlePolicy, now: () => number = () => performance.now()) {
+    this.#settlePolicy = settlePolicy;
     this.#now = now;
   }
 
@@ -66,7 +88,7 @@ export class ChangeTracker {
   /** Records the changes of one revision. */
   record(changes: readonly CacheChange[] = []): void {
     const now = this.#now();
-    const periodMs = this.#settleMs * (isBatch(changes) ? BATCH_SETTLE_FACTOR : 1);
+    const periodMs = this.#settlePolicy(changes);
     this.#pending = {
       firstAt: this.#pending?.firstAt ?? now,
       periodMs: Math.max(this.#pending?.periodMs ?? 0, periodMs),
@@ -103,7 +125,7 @@ export class ChangeTracker {
       });
       signal.removeEventListener('abort', this.#wake);
     }
-    await sleep(delayMs, signal);
+    if (delayMs > 0) await sleep(delayMs, signal);
     while (this.remainingMs > 0 && !signal.aborted) await sleep(this.remainingMs, signal);
     this.markSeen();
   }

@@ -5,7 +5,7 @@ import { ChildCommand, exitCodeForSignal, findSpawnProblem } from '../program/ch
 import { clientCommand, reportNoResult } from '../program/command-context.ts';
 import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { print, printError, quoteIfNeeded } from '../program/output.ts';
-import { ChangeTracker, SETTLE_FLAG, settleMsOf } from './change-tracker.ts';
+import { ChangeTracker, SETTLE_FLAG, settlePolicyOf, waitForBulkWrites } from './change-tracker.ts';
 import { hasInterpolation, quoteForDotenv, quoteForShell } from './env-quoting.ts';
 import { warnWhenStale } from './stale-warning.ts';
 
@@ -39,10 +39,11 @@ spelling of a value. Never pass that output to a shell.
 If no key matches, COMMAND is not run and the exit status is 1. It is 2 if a key such as /app/path would accidentally override
 PATH, HOME or SHELL; a key that is spelled PATH, in upper case, does override it. --json prints such keys too.
 
-With --watch, COMMAND is restarted when its variables have changed and settled: it gets SIGTERM, then SIGKILL after ${STOP_TIMEOUT_MS / 1000} seconds.
+With --watch, COMMAND is restarted when its variables have changed: it gets SIGTERM, then SIGKILL after ${STOP_TIMEOUT_MS / 1000} seconds.
 It keeps running with its current variables while the cluster is unreachable, the keys are invalid or all removed, or the system
 could not start it again, as with a value that is too large for a variable. --splay delays each restart by a random part of TIME,
-so that several machines do not restart at once.
+so that several machines do not restart at once. Without --settle, a restart waits only after a removal (250 ms) or a bulk write
+(5 s), for the rest of a move or import.
 
   raftline env /app/ -- ./server
   raftline env /app/ --watch -- ./server
@@ -95,7 +96,8 @@ async function runWithRestarts(prefix: string, invocation: Invocation, client: C
   const cache = client.cached(prefix);
   await cache.ready;
   if (cache.size === 0) return reportNoResult(invocation, noKeysMessage(prefix, client));
-  const changeTracker = new ChangeTracker(settleMsOf(invocation));
+  // A restart halfway through a move would last: the command keeps its variables once all keys are removed.
+  const changeTracker = new ChangeTracker(settlePolicyOf(invocation, waitForBulkWrites));
   changeTracker.track(cache);
   warnWhenStale(cache, `env ${quoteIfNeeded(prefix)}`);
   let variables = variablesOf(cache.entries(), prefix);

@@ -19,7 +19,7 @@ import {
 } from '../program/command-context.ts';
 import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { formatCount, printError, quoteIfNeeded, write } from '../program/output.ts';
-import { ChangeTracker, SETTLE_FLAG, settleMsOf } from './change-tracker.ts';
+import { ChangeTracker, SETTLE_FLAG, type SettlePolicy, settlePolicyOf } from './change-tracker.ts';
 import { warnWhenStale } from './stale-warning.ts';
 
 /** Lets a revision arrive on all affected watches before rendering. */
@@ -34,7 +34,8 @@ export const render = clientCommand({
   details: `Prints the rendered template. With --out, replaces FILE if the content differs. The replacement is atomic unless FILE can only
 be overwritten in place, such as a single file mounted into a container. --check first runs a shell command with the path of the
 new file in RAFTLINE_FILE; if it fails, FILE is left unchanged. --then runs a shell command after FILE has changed. With --watch,
-raftline runs until Ctrl-C and renders again whenever keys that the template reads have changed and settled.
+raftline runs until Ctrl-C and renders again whenever keys that the template reads have changed. With --settle, a move or import
+that takes several revisions counts as one change.
 
 Templates use the Liquid language (liquidjs.com) with the filters below. Included files must be in the template's directory.
 
@@ -76,7 +77,7 @@ If a key is missing, nothing is written, and the exit status is 1. With --watch,
     const [path = ''] = invocation.args;
     const renderer = new TemplateRenderer(path, context.client, {
       isWatching: watch === true,
-      settleMs: Math.max(settleMsOf(invocation), DEBOUNCE_MS),
+      settlePolicy: settlePolicyOf(invocation),
       decodesBinary: invocation.flags.bytes === true,
       isQuiet: invocation.flags.quiet === true,
     });
@@ -190,7 +191,7 @@ class MissingKeyError extends Error {}
 
 interface RendererOptions {
   readonly isWatching: boolean;
-  readonly settleMs: number;
+  readonly settlePolicy: SettlePolicy;
   /** Whether binary values are written as bytes instead of data URLs. */
   readonly decodesBinary: boolean;
   readonly isQuiet: boolean;
@@ -211,7 +212,7 @@ class TemplateRenderer {
   #hasWarnedOfDataUrls = false;
 
   constructor(path: string, client: Client, options: RendererOptions) {
-    this.#changeTracker = new ChangeTracker(options.settleMs);
+    this.#changeTracker = new ChangeTracker(options.settlePolicy);
     this.#options = options;
     this.#path = path;
     this.#client = client;
@@ -267,7 +268,7 @@ class TemplateRenderer {
 
   /** Resolves when a key that the template reads has changed, or the signal is aborted. */
   async waitForChange(signal: AbortSignal): Promise<void> {
-    await this.#changeTracker.waitForChange(signal);
+    await this.#changeTracker.waitForChange(signal, DEBOUNCE_MS);
     for (const { failure } of this.#allCaches()) if (failure !== undefined) throw failure;
   }
 

@@ -11,7 +11,7 @@ import {
 import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { colourise, formatCount, print, printError, printTable, quoteIfNeeded } from '../program/output.ts';
 import { formatLocalTime } from '../program/times.ts';
-import { ChangeTracker, SETTLE_FLAG, settleMsOf } from './change-tracker.ts';
+import { ChangeTracker, SETTLE_FLAG, settlePolicyOf } from './change-tracker.ts';
 import { warnWhenStale } from './stale-warning.ts';
 
 export const watch = clientCommand({
@@ -23,9 +23,10 @@ export const watch = clientCommand({
 quoted as by raftline list. Runs until Ctrl-C, and survives node failures. If events have been compacted, it prints a line with
 the revision and "reset", followed by all current keys as "set" events. --who appends the time and user of each change.
 
-With a COMMAND, runs it at the start and whenever changes have settled. COMMAND gets the current keys on standard input, one JSON
+With a COMMAND, runs it at the start and again after each change. COMMAND gets the current keys on standard input, one JSON
 object with "key", "value" and "mod" per line, and their revision in RAFTLINE_REV. Runs never overlap: changes during a run trigger
-one more run. A failure is reported, and COMMAND runs again after the next change.
+one more run. A failure is reported, and COMMAND runs again after the next change. With --settle, a move or import that takes
+several revisions counts as one change.
 
   raftline watch /app/
   raftline watch /app/ --from 42     replays changes from revision 42
@@ -78,7 +79,7 @@ async function runOnChanges(
   const argv = invocation.childArgv;
   const cache = client.cached(prefix);
   await Promise.race([cache.ready, whenAborted(signal)]);
-  const changeTracker = new ChangeTracker(settleMsOf(invocation));
+  const changeTracker = new ChangeTracker(settlePolicyOf(invocation));
   changeTracker.track(cache);
   warnWhenStale(cache, `watch ${quoteIfNeeded(prefix)}`);
   while (!signal.aborted) {

@@ -1,6 +1,6 @@
 import { getEventListeners } from 'node:events';
 import { expect } from 'chai';
-import { ChangeTracker } from '../../../cli/watching/change-tracker.ts';
+import { ChangeTracker, settlePolicyOf, waitForBulkWrites } from '../../../cli/watching/change-tracker.ts';
 import type { CacheChange } from '../../../client/recipes/cached.ts';
 
 function removalsOf(keys: number, value = 'v'): CacheChange[] {
@@ -10,13 +10,17 @@ function removalsOf(keys: number, value = 'v'): CacheChange[] {
   });
 }
 
+function writesOf(keys: number): CacheChange[] {
+  return removalsOf(keys).map(change => ({ ...change, entry: change.before }));
+}
+
 describe('ChangeTracker', () => {
   let now: number;
   let tracker: ChangeTracker;
 
   beforeEach(() => {
     now = 0;
-    tracker = new ChangeTracker(100, () => now);
+    tracker = new ChangeTracker(settlePolicyOf({ flags: { settle: 100 } }), () => now);
   });
 
   it('each change restarts the quiet period', () => {
@@ -51,8 +55,25 @@ describe('ChangeTracker', () => {
     expect(tracker.hasSettledChanges).to.equal(true);
   });
 
+  it('without --settle, every change is reported at once', async () => {
+    tracker = new ChangeTracker(settlePolicyOf({ flags: {} }), () => now);
+    for (const changes of [writesOf(1), removalsOf(1), writesOf(128)]) {
+      tracker.record(changes);
+      expect(tracker.hasSettledChanges).to.equal(true);
+      await tracker.waitForChange(new AbortController().signal);
+    }
+  });
+
+  it('the default policy of env waits only after a removal or a batch, and --settle replaces it', () => {
+    const revisions = [writesOf(1), writesOf(63), removalsOf(1), writesOf(64)];
+    expect(revisions.map(settlePolicyOf({ flags: {} }, waitForBulkWrites))).to.deep.equal([0, 0, 250, 5_000]);
+    expect(revisions.map(settlePolicyOf({ flags: { settle: 0 } }, waitForBulkWrites))).to.deep.equal([
+      0, 0, 0, 0,
+    ]);
+  });
+
   it('waiting for many changes leaves no abort listeners', async () => {
-    const immediate = new ChangeTracker(0);
+    const immediate = new ChangeTracker(() => 0);
     const { signal } = new AbortController();
     for (let round = 0; round < 20; round += 1) {
       const changed = immediate.waitForChange(signal);

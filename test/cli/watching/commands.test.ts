@@ -109,7 +109,7 @@ describe('the env, render and watch commands', function () {
     },
   );
 
-  long.it('env, render and watch do not act halfway through a move', async () => {
+  long.it('env does not act halfway through a move, nor do render and watch with --settle', async () => {
     await Promise.all(Array.from({ length: 300 }, (_, index) => client.set(`/old/moved_${index}`, 'v')));
     const template = join(directory, 'count.liquid');
     const out = join(directory, 'count');
@@ -123,8 +123,19 @@ describe('the env, render and watch commands', function () {
       '-c',
       'env | grep -c ^MOVED_; exec sleep 600',
     );
-    const renderer = start('render', template, '--out', out, '--watch', '--quiet', '--then', `cat "${out}"`);
-    const watcher = start('watch', '/old/', '--', 'sh', '-c', 'echo $(wc -l)');
+    const settle = ['--settle', '250ms'];
+    const renderer = start(
+      'render',
+      template,
+      '--out',
+      out,
+      '--watch',
+      ...settle,
+      '--quiet',
+      '--then',
+      `cat "${out}"`,
+    );
+    const watcher = start('watch', '/old/', ...settle, '--', 'sh', '-c', 'echo $(wc -l)');
     for (const program of [server, renderer, watcher]) await program.waitForOutput(/300\n/);
     expect((await run('move', '/old/', '/new/')).out).to.include('in 5 revisions');
     await eventually('env has seen the end of the move', () =>
