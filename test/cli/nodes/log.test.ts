@@ -17,7 +17,7 @@ const PROGRAM = `
   let most = 0;
   const look = () => { most = Math.max(most, process.memoryUsage.rss()); };
   setInterval(look, 10).unref();
-  process.exitCode = await log.run({ words: [], flags, rest: [] });
+  process.exitCode = await log.run({ args: [], flags, childArgv: [] });
   look();
   if (flags.memory) process.stderr.write(String(most));
 `;
