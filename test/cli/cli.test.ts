@@ -19,7 +19,7 @@ import type { RunningNode } from '../../src/node/options.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 import { VERSION } from '../../src/wire/version.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';
-import { timeoutFactor } from '../shared/cluster.ts';
+import { withGrowingTimeout } from '../shared/growing-timeout.ts';
 import { long } from '../shared/long.ts';
 import { startNode } from '../shared/nodes.ts';
 import {
@@ -461,8 +461,11 @@ describe('the command line', () => {
       ['A_CODE_OF_TOMORROW', false, 3],
     ] as const) {
       response = rejection(code, true, retry);
-      const timeout = String(Math.ceil(150 * timeoutFactor()));
-      const { status, err } = await run(['get', '/k', '--address', server.address, '--timeout', timeout]);
+      const { status, err } = await withGrowingTimeout(
+        150,
+        timeoutMs => run(['get', '/k', '--address', server.address, '--timeout', String(timeoutMs)]),
+        ({ err }) => !err.includes(`${code} it is`),
+      );
       expect(status, code).to.equal(expected);
       expect(err).to.include(`get /k at ${server.address}: ${code} it is (${code})`);
     }
@@ -471,19 +474,18 @@ describe('the command line', () => {
 
   it('--timeout limits how long a command waits', async () => {
     const silentServer = await startScriptedServer(() => {});
-    const timeout = String(Math.ceil(100 * timeoutFactor()));
-    const { status, err } = await run([
-      'set',
-      '/k',
-      'v',
-      '--address',
-      silentServer.address,
-      '--timeout',
-      timeout,
-    ]);
+    const { status, err, timeoutMs } = await withGrowingTimeout(
+      100,
+      async timeoutMs => {
+        const flags = ['--address', silentServer.address, '--timeout', String(timeoutMs)];
+        return { ...(await run(['set', '/k', 'v', ...flags])), timeoutMs };
+      },
+      // If the timeout expires before the write is sent, the outcome is known.
+      ({ err }) => !err.includes('may or may not'),
+    );
     expect(status).to.equal(3);
     expect(err)
-      .to.include(`did not respond within ${timeout} ms`)
+      .to.include(`did not respond within ${timeoutMs} ms`)
       .and.include('may or may not have been applied');
     await silentServer.close();
   });
@@ -513,10 +515,11 @@ describe('the command line', () => {
     let refreshes = 0;
     child.stdout.on('data', chunk => {
       refreshes += String(chunk).split('REACHABLE').length - 1;
-      if (refreshes >= 2) child.kill('SIGINT');
+      // A second signal would kill the process.
+      if (refreshes >= 2 && !child.killed) child.kill('SIGINT');
     });
     const [status, signal] = await once(child, 'close');
     expect({ status, signal }).to.deep.equal({ status: 0, signal: null });
-    expect(refreshes).to.equal(2);
+    expect(refreshes).to.be.at.least(2);
   });
 });

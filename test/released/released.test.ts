@@ -90,6 +90,10 @@ for (const release of directoriesIn(releases))
         const address = `127.0.0.1:${await freePort()}`;
         const flags = ['--listen', address, '--nodes', `n1=${address}`];
         node = await ReleasedNode.start(PROGRAM, join(directory, 'n1'), ...flags);
+        await eventually(
+          'the cluster is at the highest feature level',
+          async () => (await LineClient.request(address, 'status')).level === MAX_FEATURE_LEVEL,
+        );
       });
 
       after(async () => {

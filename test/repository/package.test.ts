@@ -445,7 +445,7 @@ describe('the client-only package', function () {
     writeFileSync(
       join(directory, 'use.js'),
       `import { connect } from 'raftline-client';
-      const client = connect(process.argv[2], { timeout: 1_000 });
+      const client = connect(process.argv[2], { timeout: process.argv[2].startsWith('grpc:') ? 1_000 : 60_000 });
       await client.set('/app/db', 'pg').catch(({ message }) => console.log(message));
       console.log((await client.get('/app/db')).value);
       await client.close();`,

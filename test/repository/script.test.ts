@@ -199,10 +199,10 @@ long.describe('tools/build/raftline.mjs', function () {
     const script = new Script(project, ['test'], { ...process.env, RAFTLINE_TEST: '' });
     expect(await script.exit, script.output).to.equal(1);
     expect(script.output)
-      .to.match(/✔ stages\/2-two\/good: 1 passed, 1 skipped\n/)
+      .to.match(/✔ stages\/2-two\/good: 1 passed, 1 skipped(, \d+ s)?\n/)
       .and.match(/Skipped on this machine:\n +1 test: needs a tool\n/)
       .and.match(/✖ a › is not\n +Error: why\n/)
-      .and.match(/✖ stages\/1-one\/bad: 1 of 1 failed\n/)
+      .and.match(/✖ stages\/1-one\/bad: 1 of 1 failed(, \d+ s)?\n/)
       .and.match(/1 passing .*\n +1 failing\n/)
       .and.contain('bad.test.ts:3:')
       .and.not.contain('2-two/slow');

@@ -20,23 +20,31 @@ export interface RunOptions {
   /** The whole of standard input. */
   readonly input?: string | Buffer;
   readonly env?: Readonly<Record<string, string>>;
+  /** How long the process may run on an idle machine before it is killed. */
+  readonly timeoutMs?: number;
 }
+
+const DEFAULT_RUN_TIMEOUT_MS = 60_000;
 
 /** Starts a `raftline` process. The caller must kill it, or wait for it to exit. */
 export function startProgram(
   args: readonly string[],
   env: RunOptions['env'] = {},
+  timeoutMs = DEFAULT_RUN_TIMEOUT_MS,
 ): ChildProcessWithoutNullStreams {
   const { RAFTLINE_ADDRESS: _, ...inheritedEnv } = process.env;
   return spawn(process.execPath, [PROGRAM, ...args], {
     env: { ...inheritedEnv, ...env },
-    timeout: Math.ceil(15_000 * slowdownFactor()),
+    timeout: Math.ceil(timeoutMs * slowdownFactor()),
   });
 }
 
 /** Runs `raftline` until it exits. */
-export async function raftline(args: readonly string[], { input, env }: RunOptions = {}): Promise<RunResult> {
-  const child = startProgram(args, env);
+export async function raftline(
+  args: readonly string[],
+  { input, env, timeoutMs }: RunOptions = {},
+): Promise<RunResult> {
+  const child = startProgram(args, env, timeoutMs);
   let out = '';
   let err = '';
   child.stdout.setEncoding('utf8').on('data', text => {

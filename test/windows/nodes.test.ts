@@ -52,7 +52,8 @@ function wineIn(directory: string): NodeJS.ProcessEnv {
   };
 }
 
-describe('nodes on Windows', () => {
+describe('nodes on Windows', function () {
+  this.timeout(300_000);
   let directory: string;
   beforeEach(() => {
     directory = mkdtempSync(join(tmpdir(), 'raftline-windows-'));

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { NodeProcess } from '../../../lab/cluster/node-process.ts';
-import { eventually, leaderOf, requesterFor, startCluster } from '../../shared/cluster.ts';
+import { eventually, leaderOf, requesterFor, retryUntilFinal, startCluster } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { raftline } from '../../shared/program.ts';
@@ -51,7 +51,7 @@ describe('raftline recover --survivor', function () {
       .and.match(/Nothing was changed/);
     await Promise.all(cluster.nodes.map(node => node.start()));
     await leaderOf(cluster.ids, request);
-    expect((await request('n1', { op: 'get', key: '/kept/7' })).value).to.equal('7');
+    expect((await retryUntilFinal(request, 'n1', { op: 'get', key: '/kept/7' })).value).to.equal('7');
   });
 
   long.it(
@@ -104,7 +104,7 @@ describe('raftline recover --survivor', function () {
       expect(before).not.to.include(after.cluster);
       // n1 and n3 are a majority of the old cluster, which continues without n2. The two clusters ignore each other.
       await leaderOf(['n1', 'n3'], request);
-      expect((await request('n1', { op: 'get', key: '/kept/on' })).value).to.equal(null);
+      expect((await retryUntilFinal(request, 'n1', { op: 'get', key: '/kept/on' })).value).to.equal(null);
       expect(after.ancestors).to.deep.equal([(await request('n1', { op: 'status' })).origin]);
 
       // An old id can join the new cluster with an empty data directory.
@@ -116,7 +116,7 @@ describe('raftline recover --survivor', function () {
         const { members } = await request('n2', { op: 'status' });
         return members.some(({ id, role }: { id: string; role: string }) => id === 'n1' && role === 'voter');
       });
-      expect((await request('n1', { op: 'get', key: '/kept/on' })).value).to.equal('yes');
+      expect((await retryUntilFinal(request, 'n1', { op: 'get', key: '/kept/on' })).value).to.equal('yes');
       expect((await request('n1', { op: 'status' })).ancestors).to.deep.equal(after.ancestors);
     },
   );

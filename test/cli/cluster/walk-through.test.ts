@@ -3,13 +3,15 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { expect } from 'chai';
-import { requestOnce } from '../../../lab/cluster/node-process.ts';
 import { Switchboard } from '../../../lab/cluster/switchboard.ts';
 import { freeAddresses } from '../../../tools/shared/free-ports.ts';
-import { eventually } from '../../shared/cluster.ts';
+import { LineClient } from '../../../tools/shared/line-client.ts';
+import { eventually, retryUntilFinal } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { Program, raftline as run } from '../../shared/program.ts';
+
+const EXIT_UNAVAILABLE = 3;
 
 describe('managing a cluster with processes and the command line', function () {
   this.timeout(120_000);
@@ -46,9 +48,17 @@ describe('managing a cluster with processes and the command line', function () {
     return program;
   }
 
-  /** Runs a command that must succeed, and returns its output. */
+  /** Runs a command that must succeed, and returns its output. Repeats it if a node times out or the leader changes. */
   async function raftline(...args: string[]): Promise<string> {
-    const { status, out, err } = await run(args);
+    let result = await run(args);
+    await eventually(
+      () => `the cluster is available for ${args.join(' ')}: ${result.err}`,
+      async () => {
+        if (result.status === EXIT_UNAVAILABLE) result = await run(args);
+        return result.status !== EXIT_UNAVAILABLE;
+      },
+    );
+    const { status, out, err } = result;
     expect(status, `${args.join(' ')}: ${out}${err}`).to.equal(0);
     return out;
   }
@@ -187,7 +197,7 @@ describe('managing a cluster with processes and the command line', function () {
       await second.waitForOutput(/n2 is a voter now/);
       const root = { op: 'set-user', user: 'root', hash: cheapHash('secret'), all: true };
       for (const request of [root, { op: 'access', on: true }])
-        expect(await requestOnce(addressAt(0), JSON.stringify(request), 5_000)).to.contain('"ok":true');
+        expect(await retryUntilFinal(LineClient.request, addressAt(0), request)).to.include({ ok: true });
       const flags = ['--join', addressAt(0), '--peer-proxy', board.proxyOf('n3')];
       const login = { RAFTLINE_USER: 'root', RAFTLINE_PASSWORD: 'secret' };
       await (await serveWith(login, 'n3', 2, ...flags)).waitForOutput(/n3 is a voter now/);
@@ -257,7 +267,7 @@ describe('managing a cluster with processes and the command line', function () {
     });
     await joiner.end();
     await (await serve('n2', 1, '--join', addressAt(0))).waitForOutput(/is a voter now/);
-    expect(await roles()).to.deep.equal({ n1: 'voter', n2: 'voter' });
+    await hasRoles(0, { n1: 'voter', n2: 'voter' });
   });
 
   long.it('serve --join exits with the reason when the cluster rejects the node', async () => {

@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { eventually, timeoutFactor } from '../../shared/cluster.ts';
+import { withGrowingTimeout } from '../../shared/growing-timeout.ts';
 import { long } from '../../shared/long.ts';
 import {
   isAlive,
@@ -255,8 +256,11 @@ describe('the transaction, watch, lease, lock, election and service commands', f
         const script = 'trap "echo over; exit 5" TERM; echo in; while :; do sleep 0.05; done';
         const first = startCommand('lock', 'signal', '--', 'sh', '-c', script);
         await eventually('it runs', () => first.out.includes('in'));
-        const wait = String(Math.ceil(timeoutFactor()));
-        const rejected = await run(['lock', 'signal', '--wait', wait, '--', 'echo', 'never']);
+        const rejected = await withGrowingTimeout(
+          1_000,
+          waitMs => run(['lock', 'signal', '--wait', String(waitMs / 1_000), '--', 'echo', 'never']),
+          ({ err }) => err.includes('no response within'),
+        );
         expect(rejected).to.include({ status: 75, out: '' });
         expect(rejected.err).to.include(`held by ${hostname()} ${first.child.pid}`);
         const second = startCommand('lock', 'signal', '--', 'echo', 'mine');
@@ -322,19 +326,22 @@ describe('the transaction, watch, lease, lock, election and service commands', f
       async () => {
         const client = fixture.client();
         const queue = () => collect(client.list('/locks/leave/'));
-        const holder = startCommand('lock', 'leave', '--', 'sleep', '60');
+        // With this TTL, a key disappears only if it is released. A command waits only a second for the confirmation.
+        const startLock = (...argv: string[]) => startCommand('lock', 'leave', '--ttl', '600', '--', ...argv);
+        const holder = startLock('sleep', '600');
         await eventually('the lock is held', async () => (await queue()).length === 1);
         const [key] = await queue();
         const waiting = ['SIGINT', 'SIGTERM'] as const;
-        const programs = waiting.map(() => startCommand('lock', 'leave', '--', 'echo', 'never'));
+        const programs = waiting.map(() => startLock('echo', 'never'));
         await eventually('two commands are queued', async () => (await queue()).length === 3);
         for (const [index, signal] of waiting.entries()) programs[index]?.child.kill(signal);
         const exits = await Promise.all(programs.map(({ exited }) => exited));
         expect(exits.map(({ status }) => status)).to.deep.equal([130, 143]);
+        await eventually('both have left the queue', async () => (await queue()).length === 1);
         expect(await queue()).to.deep.equal([key]);
         holder.child.kill('SIGINT');
         expect(await holder.exited).to.deep.equal({ status: 130, signal: null });
-        expect(await queue()).to.deep.equal([]);
+        await eventually('the lock is released', async () => (await queue()).length === 0);
       },
     );
 
@@ -385,8 +392,7 @@ describe('the transaction, watch, lease, lock, election and service commands', f
       'Ctrl-C interrupts lock --once while it waits for a node to record the successful run',
       async () => {
         const command = ['--', 'sh', '-c', 'echo in; read -r _'];
-        const timeout = ['--timeout', String(Math.ceil(500 * timeoutFactor()))];
-        const lock = startCommand('lock', 'untold', '--once', '1', '--ttl', '60', ...timeout, ...command);
+        const lock = startCommand('lock', 'untold', '--once', '1', '--ttl', '60', ...command);
         await eventually('it runs', () => lock.out.includes('in'));
         for (const node of fixture.cluster.nodes) node.pause();
         lock.child.stdin.end('\n');
@@ -411,7 +417,8 @@ describe('the transaction, watch, lease, lock, election and service commands', f
 
     long.it('lock terminates its command when the lock is lost', async () => {
       const script = 'trap "" TERM; echo in; while :; do sleep 0.05; done';
-      const lock = startCommand('lock', 'lost', '--ttl', '2', '--', 'sh', '-c', script);
+      const ttl = String(Math.ceil(3 * timeoutFactor()));
+      const lock = startCommand('lock', 'lost', '--ttl', ttl, '--', 'sh', '-c', script);
       await eventually('it runs', () => lock.out.includes('in'));
       for (const node of fixture.cluster.nodes) node.pause();
       expect(await lock.exited).to.deep.equal({ status: 3, signal: null });
@@ -546,8 +553,16 @@ describe('the transaction, watch, lease, lock, election and service commands', f
           rmSync(healthy);
           await eventually('the instance is removed', async () => (await services()) === '');
         }
+        await eventually(
+          'the command runs, and both registrations are confirmed',
+          () => instance.out.length === 3,
+        );
+        const signalledAt = performance.now();
         instance.child.kill('SIGTERM');
         await eventually('the command has received the signal', () => instance.out.includes('told'));
+        // The command is signalled after one second even if no node has confirmed the deregistration.
+        if (performance.now() - signalledAt >= 1_000)
+          await eventually('the instance is removed', async () => (await services()) === '');
         expect(await services(), 'the instance is deregistered').to.equal('');
         instance.child.stdin.end('\n');
         expect(await instance.exited).to.deep.equal({ status: 4, signal: null });

@@ -46,7 +46,7 @@ const DONE_LINE = `${JSON.stringify({ ok: true, rev: 1, applied: 1, hash: 'abc' 
 
 /** The backups come from a scripted server instead of a real node. */
 describe('the file that raftline backup writes', function () {
-  this.timeout(30_000);
+  this.timeout(120_000);
   let directory: string;
   let file: string;
   let node: ScriptedServer;

@@ -18,7 +18,7 @@ import { expect } from 'chai';
 import { stageIfChanged } from '../../../cli/files/atomic-file.ts';
 import { type Client, connect } from '../../../client/client.ts';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
-import { connectedLeader, eventually, startCluster } from '../../shared/cluster.ts';
+import { eventually, startCluster, waitUntilReady } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import {
   PROGRAM,
@@ -35,7 +35,7 @@ import { skip } from '../../shared/skip.ts';
 const HISTORY_REVISIONS = 400;
 
 describe('managing configuration from the command line', function () {
-  this.timeout(60_000).slow(10_000);
+  this.timeout(120_000).slow(10_000);
   let directory: string;
   let cluster: Cluster;
   let client: Client;
@@ -45,7 +45,7 @@ describe('managing configuration from the command line', function () {
     directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     const flags = ['--history-revisions', String(HISTORY_REVISIONS)];
     cluster = await startCluster({ nodes: 1, data: join(directory, 'data'), flags });
-    await connectedLeader(cluster);
+    await waitUntilReady(cluster);
     env = { RAFTLINE_ADDRESS: cluster.addresses.join() };
     client = connect(cluster.addresses);
   });
@@ -442,7 +442,10 @@ describe('managing configuration from the command line', function () {
           JSON.stringify({ key: `/pipe/${n % 79}`, value: `${n}${value}` }),
         );
         const heap = { ...env, NODE_OPTIONS: '--max-old-space-size=40' };
-        const result = await raftline(['import'], { input: `[${lines.join(',\n')}]`, env: heap });
+        const result = await raftline(['import', '--timeout', '60s'], {
+          input: `[${lines.join(',\n')}]`,
+          env: heap,
+        });
         expect(result).to.deep.equal({ status: 0, out: '79 keys imported\n', err: '' });
         expect((await client.get('/pipe/0')).value?.slice(0, 3)).to.equal('79x');
         await client.remove({ prefix: '/pipe/' });

@@ -1,4 +1,6 @@
+import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { type AddressInfo, createServer, connect as dial } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
@@ -115,10 +117,29 @@ describe('raftline export and import', () => {
   });
 
   long.it('--progress reports how many keys were read and imported', async () => {
-    const input = Array.from({ length: 5_000 }, (_, index) => `{"key":"/k/${index}","value":"v"}\n`).join('');
-    const { status, err } = await raftline(['import', '--progress', ...address], { input });
+    const input = Array.from({ length: 1_000 }, (_, index) => `{"key":"/k/${index}","value":"v"}\n`).join('');
+    // Progress is reported every 250 ms, so delay the first write. Otherwise a fast import would report nothing.
+    let isDelayed = false;
+    const relay = createServer(client => {
+      const upstream = dial(Number(node.address.split(':')[1]), '127.0.0.1');
+      for (const socket of [client, upstream]) socket.on('error', () => {});
+      client.on('data', chunk => {
+        if (isDelayed || !chunk.includes('"value"')) return;
+        isDelayed = true;
+        upstream.pause();
+        setTimeout(() => upstream.resume(), 300);
+      });
+      client
+        .pipe(upstream)
+        .on('data', chunk => client.write(chunk))
+        .on('close', () => client.destroy());
+    });
+    await once(relay.listen(0, '127.0.0.1'), 'listening');
+    const relayAddress = `127.0.0.1:${(relay.address() as AddressInfo).port}`;
+    const { status, err } = await raftline(['import', '--progress', '--address', relayAddress], { input });
+    relay.close();
     expect(status).to.equal(0);
-    expect(err).to.match(/^([\d,]+ keys? read\n)*([\d,]+ of 5,000 keys imported\n)+$/);
+    expect(err).to.match(/^([\d,]+ keys? read\n)*([\d,]+ of 1,000 keys imported\n)+$/);
   });
 
   long.it('export exits with 3 if no node is reachable', async () => {

@@ -153,6 +153,7 @@ describe('raftline import', function () {
         const env = { NODE_OPTIONS: '--max-old-space-size=256', RAFTLINE_ADDRESS: address };
         const { status, out, err } = await raftline(['import', write(name, text()), '--prefix', prefix], {
           env,
+          timeoutMs: 20_000,
         });
         if (keys === 1) expect({ status, err }, out).to.deep.equal({ status: 0, err: '' });
         else expect(err).to.include('"key" is longer than');

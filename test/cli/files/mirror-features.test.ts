@@ -110,7 +110,9 @@ describe('raftline mirror with other features', function () {
       const mirror = startMirror(source, target);
       await mirror.reach((await source.client.remove({ prefix: '/app/' })).rev);
       expect(mirror.mirror.progress.removed).to.equal(140_000);
-      expect(mirror.events).to.deep.equal(['resumed']);
+      // This revision can block the process until the mirror's lease expires, and the mirror then resumes again.
+      expect(mirror.events).to.include('resumed');
+      expect(mirror.events.join(), 'there was no resync').not.to.include('written');
       expect(await contentOf(target.client)).to.deep.equal({});
       // Compact this large history, which would otherwise end up in the backups of later tests.
       for (const { client } of [source, target])

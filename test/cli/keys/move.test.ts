@@ -77,9 +77,10 @@ describe('raftline move', function () {
       for (; !isDone; added += 1) await client.add(`/a/${(added * 7) % 50}`, 1);
     })();
     const killed = startProgram(['move', '/a/', '/b/', '--address', store.address]);
+    const exited = once(killed, 'exit');
     await eventually('some are renamed', async () => (await client.get('/b/10')).value !== null);
     killed.kill('SIGKILL');
-    await once(killed, 'exit');
+    await exited;
     isDone = true;
     await counterLoop;
     const sum = async () => Object.values(await entries()).reduce((sum, value) => sum + Number(value), 0);

@@ -141,11 +141,12 @@ describe('raftline serve', () => {
     const port = Number(address.split(':')[1]);
     const client = connect({ port, host: '127.0.0.1', allowHalfOpen: true }).resume();
     client.on('error', () => {});
-    await once(client, 'connect');
+    client.write('ping\n');
+    await once(client, 'data');
+    // Send both at once, since the delay is short. They differ, because the kernel merges equal pending signals.
+    node.child.kill('SIGINT');
     node.child.kill('SIGTERM');
-    await once(client, 'end');
-    node.child.kill('SIGTERM');
-    expect((await node.exit).status).to.equal(143);
+    expect((await node.exit).status).to.be.oneOf([130, 143]);
     client.destroy();
   });
 
