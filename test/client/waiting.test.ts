@@ -114,7 +114,8 @@ describe('a client that starts before its cluster', function () {
     'a standby with an explicit timeout campaigns again after an outage that outlasts its lease',
     async () => {
       const holder = await fixture.client().elect('standby', 'first', { ttl: 600 });
-      const client = fixture.client(undefined, { timeout: shortTimeout() });
+      // The standby must join the queue within this timeout, which the outage then outlasts.
+      const client = fixture.client(undefined, { timeout: 3_000 });
       let isWaiting = false;
       const options = { ttl: 1, onWait: () => (isWaiting = true) };
       const standby = client.elect('standby', 'second', options);
@@ -125,6 +126,7 @@ describe('a client that starts before its cluster', function () {
       );
       await Promise.race([hasWarned, standby]);
       await Promise.all(fixture.cluster.nodes.map(node => node.start()));
+      await fixture.leader();
       await holder.resign();
       expect((await standby).isHeld).to.equal(true);
     },
