@@ -169,7 +169,7 @@ export class SimLink implements PeerLink {
       this.#dialLater(backoffUs);
       return;
     }
-    this.#dialLater(MAX_BACKOFF_MS);
+    this.#dialLater(MAX_BACKOFF_MS * MS);
     this.#options.events.onRejected?.(outcome.error);
   }
 
