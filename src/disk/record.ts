@@ -21,7 +21,10 @@ import { encodeLong, parseLong } from './long-record.ts';
 
 /** Encodes a record, without its newline. `isLong` selects an encoder that is faster for long strings. */
 export function encodeRecord(content: unknown, isLong = false): string {
-  const json = isLong ? (stringifyLong(content) ?? '') : JSON.stringify(content);
+  return withChecksum(isLong ? (stringifyLong(content) ?? '') : JSON.stringify(content));
+}
+
+function withChecksum(json: string): string {
   return `${formatChecksum(crc32(json))} ${json}`;
 }
 
@@ -98,8 +101,14 @@ export function encodeProposal(index: number, term: number, command: object): Pr
     const bytes = encodeLongRecord({ index, term, command });
     return { command, size: bytes.length - 1, line: undefined, bytes };
   }
-  const line = encodeRecord([index, term, command]);
-  return { command, size: Buffer.byteLength(line), line, bytes: undefined };
+  // Measuring the whole line would first copy its parts into one string.
+  const json = JSON.stringify([index, term, command]);
+  return {
+    command,
+    size: PREFIX_LENGTH + Buffer.byteLength(json),
+    line: withChecksum(json),
+    bytes: undefined,
+  };
 }
 
 /** A heuristic that selects the faster of two encoders. Both produce the same record. */
