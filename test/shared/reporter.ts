@@ -1,5 +1,7 @@
+import { existsSync, readFileSync } from 'node:fs';
+import { SourceMap } from 'node:module';
 import { relative, sep } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { fileURLToPath, pathToFileURL } from 'node:url';
 import Mocha, { type Hook, type MochaOptions, type Runner, type Suite, type Test } from 'mocha';
 import { RUNS_LONG_TESTS } from './long.ts';
 
@@ -53,6 +55,7 @@ class PerFileReporter extends Base {
     });
     runner.on(EVENTS.EVENT_TEST_FAIL, (test, error) => {
       this.#tallyFor(test).failed += 1;
+      if (error.stack !== undefined) error.stack = withSourcePositions(error.stack);
       print(`  ${Base.color('fail', `${Base.symbols.err} ${test.titlePath().join(' › ')}`)}`);
       print(`      ${firstLine(error)}`);
     });
@@ -96,6 +99,27 @@ class PerFileReporter extends Base {
     if (this.#tally !== undefined) print(this.#tally.line);
     this.#tally = undefined;
   }
+}
+
+/**
+ * Replaces the positions in compiled files with those in their sources. Node's `--enable-source-maps` would do that for
+ * every error, and would parse the map of every module in every worker, which slows down the tests.
+ */
+function withSourcePositions(stack: string): string {
+  return stack.replace(
+    /(file:[^\s()]+|[^\s()]+)\.js:(\d+):(\d+)/g,
+    (position, file: string, line, column) => {
+      const mapUrl = file.startsWith('file:') ? new URL(`${file}.js.map`) : pathToFileURL(`${file}.js.map`);
+      if (!existsSync(mapUrl)) return position;
+      const origin = new SourceMap(JSON.parse(readFileSync(mapUrl, 'utf8'))).findOrigin(
+        Number(line),
+        Number(column),
+      );
+      if (!('fileName' in origin)) return position;
+      const source = relative('', fileURLToPath(new URL(origin.fileName, mapUrl)));
+      return `${source}:${origin.lineNumber}:${origin.columnNumber}`;
+    },
+  );
 }
 
 /** The first informative line of an error. An error from a worker is a plain object. */
