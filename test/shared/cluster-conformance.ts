@@ -1,5 +1,12 @@
 import type { Cluster } from '../../lab/cluster/cluster.ts';
-import { eventually, leaderOf, requesterFor, startCluster } from './cluster.ts';
+import {
+  connectedLeader,
+  eventually,
+  leaderOf,
+  requesterFor,
+  startCluster,
+  waitUntilReady,
+} from './cluster.ts';
 import type { Exceptions } from './conformance/subject.ts';
 import { conformance } from './conformance.ts';
 
@@ -8,6 +15,9 @@ const ROLES = {
   'the leader': (leader: string) => leader,
   'a follower': (leader: string, ids: readonly string[]) => ids.find(id => id !== leader) ?? '',
 } as const;
+
+/** The cases do not retry, so a node that waits for a CPU must not cause an election or the loss of the quorum. */
+const ELECTION_TIMEOUT_MS = 3_000;
 
 interface ClusterConformanceOptions {
   readonly stage: number;
@@ -29,7 +39,10 @@ export function clusterConformance({
 
     before(async function () {
       this.timeout(60_000);
-      cluster = await startCluster({ stage, nodes: 3, flags });
+      const timing = ['--election-timeout', String(ELECTION_TIMEOUT_MS)];
+      cluster = await startCluster({ stage, nodes: 3, flags: [...timing, ...flags] });
+      // Stages without a log have no feature level.
+      await (stage >= 4 ? waitUntilReady(cluster) : connectedLeader(cluster));
     });
     after(() => cluster.stop());
 

@@ -9,7 +9,13 @@ import { LineClient, type Reply } from '../../tools/shared/line-client.ts';
 import { eventually, leaderOf } from './cluster.ts';
 import { startNode } from './nodes.ts';
 
-const RETRYABLE_CODES: ReadonlySet<string> = new Set(['CHANGE_IN_PROGRESS', 'NO_LEADER', 'NODE_UNREACHABLE']);
+const RETRYABLE_CODES: ReadonlySet<string> = new Set([
+  'CHANGE_IN_PROGRESS',
+  'LEADER_LOST',
+  'NO_LEADER',
+  'NODE_UNREACHABLE',
+  'NOT_LEADER',
+]);
 
 /** Stage 8 nodes in this process, for tests that need no faults. Each keeps its data and port across restarts. */
 export class InProcessCluster {
@@ -36,7 +42,8 @@ export class InProcessCluster {
   async initialise(...ids: string[]): Promise<string> {
     const nodes = Object.fromEntries(ids.map(id => [id, this.address(id)]));
     const reply = await this.#requestWithRetry(ids[0] ?? '', { op: 'init', nodes, timeout: 60_000 });
-    if (!reply.ok) throw new Error(JSON.stringify(reply));
+    // An attempt that timed out may have bootstrapped the cluster nevertheless.
+    if (!reply.ok && reply.error?.code !== 'ALREADY_INITIALISED') throw new Error(JSON.stringify(reply));
     await eventually('all nodes have the origin and the feature level of the cluster', async () => {
       const statuses = await Promise.all(ids.map(id => this.status(id)));
       return statuses.every(({ origin, level }) => origin !== undefined && level === MAX_FEATURE_LEVEL);

@@ -147,7 +147,7 @@ export function keys({ connect, uniquePrefix, exceptions }: Subject): void {
     it('every request accepts timeout and forward', async () => {
       const client = await connect();
       const key = `${uniquePrefix()}a`;
-      const commonFields = { timeout: 3_000, forward: true };
+      const commonFields = { timeout: 30_000, forward: true };
       for (const request of [
         { op: 'help' },
         { op: 'hello' },

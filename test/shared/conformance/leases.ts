@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
 import { slowdownFactor } from '../../../sim/deadline.ts';
+import { eventually } from '../cluster.ts';
 import { expectRejection, type Subject, shortTtl, txn } from './subject.ts';
 
 /** `grant`, `renew`, `revoke`, `leases`, and what a lease does to keys. */
@@ -54,20 +55,22 @@ export function leases({ connect, uniquePrefix }: Subject): void {
       const key = `${uniquePrefix()}a`;
       // The TTL counts from when the leader received the last renewal, which is no earlier than it was sent.
       const ttl = shortTtl();
-      const { lease } = await client.request({ op: 'grant', ttl });
-      await client.request({ op: 'set', key, value: 'v', lease });
-      const sentAt = performance.now();
-      expect((await client.request({ op: 'renew', lease })).ok).to.equal(true);
+      let lease = 0;
+      let sentAt = 0;
+      await eventually('a new lease is renewed before it expires', async () => {
+        ({ lease } = await client.request({ op: 'grant', ttl }));
+        await client.request({ op: 'set', key, value: 'v', lease });
+        sentAt = performance.now();
+        return (await client.request({ op: 'renew', lease })).ok;
+      });
       const repliedAt = performance.now();
       let value: string | null = 'v';
       while (value !== null) {
         await sleep(20);
+        const polledAt = performance.now();
         ({ value } = await client.request({ op: 'get', key }));
         if (value === null) expect(performance.now() - sentAt, 'too early').to.be.at.least(1_000 * ttl);
-        else
-          expect(performance.now() - repliedAt, 'too late').to.be.lessThan(
-            1_000 * ttl + 2_000 * slowdownFactor(),
-          );
+        else expect(polledAt - repliedAt, 'too late').to.be.lessThan(1_000 * ttl + 2_000 * slowdownFactor());
       }
       expect(expectRejection(await client.request({ op: 'renew', lease }), 'LEASE_NOT_FOUND')).to.include({
         lease,

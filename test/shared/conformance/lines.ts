@@ -79,7 +79,8 @@ export function lines({ connect, uniquePrefix }: Subject): void {
       const requests = Array.from({ length: 5 }, (_, round) =>
         others.flatMap((other, n) => [{ op: 'set', key, value: `${round} ${n}` }, other]),
       ).flat();
-      client.send(...requests);
+      // The last request waits for all the others, including five snapshots.
+      client.send(...requests.map(request => ({ ...request, timeout: 60_000 })));
       let rev = 0;
       for (const request of requests) {
         let reply = await client.readReply(15_000);

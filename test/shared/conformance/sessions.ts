@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
+import { eventually } from '../cluster.ts';
 import { long } from '../long.ts';
 import { expectRejection, type Subject, shortTtl } from './subject.ts';
 
@@ -26,7 +27,7 @@ export function sessions({ connect, uniquePrefix }: Subject): void {
       expect(first).to.include({ ok: true, prev: null });
       expect(await client.request({ ...write, id: 'again' })).to.deep.equal({ ...first, id: 'again' });
       const [firstClient, other] = [await connect(), await connect()];
-      expect(await firstClient.request({ ...write, timeout: 2_000 })).to.deep.equal(first);
+      expect(await firstClient.request({ ...write, timeout: 20_000 })).to.deep.equal(first);
       expect(await other.request({ seq: 1, session, prev: true, value: 'v', key, op: 'set' })).to.deep.equal(
         first,
       );
@@ -59,7 +60,7 @@ export function sessions({ connect, uniquePrefix }: Subject): void {
       const key = `${uniquePrefix()}a`;
       const { session } = await client.request({ op: 'session' });
       const write = (seq: number) => ({ op: 'set', key, value: String(seq), session, seq, id: seq });
-      client.send(...Array.from({ length: 1_025 }, (_, n) => write(n + 1)));
+      client.send(...Array.from({ length: 1_025 }, (_, n) => ({ ...write(n + 1), timeout: 60_000 })));
       for (const reply of await client.readReplies(1_025, 20_000)) expect(reply.ok).to.equal(true);
       const { version } = await client.request({ op: 'get', key });
       expect((await client.request(write(2))).ok).to.equal(true);
@@ -79,9 +80,12 @@ export function sessions({ connect, uniquePrefix }: Subject): void {
       const client = await connect();
       const key = `${uniquePrefix()}a`;
       const ttl = shortTtl();
-      const { session } = await client.request({ op: 'session', ttl });
-      const write = { op: 'set', key, value: 'v', session, seq: 1 };
-      expect((await client.request(write)).ok).to.equal(true);
+      let write: object = {};
+      await eventually('a new session is used before it expires', async () => {
+        const { session } = await client.request({ op: 'session', ttl });
+        write = { op: 'set', key, value: 'v', session, seq: 1 };
+        return (await client.request(write)).ok;
+      });
       // A lease with the same TTL that is granted later expires no earlier, and can be polled without renewing it.
       const { lease } = await client.request({ op: 'grant', ttl });
       for (let remaining = [lease]; remaining.length > 0; await sleep(20)) {

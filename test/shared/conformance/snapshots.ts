@@ -11,7 +11,7 @@ export function snapshots({ connect, uniquePrefix }: Subject): void {
       await setAll(client, [`${keyPrefix}a`, `${keyPrefix}b`]);
       await client.request({ op: 'get', key: `${keyPrefix}a` }); // so that the queried node has applied it, too
       const { applied } = await client.request('status');
-      const { ok, index, term } = await client.request({ op: 'snapshot', timeout: 20_000 });
+      const { ok, index, term } = await client.request({ op: 'snapshot', timeout: 20_000 }, 20_000);
       expect(ok).to.equal(true);
       expect(index).to.be.at.least(applied);
       expect(term).to.be.at.least(1);

@@ -31,14 +31,16 @@ export function expectRejection(reply: Reply, code: string): NonNullable<Reply['
   return reply.error;
 }
 
-const SET_BATCH_SIZE = 100;
+const MAX_BATCH_KEYS = 100;
+const MAX_BATCH_CHARACTERS = 100_000;
 
 /** Sets keys one after the other, and returns the revision of the last. */
 export async function setAll(client: LineClient, keys: readonly string[], value = 'v'): Promise<number> {
   let mod = 0;
   // In batches, because stages 2 and 3 fail a write that waits two seconds for a majority.
-  for (let first = 0; first < keys.length; first += SET_BATCH_SIZE) {
-    const batch = keys.slice(first, first + SET_BATCH_SIZE);
+  const batchSize = Math.min(MAX_BATCH_KEYS, Math.ceil(MAX_BATCH_CHARACTERS / value.length));
+  for (let first = 0; first < keys.length; first += batchSize) {
+    const batch = keys.slice(first, first + batchSize);
     client.send(...batch.map(key => ({ op: 'set', key, value })));
     for (const reply of await client.readReplies(batch.length)) {
       expect(reply.ok, JSON.stringify(reply)).to.equal(true);

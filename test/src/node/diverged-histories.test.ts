@@ -93,7 +93,7 @@ describe('two histories after an old copy of a data directory was restored', fun
       const isTied = ({ stderr }: NodeProcess) => stderr.some(line => line.includes('Start every node'));
       const exited = cluster.nodes.filter(({ state }) => state === 'ended');
       await Promise.all(exited.filter(isTied).map(node => node.start()));
-      return node.exit !== undefined;
+      return node.exit !== undefined && !isTied(node);
     });
     expect(node.stderr.join('\n'))
       .to.include('n1 is stopping with its data intact: it has diverged')

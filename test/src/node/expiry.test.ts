@@ -105,7 +105,7 @@ describe('leases and sessions of real nodes', function () {
   });
 
   long.it('a lease expires only when a majority is available', async () => {
-    const ttl = Math.round(ttlFactor());
+    const ttl = Math.round(TTL_SECONDS * ttlFactor());
     const { lease } = await requestUntilFinal(leader, { op: 'grant', ttl });
     expect(await requestUntilFinal(leader, { op: 'set', key: '/leased', value: '', lease })).to.include({
       ok: true,

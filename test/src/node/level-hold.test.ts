@@ -108,6 +108,7 @@ long.describe('stage 8: an upgrade with a held feature level', function () {
     cluster = await startCluster({ stage: 8, nodes: 3, data, program: PREVIOUS_RELEASE ?? PROGRAM });
     // Access control needs the highest feature level of every released version.
     await sendUntilOk('n1', { op: 'set-user', user: 'ann' });
+    await sendUntilOk('n1', { op: 'get', key: '/new' }); // so that n1 has applied the feature level
     level = (await sendRequest('n1', { op: 'status' })).level;
   });
   afterEach(async () => {
@@ -188,6 +189,7 @@ long.describe('stage 8: an upgrade with a held feature level', function () {
     const message = `the level of the cluster is ${level + 1}, and nobody holds it\n`;
     expect(await hold('off', 'n1')).to.deep.equal({ status: 0, out: message, err: '' });
     await sendUntilOk('n3', UNSUPPORTED_REQUEST);
+    await sendUntilOk('n2', { op: 'get', key: '/new' }); // so that n2 has applied the new feature level
     expect((await sendRequest('n2', { op: 'status' })).hold).to.equal(undefined);
     const { error } = await sendRequest('n1', { op: 'hold-level', on: true });
     expect(error?.message).to.match(/already.*restore a backup/);

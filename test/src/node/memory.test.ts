@@ -79,7 +79,8 @@ describe('a node with little memory', function () {
     const client = await LineClient.connect(node.address);
     try {
       return await callback(async request => {
-        client.send(request);
+        // Garbage collection makes a node with a nearly full heap slow.
+        client.send({ ...request, timeout: 50_000 });
         return JSON.parse(await client.readLine(60_000)) as Reply;
       });
     } finally {
@@ -89,11 +90,7 @@ describe('a node with little memory', function () {
 
   /** Retries a request until it succeeds or fails with a non-retryable error. */
   function sendUntilFinal(request: object): Promise<Reply> {
-    return retryUntilFinal(
-      (_id, attempt) => withConnection(request => request({ ...attempt, timeout: 50_000 })),
-      'n1',
-      request,
-    );
+    return retryUntilFinal((_id, attempt) => withConnection(request => request(attempt)), 'n1', request);
   }
 
   async function restart(): Promise<void> {
@@ -135,7 +132,7 @@ describe('a node with little memory', function () {
     while (sessions.length < 200) sessions.push((await sendUntilFinal({ op: 'session' })).session);
     const code = await withConnection(async request => {
       for (const session of sessions) {
-        const { error } = await request({ ...txnOf(range, session), timeout: 50_000 });
+        const { error } = await request(txnOf(range, session));
         if (error !== undefined) return error.code;
       }
       return 'none';

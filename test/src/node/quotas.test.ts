@@ -146,7 +146,10 @@ describe('per-user quotas on real nodes', function () {
     try {
       const env = { RAFTLINE_USER: 'root', RAFTLINE_PASSWORD: 'root' };
       const list = async () => {
-        const { status, out } = await runInProcess(['clients', '--address', cluster.address(leader)], env);
+        const { status, out } = await runInProcess(
+          ['clients', '--timeout', '60s', '--address', cluster.address(leader)],
+          env,
+        );
         expect(status, out).to.equal(0);
         return out
           .trim()
@@ -190,7 +193,10 @@ describe('per-user quotas on real nodes', function () {
     const error = await failureOf(client.set('/more', 'x'));
     expect(error).to.include({ code: 'LIMIT_REACHED', definite: true, retry: false });
     const env = { RAFTLINE_USER: 'root', RAFTLINE_PASSWORD: 'root' };
-    const { out } = await runInProcess(['users', '--usage', '--address', cluster.address(leader)], env);
+    const { out } = await runInProcess(
+      ['users', '--usage', '--timeout', '60s', '--address', cluster.address(leader)],
+      env,
+    );
     expect(out).to.match(/^noisy\twriter,limited\t130 keys\t[\d,]+ bytes\t0 leases\t\d+ sessions?$/m);
   });
 

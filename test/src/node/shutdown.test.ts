@@ -33,7 +33,7 @@ describe('graceful shutdown of a cluster member', function () {
       client.send({ op: 'ping' }, ...lines);
       await client.readLine();
       const stopped = cluster.node(id).stop();
-      const replies = (await client.readUntilClosed()).map(line => JSON.parse(line));
+      const replies = (await client.readUntilClosed(30_000)).map(line => JSON.parse(line));
       expect(replies.map(({ ok }) => ok)).to.deep.equal([true, true, true, true]);
       await stopped;
       expect(cluster.node(id).exit).to.include({ status: 0 });
@@ -67,7 +67,7 @@ describe('graceful shutdown of a cluster member', function () {
       client.send({ op: 'ping' }, { op: 'set', key: '/a', value: '1' });
       await client.readLine();
       const stopped = cluster.node(leader).stop();
-      const [reply] = (await client.readUntilClosed()).map(line => JSON.parse(line));
+      const [reply] = (await client.readUntilClosed(30_000)).map(line => JSON.parse(line));
       expect(reply.error).to.include({ definite: false });
       await stopped;
     },

@@ -15,6 +15,9 @@ const IDS = [1, 2, 3] as const;
 const addressOf = (node: number) => `10.77.0.${node}:7001`;
 const NODES = IDS.map(node => `n${node}=${addressOf(node)}`).join(',');
 
+/** The applications have no session, so an election that a busy machine causes would fail one of their writes. */
+const TIMING_FLAGS = ['--election-timeout', '2000'];
+
 /** The hosts of the nodes and of the applications: two connected network namespaces. */
 const [NODE_NAMESPACE, REMOTE_NAMESPACE] = [`raftline-${process.pid}-a`, `raftline-${process.pid}-b`];
 const VETH_SETUP_SCRIPT = `set -e; a=$1; b=$2; ip netns add $a; ip netns add $b
@@ -73,12 +76,18 @@ long.describe(
       before?.kill('SIGTERM');
       if (before !== undefined) await once(before, 'exit');
       const nodeFlags = ['--id', `n${node}`, '--listen', addressOf(node), '--data', join(home, `n${node}`)];
-      nodes.set(node, start(NODE_NAMESPACE, [PROGRAM, 'serve', ...nodeFlags, '--nodes', NODES, ...flags]));
+      nodes.set(
+        node,
+        start(NODE_NAMESPACE, [PROGRAM, 'serve', ...nodeFlags, '--nodes', NODES, ...TIMING_FLAGS, ...flags]),
+      );
       if (nodes.size < IDS.length) return;
+      const statusOf = (id: number) =>
+        JSON.parse(run(['status', '--json', '--address', addressOf(id)]) || '{}');
+      // The leader reports a stopped member as active for up to two election timeouts.
+      await eventually(`n${node} knows the leader`, () => statusOf(node).leader);
       await eventually(`all members respond after the start of n${node}`, () =>
         IDS.some(id => {
-          const reply = run(['status', '--json', '--address', addressOf(id)]) || '{}';
-          const { role, members = [] } = JSON.parse(reply);
+          const { role, members = [] } = statusOf(id);
           return (
             role === 'leader' &&
             members.every(({ active, lag }: Record<string, unknown>) => active && lag !== undefined)
@@ -97,8 +106,11 @@ long.describe(
       const lines = () => output.split('\n').length;
       const isServed = async (phase: string) => {
         const logged = lines();
-        await eventually(`the program writes ${phase}: ${output.slice(-200)}`, () => lines() > logged + 5);
-        expect(output, phase).to.not.include('refused');
+        await eventually(
+          () => `the program writes ${phase}: ${output.slice(-200)}`,
+          () => lines() > logged + 5 || output.includes('refused'),
+        );
+        expect(/refused.*/.exec(output)?.[0], phase).to.equal(undefined);
       };
       return { isServed, end: () => child.kill('SIGKILL') };
     }
@@ -111,7 +123,7 @@ long.describe(
         await restart(node, ['--secret-file', secret, '--insecure']);
         await old.isServed(`after the upgrade of n${node}`);
       }
-      const addressFlags = ['--address', addressOf(1)];
+      const addressFlags = ['--address', addressOf(1), '--timeout', '60s'];
       expect(run(['user', 'set', 'me', '--all', ...addressFlags], 'mine\n', '')).to.equal('user me is set\n');
       expect(run(['user', 'set', 'app', '--all', ...addressFlags], 'its own\n', '')).to.equal(
         'user app is set\n',

@@ -93,6 +93,7 @@ describe('watches of real nodes', function () {
         return last;
       })();
       await cluster.node(leader).kill();
+      await leaderOf(rest, request); // the election may take longer than a watch request waits
       const resumed = await connect(rest[0] ?? '');
       const from = (received.at(-1)?.rev ?? 0) + 1;
       expect(await resumed.request({ op: 'watch', prefix: '/a', from }, TIMEOUT_MS)).to.include({ ok: true });

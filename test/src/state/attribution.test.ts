@@ -1,6 +1,5 @@
 import { readFileSync } from 'node:fs';
 import { expect } from 'chai';
-import { connect } from '../../../client/client.ts';
 import type { Command } from '../../../src/state/command-levels.ts';
 import { apply } from '../../../src/state/commands.ts';
 import { ImageReader, serializeStore } from '../../../src/state/image.ts';
@@ -11,6 +10,7 @@ import { TestCertificates } from '../../shared/certificates.ts';
 import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { IS_MUTATION_RUN, long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
+import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { raftline } from '../../shared/program.ts';
 
 const NOON = Date.UTC(2026, 11, 22, 12);
@@ -171,7 +171,7 @@ describe('the user of a write, from the client to the history', function () {
     await requestAs(follower, undefined, login, set, { op: 'whoami' });
     await requestAs(leader, undefined, set);
     await requestAs(follower, 'n4', { op: 'remove', key: '/a' });
-    const client = connect(`raftlines://${cluster.address(follower)}`, {
+    const client = connectWithLongTimeout(`raftlines://${cluster.address(follower)}`, {
       tls: { ca: textOf('ca.crt'), cert: textOf('app.crt'), key: textOf('app.key') },
     });
     const { events } = await client.history('/a');
@@ -208,7 +208,15 @@ describe('the user of a write, from the client to the history', function () {
     await requestAs(leader, 'app', { op: 'set', key: '/told', value: 'x' }, { op: 'remove', key: '/told' });
     const tls = ['--tls-ca', 'ca.crt', '--tls-cert', 'app.crt', '--tls-key', 'app.key'];
     const flags = tls.map(word => (word.startsWith('--') ? word : certificates.path(word)));
-    const args = ['history', '/told', '--address', `raftlines://${cluster.address(leader)}`, ...flags];
+    const args = [
+      'history',
+      '/told',
+      '--timeout',
+      '60s',
+      '--address',
+      `raftlines://${cluster.address(leader)}`,
+      ...flags,
+    ];
     const plain = await raftline(args);
     const revs = plain.out.split('\n').map(line => line.split('\t')[0]);
     expect(plain.out).to.equal(`${revs[0]}\tset\tx\n${revs[1]}\tremove\n`);

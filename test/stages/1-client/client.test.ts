@@ -4,8 +4,10 @@ import { type Client, type ClientError, connect, type Entry, RaftlineError } fro
 import type { RunningNode } from '../../../src/node/options.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
+import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { startNode } from '../../shared/nodes.ts';
+import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { collect, failureOf, reply, startScriptedServer } from '../../shared/scripted-server.ts';
 import { skip } from '../../shared/skip.ts';
 
@@ -15,7 +17,7 @@ describe('the client', () => {
 
   beforeEach(async () => {
     node = await startNode(0);
-    client = connect(node.address);
+    client = connectWithLongTimeout(node.address);
   });
 
   afterEach(async () => {
@@ -120,7 +122,8 @@ describe('the client', () => {
     await Promise.all(names.map(name => client.set(name, `value of ${name}`)));
     const found = await Promise.all(names.map(name => client.get(name)));
     expect(found.map(reply => reply.value)).to.deep.equal(names.map(name => `value of ${name}`));
-    expect((await client.status()).connections).to.equal(1);
+    // If this process stalls, the client replaces its silent connection, and the node sees both for a moment.
+    await eventually('the client has one connection', async () => (await client.status()).connections === 1);
   });
 
   it('replies are matched to requests by id, in any order', async () => {

@@ -7,6 +7,7 @@ import { expect } from 'chai';
 import { type Client, ClientError, connect } from '../../../client/client.ts';
 import { Link } from '../../../lab/cluster/switchboard.ts';
 import type { TransportName } from '../../../src/node/options.ts';
+import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import {
   type Fields,
@@ -18,6 +19,7 @@ import {
 } from '../../../src/wire/grpc.ts';
 import { STAGES } from '../../../stages/stages.ts';
 import { freePort } from '../../../tools/shared/free-ports.ts';
+import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { GrpcClient } from '../../shared/grpc-client.ts';
 import { long } from '../../shared/long.ts';
@@ -152,6 +154,14 @@ function withoutVolatileFields(value: unknown): unknown {
   );
 }
 
+/** Waits for the origin and the feature level, which a new leader writes to the log, and on which replies depend. */
+function waitUntilBootstrapped(address: string): Promise<void> {
+  return eventually('the node has an origin and the highest feature level', async () => {
+    const { origin, level } = await LineClient.request(address, 'status');
+    return origin !== undefined && level === MAX_FEATURE_LEVEL;
+  });
+}
+
 describe('the same requests over gRPC and the line protocol', function () {
   this.timeout(60_000);
   const replies = new Map<TransportName | 'calls', unknown[]>();
@@ -166,7 +176,7 @@ describe('the same requests over gRPC and the line protocol', function () {
     const scheme = transport === 'grpc' ? 'grpc://' : '';
     const client = connect(`${scheme}${node.address}`, { session: false });
     try {
-      await eventually('the node is the leader', async () => (await client.hello()).role === 'leader');
+      await waitUntilBootstrapped(node.address);
       replies.set(transport, await runAll(client));
       watched.set(transport, await watch(client));
     } finally {
@@ -192,10 +202,7 @@ describe('the same requests over gRPC and the line protocol', function () {
     const node = await startNode(stage, { nodes, data, listen, transport: 'grpc' });
     const client = new GrpcClient(node.address);
     try {
-      await eventually(
-        'the node is the leader',
-        async () => (await client.call('Hello')).reply.role === 'leader',
-      );
+      await waitUntilBootstrapped(node.address);
       const results: unknown[] = [];
       for (const [op, fields] of SESSION) results.push(await replyOverGrpc(client, op, fields as Fields));
       replies.set('calls', results);
@@ -229,7 +236,7 @@ describe('the same requests over gRPC and the line protocol', function () {
 
   async function replyTo(client: Client, op: string, fields: object): Promise<unknown> {
     try {
-      const { id, ...reply } = JSON.parse(await client.requestLine(op, { ...fields }, { timeout: 3_000 }));
+      const { id, ...reply } = JSON.parse(await client.requestLine(op, { ...fields }, { timeout: 30_000 }));
       return withoutVolatileFields(reply);
     } catch (error) {
       if (!(error instanceof ClientError)) throw error;

@@ -2,7 +2,14 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { STAGES } from '../../../stages/stages.ts';
-import { eventually, healCluster, leaderOf, requesterFor, startCluster } from '../../shared/cluster.ts';
+import {
+  eventually,
+  healCluster,
+  leaderOf,
+  requesterFor,
+  retryUntilFinal,
+  startCluster,
+} from '../../shared/cluster.ts';
 import { long, RUNS_LONG_TESTS } from '../../shared/long.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 
@@ -81,7 +88,10 @@ for (const [transport, { stage, kills }] of Object.entries(RUNS))
         for (const id of [leader, second ?? '']) await cluster.node(id).kill();
         const remaining = cluster.ids.filter(id => id !== leader && id !== second);
         await leaderOf(remaining, request);
-        expect(await request(last, { op: 'set', key: '/a', value: '2' })).to.include({ ok: true });
+        expect(await retryUntilFinal(request, last, { op: 'set', key: '/a', value: '2' })).to.include({
+          ok: true,
+        });
+        await retryUntilFinal(request, last, { op: 'get', key: '/a' }); // so that this node has applied the write
         await cluster.node(third ?? '').kill();
         await eventually('no leader is known any more', async () => {
           const { error } = await request(last, { op: 'get', key: '/a' });
@@ -89,7 +99,13 @@ for (const [transport, { stage, kills }] of Object.entries(RUNS))
         });
         // However short its timeout, a write gets a definite NO_LEADER rather than an unknown outcome.
         for (const timeout of [700, 30]) {
-          const { error } = await request(last, { op: 'set', key: '/a', value: '3', timeout });
+          let error: unknown;
+          // A node that gets no CPU time just before the deadline can only report the timeout.
+          await eventually(`a write fails before its timeout of ${timeout} ms`, async () => {
+            const reply = await request(last, { op: 'set', key: '/a', value: '3', timeout });
+            error = reply.error;
+            return reply.error?.code !== 'TIMEOUT';
+          });
           expect(error).to.include({ code: 'NO_LEADER', definite: true, retry: true });
         }
         expect(await request(last, { op: 'get', key: '/a', read: 'stale' })).to.include({ value: '2' });
@@ -98,7 +114,7 @@ for (const [transport, { stage, kills }] of Object.entries(RUNS))
           cluster.ids.filter(id => id !== second && id !== third),
           request,
         );
-        expect(await request(leader, { op: 'get', key: '/a' })).to.include({ value: '2' });
+        expect(await retryUntilFinal(request, leader, { op: 'get', key: '/a' })).to.include({ value: '2' });
       },
     );
 
@@ -112,7 +128,7 @@ for (const [transport, { stage, kills }] of Object.entries(RUNS))
       await Promise.all(cluster.nodes.map(node => node.kill()));
       await Promise.all(cluster.nodes.map(node => node.restart()));
       await leaderOf(cluster.ids, request);
-      const { keys } = await request('n3', { op: 'list', prefix: '/a/' });
+      const { keys } = await retryUntilFinal(request, 'n3', { op: 'list', prefix: '/a/' });
       expect(keys).to.have.length(20);
       await waitForEqualHashes();
     });

@@ -35,7 +35,8 @@ describe('leadership transfer between real nodes', function () {
       async () => (await request(contacted, { op: 'get', key: '/a' })).ok,
     );
     const client = await LineClient.connect(cluster.node(contacted).address);
-    cluster.delay(leader, 200);
+    // A round trip must stay well below the shortest election timeout of 500 ms, or the leader loses its quorum.
+    cluster.delay(leader, 100);
     const transfer = request(leader, { op: 'transfer-leader', to: other });
     const values = Array.from({ length: 40 }, (_, n) => `${n}`);
     for (const value of values) {

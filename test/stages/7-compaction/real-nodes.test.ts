@@ -51,9 +51,7 @@ describe('compaction by real nodes', function () {
   async function write(count: number): Promise<void> {
     for (let done = 0; done < count; done += 200) {
       await Promise.all(
-        Array.from({ length: 200 }, (_, index) =>
-          client.set(`/k/${index % 50}`, `${done + index}`, { timeout: 10_000 }),
-        ),
+        Array.from({ length: 200 }, (_, index) => client.set(`/k/${index % 50}`, `${done + index}`)),
       );
     }
   }
@@ -100,9 +98,10 @@ describe('compaction by real nodes', function () {
     await Promise.all(cluster.nodes.map(node => node.kill()));
     await Promise.all(cluster.nodes.map(node => node.restart()));
     await leaderOf(cluster.ids, request);
+    // Read first: until the new leader commits an entry, all nodes may agree on an earlier applied index.
+    expect((await client.get('/k/49')).value).to.equal('2399');
     await waitForEqualHashes();
     expect((await request('n1', { op: 'hash' })).hash).to.equal(before.hash);
-    expect((await client.get('/k/49')).value).to.equal('2399');
   });
 
   long.it('a follower that lacks compacted entries catches up while others write', async () => {

@@ -87,9 +87,10 @@ long.describe('five nodes under constant writes', function () {
       return hashes.every(({ applied, hash }) => applied === first?.applied && hash === first?.hash);
     });
     for (const id of cluster.ids) {
-      const { log, snapshot } = await request(id, { op: 'status' });
-      expect(log.last - log.first, `entries at ${id}`).to.be.lessThan(MAX_LOG_ENTRIES);
-      expect(snapshot.index).to.be.greaterThan(0);
+      await eventually(`${id} has compacted its log`, async () => {
+        const { log, snapshot } = await request(id, { op: 'status' });
+        return log.last - log.first < MAX_LOG_ENTRIES && snapshot.index > 0;
+      });
     }
   });
 });

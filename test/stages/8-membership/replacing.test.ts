@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { ClientError } from '../../../client/errors.ts';
+import { eventually } from '../../shared/cluster.ts';
 import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { long } from '../../shared/long.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
@@ -66,6 +67,10 @@ describe('stage 8: replacing nodes during writes', function () {
       await cluster.start(id);
       expect((await cluster.addLearner(id)).ok).to.equal(true);
     }
+    await eventually('the leader reaches the new nodes', async () => {
+      const { members } = await cluster.status(await cluster.leader());
+      return members.every(({ active }: { active?: boolean }) => active);
+    });
     const writeLoop = startWriter(['n1', 'n2', 'n3', 'n4', 'n5', 'n6']);
     const reply = await cluster.setVoters(['n4', 'n5', 'n6'], 'n2');
     expect(reply.ok, JSON.stringify(reply)).to.equal(true);
