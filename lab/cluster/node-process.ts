@@ -5,14 +5,13 @@ import type { Writable } from 'node:stream';
 import split2 from 'split2';
 import { setPromptedPassword } from '../../client/login.ts';
 import { openSocket, resolveTls } from '../../client/tls.ts';
-import { onDeadline } from '../../sim/deadline.ts';
 import { type NodeAddress, parseAddress } from '../../src/wire/address.ts';
 import type { NodeReport, ReportRequest } from '../../src/wire/status.ts';
 import { PACKAGE } from '../../src/wire/version.ts';
 import { describeExit, type Exit, type LabNode, NoReplyError } from './commands.ts';
 
-/** For an idle machine. A node loads its whole store before it listens, so this is extended on a busy one. */
-const START_TIMEOUT_MS = 30_000;
+/** A node loads its whole store before it listens, and the machine may be busy. */
+const START_TIMEOUT_MS = 120_000;
 /** After this, SIGTERM is followed by SIGKILL. */
 const STOP_TIMEOUT_MS = 12_000;
 const STDERR_TAIL_LINES = 20;
@@ -130,10 +129,10 @@ export class NodeProcess implements LabNode {
 
   async #waitUntilListening(child: ChildProcess): Promise<void> {
     let hasTimedOut = false;
-    const cancelDeadline = onDeadline(START_TIMEOUT_MS, () => {
+    const timer = setTimeout(() => {
       hasTimedOut = true;
       child.kill('SIGKILL');
-    });
+    }, START_TIMEOUT_MS);
     const output = child.stdout?.pipe(split2());
     const isListening = await new Promise<boolean>(resolve => {
       output?.on('data', (line: string) => {
@@ -144,7 +143,7 @@ export class NodeProcess implements LabNode {
       });
       child.on('close', () => resolve(false));
     });
-    cancelDeadline();
+    clearTimeout(timer);
     if (!isListening) throw new StartFailure(this.id, hasTimedOut ? undefined : this.#exit, this.#stderr);
     if (this.#state === 'starting') this.#state = 'running';
     if (this.#reportSettings !== undefined) this.configureReporting(this.#reportSettings);
