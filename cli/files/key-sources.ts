@@ -14,8 +14,8 @@ import { readKeyFiles } from './key-directory.ts';
 import { RepeatableInput } from './repeatable-input.ts';
 import { MAX_SETTINGS_CHARS, parseSettings, type SettingFormat } from './settings.ts';
 
-/** An indented `name: value`, which the .env parser would accept and move to the top level. */
-const NESTED_YAML_ENTRY = /^[ \t]+[\w.-]+:\s/m;
+/** An indented `name: value` or the start of a block scalar. The .env parser would accept and misread both. */
+const NESTED_YAML = /^[ \t]+[\w.-]+:\s|^[\w.-]+:[ \t]+[|>][-+\d]*[ \t]*(?:#.*)?$/m;
 
 /** A key-value pair read from an import source. */
 export interface SourceItem {
@@ -136,7 +136,7 @@ async function readSettings(
       );
   }
   // A valid .env file stays one under a name such as `.env.toml`, whose parser would change `a.b` or `[1, 2]`.
-  const prefersEnv = formats.includes('env') && !NESTED_YAML_ENTRY.test(text);
+  const prefersEnv = formats.includes('env') && !NESTED_YAML.test(text);
   let primaryError: UsageError | undefined;
   for (const format of prefersEnv ? new Set(['env', ...formats] as const) : formats) {
     try {

@@ -9,7 +9,7 @@ const NOT_A_SETTING = 'is not NAME=value; correct it, or comment it out with #';
 const WINDOWS_PATH_START = /(?:^|[;=])(?:[A-Za-z]:|\.\.?|%\w+%)\\/;
 const UNKNOWN_ESCAPE = /\\[A-Za-mo-qsv-z]/;
 /** Characters that suggest a regular expression or a terminal escape sequence rather than a path. */
-const NON_PATH_CHARACTER = /[*?<>|^+[]/;
+const NON_PATH_CHARACTER = /[?<>|^+[]/;
 
 /** Reads values as dotenv does, and rejects syntax that a shell or Docker Compose would read differently. */
 export function parse(text: string): ConfigDocument[] {

@@ -66,6 +66,7 @@ describe('detecting and reading the input of import', () => {
       ['.env.yaml', 'A: null\nPORTS: [1, 2]', { A: 'null', PORTS: '[1, 2]' }],
       ['.env.toml', '[db]\nhost="a"', { 'db/host': 'a' }],
       ['.env.yaml', 'db: \n  host: a', { 'db/host': 'a' }],
+      ['.env.yaml', 'TOKEN: |-\n  c2VjcmV0cw==', { TOKEN: 'c2VjcmV0cw==' }],
     ] as const)
       expect(await keysOf(name, text), text).to.deep.equal(keys);
     expect(await keysOf('.env.toml', 'db.host="a"', 'toml')).to.deep.equal({ 'db/host': 'a' });
@@ -83,6 +84,7 @@ describe('detecting and reading the input of import', () => {
       expect(await keysOf('.env', text), text).to.deep.equal({ A: value, B: '2' });
     for (const text of ['A=\\\n  b=2', 'A=\\\n-b=2'])
       expect(await rejectionOf('.env', text), text).to.include('line 1 ends with \\');
+    expect(await rejectionOf('.env', 'A="lib\\new;app\\classes\\*"')).to.include('single quotes');
   });
 
   it('extra fields in an object with "key" and "value" are imported, reported or rejected, never dropped silently', async () => {
