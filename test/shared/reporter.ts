@@ -106,20 +106,17 @@ class PerFileReporter extends Base {
  * every error, and would parse the map of every module in every worker, which slows down the tests.
  */
 function withSourcePositions(stack: string): string {
-  return stack.replace(
-    /(file:[^\s()]+|[^\s()]+)\.js:(\d+):(\d+)/g,
-    (position, file: string, line, column) => {
-      const mapUrl = file.startsWith('file:') ? new URL(`${file}.js.map`) : pathToFileURL(`${file}.js.map`);
-      if (!existsSync(mapUrl)) return position;
-      const origin = new SourceMap(JSON.parse(readFileSync(mapUrl, 'utf8'))).findOrigin(
-        Number(line),
-        Number(column),
-      );
-      if (!('fileName' in origin)) return position;
-      const source = relative('', fileURLToPath(new URL(origin.fileName, mapUrl)));
-      return `${source}:${origin.lineNumber}:${origin.columnNumber}`;
-    },
-  );
+  return stack.replace(/(?<![^\s()])([^\s()]+)\.js:(\d+):(\d+)/g, (position, file: string, line, column) => {
+    const mapUrl = file.startsWith('file:') ? new URL(`${file}.js.map`) : pathToFileURL(`${file}.js.map`);
+    if (!existsSync(mapUrl)) return position;
+    const origin = new SourceMap(JSON.parse(readFileSync(mapUrl, 'utf8'))).findOrigin(
+      Number(line),
+      Number(column),
+    );
+    if (!('fileName' in origin)) return position;
+    const source = relative('', fileURLToPath(new URL(origin.fileName, mapUrl)));
+    return `${source}:${origin.lineNumber}:${origin.columnNumber}`;
+  });
 }
 
 /** The first informative line of an error. An error from a worker is a plain object. */
