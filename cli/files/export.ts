@@ -194,7 +194,7 @@ async function writeFiles(
   const dataUrls = [...values.values()].filter(value => typeof value === 'string' && isDataUrl(value));
   if (dataUrls.length > 0 && !quiet)
     printError(
-      `export: ${formatCount(dataUrls.length, 'binary value')} written as a data URL (--bytes writes the raw bytes)`,
+      `export: ${formatCount(dataUrls.length, 'binary value')} written as ${dataUrls.length === 1 ? 'a data URL' : 'data URLs'} (--bytes writes the raw bytes)`,
     );
   if (counts.left > 0 && !quiet)
     printError(

@@ -96,7 +96,8 @@ async function runWithRestarts(prefix: string, invocation: Invocation, client: C
   const cache = client.cached(prefix);
   await cache.ready;
   if (cache.size === 0) return reportNoResult(invocation, noKeysMessage(prefix, client));
-  // A restart halfway through a move would last: the command keeps its variables once all keys are removed.
+  // A restart halfway through a move would leave the command with only some of its variables, because it is not
+  // restarted when the last keys are removed.
   const changeTracker = new ChangeTracker(settlePolicyOf(invocation, waitForBulkWrites));
   changeTracker.track(cache);
   warnWhenStale(cache, `env ${quoteIfNeeded(prefix)}`);

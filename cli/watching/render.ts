@@ -279,7 +279,7 @@ class TemplateRenderer {
     if (count === 0) return;
     this.#hasWarnedOfDataUrls = true;
     printError(
-      `render: ${formatCount(count, 'binary value')} rendered as a data URL (--bytes writes the raw bytes)`,
+      `render: ${formatCount(count, 'binary value')} rendered as ${count === 1 ? 'a data URL' : 'data URLs'} (--bytes writes the raw bytes)`,
     );
   }
 

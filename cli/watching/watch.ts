@@ -87,7 +87,7 @@ async function runOnChanges(
     const lines = cache
       .entries()
       .map(({ key, value, mod, lease }) => JSON.stringify({ key, value, mod, lease }));
-    const input = lines.map(joinWithTabs => `${joinWithTabs}\n`).join('');
+    const input = lines.map(line => `${line}\n`).join('');
     const env = { RAFTLINE_REV: String(rev), RAFTLINE_PREFIX: prefix };
     const status = await new ChildCommand(argv, { commandName: 'watch', env, input }).waitForExit();
     if (status === EXIT_NOT_FOUND) return status;
