@@ -69,7 +69,10 @@ describe('backpressure for large replies', function () {
     const body = JSON.stringify({ key: base64('/big/'), range_end: base64('/big0') });
     const read = async () => {
       const response = await fetch(`http://${node.address('etcd')}/v3/kv/range`, { method: 'POST', body });
-      return (await response.arrayBuffer()).byteLength;
+      // Buffering the replies would pause this process, and the node disconnects a client that stops reading.
+      let bytes = 0;
+      for await (const chunk of response.body ?? []) bytes += chunk.length;
+      return bytes;
     };
     expect(Math.min(...(await Promise.all(times(40, read))))).to.be.above(KEY_COUNT * VALUE.length);
   });
