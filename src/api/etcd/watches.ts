@@ -25,10 +25,6 @@ const NO_WATCH_ID = -1;
 /** For clients that set `fragment`, the events of a revision are split into messages of at most this size. */
 const FRAGMENT_BYTES = 1_572_864;
 const EVENT_OVERHEAD_BYTES = 64;
-/** The largest message that a gRPC client accepts with its default settings. */
-const DEFAULT_MAX_MESSAGE_BYTES = 4_194_304;
-/** After this many revisions, an idle watch gets an unrequested progress notification to resume from. */
-const FORCED_PROGRESS_INTERVAL_REVISIONS = 2_500;
 
 /** etcd's Watch service. A stream multiplexes any number of watches. */
 export function createWatchService(node: EtcdNode) {
@@ -41,10 +37,6 @@ interface Watch {
   readonly number: number;
   /** The start revision that the client requested; 0 if it named none. */
   readonly from: number;
-  /** The revision of the last event or progress notification sent. Initially, the start revision minus one. */
-  lastSentRev: number;
-  /** The store's revision when the watch started; events up to it are history. Set to 0 once an event is sent. */
-  replaysUntil: number;
   /** The events of a large revision between `prepare` and `push`, in encoded chunks. */
   prepared: readonly Buffer[] | undefined;
   readonly wantsProgress: boolean;
@@ -147,8 +139,6 @@ class WatchStream implements Client {
         id,
         number: Number(number),
         from,
-        lastSentRev: from === 0 ? rev : from - 1,
-        replaysUntil: rev,
         prepared: undefined,
         wantsProgress: request.progressNotify,
         wantsFragments: request.fragment,
@@ -279,15 +269,6 @@ class WatchStream implements Client {
     const { id, prepared: chunks = [], wantsFragments } = watch;
     watch.prepared = undefined;
     if (chunks.length === 0) return;
-    const bytes = chunks.reduce((sum, { length }) => sum + length, 0);
-    if (!wantsFragments && rev <= watch.replaysUntil && bytes > DEFAULT_MAX_MESSAGE_BYTES) {
-      // Cancel the watch as compacted, or a client that cannot accept this message would retry it forever.
-      this.#unwatch(watch);
-      this.#onWatchClosed(watch, { code: 'COMPACTED', message: '', compacted: rev });
-      return;
-    }
-    watch.lastSentRev = rev;
-    watch.replaysUntil = 0;
     const message = { header: this.#node.header(rev), watchId: id };
     if (!wantsFragments) this.#call.sendWithItems(message, 'events', chunks);
     else {
@@ -309,11 +290,8 @@ class WatchStream implements Client {
     if (closed !== undefined) this.#onWatchClosed(watch, closed);
     else if (rev < watch.from) return;
     else if (progress === undefined) this.#sendEvents(watch, this.#batchOf(notification, rev));
-    // Send occasional progress even if unrequested: the client resumes from its last revision, which may get compacted.
-    else if (watch.wantsProgress || rev - watch.lastSentRev >= FORCED_PROGRESS_INTERVAL_REVISIONS) {
-      watch.lastSentRev = rev;
-      this.#call.send({ header: this.#node.header(rev), watchId: watch.id });
-    }
+    // Only on request: clients that have not asked for progress expect an event in every message.
+    else if (watch.wantsProgress) this.#call.send({ header: this.#node.header(rev), watchId: watch.id });
   }
 
   #batchOf(notification: Notification, rev: number): EventBatch {
@@ -331,8 +309,6 @@ class WatchStream implements Client {
     const { header } = batch;
     const filtered = filter === undefined ? batch : { header, events: batch.events.filter(filter) };
     if (filtered.events.length === 0) return;
-    watch.lastSentRev = header.revision;
-    watch.replaysUntil = 0;
     const fragments = wantsFragments ? splitIntoFragments(filtered.events) : [];
     if (fragments.length <= 1) this.#call.send({ watchId: id }, filtered);
     else {

@@ -21,7 +21,10 @@ class Stream {
   readonly #messages: AsyncIterator<Any>;
 
   constructor(address: string, token?: string) {
-    this.#client = new Watch(address, credentials.createInsecure());
+    // Like etcd's own client, this one accepts messages of any size.
+    this.#client = new Watch(address, credentials.createInsecure(), {
+      'grpc.max_receive_message_length': -1,
+    });
     const metadata = new Metadata();
     if (token !== undefined) metadata.set('token', token);
     this.call = this.#client.Watch(metadata);
@@ -269,31 +272,27 @@ describe('watches of etcd clients', () => {
     },
   );
 
-  long.it(
-    'a watch is cancelled as compacted if the events of its start revision exceed the default message size limit',
-    async () => {
-      await setMany(20_001, '/many/', 'x'.repeat(200));
-      const { rev } = await node.request({ op: 'remove', prefix: '/many/' });
-      const stream = open();
-      stream.create({ ...prefixRange('/many/'), prevKv: true, startRevision: rev });
-      await stream.next();
-      expect(await stream.next()).to.deep.equal({ rev, canceled: true, compactRevision: Number(rev) + 1 });
-      stream.create({ ...prefixRange('/many/'), startRevision: rev });
-      await stream.next();
-      expect((await stream.next()).events).to.have.length(20_001);
-    },
-  );
+  long.it('a watch can resume at a delete whose events exceed the default gRPC message size', async () => {
+    await setMany(20_001, '/many/', 'x'.repeat(200));
+    const { rev } = await node.request({ op: 'remove', prefix: '/many/' });
+    const stream = open();
+    stream.create({ ...prefixRange('/many/'), prevKv: true, startRevision: rev });
+    await stream.next();
+    expect((await stream.next()).events).to.have.length(20_001);
+    const next = await set('/many/next');
+    expect((await stream.next()).rev).to.equal(next);
+  });
 
-  long.it('an idle watch can be resumed after many writes to other keys', async () => {
+  long.it('an idle watch gets no progress notification unless it has requested them', async () => {
     const stream = open();
     const key = Buffer.from('/idle');
     stream.create({ key });
     await stream.next();
     const last = (await setMany(3_000, '/busy/')) + 2_999;
-    const progress = await stream.next(); // comes after 10 seconds without an event
-    expect(progress).to.deep.equal({ rev: last });
-    stream.create({ key, startRevision: last + 1 });
-    expect(await stream.next()).to.deep.equal({ rev: last, watchId: 1, created: true });
+    // The node reports progress after 10 idle seconds, so the first watch is due before the second.
+    stream.create({ key, progressNotify: true });
+    await stream.next();
+    expect(await stream.next()).to.deep.equal({ rev: last, watchId: 1 });
   });
 
   it('a cancelled watch gets no further events, and its id can be reused', async () => {
