@@ -1,3 +1,4 @@
+import { gunzipSync } from 'node:zlib';
 import type { Frontend } from '../../net/frontend.ts';
 import type { Headers } from '../../net/hpack.ts';
 import type { HttpConnection } from '../../net/http-connection.ts';
@@ -5,14 +6,15 @@ import { Http2Session, type Stream, type StreamHandler } from '../../net/http2.t
 import { afterWrites, type Release } from '../../net/reply-budget.ts';
 import type { CallDispatcher } from './call-dispatcher.ts';
 import type { Endpoint } from './endpoints.ts';
-import { crossOriginError, EtcdError, errorFromThrown } from './errors.ts';
+import { crossOriginError, EtcdError, errorFromThrown, unimplemented } from './errors.ts';
 import { EMPTY_BUFFER, IncomingBytes } from './incoming-bytes.ts';
 import { isLargeReply, ServerCall } from './server-call.ts';
 
-/** Larger than any transaction that the log accepts. */
+/** Larger than any transaction that the log accepts. It also limits a message after decompression. */
 export const MAX_REQUEST_BYTES = 2_097_152;
 /** The compression flag and the length. */
 const MESSAGE_PREFIX_BYTES = 5;
+const COMPRESSED_FLAG = 1;
 const KEEP_ALIVE_INTERVAL_MS = 60_000;
 const KEEP_ALIVE_TIMEOUT_MS = 20_000;
 const REQUEST_TIMEOUT_MS = 30_000;
@@ -96,6 +98,8 @@ function parseGrpcTimeout(text: string | undefined): number {
 class GrpcCall extends ServerCall implements StreamHandler {
   readonly #stream: Stream;
   readonly #incoming = new IncomingBytes();
+  /** The algorithm of the messages that have the compression flag. Replies are never compressed. */
+  readonly #compression: string | undefined;
   /** When a sweep first noticed that the current message was only partially received. */
   #incompleteSince: number | undefined;
   #releaseReply: Release | undefined;
@@ -104,6 +108,7 @@ class GrpcCall extends ServerCall implements StreamHandler {
     const deadline = server.now() + parseGrpcTimeout(headers.get('grpc-timeout'));
     super(connection, deadline, headers.get('hasleader') === 'true');
     this.#stream = stream;
+    this.#compression = headers.get('grpc-encoding');
     stream.onClosed = () => {
       connection.endCall();
       if (this.#releaseReply !== undefined) afterWrites(connection.socket, this.#releaseReply);
@@ -141,15 +146,40 @@ class GrpcCall extends ServerCall implements StreamHandler {
         const start = offset + MESSAGE_PREFIX_BYTES;
         const end = start + readMessageSize(bytes, offset);
         if (end > bytes.length) break;
+        const payload = bytes.subarray(start, end);
+        const message = bytes[offset] === 0 ? payload : this.#decompress(payload, bytes[offset]);
+        if (message === undefined) break;
         offset = end;
         this.#incompleteSince = undefined;
-        this.deliver(decodeRequest(this.endpoint, bytes.subarray(start, end)));
+        this.deliver(decodeRequest(this.endpoint, message));
       }
     } catch (error) {
       this.end(errorFromThrown(error));
     }
     this.#incoming.keepRemainder(bytes, offset);
     this.releaseConsumed(this.#incoming.size);
+  }
+
+  /**
+   * Decompresses a message, and charges its full size to the memory budgets, which thus also bound the work that one
+   * read from the socket can cause. Returns undefined if that has ended the call or its connection.
+   */
+  #decompress(payload: Buffer, flag: number | undefined): Buffer | undefined {
+    if (flag !== COMPRESSED_FLAG) throw new EtcdError('INTERNAL', `invalid compression flag ${flag}`);
+    if (this.#compression === undefined || this.#compression === 'identity')
+      throw new EtcdError('INTERNAL', 'the message is compressed, but grpc-encoding names no algorithm');
+    if (this.#compression !== 'gzip')
+      throw unimplemented(`grpc-encoding ${this.#compression}`, 'use gzip or no compression');
+    const { socket } = this.connection;
+    if (socket.destroyed) return undefined;
+    let message: Buffer | undefined;
+    try {
+      message = gunzip(payload);
+    } finally {
+      this.connection.chargeMessage(message?.length ?? MAX_REQUEST_BYTES);
+    }
+    this.reserveBytes(message.length);
+    return this.isFinished || socket.destroyed ? undefined : message;
   }
 
   sweep(now: number): void {
@@ -219,11 +249,21 @@ function decodeRequest(endpoint: Endpoint, bytes: Buffer): object {
   }
 }
 
-function readMessageSize(bytes: Buffer, offset: number): number {
-  if (bytes[offset] !== 0) {
-    throw new EtcdError('UNIMPLEMENTED', 'compressed messages are not supported: send them without gzip');
+const requestTooLarge = () => new EtcdError('INVALID_ARGUMENT', 'etcdserver: request is too large');
+
+function gunzip(payload: Buffer): Buffer {
+  try {
+    // Copied, since a short result is a slice that retains zlib's whole output chunk.
+    return Buffer.from(gunzipSync(payload, { maxOutputLength: MAX_REQUEST_BYTES }));
+  } catch (error) {
+    const { code, message } = error as NodeJS.ErrnoException;
+    if (code === 'ERR_BUFFER_TOO_LARGE') throw requestTooLarge();
+    throw new EtcdError('INTERNAL', `the request is not valid gzip: ${message}`);
   }
+}
+
+function readMessageSize(bytes: Buffer, offset: number): number {
   const size = bytes.readUInt32BE(offset + 1);
-  if (size > MAX_REQUEST_BYTES) throw new EtcdError('INVALID_ARGUMENT', 'etcdserver: request is too large');
+  if (size > MAX_REQUEST_BYTES) throw requestTooLarge();
   return size;
 }

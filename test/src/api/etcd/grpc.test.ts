@@ -1,11 +1,21 @@
 import { once } from 'node:events';
 import { type ClientHttp2Session, connect } from 'node:http2';
+import { gzipSync } from 'node:zlib';
 import { expect } from 'chai';
+import { MAX_REQUEST_BYTES } from '../../../../src/api/etcd/grpc.ts';
 import { IncomingBytes } from '../../../../src/api/etcd/incoming-bytes.ts';
 import { EtcdNode } from './etcd-node.ts';
 
 /** The key `/a` in a RangeRequest. */
 const KEY = [0x0a, 2, 0x2f, 0x61];
+
+const GZIP = { 'grpc-encoding': 'gzip' };
+
+function frame(flag: number, payload: Buffer): Buffer {
+  const prefix = Buffer.of(flag, 0, 0, 0, 0);
+  prefix.writeUInt32BE(payload.length, 1);
+  return Buffer.concat([prefix, payload]);
+}
 
 describe('gRPC message framing', () => {
   let node: EtcdNode;
@@ -46,6 +56,38 @@ describe('gRPC message framing', () => {
       /^13 the request is not a valid RangeRequest: /,
     );
     expect(await post([Buffer.from([0, 0, 0, 0, 9, 0x0a])])).to.equal('13 the request is truncated');
+  });
+
+  it('each message of a gzip call may be compressed or not', async () => {
+    const headers = { ...GZIP, ':path': '/etcdserverpb.KV/Put' };
+    const put = (value: string) => Buffer.from([...KEY, 0x12, value.length, ...Buffer.from(value)]);
+    expect(await post([frame(1, gzipSync(put('compressed')))], headers)).to.equal('0');
+    expect(await node.request({ op: 'get', key: '/a' })).to.include({ value: 'compressed' });
+    expect(await post([frame(0, put('plain'))], headers)).to.equal('0');
+    expect(await node.request({ op: 'get', key: '/a' })).to.include({ value: 'plain' });
+  });
+
+  it('a stream may carry several compressed messages in one frame', async () => {
+    const keepAlive = frame(1, gzipSync(Buffer.of(0x08, 7)));
+    const headers = { ...GZIP, ':path': '/etcdserverpb.Lease/LeaseKeepAlive' };
+    expect(await post([Buffer.concat([keepAlive, keepAlive])], headers)).to.equal('0');
+  });
+
+  it('the request size limit applies after decompression', async () => {
+    const message = frame(1, gzipSync(Buffer.alloc(MAX_REQUEST_BYTES + 1)));
+    expect(await post([message], GZIP)).to.equal('3 etcdserver: request is too large');
+  });
+
+  it('a compressed message is rejected if it is corrupt, or its algorithm is missing or unknown', async () => {
+    const payload = gzipSync(Buffer.from(KEY));
+    expect(await post([frame(1, payload.subarray(0, -4))], GZIP)).to.match(
+      /^13 the request is not valid gzip: /,
+    );
+    expect(await post([frame(2, payload)], GZIP)).to.equal('13 invalid compression flag 2');
+    expect(await post([frame(1, payload)])).to.match(/^13 .* grpc-encoding names no algorithm$/);
+    expect(await post([frame(1, payload)], { 'grpc-encoding': 'snappy' })).to.match(
+      /^12 .* snappy: use gzip/,
+    );
   });
 
   it('a non-numeric timeout is ignored', async () => {
