@@ -85,7 +85,7 @@ function camelCaseFields(namespace: protobuf.NamespaceBase): void {
 }
 
 const root = new protobuf.Root();
-for (const file of ['kv', 'auth', 'rpc', 'lock', 'election']) {
+for (const file of ['kv', 'auth', 'rpc', 'lock', 'election', 'health']) {
   const text = readFileSync(join(PACKAGE.directory, 'proto', 'etcd', `${file}.proto`), 'utf8');
   protobuf.parse(text, root, { keepCase: true });
 }

@@ -85,9 +85,12 @@ export class JsonServer {
     const endpoint = this.#endpoints.get(path.replace(/^\/v3(?:alpha|beta)\//, '/v3/'));
     if (request.headers.origin !== undefined) sendError(request, response, crossOriginError());
     else if (path === '/version') sendJson(request, response, 200, VERSIONS);
-    else if (path === '/health') {
-      const { status } = this.#requests;
-      const reason = status.leader === null ? 'this node knows no leader' : unreadyReason(status);
+    else if (path === '/livez') sendText(request, response, 200, 'ok');
+    else if (path === '/readyz') {
+      const reason = this.#unreadyReason();
+      sendText(request, response, reason === undefined ? 200 : 503, reason ?? 'ok');
+    } else if (path === '/health') {
+      const reason = this.#unreadyReason();
       const isReady = reason === undefined;
       sendJson(request, response, isReady ? 200 : 503, { health: String(isReady), reason: reason ?? '' });
     } else if (endpoint === undefined) sendError(request, response, new EtcdError('NOT_FOUND', 'Not Found'));
@@ -97,6 +100,11 @@ export class JsonServer {
       call = new JsonCall(request, response, connection);
       this.#dispatcher.dispatch(call, endpoint, request.headers.authorization);
     }
+  }
+
+  #unreadyReason(): string | undefined {
+    const { status } = this.#requests;
+    return status.leader === null ? 'this node knows no leader' : unreadyReason(status);
   }
 
   sweep(): void {
@@ -114,6 +122,13 @@ function sendJson(request: IncomingMessage, response: ServerResponse, status: nu
   const body = Buffer.from(JSON.stringify(content));
   if (!request.complete && request.headers['content-length'] !== '0') request.resume();
   writeHead(response, status, body.length);
+  response.end(body);
+}
+
+function sendText(request: IncomingMessage, response: ServerResponse, status: number, line: string): void {
+  const body = Buffer.from(`${line}\n`);
+  request.resume();
+  response.writeHead(status, { 'content-type': 'text/plain; charset=utf-8', 'content-length': body.length });
   response.end(body);
 }
 

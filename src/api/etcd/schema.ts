@@ -308,6 +308,18 @@ export interface MoveLeaderRequest {
   readonly targetID: Int64;
 }
 
+// ---- Health ----
+
+export const SERVING_STATUS = { SERVING: 1, SERVICE_UNKNOWN: 3 } as const;
+
+export interface HealthCheckRequest {
+  readonly service: string;
+}
+
+export interface HealthCheckResponse {
+  readonly status: number;
+}
+
 // ---- Users and roles ----
 
 export interface AuthStatusResponse extends HeaderOnly {

@@ -9,6 +9,7 @@ import { CallDispatcher } from './call-dispatcher.ts';
 import { createElectionService } from './election.ts';
 import { buildEndpoints } from './endpoints.ts';
 import { GrpcServer } from './grpc.ts';
+import { createHealthService } from './health.ts';
 import { JsonServer } from './json.ts';
 import { createKvService } from './keys.ts';
 import { createLeaseService } from './leases.ts';
@@ -39,6 +40,7 @@ export class EtcdListener implements ProtocolListener {
       'etcdserverpb.Lease': createLeaseService(requests),
       'etcdserverpb.Maintenance': createMaintenanceService(requests),
       'etcdserverpb.Watch': createWatchService(requests),
+      'grpc.health.v1.Health': createHealthService(),
       'v3electionpb.Election': createElectionService(requests),
       'v3lockpb.Lock': createLockService(requests),
     });
