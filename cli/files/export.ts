@@ -25,10 +25,13 @@ const exportFromCluster = clientCommand({
   name: 'export',
   about: 'prints keys with their values as JSON lines, or writes each to a file',
   usage:
-    'export [PREFIX] [--rev REV | --at TIME | --from BACKUP] [[--as PREFIX] [--leased] | --to DIRECTORY [--bytes] [--prune]]',
+    'export [PREFIX] [--rev REV | --at TIME | --from BACKUP] [[--as PREFIX] [--leased] [--base64] | --to DIRECTORY [--bytes] [--prune]]',
   details: `Prints JSON lines for jq or raftline import. Keys are read in pages, so later pages may reflect concurrent writes; for a
 consistent snapshot, use raftline backup. Keys with a lease are omitted, because their copies would never expire, and their number
 is printed on standard error. --as replaces PREFIX with another prefix in the output.
+
+A binary value is printed as its data URL, which import understands but other stores do not. To copy keys to another store, use
+--base64: each line then has the field "base64", with the exact bytes of the value, instead of "value".
 
 With --to, each key becomes a file in DIRECTORY: with the PREFIX /app/, the key /app/db becomes the file db, which contains exactly
 its value. Files that already have that content, in any encoding, are left alone. If a key cannot become a file, for example because
@@ -60,6 +63,7 @@ memory. If the history cannot establish the keys at that point, nothing is expor
       type: 'boolean',
       about: 'also print keys with a lease, and its id; import skips them',
     },
+    base64: { type: 'boolean', about: 'print the bytes of each value in base64, for other stores' },
     json: { type: 'boolean', about: 'has no effect: the output is always JSON' },
   },
   arity: [0, 1],
@@ -111,12 +115,14 @@ type ExportedEntry = Omit<Entry, 'lease'> & { readonly lease?: LeaseId };
 type EntryReader = (prefix: string) => AsyncIterable<ExportedEntry>;
 
 async function exportAll(invocation: Invocation, read: EntryReader): Promise<number> {
-  const { to, leased, as } = invocation.flags;
+  const { to } = invocation.flags;
   for (const name of ['bytes', 'prune'])
     if (invocation.flags[name] && to === undefined) throw new UsageError(`export: --${name} requires --to`);
-  if (as !== undefined && to !== undefined)
-    throw new UsageError('export: --as and --to are mutually exclusive');
-  if (leased && to !== undefined) throw new UsageError('export: --leased and --to are mutually exclusive');
+  for (const name of ['as', 'leased', 'base64']) {
+    const value = invocation.flags[name];
+    if (value !== undefined && value !== false && to !== undefined)
+      throw new UsageError(`export: --${name} and --to are mutually exclusive`);
+  }
   const progress = new ProgressReporter(invocation.flags.progress === true);
   const leasedCount = await (to === undefined
     ? printLines(invocation, read, progress)
@@ -156,7 +162,10 @@ async function printLines(
       leasedCount += 1;
       continue;
     }
-    if (!lines.write({ key: exportedKeyOf(key), value, lease })) await once(lines, 'drain');
+    const content = flags.base64
+      ? { base64: Buffer.from(decodeBinaryValue(value ?? '')).toString('base64') }
+      : { value };
+    if (!lines.write({ key: exportedKeyOf(key), ...content, lease })) await once(lines, 'drain');
     keys += 1;
     progress.update(() => `${formatCount(keys, 'key')} exported`);
   }

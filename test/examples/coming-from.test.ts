@@ -7,6 +7,7 @@ import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { type Client, connect } from '../../client/client.ts';
 import type { Cluster } from '../../lab/cluster/cluster.ts';
+import { encodeBinaryValue, MAX_BINARY_VALUE_BYTES } from '../../src/wire/binary-value.ts';
 import { freeAddresses } from '../../tools/shared/free-ports.ts';
 import { connectedLeader, eventually, startCluster } from '../shared/cluster.ts';
 import { long } from '../shared/long.ts';
@@ -136,17 +137,28 @@ describe('the migration guide for users of other stores', function () {
     ...Object.fromEntries([1, 2, 3, 4, 5].map(number => [`/move/long/${number}`, 'x"\n'.repeat(150_000)])),
     '/move/ä': '-語\u{1f600}',
   };
-  async function fill(): Promise<void> {
+  const BINARY_VALUES: Readonly<Record<string, Buffer>> = {
+    '/move/binary/all bytes': Buffer.from(Array.from({ length: 256 }, (_, byte) => byte)),
+    '/move/binary/largest': Buffer.alloc(MAX_BINARY_VALUE_BYTES, 0xff),
+    '/move/binary/text like a data URL': Buffer.from('data:application/octet-stream;base64,AP+A'),
+  };
+  const ENTRIES_WITH_BINARY = {
+    ...UNUSUAL_ENTRIES,
+    ...Object.fromEntries(
+      Object.entries(BINARY_VALUES).map(([key, bytes]) => [key, encodeBinaryValue(bytes)]),
+    ),
+  };
+  async function fill(entries = UNUSUAL_ENTRIES): Promise<void> {
     await client.remove({ prefix: '' });
-    for (const [key, value] of Object.entries(UNUSUAL_ENTRIES)) await client.set(key, value);
+    for (const [key, value] of Object.entries(entries)) await client.set(key, value);
   }
-  async function expectAllEntries(): Promise<void> {
+  async function expectAllEntries(entries = UNUSUAL_ENTRIES): Promise<void> {
     const found = await collect(client.list('/move/', { values: true }));
-    expect(Object.fromEntries(found.map(({ key, value }) => [key, value]))).to.deep.equal(UNUSUAL_ENTRIES);
+    expect(Object.fromEntries(found.map(({ key, value }) => [key, value]))).to.deep.equal(entries);
   }
 
   long.it('the commands for users of etcd work, and all keys can be moved there and back', async function () {
-    const isInstalled = hasPrograms('etcd', 'etcdctl', 'jq');
+    const isInstalled = hasPrograms('etcd', 'etcdctl', 'jq', 'curl');
     if (isInstalled) {
       const [clients = '', peers = ''] = (await freeAddresses(2)).map(address => `http://${address}`);
       const etcdFlags = ['--data-dir', join(directory, 'etcd'), '--log-level', 'error'];
@@ -154,7 +166,7 @@ describe('the migration guide for users of other stores', function () {
       const peer = ['--listen-peer-urls', peers, '--initial-advertise-peer-urls', peers];
       const args = [...etcdFlags, ...listen, ...peer, '--initial-cluster', `default=${peers}`];
       servers.push(spawn('etcd', args, { stdio: 'ignore' }));
-      Object.assign(env, { ETCDCTL_ENDPOINTS: clients, ETCDCTL_API: '3' });
+      Object.assign(env, { ETCDCTL_ENDPOINTS: clients, ETCDCTL_API: '3', ENDPOINT: clients });
       await eventually(
         'etcd answers',
         () => spawnSync('etcdctl', ['endpoint', 'health'], { env }).status === 0,
@@ -164,12 +176,16 @@ describe('the migration guide for users of other stores', function () {
     await client.set('/first', '');
     const { rows, from, to } = sectionOf('etcd');
     await runBoth(rows, isInstalled);
-    if (!isInstalled) skip(this, 'the comparison needs etcd, etcdctl and jq');
-    await fill();
+    if (!isInstalled) skip(this, 'the comparison needs etcd, etcdctl, jq and curl');
+    await fill(ENTRIES_WITH_BINARY);
     await run(to);
+    for (const [key, bytes] of Object.entries(BINARY_VALUES)) {
+      const { kvs } = JSON.parse(await run(`etcdctl get '${key}' -w json`));
+      expect(bytes.equals(Buffer.from(kvs[0].value, 'base64')), key).to.equal(true);
+    }
     await client.remove({ prefix: '' });
     await run(from);
-    await expectAllEntries();
+    await expectAllEntries(ENTRIES_WITH_BINARY);
   });
 
   long.it('the commands for users of Consul work, and keys can be exported and imported', async function () {
@@ -179,7 +195,7 @@ describe('the migration guide for users of other stores', function () {
     if (!hasPrograms('jq')) skip(this, 'export and import need jq');
     // A fake `consul` stores the input of `kv import`, and prints it for `kv export`.
     program('bin/consul', 'case "$2" in import) cat > kv.json;; export) cat kv.json;; *) exit 1;; esac');
-    await fill();
+    await fill(ENTRIES_WITH_BINARY);
     await run(to);
     const [first] = JSON.parse(readFileSync(join(directory, 'kv.json'), 'utf8'));
     expect(first).to.deep.equal({
@@ -189,7 +205,7 @@ describe('the migration guide for users of other stores', function () {
     });
     await client.remove({ prefix: '' });
     await run(from);
-    await expectAllEntries();
+    await expectAllEntries(ENTRIES_WITH_BINARY);
   });
 
   long.it(

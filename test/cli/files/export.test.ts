@@ -50,6 +50,29 @@ describe('raftline export and import', () => {
     expect(await raftline(['list', '--values', ...address])).to.deep.equal(before);
   });
 
+  long.it('export --base64 prints the bytes of each value, in a form that import rejects', async () => {
+    const prefix = 'data:application/octet-stream;base64,';
+    await fill([
+      ['/binary', `${prefix}AP+A`],
+      ['/empty', ''],
+      ['/not a data URL', `${prefix}?`],
+      ['/text', 'ü'],
+    ]);
+    const { out } = await raftline(['export', '--base64', ...address]);
+    expect(
+      out
+        .trimEnd()
+        .split('\n')
+        .map(line => JSON.parse(line)),
+    ).to.deep.equal([
+      { key: '/binary', base64: 'AP+A' },
+      { key: '/empty', base64: '' },
+      { key: '/not a data URL', base64: btoa(`${prefix}?`) },
+      { key: '/text', base64: 'w7w=' },
+    ]);
+    expect(await raftline(['import', ...address], { input: out })).to.include({ status: 2, out: '' });
+  });
+
   long.it(
     'import --json prints its counts as JSON, and --json does not change the output of export',
     async () => {
