@@ -9,10 +9,12 @@ import type { Client, HealthMetrics, Identity, Responder, Service } from '../por
 import { noLeader, shuttingDown } from '../replica/leadership.ts';
 import type { Replica } from '../replica/replica.ts';
 import { Access } from '../state/access.ts';
+import { hasForbiddenKeys, ownsLeaseOf } from '../state/lease-permissions.ts';
 import { estimateReplyBytes } from '../state/reply-size.ts';
 import { nodeDnsName } from '../wire/address.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
+import type { LeaseId } from '../wire/fields.ts';
 import { LIMITS } from '../wire/limits.ts';
 import { OPS, type Request, type RequestOf } from '../wire/ops.ts';
 import { failed, type Outcome, outcomeOfError } from '../wire/reply.ts';
@@ -183,9 +185,11 @@ export class ClientRequests implements Service {
   }
 
   /** Enforces the user's request rate. Each node counts only the requests of its own clients. */
-  #checkRateLimit(request: Request, { identity, login }: Responder): Failure | undefined {
+  #checkRateLimit(request: Request, responder: Responder): Failure | undefined {
+    const { identity, login } = responder;
     const access = this.#access;
     if (identity === undefined || access.limitsOf(login)?.rate === undefined) return undefined;
+    if (responder.skipsRateLimit === true) return undefined;
     return this.#rateLimiter.checkRate(access, login, request, this.#clock.now());
   }
 
@@ -278,6 +282,16 @@ export class ClientRequests implements Service {
     const access = this.#access;
     if (typeof credential === 'string') return decodeToken(access, credential) !== undefined;
     return access.loginOf(credential) !== undefined;
+  }
+
+  ownsLeaseOf(identity: Identity, key: string): boolean {
+    const store = this.#node.replica?.store;
+    return store !== undefined && ownsLeaseOf(store, store.access.loginOf(identity), key);
+  }
+
+  hasForbiddenKeys(identity: Identity, lease: LeaseId, permission: 'read' | 'write'): boolean {
+    const store = this.#node.replica?.store;
+    return store !== undefined && hasForbiddenKeys(store, store.access.loginOf(identity), lease, permission);
   }
 
   estimateReply(request: Request, maxBytes?: number): number {

@@ -1,4 +1,5 @@
 import { type Failure, failure, timeoutMessage } from '../wire/errors.ts';
+import type { LeaseId } from '../wire/fields.ts';
 import { defaultTimeoutMs } from '../wire/limits.ts';
 import { isMutating, OPS, type Request } from '../wire/ops.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
@@ -71,6 +72,10 @@ export interface Service {
   issueToken?(login: number, password: string): string | undefined;
   /** Whether this node recognises an identity or a token as a user's or a node's, without a password check. */
   recognizes?(credential: Identity | string): boolean;
+  /** Whether a key is attached to a lease that this user has granted, according to the local state. */
+  ownsLeaseOf?(identity: Identity, key: string): boolean;
+  /** Whether a user lacks a permission for any key of a lease, according to the local state. */
+  hasForbiddenKeys?(identity: Identity, lease: LeaseId, permission: 'read' | 'write'): boolean;
   /**
    * Estimates the size of the reply to a request. `maxBytes` is its responder's `maxReplyBytes`. Missing in stages
    * without a log.
@@ -106,6 +111,8 @@ export interface Responder {
   who?: string | undefined;
   /** The size limit for the reply to `range` or `list`. By default the reply has to fit on a line. */
   readonly maxReplyBytes?: number | undefined;
+  /** Exempts the request from its user's rate limit. */
+  readonly skipsRateLimit?: boolean;
   /** Set on a forwarded write: only the leader of this term may execute it. */
   readonly term?: number | undefined;
   /** `onSent` is called when the reply has been sent. Notifications that are pushed from then on follow the reply. */

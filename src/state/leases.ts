@@ -169,6 +169,12 @@ export class Leases {
     return keys;
   }
 
+  /** The first key of a lease that is not before `from`. */
+  firstKeyOf(id: LeaseId, from: string): string | undefined {
+    for (const [[lease, key]] of this.#attachments.entries([id, from])) return lease === id ? key : undefined;
+    return undefined;
+  }
+
   /** Detaches up to `limit` keys from a lease, and returns them. */
   detachFirstKeys(id: LeaseId, limit: number): string[] {
     const keys = this.keysOf(id, limit);

@@ -17,6 +17,8 @@ export interface Call {
   readonly deadline: number;
   /** The connection that carries this call, and tracks the client's statistics and memory use. */
   readonly connection: HttpConnection;
+  /** Set by `asFollowUp`. */
+  readonly skipsRateLimit?: boolean;
   /**
    * Registers a listener for when the client cancels the call or disconnects. Returns a function that removes it, so
    * that listeners do not accumulate on a long-lived stream.
@@ -83,6 +85,19 @@ export interface EtcdNode {
 /** A copy of the call that ignores cancellation, for requests that must complete. */
 export function withoutCancellation({ identity, connection }: Call): Call {
   return { identity, connection, deadline: Number.POSITIVE_INFINITY, onCancelled: () => () => {} };
+}
+
+/**
+ * A copy of the call for the requests that follow its first. They ignore cancellation and the user's rate limit, so
+ * that a call which was admitted can finish or undo its work.
+ */
+export function asFollowUp(call: Call): Call {
+  return { ...withoutCancellation(call), skipsRateLimit: true };
+}
+
+/** A copy of the call with all permissions, for reading what etcd shows to more users than raftline does. */
+export function asNode(call: Call): Call {
+  return { ...withoutCancellation(call), identity: { node: '' } };
 }
 
 /** Yields to the event loop between steps. Resolves with undefined if cancelled. */

@@ -39,6 +39,10 @@ export function noLeader(): EtcdError {
   return new EtcdError('UNAVAILABLE', 'etcdserver: no leader');
 }
 
+export function permissionDenied(): EtcdError {
+  return new EtcdError('PERMISSION_DENIED', 'etcdserver: permission denied');
+}
+
 export function invalidToken(): EtcdError {
   return new EtcdError('UNAUTHENTICATED', 'etcdserver: invalid auth token');
 }
@@ -97,6 +101,9 @@ const ETCD_ERRORS: Readonly<Record<ErrorCode, readonly [code: CodeName, text?: s
 
 /** Converts a raftline failure to the equivalent etcd error. */
 export function errorFromFailure(failure: Failure): EtcdError {
+  // etcd has no error for a feature level that is too low. Only an operator can release a hold, so clients must not retry.
+  if (failure.code === 'CHANGE_IN_PROGRESS' && failure.level !== undefined)
+    return new EtcdError(failure.retry ? 'UNAVAILABLE' : 'FAILED_PRECONDITION', failure.message, failure);
   const [name, text = failure.message] = ETCD_ERRORS[failure.code];
   return new EtcdError(name, text, failure);
 }

@@ -1,6 +1,6 @@
 import type { Client, ClientListener, Notification } from '../../ports/requests.ts';
 import type { Failure } from '../../wire/errors.ts';
-import { type Call, type EtcdNode, withoutCancellation } from './call.ts';
+import { asFollowUp, type Call, type EtcdNode } from './call.ts';
 import type { Entry } from './entries.ts';
 import { EtcdError, errorFromFailure } from './errors.ts';
 
@@ -25,7 +25,7 @@ export class KeyEvents implements Client {
 
   constructor(node: EtcdNode, call: Call) {
     this.#node = node;
-    this.#call = withoutCancellation(call);
+    this.#call = asFollowUp(call);
     this.#removeCancelListener = call.onCancelled(() => {
       this.#fail(new EtcdError('CANCELLED', 'etcdserver: request canceled'));
       this.end();

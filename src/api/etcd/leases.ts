@@ -1,8 +1,8 @@
 import type { Identity } from '../../ports/requests.ts';
 import { LIMITS } from '../../wire/limits.ts';
 import type { RequestOf } from '../../wire/ops.ts';
-import { type Call, type EtcdNode, type StreamCall, withoutCancellation } from './call.ts';
-import { EtcdError, errorFromThrown } from './errors.ts';
+import { asNode, type Call, type EtcdNode, type StreamCall, withoutCancellation } from './call.ts';
+import { EtcdError, errorFromFailure, errorFromThrown, permissionDenied } from './errors.ts';
 import type {
   Empty,
   HeaderOnly,
@@ -29,6 +29,26 @@ interface Lease {
 
 export function createLeaseService(node: EtcdNode) {
   const renewals = new RenewalBatcher(node);
+  const { service } = node.server;
+
+  const hasForbiddenKeys = (lease: Int64, permission: 'read' | 'write', { identity }: Call) =>
+    isValidLeaseId(lease) && service.hasForbiddenKeys?.(identity, lease, permission) === true;
+
+  /**
+   * As in etcd, renewing or revoking a lease needs write permission for all its keys. The check uses this node's state,
+   * so it catches up with the leader first.
+   */
+  async function requireWritableKeys(lease: Int64, call: Call): Promise<void> {
+    const catchUpFailure = await service.catchUp?.();
+    if (catchUpFailure !== undefined) throw errorFromFailure(catchUpFailure);
+    if (hasForbiddenKeys(lease, 'write', call)) throw permissionDenied();
+  }
+
+  /** Renewals are frequent, so only one that this node would reject waits for the leader. */
+  async function renew(lease: Int64, call: Call): Promise<Renewal> {
+    if (hasForbiddenKeys(lease, 'write', call)) await requireWritableKeys(lease, call);
+    return renewals.renew(lease, call);
+  }
 
   const LeaseGrant = async ({ TTL, ID }: LeaseGrantRequest, call: Call): Promise<LeaseGrantResponse> => {
     if (Number(TTL) > LIMITS.ttl) throw new EtcdError('OUT_OF_RANGE', 'etcdserver: too large lease TTL');
@@ -39,17 +59,24 @@ export function createLeaseService(node: EtcdNode) {
 
   const LeaseRevoke = async ({ ID }: LeaseRequest, call: Call): Promise<HeaderOnly> => {
     if (!isValidLeaseId(ID)) throw new EtcdError('NOT_FOUND', 'etcdserver: requested lease not found');
+    if (service.isAccessControlOn && !call.connection.account.isAnonymous)
+      await requireWritableKeys(ID, call);
     const { rev } = await node.send({ op: 'revoke', lease: ID }, call);
     return { header: node.header(rev) };
   };
 
+  /** As in etcd, every user may see the TTL of any lease, but its keys only with read permission for all of them. */
   const LeaseTimeToLive = async (
     request: LeaseTimeToLiveRequest,
     call: Call,
   ): Promise<LeaseTimeToLiveResponse> => {
     const { ID } = request;
     const query = isValidLeaseId(ID) ? ({ op: 'leases', lease: ID } as const) : ({ op: 'ping' } as const);
-    const { rev, leases = [], keys = [] } = await node.send(query, call);
+    // The first request authenticates the caller, but hides the leases of other users.
+    const visible = await node.send(query, call);
+    const mayBeHidden = service.isAccessControlOn && (visible.leases as Lease[] | undefined)?.length === 0;
+    const { rev, leases = [], keys = [] } = mayBeHidden ? await node.send(query, asNode(call)) : visible;
+    if (request.keys && hasForbiddenKeys(ID, 'read', call)) throw permissionDenied();
     const [lease] = leases as readonly Lease[];
     const header = node.header(rev);
     if (lease === undefined) return { header, ID, TTL: -1 };
@@ -71,10 +98,11 @@ export function createLeaseService(node: EtcdNode) {
   const LeaseKeepAlive = (call: StreamCall<LeaseRequest, LeaseKeepAliveResponse>): void => {
     let lastReply: Promise<void> = Promise.resolve();
     call.onMessage(({ ID }) => {
-      lastReply = Promise.all([renewals.renew(ID, call), lastReply]).then(
-        ([{ rev, ttl }]) => call.send({ header: node.header(rev), ID, TTL: ttl }),
-        error => call.end(errorFromThrown(error)),
-      );
+      // An error waits for the earlier replies, so that a forbidden lease does not cost the client its other leases.
+      lastReply = Promise.allSettled([renew(ID, call), lastReply]).then(([result]) => {
+        if (result.status === 'rejected') call.end(errorFromThrown(result.reason));
+        else call.send({ header: node.header(result.value.rev), ID, TTL: result.value.ttl });
+      });
     });
     call.onEnd(() => void lastReply.then(() => call.end()));
   };

@@ -1,7 +1,7 @@
 import { GRPC_STATUS } from '../../wire/grpc-status.ts';
 import type { Request } from '../../wire/ops.ts';
 import type { Success } from '../../wire/reply.ts';
-import { type Call, type EtcdNode, withoutCancellation } from './call.ts';
+import { asFollowUp, type Call, type EtcdNode, withoutCancellation } from './call.ts';
 import type { Entry } from './entries.ts';
 import { EtcdError } from './errors.ts';
 import { KeyEvents } from './key-events.ts';
@@ -57,7 +57,14 @@ export class WaitQueue {
    */
   async enter(lease: Int64, value: string, call: Call): Promise<QueueEntry> {
     const events = new KeyEvents(this.#node, call);
-    const send = (request: Request) => this.#node.send(request, withoutCancellation(call));
+    // Only the first request counts against the rate limit. A client that could join the queue but not leave it would
+    // become the holder without knowing.
+    let caller = withoutCancellation(call);
+    const send = (request: Request) => {
+      const reply = this.#node.send(request, caller);
+      caller = asFollowUp(call);
+      return reply;
+    };
     // Undefined until this call has definitely joined the queue. A call that fails sooner must not remove the key of an
     // earlier call with the same lease, since the client may retry and expects to keep its position.
     let leaveRequest: Request | undefined;
@@ -140,13 +147,17 @@ async function retryWhileLeaderless<Result>(events: KeyEvents, read: () => Promi
   }
 }
 
+function isTemporary({ code, failure }: EtcdError): boolean {
+  return code === GRPC_STATUS.UNAVAILABLE || failure?.code === 'BUSY';
+}
+
 async function leaveWithRetries(attempt: () => Promise<unknown>): Promise<void> {
   for (let count = 1; count <= MAX_LEAVE_ATTEMPTS; count += 1) {
     try {
       await attempt();
       return;
     } catch (error) {
-      if (!(error instanceof EtcdError) || error.code !== GRPC_STATUS.UNAVAILABLE) return;
+      if (!(error instanceof EtcdError) || !isTemporary(error)) return;
     }
     await new Promise(resolve => setTimeout(resolve, RETRY_DELAY_MS).unref());
   }
