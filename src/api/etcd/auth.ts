@@ -2,7 +2,7 @@ import { isUtf8 } from 'node:buffer';
 import type { AccessRequest, AccessRole } from '../../state/access.ts';
 import { byCodePoint } from '../../wire/key-order.ts';
 import { OPS, type RequestOf } from '../../wire/ops.ts';
-import { type Call, type EtcdNode, type UnaryMethod, withoutCancellation } from './call.ts';
+import { asNode, type Call, type EtcdNode, type UnaryMethod } from './call.ts';
 import { EtcdError, errorFromFailure, unimplemented } from './errors.ts';
 import {
   type AuthenticateRequest,
@@ -156,20 +156,32 @@ export function createAuthService(node: EtcdNode) {
     return { header: node.header(rev), enabled: access === true, authRevision: rev };
   };
 
-  /** Returns a token that every node accepts. Wrong passwords are throttled, as on the other ports. */
+  /** Without access control, a password is checked only if the user exists and the node serves this client. */
+  function mayLogIn(name: string, { identity: { isRemote, user } }: Call): boolean {
+    if (service.isAccessControlOn) return true;
+    const isServed = !isRemote || user !== undefined || node.server.security.isInsecure;
+    return isServed && service.recognizes?.({ user: name }) === true;
+  }
+
+  /**
+   * Returns a token that every node accepts. Wrong passwords are throttled, as on the other ports.
+   *
+   * Unlike etcd, it accepts a correct password while access control is off. The client's leases and watches then belong
+   * to its user, and survive `AuthEnable` as they do in etcd.
+   */
   const Authenticate: UnaryMethod<AuthenticateRequest, AuthenticateResponse> = async (
     { name, password },
     call,
   ) => {
     if (!service.isAccessControlOn) await catchUp();
-    if (!service.isAccessControlOn || service.authenticate === undefined) throw authError('notEnabled');
+    if (!mayLogIn(name, call)) throw authError('notEnabled');
     const { rev } = await node.send({ op: 'ping' }, call);
     const basicAuth = `Basic ${Buffer.from(`${name}:${password}`).toString('base64')}`;
     const loginResult = await call.connection.identify(basicAuth);
     if ('code' in loginResult && loginResult.code !== 'UNAUTHENTICATED') throw errorFromFailure(loginResult);
     const login = 'code' in loginResult ? undefined : loginResult.login;
     const token = login === undefined ? undefined : service.issueToken?.(login, password);
-    if (token === undefined) throw authError('wrongPassword');
+    if (token === undefined) throw authError(service.isAccessControlOn ? 'wrongPassword' : 'notEnabled');
     return { header: node.header(rev), token };
   };
 
@@ -235,7 +247,7 @@ export function createAuthService(node: EtcdNode) {
     const { rev, roles } = await node.send({ op: 'whoami' }, call);
     // Users may see their own roles. Listing roles needs an administrator, so this uses the node's own identity.
     const isOwnRole = (roles as readonly string[]).includes(role);
-    const caller = isOwnRole ? { ...withoutCancellation(call), identity: { node: '' } } : call;
+    const caller = isOwnRole ? asNode(call) : call;
     return { header: node.header(rev), perm: permissionsOf(await requireRole(role, caller)) };
   };
 

@@ -7,6 +7,8 @@ import type { ServerCall } from './server-call.ts';
 
 const LEADER_CHECK_INTERVAL_MS = 500;
 const NO_LEADER_TIMEOUT_MS = 3_000;
+/** This method ignores tokens: clientv3 attaches the invalid token to the call that is to replace it. */
+const AUTHENTICATE_PATH = '/etcdserverpb.Auth/Authenticate';
 
 /**
  * Authenticates each call by its token or certificate, and then starts it. The latest token of each connection is
@@ -38,7 +40,7 @@ export class CallDispatcher {
       call.run(endpoint);
     };
     const cached = this.#tokenCache.get(connection);
-    if (token === undefined) run(connection.identity);
+    if (token === undefined || endpoint.path === AUTHENTICATE_PATH) run(connection.identity);
     else if (cached?.token === token) run(cached.identity);
     else this.#identify(connection, token).then(run, error => call.end(errorFromThrown(error)));
   }

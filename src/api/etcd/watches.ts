@@ -319,8 +319,9 @@ class WatchStream implements Client {
 
   #onWatchClosed(watch: Watch, { code, message, compacted }: NonNullable<WatchNotification['closed']>): void {
     this.#removeWatch(watch);
-    if (ERRORS[code].retry) {
-      // Clients recreate all watches of the stream, each after its last received revision.
+    if (ERRORS[code].retry || code === 'UNAUTHENTICATED') {
+      // Clients recreate all watches of the stream, each after its last received revision. clientv3 also logs in again,
+      // and reports an error if it cannot, whereas it closes a cancelled watch silently.
       this.#end(new EtcdError('UNAVAILABLE', message));
       return;
     }
