@@ -7,6 +7,7 @@ import { unreadyReason } from '../readiness.ts';
 import type { CallDispatcher } from './call-dispatcher.ts';
 import type { Endpoint } from './endpoints.ts';
 import { crossOriginError, EtcdError, errorFromThrown, invalidArgument, NotUtf8Error } from './errors.ts';
+import { heldLevelProblem } from './held-level.ts';
 import { EMPTY_BUFFER, IncomingBytes } from './incoming-bytes.ts';
 import { messageFromJson, messageToJson, stringifyInSteps } from './json-messages.ts';
 import { ETCD_VERSION } from './members.ts';
@@ -104,7 +105,8 @@ export class JsonServer {
 
   #unreadyReason(): string | undefined {
     const { status } = this.#requests;
-    return status.leader === null ? 'this node knows no leader' : unreadyReason(status);
+    if (status.leader === null) return 'this node knows no leader';
+    return unreadyReason(status) ?? heldLevelProblem(status);
   }
 
   sweep(): void {

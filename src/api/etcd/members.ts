@@ -2,6 +2,7 @@ import type { Success } from '../../wire/reply.ts';
 import type { MemberStatus, Status } from '../../wire/status.ts';
 import type { Call, EtcdNode, StreamingMethod, UnaryMethod } from './call.ts';
 import { EtcdError, errorFromFailure, unimplemented } from './errors.ts';
+import { heldLevelProblem } from './held-level.ts';
 import { numericIdOf } from './requests.ts';
 import {
   ALARM,
@@ -79,7 +80,9 @@ export function createMaintenanceService(node: EtcdNode) {
   const Status: UnaryMethod<Empty, StatusResponse> = async (_request, call) => {
     const status = await fetchStatus(call);
     const { rev, bytes = 0, leader, term, commit, applied, members, notice } = status;
-    const errors = [leader === null && 'etcdserver: no leader', notice].filter(Boolean) as string[];
+    const errors = [leader === null && 'etcdserver: no leader', notice, heldLevelProblem(status)].filter(
+      Boolean,
+    ) as string[];
     return {
       header: node.header(rev),
       version: ETCD_VERSION,
@@ -100,8 +103,12 @@ export function createMaintenanceService(node: EtcdNode) {
       const hint = 'the NOSPACE alarm clears automatically once space is freed';
       throw unimplemented('activating or deactivating alarms', hint);
     }
-    const { rev, node: id } = await fetchStatus(call);
+    const status = await fetchStatus(call);
+    const { rev, node: id } = status;
     const isFull = node.server.service.healthMetrics?.isFull === true;
+    // `etcdctl endpoint health` lists the alarms. No alarm type fits a held level, but an error can name it.
+    const problem = heldLevelProblem(status);
+    if (problem !== undefined && !isFull) throw new EtcdError('FAILED_PRECONDITION', problem);
     const alarms = isFull ? [{ memberID: numericIdOf(id), alarm: ALARM.NOSPACE }] : [];
     return { header: node.header(rev), alarms };
   };

@@ -1,0 +1,12 @@
+import { OPS } from '../../wire/ops.ts';
+import type { Status } from '../../wire/status.ts';
+
+/** Keep-alives, comparisons and range deletes use fields of requests that were all added at this feature level. */
+const MIN_FEATURE_LEVEL = OPS.renew.optional.leases.level;
+
+/** Why many etcd calls fail until an operator acts; undefined unless the feature level is held too low for them. */
+export function heldLevelProblem({ hold, level = MIN_FEATURE_LEVEL }: Status): string | undefined {
+  if (hold === undefined || level >= MIN_FEATURE_LEVEL) return undefined;
+  const problem = `the etcd API requires feature level ${MIN_FEATURE_LEVEL}, but the cluster is held at ${level}`;
+  return `${problem}: upgrade all nodes, then run raftline hold-level off`;
+}
