@@ -1,0 +1,72 @@
+import { on } from 'node:events';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { InProcessCluster } from '../../../shared/in-process-cluster.ts';
+import { long } from '../../../shared/long.ts';
+import { runInProcess } from '../../../shared/program.ts';
+import { RawClient } from './raw-client.ts';
+
+const SOURCE_REV = 1_200;
+
+describe('replacing an etcd cluster', () => {
+  let cluster: InProcessCluster;
+  let directory: string;
+
+  beforeEach(() => {
+    cluster = new InProcessCluster();
+    directory = mkdtempSync(join(tmpdir(), 'raftline-migration-'));
+  });
+
+  afterEach(async () => {
+    await cluster.close();
+    rmSync(directory, { recursive: true });
+  });
+
+  async function run(...args: string[]): Promise<void> {
+    const { status, err } = await runInProcess(args);
+    expect(status, err).to.equal(0);
+  }
+
+  long.it(
+    'a cluster restored from an empty backup continues above etcd, and cancels its watches as compacted',
+    async () => {
+      const [backup, exported] = [join(directory, 'empty.ndjson'), join(directory, 'etcd.json')];
+      await cluster.start('n1');
+      await cluster.initialise('n1');
+      await run('backup', backup, '--address', cluster.address('n1'));
+      await cluster.stop('n1');
+      cluster.wipe('n1');
+      await run(
+        'restore',
+        backup,
+        '--data',
+        cluster.directory('n1'),
+        '--nodes',
+        `n1=${cluster.address('n1')}`,
+      );
+      await cluster.start('n1', { etcd: { host: '127.0.0.1', port: 0 } });
+      await cluster.leader('n1');
+      const kvs = [{ key: btoa('/a'), mod_revision: SOURCE_REV, value: btoa('1') }];
+      writeFileSync(exported, JSON.stringify({ header: { revision: SOURCE_REV }, kvs, count: 1 }));
+      await run('import', exported, '--address', cluster.address('n1'));
+      const { create } = await cluster.request('n1', { op: 'get', key: '/a' });
+      expect(create).to.be.above(SOURCE_REV);
+
+      const client = new RawClient(cluster.etcdAddress('n1'), 'etcdserverpb.Watch');
+      const stream = client.duplex('Watch').on('error', () => {});
+      try {
+        stream.write({ createRequest: { key: Buffer.from('/a'), startRevision: SOURCE_REV + 1 } });
+        for await (const [message] of on(stream, 'data')) {
+          if (message.created) continue;
+          expect(message).to.include({ canceled: true, compactRevision: create });
+          break;
+        }
+      } finally {
+        stream.cancel();
+        client.close();
+      }
+    },
+  );
+});
