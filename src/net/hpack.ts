@@ -1,3 +1,5 @@
+import { type Headers, isPseudoHeader, isValidField } from './http2-fields.ts';
+
 /** RFC 7541, appendix A. Indexes start at 1. */
 const STATIC_TABLE: readonly (readonly [name: string, value: string])[] = [
   [':authority', ''],
@@ -128,12 +130,16 @@ const DEFAULT_TABLE_BYTES = 4_096;
 const MAX_HEADER_LIST_CHARS = 65_536;
 const MAX_CACHED_BLOCKS = 64;
 
-export type Headers = ReadonlyMap<string, string>;
+/** A field is validated once, so that a reference to a table entry costs nothing more. */
+type Field = readonly [name: string, value: string, isValid: boolean];
+
+const fieldOf = (name: string, value: string): Field => [name, value, isValidField(name, value)];
+const STATIC_FIELDS = STATIC_TABLE.map(([name, value]) => fieldOf(name, value));
 
 /** The HPACK decoder of one connection (RFC 7541). */
 export class HeaderDecoder {
   /** The newest entry comes first. */
-  readonly #dynamicTable: (readonly [name: string, value: string])[] = [];
+  readonly #dynamicTable: Field[] = [];
   #tableSize = 0;
   #maxTableSize = DEFAULT_TABLE_BYTES;
   /** Blocks decoded since the dynamic table last changed. Most calls of a client repeat the same headers. */
@@ -141,19 +147,25 @@ export class HeaderDecoder {
   #block: Buffer = Buffer.alloc(0);
   #offset = 0;
 
-  /** Throws if the block is invalid. That is fatal for the connection, since the dynamic tables may have diverged. */
-  decode(block: Buffer): Headers {
+  /**
+   * Returns undefined if the fields are malformed (RFC 9113 §8.1.1), which affects only their stream. Throws a
+   * RangeError if the encoding is invalid. That is fatal for the connection, since the dynamic tables may have diverged.
+   */
+  decode(block: Buffer): Headers | undefined {
     const cacheKey = block.length <= 128 ? block.toString('latin1') : '';
     const cached = this.#blockCache.get(cacheKey);
     if (cached !== undefined) return cached;
     const headers = new Map<string, string>();
     let characters = 0;
     let hasTableChanged = false;
+    let hasRegularField = false;
+    let isMalformed = false;
     this.#block = block;
     this.#offset = 0;
     while (this.#offset < block.length) {
       const first = block[this.#offset] as number;
       if (first >= 0x20 && first < 0x40) {
+        if (headers.size > 0) throw new RangeError('dynamic table size update after a header field');
         this.#resize(this.#readInteger(5));
         hasTableChanged = true;
         continue;
@@ -166,31 +178,34 @@ export class HeaderDecoder {
         this.#addEntry(entry);
         hasTableChanged = true;
       }
-      const [name, value] = entry;
+      const [name, value, isValid] = entry;
       characters += name.length + value.length + ENTRY_OVERHEAD_BYTES;
       if (characters > MAX_HEADER_LIST_CHARS) throw new RangeError('header list too large');
+      if (!isValid) isMalformed = true;
+      else if (!isPseudoHeader(name)) hasRegularField = true;
+      else if (hasRegularField || headers.has(name)) isMalformed = true;
       headers.set(name, value);
     }
     if (hasTableChanged || this.#blockCache.size >= MAX_CACHED_BLOCKS) this.#blockCache.clear();
-    else if (cacheKey !== '') this.#blockCache.set(cacheKey, headers);
-    return headers;
+    else if (cacheKey !== '' && !isMalformed) this.#blockCache.set(cacheKey, headers);
+    return isMalformed ? undefined : headers;
   }
 
-  #lookUpEntry(index: number): readonly [string, string] {
+  #lookUpEntry(index: number): Field {
     const entry =
       index <= STATIC_TABLE.length
-        ? STATIC_TABLE[index - 1]
+        ? STATIC_FIELDS[index - 1]
         : this.#dynamicTable[index - STATIC_TABLE.length - 1];
     if (entry === undefined) throw new RangeError(`invalid header index ${index}`);
     return entry;
   }
 
-  #readLiteral(index: number): readonly [string, string] {
+  #readLiteral(index: number): Field {
     const name = index === 0 ? this.#readString() : this.#lookUpEntry(index)[0];
-    return [name, this.#readString()];
+    return fieldOf(name, this.#readString());
   }
 
-  #addEntry(entry: readonly [string, string]): void {
+  #addEntry(entry: Field): void {
     this.#dynamicTable.unshift(entry);
     this.#tableSize += entry[0].length + entry[1].length + ENTRY_OVERHEAD_BYTES;
     this.#evict();
@@ -315,6 +330,12 @@ export class ReplyHeaderEncoder {
     if (this.#mayIndex) this.#indexedCount = 1;
     const type = encodeHeader('content-type', 'application/grpc', this.#mayIndex);
     return this.#buildBlock(Buffer.from([STATUS_200]), type);
+  }
+
+  /** The headers of a response that is not gRPC. They are never indexed. */
+  encodeHead(status: number, headers: Readonly<Record<string, string | number>>): Buffer {
+    const fields = Object.entries({ ':status': status, ...headers });
+    return this.#buildBlock(...fields.map(([name, value]) => encodeHeader(name, String(value))));
   }
 
   /** `isTrailersOnly`: the response had no headers or messages. */

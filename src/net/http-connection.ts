@@ -6,6 +6,7 @@ import type { Request } from '../wire/ops.ts';
 import type { Account, MemoryHolder } from './anonymous-clients.ts';
 import type { OverflowConnections } from './client-limits.ts';
 import { ClientRecord, type ConnectedClient } from './client-list.ts';
+import type { HttpResponse } from './http2-exchange.ts';
 import type { Recipient, ReplyBacklog } from './output.ts';
 import { LARGE_REPLY_BYTES, type Release, type ReplyBudget, ReplyQueue } from './reply-budget.ts';
 import type { Security } from './security.ts';
@@ -32,7 +33,9 @@ interface Host {
 /** The identity and memory accounting of one gRPC or HTTP connection. */
 export class HttpConnection implements Recipient, ConnectedClient, MemoryHolder {
   readonly socket: Socket;
-  readonly protocol: 'grpc' | 'http';
+  /** An HTTP/2 connection counts as `grpc` until it carries another kind of request. */
+  protocol: 'grpc' | 'http';
+  readonly #isMultiplexed: boolean;
   readonly record: ClientRecord;
   readonly identity: Identity;
   /** The identity of the latest call, which may carry its own credentials. Only used by `clients`. */
@@ -58,6 +61,7 @@ export class HttpConnection implements Recipient, ConnectedClient, MemoryHolder 
     this.account = account;
     this.socket = socket;
     this.protocol = protocol;
+    this.#isMultiplexed = protocol === 'grpc';
     this.record = new ClientRecord(server.now());
     this.identity = server.security.identityOf(socket);
     this.caller = this.identity;
@@ -131,12 +135,12 @@ export class HttpConnection implements Recipient, ConnectedClient, MemoryHolder 
 
   /** Calls `start` once memory for a large reply is reserved. */
   reserveReply(bytes: number, start: (release: Release) => void): Release {
-    this.#replyReservations ??= new ReplyQueue(this.#server.replies, this, this.socket);
+    this.#replyReservations ??= new ReplyQueue(this.#server.replies, this, this.socket, this.#isMultiplexed);
     return this.#replyReservations.reserve(bytes, start);
   }
 
-  /** Like `reserveReply`, for HTTP/1.1. A pipelined response reserves memory only after earlier ones are sent. */
-  reserveResponse(response: ServerResponse, bytes: number, start: () => void): void {
+  /** Like `reserveReply`, for HTTP. A pipelined response reserves memory only after earlier ones are sent. */
+  reserveResponse(response: HttpResponse, bytes: number, start: () => void): void {
     const reserve = () => response.once('close', this.reserveReply(bytes, start));
     if (response.socket === null) response.once('socket', reserve);
     else reserve();

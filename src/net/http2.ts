@@ -1,11 +1,14 @@
 import type { Socket } from 'node:net';
-import { HeaderDecoder, type Headers, ReplyHeaderEncoder } from './hpack.ts';
+import { HeaderDecoder, ReplyHeaderEncoder } from './hpack.ts';
+import { type Headers, hasRequestPseudoHeaders, isPseudoHeader } from './http2-fields.ts';
 
 /** Frame types (RFC 9113 §6). Others are ignored. */
 const DATA = 0;
 const HEADERS = 1;
+const PRIORITY = 2;
 const RST_STREAM = 3;
 const SETTINGS = 4;
+const PUSH_PROMISE = 5;
 const PING = 6;
 const GOAWAY = 7;
 const WINDOW_UPDATE = 8;
@@ -22,6 +25,7 @@ const HAS_PRIORITY = 0x20;
 const ERROR = {
   NONE: 0,
   PROTOCOL: 1,
+  INTERNAL: 2,
   FLOW_CONTROL: 3,
   STREAM_CLOSED: 5,
   FRAME_SIZE: 6,
@@ -30,17 +34,23 @@ const ERROR = {
   ENHANCE_YOUR_CALM: 11,
 } as const;
 
+type ErrorName = keyof typeof ERROR;
+
 /** Setting identifiers (RFC 9113 §6.5.2). */
 const HEADER_TABLE_SIZE = 1;
+const ENABLE_PUSH = 2;
 const MAX_CONCURRENT_STREAMS = 3;
 const INITIAL_WINDOW_SIZE = 4;
+const MAX_FRAME_SIZE = 5;
 
 const PREFACE = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
 const FRAME_HEADER_BYTES = 9;
+const PRIORITY_BYTES = 5;
 /** Protocol defaults. No setting can lower the maximum frame size. */
 const MAX_FRAME_BYTES = 16_384;
 const DEFAULT_WINDOW_BYTES = 65_535;
 const MAX_WINDOW_BYTES = 2 ** 31 - 1;
+const MAX_FRAME_SIZE_SETTING = 2 ** 24 - 1;
 const RECEIVE_WINDOW_BYTES = 16_777_216;
 const STREAM_RECEIVE_WINDOW_BYTES = 4_194_304;
 /**
@@ -50,7 +60,7 @@ const STREAM_RECEIVE_WINDOW_BYTES = 4_194_304;
 const MAX_STREAMS = 16_384;
 const MAX_HEADER_BLOCK_BYTES = 65_536;
 const WRITE_BUFFER_BYTES = 16_384;
-/** Backpressure: streams report `isFull` and reading pauses while the client has this much unread. */
+/** Backpressure starts when the client has this much unread: see `isFull`. */
 const MAX_UNREAD_BYTES = 1_048_576;
 /**
  * How long a PING ack waits to share a write with a response. Go's client sends a BDP ping with nearly every call,
@@ -59,6 +69,11 @@ const MAX_UNREAD_BYTES = 1_048_576;
 const PING_ACK_DELAY_MS = 10;
 /** Mitigates the Rapid Reset attack: the requests of a reset stream still consume resources. */
 const MAX_RESETS_PER_SECOND = 10_000;
+/** After this many new streams, reading pauses for one event-loop iteration, so that a burst cannot block the node. */
+const STREAMS_PER_YIELD = 1_024;
+const MAX_RETAINED_RESET_IDS = 64;
+/** How long a client may keep sending a request after its HTTP response is complete. */
+const LINGER_MS = 5_000;
 
 export interface StreamHandler {
   handleData(bytes: Buffer): void;
@@ -76,14 +91,14 @@ export interface StreamHandler {
 class ConnectionError extends Error {
   readonly code: number;
 
-  constructor(code: keyof typeof ERROR, message: string) {
+  constructor(code: ErrorName, message: string) {
     super(message);
     this.code = ERROR[code];
   }
 }
 
 /**
- * An HTTP/2 server (RFC 9113), limited to what gRPC needs. With `node:http2`, the transport costs more than the
+ * An HTTP/2 server (RFC 9113), without server push or priorities. With `node:http2`, the transport costs more than the
  * request itself. Here a response is three small frames, and all responses of a tick share one write.
  */
 export class Http2Session {
@@ -94,6 +109,11 @@ export class Http2Session {
   readonly #encoder = new ReplyHeaderEncoder();
   readonly #streams = new Map<number, Stream>();
   #lastStreamId = 0;
+  /** The stream ids strictly between these two were skipped by the client. Only the latest gap is retained. */
+  #skippedIds: readonly [number, number] = [0, 0];
+  /** The streams that this side reset most recently, and the highest id evicted from that list. */
+  readonly #resetIds: number[] = [];
+  #maxEvictedResetId = 0;
   #partialFrame: Buffer | undefined;
   #hasPreface = false;
   /** A header block that awaits a CONTINUATION frame. */
@@ -113,8 +133,12 @@ export class Http2Session {
   #hasPingTimer = false;
   /** Bytes blocked by flow control. */
   #blockedBytes = 0;
+  /** In round-robin order. */
+  readonly #blockedStreams = new Set<Stream>();
   readonly #awaitingDrain = new Set<Stream>();
   #isGoingAway = false;
+  #streamsSinceYield = 0;
+  #isYielding = false;
   /** A `performance.now()` timestamp. */
   lastReceivedAt = performance.now();
 
@@ -147,7 +171,7 @@ export class Http2Session {
   }
 
   sweep(now: number): void {
-    for (const { handler } of this.#streams.values()) handler?.sweep(now);
+    for (const stream of this.#streams.values()) stream.sweep(now);
   }
 
   /** Tells the client to open no more streams. */
@@ -161,8 +185,8 @@ export class Http2Session {
     this.#sendFrame(PING, 0, 0, Buffer.alloc(8));
   }
 
-  #sendGoAway(code: number): void {
-    const payload = Buffer.alloc(8);
+  #sendGoAway(code: number, reason = ''): void {
+    const payload = Buffer.concat([Buffer.alloc(8), Buffer.from(reason)]);
     payload.writeUInt32BE(this.#lastStreamId, 0);
     payload.writeUInt32BE(code, 4);
     this.#sendFrame(GOAWAY, 0, 0, payload);
@@ -171,6 +195,7 @@ export class Http2Session {
   #onClose(): void {
     for (const stream of this.#streams.values()) stream.cancel();
     this.#streams.clear();
+    this.#blockedStreams.clear();
     this.#awaitingDrain.clear();
   }
 
@@ -206,13 +231,25 @@ export class Http2Session {
       // Copied, since a slice would retain the whole chunk.
       if (offset < bytes.length) this.#partialFrame = Buffer.from(bytes.subarray(offset));
     } catch (error) {
-      this.#sendGoAway(error instanceof ConnectionError ? error.code : ERROR.COMPRESSION);
+      if (error instanceof ConnectionError) this.#sendGoAway(error.code, error.message);
+      else this.#sendGoAway(ERROR.INTERNAL);
       this.#flush();
       this.#socket.destroy();
       return;
     }
     if (this.#socket.writableLength >= MAX_UNREAD_BYTES) this.#socket.pause();
+    if (this.#streamsSinceYield >= STREAMS_PER_YIELD) this.#yield();
   };
+
+  #yield(): void {
+    this.#streamsSinceYield = 0;
+    this.#isYielding = true;
+    this.#socket.pause();
+    setImmediate(() => {
+      this.#isYielding = false;
+      this.#onDrain();
+    });
+  }
 
   #handleFrame(type: number, flags: number, id: number, payload: Buffer): void {
     if (this.#headerBlock !== undefined && (type !== CONTINUATION || id !== this.#headerBlock.id)) {
@@ -222,53 +259,91 @@ export class Http2Session {
       case DATA:
         this.#onData(id, flags, payload);
         break;
-      case HEADERS: {
-        const unpadded = withoutPadding(flags, payload);
-        const fragment = (flags & HAS_PRIORITY) === 0 ? unpadded : unpadded.subarray(5);
-        this.#headerBlock = { id, flags, parts: [fragment] };
-        if ((flags & END_HEADERS) !== 0) this.#onHeaders();
+      case HEADERS:
+        this.#onHeadersFrame(id, flags, payload);
         break;
-      }
       case CONTINUATION:
         this.#onContinuation(flags, payload);
         break;
+      case PRIORITY:
+        if (id === 0) throw new ConnectionError('PROTOCOL', 'PRIORITY needs a stream');
+        checkSize('PRIORITY', payload, PRIORITY_BYTES);
+        checkPriority(id, payload);
+        break;
       case RST_STREAM:
+        checkSize('RST_STREAM', payload, 4);
         this.#onReset(id);
         break;
       case SETTINGS:
-        if ((flags & ACK) !== 0) break;
-        for (let offset = 0; offset + 6 <= payload.length; offset += 6) {
-          this.#applySetting(payload.readUInt16BE(offset), payload.readUInt32BE(offset + 2));
-        }
-        this.#sendFrame(SETTINGS, ACK, 0, EMPTY_BUFFER);
+        checkNoStream('SETTINGS', id);
+        this.#onSettings(flags, payload);
         break;
+      case PUSH_PROMISE:
+        throw new ConnectionError('PROTOCOL', 'a client cannot push');
       case PING:
-        if (payload.length !== 8) throw new ConnectionError('FRAME_SIZE', 'PING must have 8 bytes');
+        checkNoStream('PING', id);
+        checkSize('PING', payload, 8);
         if ((flags & ACK) === 0) this.#ackPing(payload);
         break;
+      case GOAWAY:
+        checkNoStream('GOAWAY', id);
+        if (payload.length < 8) throw new ConnectionError('FRAME_SIZE', 'GOAWAY must have at least 8 bytes');
+        break;
       case WINDOW_UPDATE:
-        if (payload.length !== 4) throw new ConnectionError('FRAME_SIZE', 'WINDOW_UPDATE must have 4 bytes');
+        checkSize('WINDOW_UPDATE', payload, 4);
         this.#onWindowUpdate(id, payload.readUInt32BE(0) & 0x7fff_ffff);
         break;
     }
   }
 
+  /** Returns undefined if the stream is closed, and throws if it was never opened (RFC 9113 §5.1). */
+  #findStream(id: number): Stream | undefined {
+    const stream = this.#streams.get(id);
+    if (stream !== undefined) return stream;
+    const [after, before] = this.#skippedIds;
+    if (id % 2 === 0 || id > this.#lastStreamId || (id > after && id < before))
+      throw new ConnectionError('PROTOCOL', `stream ${id} was never opened`);
+    return undefined;
+  }
+
+  /** Whether this side may have reset the stream. Frames that were in flight at that time must be ignored. */
+  #mayHaveReset(id: number): boolean {
+    return id <= this.#maxEvictedResetId || this.#resetIds.includes(id);
+  }
+
   #onData(id: number, flags: number, payload: Buffer): void {
+    const stream = this.#findStream(id);
+    const bytes = withoutPadding(flags, payload);
     this.#bytesSinceWindowUpdate += payload.length;
     if (this.#bytesSinceWindowUpdate >= RECEIVE_WINDOW_BYTES / 2) {
       this.#sendUint32Frame(WINDOW_UPDATE, 0, this.#bytesSinceWindowUpdate);
       this.#bytesSinceWindowUpdate = 0;
     }
-    const stream = this.#streams.get(id);
-    // Ignore frames that the client sent before it learned that the stream had ended.
-    if (stream === undefined) return;
+    if (stream === undefined) {
+      if (!this.#mayHaveReset(id)) this.#sendReset(id, 'STREAM_CLOSED');
+      return;
+    }
     if (stream.hasEnded) throw new ConnectionError('STREAM_CLOSED', 'DATA after END_STREAM');
     const isLast = (flags & END_STREAM) !== 0;
+    if (!stream.countContent(bytes.length, isLast)) {
+      this.#failStream(stream, 'PROTOCOL');
+      return;
+    }
     const increment = isLast ? 0 : stream.consume(payload.length);
     if (increment > 0) this.#sendUint32Frame(WINDOW_UPDATE, id, increment);
-    const bytes = withoutPadding(flags, payload);
     if (bytes.length > 0) stream.handler?.handleData(bytes);
     if (isLast) stream.onRemoteEnd();
+  }
+
+  #onHeadersFrame(id: number, flags: number, payload: Buffer): void {
+    if (id % 2 === 0) throw new ConnectionError('PROTOCOL', 'client stream ids must be odd');
+    let fragment = withoutPadding(flags, payload);
+    if ((flags & HAS_PRIORITY) !== 0) {
+      checkPriority(id, fragment);
+      fragment = fragment.subarray(PRIORITY_BYTES);
+    }
+    this.#headerBlock = { id, flags, parts: [fragment] };
+    if ((flags & END_HEADERS) !== 0) this.#onHeaders();
   }
 
   #onContinuation(flags: number, payload: Buffer): void {
@@ -285,28 +360,63 @@ export class Http2Session {
     const { id, flags, parts } = this.#headerBlock ?? { id: 0, flags: 0, parts: [] };
     this.#headerBlock = undefined;
     // Always decoded, to keep the HPACK dynamic table in sync.
-    const headers = this.#decoder.decode(parts.length === 1 ? (parts[0] as Buffer) : Buffer.concat(parts));
+    const headers = this.#decode(parts.length === 1 ? (parts[0] as Buffer) : Buffer.concat(parts));
     const isLast = (flags & END_STREAM) !== 0;
-    if (id <= this.#lastStreamId) {
-      // These headers are trailers, or belong to a stream that has already ended.
-      if (isLast) this.#streams.get(id)?.onRemoteEnd();
-      return;
+    if (id <= this.#lastStreamId) this.#onTrailers(id, headers, isLast);
+    else this.#openStream(id, headers, isLast);
+  }
+
+  #decode(block: Buffer): Headers | undefined {
+    try {
+      return this.#decoder.decode(block);
+    } catch (error) {
+      throw error instanceof RangeError ? new ConnectionError('COMPRESSION', error.message) : error;
     }
-    if (id % 2 === 0) throw new ConnectionError('PROTOCOL', 'client stream ids must be odd');
+  }
+
+  #openStream(id: number, headers: Headers | undefined, isLast: boolean): void {
+    if (id > this.#lastStreamId + 2) this.#skippedIds = [this.#lastStreamId, id];
     this.#lastStreamId = id;
+    this.#streamsSinceYield += 1;
     if (this.#isGoingAway || this.#streams.size >= MAX_STREAMS) {
-      this.#sendUint32Frame(RST_STREAM, id, ERROR.REFUSED_STREAM);
+      this.#sendReset(id, 'REFUSED_STREAM');
       return;
     }
-    const stream = new Stream(this, id);
+    const stream = new Stream(this, id, headers?.get('content-length'));
+    if (headers === undefined || !hasRequestPseudoHeaders(headers) || !stream.countContent(0, isLast)) {
+      this.#sendReset(id, 'PROTOCOL');
+      return;
+    }
     this.#streams.set(id, stream);
     stream.handler = this.#onStream(stream, headers);
     if (isLast) stream.onRemoteEnd();
   }
 
+  #onTrailers(id: number, trailers: Headers | undefined, isLast: boolean): void {
+    const stream = this.#findStream(id);
+    if (stream === undefined && this.#mayHaveReset(id)) return;
+    if (stream === undefined || stream.hasEnded)
+      throw new ConnectionError('STREAM_CLOSED', `HEADERS on the closed stream ${id}`);
+    const isValid = isLast && trailers !== undefined && ![...trailers.keys()].some(isPseudoHeader);
+    if (isValid && stream.countContent(0, true)) stream.onRemoteEnd();
+    else this.#failStream(stream, 'PROTOCOL');
+  }
+
   #onReset(id: number): void {
-    const stream = this.#streams.get(id);
+    const stream = this.#findStream(id);
     if (stream === undefined) return;
+    this.#countReset();
+    this.removeStream(stream);
+    stream.cancel();
+  }
+
+  /** Resets a stream whose client violated the protocol. That is as cheap to provoke as a reset, so it counts as one. */
+  #failStream(stream: Stream, error: ErrorName): void {
+    this.#countReset();
+    stream.reset(error);
+  }
+
+  #countReset(): void {
     if (this.lastReceivedAt - this.#resetCountStartedAt > 1_000) {
       this.#resetCountStartedAt = this.lastReceivedAt;
       this.#resetCount = 0;
@@ -314,27 +424,56 @@ export class Http2Session {
     this.#resetCount += 1;
     if (this.#resetCount > MAX_RESETS_PER_SECOND)
       throw new ConnectionError('ENHANCE_YOUR_CALM', 'too many stream resets');
-    this.#streams.delete(id);
-    this.#awaitingDrain.delete(stream);
-    stream.cancel();
+  }
+
+  #onSettings(flags: number, payload: Buffer): void {
+    if ((flags & ACK) !== 0) {
+      checkSize('a SETTINGS acknowledgement', payload, 0);
+      return;
+    }
+    if (payload.length % 6 !== 0) throw new ConnectionError('FRAME_SIZE', 'each setting must have 6 bytes');
+    for (let offset = 0; offset < payload.length; offset += 6) {
+      this.#applySetting(payload.readUInt16BE(offset), payload.readUInt32BE(offset + 2));
+    }
+    this.#sendFrame(SETTINGS, ACK, 0, EMPTY_BUFFER);
   }
 
   #applySetting(name: number, value: number): void {
-    if (name === HEADER_TABLE_SIZE) this.#encoder.setTableSize(value);
-    else if (name === INITIAL_WINDOW_SIZE) {
-      if (value > MAX_WINDOW_BYTES) throw new ConnectionError('FLOW_CONTROL', 'flow-control window overflow');
-      this.#initialStreamWindow = value;
-      this.#hasWindowGrown = true;
+    switch (name) {
+      case HEADER_TABLE_SIZE:
+        this.#encoder.setTableSize(value);
+        break;
+      case ENABLE_PUSH:
+        if (value > 1) throw new ConnectionError('PROTOCOL', 'SETTINGS_ENABLE_PUSH must be 0 or 1');
+        break;
+      case INITIAL_WINDOW_SIZE:
+        if (value > MAX_WINDOW_BYTES)
+          throw new ConnectionError('FLOW_CONTROL', 'flow-control window overflow');
+        this.#initialStreamWindow = value;
+        this.#hasWindowGrown = true;
+        break;
+      case MAX_FRAME_SIZE:
+        if (value < MAX_FRAME_BYTES || value > MAX_FRAME_SIZE_SETTING)
+          throw new ConnectionError('PROTOCOL', 'SETTINGS_MAX_FRAME_SIZE is out of range');
+        break;
     }
   }
 
   #onWindowUpdate(id: number, increment: number): void {
-    const stream = this.#streams.get(id);
-    if (id === 0) this.#sendWindow += increment;
-    else if (stream !== undefined) stream.windowDelta += increment;
-    if (Math.max(this.#sendWindow, this.#initialStreamWindow + (stream?.windowDelta ?? 0)) > MAX_WINDOW_BYTES)
-      throw new ConnectionError('FLOW_CONTROL', 'flow-control window overflow');
     this.#hasWindowGrown = true;
+    if (id === 0) {
+      if (increment === 0) throw new ConnectionError('PROTOCOL', 'WINDOW_UPDATE must not be 0');
+      this.#sendWindow += increment;
+      if (this.#sendWindow > MAX_WINDOW_BYTES)
+        throw new ConnectionError('FLOW_CONTROL', 'flow-control window overflow');
+      return;
+    }
+    const stream = this.#findStream(id);
+    if (stream === undefined) return;
+    stream.windowDelta += increment;
+    if (increment === 0) this.#failStream(stream, 'PROTOCOL');
+    else if (this.#initialStreamWindow + stream.windowDelta > MAX_WINDOW_BYTES)
+      this.#failStream(stream, 'FLOW_CONTROL');
   }
 
   // ---- Sending ----
@@ -346,9 +485,32 @@ export class Http2Session {
 
   /** If this returns true, the stream's handler later gets `handleDrain`. */
   isFull(stream: Stream): boolean {
-    if (this.unread < MAX_UNREAD_BYTES) return false;
+    if (!this.#mustWait(stream)) return false;
     this.#awaitingDrain.add(stream);
     return true;
+  }
+
+  /** A stream that can send at once never waits, however much the client has left unread on other streams. */
+  #mustWait(stream: Stream): boolean {
+    if (this.unread < MAX_UNREAD_BYTES) return false;
+    return this.#isCongested || stream.isBlocked || this.#windowOf(stream) <= 0;
+  }
+
+  /** Whether no stream can send. */
+  get #isCongested(): boolean {
+    return this.#sendWindow <= 0 || this.#socket.writableLength >= MAX_UNREAD_BYTES;
+  }
+
+  #windowOf(stream: Stream): number {
+    return Math.min(this.#sendWindow, this.#initialStreamWindow + stream.windowDelta);
+  }
+
+  sendHead(id: number, status: number, headers: Readonly<Record<string, string | number>>): void {
+    this.#sendFrame(HEADERS, END_HEADERS, id, this.#encoder.encodeHead(status, headers));
+  }
+
+  sendEndOfBody(id: number): void {
+    this.#sendFrame(DATA, END_STREAM, id, EMPTY_BUFFER);
   }
 
   sendHeaders(id: number): void {
@@ -359,8 +521,7 @@ export class Http2Session {
   sendData(stream: Stream, bytes: Buffer): number {
     let offset = 0;
     while (offset < bytes.length) {
-      const window = Math.min(this.#sendWindow, this.#initialStreamWindow + stream.windowDelta);
-      const size = Math.min(bytes.length - offset, MAX_FRAME_BYTES, window);
+      const size = Math.min(bytes.length - offset, MAX_FRAME_BYTES, this.#windowOf(stream));
       if (size <= 0) break;
       this.#sendFrame(DATA, 0, stream.id, bytes.subarray(offset, offset + size));
       this.#sendWindow -= size;
@@ -370,18 +531,32 @@ export class Http2Session {
     return offset;
   }
 
-  addBlockedBytes(bytes: number): void {
+  addBlockedBytes(stream: Stream, bytes: number): void {
     this.#blockedBytes += bytes;
-    // Reported immediately, so that the limit also holds within a single event-loop iteration.
-    if (bytes > 0) this.#onUnread(this.unread);
+    if (bytes > 0) {
+      this.#blockedStreams.add(stream);
+      // Reported immediately, so that the limit also holds within a single event-loop iteration.
+      this.#onUnread(this.unread);
+    }
     this.#flushSoon();
   }
 
-  /** Sends blocked data. Runs once per received chunk, since a chunk can contain thousands of WINDOW_UPDATE frames. */
+  /**
+   * Sends blocked data, one frame per stream in turn, so that a large response cannot take the whole connection window.
+   * Runs once per received chunk, since a chunk can contain thousands of WINDOW_UPDATE frames.
+   */
   #sendBlocked(): void {
     this.#hasWindowGrown = false;
+    if (this.#awaitingDrain.size > 0) this.#flushSoon();
     if (this.#blockedBytes === 0) return;
-    for (const stream of this.#streams.values()) if (stream.isBlocked) stream.sendBlocked();
+    // A stream that is added again moves to the end, where this loop visits it again.
+    for (const stream of this.#blockedStreams) {
+      if (this.#sendWindow <= 0) return;
+      if (this.#windowOf(stream) <= 0) continue;
+      this.#blockedStreams.delete(stream);
+      stream.sendBlockedFrame();
+      if (stream.isBlocked) this.#blockedStreams.add(stream);
+    }
   }
 
   /** Ends a stream with a gRPC status. If the client is still sending, the stream is then reset with NO_ERROR. */
@@ -389,9 +564,25 @@ export class Http2Session {
     const { id, hasEnded } = stream;
     const block = this.#encoder.encodeTrailers(isTrailersOnly, status, message);
     this.#sendFrame(HEADERS, END_HEADERS | END_STREAM, id, block);
-    if (!hasEnded) this.#sendUint32Frame(RST_STREAM, id, ERROR.NONE);
-    this.#streams.delete(id);
+    if (!hasEnded) this.#sendReset(id, 'NONE');
+    this.removeStream(stream);
+  }
+
+  resetStream(stream: Stream, error: ErrorName): void {
+    this.#sendReset(stream.id, error);
+    this.removeStream(stream);
+  }
+
+  removeStream(stream: Stream): void {
+    this.#streams.delete(stream.id);
     this.#awaitingDrain.delete(stream);
+    if (stream.isBlocked) this.#blockedStreams.delete(stream);
+  }
+
+  #sendReset(id: number, error: ErrorName): void {
+    this.#sendUint32Frame(RST_STREAM, id, ERROR[error]);
+    if (this.#resetIds.push(id) > MAX_RETAINED_RESET_IDS)
+      this.#maxEvictedResetId = Math.max(this.#maxEvictedResetId, this.#resetIds.shift() ?? 0);
   }
 
   #sendUint32Frame(type: number, id: number, payload: number): void {
@@ -460,10 +651,11 @@ export class Http2Session {
     const { unread } = this;
     this.#onUnread(unread);
     // Blocked bytes must not keep the socket paused: the WINDOW_UPDATE that unblocks them has to be read.
-    if (this.#socket.isPaused() && this.#socket.writableLength < MAX_UNREAD_BYTES) this.#socket.resume();
-    if (unread >= MAX_UNREAD_BYTES || this.#awaitingDrain.size === 0) return;
-    const streams = [...this.#awaitingDrain];
-    this.#awaitingDrain.clear(); // a stream that fills up again re-registers
+    if (this.#socket.isPaused() && !this.#isYielding && this.#socket.writableLength < MAX_UNREAD_BYTES)
+      this.#socket.resume();
+    if (this.#awaitingDrain.size === 0 || (unread >= MAX_UNREAD_BYTES && this.#isCongested)) return;
+    const streams = [...this.#awaitingDrain].filter(stream => !this.#mustWait(stream));
+    for (const stream of streams) this.#awaitingDrain.delete(stream); // a stream that fills up again re-registers
     for (const { handler } of streams) handler?.handleDrain();
   };
 }
@@ -477,7 +669,22 @@ function withoutPadding(flags: number, payload: Buffer): Buffer {
   return payload.subarray(1, end);
 }
 
-/** An HTTP/2 stream, which carries one gRPC call. */
+function checkSize(frame: string, payload: Buffer, bytes: number): void {
+  if (payload.length !== bytes) throw new ConnectionError('FRAME_SIZE', `${frame} must have ${bytes} bytes`);
+}
+
+function checkNoStream(frame: string, id: number): void {
+  if (id !== 0) throw new ConnectionError('PROTOCOL', `${frame} must be sent on stream 0`);
+}
+
+/** Priorities are validated (RFC 7540 §5.3.1), and then ignored. */
+function checkPriority(id: number, bytes: Buffer): void {
+  if (bytes.length < PRIORITY_BYTES) throw new ConnectionError('FRAME_SIZE', 'truncated priority');
+  if ((bytes.readUInt32BE(0) & 0x7fff_ffff) === id)
+    throw new ConnectionError('PROTOCOL', 'a stream cannot depend on itself');
+}
+
+/** An HTTP/2 stream. It carries a gRPC call, or another HTTP request if the response starts with `writeHead`. */
 export class Stream {
   readonly id: number;
   handler: StreamHandler | undefined;
@@ -493,11 +700,17 @@ export class Stream {
   #bytesSinceWindowUpdate = 0;
   /** Data blocked by flow control. */
   readonly #blockedChunks: Buffer[] = [];
-  #pendingTrailers: { readonly status: number; readonly message: string } | undefined;
+  /** Ends the response once the blocked data is sent. */
+  #pendingEnd: (() => void) | undefined;
+  /** The request bytes that `content-length` has announced and that have not arrived. */
+  #remainingContentBytes: number | undefined;
+  /** Set while an HTTP response is complete and its request is not. */
+  #lingeringSince: number | undefined;
 
-  constructor(session: Http2Session, id: number) {
+  constructor(session: Http2Session, id: number, contentLength: string | undefined) {
     this.#session = session;
     this.id = id;
+    if (contentLength !== undefined) this.#remainingContentBytes = Number(contentLength);
   }
 
   get isFull(): boolean {
@@ -517,19 +730,44 @@ export class Stream {
     return consumed;
   }
 
+  /** Counts bytes of the request body. Returns false if they contradict its `content-length`. */
+  countContent(bytes: number, isLast: boolean): boolean {
+    if (this.#remainingContentBytes === undefined) return true;
+    this.#remainingContentBytes -= bytes;
+    return isLast ? this.#remainingContentBytes === 0 : this.#remainingContentBytes >= 0;
+  }
+
   onRemoteEnd(): void {
-    if (this.hasEnded) return;
     this.hasEnded = true;
-    this.handler?.handleEnd();
+    if (this.#lingeringSince === undefined) this.handler?.handleEnd();
+    else this.#close();
+  }
+
+  sweep(now: number): void {
+    if (this.#lingeringSince === undefined) this.handler?.sweep(now);
+    else if (now - this.#lingeringSince > LINGER_MS) this.reset('NONE');
+  }
+
+  reset(error: ErrorName): void {
+    if (this.#isClosed) return;
+    this.#session.resetStream(this, error);
+    this.cancel();
   }
 
   cancel(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
     const blockedBytes = this.#blockedChunks.splice(0).reduce((sum, { length }) => sum + length, 0);
-    if (blockedBytes > 0) this.#session.addBlockedBytes(-blockedBytes);
+    if (blockedBytes > 0) this.#session.addBlockedBytes(this, -blockedBytes);
     this.handler?.handleCancel();
     this.onClosed?.();
+  }
+
+  /** Starts a response that is not gRPC. It must end with `endBody`. */
+  writeHead(status: number, headers: Readonly<Record<string, string | number>>): void {
+    if (this.#isClosed) return;
+    this.#hasSentHeaders = true;
+    this.#session.sendHead(this.id, status, headers);
   }
 
   write(bytes: Buffer): void {
@@ -541,33 +779,50 @@ export class Stream {
     const sent = this.isBlocked ? 0 : this.#session.sendData(this, bytes);
     if (sent === bytes.length) return;
     this.#blockedChunks.push(bytes.subarray(sent));
-    this.#session.addBlockedBytes(bytes.length - sent);
+    this.#session.addBlockedBytes(this, bytes.length - sent);
   }
 
-  /** Called when a send window has grown. */
-  sendBlocked(): void {
-    for (let next = this.#blockedChunks[0]; next !== undefined; next = this.#blockedChunks[0]) {
-      const sent = this.#session.sendData(this, next);
-      this.#session.addBlockedBytes(-sent);
-      if (sent < next.length) {
-        this.#blockedChunks[0] = next.subarray(sent);
-        return;
-      }
-      this.#blockedChunks.shift();
-    }
-    if (this.#pendingTrailers !== undefined)
-      this.end(this.#pendingTrailers.status, this.#pendingTrailers.message);
+  /** Called on a blocked stream when its send windows are open. */
+  sendBlockedFrame(): void {
+    const next = this.#blockedChunks[0] as Buffer;
+    const sent = this.#session.sendData(this, next.subarray(0, MAX_FRAME_BYTES));
+    this.#session.addBlockedBytes(this, -sent);
+    if (sent < next.length) this.#blockedChunks[0] = next.subarray(sent);
+    else this.#blockedChunks.shift();
+    if (!this.isBlocked) this.#pendingEnd?.();
   }
 
   /** Ends the stream with a gRPC status, after any blocked data. */
   end(status: number, message = ''): void {
     if (this.#isClosed) return;
     if (this.isBlocked) {
-      this.#pendingTrailers = { status, message };
+      this.#pendingEnd = this.end.bind(this, status, message);
       return;
     }
     this.#isClosed = true;
     this.#session.sendTrailers(this, !this.#hasSentHeaders, status, message);
+    this.onClosed?.();
+  }
+
+  /**
+   * Ends an HTTP response, after any blocked data. The stream stays open for the rest of the request, because some
+   * clients discard a complete response if a reset interrupts their upload.
+   */
+  endBody(): void {
+    if (this.#isClosed) return;
+    if (this.isBlocked) {
+      this.#pendingEnd = this.endBody.bind(this);
+      return;
+    }
+    this.#session.sendEndOfBody(this.id);
+    if (this.hasEnded) this.#close();
+    else this.#lingeringSince = performance.now();
+  }
+
+  #close(): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    this.#session.removeStream(this);
     this.onClosed?.();
   }
 }

@@ -115,13 +115,15 @@ export class ProtocolSniffer {
   #onSecure(socket: TLSSocket, tls: Tls): void {
     const rejection = tls.checkClientCertificate(socket);
     const speaksHttp2 = socket.alpnProtocol === 'h2';
-    if (rejection === undefined) this.#onReady(socket, speaksHttp2 ? 'http2' : 'lines');
-    else {
+    if (rejection !== undefined) {
       socket.on('error', ignore);
       if (speaksHttp2) socket.destroy();
       else socket.end(this.#formatRejection(rejection));
       socket.resume();
-    }
+    } else if (this.#options.alpn === 'both') {
+      // A TCP proxy that terminates TLS negotiates ALPN without knowing which protocol its client speaks.
+      new ProtocolSniffer(socket, this.#now, { ...this.#options, tls: undefined }, this.#onReady);
+    } else this.#onReady(socket, speaksHttp2 ? 'http2' : 'lines');
   }
 
   /** The client has closed its side before its protocol was known. */

@@ -117,8 +117,11 @@ export class ReplyQueue {
   /** True from `ReplyBudget.enqueue` until `rejoin`. */
   #isEnqueued = false;
   #isClosed = false;
+  readonly #isMultiplexed: boolean;
 
-  constructor(budget: ReplyBudget, recipient: Recipient, socket: Socket) {
+  /** `isMultiplexed`: whether the client can read the replies in any order, as in HTTP/2. */
+  constructor(budget: ReplyBudget, recipient: Recipient, socket: Socket, isMultiplexed = false) {
+    this.#isMultiplexed = isMultiplexed;
     this.#budget = budget;
     this.recipient = recipient;
     this.#isClosed = socket.destroyed;
@@ -163,7 +166,11 @@ export class ReplyQueue {
   }
 
   get #isBelowConnectionCap(): boolean {
-    return this.#reservedBytes < this.#budget.maxConnectionBytes;
+    const { maxConnectionBytes } = this.#budget;
+    if (this.#reservedBytes < maxConnectionBytes) return true;
+    // The oldest reply of a multiplexed connection is exempt, so that one slow stream cannot stall the others.
+    const [oldest] = this.#granted;
+    return this.#isMultiplexed && this.#reservedBytes - (oldest?.bytes ?? 0) < maxConnectionBytes;
   }
 
   #enqueue(): void {

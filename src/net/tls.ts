@@ -34,11 +34,11 @@ export interface TlsOptions {
 /** The ALPN protocols of a port (RFC 7301): gRPC, HTTP, or both for the etcd port. */
 export type Alpn = 'h2' | 'http/1.1' | 'both';
 
-/** HTTP/1.1 comes first: gRPC clients offer only HTTP/2, so a client that offers both is not a gRPC client. */
+/** HTTP/2 comes first, as in etcd: a proxy that offers both can forward gRPC only over HTTP/2. */
 const ALPN: Readonly<Record<Alpn, string[]>> = {
   h2: ['h2'],
   'http/1.1': ['http/1.1'],
-  both: ['http/1.1', 'h2'],
+  both: ['h2', 'http/1.1'],
 };
 
 /** The names in the certificate of the other end of a connection. */

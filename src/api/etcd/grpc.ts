@@ -1,13 +1,14 @@
 import { gunzipSync } from 'node:zlib';
 import type { Frontend } from '../../net/frontend.ts';
-import type { Headers } from '../../net/hpack.ts';
 import type { HttpConnection } from '../../net/http-connection.ts';
 import { Http2Session, type Stream, type StreamHandler } from '../../net/http2.ts';
+import type { Headers } from '../../net/http2-fields.ts';
 import { afterWrites, type Release } from '../../net/reply-budget.ts';
 import type { CallDispatcher } from './call-dispatcher.ts';
 import type { Endpoint } from './endpoints.ts';
 import { crossOriginError, EtcdError, errorFromThrown, unimplemented } from './errors.ts';
 import { EMPTY_BUFFER, IncomingBytes } from './incoming-bytes.ts';
+import type { JsonServer } from './json.ts';
 import { isLargeReply, ServerCall } from './server-call.ts';
 
 /** Larger than any transaction that the log accepts. It also limits a message after decompression. */
@@ -20,18 +21,26 @@ const KEEP_ALIVE_TIMEOUT_MS = 20_000;
 const REQUEST_TIMEOUT_MS = 30_000;
 const SESSION_SWEEP_INTERVAL_MS = 5_000;
 
+/** Serves the HTTP/2 connections of the etcd port, and passes requests that are not gRPC to the JSON gateway. */
 export class GrpcServer {
   readonly #server: Frontend;
   readonly #endpoints: ReadonlyMap<string, Endpoint>;
   readonly #dispatcher: CallDispatcher;
+  readonly #json: JsonServer;
   readonly #sessions = new Map<HttpConnection, Http2Session>();
   #isShuttingDown = false;
   #sessionsSweptAt = 0;
 
-  constructor(server: Frontend, endpoints: ReadonlyMap<string, Endpoint>, dispatcher: CallDispatcher) {
+  constructor(
+    server: Frontend,
+    endpoints: ReadonlyMap<string, Endpoint>,
+    dispatcher: CallDispatcher,
+    json: JsonServer,
+  ) {
     this.#server = server;
     this.#endpoints = endpoints;
     this.#dispatcher = dispatcher;
+    this.#json = json;
   }
 
   accept(connection: HttpConnection): void {
@@ -51,9 +60,11 @@ export class GrpcServer {
   }
 
   #startCall(stream: Stream, headers: Headers, connection: HttpConnection): StreamHandler {
-    const call = new GrpcCall(this.#server, stream, connection, headers);
     const path = headers.get(':path') ?? '';
     const endpoint = this.#endpoints.get(path);
+    const isGrpc = headers.get('content-type')?.startsWith('application/grpc') ?? endpoint?.path === path;
+    if (!isGrpc) return this.#json.serveHttp2(stream, headers, connection);
+    const call = new GrpcCall(this.#server, stream, connection, headers);
     if (headers.has('origin')) call.end(crossOriginError());
     else if (endpoint === undefined) call.end(new EtcdError('UNIMPLEMENTED', `unknown method ${path}`));
     else this.#dispatcher.dispatch(call, endpoint, headers.get('token') ?? headers.get('authorization'));

@@ -1,6 +1,9 @@
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import type { HttpConnection } from '../../net/http-connection.ts';
+import type { Stream, StreamHandler } from '../../net/http2.ts';
+import { Http2Exchange, type HttpRequest, type HttpResponse } from '../../net/http2-exchange.ts';
+import type { Headers } from '../../net/http2-fields.ts';
 import { GRPC_STATUS } from '../../wire/grpc-status.ts';
 import { rejectOtherProtocols } from '../other-protocols.ts';
 import { unreadyReason } from '../readiness.ts';
@@ -44,7 +47,7 @@ const MAX_UNREAD_BYTES = 1_048_576;
 const CHUNK_BYTES = 262_144;
 const BASE64_RATIO = 4 / 3;
 
-/** etcd's JSON gateway over HTTP/1.1, with its paths and errors. Some clients support nothing else. */
+/** etcd's JSON gateway over HTTP/1.1 and HTTP/2, with its paths and errors. Some clients support nothing else. */
 export class JsonServer {
   readonly #requests: RequestBridge;
   readonly #endpoints: ReadonlyMap<string, Endpoint>;
@@ -63,7 +66,7 @@ export class JsonServer {
       requestTimeout: 0,
       connectionsCheckingInterval: 5_000,
     };
-    this.#http = createServer(timeouts, (request, response) => this.#route(request, response));
+    this.#http = createServer(timeouts, (request, response) => this.#serveHttp1(request, response));
     rejectOtherProtocols(this.#http, 'gRPC, and JSON over HTTP, for clients of etcd', requests.server);
     // This server never listens itself, but Node.js enforces timeouts only after the `listening` event.
     this.#http.emit('listening');
@@ -74,7 +77,7 @@ export class JsonServer {
     this.#http.emit('connection', connection.socket);
   }
 
-  #route(request: IncomingMessage, response: ServerResponse): void {
+  #serveHttp1(request: IncomingMessage, response: ServerResponse): void {
     const connection = this.#connections.get(request.socket);
     if (connection === undefined)
       throw new Error('broken invariant: received a request on an unregistered connection');
@@ -82,6 +85,19 @@ export class JsonServer {
     connection.trackResponse(response, () => call?.closed());
     if (connection.socket.destroyed) return;
     if (this.#isShuttingDown) response.setHeader('connection', 'close');
+    call = this.#route(request, response, connection);
+  }
+
+  serveHttp2(stream: Stream, headers: Headers, connection: HttpConnection): StreamHandler {
+    connection.protocol = 'http';
+    const exchange = new Http2Exchange(stream, headers, connection);
+    const call = this.#route(exchange.request, exchange.response, connection);
+    exchange.response.once('close', () => call?.closed());
+    return exchange;
+  }
+
+  /** Returns the call, unless the response is already complete. */
+  #route(request: HttpRequest, response: HttpResponse, connection: HttpConnection): JsonCall | undefined {
     const [path = ''] = (request.url ?? '').split('?');
     const endpoint = this.#endpoints.get(path.replace(/^\/v3(?:alpha|beta)\//, '/v3/'));
     if (request.headers.origin !== undefined) sendError(request, response, crossOriginError());
@@ -98,9 +114,11 @@ export class JsonServer {
     else if (request.method !== 'POST') {
       sendError(request, response, new EtcdError('UNIMPLEMENTED', 'Method Not Allowed'));
     } else {
-      call = new JsonCall(request, response, connection);
+      const call = new JsonCall(request, response, connection);
       this.#dispatcher.dispatch(call, endpoint, request.headers.authorization);
+      return call;
     }
+    return undefined;
   }
 
   #unreadyReason(): string | undefined {
@@ -120,25 +138,25 @@ export class JsonServer {
 }
 
 /** Replies at once, and discards the rest of the request body. */
-function sendJson(request: IncomingMessage, response: ServerResponse, status: number, content: object): void {
+function sendJson(request: HttpRequest, response: HttpResponse, status: number, content: object): void {
   const body = Buffer.from(JSON.stringify(content));
-  if (!request.complete && request.headers['content-length'] !== '0') request.resume();
+  request.resume();
   writeHead(response, status, body.length);
   response.end(body);
 }
 
-function sendText(request: IncomingMessage, response: ServerResponse, status: number, line: string): void {
+function sendText(request: HttpRequest, response: HttpResponse, status: number, line: string): void {
   const body = Buffer.from(`${line}\n`);
   request.resume();
   response.writeHead(status, { 'content-type': 'text/plain; charset=utf-8', 'content-length': body.length });
   response.end(body);
 }
 
-function writeHead(response: ServerResponse, status: number, size: number): void {
+function writeHead(response: HttpResponse, status: number, size: number): void {
   response.writeHead(status, { 'content-type': 'application/json', 'content-length': size });
 }
 
-function sendError(request: IncomingMessage, response: ServerResponse, error: EtcdError): void {
+function sendError(request: HttpRequest, response: HttpResponse, error: EtcdError): void {
   // A plain key such as /app/db is often valid base64 too, but decodes to invalid UTF-8.
   const hint = error instanceof NotUtf8Error ? '; in JSON, write keys and values in base64' : '';
   const message = error.message + hint;
@@ -146,14 +164,14 @@ function sendError(request: IncomingMessage, response: ServerResponse, error: Et
 }
 
 class JsonCall extends ServerCall {
-  readonly #request: IncomingMessage;
-  readonly #response: ServerResponse;
+  readonly #request: HttpRequest;
+  readonly #response: HttpResponse;
   readonly #splitter = new JsonObjectSplitter();
   /** The serialised reply of a unary call. */
   #replyParts: Buffer[] | undefined;
   #unreadBytes = 0;
 
-  constructor(request: IncomingMessage, response: ServerResponse, connection: HttpConnection) {
+  constructor(request: HttpRequest, response: HttpResponse, connection: HttpConnection) {
     super(connection, Number.POSITIVE_INFINITY);
     this.#request = request;
     this.#response = response;

@@ -45,8 +45,8 @@ export class EtcdListener implements ProtocolListener {
       'v3lockpb.Lock': createLockService(requests),
     });
     this.#dispatcher = new CallDispatcher(requests);
-    this.#grpc = new GrpcServer(server, endpoints, this.#dispatcher);
     this.#json = new JsonServer(requests, endpoints, this.#dispatcher);
+    this.#grpc = new GrpcServer(server, endpoints, this.#dispatcher, this.#json);
     this.#listener = createServer({
       noDelay: true,
       keepAlive: true,

@@ -2,10 +2,11 @@ import { once } from 'node:events';
 import { type ClientHttp2Session, connect, type IncomingHttpHeaders } from 'node:http2';
 import { type AddressInfo, createServer, connect as dial, type Server, type Socket } from 'node:net';
 import { expect } from 'chai';
-import type { Headers } from '../../../src/net/hpack.ts';
 import { Http2Session, type Stream } from '../../../src/net/http2.ts';
+import type { Headers } from '../../../src/net/http2-fields.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
+import { data, FLAG, headers as headersFrame, POST } from './http2-frames.ts';
 
 /** The data that the server has received on a stream. */
 interface Call {
@@ -246,7 +247,7 @@ describe('HTTP/2 for gRPC', () => {
     const socket = dial(port(), '127.0.0.1');
     await eventually('the server has sent its settings', () => writes.length === 1);
     const ping = Buffer.from([0, 0, 8, 6, 0, 0, 0, 0, 0, ...Buffer.from('the ping')]);
-    socket.write(Buffer.concat([Buffer.from(PREFACE), ping, Buffer.from([0, 0, 1, 1, 5, 0, 0, 0, 1, 0x82])]));
+    socket.write(Buffer.concat([Buffer.from(PREFACE), ping, headersFrame(1, POST, FLAG.END_STREAM)]));
     await eventually('the reply is sent', () => writes.length === 2);
     expect(writes[1]).to.be.greaterThan(ping.length);
     socket.write(ping);
@@ -261,7 +262,7 @@ describe('HTTP/2 for gRPC', () => {
       'a huge frame': Buffer.from([0xff, 0xff, 0xff, 0, 0, 0, 0, 0, 1]),
       'headers that refer to nothing': Buffer.from([0, 0, 1, 1, 4, 0, 0, 0, 1, 0xff]),
       'a stream of the server': Buffer.from([0, 0, 1, 1, 4, 0, 0, 0, 2, 0x82]),
-      'data behind the end': Buffer.from([0, 0, 1, 1, 5, 0, 0, 0, 1, 0x82, 0, 0, 1, 0, 0, 0, 0, 0, 1, 0]),
+      'data behind the end': Buffer.concat([headersFrame(1, POST, FLAG.END_STREAM), data(1, 'a')]),
     };
     respond = () => {};
     for (const [name, bytes] of Object.entries(malformed)) {

@@ -45,3 +45,24 @@ describe('a reply budget that one huge reply has filled', () => {
     expect(started).to.deep.equal(['ordinary']);
   });
 });
+
+describe('the reservations of one connection', () => {
+  async function startedBehindUnreadReply(isMultiplexed: boolean): Promise<number> {
+    const budget = new ReplyBudget(new ReplyBacklog(256 * MIB));
+    const queue = new ReplyQueue(budget, { disconnectSlowClient: () => {} }, new Socket(), isMultiplexed);
+    queue.reserve(10 * MIB, () => {});
+    let started = 0;
+    for (let count = 0; count < 10; count += 1) {
+      queue.reserve(MIB, () => {
+        started += 1;
+      });
+    }
+    await nextIteration();
+    return started;
+  }
+
+  it('an unread huge reply blocks later replies only if the client must read in order', async () => {
+    expect(await startedBehindUnreadReply(false)).to.equal(0);
+    expect(await startedBehindUnreadReply(true)).to.equal(4);
+  });
+});

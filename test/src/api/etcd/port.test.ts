@@ -1,3 +1,4 @@
+import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { connect as connectPlain } from 'node:net';
 import { text } from 'node:stream/consumers';
@@ -88,8 +89,10 @@ describe('the etcd port', () => {
       const { members } = await client.cluster.memberList({});
       client.close();
       expect(members[0]?.clientURLs).to.deep.equal([`https://${address}`]);
-      // If ALPN offers both h2 and HTTP/1.1, the node picks HTTP/1.1, since such a client wants the JSON gateway.
-      const socket = connect({ ...parseAddress(address), ca, ALPNProtocols: ['h2', 'http/1.1'] });
+      // A proxy that offers both protocols gets HTTP/2, which gRPC needs. If it forwards HTTP/1.1 anyway, that works too.
+      const socket = connect({ ...parseAddress(address), ca, ALPNProtocols: ['http/1.1', 'h2'] });
+      await once(socket, 'secureConnect');
+      expect(socket.alpnProtocol).to.equal('h2');
       socket.end('GET /health HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n');
       expect(await text(socket)).to.match(/^HTTP\/1\.1 200 [\s\S]*"health":"true"/);
     } finally {
