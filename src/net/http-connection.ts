@@ -1,12 +1,12 @@
-import type { ServerResponse } from 'node:http';
+import type { IncomingHttpHeaders, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
+import type { Readable, Writable } from 'node:stream';
 import type { Client, Identity, Service } from '../ports/requests.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import type { Request } from '../wire/ops.ts';
 import type { Account, MemoryHolder } from './anonymous-clients.ts';
 import type { OverflowConnections } from './client-limits.ts';
 import { ClientRecord, type ConnectedClient } from './client-list.ts';
-import type { HttpResponse } from './http2-exchange.ts';
 import type { Recipient, ReplyBacklog } from './output.ts';
 import { LARGE_REPLY_BYTES, type Release, type ReplyBudget, ReplyQueue } from './reply-budget.ts';
 import type { Security } from './security.ts';
@@ -19,6 +19,22 @@ const MAX_PIPELINED_REQUESTS = 4_096;
 /** Longer credentials cannot be valid, and must not occupy the queue of password checks. */
 const MAX_AUTHORIZATION_LENGTH = 4_096;
 const OVERSIZED_CREDENTIALS = failure('UNAUTHENTICATED', 'the user name, password or token is too long');
+
+/** What an `IncomingMessage` and an HTTP/2 request have in common. */
+export interface HttpRequest extends Readable {
+  readonly method?: string | undefined;
+  readonly url?: string | undefined;
+  readonly headers: IncomingHttpHeaders;
+}
+
+export type ResponseHeaders = Readonly<Record<string, string | number>>;
+
+/** What a `ServerResponse` and an HTTP/2 response have in common. */
+export interface HttpResponse extends Writable {
+  readonly socket: Socket | null;
+  readonly headersSent: boolean;
+  writeHead(status: number, headers: ResponseHeaders): void;
+}
 
 /** The part of the `Frontend` that a connection depends on. */
 interface Host {

@@ -2,28 +2,11 @@
  * Presents an HTTP/2 stream as the request and response objects of `node:http`, so that one handler serves HTTP/1.1
  * and HTTP/2. gRPC calls use their streams directly, since these objects would cost as much as the call.
  */
-import type { IncomingHttpHeaders } from 'node:http';
 import type { Socket } from 'node:net';
 import { Readable, Writable } from 'node:stream';
-import type { HttpConnection } from './http-connection.ts';
+import type { HttpConnection, HttpRequest, HttpResponse, ResponseHeaders } from './http-connection.ts';
 import type { Stream, StreamHandler } from './http2.ts';
 import type { Headers } from './http2-fields.ts';
-
-/** What an `IncomingMessage` and an HTTP/2 request have in common. */
-export interface HttpRequest extends Readable {
-  readonly method?: string | undefined;
-  readonly url?: string | undefined;
-  readonly headers: IncomingHttpHeaders;
-}
-
-type ResponseHeaders = Readonly<Record<string, string | number>>;
-
-/** What a `ServerResponse` and an HTTP/2 response have in common. */
-export interface HttpResponse extends Writable {
-  readonly socket: Socket | null;
-  readonly headersSent: boolean;
-  writeHead(status: number, headers: ResponseHeaders): void;
-}
 
 class Http2Response extends Writable implements HttpResponse {
   readonly socket: Socket;
