@@ -3,7 +3,7 @@ import { Duplex } from 'node:stream';
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { Http2Session, type Stream } from '../../../src/net/http2.ts';
 import type { Headers } from '../../../src/net/http2-fields.ts';
-import type { Random } from '../../../tools/shared/random.ts';
+import { Random } from '../../../tools/shared/random.ts';
 
 export const TYPE = {
   DATA: 0,
@@ -67,6 +67,13 @@ export const windowUpdate = (id: number, bytes: number): Buffer =>
 
 export const setting = (name: number, value: number): Buffer =>
   frame(TYPE.SETTINGS, 0, 0, Buffer.concat([Buffer.from([0, name]), uint32(value)]));
+
+/** `FUZZ_SCALE=100` runs a hundred times as many cases. */
+export const SCALE = Number(process.env.FUZZ_SCALE ?? 1);
+
+/** Runs a fuzz test with a fixed seed, or with the one in `SEED`. */
+export const fuzz = <Result>(test: (random: Random) => Result): Result =>
+  test(new Random(Number(process.env.SEED ?? 1)));
 
 export const randomBytes = (random: Random, size: number): Buffer =>
   Buffer.from(Array.from({ length: size }, () => random.below(256)));

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { HeaderDecoder } from '../../../src/net/hpack.ts';
-import { type Random, withSeed } from '../../../tools/shared/random.ts';
+import type { Random } from '../../../tools/shared/random.ts';
 import {
   bodyOf,
   type Call,
@@ -9,6 +9,7 @@ import {
   FLAG,
   FrameClient,
   frame,
+  fuzz,
   hpackInteger,
   hpackString,
   INITIAL_WINDOW_SIZE,
@@ -16,15 +17,13 @@ import {
   mutate,
   POST,
   randomBytes,
+  SCALE,
   setting,
   split,
   TYPE,
   uint32,
   windowUpdate,
 } from './http2-frames.ts';
-
-/** `FUZZ_SCALE=100` runs a hundred times as many cases. */
-const SCALE = Number(process.env.FUZZ_SCALE ?? 1);
 
 function echo({ stream, chunks }: Call): void {
   for (const chunk of chunks) stream.write(chunk);
@@ -96,7 +95,7 @@ describe('fuzzing HTTP/2', function () {
   this.timeout(60_000 * SCALE);
 
   it('valid requests are echoed intact, however they are framed, padded, interleaved and split', () =>
-    withSeed(async random => {
+    fuzz(async random => {
       for (let run = 0; run < 20 * SCALE; run += 1) {
         const { frames, bodies } = conversation(random);
         const client = new FrameClient(echo);
@@ -110,7 +109,7 @@ describe('fuzzing HTTP/2', function () {
     }));
 
   it('corrupt frames cause no internal error, and every stream closes exactly once', () =>
-    withSeed(async random => {
+    fuzz(async random => {
       for (let run = 0; run < 60 * SCALE; run += 1) {
         const { frames } = conversation(random);
         const index = random.below(frames.length);
@@ -134,7 +133,7 @@ describe('fuzzing HTTP/2', function () {
     }));
 
   it('the HPACK decoder agrees with a model of the dynamic table', () =>
-    withSeed(random => {
+    fuzz(random => {
       const decoder = new HeaderDecoder();
       const encoder = new RandomEncoder(random);
       for (let run = 0; run < 500 * SCALE; run += 1) {
@@ -144,7 +143,7 @@ describe('fuzzing HTTP/2', function () {
     }));
 
   it('a corrupt header block is decoded or rejected with a reason', () =>
-    withSeed(random => {
+    fuzz(random => {
       for (let run = 0; run < 500 * SCALE; run += 1) {
         const decoder = new HeaderDecoder();
         const encoder = new RandomEncoder(random);

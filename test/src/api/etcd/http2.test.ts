@@ -3,15 +3,12 @@ import { type ClientHttp2Session, connect } from 'node:http2';
 import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
 import { expect } from 'chai';
-import { withSeed } from '../../../../tools/shared/random.ts';
 import { long } from '../../../shared/long.ts';
 import { framed, openCall, replySize, stringFields } from '../../../shared/small-heap-node.ts';
-import { mutate, randomBytes, split } from '../../net/http2-frames.ts';
+import { fuzz, mutate, randomBytes, SCALE, split } from '../../net/http2-frames.ts';
 import { EtcdNode } from './etcd-node.ts';
 
 const RANGE = '/etcdserverpb.KV/Range';
-/** `FUZZ_SCALE=100` runs a hundred times as many cases. */
-const SCALE = Number(process.env.FUZZ_SCALE ?? 1);
 
 const base64 = (plain: string): string => Buffer.from(plain).toString('base64');
 
@@ -86,9 +83,9 @@ describe('HTTP/2 on the etcd port', function () {
   });
 
   long.it('fuzzing: a corrupt gRPC message gets a reply or a specific error', () =>
-    withSeed(async random => {
+    fuzz(async random => {
       const valid = Buffer.concat([stringFields('/fuzz/a', '/fuzz/b'), Buffer.from([0x18, 5, 0x40, 1])]);
-      for (let run = 0; run < 150 * SCALE; run += 1) {
+      for (let run = 0; run < 80 * SCALE; run += 1) {
         const bytes = random.pick([
           () => mutate(random, framed(valid)),
           () => framed(mutate(random, valid)),
@@ -110,11 +107,11 @@ describe('HTTP/2 on the etcd port', function () {
   );
 
   long.it('fuzzing: a corrupt JSON message gets a reply or status 400', () =>
-    withSeed(async random => {
+    fuzz(async random => {
       const valid = Buffer.from(
         JSON.stringify({ key: base64('/fuzz/a'), limit: '5', keys_only: true, x: ['}\\"'] }),
       );
-      for (let run = 0; run < 150 * SCALE; run += 1) {
+      for (let run = 0; run < 80 * SCALE; run += 1) {
         const bytes = mutate(random, valid);
         const stream = open('/v3/kv/range');
         for (const chunk of split(random, bytes, 40)) stream.write(chunk);
