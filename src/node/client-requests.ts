@@ -69,6 +69,8 @@ export class ClientRequests implements Service {
   readonly #clock: Clock;
   readonly #passwordVerifier = new PasswordVerifier(() => this.#access);
   readonly #rateLimiter = new RateLimiter();
+  /** The key versions for which a delete was admitted above the rate limit. */
+  readonly #releasedEntries = new WeakSet<object>();
 
   constructor(node: ServedNode, earlyRequests: EarlyRequests, server: () => LineServer, clock: Clock) {
     this.stage = node.stage;
@@ -190,7 +192,22 @@ export class ClientRequests implements Service {
     const access = this.#access;
     if (identity === undefined || access.limitsOf(login)?.rate === undefined) return undefined;
     if (responder.skipsRateLimit === true) return undefined;
-    return this.#rateLimiter.checkRate(access, login, request, this.#clock.now());
+    const rateFailure = this.#rateLimiter.checkRate(access, login, request, this.#clock.now());
+    return rateFailure === undefined || this.#admitRelease(responder) ? undefined : rateFailure;
+  }
+
+  /**
+   * Admits the delete of a key of the user's own lease above the rate limit, because etcd clients release a lock that way
+   * and do not retry. Each version of a key gets one attempt, or a delete whose condition fails could repeat without limit.
+   */
+  #admitRelease({ deletedKey, login }: Responder): boolean {
+    const store = this.#node.replica?.store;
+    if (deletedKey === undefined || store === undefined || !ownsLeaseOf(store, login, deletedKey))
+      return false;
+    const entry = store.get(deletedKey);
+    if (entry === undefined || this.#releasedEntries.has(entry)) return false;
+    this.#releasedEntries.add(entry);
+    return true;
   }
 
   /**
@@ -282,11 +299,6 @@ export class ClientRequests implements Service {
     const access = this.#access;
     if (typeof credential === 'string') return decodeToken(access, credential) !== undefined;
     return access.loginOf(credential) !== undefined;
-  }
-
-  ownsLeaseOf(identity: Identity, key: string): boolean {
-    const store = this.#node.replica?.store;
-    return store !== undefined && ownsLeaseOf(store, store.access.loginOf(identity), key);
   }
 
   hasForbiddenKeys(identity: Identity, lease: LeaseId, permission: 'read' | 'write'): boolean {

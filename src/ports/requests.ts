@@ -72,8 +72,6 @@ export interface Service {
   issueToken?(login: number, password: string): string | undefined;
   /** Whether this node recognises an identity or a token as a user's or a node's, without a password check. */
   recognizes?(credential: Identity | string): boolean;
-  /** Whether a key is attached to a lease that this user has granted, according to the local state. */
-  ownsLeaseOf?(identity: Identity, key: string): boolean;
   /** Whether a user lacks a permission for any key of a lease, according to the local state. */
   hasForbiddenKeys?(identity: Identity, lease: LeaseId, permission: 'read' | 'write'): boolean;
   /**
@@ -113,6 +111,8 @@ export interface Responder {
   readonly maxReplyBytes?: number | undefined;
   /** Exempts the request from its user's rate limit. */
   readonly skipsRateLimit?: boolean;
+  /** Set on the etcd port if the request only deletes this key, which may be how its client releases a lock. */
+  readonly deletedKey?: string | undefined;
   /** Set on a forwarded write: only the leader of this term may execute it. */
   readonly term?: number | undefined;
   /** `onSent` is called when the reply has been sent. Notifications that are pushed from then on follow the reply. */

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import type { Frontend } from '../../net/frontend.ts';
-import type { Client, Identity, Service } from '../../ports/requests.ts';
+import type { Client, Identity } from '../../ports/requests.ts';
 import { type Failure, RaftlineError } from '../../wire/errors.ts';
 import { OPS, type Request } from '../../wire/ops.ts';
 import type { Outcome, Success } from '../../wire/reply.ts';
@@ -134,20 +134,23 @@ export class RequestBridge implements EtcdNode {
 /** Far above the line limit, because etcd clients expect a whole range in one response. */
 export const MAX_REPLY_BYTES = 67_108_864;
 
-/** The key that a request deletes, if it deletes a single key and does nothing else. */
+/** The key that a request deletes, if it does nothing else but compare that key. */
 function deletedKeyOf(request: Request): string | undefined {
-  const ops = request.op === 'txn' ? [...request.then, ...(request.else ?? [])] : [request];
+  if (request.op !== 'txn')
+    return request.op === 'remove' && request.to === undefined ? request.key : undefined;
+  const { if: conditions = [], then: ops, else: otherOps = [] } = request;
   const [op] = ops;
-  return ops.length === 1 && op?.op === 'remove' && op.to === undefined ? op.key : undefined;
+  if (op?.op !== 'remove' || op.to !== undefined || ops.length + otherOps.length > 1) return undefined;
+  const comparesOnlyKey = conditions.every(({ key, to }) => key === op.key && to === undefined);
+  return comparesOnlyKey ? op.key : undefined;
 }
 
 class EtcdRequest extends PendingRequest {
   readonly maxReplyBytes = MAX_REPLY_BYTES;
   readonly identity: Identity;
   readonly client?: Client;
+  readonly skipsRateLimit: boolean;
   readonly #onOutcome: (outcome: Outcome) => void;
-  readonly #service: Service;
-  readonly #isFollowUp: boolean;
 
   constructor(
     server: Frontend,
@@ -161,18 +164,11 @@ class EtcdRequest extends PendingRequest {
     this.deadline = Math.min(this.deadline, call.deadline);
     if (client !== undefined) this.client = client;
     this.#onOutcome = onOutcome;
-    this.#service = server.service;
-    this.#isFollowUp = call.skipsRateLimit === true;
+    this.skipsRateLimit = call.skipsRateLimit === true;
   }
 
-  /**
-   * A user may always delete a key of their own lease. That is how etcd clients release a lock or stop waiting for one,
-   * and they do not retry it.
-   */
-  get skipsRateLimit(): boolean {
-    if (this.#isFollowUp) return true;
-    const key = deletedKeyOf(this.request as Request);
-    return key !== undefined && this.#service.ownsLeaseOf?.(this.identity, key) === true;
+  get deletedKey(): string | undefined {
+    return deletedKeyOf(this.request as Request);
   }
 
   protected override sendReply(outcome: Outcome, onSent?: () => void): void {

@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { GRPC_STATUS } from '../../../../src/wire/grpc-status.ts';
 import { eventually } from '../../../shared/cluster.ts';
 import { long } from '../../../shared/long.ts';
 import { base64, SecuredNode } from './secured-node.ts';
@@ -37,6 +38,16 @@ long.describe('etcd locks under a rate limit', function () {
       await eventually('the waiter has left the queue', async () => (await queue()).length === 1);
     });
 
+  it('a delete whose condition fails cannot be repeated above the rate limit', async () => {
+    const { key } = await node.call('lock/lock', { name, lease }, ann);
+    const compare = [{ key, target: 'CREATE', create_revision: 987_654 }];
+    const remove = () => node.call('kv/txn', { compare, success: [{ request_delete_range: { key } }] }, ann);
+    await eventually('a delete is rate-limited', async () => {
+      const replies = await Promise.all([remove(), remove(), remove()]);
+      return replies.some(({ code }) => code === GRPC_STATUS.RESOURCE_EXHAUSTED);
+    });
+  });
+
   it('a user at the rate limit can delete the keys of their own leases, but no others', async () => {
     const { key } = await node.call('lock/lock', { name, lease }, ann);
     expect(await node.call('lock/unlock', { key }, ann)).to.have.property('header');
@@ -44,7 +55,10 @@ long.describe('etcd locks under a rate limit', function () {
       await node.asRoot({ op: 'set', key, value: '', lease: Number(lease) });
     // These are the requests with which clientv3 unlocks a mutex and resigns from an election.
     await node.call('kv/deleterange', { key: base64('/locks/job/a') }, ann);
-    await node.call('kv/txn', { success: [{ request_delete_range: { key: base64('/locks/job/b') } }] }, ann);
+    const leaderKey = base64('/locks/job/b');
+    const { create } = await node.asRoot({ op: 'get', key: '/locks/job/b' });
+    const compare = [{ key: leaderKey, target: 'CREATE', create_revision: create }];
+    await node.call('kv/txn', { compare, success: [{ request_delete_range: { key: leaderKey } }] }, ann);
     expect(await queue()).to.deep.equal([]);
 
     const { lease: rootLease } = await node.asRoot({ op: 'grant', ttl: 600 });
