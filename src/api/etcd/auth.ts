@@ -156,32 +156,20 @@ export function createAuthService(node: EtcdNode) {
     return { header: node.header(rev), enabled: access === true, authRevision: rev };
   };
 
-  /** Without access control, a password is checked only if the user exists and the node serves this client. */
-  function mayLogIn(name: string, { identity: { isRemote, user } }: Call): boolean {
-    if (service.isAccessControlOn) return true;
-    const isServed = !isRemote || user !== undefined || node.server.security.isInsecure;
-    return isServed && service.recognizes?.({ user: name }) === true;
-  }
-
-  /**
-   * Returns a token that every node accepts. Wrong passwords are throttled, as on the other ports.
-   *
-   * Unlike etcd, it accepts a correct password while access control is off. The client's leases and watches then belong
-   * to its user, and survive `AuthEnable` as they do in etcd.
-   */
+  /** Returns a token that every node accepts. Wrong passwords are throttled, as on the other ports. */
   const Authenticate: UnaryMethod<AuthenticateRequest, AuthenticateResponse> = async (
     { name, password },
     call,
   ) => {
     if (!service.isAccessControlOn) await catchUp();
-    if (!mayLogIn(name, call)) throw authError('notEnabled');
+    if (!service.isAccessControlOn || service.authenticate === undefined) throw authError('notEnabled');
     const { rev } = await node.send({ op: 'ping' }, call);
     const basicAuth = `Basic ${Buffer.from(`${name}:${password}`).toString('base64')}`;
     const loginResult = await call.connection.identify(basicAuth);
     if ('code' in loginResult && loginResult.code !== 'UNAUTHENTICATED') throw errorFromFailure(loginResult);
     const login = 'code' in loginResult ? undefined : loginResult.login;
     const token = login === undefined ? undefined : service.issueToken?.(login, password);
-    if (token === undefined) throw authError(service.isAccessControlOn ? 'wrongPassword' : 'notEnabled');
+    if (token === undefined) throw authError('wrongPassword');
     return { header: node.header(rev), token };
   };
 

@@ -27,19 +27,6 @@ describe('logins of etcd clients', function () {
     expect(rejection.message).to.include('invalid user ID or password');
   });
 
-  it('a client that logged in before access control was enabled keeps its lease and its watch', async () => {
-    const token = await node.logIn('ann');
-    const { ID } = await node.call('lease/grant', { TTL: 600 }, token);
-    const watch = node.stream('watch', [watchRequest], token);
-    expect((await watch.next()).value?.result).to.include({ created: true });
-    await node.asRoot({ op: 'access', on: true });
-    expect(await node.call('lease/keepalive', { ID }, token)).to.include({ TTL: '600' });
-    const put = { key: base64('/ann/db'), value: base64('pg'), lease: ID };
-    expect(await node.call('kv/put', put, token)).to.have.property('header');
-    expect((await watch.next()).value?.result.events[0].kv).to.include(put);
-    await watch.return(undefined);
-  });
-
   it('a watch that loses its login ends with UNAVAILABLE, so that the client logs in and resumes it', async () => {
     const expectEndAfter = async (change: object, token?: string) => {
       const watch = node.stream('watch', [watchRequest], token);
@@ -53,9 +40,9 @@ describe('logins of etcd clients', function () {
     await expectEndAfter({ op: 'set-user', user: 'ann', hash: cheapHash('new') }, await node.logIn('ann'));
   });
 
-  it('without access control, wrong credentials get etcd’s error, which clients ignore', async () => {
-    for (const name of ['ann', 'nobody']) {
-      const { message } = await node.call('auth/authenticate', { name, password: 'wrong' });
+  it('without access control, Authenticate fails as in etcd, even with the right password', async () => {
+    for (const password of [PASSWORD, 'wrong']) {
+      const { message } = await node.call('auth/authenticate', { name: 'ann', password });
       expect(message).to.equal('etcdserver: authentication is not enabled');
     }
   });
