@@ -5,8 +5,8 @@
 import type { Socket } from 'node:net';
 import { Readable, Writable } from 'node:stream';
 import type { HttpConnection, HttpRequest, HttpResponse, ResponseHeaders } from './http-connection.ts';
-import type { Stream, StreamHandler } from './http2.ts';
 import type { Headers } from './http2-fields.ts';
+import type { Stream, StreamHandler } from './http2-stream.ts';
 
 class Http2Response extends Writable implements HttpResponse {
   readonly socket: Socket;

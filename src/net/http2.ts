@@ -1,58 +1,44 @@
 import type { Socket } from 'node:net';
 import { HeaderDecoder, ReplyHeaderEncoder } from './hpack.ts';
 import { type Headers, hasRequestPseudoHeaders, isPseudoHeader } from './http2-fields.ts';
+import {
+  ACK,
+  CONTINUATION,
+  ConnectionError,
+  checkNoStream,
+  checkPriority,
+  checkSize,
+  DATA,
+  DEFAULT_WINDOW_BYTES,
+  ENABLE_PUSH,
+  END_HEADERS,
+  END_STREAM,
+  ERROR,
+  type ErrorName,
+  FRAME_HEADER_BYTES,
+  GOAWAY,
+  HAS_PRIORITY,
+  HEADER_TABLE_SIZE,
+  HEADERS,
+  INITIAL_WINDOW_SIZE,
+  MAX_CONCURRENT_STREAMS,
+  MAX_FRAME_BYTES,
+  MAX_FRAME_SIZE,
+  MAX_FRAME_SIZE_SETTING,
+  MAX_WINDOW_BYTES,
+  PING,
+  PREFACE,
+  PRIORITY,
+  PRIORITY_BYTES,
+  PUSH_PROMISE,
+  RST_STREAM,
+  SETTINGS,
+  WINDOW_UPDATE,
+  withoutPadding,
+} from './http2-frames.ts';
+import { STREAM_RECEIVE_WINDOW_BYTES, Stream, type StreamHandler, type StreamOwner } from './http2-stream.ts';
 
-/** Frame types (RFC 9113 §6). Others are ignored. */
-const DATA = 0;
-const HEADERS = 1;
-const PRIORITY = 2;
-const RST_STREAM = 3;
-const SETTINGS = 4;
-const PUSH_PROMISE = 5;
-const PING = 6;
-const GOAWAY = 7;
-const WINDOW_UPDATE = 8;
-const CONTINUATION = 9;
-
-/** Frame flags. Bit 0 is `ACK` for PING and SETTINGS, and `END_STREAM` otherwise. */
-const ACK = 0x1;
-const END_STREAM = 0x1;
-const END_HEADERS = 0x4;
-const PADDED = 0x8;
-const HAS_PRIORITY = 0x20;
-
-/** Error codes (RFC 9113 §7). */
-const ERROR = {
-  NONE: 0,
-  PROTOCOL: 1,
-  INTERNAL: 2,
-  FLOW_CONTROL: 3,
-  STREAM_CLOSED: 5,
-  FRAME_SIZE: 6,
-  REFUSED_STREAM: 7,
-  COMPRESSION: 9,
-  ENHANCE_YOUR_CALM: 11,
-} as const;
-
-type ErrorName = keyof typeof ERROR;
-
-/** Setting identifiers (RFC 9113 §6.5.2). */
-const HEADER_TABLE_SIZE = 1;
-const ENABLE_PUSH = 2;
-const MAX_CONCURRENT_STREAMS = 3;
-const INITIAL_WINDOW_SIZE = 4;
-const MAX_FRAME_SIZE = 5;
-
-const PREFACE = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
-const FRAME_HEADER_BYTES = 9;
-const PRIORITY_BYTES = 5;
-/** Protocol defaults. No setting can lower the maximum frame size. */
-const MAX_FRAME_BYTES = 16_384;
-const DEFAULT_WINDOW_BYTES = 65_535;
-const MAX_WINDOW_BYTES = 2 ** 31 - 1;
-const MAX_FRAME_SIZE_SETTING = 2 ** 24 - 1;
 const RECEIVE_WINDOW_BYTES = 16_777_216;
-const STREAM_RECEIVE_WINDOW_BYTES = 4_194_304;
 /**
  * Deliberately high: a client queues calls beyond this limit, so calls waiting for a lock could block the Unlock call
  * that they depend on.
@@ -72,36 +58,12 @@ const MAX_RESETS_PER_SECOND = 10_000;
 /** After this many new streams, reading pauses for one event-loop iteration, so that a burst cannot block the node. */
 const STREAMS_PER_YIELD = 1_024;
 const MAX_RETAINED_RESET_IDS = 64;
-/** How long a client may keep sending a request after its HTTP response is complete. */
-const LINGER_MS = 5_000;
-
-export interface StreamHandler {
-  handleData(bytes: Buffer): void;
-  /** The client has half-closed the stream. */
-  handleEnd(): void;
-  /** The client has reset the stream, or its connection has closed. */
-  handleCancel(): void;
-  /** Called when the stream's `isFull` becomes false. */
-  handleDrain(): void;
-  /** Called periodically to enforce timeouts. */
-  sweep(now: number): void;
-}
-
-/** A protocol violation, which is fatal for the connection. */
-class ConnectionError extends Error {
-  readonly code: number;
-
-  constructor(code: ErrorName, message: string) {
-    super(message);
-    this.code = ERROR[code];
-  }
-}
 
 /**
  * An HTTP/2 server (RFC 9113), without server push or priorities. With `node:http2`, the transport costs more than the
  * request itself. Here a response is three small frames, and all responses of a tick share one write.
  */
-export class Http2Session {
+export class Http2Session implements StreamOwner {
   readonly #socket: Socket;
   readonly #onStream: (stream: Stream, headers: Headers) => StreamHandler;
   readonly #onUnread: (bytes: number) => void;
@@ -661,168 +623,3 @@ export class Http2Session {
 }
 
 const EMPTY_BUFFER = Buffer.alloc(0);
-
-function withoutPadding(flags: number, payload: Buffer): Buffer {
-  if ((flags & PADDED) === 0) return payload;
-  const end = payload.length - (payload[0] ?? 0);
-  if (end < 1) throw new ConnectionError('PROTOCOL', 'padding exceeds the frame size');
-  return payload.subarray(1, end);
-}
-
-function checkSize(frame: string, payload: Buffer, bytes: number): void {
-  if (payload.length !== bytes) throw new ConnectionError('FRAME_SIZE', `${frame} must have ${bytes} bytes`);
-}
-
-function checkNoStream(frame: string, id: number): void {
-  if (id !== 0) throw new ConnectionError('PROTOCOL', `${frame} must be sent on stream 0`);
-}
-
-/** Priorities are validated (RFC 7540 §5.3.1), and then ignored. */
-function checkPriority(id: number, bytes: Buffer): void {
-  if (bytes.length < PRIORITY_BYTES) throw new ConnectionError('FRAME_SIZE', 'truncated priority');
-  if ((bytes.readUInt32BE(0) & 0x7fff_ffff) === id)
-    throw new ConnectionError('PROTOCOL', 'a stream cannot depend on itself');
-}
-
-/** An HTTP/2 stream. It carries a gRPC call, or another HTTP request if the response starts with `writeHead`. */
-export class Stream {
-  readonly id: number;
-  handler: StreamHandler | undefined;
-  /** Called once, when all data and the status are written, or the stream is cancelled. */
-  onClosed: (() => void) | undefined;
-  /** The send window relative to the initial one: increments received, minus bytes sent. */
-  windowDelta = 0;
-  readonly #session: Http2Session;
-  /** Whether the client has half-closed the stream. */
-  hasEnded = false;
-  #hasSentHeaders = false;
-  #isClosed = false;
-  #bytesSinceWindowUpdate = 0;
-  /** Data blocked by flow control. */
-  readonly #blockedChunks: Buffer[] = [];
-  /** Ends the response once the blocked data is sent. */
-  #pendingEnd: (() => void) | undefined;
-  /** The request bytes that `content-length` has announced and that have not arrived. */
-  #remainingContentBytes: number | undefined;
-  /** Set while an HTTP response is complete and its request is not. */
-  #lingeringSince: number | undefined;
-
-  constructor(session: Http2Session, id: number, contentLength: string | undefined) {
-    this.#session = session;
-    this.id = id;
-    if (contentLength !== undefined) this.#remainingContentBytes = Number(contentLength);
-  }
-
-  get isFull(): boolean {
-    return this.#session.isFull(this);
-  }
-
-  get isBlocked(): boolean {
-    return this.#blockedChunks.length > 0;
-  }
-
-  /** Counts received data, and returns the WINDOW_UPDATE increment to send, or 0. */
-  consume(bytes: number): number {
-    this.#bytesSinceWindowUpdate += bytes;
-    if (this.#bytesSinceWindowUpdate < STREAM_RECEIVE_WINDOW_BYTES / 2) return 0;
-    const consumed = this.#bytesSinceWindowUpdate;
-    this.#bytesSinceWindowUpdate = 0;
-    return consumed;
-  }
-
-  /** Counts bytes of the request body. Returns false if they contradict its `content-length`. */
-  countContent(bytes: number, isLast: boolean): boolean {
-    if (this.#remainingContentBytes === undefined) return true;
-    this.#remainingContentBytes -= bytes;
-    return isLast ? this.#remainingContentBytes === 0 : this.#remainingContentBytes >= 0;
-  }
-
-  onRemoteEnd(): void {
-    this.hasEnded = true;
-    if (this.#lingeringSince === undefined) this.handler?.handleEnd();
-    else this.#close();
-  }
-
-  sweep(now: number): void {
-    if (this.#lingeringSince === undefined) this.handler?.sweep(now);
-    else if (now - this.#lingeringSince > LINGER_MS) this.reset('NONE');
-  }
-
-  reset(error: ErrorName): void {
-    if (this.#isClosed) return;
-    this.#session.resetStream(this, error);
-    this.cancel();
-  }
-
-  cancel(): void {
-    if (this.#isClosed) return;
-    this.#isClosed = true;
-    const blockedBytes = this.#blockedChunks.splice(0).reduce((sum, { length }) => sum + length, 0);
-    if (blockedBytes > 0) this.#session.addBlockedBytes(this, -blockedBytes);
-    this.handler?.handleCancel();
-    this.onClosed?.();
-  }
-
-  /** Starts a response that is not gRPC. It must end with `endBody`. */
-  writeHead(status: number, headers: Readonly<Record<string, string | number>>): void {
-    if (this.#isClosed) return;
-    this.#hasSentHeaders = true;
-    this.#session.sendHead(this.id, status, headers);
-  }
-
-  write(bytes: Buffer): void {
-    if (this.#isClosed) return;
-    if (!this.#hasSentHeaders) {
-      this.#hasSentHeaders = true;
-      this.#session.sendHeaders(this.id);
-    }
-    const sent = this.isBlocked ? 0 : this.#session.sendData(this, bytes);
-    if (sent === bytes.length) return;
-    this.#blockedChunks.push(bytes.subarray(sent));
-    this.#session.addBlockedBytes(this, bytes.length - sent);
-  }
-
-  /** Called on a blocked stream when its send windows are open. */
-  sendBlockedFrame(): void {
-    const next = this.#blockedChunks[0] as Buffer;
-    const sent = this.#session.sendData(this, next.subarray(0, MAX_FRAME_BYTES));
-    this.#session.addBlockedBytes(this, -sent);
-    if (sent < next.length) this.#blockedChunks[0] = next.subarray(sent);
-    else this.#blockedChunks.shift();
-    if (!this.isBlocked) this.#pendingEnd?.();
-  }
-
-  /** Ends the stream with a gRPC status, after any blocked data. */
-  end(status: number, message = ''): void {
-    if (this.#isClosed) return;
-    if (this.isBlocked) {
-      this.#pendingEnd = this.end.bind(this, status, message);
-      return;
-    }
-    this.#isClosed = true;
-    this.#session.sendTrailers(this, !this.#hasSentHeaders, status, message);
-    this.onClosed?.();
-  }
-
-  /**
-   * Ends an HTTP response, after any blocked data. The stream stays open for the rest of the request, because some
-   * clients discard a complete response if a reset interrupts their upload.
-   */
-  endBody(): void {
-    if (this.#isClosed) return;
-    if (this.isBlocked) {
-      this.#pendingEnd = this.endBody.bind(this);
-      return;
-    }
-    this.#session.sendEndOfBody(this.id);
-    if (this.hasEnded) this.#close();
-    else this.#lingeringSince = performance.now();
-  }
-
-  #close(): void {
-    if (this.#isClosed) return;
-    this.#isClosed = true;
-    this.#session.removeStream(this);
-    this.onClosed?.();
-  }
-}

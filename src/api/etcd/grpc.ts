@@ -1,8 +1,9 @@
 import { gunzipSync } from 'node:zlib';
 import type { Frontend } from '../../net/frontend.ts';
 import type { HttpConnection } from '../../net/http-connection.ts';
-import { Http2Session, type Stream, type StreamHandler } from '../../net/http2.ts';
+import { Http2Session } from '../../net/http2.ts';
 import type { Headers } from '../../net/http2-fields.ts';
+import type { Stream, StreamHandler } from '../../net/http2-stream.ts';
 import { afterWrites, type Release } from '../../net/reply-budget.ts';
 import type { CallDispatcher } from './call-dispatcher.ts';
 import type { Endpoint } from './endpoints.ts';

@@ -1,9 +1,9 @@
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import type { HttpConnection, HttpRequest, HttpResponse } from '../../net/http-connection.ts';
-import type { Stream, StreamHandler } from '../../net/http2.ts';
 import { Http2Exchange } from '../../net/http2-exchange.ts';
 import type { Headers } from '../../net/http2-fields.ts';
+import type { Stream, StreamHandler } from '../../net/http2-stream.ts';
 import { GRPC_STATUS } from '../../wire/grpc-status.ts';
 import { rejectOtherProtocols } from '../other-protocols.ts';
 import { unreadyReason } from '../readiness.ts';

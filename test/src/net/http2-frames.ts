@@ -1,8 +1,9 @@
 import type { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import { setImmediate as nextIteration } from 'node:timers/promises';
-import { Http2Session, type Stream } from '../../../src/net/http2.ts';
+import { Http2Session } from '../../../src/net/http2.ts';
 import type { Headers } from '../../../src/net/http2-fields.ts';
+import type { Stream } from '../../../src/net/http2-stream.ts';
 import { Random } from '../../../tools/shared/random.ts';
 
 export const TYPE = {

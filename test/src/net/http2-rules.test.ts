@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import type { Stream } from '../../../src/net/http2.ts';
+import type { Stream } from '../../../src/net/http2-stream.ts';
 import {
   bodyOf,
   data,

@@ -1,0 +1,173 @@
+import { type ErrorName, MAX_FRAME_BYTES } from './http2-frames.ts';
+
+export const STREAM_RECEIVE_WINDOW_BYTES = 4_194_304;
+/** How long a client may keep sending a request after its HTTP response is complete. */
+const LINGER_MS = 5_000;
+
+export interface StreamHandler {
+  handleData(bytes: Buffer): void;
+  /** The client has half-closed the stream. */
+  handleEnd(): void;
+  /** The client has reset the stream, or its connection has closed. */
+  handleCancel(): void;
+  /** Called when the stream's `isFull` becomes false. */
+  handleDrain(): void;
+  /** Called periodically to enforce timeouts. */
+  sweep(now: number): void;
+}
+
+/** What a stream needs from its connection. */
+export interface StreamOwner {
+  isFull(stream: Stream): boolean;
+  sendHead(id: number, status: number, headers: Readonly<Record<string, string | number>>): void;
+  sendHeaders(id: number): void;
+  sendData(stream: Stream, bytes: Buffer): number;
+  sendEndOfBody(id: number): void;
+  sendTrailers(stream: Stream, isTrailersOnly: boolean, status: number, message: string): void;
+  addBlockedBytes(stream: Stream, bytes: number): void;
+  resetStream(stream: Stream, error: ErrorName): void;
+  removeStream(stream: Stream): void;
+}
+
+/** An HTTP/2 stream. It carries a gRPC call, or another HTTP request if the response starts with `writeHead`. */
+export class Stream {
+  readonly id: number;
+  handler: StreamHandler | undefined;
+  /** Called once, when all data and the status are written, or the stream is cancelled. */
+  onClosed: (() => void) | undefined;
+  /** The send window relative to the initial one: increments received, minus bytes sent. */
+  windowDelta = 0;
+  readonly #session: StreamOwner;
+  /** Whether the client has half-closed the stream. */
+  hasEnded = false;
+  #hasSentHeaders = false;
+  #isClosed = false;
+  #bytesSinceWindowUpdate = 0;
+  /** Data blocked by flow control. */
+  readonly #blockedChunks: Buffer[] = [];
+  /** Ends the response once the blocked data is sent. */
+  #pendingEnd: (() => void) | undefined;
+  /** The request bytes that `content-length` has announced and that have not arrived. */
+  #remainingContentBytes: number | undefined;
+  /** Set while an HTTP response is complete and its request is not. */
+  #lingeringSince: number | undefined;
+
+  constructor(session: StreamOwner, id: number, contentLength: string | undefined) {
+    this.#session = session;
+    this.id = id;
+    if (contentLength !== undefined) this.#remainingContentBytes = Number(contentLength);
+  }
+
+  get isFull(): boolean {
+    return this.#session.isFull(this);
+  }
+
+  get isBlocked(): boolean {
+    return this.#blockedChunks.length > 0;
+  }
+
+  /** Counts received data, and returns the WINDOW_UPDATE increment to send, or 0. */
+  consume(bytes: number): number {
+    this.#bytesSinceWindowUpdate += bytes;
+    if (this.#bytesSinceWindowUpdate < STREAM_RECEIVE_WINDOW_BYTES / 2) return 0;
+    const consumed = this.#bytesSinceWindowUpdate;
+    this.#bytesSinceWindowUpdate = 0;
+    return consumed;
+  }
+
+  /** Counts bytes of the request body. Returns false if they contradict its `content-length`. */
+  countContent(bytes: number, isLast: boolean): boolean {
+    if (this.#remainingContentBytes === undefined) return true;
+    this.#remainingContentBytes -= bytes;
+    return isLast ? this.#remainingContentBytes === 0 : this.#remainingContentBytes >= 0;
+  }
+
+  onRemoteEnd(): void {
+    this.hasEnded = true;
+    if (this.#lingeringSince === undefined) this.handler?.handleEnd();
+    else this.#close();
+  }
+
+  sweep(now: number): void {
+    if (this.#lingeringSince === undefined) this.handler?.sweep(now);
+    else if (now - this.#lingeringSince > LINGER_MS) this.reset('NONE');
+  }
+
+  reset(error: ErrorName): void {
+    if (this.#isClosed) return;
+    this.#session.resetStream(this, error);
+    this.cancel();
+  }
+
+  cancel(): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    const blockedBytes = this.#blockedChunks.splice(0).reduce((sum, { length }) => sum + length, 0);
+    if (blockedBytes > 0) this.#session.addBlockedBytes(this, -blockedBytes);
+    this.handler?.handleCancel();
+    this.onClosed?.();
+  }
+
+  /** Starts a response that is not gRPC. It must end with `endBody`. */
+  writeHead(status: number, headers: Readonly<Record<string, string | number>>): void {
+    if (this.#isClosed) return;
+    this.#hasSentHeaders = true;
+    this.#session.sendHead(this.id, status, headers);
+  }
+
+  write(bytes: Buffer): void {
+    if (this.#isClosed) return;
+    if (!this.#hasSentHeaders) {
+      this.#hasSentHeaders = true;
+      this.#session.sendHeaders(this.id);
+    }
+    const sent = this.isBlocked ? 0 : this.#session.sendData(this, bytes);
+    if (sent === bytes.length) return;
+    this.#blockedChunks.push(bytes.subarray(sent));
+    this.#session.addBlockedBytes(this, bytes.length - sent);
+  }
+
+  /** Called on a blocked stream when its send windows are open. */
+  sendBlockedFrame(): void {
+    const next = this.#blockedChunks[0] as Buffer;
+    const sent = this.#session.sendData(this, next.subarray(0, MAX_FRAME_BYTES));
+    this.#session.addBlockedBytes(this, -sent);
+    if (sent < next.length) this.#blockedChunks[0] = next.subarray(sent);
+    else this.#blockedChunks.shift();
+    if (!this.isBlocked) this.#pendingEnd?.();
+  }
+
+  /** Ends the stream with a gRPC status, after any blocked data. */
+  end(status: number, message = ''): void {
+    if (this.#isClosed) return;
+    if (this.isBlocked) {
+      this.#pendingEnd = this.end.bind(this, status, message);
+      return;
+    }
+    this.#isClosed = true;
+    this.#session.sendTrailers(this, !this.#hasSentHeaders, status, message);
+    this.onClosed?.();
+  }
+
+  /**
+   * Ends an HTTP response, after any blocked data. The stream stays open for the rest of the request, because some
+   * clients discard a complete response if a reset interrupts their upload.
+   */
+  endBody(): void {
+    if (this.#isClosed) return;
+    if (this.isBlocked) {
+      this.#pendingEnd = this.endBody.bind(this);
+      return;
+    }
+    this.#session.sendEndOfBody(this.id);
+    if (this.hasEnded) this.#close();
+    else this.#lingeringSince = performance.now();
+  }
+
+  #close(): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    this.#session.removeStream(this);
+    this.onClosed?.();
+  }
+}
