@@ -132,6 +132,10 @@ function isExport(firstObject: FirstObject | undefined, formatsByName: readonly 
 /** Distinguishes an export from a JSON configuration file, which may have settings named "key" and "value". */
 function detectObjectLayout(from: string, firstObject: FirstObject, kind: 'lines' | 'objects'): InputLayout {
   const { key, value } = firstObject.fields;
+  if (/^key,base64(?:,lease)?$/.test(Object.keys(firstObject.fields).join()))
+    throw new UsageError(
+      'import: this is the output of export --base64, which is for other stores; export without --base64, which also keeps binary values',
+    );
   if (key === undefined || value === undefined) return JSON_SETTINGS;
   const ignoredFields = Object.keys(firstObject.fields).filter(name => !RECORD_FIELDS.includes(name));
   if (firstObject.isFollowedByObject || ignoredFields.length === 0) return { kind };

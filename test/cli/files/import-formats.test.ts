@@ -33,6 +33,12 @@ describe('detecting and reading the input of import', () => {
       expect(await keysOf('appsettings.json', text), text).to.deep.equal({ a: '1' });
   });
 
+  it('the output of export --base64 is not mistaken for a configuration file', async () => {
+    const line = '{"key":"/a","base64":"AA=="}\n';
+    for (const text of [line, line + line])
+      expect(await rejectionOf('keys.ndjson', text), text).to.include('export without --base64');
+  });
+
   it('an export with a comment or a trailing comma is not mistaken for a configuration file', async () => {
     for (const text of [
       '{"key":"/a","value":"1",}',
