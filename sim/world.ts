@@ -194,7 +194,7 @@ export class World {
     try {
       startWithCompatibleBuild(node);
     } catch (error) {
-      if (errorCodeOf(error) === 'EIO' || errorCodeOf(error) === 'ENOSPC') this.onFatal(node, error as Error);
+      if (isDiskFault(node, error)) this.onFatal(node, error as Error);
       else this.fail(new Violation('a node can open its own data', `${node.id}: ${messageOf(error)}`));
     }
   }
@@ -382,6 +382,12 @@ export class World {
     this.trace(() => `${to} <- ${from} ${describe(message)}`);
     return true;
   }
+}
+
+/** Whether an injected fault explains a failed start. Completing a snapshot installation, for example, needs space. */
+function isDiskFault({ disk }: SimNode, error: unknown): boolean {
+  if (errorCodeOf(error) === 'EIO' || errorCodeOf(error) === 'ENOSPC') return true;
+  return Number.isFinite(disk.freeBytes) && messageOf(error).includes('the disk is full');
 }
 
 /** Starts a node, and switches it to the next version if that version wrote its data directory. */
