@@ -1,4 +1,5 @@
 import { isUtf8 } from 'node:buffer';
+import { isObject } from '../../src/wire/json.ts';
 import { UsageError } from '../program/command-spec.ts';
 import { quoteIfNeeded } from '../program/output.ts';
 import { type JsonRecord, jsonObjects } from './json-objects.ts';
@@ -141,7 +142,7 @@ function detectObjectLayout(from: string, firstObject: FirstObject, kind: 'lines
   if (firstObject.isFollowedByObject || ignoredFields.length === 0) return { kind };
   if (typeof key !== 'string' || typeof value !== 'string') return JSON_SETTINGS;
   // Scripts add fields such as "comment" to a record. A nested object suggests a section of a configuration file.
-  const hasSection = ignoredFields.some(name => isJsonObject(firstObject.fields[name]));
+  const hasSection = ignoredFields.some(name => isObject(firstObject.fields[name]));
   if (!hasSection || key.startsWith('/') || /\.(?:ndjson|jsonl)(?:\.gz)?$/i.test(from))
     return { kind, ignoredFields };
   throw new UsageError(
@@ -176,10 +177,6 @@ async function readEtcdTotals(
     if (!hasHeader && !isEtcdRequested) return undefined;
   }
   return { count: Number(response?.count ?? 0), hasMore: response?.more === true };
-}
-
-function isJsonObject(value: unknown): boolean {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
 function hasOnlyFields(value: unknown, names: readonly string[]): boolean {
