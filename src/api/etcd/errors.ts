@@ -39,6 +39,10 @@ export function noLeader(): EtcdError {
   return new EtcdError('UNAVAILABLE', 'etcdserver: no leader');
 }
 
+export function requestTooLarge(): EtcdError {
+  return new EtcdError('INVALID_ARGUMENT', 'etcdserver: request is too large');
+}
+
 export function permissionDenied(): EtcdError {
   return new EtcdError('PERMISSION_DENIED', 'etcdserver: permission denied');
 }

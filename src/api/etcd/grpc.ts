@@ -7,7 +7,7 @@ import type { Stream, StreamHandler } from '../../net/http2-stream.ts';
 import { afterWrites, type Release } from '../../net/reply-budget.ts';
 import type { CallDispatcher } from './call-dispatcher.ts';
 import type { Endpoint } from './endpoints.ts';
-import { crossOriginError, EtcdError, errorFromThrown, unimplemented } from './errors.ts';
+import { crossOriginError, EtcdError, errorFromThrown, requestTooLarge, unimplemented } from './errors.ts';
 import { EMPTY_BUFFER, IncomingBytes } from './incoming-bytes.ts';
 import type { JsonServer } from './json.ts';
 import { isLargeReply, ServerCall } from './server-call.ts';
@@ -260,8 +260,6 @@ function decodeRequest(endpoint: Endpoint, bytes: Buffer): object {
     throw new EtcdError('INTERNAL', `the request is not a valid ${name}: ${(error as Error).message}`);
   }
 }
-
-const requestTooLarge = () => new EtcdError('INVALID_ARGUMENT', 'etcdserver: request is too large');
 
 function gunzip(payload: Buffer): Buffer {
   try {

@@ -9,7 +9,7 @@ import { rejectOtherProtocols } from '../other-protocols.ts';
 import { unreadyReason } from '../readiness.ts';
 import type { CallDispatcher } from './call-dispatcher.ts';
 import type { Endpoint } from './endpoints.ts';
-import { crossOriginError, EtcdError, errorFromThrown, invalidArgument, NotUtf8Error } from './errors.ts';
+import { crossOriginError, EtcdError, errorFromThrown, NotUtf8Error, requestTooLarge } from './errors.ts';
 import { heldLevelProblem } from './held-level.ts';
 import { EMPTY_BUFFER, IncomingBytes } from './incoming-bytes.ts';
 import { messageFromJson, messageToJson, stringifyInSteps } from './json-messages.ts';
@@ -197,7 +197,7 @@ class JsonCall extends ServerCall {
     this.reserveBytes(bytes.length);
     try {
       for (const object of this.#splitter.read(bytes)) this.#handleMessage(object);
-      if (this.#splitter.size > MAX_REQUEST_BYTES) throw invalidArgument('etcdserver: request is too large');
+      if (this.#splitter.size > MAX_REQUEST_BYTES) throw requestTooLarge();
       this.releaseConsumed(this.#splitter.size);
       this.connection.account.check();
     } catch (error) {
