@@ -37,4 +37,6 @@ export const FEATURE_LEVEL = {
   historyReferences: 7,
   /** A lease granted by a `set` or an `add` is deleted with its last key, and is exempt from the lease quota. */
   implicitLeases: 7,
+  /** Prefixes can have policies. */
+  policies: 8,
 } as const;
