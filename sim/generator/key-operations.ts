@@ -273,7 +273,15 @@ export class KeyOperations {
   #txnCondition(): Condition {
     const make = (): Condition => {
       const keys = this.#rng.chance(0.3) ? this.#bounds() : { key: this.key() };
-      return { ...keys, ...this.#comparisons(this.#model.keys.select(keys)[0]?.key ?? keys.key) };
+      const entries = this.#model.keys.select(keys);
+      const condition = { ...keys, ...this.#comparisons(entries[0]?.key ?? keys.key) };
+      if (!('to' in keys) || this.#rng.chance(0.6)) return condition;
+      const unleased = entries.filter(({ lease }) => lease === undefined);
+      return {
+        ...(this.#rng.chance(0.5) ? keys : condition),
+        count: this.#rng.pick([entries, unleased]).length,
+        ...sometimes(this.#rng, 0.5, () => ({ skipLeased: true as const })),
+      };
     };
     return this.retryUntilSupported(make, condition => ({ op: 'txn', if: [condition] }));
   }

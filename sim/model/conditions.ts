@@ -23,12 +23,13 @@ export function checkConditions(
 
 /** Whether a condition of a transaction holds for every key of its range. An empty range counts as one absent key. */
 export function holdsForAll(keys: VersionedKeys, condition: Condition, work: WorkBudget): boolean {
-  const entries = keys.select(condition);
+  const entries = keys.select(condition).filter(({ lease }) => !condition.skipLeased || lease === undefined);
   const operandLength = condition.to === undefined ? 0 : (condition.value?.length ?? 0);
-  return (entries.length === 0 ? [ABSENT] : entries).every(state => {
+  const allHold = (entries.length === 0 ? [ABSENT] : entries).every(state => {
     work.charge('characters', Math.min(operandLength, state.value?.length ?? 0));
     return holds(condition, state);
   });
+  return allHold && (condition.count ?? entries.length) === entries.length;
 }
 
 function holds(condition: Condition, state: KeyState): boolean {

@@ -4,7 +4,7 @@ import { byCodePoint } from '../wire/key-order.ts';
 import { type Rejection, rejection } from '../wire/rejection.ts';
 import type { Entry, KeyReader } from './keyspace.ts';
 
-type ConditionTest = Exclude<keyof Condition, 'key' | 'to' | 'is'>;
+type ConditionTest = Exclude<keyof Condition, 'key' | 'to' | 'is' | 'count' | 'skipLeased'>;
 
 /** Returns a CONFLICT for the first condition that fails. A condition without `key` applies to `defaultKey`. */
 export function checkConditions(

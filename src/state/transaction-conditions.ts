@@ -24,14 +24,19 @@ export function* evaluateConditions(
 
 /** Whether a condition holds for each key of its range. A range without keys counts as one absent key. */
 function* holdsInRange(store: Store, condition: Condition, meter: WorkMeter): Work<boolean | Rejection> {
-  let isEmpty = true;
+  let count = 0;
   for (const [, entry] of store.entriesInRange(rangeOf(condition))) {
+    if (condition.skipLeased && entry.lease !== undefined) {
+      if (meter.endsStep(1)) yield;
+      continue;
+    }
     const characters = Math.min(entry.value.length, condition.value?.length ?? 0);
     const exceeded = meter.chargeCharacters(characters);
     if (exceeded !== undefined) return exceeded;
     if (firstFailedTest(condition, entry) !== undefined) return false;
-    isEmpty = false;
+    count += 1;
     if (meter.endsStep(1, characters)) yield;
   }
-  return !isEmpty || firstFailedTest(condition, undefined) === undefined;
+  if (condition.count !== undefined && condition.count !== count) return false;
+  return count > 0 || firstFailedTest(condition, undefined) === undefined;
 }

@@ -277,6 +277,7 @@ export const leaseOrNone: Field<LeaseId> = {
 /** The increment of an `add`. */
 export const amount = integer('an integer within ±(2^53-1)', -LIMITS.integer, LIMITS.integer);
 export const revision = integer('a revision (a non-negative integer)', 0, LIMITS.integer);
+export const keyCount = integer('a number of keys (a non-negative integer)', 0, LIMITS.integer);
 export const seconds = integer(`seconds (an integer from 1 to ${LIMITS.ttl})`, 1, LIMITS.ttl);
 export const pageSize = integer(`an integer from 1 to ${LIMITS.list}`, 1, LIMITS.list);
 

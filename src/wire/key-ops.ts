@@ -7,6 +7,7 @@ import {
   fromLevel,
   fromStage,
   key,
+  keyCount,
   type LeaseId,
   type LoggedField,
   type LoggedOp,
@@ -50,6 +51,10 @@ export interface Condition {
   readonly lease?: LeaseId;
   readonly absent?: true;
   readonly exists?: true;
+  /** The range has exactly this many keys. Requires `to`. */
+  readonly count?: number;
+  /** The range excludes the keys that have a lease. Requires `to`. */
+  readonly skipLeased?: true;
 }
 
 export const CONDITION_FIELDS: Readonly<Record<keyof Condition, LoggedField<unknown>>> = {
@@ -63,8 +68,10 @@ export const CONDITION_FIELDS: Readonly<Record<keyof Condition, LoggedField<unkn
   to: fromLevel(5, rangeEnd),
   is: fromLevel(5, oneOf('=', '!=', '<', '>')),
   lease: fromLevel(5, leaseOrNone),
+  count: fromLevel(8, keyCount),
+  skipLeased: fromLevel(8, literalTrue),
 };
-const NON_PREDICATE_FIELDS: ReadonlySet<string> = new Set(['key', 'to', 'is']);
+const NON_PREDICATE_FIELDS: ReadonlySet<string> = new Set(['key', 'to', 'is', 'skipLeased']);
 
 function checkCondition(input: unknown, name: string, stage: number): Condition {
   if (!isObject(input)) rejectFieldType(name, 'a condition or a list of them', input);
@@ -76,6 +83,9 @@ function checkCondition(input: unknown, name: string, stage: number): Condition 
     if (!NON_PREDICATE_FIELDS.has(fieldName)) predicateCount += 1;
   }
   if (predicateCount === 0) rejectField(name, `"${name}" has an empty condition: ${conditionFieldsHint}`);
+  for (const fieldName of ['count', 'skipLeased'])
+    if (fieldName in input && !('to' in input))
+      rejectField(`${name}.${fieldName}`, `"${name}.${fieldName}" requires "to", the end of a range`);
   return input;
 }
 

@@ -33,6 +33,19 @@ function codeOf(outcome: Outcome): string {
 }
 
 describe('transactions', () => {
+  it('a condition with `count` notices a removed key, and with `skipLeased` ignores keys with a lease', () => {
+    const store = populatedStore();
+    const unchanged: Condition = { key: '/', to: '0', count: 2, is: '<', mod: store.rev + 1 };
+    const holds = (condition: Condition) => apply(store, txn([], { if: [condition] }));
+    expect(holds(unchanged)).to.include({ succeeded: true });
+    apply(store, { op: 'set', key: '/leased', value: '', ttl: 60 });
+    expect(holds(unchanged)).to.include({ succeeded: false });
+    expect(holds({ ...unchanged, skipLeased: true })).to.include({ succeeded: true });
+    apply(store, { op: 'remove', key: '/b' });
+    expect(holds({ ...unchanged, skipLeased: true })).to.include({ succeeded: false });
+    expect(holds({ key: '/x', to: '/y', count: 0 })).to.include({ succeeded: true });
+  });
+
   it('all operations of `then` are applied in one revision, with results in their order', () => {
     const store = populatedStore();
     const ops = [set('/a', '1', { prev: true }), get('/b'), remove('/b'), remove('/none'), set('/c', '2')];
