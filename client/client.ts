@@ -27,7 +27,9 @@ import {
   type WatchOptions,
 } from './options.ts';
 import { Cached } from './recipes/cached.ts';
+import { type ChangePlan, type PromoteOptions, planPromote, planRollback } from './recipes/change-plan.ts';
 import type { ClientContext } from './recipes/context.ts';
+import { type Diff, diff, type KeySelection } from './recipes/diff.ts';
 import { changes, getAt, history, listAt } from './recipes/history.ts';
 import { lead, type Turn } from './recipes/lead.ts';
 import { Lease, setWithTtl } from './recipes/lease.ts';
@@ -64,6 +66,8 @@ import { RootContext } from './root.ts';
 export type { ErrorCode, Failure } from '../src/wire/errors.ts';
 export type * from './options.ts';
 export type { CacheChange } from './recipes/cached.ts';
+export type { ApplyOptions, ChangePlan, PromoteOptions } from './recipes/change-plan.ts';
+export type { Diff, Difference, KeySelection } from './recipes/diff.ts';
 export type { SettingProblem, Validator } from './recipes/setting-reader.ts';
 export type { SettingChange } from './recipes/settings.ts';
 export type * from './results.ts';
@@ -364,6 +368,31 @@ export class Client implements StoreMethods {
    */
   listAt(prefix: string, when: number | Date, options: CallOptions = {}): AsyncGenerator<Entry, void, void> {
     return listAt(this.#context, prefix, when, options);
+  }
+
+  /**
+   * Compares the keys under a prefix with those under another prefix. If `other` is a revision or a time, compares them
+   * as they were then with how they are now. Keys with a lease are left out. Both states must fit in memory.
+   */
+  diff(keys: KeySelection, other: KeySelection | number | Date, options: CallOptions = {}): Promise<Diff> {
+    return diff(this.#context, keys, other, options);
+  }
+
+  /**
+   * Plans to restore a prefix or a key as it was at a revision or time, and to remove the keys created since. Keys with
+   * a lease are left alone. Rejects with COMPACTED unless the whole state at that point is known, and with TOO_LARGE if
+   * the differences do not fit in one revision.
+   *
+   *     const plan = await client.planRollback('/production/', 41);
+   *     if (await confirm(plan.differences)) await plan.apply({ message: 'undo the new page size' });
+   */
+  planRollback(keys: KeySelection, when: number | Date, options: CallOptions = {}): Promise<ChangePlan> {
+    return planRollback(this.#context, keys, when, options);
+  }
+
+  /** Plans to copy the keys under one prefix to another, in one revision. Keys with a lease are left alone. */
+  planPromote(from: KeySelection, to: KeySelection, options: PromoteOptions = {}): Promise<ChangePlan> {
+    return planPromote(this.#context, from, to, options);
   }
 
   /** Iterates over changes of the cluster's leader and members, as seen by one node, until the signal is aborted. */

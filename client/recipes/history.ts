@@ -165,7 +165,7 @@ export async function* listAt(
 }
 
 /** Resolves a time to the last revision at or before it. Rejects if that revision is no longer retained. */
-async function revisionAt(
+export async function revisionAt(
   context: ClientContext,
   prefix: string,
   when: number | Date,

@@ -1,0 +1,24 @@
+/**
+ * Whether a pattern matches a key path or one of its parent directories, so that `db` covers `db/password`. `*` stands
+ * for any characters, including slashes, and nothing else is special. A leading slash is ignored in both.
+ */
+export function matchesKeyPattern(pattern: string, path: string): boolean {
+  const [wanted = '', actual = ''] = [pattern, path].map(text => text.replace(/^\//, ''));
+  const directory = wanted.endsWith('/') ? wanted : `${wanted}/`;
+  return matchesWhole(wanted, actual) || matchesWhole(`${directory}*`, actual);
+}
+
+/** Takes the first occurrence of each literal part, so that no pattern can cause backtracking. */
+function matchesWhole(pattern: string, text: string): boolean {
+  const [first = '', ...parts] = pattern.split('*');
+  const last = parts.pop();
+  if (last === undefined) return text === first;
+  if (!text.startsWith(first)) return false;
+  let position = first.length;
+  for (const part of parts) {
+    const index = text.indexOf(part, position);
+    if (index === -1) return false;
+    position = index + part.length;
+  }
+  return text.length - last.length >= position && text.endsWith(last);
+}

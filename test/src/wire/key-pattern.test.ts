@@ -1,0 +1,29 @@
+import { expect } from 'chai';
+import { matchesKeyPattern } from '../../../src/wire/key-pattern.ts';
+import { isSensitive } from '../../../src/wire/sensitive.ts';
+
+describe('key patterns', () => {
+  const cases: [pattern: string, matches: string[], others: string[]][] = [
+    ['db/password', ['db/password', '/db/password', 'db/password/old'], ['db/password2', 'x/db/password']],
+    ['db/*', ['db/host', 'db/a/b'], ['db', 'dbx/host']],
+    ['db/', ['db/host'], ['db']],
+    ['*password', ['password', 'a/b/db_password'], ['password_hint']],
+    ['a*a', ['aa', 'a/a'], ['a']],
+    ['a.[b]?', ['a.[b]?'], ['axb', 'a.b']],
+    ['', [''], ['a']],
+  ];
+  for (const [pattern, matches, others] of cases)
+    it(`"${pattern}" matches ${matches.join(', ')}, but not ${others.join(', ')}`, () => {
+      expect([...matches, ...others].filter(path => matchesKeyPattern(pattern, path))).to.deep.equal(matches);
+    });
+
+  it('a pattern with many stars does not backtrack', () => {
+    expect(matchesKeyPattern(`${'a*'.repeat(200)}b`, 'a'.repeat(1_000))).to.equal(false);
+  });
+
+  it('a key is sensitive if a pattern of any policy above it matches', () => {
+    const policies = [{ prefix: '/p/', sensitive: ['*/password'] }, { prefix: '/p/db/' }];
+    const keys = ['/p/db/password', '/p/db/host', '/q/db/password'];
+    expect(keys.filter(key => isSensitive(policies, key))).to.deep.equal(['/p/db/password']);
+  });
+});
