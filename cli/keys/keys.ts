@@ -19,6 +19,7 @@ import {
   sendRequest,
 } from '../program/command-context.ts';
 import { type Invocation, UsageError } from '../program/command-spec.ts';
+import { isInteractive, promptYesNo } from '../program/confirm.ts';
 import {
   colourise,
   formatCount,
@@ -316,7 +317,7 @@ async function confirmPrefixRemoval(
   { client, signal, isPrompt }: CommandContext,
 ): Promise<boolean> {
   const prefixHasName = containsName(prefix);
-  const isAtTerminal = process.stdin.isTTY === true && process.stderr.isTTY === true;
+  const isAtTerminal = isInteractive();
   if (prefixHasName && !isAtTerminal) return true;
   let keys = 0;
   for await (const _ of client.list(prefix, { limit: LIMITS.list, ...(signal && { signal }) })) keys += 1;
@@ -326,18 +327,6 @@ async function confirmPrefixRemoval(
     return promptYesNo(`${message}. Remove ${keys === 1 ? 'it' : 'them all'}? [y/N] `);
   const warning = prefixHasName ? '' : ' (is a shell variable unset?)';
   throw new UsageError(`remove: ${message}${warning}. Nothing was removed; add --yes to remove them`);
-}
-
-/** Anything but yes, including end of input, counts as no. */
-async function promptYesNo(question: string): Promise<boolean> {
-  const { createInterface } = await import('node:readline'); // loaded only here, since it would slow down every command
-  const lines = createInterface({ input: process.stdin, output: process.stderr });
-  const input = await new Promise<string>(resolve => {
-    lines.once('close', () => resolve(''));
-    lines.question(question, resolve);
-  });
-  lines.close();
-  return /^y(es)?$/i.test(input.trim());
 }
 
 export const list = clientCommand({
