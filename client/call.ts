@@ -1,5 +1,5 @@
 import { LONG_STRING_LENGTH, stringifyLong } from '../src/wire/json.ts';
-import { LIMITS } from '../src/wire/limits.ts';
+import { LARGE_LIMITS, LIMITS } from '../src/wire/limits.ts';
 import { isMutating, OPS, type OpName } from '../src/wire/ops.ts';
 import type { Success } from '../src/wire/reply.ts';
 import { isLongerThan } from '../src/wire/text.ts';
@@ -47,10 +47,14 @@ function encodeBody(op: string, fields: Fields): string {
     throw localError('BAD_REQUEST', `"${reservedField}" is a reserved field: the client sets it`, { op });
   }
   const isLong = typeof fields.value === 'string' && fields.value.length >= LONG_STRING_LENGTH;
-  const json = (isLong && stringifyLong(fields)) || JSON.stringify(fields);
-  if (isLongerThan(json, LIMITS.line - MAX_ENVELOPE_BYTES - op.length)) {
-    const message = `the request exceeds the maximum line length (${LIMITS.line} bytes); split it up`;
-    throw localError('LINE_TOO_LONG', message, { op }, { limit: LIMITS.line });
+  const isLarge = fields.large === true;
+  // A node looks for `large` at the start of a long line.
+  const ordered = isLarge ? { large: true, ...fields } : fields;
+  const json = (isLong && stringifyLong(ordered)) || JSON.stringify(ordered);
+  const limit = isLarge ? LARGE_LIMITS.line : LIMITS.line;
+  if (isLongerThan(json, limit - MAX_ENVELOPE_BYTES - op.length)) {
+    const message = `the request exceeds the maximum line length (${limit} bytes); split it up`;
+    throw localError('LINE_TOO_LONG', message, { op }, { limit });
   }
   return json === '{}' ? '}' : `,${json.slice(1)}`;
 }

@@ -17,7 +17,7 @@ import { performance, setTimeout } from './timers.ts';
 import { type ClientTls, openSocket } from './tls.ts';
 
 /** Larger than any reply that a node sends. */
-const MAX_REPLY_BYTES = 4_194_304;
+const MAX_REPLY_BYTES = 8_388_608;
 /** This limit is large because a watch receives a revision as one line, however many keys it removed. */
 const MAX_PUSH_BYTES = 268_435_456;
 /** With this many bytes in the socket's write buffer, the link reports no write capacity until it drains. */

@@ -240,9 +240,11 @@ export interface Txn {
   readonly then: readonly TxnOp[];
   /** Runs if a condition fails; at most 128 operations. */
   readonly else?: readonly TxnOp[];
+  /** Allows values of up to 2 MiB, such as those that etcd clients write. Requires feature level 8. */
+  readonly large?: boolean;
 }
 
-interface NestedTxn extends Txn {
+interface NestedTxn extends Omit<Txn, 'large'> {
   readonly op: 'txn';
 }
 

@@ -2,7 +2,7 @@ import { type Client, ClientError, type GetReply } from '../../client/client.ts'
 import { hashOfText } from '../../src/state/digest.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
-import { batchesOf } from '../keys/batches.ts';
+import { batchesOf, largeFieldFor } from '../keys/batches.ts';
 import { containsName, keyPrefix } from '../keys/prefix.ts';
 import { type ClientCommand, clientCommand, printConfirmation } from '../program/command-context.ts';
 import { type Invocation, UsageError } from '../program/command-spec.ts';
@@ -390,7 +390,7 @@ async function writeBatch(writes: readonly KeyWrite[], client: Client): Promise<
   if (writes.length === 0) return;
   try {
     // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-    await client.txn({ then: writes });
+    await client.txn({ then: writes, ...largeFieldFor(writes) });
   } catch (error) {
     if (!(error instanceof ClientError) || error.code !== 'WRONG_STAGE') throw error;
     for (const { op, ...fields } of writes) await client.request(op, fields);

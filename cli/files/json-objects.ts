@@ -1,9 +1,9 @@
 import { findJsonFault, lineAt } from '../../src/wire/json-fault.ts';
-import { LIMITS } from '../../src/wire/limits.ts';
+import { LARGE_LIMITS } from '../../src/wire/limits.ts';
 import { UsageError } from '../program/command-spec.ts';
 
 /** The maximum length of one key's JSON object. Whitespace and escapes may double its size. */
-export const MAX_OBJECT_CHARS = 2 * LIMITS.line;
+export const MAX_OBJECT_CHARS = LARGE_LIMITS.line;
 
 /** A parsed JSON object. */
 export type JsonRecord = Readonly<Record<string, unknown>>;

@@ -2,9 +2,9 @@ import { isUtf8 } from 'node:buffer';
 import { lstatSync, mkdirSync, readdirSync, readFileSync, rmdirSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { makeDirectory } from '../../src/disk/file-system.ts';
-import { encodeBinaryValue, MAX_BINARY_VALUE_BYTES } from '../../src/wire/binary-value.ts';
+import { encodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
-import { LIMITS } from '../../src/wire/limits.ts';
+import { LARGE_LIMITS } from '../../src/wire/limits.ts';
 import { decodeTextFile } from '../../src/wire/text-file.ts';
 import { UsageError } from '../program/command-spec.ts';
 import { quoteIfNeeded } from '../program/output.ts';
@@ -18,7 +18,9 @@ import { stageIfChanged } from './atomic-file.ts';
 /** The longest file name in bytes on most file systems. */
 const MAX_FILE_NAME_BYTES = 255;
 /** The size of the largest text file that can fit in a value: ASCII text in UTF-16, with a byte-order mark. */
-const MAX_TEXT_FILE_BYTES = 2 * LIMITS.value + 2;
+/** With `--bytes`. Such a file fits in a value even as a data URL. */
+const MAX_BINARY_FILE_BYTES = 1_572_864;
+const MAX_TEXT_FILE_BYTES = 2 * LARGE_LIMITS.value + 2;
 const MAX_LISTED_PROBLEMS = 10;
 
 /** A file with its relative path (separated by `/`), and its content or the reason why it cannot be imported. */
@@ -53,14 +55,12 @@ function readKeyFile(file: string, size: number, asBytes: boolean): Omit<KeyFile
     value: undefined,
     fault: `${quoteIfNeeded(file)} exceeds the limit of ${limit}`,
   });
-  if (size > (asBytes ? LIMITS.value : MAX_TEXT_FILE_BYTES))
-    return tooLarge(`${LIMITS.value} bytes for a value`);
   if (asBytes) {
-    const value = encodeBinaryValue(readFileSync(file));
-    return value.length > LIMITS.value
-      ? tooLarge(`${MAX_BINARY_VALUE_BYTES} bytes for a binary value`)
-      : { value };
+    return size > MAX_BINARY_FILE_BYTES
+      ? tooLarge(`${MAX_BINARY_FILE_BYTES} bytes for a binary value`)
+      : { value: encodeBinaryValue(readFileSync(file)) };
   }
+  if (size > MAX_TEXT_FILE_BYTES) return tooLarge(`${LARGE_LIMITS.value} bytes for a value`);
   try {
     return { value: readValue(file) };
   } catch (error) {

@@ -192,7 +192,7 @@ function directorySource(directory: string, prefix: string, asBytes: boolean): K
 function validateItem(item: SourceItem, location: string): SourceItem {
   try {
     keyField.check(item.key, 'key', 0);
-    if (item.value !== undefined) valueField.check(item.value, 'value', 0);
+    if (item.value !== undefined) valueField.check(item.value, 'value', 0, true);
     return item;
   } catch (error) {
     if (!(error instanceof RaftlineError)) throw error;

@@ -1,7 +1,7 @@
 import type { Client, EventsUpdate, TxnOp } from '../../client/client.ts';
 import { KEY_OPS } from '../../src/wire/key-ops.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
-import { batchesOf } from '../keys/batches.ts';
+import { batchesOf, largeFieldFor } from '../keys/batches.ts';
 import { type MirrorPosition, positionKeyOf } from './mirror-position.ts';
 import type { MirrorWrite, PrefixMapping } from './prefix-mapping.ts';
 
@@ -120,6 +120,7 @@ export class MirrorWriter {
     const position: MirrorPosition = { from, to, ...source, ...offset, at: new Date().toISOString() };
     const isNested = writes.length > MAX_TOP_LEVEL_OPS;
     const reply = await target.txn({
+      ...largeFieldFor(writes),
       if: { key, mod: this.#positionMod },
       // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
       then: [

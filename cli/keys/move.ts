@@ -10,7 +10,7 @@ import {
   printError,
   quoteIfNeeded,
 } from '../program/output.ts';
-import { batchesOf } from './batches.ts';
+import { batchesOf, largeFieldFor } from './batches.ts';
 import { endsWithName, keyPrefix } from './prefix.ts';
 
 /** Each key takes two operations: a set and a remove. */
@@ -159,8 +159,9 @@ class KeyMover {
     let entries = batch;
     for (let attempt = 1; entries.length > 0; attempt += 1) {
       try {
+        const writes = entries.flatMap(entry => this.#writesFor(entry));
         // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-        const { rev } = await this.#client.txn({ then: entries.flatMap(entry => this.#writesFor(entry)) });
+        const { rev } = await this.#client.txn({ then: writes, ...largeFieldFor(writes) });
         return { moved: entries.length, rev };
       } catch (error) {
         if (!(error instanceof ClientError) || attempt === MAX_ATTEMPTS) throw error;

@@ -21,6 +21,8 @@ export type InputFault = 'LINE_TOO_LONG' | 'BAD_ENCODING' | 'BUSY';
 export class LineBuffer {
   readonly #onLines: (lines: Buffer) => void;
   #maxLineBytes: number;
+  /** The limit for a line that exceeds `#maxLineBytes`, given its start. */
+  maxBytesOfLongLine: ((start: Buffer) => number) | undefined;
   #budget: Reservable | undefined;
   #reservedBytes = 0;
   #partialLine = EMPTY_BUFFER;
@@ -43,6 +45,7 @@ export class LineBuffer {
   trustSender(maxLineBytes: number): void {
     this.#budget?.release(this.#reservedBytes);
     this.#budget = undefined;
+    this.maxBytesOfLongLine = undefined;
     this.#maxLineBytes = maxLineBytes;
   }
 
@@ -69,17 +72,23 @@ export class LineBuffer {
 
   #appendPartial(bytes: Buffer): void {
     const length = this.partialBytes + bytes.length;
-    if (length > this.#maxLineBytes) this.#fail('LINE_TOO_LONG');
-    else if (length > this.#partialLine.length && !this.#grow(length)) this.#fail('BUSY');
+    const start = this.partialBytes > 0 ? this.#partialLine.subarray(0, this.partialBytes) : bytes;
+    const limit = this.#limitOf(start, length);
+    if (length > limit) this.#fail('LINE_TOO_LONG');
+    else if (length > this.#partialLine.length && !this.#grow(length, limit)) this.#fail('BUSY');
     else {
       bytes.copy(this.#partialLine, this.partialBytes);
       this.partialBytes = length;
     }
   }
 
+  #limitOf(start: Buffer, length: number): number {
+    return (length > this.#maxLineBytes && this.maxBytesOfLongLine?.(start)) || this.#maxLineBytes;
+  }
+
   /** The buffer doubles, so that each byte is copied only a few times. */
-  #grow(length: number): boolean {
-    const size = Math.max(length, Math.min(this.#partialLine.length * 2, this.#maxLineBytes));
+  #grow(length: number, limit: number): boolean {
+    const size = Math.max(length, Math.min(this.#partialLine.length * 2, limit));
     const reservedBytes = Math.max(0, size - UNBUDGETED_BYTES);
     if (this.#budget?.reserve(reservedBytes - this.#reservedBytes) === false) return false;
     this.#reservedBytes = reservedBytes;
@@ -108,7 +117,7 @@ export class LineBuffer {
     for (let start = 0; start < lines.length; ) {
       const newline = lines.indexOf(NEWLINE, start);
       const end = newline === -1 ? lines.length : newline;
-      const isTooLong = end - start > this.#maxLineBytes;
+      const isTooLong = end - start > this.#limitOf(lines.subarray(start, end), end - start);
       if (isTooLong || !isUtf8(lines.subarray(start, end))) {
         this.#fail(isTooLong ? 'LINE_TOO_LONG' : 'BAD_ENCODING');
         return;
@@ -162,6 +171,11 @@ export class LineInput {
     this.#source = source;
     this.#handler = handler;
     this.#buffer = new LineBuffer(this.#onLines, maxLineBytes, budget);
+  }
+
+  /** Lets lines exceed `maxLineBytes`, up to a limit that depends on how they start. */
+  allowLongLines(maxBytesOf: (start: Buffer) => number): void {
+    this.#buffer.maxBytesOfLongLine = maxBytesOf;
   }
 
   get fault(): InputFault | undefined {

@@ -2,7 +2,7 @@ import type { Frame } from '../ports/transport.ts';
 
 const MAX_FRAME_LINES = 65_536;
 /** Far larger than a leader's batch of entries, unless the batch contains a maximum-length entry. */
-const MAX_FRAME_CHARS = 8_388_608;
+const MAX_FRAME_CHARS = 16_777_216;
 
 /** Serialises a frame without the final newline. The first line is the header, which counts the lines that follow. */
 export function frameText({ header, lines, text }: Frame): string {

@@ -1,9 +1,9 @@
 /* The accepting side of a peer connection over the line protocol. It starts out as a client connection. */
 import type { Socket } from 'node:net';
-import { LIMITS } from '../wire/limits.ts';
+import { LARGE_LIMITS } from '../wire/limits.ts';
 
-/** The longest request line, plus room for the log record that wraps it. */
-export const MAX_PEER_LINE_BYTES = LIMITS.line + 65_536;
+/** The largest write, plus room for the log record or message that wraps it. */
+export const MAX_PEER_LINE_BYTES = LARGE_LIMITS.entry + 65_536;
 const RECEIPT_DELAY_MS = 250;
 
 /**

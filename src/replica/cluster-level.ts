@@ -101,7 +101,9 @@ export class ClusterFeatureLevel {
 
   /** Rejects a write that the leader does not support because it runs an earlier version. */
   checkLeaderSupport(leader: string, request: WriteRequest): Failure | undefined {
-    const leaderLevel = this.#context.levelOf(leader) ?? MAX_FEATURE_LEVEL;
+    const { levelOf, store } = this.#context;
+    // An earlier version rejects an unknown field, but would close the connection because of an oversized message.
+    const leaderLevel = levelOf(leader) ?? ('large' in request ? store.level : MAX_FEATURE_LEVEL);
     if (leaderLevel >= MAX_FEATURE_LEVEL || levelNeededBy(request) <= leaderLevel) return undefined;
     return this.rejectionFor(request);
   }

@@ -2,6 +2,7 @@ import { type Entry, newEntry } from '../kv/keyspace.ts';
 import { isNonNegativeInteger } from '../raft/log.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { LeaseId } from '../wire/fields.ts';
+import { isLargeValue } from '../wire/fields.ts';
 import type { Outcome } from '../wire/reply.ts';
 import type { AccessPermissions, User } from './access.ts';
 import { AccessLog } from './access-log.ts';
@@ -163,7 +164,9 @@ export class ImageReader {
     const { 0: key, 1: value } = record;
     if (typeof value === 'string')
       record[1] = equalOr(this.#latestEntries.get(key as string)?.value, this.#strings.find(value));
-    return parseEntry(record, length);
+    const entry = parseEntry(record, length);
+    this.#store.mayHaveLargeValues ||= isLargeValue(entry.value);
+    return entry;
   }
 
   #readTaggedRecord(record: unknown): void {

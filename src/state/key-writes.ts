@@ -1,6 +1,5 @@
 import { checkConditions } from '../kv/conditions.ts';
 import { rangeOf } from '../kv/key-range.ts';
-import { MAX_PAGE_BYTES } from '../kv/list.ts';
 import { removeReply, setReply } from '../kv/replies.ts';
 import type { SingleOp } from '../wire/key-ops.ts';
 import { LIMITS } from '../wire/limits.ts';
@@ -8,6 +7,7 @@ import { type ApplyResult, type Rejection, rejection } from '../wire/rejection.t
 import { quotaExceeded } from './access.ts';
 import { leaseNotFound, newImplicitLease } from './lease-writes.ts';
 import { entriesWithin } from './ranges.ts';
+import { ResultBudget } from './result-budget.ts';
 import type { Store, Work } from './store.ts';
 
 type OpOf<Name extends SingleOp['op']> = Extract<SingleOp, { readonly op: Name }>;
@@ -76,12 +76,17 @@ export function remove(store: Store, op: OpOf<'remove'>): ApplyResult {
   return removeReply(store, store.delete(key) ? 1 : 0, previous && [{ key, ...previous }]);
 }
 
-/** Removes a range or a prefix. Fails if the request asks for the previous entries and they exceed `maxBytes`. */
-export function* removeAll(store: Store, op: OpOf<'remove'>, maxBytes = MAX_PAGE_BYTES): Work<ApplyResult> {
+/** Removes a range or a prefix. Fails if the request asks for the previous entries and they exceed the budget. */
+export function* removeAll(
+  store: Store,
+  op: OpOf<'remove'> & { readonly ticket?: string },
+  budget = new ResultBudget(op),
+): Work<ApplyResult> {
+  const maxBytes = budget.bytesLeft;
   const conflictRejection = checkConditions(store, op.if, undefined);
   if (conflictRejection) return conflictRejection;
   const range = rangeOf(op);
-  const previous = op.prev ? entriesWithin(store, range, maxBytes) : [];
+  const previous = op.prev ? yield* entriesWithin(store, range, budget.pageLimit) : [];
   if (previous === undefined)
     return rejection('TOO_LARGE', 'removedKeysTooLarge', { limit: maxBytes }, { limit: maxBytes });
   let count = 0;

@@ -1,6 +1,7 @@
 import { BTree } from '../kv/b-tree.ts';
 import { type KeyRange, rangeOf } from '../kv/key-range.ts';
 import type { Entry } from '../kv/keyspace.ts';
+import { MAX_PAGE_BYTES } from '../kv/list.ts';
 import { jsonBytesOf, maxJsonBytesOf } from '../wire/json.ts';
 import type { SingleOp } from '../wire/key-ops.ts';
 import { byCodePoint } from '../wire/key-order.ts';
@@ -9,6 +10,7 @@ import { type ApplyResult, type Rejection, rejection } from '../wire/rejection.t
 import { renderOutcome } from '../wire/rejection-messages.ts';
 import { failed, type Outcome, type Success } from '../wire/reply.ts';
 import { HistoricalKeys } from './historical-keys.ts';
+import { charactersOfEntry, type PageLimit } from './result-budget.ts';
 import type { Store, Work } from './store.ts';
 import { WorkMeter } from './work.ts';
 
@@ -23,6 +25,8 @@ const MIN_ENTRY_BYTES = 48;
 const VISITS_PER_SORTED_KEY = 4;
 /** Counting this many keys costs about as much as visiting one. This value determines which transactions fail. */
 const KEYS_COUNTED_PER_VISIT = 16;
+/** More than fit on a line, so that only larger pages take several steps. */
+const ENTRIES_PER_STEP = 32_768;
 
 type KeyEntryPair = readonly [key: string, entry: Entry];
 
@@ -52,7 +56,8 @@ export function* range(store: Store, query: RequestOf<'range'>, maxBytes: number
       ? currentKeys(store, keyRange)
       : yield* HistoricalKeys.atRevision(store, keyRange, rev, meter);
   if ('code' in keys) return failed(keys);
-  const page = yield* pageOfRange(keys, query, maxBytes, meter);
+  // Only protocols that do not send JSON lines ask for more than a line.
+  const page = yield* pageOfRange(keys, query, { maxBytes, isJson: maxBytes <= MAX_PAGE_BYTES }, meter);
   return renderOutcome('code' in page ? page : resultOf(store, keys, query, page));
 }
 
@@ -60,11 +65,12 @@ export function* range(store: Store, query: RequestOf<'range'>, maxBytes: number
 export function* rangeInTransaction(
   store: Store,
   query: RangeQuery,
-  maxBytes: number,
+  pageLimit: PageLimit,
   meter: WorkMeter,
 ): Work<ApplyResult> {
+  const { maxBytes } = pageLimit;
   const keys = currentKeys(store, rangeOf(query));
-  const page = yield* pageOfRange(keys, query, maxBytes, meter);
+  const page = yield* pageOfRange(keys, query, pageLimit, meter);
   if ('code' in page) return page;
   if (page.isTruncatedBySize)
     return rejection('TOO_LARGE', 'rangeTooLarge', { limit: maxBytes }, { limit: maxBytes });
@@ -87,19 +93,19 @@ function currentKeys(store: Store, keyRange: KeyRange): KeySource {
 function* pageOfRange(
   keys: KeySource,
   query: RangeParams,
-  maxBytes: number,
+  { maxBytes, isJson }: PageLimit,
   meter: WorkMeter,
 ): Work<Page | Rejection> {
   const { only, limit = Number.POSITIVE_INFINITY, by = 'key', desc = false } = query;
   if (only === 'count') return { entries: [], more: false, isTruncatedBySize: false };
-  const options = { limit, maxBytes, isKeysOnly: only === 'keys' };
-  if (!isScan(query)) return pageOf(keys.entries(desc), options);
+  const options = { limit, maxBytes, isJson, isKeysOnly: only === 'keys' };
+  if (!isScan(query)) return yield* pageOf(keys.entries(desc), options);
   const exceeded = meter.chargeKeys(keys.count);
   if (exceeded !== undefined) return exceeded;
   // Fetch one key more than a page can hold, to learn whether more follow. A page always has room for one key.
   const neededCount = Math.min(limit, Math.floor(maxBytes / MIN_ENTRY_BYTES) + 1) + 1;
   if (by === 'key')
-    return pageOf(yield* firstMatches(keys.entries(desc), query, neededCount, meter), options);
+    return yield* pageOf(yield* firstMatches(keys.entries(desc), query, neededCount, meter), options);
   const matches = yield* firstMatches(keys.entries(false), query, MAX_SORTED_KEYS + 1, meter);
   if (matches.length > MAX_SORTED_KEYS) {
     const details = { field: 'by', limit: MAX_SORTED_KEYS };
@@ -108,7 +114,7 @@ function* pageOfRange(
   const characters = by === 'value' ? matches.reduce((sum, [, { value }]) => sum + value.length, 0) : 0;
   return (
     meter.chargeCharacters(characters) ??
-    pageOf(yield* firstSorted(matches, by, desc, neededCount, meter), options)
+    (yield* pageOf(yield* firstSorted(matches, by, desc, neededCount, meter), options))
   );
 }
 
@@ -122,29 +128,30 @@ function resultOf(
   return { ok: true, rev, entries, count: isComplete ? entries.length : keys.count, more };
 }
 
-/** All entries of a range; undefined if they exceed `maxBytes`. */
-export function entriesWithin(
+/** All entries of a range; undefined if they exceed the limit. */
+export function* entriesWithin(
   store: Store,
   keyRange: KeyRange,
-  maxBytes: number,
-): readonly RangeEntry[] | undefined {
-  const { entries, isTruncatedBySize } = pageOf(store.entriesInRange(keyRange), { maxBytes });
+  pageLimit: PageLimit,
+): Work<readonly RangeEntry[] | undefined> {
+  const { entries, isTruncatedBySize } = yield* pageOf(store.entriesInRange(keyRange), pageLimit);
   return isTruncatedBySize ? undefined : entries;
 }
 
-function pageOf(
+function* pageOf(
   pairs: Iterable<KeyEntryPair>,
-  options: { readonly limit?: number | undefined; readonly maxBytes: number; readonly isKeysOnly?: boolean },
-): Page {
-  const { limit = Number.POSITIVE_INFINITY, maxBytes, isKeysOnly = false } = options;
+  options: PageLimit & { readonly limit?: number | undefined; readonly isKeysOnly?: boolean },
+): Work<Page> {
+  const { limit = Number.POSITIVE_INFINITY, maxBytes, isJson, isKeysOnly = false } = options;
   const entries: RangeEntry[] = [];
   let bytesLeft = maxBytes;
   let isExact = false;
   for (const [key, entry] of pairs) {
     if (entries.length === limit) return { entries, more: true, isTruncatedBySize: false };
     const item = toRangeEntry(key, entry, isKeysOnly);
-    bytesLeft -= isExact ? jsonBytesOf(item) + 1 : maxJsonBytesOf(item);
-    if (bytesLeft < 0 && !isExact) {
+    if (!isJson) bytesLeft -= charactersOfEntry(item);
+    else bytesLeft -= isExact ? jsonBytesOf(item) + 1 : maxJsonBytesOf(item);
+    if (bytesLeft < 0 && isJson && !isExact) {
       // The cheap upper bound has exceeded the limit, so recount the page exactly. Most replies never get here.
       isExact = true;
       bytesLeft = maxBytes - jsonBytesOf(item) - 1;
@@ -153,6 +160,7 @@ function pageOf(
     // The first key is always included, or it could never be read.
     if (bytesLeft < 0 && entries.length > 0) return { entries, more: true, isTruncatedBySize: true };
     entries.push(item);
+    if (entries.length % ENTRIES_PER_STEP === 0) yield;
   }
   return { entries, more: false, isTruncatedBySize: false };
 }

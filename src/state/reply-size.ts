@@ -32,8 +32,8 @@ export function estimateReplyBytes(store: Store, request: Request, maxBytes = MA
       const samples = Math.ceil(MAX_SAMPLED_KEYS / operations.length);
       let bytes = 0;
       for (const operation of operations) {
-        bytes += resultBytes(store, operation, samples, MAX_PAGE_BYTES - bytes);
-        if (bytes >= MAX_PAGE_BYTES) return MAX_PAGE_BYTES;
+        bytes += resultBytes(store, operation, samples, maxBytes - bytes);
+        if (bytes >= maxBytes) return maxBytes;
       }
       return bytes;
     }

@@ -72,6 +72,8 @@ export class Store {
    * changes it, and it is not hashed, because older versions drop it.
    */
   ancestors: readonly string[];
+  /** Whether a key or the history may hold a value above `LIMITS.value`. Only backups depend on it. */
+  mayHaveLargeValues: boolean;
   /** The time and the user of the current write. */
   #attribution = UNATTRIBUTED;
   /** The inputs from which `#attribution` was computed. Consecutive writes usually share them. */
@@ -107,6 +109,7 @@ export class Store {
     this.#epoch = source?.epoch;
     this.lastBackupAt = source?.lastBackupAt;
     this.ancestors = source?.ancestors ?? [];
+    this.mayHaveLargeValues = source?.mayHaveLargeValues ?? false;
     this.#attribution = source === undefined ? UNATTRIBUTED : source.#attribution;
     this.#featureLevel = source === undefined ? 1 : source.#featureLevel;
     this.#fastHashAfterRev = source === undefined ? Number.POSITIVE_INFINITY : source.#fastHashAfterRev;
@@ -493,6 +496,7 @@ export class Store {
     this.epoch = other.#epoch;
     this.lastBackupAt = other.lastBackupAt;
     this.ancestors = other.ancestors;
+    this.mayHaveLargeValues = other.mayHaveLargeValues;
     this.#featureLevel = other.#featureLevel;
     this.#fastHashAfterRev = other.#fastHashAfterRev;
     this.#hasFastHashedKeys = other.#hasFastHashedKeys;

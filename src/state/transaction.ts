@@ -2,7 +2,6 @@ import { type KeyRange, rangeOf } from '../kv/key-range.ts';
 import { listByKey, MAX_PAGE_BYTES } from '../kv/list.ts';
 import { get } from '../kv/replies.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
-import { jsonBytesOf } from '../wire/json.ts';
 import {
   type Condition,
   type KeyOp,
@@ -14,6 +13,7 @@ import type { RequestOf } from '../wire/ops.ts';
 import { type ApplyResult, type Rejection, rejection } from '../wire/rejection.ts';
 import { add, isRangeRemoval, prepareQuotaCheck, remove, removeAll, set } from './key-writes.ts';
 import { rangeInTransaction } from './ranges.ts';
+import { ResultBudget } from './result-budget.ts';
 import type { Store, Work } from './store.ts';
 import { evaluateConditions } from './transaction-conditions.ts';
 import { WorkMeter } from './work.ts';
@@ -33,6 +33,7 @@ interface Context {
   readonly store: Store;
   readonly login: number | undefined;
   readonly meter: WorkMeter;
+  readonly budget: ResultBudget;
 }
 
 /** The branch that a transaction will run, once its conditions are evaluated. */
@@ -50,17 +51,17 @@ interface TxnPlan {
  */
 export function* transact(
   store: Store,
-  request: RequestOf<'txn'> & { readonly by?: number },
+  request: RequestOf<'txn'> & { readonly by?: number; readonly ticket?: string },
 ): Work<ApplyResult> {
   const tooManyKeysRejection = checkRangeKeyLimit(store, request);
   if (tooManyKeysRejection !== undefined) return tooManyKeysRejection;
   const { lastId } = store.leases;
   const checkQuota = prepareQuotaCheck(store, request.by);
   const meter = new WorkMeter(store.level >= FEATURE_LEVEL.boundedTransactions);
-  const context = { store, login: request.by, meter };
+  const context = { store, login: request.by, meter, budget: new ResultBudget(request) };
   const plan = yield* planTransaction(context, request);
   if ('code' in plan) return plan;
-  const results = yield* executePlan(context, plan, MAX_PAGE_BYTES);
+  const results = yield* executePlan(context, plan);
   const rejected = 'code' in results ? results : checkQuota?.();
   if (rejected !== undefined) {
     yield* rollBack(store, lastId);
@@ -135,24 +136,25 @@ function isSingle(op: KeyOp): op is SingleOp {
 }
 
 /** Returns the results of the operations, or the rejection of the first that fails. */
-function* executePlan(context: Context, { ops }: TxnPlan, maxBytes: number): Work<object[] | Rejection> {
+function* executePlan(context: Context, { ops }: TxnPlan): Work<object[] | Rejection> {
   const results: object[] = [];
-  let bytesLeft = maxBytes;
+  const { budget } = context;
   for (const [index, op] of ops.entries()) {
     let result: object;
     if (op.op === 'plan') {
-      const nestedResults = yield* executePlan(context, op, bytesLeft);
+      const nestedResults = yield* executePlan(context, op);
       if ('code' in nestedResults) return withOperationIndex(nestedResults, index);
       result = { succeeded: op.succeeded, results: nestedResults };
+      budget.chargeNested(op.succeeded, nestedResults.length);
     } else {
-      const applied = yield* applyOperation(context, op, bytesLeft);
+      const applied = yield* applyOperation(context, op);
       if (!applied.ok) return withOperationIndex(applied, index);
       const { ok, rev, ...fields } = applied;
       result = fields;
+      budget.charge(fields);
     }
-    bytesLeft -= jsonBytesOf(result) + 1;
-    if (bytesLeft < 0) {
-      const facts = { index, limit: MAX_PAGE_BYTES };
+    if (budget.bytesLeft < 0) {
+      const facts = { index, limit: budget.maxBytes };
       return rejection('TOO_LARGE', 'resultsTooLarge', facts, facts);
     }
     results.push(result);
@@ -165,15 +167,15 @@ function withOperationIndex(rejected: Rejection, index: number): Rejection {
   return { ...rejected, details: { ...rejected.details, index } };
 }
 
-function* applyOperation(context: Context, op: SingleOp, maxBytes: number): Work<ApplyResult> {
-  const { store, login, meter } = context;
+function* applyOperation(context: Context, op: SingleOp): Work<ApplyResult> {
+  const { store, login, meter, budget } = context;
   switch (op.op) {
     case 'get':
       return get(store, op.key);
     case 'list':
-      return listByKey(store, op, maxBytes);
+      return listByKey(store, op, Math.min(budget.bytesLeft, MAX_PAGE_BYTES));
     case 'range':
-      return yield* rangeInTransaction(store, op, maxBytes, meter);
+      return yield* rangeInTransaction(store, op, budget.pageLimit, meter);
     case 'set': {
       const applied = set(store, op, login);
       if (!applied.ok || !keepsValue(op)) return applied;
@@ -184,6 +186,6 @@ function* applyOperation(context: Context, op: SingleOp, maxBytes: number): Work
     case 'add':
       return add(store, op, login);
     case 'remove':
-      return isRangeRemoval(op) ? yield* removeAll(store, op, maxBytes) : remove(store, op);
+      return isRangeRemoval(op) ? yield* removeAll(store, op, budget) : remove(store, op);
   }
 }

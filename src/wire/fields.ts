@@ -8,7 +8,7 @@ import {
 } from './address.ts';
 import { rejectRequest } from './errors.ts';
 import { isObject, jsonStringBytes } from './json.ts';
-import { LIMITS } from './limits.ts';
+import { LARGE_LIMITS, LIMITS } from './limits.ts';
 import { excerpt, isLongerThan, truncateText } from './text.ts';
 import { parseIsoTime } from './time.ts';
 
@@ -16,7 +16,8 @@ import { parseIsoTime } from './time.ts';
 export interface Field<T> {
   /** Describes the valid values, worded to follow "must be" in an error message. */
   readonly type: string;
-  readonly check: (input: unknown, name: string, stage: number) => T;
+  /** `isLarge`: whether the request has `LARGE_LIMITS`. */
+  readonly check: (input: unknown, name: string, stage: number, isLarge?: boolean) => T;
   /** The first stage that has the field; 0 by default. */
   readonly stage?: number;
 }
@@ -116,11 +117,12 @@ export const prefix: Field<string> = {
 
 export const value: Field<string> = {
   type: 'a string',
-  check: (input, name) => {
-    const checked = checkString(input, name, value.type, LIMITS.value);
-    if (isTooLongAsJson(checked)) {
-      const errorMessage = `"${name}" exceeds ${MAX_VALUE_JSON_BYTES} bytes as JSON, including escapes`;
-      rejectRequest('TOO_LARGE', errorMessage, { field: name, limit: MAX_VALUE_JSON_BYTES });
+  check: (input, name, _stage, isLarge) => {
+    const checked = checkString(input, name, value.type, isLarge ? LARGE_LIMITS.value : LIMITS.value);
+    const limit = isLarge ? LARGE_LIMITS.value : MAX_VALUE_JSON_BYTES;
+    if (isTooLongAsJson(checked, limit)) {
+      const errorMessage = `"${name}" exceeds ${limit} bytes as JSON, including escapes`;
+      rejectRequest('TOO_LARGE', errorMessage, { field: name, limit });
     }
     return checked;
   },
@@ -130,8 +132,13 @@ export const value: Field<string> = {
 const MAX_VALUE_JSON_BYTES = LIMITS.line - 16_384;
 
 /** Whether a value would not fit on a reply line as JSON, where an escape takes up to six characters. */
-export function isTooLongAsJson(text: string): boolean {
-  return text.length * 6 > MAX_VALUE_JSON_BYTES && jsonStringBytes(text) > MAX_VALUE_JSON_BYTES;
+export function isTooLongAsJson(text: string, maxBytes = MAX_VALUE_JSON_BYTES): boolean {
+  return text.length * 6 > maxBytes && jsonStringBytes(text) > maxBytes;
+}
+
+/** Whether only a request with `"large": true` can write this value. */
+export function isLargeValue(text: string): boolean {
+  return isLongerThan(text, LIMITS.value) || isTooLongAsJson(text);
 }
 
 /** The name of a user or a role, restricted to characters that are safe in certificates and URLs. */

@@ -4,9 +4,12 @@ import { loadSync, type MethodDefinition, type PackageDefinition } from '@grpc/p
 import { type ErrorCode, type Failure, failure, rejectRequest } from './errors.ts';
 import { GRPC_STATUS } from './grpc-status.ts';
 import type { OpName } from './ops.ts';
+import { allowDeepMessages } from './protobuf-depth.ts';
 import { PACKAGE } from './version.ts';
 
 const PROTO_PACKAGE = 'raftline.v1';
+
+allowDeepMessages();
 
 const protoPath = join(PACKAGE.directory, 'proto', 'raftline.proto');
 

@@ -73,13 +73,13 @@ export const CONDITION_FIELDS: Readonly<Record<keyof Condition, LoggedField<unkn
 };
 const NON_PREDICATE_FIELDS: ReadonlySet<string> = new Set(['key', 'to', 'is', 'skipLeased']);
 
-function checkCondition(input: unknown, name: string, stage: number): Condition {
+function checkCondition(input: unknown, name: string, stage: number, isLarge?: boolean): Condition {
   if (!isObject(input)) rejectFieldType(name, 'a condition or a list of them', input);
   let predicateCount = 0;
   for (const [fieldName, operand] of Object.entries(input)) {
     if (!Object.hasOwn(CONDITION_FIELDS, fieldName))
       rejectField(name, `"${name}" has an unknown condition ${excerpt(fieldName)}: ${conditionFieldsHint}`);
-    CONDITION_FIELDS[fieldName as keyof Condition].check(operand, `${name}.${fieldName}`, stage);
+    CONDITION_FIELDS[fieldName as keyof Condition].check(operand, `${name}.${fieldName}`, stage, isLarge);
     if (!NON_PREDICATE_FIELDS.has(fieldName)) predicateCount += 1;
   }
   if (predicateCount === 0) rejectField(name, `"${name}" has an empty condition: ${conditionFieldsHint}`);
@@ -92,34 +92,36 @@ function checkCondition(input: unknown, name: string, stage: number): Condition 
 const conditionFieldsHint = `use ${Object.keys(CONDITION_FIELDS).join(', ')}`;
 
 /** One condition, or a list of them. The checked value is always a list. */
-function conditionListField(check: (input: unknown, name: string, stage: number) => Condition) {
+function conditionListField(check: Field<Condition>['check']) {
   const type = 'a condition or a list of them';
   return {
     type,
-    check: (input, name, stage) => {
-      if (!Array.isArray(input)) return [check(input, name, stage)];
+    check: (input, name, stage, isLarge) => {
+      if (!Array.isArray(input)) return [check(input, name, stage, isLarge)];
       // An accidentally empty list must not make a write unconditional.
       if (input.length === 0) rejectFieldType(name, type, input);
       checkLength(input, name, LIMITS.conditions, 'conditions');
-      return input.map((item, index) => check(item, `${name}[${index}]`, stage));
+      return input.map((item, index) => check(item, `${name}[${index}]`, stage, isLarge));
     },
   } satisfies Field<readonly Condition[]>;
 }
 
 /** The conditions of an operation on keys. */
-export const conditions: Field<readonly Condition[]> = conditionListField((input, name, stage) => {
-  const checked = checkCondition(input, name, stage);
+export const conditions: Field<readonly Condition[]> = conditionListField((input, name, stage, isLarge) => {
+  const checked = checkCondition(input, name, stage, isLarge);
   if (checked.to === undefined) return checked;
   const message = `"${name}" cannot have "to": range conditions are allowed only in the "if" of a txn`;
   rejectField(`${name}.to`, message);
 });
 
 /** The conditions of a transaction. They decide between `then` and `else`. */
-export const txnConditions: Field<readonly Condition[]> = conditionListField((input, name, stage) => {
-  const checked = checkCondition(input, name, stage);
-  if (checked.key !== undefined) return checked;
-  rejectField('if', 'in a txn, each condition in "if" requires a "key"');
-});
+export const txnConditions: Field<readonly Condition[]> = conditionListField(
+  (input, name, stage, isLarge) => {
+    const checked = checkCondition(input, name, stage, isLarge);
+    if (checked.key !== undefined) return checked;
+    rejectField('if', 'in a txn, each condition in "if" requires a "key"');
+  },
+);
 
 /** The operations on keys, with the fields that they have in a transaction. */
 const SINGLE_OPS = {
@@ -215,10 +217,10 @@ export type KeyOp = SingleOp | NestedTxn;
 
 export const keyOps: Field<readonly KeyOp[]> = {
   type: 'a list of operations, such as [{"op":"set","key":"/a","value":"1"}]',
-  check: (input, name, stage) => {
+  check: (input, name, stage, isLarge) => {
     if (!Array.isArray(input)) rejectFieldType(name, keyOps.type, input);
     checkLength(input, name, LIMITS.operations, 'operations');
-    return input.map((item, index) => checkKeyOp(item, `${name}[${index}]`, stage));
+    return input.map((item, index) => checkKeyOp(item, `${name}[${index}]`, stage, isLarge));
   },
 };
 
@@ -246,7 +248,7 @@ const KEY_OP_SCHEMAS = new Map<unknown, LoggedOp & { readonly fields: ReadonlyMa
   }),
 );
 
-function checkKeyOp(input: unknown, name: string, stage: number): KeyOp {
+function checkKeyOp(input: unknown, name: string, stage: number, isLarge?: boolean): KeyOp {
   if (!isObject(input))
     rejectFieldType(name, 'an operation, such as {"op":"set","key":"/a","value":"1"}', input);
   const content = input as Readonly<Record<string, unknown>>;
@@ -264,7 +266,7 @@ function checkKeyOp(input: unknown, name: string, stage: number): KeyOp {
     }
     if (field.stage !== undefined && field.stage > stage)
       rejectWrongStage(`${name}.${fieldName}`, field.stage, stage);
-    checked[fieldName] = field.check(content[fieldName], `${name}.${fieldName}`, stage);
+    checked[fieldName] = field.check(content[fieldName], `${name}.${fieldName}`, stage, isLarge);
   }
   for (const fieldName in spec.required) {
     if (checked[fieldName] === undefined)
@@ -310,7 +312,12 @@ export function checkAdd({ ttl, window }: CheckedFields<typeof KEY_OPS.add>, nam
 /** All operations in both branches of a transaction. A nested transaction is followed by its own operations. */
 export function operationsOf({ then, else: elseOps }: TxnBranches): readonly KeyOp[] {
   const ops = elseOps === undefined ? then : [...then, ...elseOps];
-  return ops.some(({ op }) => op === 'txn')
-    ? ops.flatMap(op => (op.op === 'txn' ? [op, ...operationsOf(op)] : op))
-    : ops;
+  if (!ops.some(({ op }) => op === 'txn')) return ops;
+  const all: KeyOp[] = [];
+  const add = (op: KeyOp): void => {
+    all.push(op);
+    if (op.op === 'txn') [...op.then, ...(op.else ?? [])].forEach(add);
+  };
+  ops.forEach(add);
+  return all;
 }

@@ -30,6 +30,23 @@ export const LIMITS = {
   listDefault: 1_000,
 } as const;
 
+/** The limits of a `set` or `txn` with `"large": true`. They admit every write that etcd accepts by default. */
+export const LARGE_LIMITS = {
+  line: 4_194_304,
+  /** Bytes of a value, also as JSON: 1.5 MiB as a data URL. */
+  value: 2_097_216,
+  /** Two levels for each of 129 transactions, and three for the innermost operation and its conditions. */
+  nesting: 261,
+  /** Bytes of a log entry. JSON can escape the 1.5 MiB of an etcd transaction to six times that size. */
+  entry: 10_485_760,
+} as const;
+
+/** A line may exceed `LIMITS.line` only if its `"large": true` is within this many bytes of its start. */
+export const LARGE_MARKER_BYTES = 256;
+
+/** The nesting limit for protobuf messages: a transaction of `LARGE_LIMITS.nesting` levels, and its envelope. */
+export const MAX_MESSAGE_DEPTH = 300;
+
 export const DEFAULT_REQUEST_TIMEOUT_MS = 5_000;
 const PASSWORD_TIMEOUT_MS = 60_000;
 

@@ -3,7 +3,7 @@ import { type Field, rejectField, rejectWrongStage } from './fields.ts';
 import { isObject, jsonBytesOf, maxJsonBytesOf } from './json.ts';
 import { describeJsonFault } from './json-fault.ts';
 import { checkAdd, checkRemove, checkSet } from './key-ops.ts';
-import { LIMITS } from './limits.ts';
+import { LARGE_LIMITS, LARGE_MARKER_BYTES, LIMITS } from './limits.ts';
 import {
   COMMON_FIELDS,
   OP_ALIASES,
@@ -64,6 +64,12 @@ export function isHelpWord(line: string): boolean {
 /** Whether a line starts like a JSON object, which rules out blank lines, bare words and HTTP. */
 export function startsLikeObject(line: string): boolean {
   return line.startsWith('{');
+}
+
+/** The maximum length of the request line that starts with these bytes. */
+export function maxBytesOfLine(start: Buffer): number {
+  const isLarge = /"large" ?: ?true/.test(start.toString('latin1', 0, LARGE_MARKER_BYTES));
+  return isLarge ? LARGE_LIMITS.line : LIMITS.line;
 }
 
 /** Whether a line has only white space, as JSON defines it. Other characters, such as U+2028, are not white space. */
@@ -141,16 +147,18 @@ export function checkRequest(input: Input, stage: number): Request {
   if (schema === undefined || schema.spec.stage > stage) rejectUnknownOp(input.op, stage);
   const { op, spec, fields } = schema;
   input.op = op; // the interned string, which V8 compares by address
+  const isLarge = input.large === true;
+  const { nesting } = isLarge ? LARGE_LIMITS : LIMITS;
   for (const name in input) {
     const content = input[name];
-    if (typeof content === 'object' && !isWithinDepth(content, LIMITS.nesting - 1)) {
-      rejectRequest('BAD_REQUEST', `"${truncateText(name)}" is nested deeper than ${LIMITS.nesting} levels`);
+    if (typeof content === 'object' && !isWithinDepth(content, nesting - 1)) {
+      rejectRequest('BAD_REQUEST', `"${truncateText(name)}" is nested deeper than ${nesting} levels`);
     }
     if (name === 'op' || name === 'id') continue;
     const field = fields.get(name);
     if (field === undefined) rejectUnknownField(op, spec, name);
     if (field.stage !== undefined && field.stage > stage) rejectWrongStage(name, field.stage, stage);
-    const checked = field.check(content, name, stage);
+    const checked = field.check(content, name, stage, isLarge);
     if (checked !== content) input[name] = checked;
   }
   for (const name in spec.required) {
@@ -160,7 +168,7 @@ export function checkRequest(input: Input, stage: number): Request {
   CROSS_FIELD_CHECKS[request.op]?.(request);
   if (spec.kind === 'change') {
     checkSessionFields(request as WriteRequest);
-    checkSize(request as WriteRequest);
+    checkSize(request as WriteRequest, isLarge ? LARGE_LIMITS.entry : LIMITS.line);
   }
   return request;
 }
@@ -169,10 +177,10 @@ export function checkRequest(input: Input, stage: number): Request {
  * Rejects a write that would be too long as a log record, which followers could never accept. The record can be
  * longer than the request: `9e15` becomes sixteen digits, and strings from gRPC need escapes.
  */
-function checkSize(request: WriteRequest): void {
-  if (maxJsonBytesOf(request) <= LIMITS.line || jsonBytesOf(request) <= LIMITS.line) return;
-  const message = `${request.op} would exceed ${LIMITS.line} bytes as a log entry; split it into several requests`;
-  rejectRequest('TOO_LARGE', message, { limit: LIMITS.line });
+function checkSize(request: WriteRequest, limit: number): void {
+  if (maxJsonBytesOf(request) <= limit || jsonBytesOf(request) <= limit) return;
+  const message = `${request.op} would exceed ${limit} bytes as a log entry; split it into several requests`;
+  rejectRequest('TOO_LARGE', message, { limit });
 }
 
 function rejectUnknownOp(op: unknown, stage: number): never {

@@ -17,6 +17,8 @@ export interface Call {
   readonly deadline: number;
   /** The connection that carries this call, and tracks the client's statistics and memory use. */
   readonly connection: HttpConnection;
+  /** The size of a unary call's request as protobuf. It is computed on each access. */
+  readonly requestBytes?: number;
   /** Set by `asFollowUp`. */
   readonly skipsRateLimit?: boolean;
   /**

@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import protobuf from 'protobufjs';
 import type { Work } from '../../state/store.ts';
+import { allowDeepMessages } from '../../wire/protobuf-depth.ts';
 import { PACKAGE } from '../../wire/version.ts';
 import type { Int64 } from './schema.ts';
 
@@ -36,6 +37,8 @@ export interface Method {
   readonly isStreaming: boolean;
   /** Throws if the bytes are not a valid request. */
   decode(bytes: Buffer): object;
+  /** The size of a request as protobuf, whichever encoding it arrived in. */
+  sizeOf(request: object): number;
   /** Encodes a reply with gRPC's five-byte prefix. `sharedLength` counts the `encodeShared` bytes that follow. */
   encode(reply: object, sharedLength?: number): Buffer;
   /** Encodes a large reply incrementally, as consecutive parts without the prefix. */
@@ -84,6 +87,7 @@ function camelCaseFields(namespace: protobuf.NamespaceBase): void {
   }
 }
 
+allowDeepMessages();
 const root = new protobuf.Root();
 for (const file of ['kv', 'auth', 'rpc', 'lock', 'election', 'health']) {
   const text = readFileSync(join(PACKAGE.directory, 'proto', 'etcd', `${file}.proto`), 'utf8');
@@ -133,6 +137,7 @@ export function methodsOf(service: string): ReadonlyMap<string, Method> {
       isStreaming: requestStream === true || responseStream === true,
       decode: bytes => request.decode(new MessageReader(bytes) as unknown as protobuf.Reader),
       encode: (message, sharedLength = 0) => new MessageWriter().frame(reply, message, sharedLength),
+      sizeOf: message => request.encode(message, new MessageWriter()).len,
       encodeInSteps: message => encodeParts(reply, message),
       encodeShared: fields => encodeSharedFields(reply, fields),
     });

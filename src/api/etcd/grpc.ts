@@ -7,12 +7,12 @@ import type { Stream, StreamHandler } from '../../net/http2-stream.ts';
 import { afterWrites, type Release } from '../../net/reply-budget.ts';
 import type { CallDispatcher } from './call-dispatcher.ts';
 import type { Endpoint } from './endpoints.ts';
-import { crossOriginError, EtcdError, errorFromThrown, requestTooLarge, unimplemented } from './errors.ts';
+import { crossOriginError, EtcdError, errorFromThrown, unimplemented } from './errors.ts';
 import { EMPTY_BUFFER, IncomingBytes } from './incoming-bytes.ts';
 import type { JsonServer } from './json.ts';
 import { isLargeReply, ServerCall } from './server-call.ts';
 
-/** Larger than any transaction that the log accepts. It also limits a message after decompression. */
+/** etcd's limit for a gRPC message. It also limits a message after decompression. */
 export const MAX_REQUEST_BYTES = 2_097_152;
 /** The compression flag and the length. */
 const MESSAGE_PREFIX_BYTES = 5;
@@ -267,13 +267,19 @@ function gunzip(payload: Buffer): Buffer {
     return Buffer.from(gunzipSync(payload, { maxOutputLength: MAX_REQUEST_BYTES }));
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
-    if (code === 'ERR_BUFFER_TOO_LARGE') throw requestTooLarge();
+    if (code === 'ERR_BUFFER_TOO_LARGE') {
+      const reason = `grpc: received message after decompression larger than max ${MAX_REQUEST_BYTES}`;
+      throw new EtcdError('RESOURCE_EXHAUSTED', reason);
+    }
     throw new EtcdError('INTERNAL', `the request is not valid gzip: ${message}`);
   }
 }
 
 function readMessageSize(bytes: Buffer, offset: number): number {
   const size = bytes.readUInt32BE(offset + 1);
-  if (size > MAX_REQUEST_BYTES) throw requestTooLarge();
+  if (size > MAX_REQUEST_BYTES) {
+    const reason = `grpc: received message larger than max (${size} vs. ${MAX_REQUEST_BYTES})`;
+    throw new EtcdError('RESOURCE_EXHAUSTED', reason);
+  }
   return size;
 }

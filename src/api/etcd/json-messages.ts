@@ -1,4 +1,5 @@
 import type { Work } from '../../state/store.ts';
+import { MAX_MESSAGE_DEPTH } from '../../wire/limits.ts';
 import { type Field, ITEMS_PER_STEP, int64Of, type MessageType } from './codec.ts';
 import { invalidArgument } from './errors.ts';
 
@@ -7,9 +8,6 @@ type Fields = Record<string, unknown>;
 function throwInvalidField(field: Field, expected: string): never {
   throw invalidArgument(`"${field.name}" must be ${expected}`);
 }
-
-/** Bounds the recursion. The deepest valid request nests 128 transactions, each of which adds two message levels. */
-const MAX_MESSAGE_DEPTH = 300;
 
 /**
  * Follows protobuf's JSON mapping: either spelling of a field name, 64-bit integers as strings or numbers, and bytes

@@ -35,6 +35,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   readonly needsLeader: boolean;
   /** Set once the caller is authenticated. */
   protected endpoint: Endpoint | undefined;
+  #unaryRequest: object | undefined;
   #isFinished = false;
   #reservedBytes = 0;
   #hasReplyReservation = false;
@@ -54,6 +55,10 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     return this.#isFinished;
   }
 
+  get requestBytes(): number {
+    return (this.#unaryRequest && this.endpoint?.sizeOf(this.#unaryRequest)) ?? 0;
+  }
+
   /** Starts the method. The subclass buffers any input that arrives before this. */
   run(endpoint: Endpoint): void {
     if (this.#isFinished) return;
@@ -71,6 +76,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
 
   async #runUnary(run: UnaryMethod<object, object>, request: object): Promise<void> {
     this.#onMessage = undefined;
+    this.#unaryRequest = request;
     try {
       const reply = await run(request, this);
       // Another reply in this tick may have caused the client to be disconnected.

@@ -28,7 +28,7 @@ import {
   toMessage,
   validateEncoding,
 } from '../../wire/grpc.ts';
-import { LIMITS } from '../../wire/limits.ts';
+import { LARGE_LIMITS, LIMITS } from '../../wire/limits.ts';
 import type { Request } from '../../wire/ops.ts';
 import { failed, type Outcome, outcomeOfError } from '../../wire/reply.ts';
 import { checkRequest } from '../../wire/request.ts';
@@ -43,13 +43,16 @@ export type IncomingRequest =
 export function readRequest(method: Method, bytes: Buffer): IncomingRequest {
   const { op, impliedFields, request, definition } = method;
   const size = bytes.length;
-  if (size > LIMITS.line) {
-    const reason = `the request exceeds ${LIMITS.line} bytes; split it up`;
-    return { size, failure: failure('LINE_TOO_LONG', reason, { limit: LIMITS.line }) };
-  }
+  const tooLong = (limit: number): IncomingRequest => {
+    const reason = `the request exceeds ${limit} bytes; split it up`;
+    return { size, failure: failure('LINE_TOO_LONG', reason, { limit }) };
+  };
+  const maxBytes = request.byJsonName.has('large') ? LARGE_LIMITS.line : LIMITS.line;
+  if (size > maxBytes) return tooLong(maxBytes);
   try {
     validateEncoding(request, bytes);
     const fields = fromMessage(request, definition.requestDeserialize(bytes) as Message);
+    if (size > LIMITS.line && fields.large !== true) return tooLong(LIMITS.line);
     return { size, fields: { op, ...fields, ...impliedFields } };
   } catch (error) {
     if (error instanceof RaftlineError) return { size, failure: error.failure };

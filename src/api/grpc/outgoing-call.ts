@@ -37,6 +37,8 @@ const KEEP_ALIVE_TIMEOUT_MS = 2_000;
 // `Link` reports connection errors itself.
 setLogVerbosity(logVerbosity.NONE);
 
+const FLOW_CONTROL_WINDOW_BYTES = 4_194_304;
+
 /** The `grpc` transport, optionally through an HTTP proxy. */
 export function dialGrpc(proxy: string | undefined, security: Security, addresses?: AddressRotation): Dial {
   const url = proxy === undefined ? undefined : new URL(proxy);
@@ -138,7 +140,7 @@ class OutgoingCall implements OutgoingConnection {
       'grpc.max_receive_message_length': MAX_MESSAGE_BYTES,
       'grpc.keepalive_time_ms': KEEP_ALIVE_INTERVAL_MS,
       'grpc.keepalive_timeout_ms': KEEP_ALIVE_TIMEOUT_MS,
-      'grpc-node.flow_control_window': MAX_MESSAGE_BYTES,
+      'grpc-node.flow_control_window': FLOW_CONTROL_WINDOW_BYTES,
     };
     if (this.#proxy === undefined) return options;
     return {

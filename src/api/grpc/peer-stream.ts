@@ -18,6 +18,7 @@ import {
   toMessage,
   validateEncoding,
 } from '../../wire/grpc.ts';
+import { LARGE_LIMITS } from '../../wire/limits.ts';
 import type { Outcome } from '../../wire/reply.ts';
 import { serviceErrorOf } from './calls.ts';
 
@@ -25,7 +26,7 @@ import { serviceErrorOf } from './calls.ts';
  * Larger than any peer message. It also exceeds the request limit, so that an oversized request gets raftline's own
  * error rather than gRPC's.
  */
-export const MAX_MESSAGE_BYTES = 4_194_304;
+export const MAX_MESSAGE_BYTES = LARGE_LIMITS.entry + 1_048_576;
 
 /** A batch of Raft messages in one gRPC message. */
 export interface PeerMessages {

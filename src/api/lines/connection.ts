@@ -25,7 +25,14 @@ import { type Failure, failure } from '../../wire/errors.ts';
 import { LIMITS } from '../../wire/limits.ts';
 import type { Request, RequestId } from '../../wire/ops.ts';
 import { encodeReply, failed, type Outcome, outcomeOfError } from '../../wire/reply.ts';
-import { isBlank, isHelpWord, isHttp, parseRequestLine, startsLikeObject } from '../../wire/request.ts';
+import {
+  isBlank,
+  isHelpWord,
+  isHttp,
+  maxBytesOfLine,
+  parseRequestLine,
+  startsLikeObject,
+} from '../../wire/request.ts';
 import { LineRequest, PendingSet, Pipeline, type PipelineOwner } from './pipeline.ts';
 import { helpText } from './status.ts';
 
@@ -109,6 +116,7 @@ export class Connection
     this.#account = account;
     this.identity = server.security.identityOf(socket);
     this.#input = new LineInput(socket, this, LIMITS.line, account);
+    this.#input.allowLongLines(maxBytesOfLine);
     this.#output = new ReplyWriter(socket, this, server.backlog, server.flushThreshold);
     this.#lastActiveAt = server.now();
     this.record = new ClientRecord(this.#lastActiveAt);

@@ -6,7 +6,7 @@ import { type Client, connect } from '../../../client/client.ts';
 import type { RunningNode } from '../../../src/node/options.ts';
 import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
-import { encodeBinaryValue, MAX_BINARY_VALUE_BYTES } from '../../../src/wire/binary-value.ts';
+import { encodeBinaryValue } from '../../../src/wire/binary-value.ts';
 import { PACKAGE } from '../../../src/wire/version.ts';
 import { freeAddresses } from '../../../tools/shared/free-ports.ts';
 import { eventually } from '../../shared/cluster.ts';
@@ -120,10 +120,8 @@ describe('raftline import', function () {
       expect(Object.values(await valuesOf('/bytes/'))).to.deep.equal(
         Object.values(files).map(encodeBinaryValue),
       );
-      write('bytes/large', Buffer.alloc(MAX_BINARY_VALUE_BYTES + 1, 0xff));
-      expect((await run(...args, '--bytes')).err).to.include(
-        `large exceeds the limit of ${MAX_BINARY_VALUE_BYTES} bytes`,
-      );
+      write('bytes/large', Buffer.alloc(1_572_865, 0xff));
+      expect((await run(...args, '--bytes')).err).to.include('large exceeds the limit of 1572864 bytes');
       expect((await run('import', write('a.env', 'A=1'), '--bytes')).err).to.include(
         'applies only to a directory',
       );

@@ -75,7 +75,9 @@ describe('gRPC message framing', () => {
 
   it('the request size limit applies after decompression', async () => {
     const message = frame(1, gzipSync(Buffer.alloc(MAX_REQUEST_BYTES + 1)));
-    expect(await post([message], GZIP)).to.equal('3 etcdserver: request is too large');
+    expect(await post([message], GZIP)).to.equal(
+      `8 grpc: received message after decompression larger than max ${MAX_REQUEST_BYTES}`,
+    );
   });
 
   it('a compressed message is rejected if it is corrupt, or its algorithm is missing or unknown', async () => {

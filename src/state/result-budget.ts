@@ -1,0 +1,102 @@
+import { MAX_PAGE_BYTES } from '../kv/list.ts';
+import { isLargeValue } from '../wire/fields.ts';
+import { jsonBytesOf, jsonStringBytes } from '../wire/json.ts';
+import { type KeyOp, operationsOf } from '../wire/key-ops.ts';
+import type { WriteRequest } from '../wire/ops.ts';
+
+/** The limit for the results of a write with a `ticket`, by `charactersOfEntry`. It holds 100 MiB of binary values. */
+export const MAX_LARGE_RESULT_CHARACTERS = 150_994_944;
+const ENTRY_OVERHEAD_CHARACTERS = 64;
+
+/** The size limit for the entries of a range: bytes of JSON, or else the sum of `charactersOfEntry`. */
+export interface PageLimit {
+  readonly maxBytes: number;
+  readonly isJson: boolean;
+}
+
+interface ResultEntry {
+  readonly key?: string;
+  readonly value?: string | null;
+}
+
+/** The fields of an operation's result that can hold stored values. */
+interface OperationResult extends ResultEntry {
+  readonly prev?: ResultEntry | null;
+  readonly entries?: readonly ResultEntry[];
+  readonly results?: readonly OperationResult[];
+}
+
+/** A size that takes no time to compute, however long the value is. */
+export function charactersOfEntry({ key, value }: ResultEntry): number {
+  return ENTRY_OVERHEAD_CHARACTERS + (key?.length ?? 0) + (value?.length ?? 0);
+}
+
+/** The size of a result and of the entries in it. Counting stops once it exceeds `limit`. */
+function charactersOfResult(result: OperationResult, limit: number): number {
+  let characters = charactersOfEntry(result) + (result.prev?.value?.length ?? 0);
+  for (const part of result.entries ?? result.results ?? []) {
+    if (characters > limit) break;
+    characters += charactersOfResult(part, limit - characters);
+  }
+  return characters;
+}
+
+export function isLargerThan(result: object, maxCharacters: number): boolean {
+  return charactersOfResult(result, maxCharacters) > maxCharacters;
+}
+
+/** Whether a write returns stored values, and has a size limit for them. */
+export function mayHaveLargeResult(write: WriteRequest): boolean {
+  const returnsValues = (op: KeyOp) => op.op === 'range' || ('prev' in op && op.prev === true);
+  if (write.op === 'txn') return operationsOf(write).some(returnsValues);
+  return write.op === 'remove' && write.to !== undefined && returnsValues(write);
+}
+
+/**
+ * Bounds the results of one write, which fails if they exceed the bound. The charges are thus replicated behaviour.
+ *
+ * Ordinary results must fit on a line. Those of a write with a `ticket` go to a client of the etcd API. They only
+ * refer to stored values, so they cost little memory and time at the nodes that discard them.
+ */
+export class ResultBudget {
+  readonly maxBytes: number;
+  readonly #isJson: boolean;
+  #bytesLeft: number;
+  #hasExemptedValue = false;
+
+  constructor({ ticket }: { readonly ticket?: string }) {
+    this.#isJson = ticket === undefined;
+    this.maxBytes = this.#isJson ? MAX_PAGE_BYTES : MAX_LARGE_RESULT_CHARACTERS;
+    this.#bytesLeft = this.maxBytes;
+  }
+
+  /** Negative once the results are too large. */
+  get bytesLeft(): number {
+    return this.#bytesLeft;
+  }
+
+  get pageLimit(): PageLimit {
+    return { maxBytes: this.#bytesLeft, isJson: this.#isJson };
+  }
+
+  /** Charges for the result of an operation other than a nested transaction. */
+  charge(result: object): void {
+    if (!this.#isJson) {
+      this.#bytesLeft -= charactersOfResult(result, this.#bytesLeft);
+      return;
+    }
+    this.#bytesLeft -= jsonBytesOf(result) + 1;
+    if (this.#bytesLeft >= 0 || this.#hasExemptedValue) return;
+    // One large value is exempt, or no transaction could read it.
+    const { prev, entries, value: ownValue } = result as OperationResult;
+    const value = (entries?.length === 1 ? entries[0]?.value : (prev?.value ?? ownValue)) ?? '';
+    this.#hasExemptedValue = isLargeValue(value);
+    if (this.#hasExemptedValue) this.#bytesLeft += jsonStringBytes(value);
+  }
+
+  /** Charges for the JSON around the results of a nested transaction. Its last result needs no comma. */
+  chargeNested(succeeded: boolean, resultCount: number): void {
+    if (this.#isJson)
+      this.#bytesLeft -= jsonBytesOf({ succeeded, results: [] }) + (resultCount === 0 ? 1 : 0);
+  }
+}
