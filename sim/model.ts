@@ -25,7 +25,7 @@ const EXPIRY_GRACE_MS = 250;
 const DEFAULT_SESSION_TTL_SECONDS = 3_600;
 const DEFAULT_PAGE_LIMIT = 1_000;
 /** The feature levels that change what existing commands do. */
-const FEATURE_LEVEL = { keyOwners: 4, seen: 6, workBudget: 7, implicitLeases: 7 };
+const FEATURE_LEVEL = { keyOwners: 4, seen: 6, workBudget: 7, implicitLeases: 7, leasePermissions: 8 };
 /** Fields that a node adds to a request, or strips from it, before appending it to the log. */
 const ENVELOPE_FIELDS = ['id', 'timeout', 'forward', 'at', 'epoch', 'who', 'login'];
 
@@ -109,9 +109,10 @@ export class Model {
     }
     const lease = this.leases.get(id);
     const readsAllKeys = this.#rejectionOf({ op: 'list' }, login) === undefined;
-    if (lease === undefined || !(readsAllKeys || this.accounts.canUse(login, lease.owner)))
+    if (lease === undefined || !(readsAllKeys || this.#isVisible(lease, login)))
       return { leases: [], next: null };
     const keys = this.#keysOf(id).map(({ key }) => key);
+    for (const key of keys) this.accounts.authorize(login, { op: 'get', key });
     return { leases: [describe([id, lease])], next: null, ...(keys.length > 0 && { keys }) };
   }
 
@@ -160,17 +161,14 @@ export class Model {
     return reply;
   }
 
-  /** The error for a request that needs a permission that the user lacks, or names another user's lease. */
+  /** The error for a request that needs a permission that the user lacks, or names a lease that the user may not use. */
   #rejectionOf(request: WriteRequest | ReadRequest, login: Login): ExpectedReply | undefined {
     const checkLeases = (op: WriteRequest | ReadRequest | KeyOp): void => {
       if (op.op === 'txn') {
         for (const branch of [op.then, op.else ?? []])
           for (const [index, inner] of branch.entries()) atIndex(index, () => checkLeases(inner));
-      } else if (op.op !== 'grant' && 'lease' in op && op.lease !== undefined) {
-        const lease = this.leases.get(op.lease);
-        if (lease !== undefined && !this.accounts.canUse(login, lease.owner))
-          throw new Rejection('LEASE_NOT_FOUND', { lease: op.lease });
-      }
+      } else if (op.op !== 'grant' && 'lease' in op && op.lease !== undefined)
+        this.#authorizeLease(op.lease, login);
     };
     const reply = replyOf(() => {
       this.accounts.authorize(login, request);
@@ -178,6 +176,20 @@ export class Model {
       return {};
     });
     return reply.code === undefined ? undefined : reply;
+  }
+
+  #isVisible({ owner }: Expiring, login: Login): boolean {
+    if (owner === undefined && this.level >= FEATURE_LEVEL.leasePermissions) return true;
+    return this.accounts.canUse(login, owner);
+  }
+
+  /** Rejects the use of another user's lease, or of one with a key that the user may not remove. */
+  #authorizeLease(id: LeaseId, login: Login): void {
+    const lease = this.leases.get(id);
+    if (lease === undefined || !this.accounts.isOn) return;
+    if (!this.#isVisible(lease, login)) throw new Rejection('LEASE_NOT_FOUND', { lease: id });
+    if (this.level < FEATURE_LEVEL.leasePermissions) return;
+    for (const { key } of this.#keysOf(id)) this.accounts.authorize(login, { op: 'remove', key });
   }
 
   #applyAtomically(write: WriteRequest, login: Login): ExpectedReply {
@@ -280,7 +292,8 @@ export class Model {
     if (id !== undefined) return { lease: id, ttl: this.#renew(this.#lease(id)) };
     const ttls = ids.map(leaseId => {
       const lease = this.leases.get(leaseId);
-      return lease !== undefined && this.accounts.canUse(login, lease.owner) ? this.#renew(lease) : 0;
+      const isAllowed = this.#rejectionOf({ op: 'renew', lease: leaseId }, login) === undefined;
+      return lease !== undefined && isAllowed ? this.#renew(lease) : 0;
     });
     return { ttls };
   }

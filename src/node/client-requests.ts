@@ -301,9 +301,15 @@ export class ClientRequests implements Service {
     return access.loginOf(credential) !== undefined;
   }
 
-  hasForbiddenKeys(identity: Identity, lease: LeaseId, permission: 'read' | 'write'): boolean {
+  hasForbiddenKeys(identity: Identity, lease: LeaseId): boolean {
     const store = this.#node.replica?.store;
-    return store !== undefined && hasForbiddenKeys(store, store.access.loginOf(identity), lease, permission);
+    return store !== undefined && hasForbiddenKeys(store, store.access.loginOf(identity), lease, 'write');
+  }
+
+  mayRead(identity: Identity, keys: readonly string[]): boolean {
+    const access = this.#access;
+    const login = access.loginOf(identity);
+    return keys.every(key => access.checkPermission(login, { op: 'get', key }) === undefined);
   }
 
   estimateReply(request: Request, maxBytes?: number): number {

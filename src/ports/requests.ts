@@ -72,8 +72,10 @@ export interface Service {
   issueToken?(login: number, password: string): string | undefined;
   /** Whether this node recognises an identity or a token as a user's or a node's, without a password check. */
   recognizes?(credential: Identity | string): boolean;
-  /** Whether a user lacks a permission for any key of a lease, according to the local state. */
-  hasForbiddenKeys?(identity: Identity, lease: LeaseId, permission: 'read' | 'write'): boolean;
+  /** Whether a user lacks write permission for any key of a lease, according to the local state. */
+  hasForbiddenKeys?(identity: Identity, lease: LeaseId): boolean;
+  /** Whether a user may read all these keys, according to the local state. */
+  mayRead?(identity: Identity, keys: readonly string[]): boolean;
   /**
    * Estimates the size of the reply to a request. `maxBytes` is its responder's `maxReplyBytes`. Missing in stages
    * without a log.

@@ -17,7 +17,7 @@ import {
 } from './command-levels.ts';
 import { fingerprintOf, type Hash } from './digest.ts';
 import { add, isRangeRemoval, prepareQuotaCheck, remove, removeAll, set } from './key-writes.ts';
-import { checkLeaseOwner, deleteLease, grant, renew, revoke, type WithLogin } from './lease-writes.ts';
+import { authorizeLease, deleteLease, grant, renew, revoke, type WithLogin } from './lease-writes.ts';
 import { retainedForm } from './legacy-messages.ts';
 import type { RetainedResult, Session, WriteResult } from './sessions.ts';
 import { Store, type Work } from './store.ts';
@@ -199,11 +199,11 @@ function admitWrite(store: Store, command: WriteCommand): SessionWrite | Outcome
 function authorizeWrite(store: Store, command: WriteCommand): Failure | undefined {
   const login = loginOf(command);
   const denial = store.access.checkPermission(login, command);
-  if (denial !== undefined || command.op !== 'txn') return denial ?? checkLeaseOwner(store, command, login);
+  if (denial !== undefined || command.op !== 'txn') return denial ?? authorizeLease(store, command, login);
   for (const ops of [command.then, command.else ?? []]) {
     for (const [index, op] of ops.entries()) {
       for (const operation of op.op === 'txn' ? operationsOf(op) : [op]) {
-        const leaseFailure = checkLeaseOwner(store, operation, login);
+        const leaseFailure = authorizeLease(store, operation, login);
         if (leaseFailure !== undefined) return { ...leaseFailure, index };
       }
     }

@@ -1,7 +1,47 @@
-/** Queries about a user and the keys of a lease. Applying the log never depends on them. */
+/**
+ * Who may use a lease. A lease belongs to the user who granted it, and does not exist for others. Since a lease keeps
+ * its keys alive and can delete them, using it also needs the permissions for those keys.
+ */
+import { type Failure, failure } from '../wire/errors.ts';
+import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { LeaseId } from '../wire/fields.ts';
 import { prefixEnd } from '../wire/key-order.ts';
+import type { Lease } from './leases.ts';
 import type { Store } from './store.ts';
+
+/** A lease without an owner exists for every user, so that enabling access control does not take it from its holder. */
+export function isLeaseVisible(
+  { access, level }: Store,
+  login: number | undefined,
+  { user }: Lease,
+): boolean {
+  return access.mayUse(login, user) || (user === undefined && level >= FEATURE_LEVEL.leasePermissions);
+}
+
+/** Why a user may not renew a lease, revoke it or attach a key to it. Undefined if the lease does not exist. */
+export function checkLeaseUse(store: Store, login: number | undefined, id: LeaseId): Failure | undefined {
+  const lease = store.access.isOn ? store.leases.get(id) : undefined;
+  if (lease === undefined) return undefined;
+  if (!isLeaseVisible(store, login, lease)) {
+    const message = `lease ${id} belongs to another user; grant a lease of your own`;
+    return failure('LEASE_NOT_FOUND', message, { lease: id });
+  }
+  return store.level < FEATURE_LEVEL.leasePermissions ? undefined : checkLeaseKeys(store, login, id, 'write');
+}
+
+/** The error names no key, since the user may not be allowed to know it. */
+export function checkLeaseKeys(
+  store: Store,
+  login: number | undefined,
+  id: LeaseId,
+  permission: 'read' | 'write',
+): Failure | undefined {
+  if (!hasForbiddenKeys(store, login, id, permission)) return undefined;
+  const user = store.access.nameOf(login) ?? '';
+  const hint = `a role can allow it (raftline role set … --${permission} PREFIX)`;
+  const message = `${user} may not ${permission} all keys of lease ${id}; ${hint}`;
+  return failure('DENIED', message, { user, right: permission, lease: id });
+}
 
 /** Whether a key is attached to a lease that this user has granted. */
 export function ownsLeaseOf(store: Store, login: number | undefined, key: string): boolean {

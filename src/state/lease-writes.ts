@@ -1,9 +1,10 @@
-import { type Failure, failure } from '../wire/errors.ts';
+import type { Failure } from '../wire/errors.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { LeaseId } from '../wire/fields.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import { type ApplyResult, type Rejection, rejection } from '../wire/rejection.ts';
 import { clusterFull, quotaExceeded } from './access.ts';
+import { checkLeaseUse } from './lease-permissions.ts';
 import type { Store, Work } from './store.ts';
 
 /**
@@ -18,13 +19,10 @@ export interface WithLogin {
   readonly by?: number;
 }
 
-/** Returns an error if a write uses another user's lease. */
-export function checkLeaseOwner(store: Store, write: object, login: number | undefined): Failure | undefined {
+/** Returns an error if a write names a lease that its user may not use. */
+export function authorizeLease(store: Store, write: object, login: number | undefined): Failure | undefined {
   if (!('lease' in write) || ('op' in write && write.op === 'grant')) return undefined;
-  const lease = store.leases.get(write.lease as LeaseId);
-  if (lease === undefined || store.access.mayUse(login, lease.user)) return undefined;
-  const message = `lease ${lease.id} belongs to another user; grant a lease of your own`;
-  return failure('LEASE_NOT_FOUND', message, { lease: lease.id });
+  return checkLeaseUse(store, login, write.lease as LeaseId);
 }
 
 export function grant(store: Store, command: RequestOf<'grant'> & WithLogin): ApplyResult {
@@ -51,13 +49,13 @@ export function newImplicitLease(store: Store, ttl: number, login: number | unde
   return store.leases.grantImplicit(ttl, store.time, store.access.idOf(login)).id;
 }
 
-/** Renews one lease or a batch. In a batch, a missing lease is not an error, and gets a TTL of 0. */
+/** Renews one lease or a batch. In a batch, a missing or forbidden lease is not an error, and gets a TTL of 0. */
 export function renew(store: Store, { lease: id, leases, by }: RequestOf<'renew'> & WithLogin): ApplyResult {
-  const { rev, time, access } = store;
+  const { rev, time } = store;
   if (id === undefined) {
     const ttls = (leases ?? []).map(leaseId => {
-      const isOwner = access.mayUse(by, store.leases.get(leaseId)?.user);
-      return (isOwner && store.leases.renew(leaseId, time)?.ttl) || 0;
+      const isAllowed = checkLeaseUse(store, by, leaseId) === undefined;
+      return (isAllowed && store.leases.renew(leaseId, time)?.ttl) || 0;
     });
     return { ok: true, rev, ttls };
   }

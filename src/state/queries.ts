@@ -7,6 +7,7 @@ import { LIMITS } from '../wire/limits.ts';
 import type { ReadRequest, RequestOf } from '../wire/ops.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 import { listChanges } from './change-list.ts';
+import { checkLeaseKeys, isLeaseVisible } from './lease-permissions.ts';
 import type { Lease } from './leases.ts';
 import { range } from './ranges.ts';
 import type { Store, Work } from './store.ts';
@@ -80,13 +81,15 @@ function fieldsOfLease({ time }: Store, { id, ttl, deadline, keys }: Lease): obj
   return { lease: id, ttl, left: Math.max(0, Math.ceil((deadline - time) / 1_000)), keys };
 }
 
-/** One lease, with as many of its key names as fit. A user who cannot read all keys sees only their own leases. */
+/** One lease, with as many of its key names as fit. A user who can read all keys sees every lease. */
 function leaseWithKeys(store: Store, id: LeaseId, login: number | undefined, maxBytes: number): Outcome {
   const { rev, access } = store;
   const lease = store.leases.get(id);
-  const isVisible =
-    access.mayUse(login, lease?.user) || access.checkPermission(login, { op: 'leases' }) === undefined;
-  if (lease === undefined || !isVisible) return { ok: true, rev, leases: [], next: null };
+  const readsAllKeys = access.checkPermission(login, { op: 'leases' }) === undefined;
+  if (lease === undefined || !(readsAllKeys || isLeaseVisible(store, login, lease)))
+    return { ok: true, rev, leases: [], next: null };
+  const denial = checkLeaseKeys(store, login, id, 'read');
+  if (denial !== undefined) return failed(denial);
   let bytesLeft = maxBytes;
   const keyNames: string[] = [];
   for (const key of store.leases.keysOf(id, lease.keys)) {

@@ -37,6 +37,8 @@ export const FEATURE_LEVEL = {
   historyReferences: 7,
   /** A lease granted by a `set` or an `add` is deleted with its last key, and is exempt from the lease quota. */
   implicitLeases: 7,
+  /** Using a lease needs write permission for its keys. For a lease without an owner, that permission suffices. */
+  leasePermissions: 8,
   /** Prefixes can have policies. */
   policies: 8,
 } as const;

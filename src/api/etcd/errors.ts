@@ -1,3 +1,4 @@
+import type { Identity } from '../../ports/requests.ts';
 import type { ErrorCode, Failure } from '../../wire/errors.ts';
 import { GRPC_STATUS } from '../../wire/grpc-status.ts';
 
@@ -47,8 +48,15 @@ export function permissionDenied(): EtcdError {
   return new EtcdError('PERMISSION_DENIED', 'etcdserver: permission denied');
 }
 
-export function invalidToken(): EtcdError {
-  return new EtcdError('UNAUTHENTICATED', 'etcdserver: invalid auth token');
+export function invalidToken(failure?: Failure): EtcdError {
+  return new EtcdError('UNAUTHENTICATED', 'etcdserver: invalid auth token', failure);
+}
+
+/** Converts an UNAUTHENTICATED failure. Clients log in again when they recognise etcd's messages. */
+export function loginError(failure: Failure, { login, user }: Identity): EtcdError {
+  if (login !== undefined) return invalidToken(failure);
+  if (user === undefined) return new EtcdError('INVALID_ARGUMENT', 'etcdserver: user name is empty', failure);
+  return errorFromFailure(failure);
 }
 
 /**

@@ -2,7 +2,7 @@ import type { Client, ClientListener, Notification } from '../../ports/requests.
 import type { Failure } from '../../wire/errors.ts';
 import { asFollowUp, type Call, type EtcdNode } from './call.ts';
 import type { Entry } from './entries.ts';
-import { EtcdError, errorFromFailure } from './errors.ts';
+import { EtcdError, errorFromFailure, loginError } from './errors.ts';
 
 /** An event of a watch. A `remove` event has no value or metadata, only the key. */
 export interface KeyEvent extends Entry {
@@ -60,6 +60,7 @@ export class KeyEvents implements Client {
     const { events = [], closed } = fields as { events?: readonly KeyEvent[]; closed?: Failure };
     for (const event of events) this.#events.push(event); // `push(...events)` could overflow the stack
     if (closed === undefined) this.#wakeReader?.();
+    else if (closed.code === 'UNAUTHENTICATED') this.#fail(loginError(closed, this.#call.identity));
     else this.#fail(errorFromFailure(closed));
   }
 

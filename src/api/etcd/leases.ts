@@ -3,6 +3,7 @@ import { LIMITS } from '../../wire/limits.ts';
 import type { RequestOf } from '../../wire/ops.ts';
 import { asNode, type Call, type EtcdNode, type StreamCall, withoutCancellation } from './call.ts';
 import { EtcdError, errorFromFailure, errorFromThrown, permissionDenied } from './errors.ts';
+import { grantWithUniqueId } from './lease-ids.ts';
 import type {
   Empty,
   HeaderOnly,
@@ -31,29 +32,35 @@ export function createLeaseService(node: EtcdNode) {
   const renewals = new RenewalBatcher(node);
   const { service } = node.server;
 
-  const hasForbiddenKeys = (lease: Int64, permission: 'read' | 'write', { identity }: Call) =>
-    isValidLeaseId(lease) && service.hasForbiddenKeys?.(identity, lease, permission) === true;
+  const hasForbiddenKeys = (lease: Int64, { identity }: Call) =>
+    isValidLeaseId(lease) && service.hasForbiddenKeys?.(identity, lease) === true;
 
   /**
-   * As in etcd, renewing or revoking a lease needs write permission for all its keys. The check uses this node's state,
-   * so it catches up with the leader first.
+   * As in etcd, renewing or revoking a lease needs write permission for all its keys. The state machine enforces that
+   * from `FEATURE_LEVEL.leasePermissions` on. This check covers lower levels, and gives etcd's error where the state
+   * machine reports a missing lease. It uses this node's state, so it catches up with the leader first.
    */
   async function requireWritableKeys(lease: Int64, call: Call): Promise<void> {
     const catchUpFailure = await service.catchUp?.();
     if (catchUpFailure !== undefined) throw errorFromFailure(catchUpFailure);
-    if (hasForbiddenKeys(lease, 'write', call)) throw permissionDenied();
+    if (hasForbiddenKeys(lease, call)) throw permissionDenied();
   }
 
   /** Renewals are frequent, so only one that this node would reject waits for the leader. */
   async function renew(lease: Int64, call: Call): Promise<Renewal> {
-    if (hasForbiddenKeys(lease, 'write', call)) await requireWritableKeys(lease, call);
-    return renewals.renew(lease, call);
+    if (hasForbiddenKeys(lease, call)) await requireWritableKeys(lease, call);
+    const renewal = await renewals.renew(lease, call);
+    // A batch gives a forbidden lease a TTL of 0, which the client would take for an expiry.
+    if (renewal.ttl === 0 && service.isAccessControlOn) await requireWritableKeys(lease, call);
+    return renewal;
   }
 
   const LeaseGrant = async ({ TTL, ID }: LeaseGrantRequest, call: Call): Promise<LeaseGrantResponse> => {
     if (Number(TTL) > LIMITS.ttl) throw new EtcdError('OUT_OF_RANGE', 'etcdserver: too large lease TTL');
     const ttl = Math.max(MIN_TTL_SECONDS, Number(TTL));
-    const { rev, lease } = await node.send({ op: 'grant', ttl, ...(ID !== 0 && { lease: ID }) }, call);
+    const { rev, lease } = await (ID === 0
+      ? grantWithUniqueId(ttl, request => node.send(request, call))
+      : node.send({ op: 'grant', ttl, lease: ID }, call));
     return { header: node.header(rev), ID: lease as Int64, TTL: ttl };
   };
 
@@ -72,11 +79,18 @@ export function createLeaseService(node: EtcdNode) {
   ): Promise<LeaseTimeToLiveResponse> => {
     const { ID } = request;
     const query = isValidLeaseId(ID) ? ({ op: 'leases', lease: ID } as const) : ({ op: 'ping' } as const);
-    // The first request authenticates the caller, but hides the leases of other users.
-    const visible = await node.send(query, call);
-    const mayBeHidden = service.isAccessControlOn && (visible.leases as Lease[] | undefined)?.length === 0;
+    // The first request authenticates the caller, but hides the leases of other users and those with forbidden keys.
+    const visible = await node.send(query, call).catch(error => {
+      if (error instanceof EtcdError && error.failure?.code === 'DENIED') return undefined;
+      throw error;
+    });
+    const mayBeHidden =
+      visible === undefined ||
+      (service.isAccessControlOn && (visible.leases as Lease[] | undefined)?.length === 0);
     const { rev, leases = [], keys = [] } = mayBeHidden ? await node.send(query, asNode(call)) : visible;
-    if (request.keys && hasForbiddenKeys(ID, 'read', call)) throw permissionDenied();
+    // Check the keys of the reply, since the lease may have others by now.
+    if (mayBeHidden && request.keys && service.mayRead?.(call.identity, keys as readonly string[]) !== true)
+      throw permissionDenied();
     const [lease] = leases as readonly Lease[];
     const header = node.header(rev);
     if (lease === undefined) return { header, ID, TTL: -1 };

@@ -1,10 +1,11 @@
 import { GRPC_STATUS } from '../../wire/grpc-status.ts';
 import type { Request } from '../../wire/ops.ts';
 import type { Success } from '../../wire/reply.ts';
-import { asFollowUp, type Call, type EtcdNode, withoutCancellation } from './call.ts';
+import { asFollowUp, asNode, type Call, type EtcdNode, withoutCancellation } from './call.ts';
 import type { Entry } from './entries.ts';
 import { EtcdError } from './errors.ts';
 import { KeyEvents } from './key-events.ts';
+import { grantWithUniqueId } from './lease-ids.ts';
 import type { Int64 } from './schema.ts';
 
 /** The TTL of the lease granted to a client that supplies none. As in etcd, this lease is never renewed. */
@@ -71,7 +72,7 @@ export class WaitQueue {
     try {
       let leaseId = lease;
       if (leaseId === 0) {
-        leaseId = (await send({ op: 'grant', ttl: DEFAULT_TTL_SECONDS })).lease as Int64;
+        leaseId = (await grantWithUniqueId(DEFAULT_TTL_SECONDS, send)).lease as Int64;
         leaveRequest = { op: 'revoke', lease: leaseId };
       }
       const key = `${this.#keyRange.key}${BigInt(leaseId).toString(16)}`;
@@ -96,13 +97,23 @@ export class WaitQueue {
       events.throwIfFailed();
       return { ...queueEntry, rev: acquiredRev };
     } catch (error) {
-      if (leaveRequest !== undefined) void leaveWithRetries(() => send(leaveRequest as Request));
+      if (leaveRequest !== undefined) void this.#leave(leaveRequest, call);
       // etcd uses the same message as the KV service here, but with the code UNKNOWN.
       const isUnknownLease = error instanceof EtcdError && error.failure?.code === 'LEASE_NOT_FOUND';
       throw isUnknownLease ? new EtcdError('UNKNOWN', error.message) : error;
     } finally {
       events.end();
     }
+  }
+
+  /** A client that has lost its login can log in again and renew its lease, so its key must not stay in the queue. */
+  #leave(request: Request, call: Call): Promise<void> {
+    return leaveWithRetries(() =>
+      this.#node.send(request, asFollowUp(call)).catch(error => {
+        if (!(error instanceof EtcdError) || error.failure?.code !== 'UNAUTHENTICATED') throw error;
+        return this.#node.send(request, asNode(call));
+      }),
+    );
   }
 
   /** Resolves with the revision at which the entry reached the front. The wait survives Raft leader elections. */

@@ -9,7 +9,7 @@ import type { Status } from '../../wire/status.ts';
 import { PendingRequest } from '../pending-request.ts';
 import { localStatus } from '../readiness.ts';
 import { type Call, type EtcdNode, withoutCancellation } from './call.ts';
-import { EtcdError, errorFromFailure, invalidToken, noLeader } from './errors.ts';
+import { EtcdError, errorFromFailure, loginError, noLeader } from './errors.ts';
 import type { ResponseHeader } from './schema.ts';
 
 /** Hashes a node or cluster name to an etcd id. It has 48 bits, so that every client can represent it exactly. */
@@ -96,15 +96,11 @@ export class RequestBridge implements EtcdNode {
     });
   }
 
-  /** Clients re-authenticate automatically when they recognise etcd's message for an invalid token. */
-  #toEtcdError(failure: Failure, { identity: { login, user, isRemote } }: Call): EtcdError {
+  #toEtcdError(failure: Failure, { identity }: Call): EtcdError {
     // Logging in would not help a remote client while access control is off.
     const isLoginFailure =
-      failure.code === 'UNAUTHENTICATED' && (this.server.service.isAccessControlOn || !isRemote);
-    if (isLoginFailure && login !== undefined) return invalidToken();
-    if (isLoginFailure && user === undefined)
-      return new EtcdError('INVALID_ARGUMENT', 'etcdserver: user name is empty', failure);
-    return errorFromFailure(failure);
+      failure.code === 'UNAUTHENTICATED' && (this.server.service.isAccessControlOn || !identity.isRemote);
+    return isLoginFailure ? loginError(failure, identity) : errorFromFailure(failure);
   }
 
   get nextRevision(): number | undefined {

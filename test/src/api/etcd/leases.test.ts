@@ -37,6 +37,32 @@ describe('the etcd Lease service', () => {
     expect((await client.leaseLeases()).leases).to.deep.equal([]);
   });
 
+  it('a new cluster does not assign the ids of an old one, and native clients see them as numbers', async () => {
+    const ids: unknown[] = [];
+    for (let count = 0; count < 2; count += 1) {
+      const cluster = await EtcdNode.start();
+      try {
+        await eventually(
+          'ids can be chosen',
+          async () => (await cluster.request({ op: 'status' })).level > 4,
+        );
+        await cluster.client().leaseClient.leaseGrant({ TTL: 600 });
+        ids.push((await cluster.request({ op: 'leases' })).leases[0].lease);
+      } finally {
+        await cluster.close();
+      }
+    }
+    for (const id of ids) expect(id).to.be.within(2 ** 52, Number.MAX_SAFE_INTEGER);
+    expect(ids[0]).not.to.equal(ids[1]);
+  });
+
+  it('an id that a client has chosen is not assigned', async () => {
+    const { ID } = await leases.call('LeaseGrant', { TTL: 600 });
+    const chosen = Number(ID) + 1;
+    await leases.call('LeaseGrant', { TTL: 600, ID: chosen });
+    expect((await leases.call('LeaseGrant', { TTL: 600 })).ID).not.to.be.oneOf([ID, chosen]);
+  });
+
   it('a lease TTL below 2 s is raised to 2 s, and an excessive TTL is rejected', async () => {
     expect(await leases.call('LeaseGrant', { TTL: 1 })).to.include({ TTL: 2 });
     expect(await leases.call('LeaseGrant', { TTL: 0 })).to.include({ TTL: 2 });
