@@ -64,12 +64,17 @@ describe('the store compared with a reference model', () => {
   long.unless(IS_MUTATION_RUN)(
     'random commands reach every error of the store, and agree with the model',
     () => {
-      const codes = [11, 12, 13, 14].flatMap(seed => [...compareWithModel({ seed, length: 1_000 })]);
-      expect(codes).to.include.members([
+      let missing = [
         ...['BAD_REQUEST', 'TOO_LARGE', 'CONFLICT', 'COMPACTED', 'FUTURE_REV', 'KEY_NOT_FOUND'],
         ...['LEASE_EXISTS', 'LEASE_NOT_FOUND', 'SESSION_EXPIRED', 'UNAUTHENTICATED', 'DENIED'],
         ...['keys', 'bytes', 'leases', 'sessions'].map(resource => `LIMIT_REACHED ${resource}`),
-      ]);
+      ];
+      // Any change to the generator or the model changes what a seed reaches.
+      for (let seed = 11; seed <= 14 || (missing.length > 0 && seed <= 30); seed += 1) {
+        const codes = compareWithModel({ seed, length: 1_000 });
+        missing = missing.filter(code => !codes.has(code));
+      }
+      expect(missing).to.deep.equal([]);
     },
   );
 
