@@ -93,6 +93,7 @@ export function memberStatus(
           replica.isFallingBehind
             ? memoryExhaustedNotice(id)
             : replica.fullMemoryCause && memoryFullNotice(id, replica.fullMemoryCause),
+          replica.historyNotice,
           ...replica.health.notices,
         ),
     ...replica.status,

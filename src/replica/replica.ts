@@ -26,6 +26,7 @@ import type { LevelHoldStore, ReplicaContext } from './context.ts';
 import { FailedLoginReports } from './failed-logins.ts';
 import { describeMemoryUse, isMemoryFull } from './full-memory.ts';
 import { Health } from './health.ts';
+import { HistoryRetention } from './history-retention.ts';
 import { IncomingSnapshot } from './incoming-snapshot.ts';
 import { LeaderEntries } from './leader-entries.ts';
 import { leaderOf, leaderTimeoutOf } from './leadership.ts';
@@ -108,6 +109,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
   readonly #reads: Reads;
   readonly #watches: Watches;
   readonly #time: ClusterTime;
+  readonly #historyRetention: HistoryRetention;
   readonly #featureLevel: ClusterFeatureLevel;
   readonly #origin: ClusterOrigin;
   readonly #cluster: ClusterStatus;
@@ -199,6 +201,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     };
     this.#forwarding = new RequestForwarder(transport, service, clock, firstRequestId, leaderTimeout / 2);
     this.#cluster = new ClusterStatus(context);
+    this.#historyRetention = new HistoryRetention(context, history);
     this.health = new Health(context);
     this.#time = new ClusterTime(context);
     this.#featureLevel = new ClusterFeatureLevel(context);
@@ -229,7 +232,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     this.#timers = [
       clock.every(timing.tick, () => this.#onTick()),
       clock.every(SWEEP_INTERVAL_MS, () => {
-        this.#checkMemory(history);
+        this.#checkMemory();
         this.#sweep();
         onSweep();
       }),
@@ -432,13 +435,10 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     this.#writes.onLeaderChange();
   }
 
-  #checkMemory(history: HistoryBounds): void {
+  #checkMemory(): void {
     this.#memory.sample(this.store);
-    const { isFull } = this.#memory;
-    if (isFull === this.#state.isFull) return;
-    this.#state.isFull = isFull;
-    // Shrink the history while memory is full, since the history keeps deleted keys in memory.
-    this.store.history.setBounds(isFull ? reducedHistoryBounds(history) : history);
+    this.#state.isFull = this.#memory.isFull;
+    this.#historyRetention.adjust();
   }
 
   /** Fails requests that have waited too long, and does the other periodic work. */
@@ -485,6 +485,11 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
   /** Leader only: names the members that still have to be upgraded. */
   get notice(): string | undefined {
     return this.#state.role === 'leader' ? this.#featureLevel.notice : undefined;
+  }
+
+  /** Set while the history is shorter than intended, for lack of memory. */
+  get historyNotice(): string | undefined {
+    return this.#historyRetention.notice;
   }
 
   /** Set while an operator holds the cluster's feature level. */
@@ -567,11 +572,6 @@ function carriesData(message: Message): boolean {
 
 function isHeartbeat(message: Message): message is ExtendedHeartbeat | ExtendedHeartbeatResponse {
   return message.type === 'heartbeat' || message.type === 'heartbeat-answer';
-}
-
-/** The limits of the history while the memory of the node is full. */
-function reducedHistoryBounds(bounds: HistoryBounds): HistoryBounds {
-  return { ...bounds, characters: bounds.characters / 16 };
 }
 
 /** The default for a replica that cannot hold its feature level. */

@@ -27,6 +27,10 @@ export interface HistoryBounds {
   readonly characters: number;
   /** Revisions younger than this, in milliseconds of cluster time, are retained beyond the `revisions` limit. */
   readonly time?: number;
+  /** Like `time`, but as far as spare memory allows (see `HistoryRetention`). */
+  readonly extendedTime?: number;
+  /** The part of the history that snapshots and backups include; all of it by default. */
+  readonly persisted?: Pick<HistoryBounds, 'revisions' | 'characters'>;
 }
 
 export const UNBOUNDED_HISTORY: HistoryBounds = {
@@ -34,6 +38,8 @@ export const UNBOUNDED_HISTORY: HistoryBounds = {
   characters: Number.POSITIVE_INFINITY,
 };
 export const DEFAULT_HISTORY = { revisions: 10_000, characters: 67_108_864 } as const;
+/** The `extendedTime` of a node with an etcd port. Kubernetes compacts etcd at this interval. */
+export const ETCD_HISTORY_TIME_MS = 300_000;
 export const NO_HISTORY: HistoryBounds = { revisions: 0, characters: 0 };
 
 /** A full chunk is shared between copies, and freed as a whole. */
@@ -81,6 +87,7 @@ export class History {
   #compactTargetRev = 0;
   /** The cluster time of the last revision. */
   #time = 0;
+  #earlyCompactions = 0;
   #attribution = UNATTRIBUTED;
   #compactedAttribution = UNATTRIBUTED;
 
@@ -104,6 +111,7 @@ export class History {
     this.#largestCharacters = source.#largestCharacters;
     this.#compactTargetRev = source.#compactTargetRev;
     this.#time = source.#time;
+    this.#earlyCompactions = source.#earlyCompactions;
     this.#attribution = source.#attribution;
     this.#compactedAttribution = source.#compactedAttribution;
   }
@@ -120,6 +128,24 @@ export class History {
   /** The characters of all revisions that were ever added. */
   get addedCharacters(): number {
     return this.#addedCharacters;
+  }
+
+  /** How many revisions the size limit has compacted before they reached the age to be retained. */
+  get earlyCompactions(): number {
+    return this.#earlyCompactions;
+  }
+
+  /** The last revision that snapshots and backups omit. */
+  get lastOmittedRev(): number {
+    const { persisted } = this.#bounds;
+    if (persisted === undefined) return this.#compactedRev;
+    let low = Math.max(this.#compactedRev, this.#lastRev - persisted.revisions);
+    for (let high = this.#lastRev; low < high; ) {
+      const middle = low + Math.floor((high - low) / 2);
+      if (this.charactersAfter(middle) > persisted.characters) low = middle + 1;
+      else high = middle;
+    }
+    return low;
   }
 
   /** The characters of the retained revisions after this one. */
@@ -279,18 +305,24 @@ export class History {
 
   get #shouldRemoveOldest(): boolean {
     if (this.#compactedRev < Math.min(this.#compactTargetRev, this.#dispatchedRev)) return true;
-    const { revisions, characters, time } = this.#bounds;
+    const { revisions, characters } = this.#bounds;
     const count = this.#lastRev - this.#compactedRev;
     const isOldestUndelivered = this.#compactedRev >= this.#deliveredRev;
     if (isOldestUndelivered && count <= 1) return false;
     if (this.characters > (isOldestUndelivered ? 2 * characters + this.#largestNeededCharacters : characters))
       return true;
     if (count <= (isOldestUndelivered ? 2 * revisions : revisions)) return false;
-    return time === undefined || (this.#chunks[0]?.time ?? 0) + time < this.#time;
+    return !this.#isOldestRecent;
+  }
+
+  get #isOldestRecent(): boolean {
+    const time = this.#bounds.extendedTime ?? this.#bounds.time;
+    return time !== undefined && (this.#chunks[0]?.time ?? 0) + time >= this.#time;
   }
 
   #compact(): void {
     while (this.#shouldRemoveOldest) {
+      if (this.#compactedRev >= this.#compactTargetRev && this.#isOldestRecent) this.#earlyCompactions += 1;
       this.#compactedAttribution = this.attributionOf(this.#compactedRev + 1);
       this.#compactedRev += 1;
       const size = this.#offsetOf(this.#compactedRev) - this.#removedCharacters;
