@@ -5,6 +5,7 @@ import protobuf from 'protobufjs';
 import type { Work } from '../../state/store.ts';
 import { allowDeepMessages } from '../../wire/protobuf-depth.ts';
 import { PACKAGE } from '../../wire/version.ts';
+import { stepsOf } from './large-replies.ts';
 import type { Int64 } from './schema.ts';
 
 /** A message field, as declared in `proto/etcd`. */
@@ -145,8 +146,6 @@ export function methodsOf(service: string): ReadonlyMap<string, Method> {
   return methods;
 }
 
-export const ITEMS_PER_STEP = 2_048;
-
 /** Yields after each batch of a repeated field. A nested message is encoded first, to learn its length prefix. */
 function* encodeParts(type: protobuf.Type, message: object): Work<Buffer[]> {
   const parts: Buffer[] = [];
@@ -161,11 +160,11 @@ function* encodeParts(type: protobuf.Type, message: object): Work<Buffer[]> {
         const size = nestedParts.reduce((sum, { length }) => sum + length, 0);
         const tagAndLength = new MessageWriter().uint32((id << 3) | 2).uint32(size);
         parts.push(tagAndLength.finish() as Buffer, ...nestedParts);
+        if (repeated) yield;
       }
     } else if (repeated) {
-      for (let offset = 0; offset < items.length; offset += ITEMS_PER_STEP) {
-        const batch = { [name]: items.slice(offset, offset + ITEMS_PER_STEP) };
-        parts.push(type.encode(batch, new MessageWriter()).finish() as Buffer);
+      for (const batch of stepsOf(items)) {
+        parts.push(type.encode({ [name]: batch }, new MessageWriter()).finish() as Buffer);
         yield;
       }
     } else continue;

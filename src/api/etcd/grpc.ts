@@ -10,7 +10,8 @@ import type { Endpoint } from './endpoints.ts';
 import { crossOriginError, EtcdError, errorFromThrown, unimplemented } from './errors.ts';
 import { EMPTY_BUFFER, IncomingBytes } from './incoming-bytes.ts';
 import type { JsonServer } from './json.ts';
-import { isLargeReply, ServerCall } from './server-call.ts';
+import { isLargeReply } from './large-replies.ts';
+import { ServerCall } from './server-call.ts';
 
 /** etcd's limit for a gRPC message. It also limits a message after decompression. */
 export const MAX_REQUEST_BYTES = 2_097_152;

@@ -1,7 +1,8 @@
 import type { Work } from '../../state/store.ts';
 import { MAX_MESSAGE_DEPTH } from '../../wire/limits.ts';
-import { type Field, ITEMS_PER_STEP, int64Of, type MessageType } from './codec.ts';
+import { type Field, int64Of, type MessageType } from './codec.ts';
 import { invalidArgument } from './errors.ts';
+import { stepsOf } from './large-replies.ts';
 
 type Fields = Record<string, unknown>;
 
@@ -85,11 +86,13 @@ export function* stringifyInSteps(messageType: MessageType, message: object): Wo
     if (items.length === 0) continue;
     const list: string[] = [];
     if (field.messageType?.fields.some(({ kind }) => kind === 'message')) {
-      for (const item of items) list.push(',', ...(yield* stringifyInSteps(field.messageType, item)));
+      for (const item of items) {
+        list.push(',', ...(yield* stringifyInSteps(field.messageType, item)));
+        if (field.isRepeated) yield;
+      }
     } else if (field.isRepeated) {
-      for (let offset = 0; offset < items.length; offset += ITEMS_PER_STEP) {
-        const batch = listToJson(field, items.slice(offset, offset + ITEMS_PER_STEP));
-        list.push(',', JSON.stringify(batch).slice(1, -1));
+      for (const batch of stepsOf(items)) {
+        list.push(',', JSON.stringify(listToJson(field, batch)).slice(1, -1));
         yield;
       }
     } else {

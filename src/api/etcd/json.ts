@@ -13,9 +13,10 @@ import { crossOriginError, EtcdError, errorFromThrown, NotUtf8Error, requestTooL
 import { heldLevelProblem } from './held-level.ts';
 import { EMPTY_BUFFER, IncomingBytes } from './incoming-bytes.ts';
 import { messageFromJson, messageToJson, stringifyInSteps } from './json-messages.ts';
+import { isLargeReply } from './large-replies.ts';
 import { ETCD_VERSION } from './members.ts';
 import type { RequestBridge } from './requests.ts';
-import { isLargeReply, ServerCall } from './server-call.ts';
+import { ServerCall } from './server-call.ts';
 
 /** The HTTP status for each status code of gRPC; 500 for the others. */
 const HTTP_STATUS: Readonly<Record<number, number>> = {

@@ -2,6 +2,7 @@ import { encodeBinaryValue } from '../../wire/binary-value.ts';
 import type { KeyOp } from '../../wire/key-ops.ts';
 import { decodeUtf8, type Entry, keyValueOf } from './entries.ts';
 import { invalidArgument } from './errors.ts';
+import type { EntryConverter } from './large-replies.ts';
 import { clampToStoreRange, toKeyRange } from './ranges.ts';
 import {
   type DeleteRangeRequest,
@@ -71,8 +72,12 @@ export interface RemoveResult {
   readonly entries?: readonly Entry[];
 }
 
-export function rangeResponse(header: ResponseHeader, { entries, count, more }: RangeResult): RangeResponse {
-  return { header, kvs: entries.map(keyValueOf), more, count };
+export function rangeResponse(
+  header: ResponseHeader,
+  { entries, count, more }: RangeResult,
+  converter: EntryConverter,
+): RangeResponse {
+  return { header, kvs: converter.convert(entries), more, count };
 }
 
 export function putResponse(header: ResponseHeader, { key }: PutRequest, { prev }: SetResult): PutResponse {
@@ -82,6 +87,7 @@ export function putResponse(header: ResponseHeader, { key }: PutRequest, { prev 
 export function deleteResponse(
   header: ResponseHeader,
   { removed, entries = [] }: RemoveResult,
+  converter: EntryConverter,
 ): DeleteRangeResponse {
-  return { header, deleted: removed, prevKvs: entries.map(keyValueOf) };
+  return { header, deleted: removed, prevKvs: converter.convert(entries) };
 }

@@ -1,4 +1,5 @@
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
+import { charactersOfEntry } from '../../state/result-budget.ts';
 import { LIMITS } from '../../wire/limits.ts';
 import type { Request, RequestOf } from '../../wire/ops.ts';
 import type { Success } from '../../wire/reply.ts';
@@ -16,10 +17,11 @@ import {
   toRemoveOp,
   toSetOp,
 } from './key-ops.ts';
+import { EntryConverter, sizeOfEntries } from './large-replies.ts';
+import { executeWithPastRanges, pastRangesOf } from './past-ranges.ts';
 import { clampToStoreRange } from './ranges.ts';
 import { MAX_REPLY_BYTES } from './requests.ts';
 import type {
-  Bytes,
   CompactionRequest,
   DeleteRangeRequest,
   DeleteRangeResponse,
@@ -44,8 +46,11 @@ const TXN_TOO_LARGE_MESSAGE =
 
 const KEYS_PER_PAGE = 4_096;
 
-function estimateBytes(keys: readonly { readonly key?: Bytes; readonly value?: Bytes | null }[]): number {
-  return keys.reduce((sum, { key, value }) => sum + 64 + (key?.length ?? 0) + (value?.length ?? 0), 0);
+/** Builds a reply. Its entries are converted in steps if they are many or large. */
+function buildReply<Reply>(build: (converter: EntryConverter) => Reply): Reply | Promise<Reply> {
+  const converter = new EntryConverter();
+  const reply = build(converter);
+  return converter.isDone ? reply : runInSteps(converter.remainingWork()).then(() => reply);
 }
 
 type RangeQuery = RequestOf<'range'>;
@@ -61,6 +66,18 @@ export function createKvService(node: EtcdNode) {
     const { compactedRev = 0 } = node.server.service;
     return compactedRev > 0 && rev <= compactedRev;
   };
+
+  /** With a small heap, the node would disconnect a client whose unread reply has `MAX_REPLY_BYTES`. */
+  const maxReplyBytes = Math.min(MAX_REPLY_BYTES, node.server.backlog.maxBytes);
+
+  /** Counts the ranges of a transaction. */
+  function newTxnByteCounter(): ByteCounter {
+    let size = 0;
+    return bytes => {
+      size += bytes;
+      if (size > maxReplyBytes) throw new EtcdError('RESOURCE_EXHAUSTED', TXN_TOO_LARGE_MESSAGE);
+    };
+  }
 
   /** Sends a write once memory for its reply is reserved. */
   function write(request: Request, call: UnaryCall): Promise<Success> {
@@ -84,17 +101,43 @@ export function createKvService(node: EtcdNode) {
     const header = node.header(reply.rev);
     const entry = reply as unknown as Entry;
     if (entry.value === null) return { header };
-    countBytes(estimateBytes([entry]));
+    countBytes(sizeOfEntries([entry]));
     return { header, kvs: [keyValueOf(entry)], count: 1 };
+  }
+
+  /** raftline can read at its last compacted revision, but etcd rejects that unless it is the current revision. */
+  function readRetained(query: ReadQuery, call: Call, countBytes: ByteCounter): Promise<RangeResponse> {
+    const response = read(query, call, countBytes);
+    const rev = query.op === 'range' ? query.rev : undefined;
+    if (rev === undefined) return response;
+    return response.then(reply => {
+      if (rev === reply.header?.revision || !isCompacted(rev)) return reply;
+      throw new EtcdError('OUT_OF_RANGE', COMPACTED_MESSAGE);
+    });
   }
 
   async function readUnpaged(query: RangeQuery, call: Call, countBytes: ByteCounter): Promise<RangeResponse> {
     const reply = await node.send(query, call);
-    const result = reply as unknown as RangeResult;
-    if (result.more && query.limit === undefined)
+    return responseTo(query, reply as unknown as Page, countBytes);
+  }
+
+  /** Truncates a result to the maximum reply size, and converts it. */
+  function responseTo(
+    query: RangeQuery,
+    result: Page,
+    countBytes: ByteCounter,
+  ): RangeResponse | Promise<RangeResponse> {
+    let size = 0;
+    const end = result.entries.findIndex((entry, index) => {
+      size += charactersOfEntry(entry);
+      return size > maxReplyBytes && index > 0;
+    });
+    const page = end === -1 ? result : { ...result, entries: result.entries.slice(0, end), more: true };
+    // A client that set no limit expects all keys, and does not check `more`.
+    if (page.more && query.limit === undefined)
       throw new EtcdError('RESOURCE_EXHAUSTED', RANGE_TOO_LARGE_MESSAGE);
-    countBytes(estimateBytes(result.entries));
-    return rangeResponse(node.header(reply.rev), result);
+    countBytes(size);
+    return buildReply(converter => rangeResponse(node.header(page.rev), page, converter));
   }
 
   /** Reads a range in pages at a single revision, yielding to the event loop between them. */
@@ -115,22 +158,18 @@ export function createKvService(node: EtcdNode) {
   }
 
   async function readByKey(query: RangeQuery, call: Call, countBytes: ByteCounter): Promise<RangeResponse> {
-    const kvs: KeyValue[] = [];
-    let reply: RangeResponse = {};
+    const entries: Entry[] = [];
+    let result: Page = { rev: 0, entries, count: 0, more: false };
     let size = 0;
-    for await (const { rev, entries, count: total, more } of readPages(query, call)) {
-      for (const entry of entries) kvs.push(keyValueOf(entry));
-      reply = { header: reply.header ?? node.header(rev), kvs, more, count: reply.count ?? total };
-      const bytes = estimateBytes(entries);
-      countBytes(bytes);
-      size += bytes;
+    for await (const page of readPages(query, call)) {
+      const { rev, count } = entries.length === 0 ? page : result;
+      result = { rev, entries, count, more: page.more };
+      for (const entry of page.entries) entries.push(entry);
+      size += sizeOfEntries(page.entries);
       // A short page means that the node hit its reply size limit.
-      if (size > MAX_REPLY_BYTES || entries.length < KEYS_PER_PAGE) break;
+      if (size > maxReplyBytes || page.entries.length < KEYS_PER_PAGE) break;
     }
-    // A client that set no limit expects all keys, and does not check `more`.
-    if (reply.more && query.limit === undefined)
-      throw new EtcdError('RESOURCE_EXHAUSTED', RANGE_TOO_LARGE_MESSAGE);
-    return reply;
+    return responseTo(query, result, countBytes);
   }
 
   /** Sorts incrementally in this adapter, because the store's own sort would block the event loop. */
@@ -153,16 +192,17 @@ export function createKvService(node: EtcdNode) {
       header ??= node.header(page.rev);
       total ||= page.count;
       fetchedCount += page.entries.length;
-      for (const entry of page.entries) kvs.push(keyValueOf(entry));
+      for (const keyValue of await buildReply(converter => converter.convert(page.entries)))
+        kvs.push(keyValue);
       // With a small limit, which is common, keep only the first `limit` keys in sort order after each page.
       if (limit <= KEYS_PER_PAGE) kvs = await sortAndLimit(kvs);
-      else size += estimateBytes(page.entries);
-      if (size > MAX_REPLY_BYTES) return readUnpaged(query, call, countBytes);
+      else size += sizeOfEntries(page.entries);
+      if (size > maxReplyBytes) return readUnpaged(query, call, countBytes);
     }
     if (limit > KEYS_PER_PAGE) kvs = await sortAndLimit(kvs);
     if (stripsValues) kvs = kvs.map(kv => ({ ...kv, value: '' }));
-    const bytes = estimateBytes(kvs);
-    if (bytes > MAX_REPLY_BYTES) return readUnpaged(query, call, countBytes);
+    const bytes = sizeOfEntries(kvs);
+    if (bytes > maxReplyBytes) return readUnpaged(query, call, countBytes);
     countBytes(bytes);
     return { ...(header && { header }), kvs, more: fetchedCount > limit, count: total };
   }
@@ -176,18 +216,25 @@ export function createKvService(node: EtcdNode) {
     const ranges = success.flatMap(({ requestRange }) => requestRange ?? []);
     const isReadOnly = ranges.length === success.length && compare.length + failure.length === 0;
     if (!isReadOnly || ranges.length === 0 || ranges.length > LIMITS.operations) return undefined;
-    let size = 0;
-    const countBytes: ByteCounter = bytes => {
-      size += bytes;
-      if (size > MAX_REPLY_BYTES) throw new EtcdError('RESOURCE_EXHAUSTED', TXN_TOO_LARGE_MESSAGE);
-    };
-    const queries = ranges.map(toReadRequest);
+    const countBytes = newTxnByteCounter();
+    const queries = ranges.map(range => toReadRequest(range));
     await call.reserveReply(queries);
-    const replies = await Promise.all(queries.map(query => read(query, call, countBytes)));
+    const replies = await Promise.all(queries.map(query => readRetained(query, call, countBytes)));
     const header = replies[0]?.header;
     if (header === undefined || replies.some(reply => reply.header?.revision !== header.revision))
       return undefined;
     return { header, succeeded: true, responses: replies.map(responseRange => ({ responseRange })) };
+  }
+
+  async function txnWithPastRanges(request: TxnRequest, call: UnaryCall): Promise<TxnResponse> {
+    const queryOf = (range: RangeRequest) => toReadRequest(range, false);
+    await call.reserveReply([toTxnOp(request), ...pastRangesOf(request).map(queryOf)]);
+    const countBytes = newTxnByteCounter();
+    const [reply, responses] = await executeWithPastRanges(request, {
+      read: range => readRetained(queryOf(range), call, countBytes),
+      write: async txn => (await write(txn, call)) as Success & TxnResult,
+    });
+    return buildReply(converter => txnResponse(request, reply, node.header(reply.rev), converter, responses));
   }
 
   return {
@@ -195,12 +242,7 @@ export function createKvService(node: EtcdNode) {
       const query = toReadRequest(request);
       const reservation = call.reserveReply([query]);
       if (reservation !== undefined) await reservation;
-      const reply = await read(query, call, () => {});
-      const rev = clampToStoreRange(request.revision);
-      // raftline can read at its last compacted revision, but etcd rejects that unless it is the current revision.
-      if (rev !== 0 && rev !== reply.header?.revision && isCompacted(rev))
-        throw new EtcdError('OUT_OF_RANGE', COMPACTED_MESSAGE);
-      return reply;
+      return readRetained(query, call, () => {});
     },
 
     async Put(request: PutRequest, call: UnaryCall): Promise<PutResponse> {
@@ -210,14 +252,19 @@ export function createKvService(node: EtcdNode) {
 
     async DeleteRange(request: DeleteRangeRequest, call: UnaryCall): Promise<DeleteRangeResponse> {
       const reply = await write(toRemoveOp(request), call);
-      return deleteResponse(node.header(reply.rev), reply as unknown as RemoveResult);
+      return buildReply(converter =>
+        deleteResponse(node.header(reply.rev), reply as unknown as RemoveResult, converter),
+      );
     },
 
     async Txn(request: TxnRequest, call: UnaryCall): Promise<TxnResponse> {
       const readOnlyResponse = await tryReadOnlyTxn(request, call);
       if (readOnlyResponse !== undefined) return readOnlyResponse;
+      if (pastRangesOf(request).length > 0) return txnWithPastRanges(request, call);
       const reply = await write(toTxnOp(request), call);
-      return txnResponse(request, reply as unknown as TxnResult, node.header(reply.rev));
+      return buildReply(converter =>
+        txnResponse(request, reply as unknown as TxnResult, node.header(reply.rev), converter),
+      );
     },
 
     /**
@@ -235,8 +282,8 @@ export function createKvService(node: EtcdNode) {
 }
 
 /** Most Range requests are for the current value of one key, for which `get` is fastest. */
-function toReadRequest(request: RangeRequest): ReadQuery {
-  const mode = request.serializable ? ({ read: 'stale' } as const) : undefined;
+function toReadRequest(request: RangeRequest, mayBeStale = request.serializable): ReadQuery {
+  const mode = mayBeStale ? ({ read: 'stale' } as const) : undefined;
   if (isGet(request)) return { op: 'get', key: decodeUtf8(request.key, 'key'), ...mode };
   const rev = clampToStoreRange(request.revision);
   return { ...toRangeOp(request), ...(rev > 0 && { rev }), ...mode };

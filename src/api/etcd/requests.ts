@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import type { Frontend } from '../../net/frontend.ts';
 import type { Client, Identity } from '../../ports/requests.ts';
+import { MAX_LARGE_RESULT_CHARACTERS } from '../../state/result-budget.ts';
 import { type Failure, RaftlineError } from '../../wire/errors.ts';
 import { OPS, type Request } from '../../wire/ops.ts';
 import type { Outcome, Success } from '../../wire/reply.ts';
@@ -128,7 +129,7 @@ export class RequestBridge implements EtcdNode {
 }
 
 /** Far above the line limit, because etcd clients expect a whole range in one response. */
-export const MAX_REPLY_BYTES = 67_108_864;
+export const MAX_REPLY_BYTES = MAX_LARGE_RESULT_CHARACTERS;
 
 /** The key that a request deletes, if it does nothing else but compare that key. */
 function deletedKeyOf(request: Request): string | undefined {

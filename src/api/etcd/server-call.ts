@@ -12,19 +12,9 @@ import {
 import type { Endpoint } from './endpoints.ts';
 import { EtcdError, errorFromThrown } from './errors.ts';
 import { MAX_REPLY_BYTES } from './requests.ts';
-import type { RangeResponse, TxnResponse } from './schema.ts';
 
-const MAX_KEYS_ENCODED_AT_ONCE = 2_048;
 /** The bytes charged to an anonymous client per stream message. The charge is high because rejections cost time. */
 const ANONYMOUS_MESSAGE_COST_BYTES = 65_536;
-
-/** Whether a reply must be encoded incrementally. */
-export function isLargeReply(reply: object): boolean {
-  const { kvs = [], responses = [] } = reply as Partial<RangeResponse & TxnResponse>;
-  const addKeyCount = (sum: number, { responseRange }: (typeof responses)[number]) =>
-    sum + (responseRange?.kvs?.length ?? 0);
-  return kvs.length + responses.reduce(addKeyCount, 0) > MAX_KEYS_ENCODED_AT_ONCE;
-}
 
 /** The protocol-independent part of a call. It passes messages, cancellation and backpressure to the method. */
 export abstract class ServerCall implements StreamCall<object, object>, UnaryCall {

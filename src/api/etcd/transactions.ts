@@ -15,15 +15,31 @@ import {
   toSetOp,
   type Writable,
 } from './key-ops.ts';
+import type { EntryConverter } from './large-replies.ts';
 import { clampToStoreRange, toKeyRange } from './ranges.ts';
-import type { Compare, RequestOp, ResponseHeader, ResponseOp, TxnRequest, TxnResponse } from './schema.ts';
+import type {
+  Compare,
+  RangeRequest,
+  RangeResponse,
+  RequestOp,
+  ResponseHeader,
+  ResponseOp,
+  TxnRequest,
+  TxnResponse,
+} from './schema.ts';
 
 /** The limit for a whole transaction, including nested ones. etcd limits only each individual list. */
 const MAX_TOTAL_OPERATIONS = 1_024;
 
+// biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+export const NO_OP: KeyOp = { op: 'txn', then: [] };
+
+/** Gives the operation that takes the place of a Range at a past revision (see `past-ranges.ts`). */
+type ReplacePastRange = (range: RangeRequest) => KeyOp;
+
 /** Converts a Txn, after etcd's static checks. In particular, no path through it may write a key twice. */
-export function toTxnOp(request: TxnRequest): RequestOf<'txn'> {
-  const txn = convertTxn(request, LIMITS.operations);
+export function toTxnOp(request: TxnRequest, replace: ReplacePastRange = () => NO_OP): RequestOf<'txn'> {
+  const txn = convertTxn(request, LIMITS.operations, replace);
   if (operationsOf(txn).length > MAX_TOTAL_OPERATIONS) throw tooManyOpsError();
   checkDuplicateWrites(request.success);
   checkDuplicateWrites(request.failure);
@@ -33,7 +49,11 @@ export function toTxnOp(request: TxnRequest): RequestOf<'txn'> {
 const tooManyOpsError = () => invalidArgument('etcdserver: too many operations in txn request');
 
 /** `maxOps` limits each list. As in etcd, a nested transaction gets `maxOps` minus its parent's longest list. */
-function convertTxn({ compare, success, failure }: TxnRequest, maxOps: number): RequestOf<'txn'> {
+function convertTxn(
+  { compare, success, failure }: TxnRequest,
+  maxOps: number,
+  replace: ReplacePastRange,
+): RequestOf<'txn'> {
   const remainingOps = maxOps - Math.max(compare.length, success.length, failure.length);
   if (remainingOps < 0) throw tooManyOpsError();
   const conditions = compare.map(toCondition);
@@ -41,23 +61,20 @@ function convertTxn({ compare, success, failure }: TxnRequest, maxOps: number): 
     op: 'txn',
     ...(conditions.length > 0 && { if: conditions }),
     // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-    then: success.map(op => toKeyOp(op, remainingOps)),
-    ...(failure.length > 0 && { else: failure.map(op => toKeyOp(op, remainingOps)) }),
+    then: success.map(op => toKeyOp(op, remainingOps, replace)),
+    ...(failure.length > 0 && { else: failure.map(op => toKeyOp(op, remainingOps, replace)) }),
   };
 }
 
-function toKeyOp(op: RequestOp, remainingOps: number): KeyOp {
+function toKeyOp(op: RequestOp, remainingOps: number, replace: ReplacePastRange): KeyOp {
   const { requestRange, requestPut, requestDeleteRange, requestTxn } = op;
   if (requestPut !== null) return toSetOp(requestPut);
   if (requestDeleteRange !== null) return toRemoveOp(requestDeleteRange);
-  if (requestTxn !== null) return convertTxn(requestTxn, remainingOps);
+  if (requestTxn !== null) return convertTxn(requestTxn, remainingOps, replace);
   // This is etcd's message for an empty operation.
   if (requestRange === null) throw invalidArgument('etcdserver: key not found');
-  if (requestRange.revision !== 0)
-    throw invalidArgument(
-      'a transaction cannot read at an earlier revision: send the Range as a separate request',
-    );
-  return toRangeOp(requestRange);
+  const range = toRangeOp(requestRange);
+  return clampToStoreRange(requestRange.revision) > 0 ? replace(requestRange) : range;
 }
 
 /** Indexed by etcd's `CompareResult` enum. */
@@ -136,7 +153,13 @@ export interface TxnResult {
 }
 
 /** `header` has the revision after the transaction. */
-export function txnResponse(request: TxnRequest, result: TxnResult, header: ResponseHeader): TxnResponse {
+export function txnResponse(
+  request: TxnRequest,
+  result: TxnResult,
+  header: ResponseHeader,
+  converter: EntryConverter,
+  pastResponses?: ReadonlyMap<RangeRequest, RangeResponse>,
+): TxnResponse {
   // Each operation has its own header. Those before the first write carry the previous revision.
   const headerBeforeWrites = { ...header };
   let currentHeader: ResponseHeader = headerBeforeWrites;
@@ -151,14 +174,17 @@ export function txnResponse(request: TxnRequest, result: TxnResult, header: Resp
     return { header: currentHeader, succeeded, responses };
   };
   const responseOf = (op: RequestOp, opResult: object): ResponseOp => {
-    if (op.requestRange !== null)
-      return { responseRange: rangeResponse(currentHeader, opResult as RangeResult) };
+    if (op.requestRange !== null) {
+      const past = pastResponses?.get(op.requestRange);
+      if (past !== undefined) return { responseRange: { ...past, header: currentHeader } };
+      return { responseRange: rangeResponse(currentHeader, opResult as RangeResult, converter) };
+    }
     if (op.requestPut !== null)
       return { responsePut: putResponse(markWritten(), op.requestPut, opResult as SetResult) };
     if (op.requestTxn !== null) return { responseTxn: branchResponse(op.requestTxn, opResult as TxnResult) };
     const deletion = opResult as RemoveResult;
     const deleteHeader = deletion.removed > 0 ? markWritten() : currentHeader;
-    return { responseDeleteRange: deleteResponse(deleteHeader, deletion) };
+    return { responseDeleteRange: deleteResponse(deleteHeader, deletion, converter) };
   };
   return branchResponse(request, result);
 }

@@ -256,7 +256,7 @@ describe('the etcd KV service', () => {
 
   it('the ranges of a read-only transaction are rejected if they are too large in total', async () => {
     const value = 'v'.repeat(500_000);
-    for (const key of ['t1', 't2']) await client.call('Put', { key, value });
+    for (const key of ['t1', 't2']) await client.call('Put', { key, value: value.padEnd(700_000) });
     const reads = (count: number) => Array(count).fill({ requestRange: { key: 't', rangeEnd: 'u' } });
     const { responses } = (await client.call('Txn', { success: reads(2) })) as Txn;
     expect(responses.map(({ responseRange }) => responseRange?.kvs.length)).to.deep.equal([2, 2]);
@@ -267,9 +267,11 @@ describe('the etcd KV service', () => {
 
   it('a Range request without a limit is rejected if its reply would be too large', async () => {
     const reply = { rev: 1, entries: [], count: 2, more: true };
-    const truncatingNode = { send: async () => reply, header: () => ({}) } as unknown as Parameters<
-      typeof createKvService
-    >[0];
+    const truncatingNode = {
+      send: async () => reply,
+      header: () => ({}),
+      server: { backlog: { maxBytes: 67_108_864 } },
+    } as unknown as Parameters<typeof createKvService>[0];
     const range = methodsOf('etcdserverpb.KV').get('Range');
     const read = (...bytes: number[]) =>
       createKvService(truncatingNode).Range(
@@ -293,6 +295,7 @@ describe('the etcd KV service', () => {
           ? { rev: 1, entries, count: 100, more: false }
           : { rev: 1, entries: entries.slice(0, 60), count: 100, more: true },
       header: () => ({}),
+      server: { backlog: { maxBytes: 67_108_864 } },
     } as unknown as Parameters<typeof createKvService>[0];
     // A RangeRequest for the keys from `k` to `l`, with limit 100, sorted by mod revision.
     const bytes = Buffer.from([10, 1, 107, 18, 1, 108, 24, 100, 40, 1, 48, 3]);

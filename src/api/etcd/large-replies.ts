@@ -1,0 +1,82 @@
+/* A reply with many keys or long values is built and encoded in steps, so that the node keeps serving other requests. */
+import { charactersOfEntry } from '../../state/result-budget.ts';
+import type { Work } from '../../state/store.ts';
+import { type Entry, keyValueOf } from './entries.ts';
+import type { DeleteRangeResponse, KeyValue, PutResponse, RangeResponse, TxnResponse } from './schema.ts';
+
+/** The size of a step. Each key also counts `ITEM_COST_BYTES`, so a step has at most 2,048 keys. */
+const BYTES_PER_STEP = 1_048_576;
+const ITEM_COST_BYTES = 512;
+
+interface Item {
+  readonly value?: { readonly length: number } | null;
+}
+
+function costOf({ value }: Item): number {
+  return ITEM_COST_BYTES + (value?.length ?? 0);
+}
+
+/** Splits a list into the parts that one step handles. */
+export function* stepsOf<T>(items: readonly T[]): Generator<T[]> {
+  for (let start = 0, end = 0; start < items.length; start = end) {
+    for (let cost = 0; cost < BYTES_PER_STEP && end < items.length; end += 1)
+      cost += costOf(items[end] as Item);
+    yield items.slice(start, end);
+  }
+}
+
+/** The cost of the keys in a reply. Counting stops after one step's worth. */
+function costOfReply(reply: object): number {
+  const { kvs, prevKvs, prevKv, responses } = reply as Partial<
+    RangeResponse & DeleteRangeResponse & PutResponse & TxnResponse
+  >;
+  let cost = prevKv ? costOf(prevKv) : 0;
+  for (const keyValue of kvs ?? prevKvs ?? []) {
+    cost += costOf(keyValue);
+    if (cost > BYTES_PER_STEP) break;
+  }
+  for (const { responseRange, responsePut, responseDeleteRange, responseTxn } of responses ?? [])
+    cost += costOfReply(responseRange ?? responsePut ?? responseDeleteRange ?? responseTxn ?? {});
+  return cost;
+}
+
+/** Whether a reply must be encoded incrementally. */
+export function isLargeReply(reply: object): boolean {
+  return costOfReply(reply) > BYTES_PER_STEP;
+}
+
+/** Converts the entries of one reply, which decodes binary values. What exceeds one step is left to `remainingWork`. */
+export class EntryConverter {
+  #cost = 0;
+  readonly #deferred: (readonly [entries: readonly Entry[], keyValues: KeyValue[]])[] = [];
+
+  /** The returned list may stay empty until `remainingWork` has run. */
+  convert(entries: readonly Entry[]): KeyValue[] {
+    for (const entry of entries) {
+      this.#cost += costOf(entry);
+      if (this.#cost <= BYTES_PER_STEP) continue;
+      const keyValues: KeyValue[] = [];
+      this.#deferred.push([entries, keyValues]);
+      return keyValues;
+    }
+    return entries.map(keyValueOf);
+  }
+
+  get isDone(): boolean {
+    return this.#deferred.length === 0;
+  }
+
+  *remainingWork(): Work<void> {
+    for (const [entries, keyValues] of this.#deferred.splice(0)) {
+      for (const step of stepsOf(entries)) {
+        for (const entry of step) keyValues.push(keyValueOf(entry));
+        yield;
+      }
+    }
+  }
+}
+
+/** The size of entries, as it counts against the limit for a reply. */
+export function sizeOfEntries(entries: readonly (Entry | KeyValue)[]): number {
+  return entries.reduce((sum, entry) => sum + charactersOfEntry(entry as Entry), 0);
+}
