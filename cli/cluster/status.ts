@@ -1,5 +1,5 @@
 import { setTimeout as wait } from 'node:timers/promises';
-import { ClientError, connect } from '../../client/client.ts';
+import { type Client, ClientError, connect } from '../../client/client.ts';
 import type { MemberStatus, StatusReply } from '../../client/results.ts';
 import { tolerableFailures } from '../../src/wire/status.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
@@ -36,7 +36,7 @@ async function printStatus(context: CommandContext, prefix: string): Promise<num
     return 1;
   }
   if (context.isJson) return 0;
-  const probes = await probeMembers(seedStatus, context);
+  const probes = await probeMembers(seedStatus, context.signal);
   await print(prefix + formatStatus(seedStatus, probes));
   return isClusterAvailable(seedStatus, probes) ? 0 : 1;
 }
@@ -65,8 +65,19 @@ async function watchStatus(context: CommandContext): Promise<number> {
   return signal.aborted ? 0 : exitCode;
 }
 
+/** What `status` prints, as data for the console. */
+export async function reportHealth(client: Client) {
+  const seedStatus = await client.status();
+  const probes = await probeMembers(seedStatus);
+  const findings = collectFindings(seedStatus, probes);
+  const isHealthy = seedStatus.role === 'single' || findings[0]?.startsWith(HEALTHY_PREFIX);
+  const state = !isClusterAvailable(seedStatus, probes) ? 'unavailable' : isHealthy ? 'healthy' : 'degraded';
+  const rows = memberRows(seedStatus, probes);
+  return { state, heading: formatHeading(seedStatus), columns: HEADER, rows, findings } as const;
+}
+
 /** Queries all members concurrently, except the seed node, which has already replied. */
-function probeMembers(seedStatus: StatusReply, { signal }: CommandContext): Promise<MemberProbe[]> {
+function probeMembers(seedStatus: StatusReply, signal?: AbortSignal): Promise<MemberProbe[]> {
   const self: MemberStatus = { id: seedStatus.node, address: seedStatus.address, role: 'voter' };
   const isListed = seedStatus.members.some(({ id }) => id === seedStatus.node);
   const members = isListed ? seedStatus.members : [self, ...seedStatus.members];
@@ -151,6 +162,7 @@ interface RespondingMember extends MemberProbe {
 
 const LAG_WARNING_ENTRIES = 1_000;
 const EMPTY_CELL = '–';
+const HEALTHY_PREFIX = 'All is well';
 
 export function formatStatus(seedStatus: StatusReply, probes: readonly MemberProbe[]): string {
   const [head = '', ...rows] = formatTable(seedStatus, probes).map(escapeInvisible);
@@ -184,8 +196,12 @@ const HEADER = ['MEMBER', 'ADDRESS', 'ROLE', 'TERM', 'COMMIT', 'APPLIED', 'LAG',
 const NUMERIC_COLUMNS: ReadonlySet<number> = new Set([3, 4, 5, 6]);
 
 function formatTable(seedStatus: StatusReply, probes: readonly MemberProbe[]): string[] {
+  return alignColumns([HEADER, ...memberRows(seedStatus, probes)], NUMERIC_COLUMNS);
+}
+
+function memberRows(seedStatus: StatusReply, probes: readonly MemberProbe[]): string[][] {
   const leader = leaderOf(respondingMembers(seedStatus, probes));
-  const rows = probes.map(probe => {
+  return probes.map(probe => {
     const { member, status } = probe;
     const lag = leader?.members.find(({ id }) => id === member.id)?.lag;
     const mismatch = identityMismatch(seedStatus, probe);
@@ -198,7 +214,6 @@ function formatTable(seedStatus: StatusReply, probes: readonly MemberProbe[]): s
     const isUp = status !== undefined || probe.isUp === true || probe.isOutside === true;
     return [member.id, member.address, role, ...indexes, lag ?? EMPTY_CELL, isUp ? 'yes' : 'NO'].map(String);
   });
-  return alignColumns([HEADER, ...rows], NUMERIC_COLUMNS);
 }
 
 /** The leader with the highest term. An earlier leader may not know yet that it was replaced. */
@@ -306,7 +321,7 @@ export function collectFindings(seedStatus: StatusReply, probes: readonly Member
   const holdNotes = levelHoldFindings(responding);
   if (problems.length > 0) return [...problems, ...holdNotes];
   const membersNote = probes.length === 1 ? 'the only member answers' : `all ${probes.length} members answer`;
-  const healthyMessage = `All is well: ${membersNote}, and ${leader?.node ?? deniedLeaderId} leads.`;
+  const healthyMessage = `${HEALTHY_PREFIX}: ${membersNote}, and ${leader?.node ?? deniedLeaderId} leads.`;
   const toleranceNotes = faultToleranceFindings(countVoters(probes, responding).voters);
   return [healthyMessage, ...holdNotes, ...deniedStatusFindings(probes), ...toleranceNotes];
 }

@@ -19,6 +19,7 @@ import { FIRST_STAGE_WITH_DATA, STAGES, type Stage } from '../../stages/stages.t
 import { LabCertificates } from './certificates.ts';
 import { Cluster, type ClusterOptions, defaultClusterSize, findStage } from './cluster.ts';
 import { COMMANDS, describeExit, formatTable, type LabNode } from './commands.ts';
+import { LabConsole } from './lab-console.ts';
 import { LiveCluster } from './live.ts';
 import { type NodeProcess, StartFailure } from './node-process.ts';
 import { PageServer } from './page-server.ts';
@@ -128,22 +129,25 @@ async function runLab(
     });
     live = liveCluster;
     const page = new PageServer({ live: liveCluster, token: randomBytes(12).toString('hex') });
+    // The console starts at the prefixes that `whoami` reports.
+    const labConsole = stage.number >= OPS.whoami.stage ? new LabConsole(cluster) : undefined;
     try {
       const onCommand = (line: string, reply: string) => {
         addressFile.update();
         liveCluster.recordCommand(line, reply);
       };
       const session = new Session(cluster, onCommand, new CliCommands());
-      const pageUrl = await page.open();
+      const urls = { pageUrl: await page.open(), consoleUrl: await labConsole?.open() };
       await Promise.race([cluster.waitForLeader(LEADER_TIMEOUT_MS), shutdownRequested]);
       if (stage.number >= OPS.access.stage) await certificates?.enableAccessControl(cluster.addresses);
-      console.log(formatBanner(cluster, pageUrl, data, dataFlag === undefined, certificates));
+      console.log(formatBanner(cluster, urls, data, dataFlag === undefined, certificates));
       prompt = openPrompt();
       await Promise.race([prompt.run(session), shutdownRequested]);
     } finally {
       addressFile.remove();
       prompt?.close();
       await page.close();
+      await labConsole?.close();
       await cluster.stop();
     }
     return 0;
@@ -226,7 +230,7 @@ function listenForShutdown(forceExit: () => void): Promise<void> {
 
 function formatBanner(
   cluster: Cluster,
-  pageUrl: string,
+  { pageUrl, consoleUrl }: { readonly pageUrl: string; readonly consoleUrl: string | undefined },
   data: string | undefined,
   isTemporary: boolean,
   certificates: LabCertificates | undefined,
@@ -247,6 +251,7 @@ function formatBanner(
     '',
     `data: ${dataDescription}`,
     `see it, and break it, in a browser: ${pageUrl}`,
+    ...(consoleUrl === undefined ? [] : [`browse and edit its keys in the console: ${consoleUrl}`]),
     ...(etcd === '' ? [] : [`for etcdctl and all other clients of etcd: ${etcd}`]),
     'from another terminal:',
     ...connectionExamples(addresses, certificates?.env).map(line => `  ${line}`),

@@ -40,7 +40,7 @@ export function findViolations(root: string): Violation[] {
 function sources(root: string, directory: string): string[] {
   if (!existsSync(join(root, directory))) return [];
   return readdirSync(join(root, directory), { recursive: true, encoding: 'utf8' })
-    .filter(path => path.endsWith('.ts'))
+    .filter(path => /\.tsx?$/.test(path))
     .map(path => `${directory}/${path.split(sep).join('/')}`);
 }
 

@@ -164,7 +164,7 @@ long.describe('the package', function () {
       /^(package\.json|LICENSE|[A-Z]+\.md|docs\/.+\.(md|webp)|examples\/.+|stages\/[^/]+\/README\.md|proto\/.*\.proto)$/;
     const builtPattern =
       /^dist\/((client|src\/wire)\/.*\.(js|js\.map|cjs|d\.c?ts)|(raftline|client|program)\.cjs(\.map)?|raftline\.1)$/;
-    const page = /^dist\/page\/.*\.(js|js\.map|html|css|txt|json)$/;
+    const page = /^dist\/(page|console)\/.*\.(js|js\.map|html|css|txt|json)$/;
     const others = files.filter(file => ![expected, builtPattern, page].some(pattern => pattern.test(file)));
     expect(others).to.deep.equal([]);
     expect(files).to.include.members(['dist/raftline.cjs', 'dist/page/index.html', 'LICENSE']);
@@ -207,6 +207,15 @@ long.describe('the package', function () {
     });
     expect(status, stderr).to.equal(0);
     expect(stdout).to.contain('"value":"1"');
+  });
+
+  it('the package has the licence of each library in the console', () => {
+    const notices = readFileSync(
+      join(project, 'node_modules/raftline/dist/console/THIRD-PARTY-NOTICES.txt'),
+      'utf8',
+    );
+    for (const name of ['preact', '@codemirror/view', '@lezer/json', 'style-mod'])
+      expect(notices).to.match(new RegExp(`^${name} [\\d.]+\n\n(.|\n){0,200}Copyright`, 'm'));
   });
 
   it('the installed client can connect, set and get', async () => {

@@ -18,6 +18,7 @@ import {
 import { availableParallelism, constants } from 'node:os';
 import { dirname, join, relative, resolve, sep } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
+import { buildConsole, CONSOLE_PAGE } from './console.mjs';
 import { buildPage, pageFiles } from './page.mjs';
 
 const log = (/** @type {string} */ message) => console.error(`raftline: ${message}`);
@@ -179,7 +180,8 @@ async function install() {
     fail('the packages are not installed. This needs npm and, once, its registry: go online and try again');
 }
 
-const listSourceFiles = () => sources.flatMap(files).filter(file => file.endsWith('.ts'));
+const listSourceFiles = () =>
+  sources.flatMap(files).filter(file => file.endsWith('.ts') && !file.startsWith(`${CONSOLE_PAGE}/`));
 /** The handwritten `.d.ts` files, which the compiler does not copy. */
 const declarations = () => files('client').filter(file => file.endsWith('.d.cts'));
 const outputOf = (/** @type {string} */ file) => at('dist', file.replace(/(?<!\.d)\.ts$/, '.js'));
@@ -191,9 +193,15 @@ function isBuilt() {
   return (
     built > 0 &&
     readFileSync(stamp, 'utf8') === sourceFiles.sort().join('\n') &&
-    [...sourceFiles, ...declarations(), ...pageFiles(root), 'tsconfig.json', 'package-lock.json'].every(
-      file => mtime(at(file)) <= built,
-    ) &&
+    [
+      ...sourceFiles,
+      ...declarations(),
+      ...pageFiles(root),
+      ...files(CONSOLE_PAGE),
+      'tools/build/console.mjs',
+      'tsconfig.json',
+      'package-lock.json',
+    ].every(file => mtime(at(file)) <= built) &&
     sourceFiles.every(file => existsSync(outputOf(file))) &&
     Object.values(bundles).every(file => existsSync(at('dist', file)))
   );
@@ -218,6 +226,7 @@ async function build(isForced) {
   await tool('typescript/bin/tsc', '-p', '.');
   for (const file of declarations()) copyFileSync(at(file), at('dist', file));
   await bundle();
+  if (existsSync(at(CONSOLE_PAGE))) await buildConsole(root);
   if (pageFiles(root).length > 0) {
     // The page has the globals of a browser, and not those of Node.js.
     await tool('typescript/bin/tsc', '-p', 'lab/web/page');
@@ -398,9 +407,10 @@ async function test(selectors, flags) {
   exitOnFailure(await run(process.execPath, mocha, { isGroup: true }));
 }
 
-/** The build has already type-checked everything but these scripts. */
+/** The build has already type-checked everything but these scripts and the console's page. */
 async function check() {
   await tool('typescript/bin/tsc', '-p', 'tools/build');
+  await tool('typescript/bin/tsc', '-p', CONSOLE_PAGE);
   await tool('@biomejs/biome/bin/biome', 'ci', '.');
   exitOnFailure(await run(process.execPath, [at('dist/tools/docs/main.js'), '--check']));
   // What the compiler does not check: the direction of imports, whether proto/ and PROTOCOL.md describe every operation,

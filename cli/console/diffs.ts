@@ -1,0 +1,58 @@
+import { createHash } from 'node:crypto';
+import { decodeBinaryValue } from '../../src/wire/binary-value.ts';
+import { diffLines } from '../changes/line-diff.ts';
+import type { Diff, DiffLine } from './api.ts';
+
+/** A change of a value. null means that the key does not exist. */
+export interface ValueChange {
+  readonly before: string | null;
+  readonly after: string | null;
+}
+
+const MAX_DIFF_LINES = 5_000;
+/** In a list, larger changes are deferred. */
+const MAX_LISTED_CHANGE_CHARS = 8_000;
+/** Once a list has this much, all its further changes are deferred. */
+const MAX_LIST_CHARS = 200_000;
+const LINE_TYPES: Readonly<Record<string, DiffLine['type']>> = {
+  '+': 'added',
+  '-': 'removed',
+  ' ': 'context',
+};
+
+export function diffOf(change: ValueChange, isMasked: boolean): Diff {
+  if (isMasked) return { state: 'masked' };
+  const lines = linesOf(change);
+  const omittedLines = Math.max(0, lines.length - MAX_DIFF_LINES);
+  return { state: 'shown', lines: lines.slice(0, MAX_DIFF_LINES), omittedLines };
+}
+
+/** Returns a `diffOf` for the changes of one list, which bounds the size of the reply. */
+export function listedDiffs(): typeof diffOf {
+  let remainingChars = MAX_LIST_CHARS;
+  return (change, isMasked) => {
+    if (isMasked) return diffOf(change, true);
+    const chars = (change.before?.length ?? 0) + (change.after?.length ?? 0);
+    if (chars > Math.min(MAX_LISTED_CHANGE_CHARS, remainingChars)) return { state: 'deferred' };
+    remainingChars -= chars;
+    return diffOf(change, false);
+  };
+}
+
+/** Text as it is, and binary data as a description that differs if the bytes do. */
+export function displayValue(value: string): string {
+  const bytes = decodeBinaryValue(value);
+  if (typeof bytes === 'string') return value;
+  const digest = createHash('sha256').update(bytes).digest('hex').slice(0, 12);
+  return `(binary data, ${bytes.length} bytes, SHA-256 ${digest}…)`;
+}
+
+function linesOf({ before, after }: ValueChange): DiffLine[] {
+  if (before === after) return [];
+  // As a line diff, a missing key and an empty value would look equal.
+  if (!before && !after) return [{ type: before === null ? 'added' : 'removed', text: '' }];
+  return diffLines(displayValue(before ?? ''), displayValue(after ?? '')).flatMap(({ header, lines }) => [
+    ...(/^@@ -[01],/.test(header) ? [] : [{ type: 'gap', text: header } as const]),
+    ...lines.map(line => ({ type: LINE_TYPES[line.charAt(0)] ?? 'gap', text: line.slice(1) })),
+  ]);
+}

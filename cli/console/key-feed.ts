@@ -1,0 +1,62 @@
+import { setMaxListeners } from 'node:events';
+import { setTimeout as wait } from 'node:timers/promises';
+import type { Client } from '../../client/client.ts';
+import type { PageReply } from '../../client/results.ts';
+import { LIMITS } from '../../src/wire/limits.ts';
+import type { KeyFeedEvent } from './api.ts';
+import { readPermissions } from './permissions.ts';
+
+/** Changes are collected for this long, so that a busy store does not redraw the page for every write. */
+const FLUSH_INTERVAL_MS = 100;
+
+/**
+ * Sends the names of the readable keys, and then their changes, until `stop` is aborted. It also returns if a watch has
+ * lost its place in the history: the page then requests a new feed.
+ */
+export async function feedKeys(
+  client: Client,
+  send: (event: KeyFeedEvent) => Promise<void>,
+  stop: AbortSignal,
+): Promise<void> {
+  const finished = new AbortController();
+  const signal = AbortSignal.any([stop, finished.signal]);
+  // There is a watch for each readable prefix.
+  setMaxListeners(0, signal);
+  const listedRevs = new Map<string, number>();
+  for (const prefix of (await readPermissions(client)).readable) {
+    let after: string | undefined;
+    do {
+      const page = (await client.request(
+        'list',
+        { prefix, limit: LIMITS.list, after },
+        { signal },
+      )) as PageReply;
+      // Later pages may be newer. Replaying their changes is harmless, since the last change of each key wins.
+      if (after === undefined) listedRevs.set(prefix, page.rev);
+      await send({ type: 'keys', keys: page.keys ?? [] });
+      after = page.next ?? undefined;
+    } while (after !== undefined);
+  }
+  await send({ type: 'listed' });
+
+  const pending = new Map<string, boolean>();
+  const follow = async ([prefix, rev]: [string, number]) => {
+    for await (const update of client.watch(prefix, { from: rev + 1, signal })) {
+      if (update.type === 'reset') return;
+      for (const { key, type } of update.events) pending.set(key, type === 'set');
+    }
+  };
+  const flush = async () => {
+    for (;;) {
+      await wait(FLUSH_INTERVAL_MS, undefined, { signal });
+      const changes = [...pending];
+      pending.clear();
+      if (changes.length > 0) await send({ type: 'changes', changes });
+    }
+  };
+  try {
+    await Promise.race([flush(), ...[...listedRevs].map(follow)]);
+  } finally {
+    finished.abort();
+  }
+}

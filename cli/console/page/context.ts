@@ -1,0 +1,28 @@
+import { createContext } from 'preact';
+import { useContext } from 'preact/hooks';
+import type { Session } from '../api.ts';
+
+/** An unsaved value. `mod` is the mod revision that it is based on, or 0 for a new key. */
+export interface Draft {
+  readonly value: string;
+  readonly mod: number;
+}
+
+interface ConsoleState {
+  readonly session: Session;
+  /** By key. Drafts outlive navigation, but not the page: they may contain secrets. */
+  readonly drafts: ReadonlyMap<string, Draft>;
+  setDraft(key: string, draft: Draft | undefined): void;
+  /** Confirms a completed action, also to screen readers. */
+  announce(message: string): void;
+}
+
+export const ConsoleContext = createContext<ConsoleState>(undefined as never);
+
+export function useConsole(): ConsoleState {
+  return useContext(ConsoleContext);
+}
+
+export function isCovered(prefixes: readonly string[], path: string): boolean {
+  return prefixes.some(prefix => path.startsWith(prefix));
+}

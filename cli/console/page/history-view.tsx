@@ -1,0 +1,114 @@
+import type { ComponentChildren } from 'preact';
+import { useState } from 'preact/hooks';
+import { escapeInvisible } from '../../../src/wire/text.ts';
+import type { HistoryEntry, Target } from '../api.ts';
+import { isCovered, useConsole } from './context.ts';
+import { DiffView } from './diff-view.tsx';
+import { useQuery } from './hooks.ts';
+import { useLiveReload } from './live-keys.ts';
+import { ErrorNotice, KeyName, Pending } from './parts.tsx';
+import { call } from './requests.ts';
+import { RollbackDialog } from './rollback-dialog.tsx';
+import { linkTo } from './routes.ts';
+
+const PAGE_SIZE = 50;
+const TIME_FORMAT = new Intl.DateTimeFormat(undefined, { dateStyle: 'medium', timeStyle: 'medium' });
+
+export function HistoryView({ target }: { target: Target }) {
+  const canWrite = isCovered(useConsole().session.writable, target.path);
+  const [limit, setLimit] = useState(PAGE_SIZE);
+  const [rollbackRev, setRollbackRev] = useState<number>();
+  const query = useQuery('history', { ...target, limit }, target.path);
+  useLiveReload(query, target);
+  if (query.data === undefined) return <Pending error={query.error} />;
+  const { entries, hasMore } = query.data;
+  const rollbackButton = (rev: number) =>
+    canWrite &&
+    rev !== entries[0]?.rev && (
+      <button type="button" aria-label={`Roll back to revision ${rev}`} onClick={() => setRollbackRev(rev)}>
+        Roll back to {rev}…
+      </button>
+    );
+  const oldest = entries.at(-1);
+  return (
+    <>
+      <ErrorNotice error={query.error} />
+      {oldest === undefined && <p class="placeholder">The retained history has no changes here.</p>}
+      <ChangeList entries={entries} showsKeys={target.isPrefix} actionsOf={rollbackButton} />
+      {oldest !== undefined && (
+        <div class="actions">
+          {hasMore ? (
+            <button type="button" onClick={() => setLimit(limit * 2)}>
+              Show older changes
+            </button>
+          ) : (
+            <span class="muted grow">No older change is retained.</span>
+          )}
+          {!hasMore && oldest.type !== 'added' && rollbackButton(oldest.rev - 1)}
+        </div>
+      )}
+      {rollbackRev !== undefined && (
+        <RollbackDialog target={target} rev={rollbackRev} onClose={() => setRollbackRev(undefined)} />
+      )}
+    </>
+  );
+}
+
+interface ChangeListProps {
+  readonly entries: readonly HistoryEntry[];
+  readonly showsKeys?: boolean;
+  actionsOf?(rev: number): ComponentChildren;
+}
+
+/** Changes grouped by revision, each with its author, time and message. */
+export function ChangeList({ entries, showsKeys = false, actionsOf }: ChangeListProps) {
+  const revisions = new Map<number, [HistoryEntry, ...HistoryEntry[]]>();
+  for (const entry of entries) {
+    const changes = revisions.get(entry.rev);
+    if (changes === undefined) revisions.set(entry.rev, [entry]);
+    else changes.push(entry);
+  }
+  return (
+    <ol class="revisions">
+      {[...revisions].map(([rev, changes]) => {
+        const [{ user, time, message, type }] = changes;
+        return (
+          <li key={rev}>
+            <div class="revision-head">
+              <strong>Revision {rev}</strong>
+              {!showsKeys && <span class={`tag ${type}`}>{type}</span>}
+              <span class="muted grow">
+                {user !== undefined && `${user}, `}
+                {time !== undefined && (
+                  <time dateTime={time} title={time}>
+                    {TIME_FORMAT.format(new Date(time))}
+                  </time>
+                )}
+              </span>
+              {actionsOf?.(rev)}
+            </div>
+            {message !== undefined && (
+              <p class="message">{message.split('\n').map(escapeInvisible).join('\n')}</p>
+            )}
+            {changes.map(change => (
+              <div key={change.key}>
+                {showsKeys && (
+                  <p class="change-head">
+                    <span class={`tag ${change.type}`}>{change.type}</span>
+                    <a href={linkTo({ path: change.key, isPrefix: false }, 'history')}>
+                      <KeyName path={change.key} />
+                    </a>
+                  </p>
+                )}
+                <DiffView
+                  diff={change.diff}
+                  load={reveal => call('historyDiff', { key: change.key, rev, reveal })}
+                />
+              </div>
+            ))}
+          </li>
+        );
+      })}
+    </ol>
+  );
+}

@@ -1,0 +1,63 @@
+import { useEffect, useState } from 'preact/hooks';
+import type { Target } from '../api.ts';
+import { KeyTree } from '../key-tree.ts';
+import { type Query, sleep, useInterval } from './hooks.ts';
+import { readKeyFeed } from './requests.ts';
+
+const RETRY_INTERVAL_MS = 2_000;
+
+/** Listeners get the keys that changed, or undefined if any key may have. */
+const listeners = new Set<(keys: readonly string[] | undefined) => void>();
+
+/** Reloads the queries that show one of these keys; by default, all of them. */
+export function invalidate(keys?: readonly string[]): void {
+  for (const listener of listeners) listener(keys);
+}
+
+/** Reloads a query when its target changes, and until it succeeds. */
+export function useLiveReload({ reload, error }: Query<unknown>, { path, isPrefix }: Target): void {
+  useEffect(() => {
+    const listener = (keys: readonly string[] | undefined) => {
+      if (keys?.some(key => (isPrefix ? key.startsWith(path) : key === path)) ?? true) reload();
+    };
+    listeners.add(listener);
+    return () => void listeners.delete(listener);
+  }, [reload, path, isPrefix]);
+  useInterval(reload, error === undefined ? undefined : RETRY_INTERVAL_MS);
+}
+
+/**
+ * The names of the readable keys, kept current. A hidden tab closes its stream, because a browser opens only six
+ * connections to a server.
+ */
+export function useLiveKeys(roots: readonly string[] | undefined, isVisible: boolean) {
+  const [tree, setTree] = useState<KeyTree>();
+  const [error, setError] = useState<string>();
+  useEffect(() => {
+    if (roots === undefined || !isVisible) return undefined;
+    const controller = new AbortController();
+    const follow = async () => {
+      const pages: (readonly string[])[] = [];
+      for await (const event of readKeyFeed(controller.signal)) {
+        if (event.type === 'keys') pages.push(event.keys);
+        else if (event.type === 'error') setError(event.message);
+        else if (event.type === 'listed') {
+          setTree(new KeyTree(pages.splice(0).flat()));
+          setError(undefined);
+          invalidate();
+        } else {
+          setTree(last => last?.withChanges(event.changes));
+          invalidate(event.changes.map(([key]) => key));
+        }
+      }
+    };
+    void (async () => {
+      while (!controller.signal.aborted) {
+        await follow().catch((failure: Error) => controller.signal.aborted || setError(failure.message));
+        await sleep(RETRY_INTERVAL_MS);
+      }
+    })();
+    return () => controller.abort();
+  }, [JSON.stringify(roots), isVisible]);
+  return { tree, error };
+}

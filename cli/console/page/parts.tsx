@@ -1,0 +1,104 @@
+import type { ComponentChildren } from 'preact';
+import { useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { escapeInvisible } from '../../../src/wire/text.ts';
+import { useConsole } from './context.ts';
+import { useAction } from './hooks.ts';
+import type { ApiError } from './requests.ts';
+
+export function formatCount(count: number, noun: string): string {
+  return `${count.toLocaleString('en')} ${noun}${count === 1 ? '' : 's'}`;
+}
+
+/** A key or prefix. Invisible characters are escaped, so that it cannot look like another one. */
+export function KeyName({ path }: { path: string }) {
+  return <bdi class="key-name">{escapeInvisible(path)}</bdi>;
+}
+
+export function Notice({ tone, children }: { tone: 'error' | 'warning'; children: ComponentChildren }) {
+  return (
+    <div class={`notice ${tone}`} role="alert">
+      {children}
+    </div>
+  );
+}
+
+export function ErrorNotice({ error }: { error: Error | undefined }) {
+  return error === undefined ? null : <Notice tone="error">{error.message}</Notice>;
+}
+
+/** Stands in for data that has not arrived. */
+export function Pending({ error }: { error: Error | undefined }) {
+  return error === undefined ? <p class="muted">Loading…</p> : <ErrorNotice error={error} />;
+}
+
+interface WriteDialogProps {
+  readonly title: ComponentChildren;
+  readonly action: string;
+  readonly isDestructive?: boolean;
+  readonly canWrite: boolean;
+  /** What to say if the write is rejected because its target has changed. */
+  readonly conflictMessage: string;
+  readonly children: ComponentChildren;
+  write(message: string): Promise<void>;
+  onClose(): void;
+}
+
+/** Shows what a write would do, and asks for a confirmation and a message. It stays open if the write fails. */
+export function WriteDialog(props: WriteDialogProps) {
+  const { title, action, isDestructive, canWrite, conflictMessage, children, write, onClose } = props;
+  const { session } = useConsole();
+  const dialog = useRef<HTMLDialogElement>(null);
+  const [message, setMessage] = useState('');
+  const { isBusy, error, run } = useAction();
+  useLayoutEffect(() => {
+    dialog.current?.showModal();
+    dialog.current?.querySelector<HTMLElement>('footer input, footer button')?.focus();
+  }, []);
+  const submit = (event: Event) => {
+    event.preventDefault();
+    if (!canWrite) return;
+    void run(async () => {
+      await write(message.trim());
+      dialog.current?.close();
+    });
+  };
+  const describe = ({ code, message: reason, definite }: ApiError) => {
+    if (code === 'CONFLICT') return `Nothing was written. ${conflictMessage}`;
+    return definite
+      ? `Nothing was written: ${reason}`
+      : `The outcome is unknown, so check the history: ${reason}`;
+  };
+  return (
+    <dialog
+      ref={dialog}
+      aria-labelledby="dialog-title"
+      onClose={onClose}
+      onCancel={event => isBusy && event.preventDefault()}
+    >
+      <form onSubmit={submit}>
+        <h2 id="dialog-title">{title}</h2>
+        {/* biome-ignore lint/a11y/noNoninteractiveTabindex: a long diff must scroll with the keyboard */}
+        <section class="dialog-body" aria-label="Changes" tabIndex={0}>
+          {children}
+        </section>
+        {error && <Notice tone="error">{describe(error)}</Notice>}
+        <footer>
+          {session.supportsMessages && (
+            <input
+              aria-label="Message"
+              placeholder="Message for the history (optional)"
+              value={message}
+              onInput={event => setMessage(event.currentTarget.value)}
+            />
+          )}
+          <button type="button" disabled={isBusy} onClick={() => dialog.current?.close()}>
+            Cancel
+          </button>
+          <button type="submit" class={isDestructive ? 'danger' : 'primary'} disabled={!canWrite || isBusy}>
+            {action}
+          </button>
+        </footer>
+      </form>
+    </dialog>
+  );
+}

@@ -1,0 +1,43 @@
+import type { ApiFailure, ConsoleApi, KeyFeedEvent } from '../api.ts';
+
+export class ApiError extends Error {
+  readonly code: string;
+  readonly definite: boolean;
+
+  constructor({ code, message, definite }: ApiFailure) {
+    super(message);
+    this.code = code;
+    this.definite = definite;
+  }
+}
+
+/** The query string of the page has the token. */
+async function send(name: string, init: RequestInit): Promise<Response> {
+  const response = await fetch(`api/${name}${location.search}`, init).catch(() => {
+    const message = 'raftline ui does not respond: check that it is still running';
+    throw new ApiError({ code: 'NODE_UNREACHABLE', message, definite: false });
+  });
+  if (!response.ok) throw new ApiError(await response.json());
+  return response;
+}
+
+export type Reply<Name extends keyof ConsoleApi> = Awaited<ReturnType<ConsoleApi[Name]>>;
+
+export async function call<Name extends keyof ConsoleApi>(
+  name: Name,
+  request: Parameters<ConsoleApi[Name]>[0],
+): Promise<Reply<Name>> {
+  return (await send(name, { method: 'POST', body: JSON.stringify(request) })).json();
+}
+
+export async function* readKeyFeed(signal: AbortSignal): AsyncGenerator<KeyFeedEvent> {
+  const { body } = await send('keys', { signal });
+  if (body === null) return;
+  const reader = body.pipeThrough(new TextDecoderStream()).getReader();
+  let partialLine = '';
+  for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
+    const lines = (partialLine + chunk.value).split('\n');
+    partialLine = lines.pop() ?? '';
+    for (const line of lines) yield JSON.parse(line);
+  }
+}

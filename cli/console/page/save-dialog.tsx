@@ -1,0 +1,74 @@
+import { useState } from 'preact/hooks';
+import type { Edit } from '../api.ts';
+import { useConsole } from './context.ts';
+import { DiffView } from './diff-view.tsx';
+import { useQuery } from './hooks.ts';
+import { invalidate } from './live-keys.ts';
+import { KeyName, Notice, Pending, WriteDialog } from './parts.tsx';
+import { call } from './requests.ts';
+
+interface SaveDialogProps {
+  readonly edit: Edit;
+  readonly lease?: string | undefined;
+  /** Whether the user has revealed the current value. */
+  readonly reveal?: boolean;
+  onSaved(rev: number): void;
+  onClose(): void;
+}
+
+/** Shows the diff and the validation result of an edit, and saves it if the key is still at the edit's revision. */
+export function SaveDialog({ edit, lease, reveal = false, onSaved, onClose }: SaveDialogProps) {
+  const { announce } = useConsole();
+  const { data: review, error } = useQuery('review', { ...edit, reveal });
+  const [keepsLease, setKeepsLease] = useState(true);
+  const [acceptsType, setAcceptsType] = useState(false);
+  const isNew = edit.mod === 0;
+  const conflictMessage = `Someone else has ${isNew ? 'created' : 'changed'} this key. Your text is still in the editor.`;
+  const write = async (message: string) => {
+    const keepLease = lease !== undefined && keepsLease;
+    const { rev } = await call('save', { ...edit, keepLease, message }).finally(() => invalidate([edit.key]));
+    announce(`Saved as revision ${rev}`);
+    onSaved(rev);
+  };
+  const isValid = review !== undefined && review.rejection === undefined;
+  return (
+    <WriteDialog
+      title={
+        <>
+          {isNew ? 'Create' : 'Save'} <KeyName path={edit.key} />
+        </>
+      }
+      action={isNew ? 'Create' : 'Save'}
+      canWrite={isValid && (review.typeChange === undefined || acceptsType)}
+      conflictMessage={conflictMessage}
+      write={write}
+      onClose={onClose}
+    >
+      {review === undefined ? (
+        <Pending error={error?.code === 'CONFLICT' ? new Error(conflictMessage) : error} />
+      ) : (
+        <>
+          {review.rejection !== undefined && <Notice tone="error">{review.rejection}</Notice>}
+          {isValid && review.typeChange && (
+            <Notice tone="warning">
+              <label>
+                <input type="checkbox" checked={acceptsType} onChange={() => setAcceptsType(!acceptsType)} />
+                Change the value from {review.typeChange.from} to {review.typeChange.to}
+              </label>
+            </Notice>
+          )}
+          {lease !== undefined && (
+            <label>
+              <input type="checkbox" checked={keepsLease} onChange={() => setKeepsLease(!keepsLease)} />
+              Keep the key attached to lease {lease}, so that it expires with it
+            </label>
+          )}
+          <DiffView
+            diff={review.diff}
+            load={async () => (await call('review', { ...edit, reveal: true })).diff}
+          />
+        </>
+      )}
+    </WriteDialog>
+  );
+}

@@ -1,0 +1,26 @@
+import type { Client } from '../../client/client.ts';
+import type { WhoamiReply } from '../../client/results.ts';
+import { byCodePoint } from '../../src/wire/key-order.ts';
+
+export interface Permissions {
+  readonly user: string | null;
+  readonly readable: readonly string[];
+  readonly writable: readonly string[];
+}
+
+/** The prefixes that the client's user may read and write. */
+export async function readPermissions(client: Client): Promise<Permissions> {
+  const { access, all, user, read, write } = (await client.request('whoami')) as WhoamiReply;
+  if (!access || all) return { user, readable: [''], writable: [''] };
+  return { user, readable: outermost([...read, ...write]), writable: outermost(write) };
+}
+
+/** Sorts prefixes, and drops those that another one covers. */
+function outermost(prefixes: readonly string[]): string[] {
+  const roots: string[] = [];
+  for (const prefix of prefixes.toSorted(byCodePoint)) {
+    const last = roots.at(-1);
+    if (last === undefined || !prefix.startsWith(last)) roots.push(prefix);
+  }
+  return roots;
+}
