@@ -25,6 +25,7 @@ import {
   type SetOptions,
   type Txn,
   type WatchOptions,
+  type WriteOptions,
 } from './options.ts';
 import { Cached } from './recipes/cached.ts';
 import { type ChangePlan, type PromoteOptions, planPromote, planRollback } from './recipes/change-plan.ts';
@@ -35,6 +36,7 @@ import { lead, type Turn } from './recipes/lead.ts';
 import { Lease, setWithTtl } from './recipes/lease.ts';
 import { elect, type Leader, type Leadership, type Lock, leader, lock, withLock } from './recipes/lock.ts';
 import { once } from './recipes/once.ts';
+import { listPolicies, type Policy, type PolicyChange, setPolicy } from './recipes/policies.ts';
 import { countInstances, type Instance, Registration, Services } from './recipes/services.ts';
 import { type Settings, type SettingsOptions, settings } from './recipes/settings.ts';
 import { type Transaction, type TransactionOptions, transaction } from './recipes/transaction.ts';
@@ -81,6 +83,8 @@ export type {
   Leadership,
   Lease,
   Lock,
+  Policy,
+  PolicyChange,
   ReadMode,
   Registration,
   Services,
@@ -94,7 +98,7 @@ export type {
 export { ClientError, RaftlineError };
 
 /**
- * Operations without a method: the client opens its session itself, and administrative operations go through `request`.
+ * Operations without a method of the same name: the client opens its session itself, and administrative operations go through `request`.
  */
 type WithoutMethod =
   | 'session'
@@ -105,6 +109,8 @@ type WithoutMethod =
   | 'access'
   | 'compact'
   | 'note-backup'
+  | 'set-policy'
+  | 'remove-policy'
   | 'users'
   | 'roles';
 
@@ -188,8 +194,8 @@ export class Client implements StoreMethods {
    * CONFLICT and writes nothing.
    */
   set(key: string, value: string, options: SetOptions<LeaseId> = {}): Promise<SetReply> {
-    const { if: conditions, prev, lease, keep, ttl, ...rest } = options;
-    const fields = { key, value, if: conditions, prev, lease, keep };
+    const { if: conditions, prev, lease, keep, ttl, message, ...rest } = options;
+    const fields = { key, value, if: conditions, prev, lease, keep, message };
     if (ttl !== undefined) return setWithTtl(this.#context, fields, ttl, rest);
     return this.request('set', fields, rest) as Promise<SetReply>;
   }
@@ -218,8 +224,8 @@ export class Client implements StoreMethods {
    *     if (value > 100) throw new Error('ann has made 100 requests in this minute');
    */
   async add(key: string, by = 1, options: AddOptions = {}): Promise<AddReply> {
-    const { if: conditions, prev, ttl, window, ...rest } = options;
-    const reply = await this.request('add', { key, by, if: conditions, prev, ttl, window }, rest);
+    const { if: conditions, prev, ttl, window, message, ...rest } = options;
+    const reply = await this.request('add', { key, by, if: conditions, prev, ttl, window, message }, rest);
     return { ...reply, value: Number(reply.value) } as AddReply;
   }
 
@@ -231,10 +237,14 @@ export class Client implements StoreMethods {
     keyOrPrefix: string | { readonly prefix: string } | { readonly key: string; readonly to: string },
     options: RemoveOptions = {},
   ): Promise<RemoveReply> {
-    const { if: conditions, prev, ...rest } = options;
+    const { if: conditions, prev, message, ...rest } = options;
     const { key, prefix, to } =
       typeof keyOrPrefix === 'string' ? { key: keyOrPrefix } : (keyOrPrefix as Fields);
-    return this.request('remove', { key, prefix, to, if: conditions, prev }, rest) as Promise<RemoveReply>;
+    return this.request(
+      'remove',
+      { key, prefix, to, if: conditions, prev, message },
+      rest,
+    ) as Promise<RemoveReply>;
   }
 
   /**
@@ -280,13 +290,17 @@ export class Client implements StoreMethods {
    */
   txn<const TxnRequest extends Txn>(
     transaction: TxnRequest,
-    options?: CallOptions,
+    options?: WriteOptions,
   ): Promise<TxnReplyTo<TxnRequest>>;
   // With a second overload, a test double or a subclass may return a plain `TxnReply`. The type parameter is repeated so
   // that the parameters of such a function are still inferred.
-  txn<const TxnRequest extends Txn>(transaction: TxnRequest, options?: CallOptions): Promise<TxnReply>;
-  txn(transaction: Txn, options?: CallOptions): Promise<TxnReply> {
-    return this.request('txn', { ...transaction }, options) as Promise<TxnReply>;
+  txn<const TxnRequest extends Txn>(transaction: TxnRequest, options?: WriteOptions): Promise<TxnReply>;
+  txn(transaction: Txn, { message, ...options }: WriteOptions = {}): Promise<TxnReply> {
+    return this.request(
+      'txn',
+      { ...transaction, ...(message !== undefined && { message }) },
+      options,
+    ) as Promise<TxnReply>;
   }
 
   /**
@@ -393,6 +407,26 @@ export class Client implements StoreMethods {
   /** Plans to copy the keys under one prefix to another, in one revision. Keys with a lease are left alone. */
   planPromote(from: KeySelection, to: KeySelection, options: PromoteOptions = {}): Promise<ChangePlan> {
     return planPromote(this.#context, from, to, options);
+  }
+
+  /**
+   * Creates or changes the policy of a prefix. Settings that are omitted stay unchanged. With access control, this
+   * requires all permissions.
+   *
+   *     await client.setPolicy('/production/', { keepVersions: 50, sensitive: ['db/password'] });
+   */
+  setPolicy(prefix: string, change: PolicyChange, options?: CallOptions): Promise<Success> {
+    return setPolicy(this.#context, prefix, change, options);
+  }
+
+  /** Removes the policy of a prefix, and the versions that only it kept. Rejects with BAD_REQUEST if there is none. */
+  removePolicy(prefix: string, options?: CallOptions): Promise<Success> {
+    return this.request('remove-policy', { prefix: this.#context.absoluteKey(prefix) }, options);
+  }
+
+  /** The policies that apply to any key that the user may read, in the order of their prefixes. */
+  policies(options?: CallOptions): Promise<Policy[]> {
+    return listPolicies(this.#context, options);
   }
 
   /** Iterates over changes of the cluster's leader and members, as seen by one node, until the signal is aborted. */

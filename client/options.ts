@@ -87,7 +87,12 @@ export interface ReadOptions extends CallOptions {
   readonly read?: ReadMode;
 }
 
-export interface ChangeOptions extends CallOptions {
+export interface WriteOptions extends CallOptions {
+  /** Why the write is made, in at most 1,024 bytes. `history` and `changes` return it. Requires feature level 8. */
+  readonly message?: string;
+}
+
+export interface ChangeOptions extends WriteOptions {
   /**
    * One or more conditions, such as `{ mod: 7 }` or `{ absent: true }`. If any fails, the write is rejected with
    * CONFLICT.
@@ -340,6 +345,7 @@ const OPTION_NAMES: Readonly<Record<keyof AnyOptions, true>> = {
   lookup: true,
   maxCreate: true,
   maxMod: true,
+  message: true,
   minCreate: true,
   minMod: true,
   onWait: true,

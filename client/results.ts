@@ -237,14 +237,19 @@ export interface ResetUpdate {
 export type WatchUpdate = EventsUpdate | ResetUpdate;
 
 /** A past change to a key, with the previous value (`prev`). */
-export type HistoryEvent = WatchEvent & Attribution & { readonly rev: number };
+export type HistoryEvent = WatchEvent &
+  Attribution & {
+    readonly rev: number;
+    /** The `message` of the write, if it had one. */
+    readonly message?: string;
+  };
 
 /** A permission change or failed logins. Visible only to users with all permissions. */
 export interface AccessEvent extends Attribution {
   readonly type: 'access';
   /** The revision of the change; for failed logins, the revision that was current. */
   readonly rev: number;
-  /** `set-user`, `remove-user`, `set-role`, `remove-role` or `access`; `auth` for failed logins. */
+  /** `set-user`, `remove-user`, `set-role`, `remove-role`, `access`, `set-policy` or `remove-policy`; `auth` for failed logins. */
   readonly op: string;
   /** The user or the role. Missing for `access`, and for logins with a name that no user has. */
   readonly name?: string;

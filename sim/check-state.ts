@@ -46,7 +46,7 @@ export function checkState(name: string, store: Store, model: Model): void {
     [...store.access.users()].map(([user, { id, login }]) => [user, id, login]),
     [...model.accounts.users].map(([user, { id, login }]) => [user, id, login]).sort(),
   );
-  for (const request of [{ op: 'users', usage: true }, { op: 'roles' }] as const) {
+  for (const request of [{ op: 'users', usage: true }, { op: 'roles' }, { op: 'policies' }] as const) {
     const { fields } = model.read(request, OWNER_LOGIN);
     expect(`the ${request.op}`, readStore(store, request, OWNER_LOGIN), { ok: true, ...fields });
   }

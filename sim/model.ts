@@ -6,6 +6,7 @@ import { type AccountChange, Accounts, type Login } from './model/accounts.ts';
 import { compareLeaseIds } from './model/conditions.ts';
 import { execute } from './model/key-writes.ts';
 import { type KeyEntry, VersionedKeys } from './model/keys.ts';
+import { Policies } from './model/policies.ts';
 import { MAX_PAYLOAD_BYTES, readKeys } from './model/reads.ts';
 import { atIndex, type ExpectedReply, type Fields, Rejection, replyOf } from './model/replies.ts';
 import { type Expiring, ReplyCache } from './model/sessions.ts';
@@ -44,6 +45,7 @@ export class Model {
   readonly keys = new VersionedKeys();
   readonly leases = new Map<LeaseId, Expiring>();
   readonly sessions = new Map<number, Expiring & { readonly cache: ReplyCache }>();
+  readonly policies = new Policies();
   accounts = new Accounts();
   level = 1;
   /** The cluster time in milliseconds. */
@@ -85,6 +87,7 @@ export class Model {
 
   #read(request: ModelRead, login: Login): Fields {
     if (request.op === 'leases') return this.#listLeases(request, login);
+    if (request.op === 'policies') return this.policies.list(request, this.accounts.readablePrefixes(login));
     if (request.op === 'users' || request.op === 'roles') return this.#listAccounts(request);
     const { rev, compacted } = this;
     if (request.op === 'range' && request.rev !== undefined) {
@@ -233,6 +236,12 @@ export class Model {
       case 'compact':
         if (write.rev > this.rev) throw new Rejection('FUTURE_REV');
         this.compacted = Math.max(this.compacted, write.rev);
+        return {};
+      case 'set-policy':
+      case 'remove-policy':
+        this.policies.change(write);
+        this.keys.commit();
+        this.#permissionsRev = this.rev;
         return {};
       case 'note-backup':
         return {};

@@ -1,11 +1,11 @@
-import { type Client, ClientError, type GetReply } from '../../client/client.ts';
+import { type Client, ClientError, type GetReply, type WriteOptions } from '../../client/client.ts';
 import { hashOfText } from '../../src/state/digest.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { batchesOf, largeFieldFor } from '../keys/batches.ts';
 import { containsName, keyPrefix } from '../keys/prefix.ts';
 import { type ClientCommand, clientCommand, printConfirmation } from '../program/command-context.ts';
-import { type Invocation, UsageError } from '../program/command-spec.ts';
+import { type Invocation, MESSAGE_FLAG, messageOf, UsageError } from '../program/command-spec.ts';
 import {
   formatCount,
   PROGRESS_FLAG,
@@ -79,6 +79,7 @@ cluster, and its value in the source.
     compare: { type: 'boolean', about: 'print what would change, and write nothing' },
     yes: { type: 'boolean', about: 'allow --prune for the whole store, as with the prefix /' },
     'allow-empty': { type: 'boolean', about: 'accept an input of zero bytes' },
+    ...MESSAGE_FLAG,
     ...PROGRESS_FLAG,
     json: {
       type: 'boolean',
@@ -117,7 +118,14 @@ cluster, and its value in the source.
         for (const warning of source.warnings) printError(`import: ${source.name}: ${warning}`);
       if (flags.compare)
         return await compareAll(writesFromSource(source, scan), staleKeys, client, invocation, scan.count);
-      const counts = await writeAll(writesFromSource(source, scan), staleKeys, client, progress, scan.count);
+      const counts = await writeAll(
+        writesFromSource(source, scan),
+        staleKeys,
+        client,
+        progress,
+        scan.count,
+        messageOf(invocation),
+      );
       progress.end();
       if (scan.leased > 0 && !flags.quiet)
         printError(`import: ${formatCount(scan.leased, 'key')} skipped because of a lease in the source`);
@@ -262,13 +270,14 @@ async function writeAll(
   client: Client,
   progress: ProgressReporter,
   total: number,
+  options: WriteOptions,
 ): Promise<{ imported: number; unchanged: number; removed: number }> {
   const counts = { imported: 0, unchanged: 0, removed: 0 };
   const pendingRemovals = staleKeys.toReversed();
   async function apply(batch: readonly KeyWrite[]): Promise<void> {
     const writes = (await effectiveWrites(batch, client)).map(({ op }) => op);
     const removed = writes.filter(({ op }) => op === 'remove').length;
-    await writeBatch(writes, client);
+    await writeBatch(writes, client, options);
     counts.imported += writes.length - removed;
     counts.removed += removed;
     counts.unchanged += batch.length - writes.length;
@@ -386,13 +395,13 @@ async function compareAll(
 }
 
 /** Writes a batch in one revision. Stages before 4 have no transactions, so there the keys are written one by one. */
-async function writeBatch(writes: readonly KeyWrite[], client: Client): Promise<void> {
+async function writeBatch(writes: readonly KeyWrite[], client: Client, options: WriteOptions): Promise<void> {
   if (writes.length === 0) return;
   try {
     // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-    await client.txn({ then: writes, ...largeFieldFor(writes) });
+    await client.txn({ then: writes, ...largeFieldFor(writes) }, options);
   } catch (error) {
     if (!(error instanceof ClientError) || error.code !== 'WRONG_STAGE') throw error;
-    for (const { op, ...fields } of writes) await client.request(op, fields);
+    for (const { op, ...fields } of writes) await client.request(op, { ...fields, ...options });
   }
 }

@@ -8,7 +8,7 @@ import { ClientError } from '../../client/client.ts';
 import { decodeBinaryValue, encodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { decodeTextFile } from '../../src/wire/text-file.ts';
 import { clientCommand, printConfirmation } from '../program/command-context.ts';
-import { UsageError } from '../program/command-spec.ts';
+import { MESSAGE_FLAG, messageOf, UsageError } from '../program/command-spec.ts';
 import { printError, quoteIfNeeded } from '../program/output.ts';
 
 export const edit = clientCommand({
@@ -30,6 +30,7 @@ your own unless you have all permissions.
   flags: {
     bytes: { type: 'boolean', about: 'edit a binary value as raw bytes' },
     'keep-lease': { type: 'boolean', about: 'keep the key attached to its lease' },
+    ...MESSAGE_FLAG,
   },
   arity: [1, 1],
   async perform(invocation, { client }) {
@@ -53,7 +54,12 @@ your own unless you have all permissions.
       const isUnchanged = edited === original || bytes.equals(initialBytes);
       const condition = mod === 0 ? { absent: true as const } : { mod };
       const keepsLease = lease !== undefined && invocation.flags['keep-lease'] === true;
-      if (!isUnchanged) await client.set(key, edited, { if: condition, ...(keepsLease && { lease }) });
+      if (!isUnchanged)
+        await client.set(key, edited, {
+          if: condition,
+          ...(keepsLease && { lease }),
+          ...messageOf(invocation),
+        });
       keepsTempFile = false;
       if (!isUnchanged && lease !== undefined && !keepsLease && !invocation.flags.quiet)
         printError(

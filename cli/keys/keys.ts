@@ -18,7 +18,7 @@ import {
   reportNoResult,
   sendRequest,
 } from '../program/command-context.ts';
-import { type Invocation, UsageError } from '../program/command-spec.ts';
+import { type Invocation, MESSAGE_FLAG, messageOf, UsageError } from '../program/command-spec.ts';
 import { isInteractive, promptYesNo } from '../program/confirm.ts';
 import {
   colourise,
@@ -134,6 +134,7 @@ With --ttl, the key expires after that time unless it is set again.
 
   raftline set /app/db postgres
   raftline set /app/db mysql --if-mod 1
+  raftline set /app/pageSize 50 -m "raise page size"
   raftline set /app/owner me --if-absent
   raftline set /app/cert - --if-changed < cert.pem
   raftline set /app/keystore - --bytes < keystore.p12`,
@@ -148,6 +149,7 @@ With --ttl, the key expires after that time unless it is set again.
     bytes: { type: 'boolean', about: 'read binary data from standard input' },
     ttl: { type: 'seconds', about: 'expire the key after this time', min: 1 },
     lease: { type: 'string', value: 'ID', about: 'attach the key to this lease' },
+    ...MESSAGE_FLAG,
   },
   arity: [1, 2],
   async perform(invocation, context) {
@@ -173,7 +175,13 @@ With --ttl, the key expires after that time unless it is set again.
     }
     const condition = mod !== undefined ? { mod } : absent ? { absent: true } : undefined;
     const write = (expiry: Fields) =>
-      sendRequest<SetReply>(context, 'set', { key, value, if: condition, ...expiry });
+      sendRequest<SetReply>(context, 'set', {
+        key,
+        value,
+        if: condition,
+        ...expiry,
+        ...messageOf(invocation),
+      });
     const written = await (typeof ttl === 'number'
       ? writeWithTtl(context.client, ttl, write)
       : write({ lease }));
@@ -262,6 +270,7 @@ or stays without one. --window also makes an existing key expire, which is what 
       about: 'expire the key after this time, unless it has an expiry already',
       min: 1,
     },
+    ...MESSAGE_FLAG,
   },
   arity: [1, 2],
   async perform(invocation, context) {
@@ -270,7 +279,13 @@ or stays without one. --window also makes an existing key expire, which is what 
     if (!Number.isSafeInteger(delta))
       throw new UsageError(`add: BY must be an integer within ±(2^53-1), not ${quoteIfNeeded(arg)}`);
     const { ttl, window } = invocation.flags;
-    const { value } = await sendRequest<Entry>(context, 'add', { key, by: delta, ttl, window });
+    const { value } = await sendRequest<Entry>(context, 'add', {
+      key,
+      by: delta,
+      ttl,
+      window,
+      ...messageOf(invocation),
+    });
     if (!invocation.flags.json) await print(String(value));
     return 0;
   },
@@ -290,6 +305,7 @@ such as "" or "/" requires --yes, because it may come from an unset variable.
   flags: {
     prefix: { type: 'boolean', about: 'remove every key that begins with KEY' },
     yes: { type: 'boolean', about: 'do not ask for confirmation' },
+    ...MESSAGE_FLAG,
   },
   arity: [1, 1],
   async perform(invocation, context) {
@@ -297,7 +313,10 @@ such as "" or "/" requires --yes, because it may come from an unset variable.
     const { prefix, yes } = invocation.flags;
     if (prefix && !yes && !(await confirmPrefixRemoval(key, context)))
       return reportNoResult(invocation, 'remove: nothing was removed');
-    const reply = await sendRequest<RemoveReply>(context, 'remove', prefix ? { prefix: key } : { key });
+    const reply = await sendRequest<RemoveReply>(context, 'remove', {
+      ...(prefix ? { prefix: key } : { key }),
+      ...messageOf(invocation),
+    });
     if (reply.removed === 0) {
       const { client } = context;
       const reason = prefix
@@ -400,6 +419,7 @@ in one revision; otherwise the "else" operations do. Prints each result as a lin
     "then": [{"op":"set","key":"/stock","value":"0"}, {"op":"set","key":"/orders/17","value":"me"}],
     "else": [{"op":"get","key":"/stock"}] }
   END`,
+  flags: MESSAGE_FLAG,
   arity: [0, 1],
   async perform(invocation, context) {
     const [jsonArg] = invocation.args;
@@ -410,7 +430,7 @@ in one revision; otherwise the "else" operations do. Prints each result as a lin
       );
     }
     const fields = parseTxn(arg ?? decodeTextFile(await readStdin('txn', LIMITS.line), 'standard input'));
-    const reply = await sendRequest<TxnReply>(context, 'txn', fields);
+    const reply = await sendRequest<TxnReply>(context, 'txn', { ...fields, ...messageOf(invocation) });
     if (!invocation.flags.json) {
       for (const result of reply.results) await print(JSON.stringify(result));
       const outcome = fields.else === undefined ? ', and nothing was done' : '; "else" was done';

@@ -1,7 +1,7 @@
-import { type Client, ClientError, type Entry, type TxnOp } from '../../client/client.ts';
+import { type Client, ClientError, type Entry, type TxnOp, type WriteOptions } from '../../client/client.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { clientCommand, printConfirmation, reportNoResult } from '../program/command-context.ts';
-import { UsageError } from '../program/command-spec.ts';
+import { MESSAGE_FLAG, messageOf, UsageError } from '../program/command-spec.ts';
 import {
   formatCount,
   PROGRESS_FLAG,
@@ -34,6 +34,7 @@ are never touched. If an application keeps writing the old names, those keys are
   raftline move /app/db /app/database`,
   flags: {
     overwrite: { type: 'boolean', about: 'replace existing destination keys' },
+    ...MESSAGE_FLAG,
     ...PROGRESS_FLAG,
     json: { type: 'boolean', about: 'print the numbers of keys and revisions as a JSON object' },
   },
@@ -42,7 +43,7 @@ are never touched. If an application keeps writing the old names, those keys are
     const { flags } = invocation;
     const [from = '', to = ''] = invocation.args;
     checkNames(from, to);
-    const mover = new KeyMover(client, from, to, flags.overwrite === true);
+    const mover = new KeyMover(client, from, to, flags.overwrite === true, messageOf(invocation));
     const progress = new ProgressReporter(flags.progress === true);
     const { keys, taken } = await mover.scan();
     if (keys === 0) {
@@ -98,12 +99,14 @@ class KeyMover {
   readonly to: string;
   readonly #client: Client;
   readonly #overwrites: boolean;
+  readonly #writeOptions: WriteOptions;
 
-  constructor(client: Client, from: string, to: string, overwrites: boolean) {
+  constructor(client: Client, from: string, to: string, overwrites: boolean, writeOptions: WriteOptions) {
     this.from = from;
     this.to = to;
     this.#client = client;
     this.#overwrites = overwrites;
+    this.#writeOptions = writeOptions;
   }
 
   /** Counts the keys to rename, and finds the destination keys that already exist. */
@@ -161,7 +164,8 @@ class KeyMover {
       try {
         const writes = entries.flatMap(entry => this.#writesFor(entry));
         // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-        const { rev } = await this.#client.txn({ then: writes, ...largeFieldFor(writes) });
+        const request = { then: writes, ...largeFieldFor(writes) };
+        const { rev } = await this.#client.txn(request, this.#writeOptions);
         return { moved: entries.length, rev };
       } catch (error) {
         if (!(error instanceof ClientError) || attempt === MAX_ATTEMPTS) throw error;

@@ -18,7 +18,7 @@ export function parseInvocation(command: Command, args: readonly string[]): Invo
   const positionals: string[] = [];
   const flags: string[] = [];
   for (let index = 0; index < before.length; index += 1) {
-    const arg = before[index] ?? '';
+    const arg = isShortMessageFlag(command, before, index) ? '--message' : (before[index] ?? '');
     if (!arg.startsWith('--')) {
       if (positionals.length === 0 && /^-./.test(arg)) throw shortFlagError(command, arg);
       positionals.push(arg);
@@ -47,6 +47,11 @@ export function parseInvocation(command: Command, args: readonly string[]): Invo
     flags: parseFlags(command, flags),
     childArgv: command.takesCommand ? after : [],
   };
+}
+
+/** `-m` is an option only if its text follows, so that `set KEY -m` stores that value. */
+function isShortMessageFlag(command: Command, args: readonly string[], index: number): boolean {
+  return args[index] === '-m' && 'message' in command.flags && args[index + 1]?.startsWith('--') === false;
 }
 
 /** PowerShell strips an unquoted `--` before it reaches a script that npm installed. */

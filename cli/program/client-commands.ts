@@ -16,6 +16,7 @@ export const CLIENT_COMMANDS: Readonly<Record<string, () => Promise<ClientComman
   watch: async () => (await import('../watching/watch.ts')).watch,
   history: async () => (await import('../watching/watch.ts')).history,
   changes: async () => (await import('../watching/changes.ts')).changes,
+  policy: async () => (await import('../keys/policy.ts')).policy,
   lease: async () => (await import('../coordination/lease.ts')).lease,
   lock: async () => (await import('../coordination/lock.ts')).lock,
   elect: async () => (await import('../coordination/lock.ts')).elect,

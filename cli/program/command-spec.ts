@@ -84,6 +84,16 @@ export const CONNECTION_FLAGS: Readonly<Record<string, Flag>> = {
 
 export const QUIET_FLAG: Flag = { type: 'boolean', about: 'print only results and errors, no confirmations' };
 
+/** For commands that write keys. `-m` is short for `--message`. */
+export const MESSAGE_FLAG: Readonly<Record<string, Flag>> = {
+  message: { type: 'string', value: 'TEXT', about: 'record this reason in the history (short: -m)' },
+};
+
+/** The `message` field of a write, or the option of a client method. */
+export function messageOf({ flags: { message } }: Invocation): { readonly message?: string } {
+  return message === undefined ? {} : { message: String(message) };
+}
+
 export const CLIENT_FLAGS: Readonly<Record<string, Flag>> = {
   ...CONNECTION_FLAGS,
   json: { type: 'boolean', about: 'print the raw JSON reply' },

@@ -7,7 +7,7 @@ import { colourise } from './output.ts';
 /** The sections of `raftline --help`, everyday commands first. */
 const COMMAND_GROUPS: readonly (readonly [title: string, names: readonly string[]])[] = [
   ['Basic commands', ['get', 'set', 'remove', 'list', 'watch', 'status', 'serve', 'lab', 'repl']],
-  ['Keys and history', ['add', 'move', 'txn', 'edit', 'history', 'changes']],
+  ['Keys and history', ['add', 'move', 'txn', 'edit', 'history', 'changes', 'policy']],
   ['Application configuration', ['env', 'render']],
   ['Coordination', ['lock', 'elect', 'register', 'services', 'lease']],
   ['Backup and migration', ['backup', 'restore', 'import', 'export', 'mirror']],

@@ -12,9 +12,9 @@ export const changes = clientCommand({
   name: 'changes',
   about: 'prints the audit log: what changed, when, and by whom',
   usage: 'changes [PREFIX] [--since TIME | --from REV]',
-  details: `Prints one line per change under PREFIX, oldest first: time, user, revision, "set" or "remove", key, value and previous value.
-Piped output is tab-separated. The user is empty if the client was not logged in or a lease expired. Users with all permissions
-also see permission changes and failed logins.
+  details: `Prints one line per change under PREFIX, oldest first: time, user, revision, "set" or "remove", key, value, previous value and
+message. Piped output is tab-separated. The user is empty if the client was not logged in or a lease expired. Users with all
+permissions also see changes of permissions and policies, and failed logins.
 
 TIME is local time, such as "2026-12-22 18:00", 18:00, yesterday or "yesterday 18:00"; 2h means two hours ago. Nodes retain only
 recent history (see raftline serve --help), and a warning is printed if earlier changes were compacted. Exits with 1 if there are
@@ -48,7 +48,16 @@ no changes.
       if (json) for (const change of page.changes) await print(JSON.stringify(change));
       else
         await printTable(
-          ['TIME', 'USER', 'REVISION', 'CHANGE', 'KEY', 'VALUE', 'BEFORE'],
+          [
+            'TIME',
+            'USER',
+            'REVISION',
+            'CHANGE',
+            'KEY',
+            'VALUE',
+            'BEFORE',
+            ...(page.changes.some(change => 'message' in change) ? ['MESSAGE'] : []),
+          ],
           page.changes.map(rowOf),
         );
     } while (page.next !== null && !signal?.aborted);
@@ -93,6 +102,7 @@ function rowOf(change: Change): string[] {
     quoteIfNeeded(change.key),
     value,
     change.prev ? quotedValue(change.prev.value) : '',
+    ...(change.message === undefined ? [] : [quoteIfNeeded(change.message)]),
   ];
 }
 

@@ -105,17 +105,17 @@ export const history = clientCommand({
   name: 'history',
   about: 'prints the change history of a key',
   usage: 'history KEY [--from REV] [--who]',
-  details: `Prints one line per change, oldest first: revision, time, user (if logged in), "set" or "remove", and value. Piped output is
-tab-separated and has only the revision, "set" or "remove", and the value; --who appends the time and user. Nodes retain only the
-recent history of the whole store (see raftline serve --help), and a warning is printed if earlier changes may be missing. Exits
-with 1 if there are no changes.
+  details: `Prints one line per change, oldest first: revision, time, user (if logged in), message (if any), "set" or "remove", and value.
+Piped output is tab-separated and has only the revision, "set" or "remove", and the value; --who appends the time, user and message.
+Nodes retain the recent history of the whole store (see raftline serve --help), and the versions that a policy keeps. A warning is
+printed if earlier changes may be missing. Exits with 1 if there are no changes.
 
   raftline history /app/db
   raftline get /app/db --rev 41      the value as it was then
   raftline get /app/db --rev 41 --raw | raftline set /app/db -     restores that value`,
   flags: {
     from: { type: 'integer', value: 'REV', about: 'start at this revision', min: 1 },
-    who: { type: 'boolean', about: 'include the time and user in piped output' },
+    who: { type: 'boolean', about: 'include the time, user and message in piped output' },
     json: { type: 'boolean', about: 'print a JSON object for each change, with the previous value' },
   },
   arity: [1, 1],
@@ -137,10 +137,15 @@ with 1 if there are no changes.
 
 /** At a terminal the value comes last, because it may be long. Piped output keeps the columns that scripts expect. */
 function printChanges(events: readonly HistoryEvent[], showsAttribution: boolean): Promise<void> {
+  const hasMessages = events.some(({ message }) => message !== undefined);
   const rows = events.map(event => {
-    const { rev, type, time, user = '' } = event;
+    const { rev, type, time, user = '', message = '' } = event;
     const change = type === 'set' ? [type, quoteIfNeeded(event.value)] : [type];
-    const attribution = [formatLocalTime(time), quotedName(user)];
+    const attribution = [
+      formatLocalTime(time),
+      quotedName(user),
+      ...(hasMessages ? [quotedName(message)] : []),
+    ];
     if (process.stdout.isTTY) return [String(rev), ...attribution, ...change];
     return [
       String(rev),
@@ -148,7 +153,10 @@ function printChanges(events: readonly HistoryEvent[], showsAttribution: boolean
       ...(showsAttribution ? [...(type === 'set' ? [] : ['']), ...attribution] : []),
     ];
   });
-  return printTable(['REVISION', 'TIME', 'USER', 'CHANGE', 'VALUE'], rows);
+  return printTable(
+    ['REVISION', 'TIME', 'USER', ...(hasMessages ? ['MESSAGE'] : []), 'CHANGE', 'VALUE'],
+    rows,
+  );
 }
 
 /** Quotes a name, since one taken from a certificate can contain any character. */

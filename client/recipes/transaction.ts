@@ -3,7 +3,7 @@ import { LIMITS, MAX_TIMER_MS } from '../../src/wire/limits.ts';
 import type { Success } from '../../src/wire/reply.ts';
 import { ClientError, localError } from '../errors.ts';
 import { anchor, anchorOf } from '../guards.ts';
-import type { AddOptions, CallOptions, TxnOp } from '../options.ts';
+import type { AddOptions, CallOptions, TxnOp, WriteOptions } from '../options.ts';
 import type { Entry, GetReply, TxnReply } from '../results.ts';
 import { clearTimeout, performance, setTimeout } from '../timers.ts';
 import { type ClientContext, interruptedError, sleep } from './context.ts';
@@ -29,7 +29,7 @@ export interface Transaction {
   remove(target: string | { readonly prefix: string }): void;
 }
 
-export interface TransactionOptions extends CallOptions {
+export interface TransactionOptions extends WriteOptions {
   /**
    * Additional conditions, each with its `key`, such as the `guard` of a lock. If one fails, the transaction rejects
    * with CONFLICT instead of retrying.
@@ -41,7 +41,7 @@ export interface TransactionOptions extends CallOptions {
 export async function transaction<T>(
   context: ClientContext,
   work: (transaction: Transaction) => T | Promise<T>,
-  { if: conditionsOption = [], timeout = context.timeout, signal }: TransactionOptions = {},
+  { if: conditionsOption = [], timeout = context.timeout, signal, message }: TransactionOptions = {},
 ): Promise<T> {
   const guards = Array.isArray(conditionsOption)
     ? (conditionsOption as readonly Condition[])
@@ -65,7 +65,7 @@ export async function transaction<T>(
     try {
       const result = await withDeadline(work(attempt), attempt, { deadline, signal, deadlineError });
       if (attempt.needsNoCommit(guards)) return result;
-      reply = await commitUnlessReplaced(clusterReplaced, guards, () => attempt.commit(guards));
+      reply = await commitUnlessReplaced(clusterReplaced, guards, () => attempt.commit(guards, message));
       if (reply?.succeeded) return result;
     } catch (error) {
       // `work` may have failed because of speculative reads, so rerun it with real ones.
@@ -307,8 +307,8 @@ class Attempt implements Transaction {
     return this.#writes.size + this.#removedPrefixes.size === 0 && isConsistent && guards.length === 0;
   }
 
-  commit(guards: readonly Condition[]): Promise<Success> {
-    const request = this.#buildRequest(guards);
+  commit(guards: readonly Condition[], message: string | undefined): Promise<Success> {
+    const request = { ...this.#buildRequest(guards), ...(message !== undefined && { message }) };
     this.#isSent = true;
     const reply = this.#context.request('txn', request, this.#options());
     this.#speculativeReads?.publishValues(key => {

@@ -6,6 +6,7 @@ import type { Login } from '../model/accounts.ts';
 import type { KeyRead } from '../model/reads.ts';
 import type { Model, ModelRead } from '../model.ts';
 import { KeyOperations, listOf, sometimes, weighted } from './key-operations.ts';
+import { PolicyOperations } from './policy-operations.ts';
 
 export interface GeneratorOptions {
   /** Only keys that start with this prefix, or sort after it, are written. */
@@ -32,12 +33,14 @@ export class RequestGenerator {
   readonly #model: Model;
   readonly #options: GeneratorOptions;
   readonly #keys: KeyOperations;
+  readonly #policies: PolicyOperations;
 
   constructor(rng: Rng, model: Model, options: GeneratorOptions) {
     this.#rng = rng;
     this.#model = model;
     this.#options = options;
     this.#keys = new KeyOperations(rng, model, options.root);
+    this.#policies = new PolicyOperations(rng, model, this.#keys, options.root);
   }
 
   /** Any write, without the fields of a session. */
@@ -51,10 +54,10 @@ export class RequestGenerator {
     if (rng.chance(bulkShare)) return keys.retryUntilSupported(() => keys.widestTxn());
     return keys.retryUntilSupported(() =>
       weighted<WriteRequest>(rng, [
-        [24, () => keys.set()],
-        [6, () => keys.add()],
-        [6, () => keys.remove()],
-        [24, () => keys.txn()],
+        [24, () => ({ ...keys.set(), ...this.#policies.message() })],
+        [6, () => ({ ...keys.add(), ...this.#policies.message() })],
+        [6, () => ({ ...keys.remove(), ...this.#policies.message() })],
+        [24, () => ({ ...keys.txn(), ...this.#policies.message() })],
         [0.5, () => keys.deepestTxn()],
         [7, () => ({ op: 'grant', ttl: keys.ttl(), ...sometimes(rng, 0.4, () => this.#chosenLease()) })],
         [3, () => ({ op: 'renew', lease: keys.lease() })],
@@ -63,6 +66,7 @@ export class RequestGenerator {
         [3, () => ({ op: 'session', ...sometimes(rng, 0.9, () => ({ ttl: keys.ttl() })) })],
         [1, () => ({ op: 'compact', rev: keys.revision() })],
         [1, () => ({ op: 'note-backup' })],
+        [4, () => this.#policies.write()],
         [this.#model.accounts.users.size < USERS.length ? 30 : 10, () => this.#accountChange()],
       ]),
     );
@@ -113,6 +117,7 @@ export class RequestGenerator {
       [1, () => ({ op: 'leases', ...limit, ...sometimes(rng, 0.5, () => ({ from: keys.lease() })) })],
       [1, () => ({ op: 'users', usage: rng.chance(0.8), ...limit, ...after(USERS) })],
       [1, () => ({ op: 'roles', ...limit, ...after(ROLES) })],
+      [1, () => this.#policies.list()],
     ]);
   }
 
@@ -120,7 +125,7 @@ export class RequestGenerator {
   login(request: WriteRequest | ModelRead): Login {
     const rng = this.#rng;
     const users = [...this.#model.accounts.users.values()];
-    const needsAdmin = /user|role|access|compact/.test(request.op);
+    const needsAdmin = /user|role|access|compact|policy/.test(request.op);
     if (users.length === 0 || rng.chance(needsAdmin ? 0.7 : 0.2)) return 0;
     const { id, login } = rng.pick(users);
     if (rng.chance(0.03)) return rng.chance(0.5) ? undefined : rng.between(1, id + login);

@@ -66,6 +66,12 @@ export class Accounts {
     return this.#isUnrestricted(login) || (owner !== undefined && this.userOf(login)?.id === owner);
   }
 
+  readablePrefixes(login: Login): string[] {
+    if (this.#isUnrestricted(login)) return [''];
+    const roles = (this.userOf(login)?.roles ?? []).map(name => this.roles.get(name) ?? NO_PERMISSIONS);
+    return roles.flatMap(({ read, write }) => [...read, ...write]);
+  }
+
   /** Rejects a write if the resulting usage, `amount`, exceeds the highest quota among the user's roles. */
   checkQuota(login: Login, resource: keyof RoleLimits, amount: number): void {
     const user = this.userOf(login);
@@ -98,6 +104,7 @@ export class Accounts {
       case 'renew':
       case 'revoke':
       case 'session':
+      case 'policies':
         return;
       case 'leases':
         if (request.lease === undefined) requireKeyPermission('read', { prefix: '' });

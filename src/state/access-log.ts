@@ -1,13 +1,15 @@
+import { POLICY_SETTINGS } from '../wire/policy-ops.ts';
 import { truncateText } from '../wire/text.ts';
 import type { AccessRequest } from './access.ts';
 import type { Attribution } from './history.ts';
+import type { PolicyRequest } from './policies.ts';
 
-/** A permission change, or a group of failed logins. */
+/** A change of permissions or of a policy, or a group of failed logins. */
 export interface AuditRecord extends Attribution {
   /** The revision of the change, or the last revision before the failed logins. */
   readonly rev: number;
   /** The operation, such as `set-user`; `auth` for failed logins. */
-  readonly op: AccessRequest['op'] | 'auth';
+  readonly op: AccessRequest['op'] | PolicyRequest['op'] | 'auth';
   /** The user or role. Omitted for a failed login with an unknown name, which may be a mistyped password. */
   readonly name: string | undefined;
   /** A description of the permissions that were granted. */
@@ -57,7 +59,11 @@ export class AccessLog {
     return new AccessLog(shiftRevisions(this.rights), shiftRevisions(this.logins));
   }
 
-  withAccessChange(request: AccessRequest, rev: number, { date, user }: Attribution): AccessLog {
+  withAccessChange(
+    request: AccessRequest | PolicyRequest,
+    rev: number,
+    { date, user }: Attribution,
+  ): AccessLog {
     const name = 'user' in request ? request.user : 'role' in request ? request.role : undefined;
     const record: AuditRecord = { rev, date, user, op: request.op, name, about: describeChange(request) };
     return new AccessLog(trimToLimits([...this.rights, record]), this.logins);
@@ -93,7 +99,7 @@ function formatList(names: readonly string[]): string {
 }
 
 /** Describes a change in the terms of `raftline user set` and `raftline role set`. Never includes a password. */
-function describeChange(request: AccessRequest): string | undefined {
+function describeChange(request: AccessRequest | PolicyRequest): string | undefined {
   const parts: string[] = [];
   switch (request.op) {
     case 'set-user':
@@ -109,6 +115,9 @@ function describeChange(request: AccessRequest): string | undefined {
         if (request[permission] === true) parts.push(permission);
       for (const [limit, max] of Object.entries(request.limits ?? {})) parts.push(`max-${limit} ${max}`);
       break;
+    case 'set-policy':
+    case 'remove-policy':
+      return describePolicyChange(request);
     case 'access':
       return request.on ? 'on' : 'off';
     default:
@@ -116,4 +125,14 @@ function describeChange(request: AccessRequest): string | undefined {
   }
   if (request.all === true) parts.push('all');
   return parts.join(', ') || undefined;
+}
+
+function describePolicyChange(request: PolicyRequest): string {
+  const parts = [formatList([request.prefix || "''"])];
+  if (request.op === 'remove-policy') return parts.join();
+  for (const name of POLICY_SETTINGS) {
+    const setting = request.unset?.includes(name) ? 'none' : request[name];
+    if (setting !== undefined) parts.push(`${name} ${formatList([setting].flat().map(String))}`);
+  }
+  return parts.join(', ');
 }

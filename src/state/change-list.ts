@@ -32,6 +32,16 @@ export function fieldsOfEvent({ key, entry, prev }: KeyEvent, withPrev: boolean)
   return { type: 'set', key, value, create, mod, version, ...leaseField, ...prevField };
 }
 
+function fieldsOfChange(rev: number, attribution: Attribution, event: KeyEvent): object {
+  const { message } = attribution;
+  return {
+    rev,
+    ...fieldsOfAttribution(attribution),
+    ...(message !== undefined && { message }),
+    ...fieldsOfEvent(event, true),
+  };
+}
+
 function fieldsOfAuditRecord({ rev, date, user, ...record }: AuditRecord): object {
   return { rev, ...fieldsOfAttribution({ date, user }), type: 'access', ...record };
 }
@@ -127,8 +137,7 @@ function* itemsFrom(
         return;
       }
       if (exactKey === undefined ? !event.key.startsWith(prefix) : event.key !== exactKey) continue;
-      const attributionFields = fieldsOfAttribution(history.attributionOf(rev));
-      yield [[rev, item], { rev, ...attributionFields, ...fieldsOfEvent(event, true) }];
+      yield [[rev, item], fieldsOfChange(rev, history.attributionOf(rev), event)];
     }
   }
   yield* pendingRecords.slice(recordIndex);

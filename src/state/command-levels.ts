@@ -1,9 +1,9 @@
 import type { Configuration } from '../raft/configuration.ts';
 import { isNonNegativeInteger } from '../raft/log.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
-import { type LoggedFields, ROLE_LIMITS } from '../wire/fields.ts';
+import { type LoggedFields, ROLE_LIMITS, SESSION_FIELDS } from '../wire/fields.ts';
 import { CONDITION_FIELDS, KEY_OPS } from '../wire/key-ops.ts';
-import { OPS, type Op, type RequestOf, SESSION_FIELDS, type WriteRequest } from '../wire/ops.ts';
+import { OPS, type Op, type RequestOf, type WriteRequest } from '../wire/ops.ts';
 import { truncateText } from '../wire/text.ts';
 import type { FailedLogins } from './access-log.ts';
 

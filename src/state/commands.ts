@@ -19,6 +19,7 @@ import { fingerprintOf, type Hash } from './digest.ts';
 import { add, isRangeRemoval, prepareQuotaCheck, remove, removeAll, set } from './key-writes.ts';
 import { authorizeLease, deleteLease, grant, renew, revoke, type WithLogin } from './lease-writes.ts';
 import { retainedForm } from './legacy-messages.ts';
+import { changePolicy } from './policy-requests.ts';
 import type { RetainedResult, Session, WriteResult } from './sessions.ts';
 import { Store, type Work } from './store.ts';
 import { processesValues, rangesIn, transact } from './transaction.ts';
@@ -104,7 +105,8 @@ function recordTimeAndUser(store: Store, command: Exclude<Command, UpgradeComman
   }
   const isInternal = command.op === 'time' || command.op === 'refused';
   if (isInternal) store.setAttribution(undefined, undefined);
-  else store.setAttribution(loginOf(command), command.who);
+  else
+    store.setAttribution(loginOf(command), command.who, (command as { readonly message?: string }).message);
 }
 
 /** Commands that may change any number of keys. */
@@ -297,6 +299,9 @@ function applyWrite(
     case 'remove-role':
     case 'access':
       return applyAccessChange(store, command);
+    case 'set-policy':
+    case 'remove-policy':
+      return changePolicy(store, command);
   }
 }
 

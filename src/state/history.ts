@@ -18,6 +18,8 @@ export interface Attribution {
   readonly date: number | undefined;
   /** The user name, or the name in the client certificate; undefined for an anonymous client. */
   readonly user: string | undefined;
+  /** The `message` of the write. */
+  readonly message?: string;
 }
 
 export const UNATTRIBUTED: Attribution = { date: undefined, user: undefined };
@@ -260,7 +262,7 @@ export class History {
     }
     const [event] = revision;
     chunk.revisions.push(event !== undefined && revision.length === 1 ? event : revision);
-    this.#addedCharacters += characters;
+    this.#addedCharacters += characters + (attribution.message?.length ?? 0);
     chunk.offsets.push(this.#addedCharacters);
     chunk.attributions.push(attribution);
     chunk.time = time;

@@ -7,6 +7,7 @@ import type { Outcome } from '../wire/reply.ts';
 import type { AccessPermissions, User } from './access.ts';
 import { AccessLog } from './access-log.ts';
 import { type Attribution, type KeyEvent, UNATTRIBUTED, UNBOUNDED_HISTORY } from './history.ts';
+import type { Policy } from './policies.ts';
 import { Store } from './store.ts';
 import { equalOr, StringPool } from './string-pool.ts';
 
@@ -20,14 +21,15 @@ import { equalOr, StringPool } from './string-pool.ts';
  * 2. Each lease, `{lease: [id, ttl, deadline, user?]}`, and each session, `{session: [id, ttl, used, floor, user?]}`.
  *    From level 7 on, an implicit lease has the tag `implicitLease` instead.
  *    If there are users or roles: `{access: [lastId, isOn]}`, each `{role: {name, …}}` and each `{user: {name, …}}`.
+ *    From level 8 on, each `{policy: {prefix, …}}`.
  * 3. Each retained result, `{result: [session, seq, high, low, outcome]}`, where `high` and `low` are the write's
  *    fingerprint. From level 7 on, the outcome of a failed write is a `Rejection`.
  * 4. Each key, `[key, value, create, mod, version, lease?, owner?]`. With an owner and no lease, `lease` is 0.
  * 5. The history: `{history: rev}` with the last compacted revision, then each `{revision: rev}` with its events,
  *    `{set: [key, …]}` or `{removed: key}`, each followed by `{prev: […]}` if the key existed.
  *    With `includeAuditLog` (from level 4 on, and in every backup), `history` also has `epoch`, its `date`, the last
- *    revision of a predecessor cluster (`inherited`) and the `AccessLog`, and a revision has `date` and `user` where
- *    they change. Older versions ignore these fields.
+ *    revision of a predecessor cluster (`inherited`) and the `AccessLog`, and a revision has `date`, `user` and
+ *    `message` where they change. Older versions ignore these fields.
  *    From level 7 on, no value is written twice: `{set: key}` refers to the key's current entry, and `{prev: true}` to
  *    the entry of its last event in the image.
  */
@@ -53,6 +55,7 @@ export function* serializeStore(
   if (access.lastId > 0 || access.hasRoles) yield { access: [access.lastId, Number(access.isOn)] };
   for (const [name, role] of access.roles()) yield { role: { name, ...role } };
   for (const [name, user] of access.users()) yield { user: { name, ...user } };
+  for (const policy of store.policies.all()) yield { policy };
   for (const { id, results } of sessions.entries()) {
     for (const { seq, fingerprint, outcome } of results)
       yield { result: [id, seq, fingerprint.high, fingerprint.low, outcome] };
@@ -200,6 +203,11 @@ export class ImageReader {
         access.restoreUser(user, account);
         return;
       }
+      case 'policy': {
+        const policy = content as Policy;
+        this.#store.policies = this.#store.policies.with(policy.prefix, policy);
+        return;
+      }
       case 'result':
         this.#readResult(content);
         return;
@@ -208,7 +216,8 @@ export class ImageReader {
         return;
       case 'revision':
         this.#beginRevision(parseCount(content));
-        if (otherFields.length > 0) this.#readAttribution(record as Partial<Attribution>);
+        if (otherFields.length > 0 || 'message' in this.#attribution)
+          this.#readAttribution(record as Partial<Attribution>);
         return;
       default:
         this.#readEvent(name, content);
@@ -223,11 +232,11 @@ export class ImageReader {
     this.#store.accessLog = new AccessLog(access?.rights, access?.logins);
   }
 
-  #readAttribution({ date, user }: Partial<Attribution>): void {
+  #readAttribution({ date, user, message }: Partial<Attribution>): void {
     if (date !== undefined) parseCount(date);
     const name = this.#internedNames.get(user) ?? user;
     if (name !== undefined) this.#internedNames.set(name, name);
-    this.#attribution = { date, user: name };
+    this.#attribution = message === undefined ? { date, user: name } : { date, user: name, message };
   }
 
   #readResult(content: unknown): void {

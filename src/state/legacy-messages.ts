@@ -11,7 +11,10 @@ import type { Rejection, RejectionMessages, RejectionReason } from '../wire/reje
 import { failed, type Outcome } from '../wire/reply.ts';
 
 /** The reasons that a session can retain at those levels. The others are temporary, or were added later. */
-type LegacyReason = Exclude<RejectionReason, 'clusterFull' | 'tooManyKeysScanned' | 'tooMuchValueWork'>;
+type LegacyReason = Exclude<
+  RejectionReason,
+  'clusterFull' | 'tooManyKeysScanned' | 'tooMuchValueWork' | 'unknownPolicy'
+>;
 
 const FIELD_PHRASES = {
   mod: 'is at',

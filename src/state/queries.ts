@@ -9,6 +9,7 @@ import { failed, type Outcome } from '../wire/reply.ts';
 import { listChanges } from './change-list.ts';
 import { checkLeaseKeys, isLeaseVisible } from './lease-permissions.ts';
 import type { Lease } from './leases.ts';
+import { listPolicies } from './policy-requests.ts';
 import { range } from './ranges.ts';
 import type { Store, Work } from './store.ts';
 import { runToCompletion } from './work.ts';
@@ -37,6 +38,8 @@ export function readStore(
         : leaseWithKeys(store, query.lease, login, maxBytes);
     case 'changes':
       return listChanges(store, query, login, MAX_PAGE_BYTES);
+    case 'policies':
+      return listPolicies(store, query, login);
     case 'users':
     case 'roles':
       return listAccounts(store, query);

@@ -42,6 +42,7 @@ export function estimateReplyBytes(store: Store, request: Request, maxBytes = MA
     case 'leases':
     case 'users':
     case 'roles':
+    case 'policies':
     case 'clients':
       return ASSUMED_LISTING_BYTES;
     default:

@@ -17,6 +17,7 @@ import {
   UNATTRIBUTED,
 } from './history.ts';
 import { Leases } from './leases.ts';
+import { Policies } from './policies.ts';
 import { QuotaUsage } from './quota-usage.ts';
 import { Sessions } from './sessions.ts';
 import { TreeBuilder } from './tree-builder.ts';
@@ -60,6 +61,8 @@ export class Store {
   sessions: Sessions;
   /** Users, roles and permissions. Immutable: each change replaces the object. */
   access: Access;
+  /** Immutable, like `access`. */
+  policies: Policies;
   history: History;
   /** The audit log of permission changes and failed logins. Immutable, like `access`. */
   accessLog: AccessLog;
@@ -103,6 +106,7 @@ export class Store {
     this.leases = new Leases(this.#keys.order, this.quotaUsage, source?.leases);
     this.sessions = new Sessions(this.quotaUsage, source?.sessions);
     this.access = source?.access ?? new Access();
+    this.policies = source?.policies ?? new Policies();
     this.history = new History(history, source?.history);
     this.accessLog = source?.accessLog ?? new AccessLog();
     this.#time = source?.time ?? 0;
@@ -125,7 +129,7 @@ export class Store {
   /** Estimated memory use in bytes. */
   get memory(): { readonly [Kind in 'keys' | 'history' | 'leases' | 'sessions']: number } {
     return {
-      keys: this.#characters + this.#keys.tree.size * KEY_OVERHEAD_BYTES,
+      keys: this.#characters + this.#keys.tree.size * KEY_OVERHEAD_BYTES + this.policies.bytes,
       history: this.history.characters,
       leases: this.leases.size * LEASE_OVERHEAD_BYTES,
       sessions: this.sessions.bytes,
@@ -164,16 +168,19 @@ export class Store {
    * Attributes the current write to the user of a login, or else to the name in a client certificate. Timestamps are
    * rounded as in the log (see `ClusterTime`), so many revisions share one attribution object.
    */
-  setAttribution(login: number | undefined, certificateName: string | undefined): void {
+  setAttribution(login: number | undefined, certificateName: string | undefined, message?: string): void {
     const { access } = this;
+    const isCacheable = certificateName === undefined && !message;
     const isSame = login === this.#attributionLogin && this.#time === this.#attributionTime;
-    if (isSame && certificateName === undefined && access === this.#attributionAccess) return;
+    if (isSame && isCacheable && access === this.#attributionAccess) return;
     const date = this.#epoch === undefined ? undefined : this.#epoch + this.#time;
     const rounded = date === undefined ? undefined : date - (date % TIMESTAMP_RESOLUTION_MS);
     const user = access.nameOf(login) ?? certificateName;
-    const { date: lastDate, user: lastUser } = this.#attribution;
-    if (rounded !== lastDate || user !== lastUser) this.#attribution = { date: rounded, user };
-    this.#attributionTime = certificateName === undefined ? this.#time : -1;
+    const { date: lastDate, user: lastUser, message: lastMessage } = this.#attribution;
+    if (message) this.#attribution = { date: rounded, user, message };
+    else if (rounded !== lastDate || user !== lastUser || lastMessage !== undefined)
+      this.#attribution = { date: rounded, user };
+    this.#attributionTime = isCacheable ? this.#time : -1;
     this.#attributionLogin = login;
     this.#attributionAccess = access;
   }
@@ -224,6 +231,7 @@ export class Store {
   downgradeForBackup(): void {
     const requiredLevels = [
       this.access.minFeatureLevel,
+      this.policies.size > 0 ? FEATURE_LEVEL.policies : 1,
       this.quotaUsage.hasKeys ? FEATURE_LEVEL.keyOwners : 1,
       this.leases.hasStringIds ? FEATURE_LEVEL.stringLeaseIds : 1,
       this.leases.hasImplicitLeases ? FEATURE_LEVEL.implicitLeases : 1,
@@ -489,6 +497,7 @@ export class Store {
     this.leases = other.leases;
     this.sessions = other.sessions;
     this.access = other.access;
+    this.policies = other.policies;
     other.history.setBounds(this.history.bounds);
     this.history = other.history;
     this.accessLog = other.accessLog;
@@ -509,6 +518,7 @@ export class Store {
     combined.add(this.leases.digest);
     combined.add(this.sessions.digest);
     combined.add(this.access.digest);
+    combined.add(this.policies.digest);
     combined.toggle(hashOfNumbers(this.#time, this.leases.lastId, this.sessions.lastId));
     // At level 1, the hash must match that of versions without feature levels.
     if (this.#featureLevel > 1) combined.toggle(hashOfNumbers(this.#featureLevel));

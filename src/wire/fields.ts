@@ -68,7 +68,7 @@ function checkString(input: unknown, name: string, type: string, limit: number):
   return input;
 }
 
-function integer(type: string, min: number, max: number): Field<number> {
+export function integer(type: string, min: number, max: number): Field<number> {
   return {
     type,
     check: (input, name) => {
@@ -155,7 +155,11 @@ export function checkLength(list: readonly unknown[], field: string, limit: numb
     rejectRequest('BAD_REQUEST', `"${field}" has more than ${limit} ${noun}`, { field, limit });
 }
 
-function listOf<T>(item: Field<T>, type: string, limit: number = LIMITS.conditions): Field<readonly T[]> {
+export function listOf<T>(
+  item: Field<T>,
+  type: string,
+  limit: number = LIMITS.conditions,
+): Field<readonly T[]> {
   return {
     type,
     check: (input, name, stage) => {
@@ -387,6 +391,27 @@ export function fromStage<F extends Field<unknown>>(stage: number, field: F): F 
 export function fromLevel<T>(featureLevel: number, field: Field<T>): LoggedField<T> {
   return { ...field, level: featureLevel };
 }
+
+/**
+ * Fields that any write may have. With `session` and `seq`, a write is applied exactly once even if it is retried.
+ * `answered` acknowledges the replies up to that `seq`, so that the cluster can drop them (thesis §6.3).
+ */
+export const SESSION_FIELDS = {
+  session: fromStage(6, fromLevel(1, positive)),
+  seq: fromStage(6, fromLevel(1, positive)),
+  answered: fromStage(6, fromLevel(4, positive)),
+};
+
+/** A message is repeated with each change of its revision, and must fit on a line beside the largest key and value. */
+export const MAX_MESSAGE_BYTES = 1_024;
+
+/** Says why a write was made. The history records it with the time and the user. */
+export const writeMessage: LoggedField<string> = {
+  type: 'a string',
+  stage: 4,
+  level: 8,
+  check: (input, name) => checkString(input, name, writeMessage.type, MAX_MESSAGE_BYTES),
+};
 
 export function rejectWrongStage(name: string, firstStage: number, stage: number): never {
   rejectRequest('WRONG_STAGE', `"${name}" requires stage ${firstStage}; this node runs stage ${stage}`, {

@@ -184,6 +184,7 @@ const NULL_WHEN_UNSET: ReadonlySet<string> = new Set([
   'ChangesReply.next',
   'UsersReply.next',
   'RolesReply.next',
+  'PoliciesReply.next',
   'WhoamiReply.user',
   'ClientsReply.next',
   'ConnectedClient.user',
@@ -208,6 +209,7 @@ const OMITTED_WHEN_UNSET: ReadonlySet<string> = new Set([
   'LeaseReply.ttl',
   'LeaseReply.ttls',
   'LeasesReply.keys',
+  'Policy.sensitive',
   'StatusReply.stalled',
   'StatusReply.ancestors',
 ]);

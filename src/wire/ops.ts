@@ -7,7 +7,6 @@ import {
   type FieldValue,
   flag,
   fromLevel,
-  fromStage,
   key,
   type LoggedOp,
   leaseId,
@@ -27,10 +26,13 @@ import {
   readMode,
   revision,
   roleLimits,
+  SESSION_FIELDS,
   seconds,
   time,
+  writeMessage,
 } from './fields.ts';
 import { KEY_OPS, keyOps, operationsOf, txnConditions } from './key-ops.ts';
+import { POLICY_OPS } from './policy-ops.ts';
 
 /**
  * - `node`: about the node that receives it.
@@ -80,16 +82,6 @@ export type Op = WriteOp | NonWriteOp;
 
 /** Fields that any request may carry, beside `op` and `id`. `timeout` is in milliseconds. */
 export const COMMON_FIELDS = { timeout: positive, forward: flag };
-
-/**
- * Fields that any write may have. With `session` and `seq`, a write is applied exactly once even if it is retried.
- * `answered` acknowledges the replies up to that `seq`, so that the cluster can drop them (thesis §6.3).
- */
-export const SESSION_FIELDS = {
-  session: fromStage(6, fromLevel(1, positive)),
-  seq: fromStage(6, fromLevel(1, positive)),
-  answered: fromStage(6, fromLevel(4, positive)),
-};
 
 /**
  * The table of all line-protocol operations. It drives request validation, `help`, the request types, and the tests
@@ -177,10 +169,10 @@ export const OPS = {
     addsData: true,
     needsTime: false,
     about:
-      'set key value [if, lease, ttl, prev, keep]: writes one key if all conditions hold; ttl expires it; keep leaves its value or lease',
+      'set key value [if, lease, ttl, prev, keep, message]: writes one key if all conditions hold; ttl expires it; keep leaves its value or lease',
     example: '{"op":"set","key":"/app/db","value":"pg","if":{"absent":true}}',
     required: KEY_OPS.set.required,
-    optional: { ...KEY_OPS.set.optional, ...SESSION_FIELDS },
+    optional: { ...KEY_OPS.set.optional, message: writeMessage, ...SESSION_FIELDS },
   },
   add: {
     kind: 'change',
@@ -190,10 +182,10 @@ export const OPS = {
     addsData: true,
     needsTime: false,
     about:
-      'add key by [ttl, window, if, prev]: adds to the number in a key (0 if absent); ttl expires a new key, window any without a lease',
+      'add key by [ttl, window, if, prev, message]: adds to the number in a key (0 if absent); ttl expires a new key, window any without a lease',
     example: '{"op":"add","key":"/limits/ann","by":1}',
     required: KEY_OPS.add.required,
-    optional: { ...KEY_OPS.add.optional, ...SESSION_FIELDS },
+    optional: { ...KEY_OPS.add.optional, message: writeMessage, ...SESSION_FIELDS },
   },
   remove: {
     kind: 'change',
@@ -203,10 +195,10 @@ export const OPS = {
     addsData: false,
     needsTime: false,
     about:
-      'remove key or prefix [to, if, prev]: removes one key, all from key up to (but without) to, or all that begin with the prefix',
+      'remove key or prefix [to, if, prev, message]: removes one key, all from key up to (but without) to, or all that begin with the prefix',
     example: '{"op":"remove","key":"/app/db"}',
     required: KEY_OPS.remove.required,
-    optional: { ...KEY_OPS.remove.optional, ...SESSION_FIELDS },
+    optional: { ...KEY_OPS.remove.optional, message: writeMessage, ...SESSION_FIELDS },
   },
   list: {
     kind: 'read',
@@ -238,12 +230,17 @@ export const OPS = {
     addsData: true,
     needsTime: false,
     about:
-      'txn then [if, else]: several operations in one step: those of then if all conditions hold, otherwise those of else',
+      'txn then [if, else, message]: several operations in one step: those of then if all conditions hold, otherwise those of else',
     example:
       '{"op":"txn","if":{"key":"/app/db","exists":true},"then":[{"op":"set","key":"/app/ready","value":"yes"}]}',
     // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
     required: { then: fromLevel(1, keyOps) },
-    optional: { if: fromLevel(1, txnConditions), else: fromLevel(1, keyOps), ...SESSION_FIELDS },
+    optional: {
+      if: fromLevel(1, txnConditions),
+      else: fromLevel(1, keyOps),
+      message: writeMessage,
+      ...SESSION_FIELDS,
+    },
   },
   watch: {
     kind: 'watch',
@@ -482,6 +479,7 @@ export const OPS = {
     required: {},
     optional: { after: accountName, limit: pageSize, read: readMode },
   },
+  ...POLICY_OPS,
   clients: {
     kind: 'node',
     stage: 5,

@@ -35,6 +35,7 @@ const CLUSTER_FULL_HINTS = {
   sessions: 'retry when some have expired, open sessions with a shorter ttl, or write without a session',
   users: 'remove unused users',
   roles: 'remove unused roles',
+  policies: 'remove unused policies',
 };
 
 /** The messages for the rejections of the state machine. They are not replicated state, and may be reworded freely. */
@@ -70,6 +71,8 @@ export const REJECTION_MESSAGES: RejectionMessages = {
   accessChanged: ({ seen }) =>
     `users or roles have changed since revision ${seen}; read them again and retry`,
   unknownAccount: ({ kind, name }) => `${kind} ${name} does not exist; raftline ${kind}s lists all ${kind}s`,
+  unknownPolicy: ({ prefix }) =>
+    `there is no policy for the prefix ${JSON.stringify(truncateText(prefix))}; raftline policy list lists all policies`,
   noAdministrator: () =>
     'access control requires a user with all permissions and a password; create one with raftline user set NAME --all, or disable access control with raftline access off',
   quotaExceeded: ({ user, role, resource, limit }) => {

@@ -30,9 +30,10 @@ export interface RejectionFacts {
   futureRevision: { rev: number; latest: number };
   accessChanged: { seen: number };
   unknownAccount: { kind: 'user' | 'role'; name: string };
+  unknownPolicy: { prefix: string };
   noAdministrator: Record<string, never>;
   quotaExceeded: { user: string; role: string; resource: keyof RoleLimits; limit: number };
-  clusterFull: { resource: 'leases' | 'sessions' | 'users' | 'roles'; limit: number };
+  clusterFull: { resource: 'leases' | 'sessions' | 'users' | 'roles' | 'policies'; limit: number };
   resultEvicted: { session: number; seq: number; rev: number };
 }
 

@@ -1,0 +1,110 @@
+import type { Client } from '../../client/client.ts';
+import type { PoliciesReply, PolicyChange } from '../../client/recipes/policies.ts';
+import { MAX_KEPT_VERSIONS } from '../../src/wire/policy-ops.ts';
+import { commandGroup, pagesOf, printConfirmation, sendRequest } from '../program/command-context.ts';
+import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';
+import { print, printTable, quoteIfNeeded } from '../program/output.ts';
+import { keyPrefix } from './prefix.ts';
+
+const SETTING_FLAGS: Readonly<Record<string, Flag>> = {
+  'keep-versions': {
+    type: 'string',
+    value: 'N',
+    about: `keep the last N versions of each key (at most ${MAX_KEPT_VERSIONS}), or none`,
+  },
+  sensitive: {
+    type: 'string',
+    value: 'GLOB[,GLOB…]',
+    about: 'mask the values of these keys, relative to PREFIX, or none',
+  },
+};
+
+export const policy = commandGroup(
+  {
+    name: 'policy',
+    about: 'sets, removes or lists the policies of prefixes',
+    usage:
+      'policy set PREFIX [--keep-versions N] [--sensitive GLOB[,GLOB…]] | policy remove PREFIX | policy list [PREFIX]',
+    details: `A policy applies to all keys under PREFIX; /app means /app/. "policy set" changes only the settings that it is given, and "none"
+removes one. If policies are nested, a key gets --keep-versions from the longest prefix that sets it, and is sensitive if any of them
+says so. With access control, changing a policy requires all permissions.
+
+--sensitive replaces the list of globs. It only masks values on display, and is not encryption.
+
+  raftline policy set /production/ --keep-versions 50
+  raftline policy set /production/ --sensitive 'db/password,tls/*'
+  raftline policy list`,
+    flags: SETTING_FLAGS,
+    arity: [1, 2],
+  },
+  {
+    async set(invocation, { client }) {
+      const change = parseSettings(invocation);
+      const prefix = await resolvePrefix(invocation, client);
+      const reply = await client.setPolicy(prefix, change);
+      if (invocation.flags.json) await print(JSON.stringify(reply));
+      await printConfirmation(invocation, `the policy of ${quoteIfNeeded(prefix)} is set`);
+      return 0;
+    },
+    async remove(invocation, context) {
+      rejectSettings(invocation);
+      const prefix = await resolvePrefix(invocation, context.client);
+      await sendRequest(context, 'remove-policy', { prefix });
+      await printConfirmation(invocation, `the policy of ${quoteIfNeeded(prefix)} is removed`);
+      return 0;
+    },
+    async list(invocation, context) {
+      rejectSettings(invocation);
+      const [, prefix] = invocation.args;
+      for await (const { policies } of pagesOf<PoliciesReply>(context, 'policies', 'after', { prefix })) {
+        const rows = policies.map(({ prefix, keepVersions, sensitive }) => [
+          quoteIfNeeded(prefix),
+          String(keepVersions ?? ''),
+          sensitive?.map(glob => quoteIfNeeded(glob)).join(',') ?? '',
+        ]);
+        if (!invocation.flags.json) await printTable(['PREFIX', 'KEEP VERSIONS', 'SENSITIVE'], rows);
+      }
+      return 0;
+    },
+  },
+);
+
+/** `/app` means `/app/`, unless a client has created a policy for exactly `/app`. */
+async function resolvePrefix({ args: [subcommand, prefix] }: Invocation, client: Client): Promise<string> {
+  if (prefix === undefined) throw new UsageError(`policy ${subcommand}: missing argument PREFIX`);
+  if (keyPrefix(prefix) === prefix) return prefix;
+  return (await client.policies()).some(policy => policy.prefix === prefix) ? prefix : keyPrefix(prefix);
+}
+
+function parseSettings({ flags }: Invocation): PolicyChange {
+  const names = Object.keys(SETTING_FLAGS);
+  if (names.every(name => flags[name] === undefined))
+    throw new UsageError(`policy set: give at least one of ${names.map(name => `--${name}`).join(', ')}`);
+  const { 'keep-versions': count, sensitive } = flags;
+  return {
+    ...(count !== undefined && { keepVersions: count === 'none' ? null : parseVersionCount(String(count)) }),
+    ...(sensitive !== undefined && {
+      sensitive: sensitive === 'none' ? null : parseGlobs(String(sensitive)),
+    }),
+  };
+}
+
+function parseVersionCount(text: string): number {
+  if (/^[1-9]\d*$/.test(text) && Number(text) <= MAX_KEPT_VERSIONS) return Number(text);
+  throw new UsageError(
+    `policy set: --keep-versions must be an integer from 1 to ${MAX_KEPT_VERSIONS}, or none, not ${quoteIfNeeded(text)}`,
+  );
+}
+
+function parseGlobs(text: string): string[] {
+  const globs = text.split(',').map(glob => glob.trim());
+  if (!globs.includes('')) return globs;
+  throw new UsageError(
+    'policy set: --sensitive has an empty glob; to remove the setting, use --sensitive none',
+  );
+}
+
+function rejectSettings({ args: [subcommand], flags }: Invocation): void {
+  const name = Object.keys(SETTING_FLAGS).find(name => flags[name] !== undefined);
+  if (name !== undefined) throw new UsageError(`policy ${subcommand}: --${name} applies only to policy set`);
+}

@@ -1,0 +1,64 @@
+import { MAX_MESSAGE_BYTES } from '../../src/wire/fields.ts';
+import type { RequestOf, WriteRequest } from '../../src/wire/ops.ts';
+import type { Rng } from '../core/rng.ts';
+import type { Model } from '../model.ts';
+import { type KeyOperations, listOf, sometimes, weighted } from './key-operations.ts';
+
+const MESSAGES = ['', 'raise the page size', 'zwölf\n"😀"', '\u0001'.repeat(MAX_MESSAGE_BYTES)];
+const GLOBS = ['*', 'db/password', 'tls/**', 'ü'];
+
+/** Generates the requests about policies, and the messages of writes. */
+export class PolicyOperations {
+  readonly #rng: Rng;
+  readonly #model: Model;
+  readonly #keys: KeyOperations;
+  readonly #root: string;
+
+  constructor(rng: Rng, model: Model, keys: KeyOperations, root: string) {
+    this.#rng = rng;
+    this.#model = model;
+    this.#keys = keys;
+    this.#root = root;
+  }
+
+  write(): WriteRequest {
+    return weighted<WriteRequest>(this.#rng, [
+      [4, () => this.#setPolicy()],
+      [1, () => ({ op: 'remove-policy', prefix: this.#prefix(0.9) })],
+    ]);
+  }
+
+  list(): RequestOf<'policies'> {
+    const rng = this.#rng;
+    return {
+      op: 'policies',
+      ...sometimes(rng, 0.5, () => ({ prefix: this.#prefix(0.3) })),
+      ...sometimes(rng, 0.3, () => ({ after: this.#prefix(0.7) })),
+      ...sometimes(rng, 0.5, () => ({ limit: rng.between(1, 3) })),
+    };
+  }
+
+  message(): { readonly message: string } | undefined {
+    return sometimes(this.#rng, 0.15, () => ({ message: this.#rng.pick(MESSAGES) }));
+  }
+
+  #setPolicy(): WriteRequest {
+    const rng = this.#rng;
+    const settings = {
+      ...sometimes(rng, 0.7, () => ({ keepVersions: rng.pick([1, 2, 3, 5, 1_000]) })),
+      ...sometimes(rng, 0.3, () => ({ sensitive: listOf(rng.between(1, 3), () => rng.pick(GLOBS)) })),
+    };
+    const unset = (['keepVersions', 'sensitive'] as const).filter(
+      name => !(name in settings) && rng.chance(0.3),
+    );
+    return { op: 'set-policy', prefix: this.#prefix(0.4), ...settings, ...(unset.length > 0 && { unset }) };
+  }
+
+  /** With probability `existingShare`, the prefix of an existing policy. */
+  #prefix(existingShare: number): string {
+    const rng = this.#rng;
+    const existing = [...this.#model.policies.byPrefix.keys()];
+    if (existing.length > 0 && rng.chance(existingShare)) return rng.pick(existing);
+    return rng.chance(0.4) ? rng.pick(['', this.#root]) : this.#keys.prefix();
+  }
+}

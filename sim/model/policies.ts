@@ -1,0 +1,46 @@
+import type { RequestOf } from '../../src/wire/ops.ts';
+import { compareStrings } from './keys.ts';
+import { type Fields, Rejection } from './replies.ts';
+
+interface ModelPolicy {
+  prefix: string;
+  keepVersions?: number;
+  sensitive?: readonly string[];
+}
+
+const DEFAULT_PAGE_LIMIT = 1_000;
+
+/** The policies of prefixes. */
+export class Policies {
+  readonly byPrefix = new Map<string, ModelPolicy>();
+
+  change(request: RequestOf<'set-policy'> | RequestOf<'remove-policy'>): void {
+    const { prefix } = request;
+    if (request.op === 'remove-policy') {
+      if (!this.byPrefix.delete(prefix)) throw new Rejection('BAD_REQUEST');
+      return;
+    }
+    const policy = { ...this.byPrefix.get(prefix), prefix };
+    if (request.keepVersions !== undefined) policy.keepVersions = request.keepVersions;
+    if (request.sensitive !== undefined) policy.sensitive = request.sensitive;
+    for (const name of request.unset ?? []) delete policy[name];
+    this.byPrefix.set(prefix, policy);
+  }
+
+  /** `readable`: the prefixes that the user may read. */
+  list(request: RequestOf<'policies'>, readable: readonly string[]): Fields {
+    const { prefix: requested = '', after, limit = DEFAULT_PAGE_LIMIT } = request;
+    const policies = [...this.byPrefix.values()]
+      .filter(({ prefix }) => readable.some(granted => haveCommonKey([granted, requested, prefix])))
+      .filter(({ prefix }) => after === undefined || compareStrings(prefix, after) > 0)
+      .sort((a, b) => compareStrings(a.prefix, b.prefix));
+    return {
+      policies: policies.slice(0, limit),
+      next: policies.length > limit ? policies[limit - 1]?.prefix : null,
+    };
+  }
+}
+
+function haveCommonKey(prefixes: readonly string[]): boolean {
+  return prefixes.some(longest => prefixes.every(prefix => longest.startsWith(prefix)));
+}

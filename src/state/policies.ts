@@ -1,0 +1,98 @@
+import { jsonBytesOf } from '../wire/json.ts';
+import { byCodePoint } from '../wire/key-order.ts';
+import type { RequestOf } from '../wire/ops.ts';
+import type { PolicySettings } from '../wire/policy-ops.ts';
+import { Digest, fingerprintOf } from './digest.ts';
+
+export type PolicyRequest = RequestOf<'set-policy'> | RequestOf<'remove-policy'>;
+
+export interface Policy extends PolicySettings {
+  readonly prefix: string;
+}
+
+/** A policy, linked to the nearest policy that encloses it. */
+export interface PolicyChain {
+  readonly policy: Policy;
+  readonly outer: PolicyChain | undefined;
+}
+
+/** The estimated memory overhead of a policy. */
+const POLICY_OVERHEAD_BYTES = 200;
+
+/** The policies of all prefixes. Immutable, like `Access`: each change creates a new object. */
+export class Policies {
+  #byPrefix: ReadonlyMap<string, Policy> = new Map();
+  #digest = new Digest();
+  #bytes = 0;
+  /** Sorted by prefix, in UTF-16 order. Built on first use. */
+  #chains: readonly PolicyChain[] | undefined;
+
+  get size(): number {
+    return this.#byPrefix.size;
+  }
+
+  get digest(): Digest {
+    return this.#digest;
+  }
+
+  /** Estimated memory use. */
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  get(prefix: string): Policy | undefined {
+    return this.#byPrefix.get(prefix);
+  }
+
+  /** All policies, in prefix order. */
+  all(): Policy[] {
+    return [...this.#byPrefix.values()].sort((a, b) => byCodePoint(a.prefix, b.prefix));
+  }
+
+  /** The policies that apply to a key, longest prefix first. Every write calls this, so it allocates nothing. */
+  matching(key: string): PolicyChain | undefined {
+    this.#chains ??= linkPolicies(this.#byPrefix);
+    const chains = this.#chains;
+    let low = 0;
+    for (let high = chains.length; low < high; ) {
+      const middle = (low + high) >> 1;
+      if ((chains[middle] as PolicyChain).policy.prefix <= key) low = middle + 1;
+      else high = middle;
+    }
+    // Any prefix of the key is also a prefix of the last policy that does not sort after the key.
+    return low === 0 ? undefined : firstMatching(chains[low - 1], key);
+  }
+
+  /** Returns a copy in which the policy of a prefix is replaced or removed. */
+  with(prefix: string, policy: Policy | undefined): Policies {
+    const next = new Policies();
+    const byPrefix = new Map(this.#byPrefix);
+    if (policy === undefined) byPrefix.delete(prefix);
+    else byPrefix.set(prefix, policy);
+    next.#byPrefix = byPrefix;
+    next.#digest = new Digest(this.#digest);
+    next.#bytes = this.#bytes;
+    next.#count(this.get(prefix), -1);
+    next.#count(policy, 1);
+    return next;
+  }
+
+  #count(policy: Policy | undefined, sign: 1 | -1): void {
+    if (policy === undefined) return;
+    this.#digest.toggle(fingerprintOf({ policy }));
+    this.#bytes += sign * (POLICY_OVERHEAD_BYTES + jsonBytesOf(policy));
+  }
+}
+
+function linkPolicies(byPrefix: ReadonlyMap<string, Policy>): PolicyChain[] {
+  const chains: PolicyChain[] = [];
+  for (const prefix of [...byPrefix.keys()].sort())
+    chains.push({ policy: byPrefix.get(prefix) as Policy, outer: firstMatching(chains.at(-1), prefix) });
+  return chains;
+}
+
+function firstMatching(start: PolicyChain | undefined, key: string): PolicyChain | undefined {
+  let chain = start;
+  while (chain !== undefined && !key.startsWith(chain.policy.prefix)) chain = chain.outer;
+  return chain;
+}

@@ -1,0 +1,90 @@
+import {
+  type Field,
+  fromLevel,
+  integer,
+  key,
+  listOf,
+  oneOf,
+  pageSize,
+  prefix,
+  readMode,
+  rejectField,
+  SESSION_FIELDS,
+} from './fields.ts';
+
+/** Each write under a policy copies the key's list of versions, so the list must stay short. */
+export const MAX_KEPT_VERSIONS = 1_000;
+
+/** What a policy can set for the keys with its prefix. */
+export interface PolicySettings {
+  /** How many versions and deletions of each key are kept, regardless of the limits of the history. */
+  readonly keepVersions?: number;
+  /** Globs, relative to the prefix, for the keys whose values tools should mask. Nodes only store them. */
+  readonly sensitive?: readonly string[];
+}
+
+export const POLICY_SETTINGS = ['keepVersions', 'sensitive'] as const satisfies (keyof PolicySettings)[];
+
+/** gRPC cannot distinguish an empty list from a missing one, so an empty list cannot mean "remove the setting". */
+const globList = listOf(key, 'a list of globs, such as ["db/*"]');
+const globs: Field<readonly string[]> = {
+  type: globList.type,
+  check: (input, name, stage) => {
+    const checked = globList.check(input, name, stage);
+    if (checked.length > 0) return checked;
+    rejectField(name, `"${name}" must not be empty; to remove the setting, send "unset":["${name}"]`);
+  },
+};
+
+const versionCount = integer(`an integer from 1 to ${MAX_KEPT_VERSIONS}`, 1, MAX_KEPT_VERSIONS);
+const settingNames = listOf(oneOf(...POLICY_SETTINGS), 'a list of setting names');
+
+/** The operations on policies, as part of `OPS`. */
+export const POLICY_OPS = {
+  'set-policy': {
+    kind: 'change',
+    stage: 5,
+    right: 'all',
+    level: 8,
+    // An operator must be able to lower `keepVersions` while the store is full.
+    addsData: false,
+    needsTime: true,
+    about:
+      'set-policy prefix [keepVersions, sensitive, unset]: creates or changes the policy of a prefix; omitted settings stay unchanged',
+    example: '{"op":"set-policy","prefix":"/app/","keepVersions":50}',
+    required: { prefix: fromLevel(8, prefix) },
+    optional: {
+      keepVersions: fromLevel(8, versionCount),
+      sensitive: fromLevel(8, globs),
+      unset: fromLevel(8, settingNames),
+      ...SESSION_FIELDS,
+    },
+  },
+  'remove-policy': {
+    kind: 'change',
+    stage: 5,
+    right: 'all',
+    level: 8,
+    addsData: false,
+    needsTime: false,
+    about: 'remove-policy prefix: removes the policy of a prefix, and the versions that only it kept',
+    example: '{"op":"remove-policy","prefix":"/app/"}',
+    required: { prefix: fromLevel(8, prefix) },
+    optional: SESSION_FIELDS,
+  },
+  policies: {
+    kind: 'read',
+    stage: 5,
+    right: 'login',
+    about:
+      'policies [prefix, after, limit, read]: the policies that apply to any readable key with the prefix, page by page (after = next)',
+    example: '{"op":"policies"}',
+    required: {},
+    optional: { prefix, after: prefix, limit: pageSize, read: readMode },
+  },
+} as const;
+
+export function checkSetPolicy(request: PolicySettings & { readonly unset?: readonly string[] }): void {
+  const name = POLICY_SETTINGS.find(name => request[name] !== undefined && request.unset?.includes(name));
+  if (name !== undefined) rejectField('unset', `set-policy cannot both set and unset "${name}"`);
+}
