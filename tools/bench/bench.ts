@@ -3,13 +3,16 @@ import { cpus } from 'node:os';
 import { resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { describeDisk, makeDirectory } from './disk.ts';
-import { findEtcd } from './etcd.ts';
+import { buildBenchmarkTool, findEtcd } from './etcd.ts';
 import { FIGURES, type Figure, type MeasuredFigure } from './figures.ts';
 import { type Measurement, measureTable, type Plan } from './measure.ts';
 import { type MeasuredTable, printFigure, printLoad, printRemarks, toMarkdown } from './report.ts';
 import { scale } from './scale.ts';
 import { allTables, comparisonTables, type Table, transportsTable } from './tables.ts';
 import { transportBytes } from './transports.ts';
+import { formatWorkloadRow, WORKLOADS_ABOUT, WORKLOADS_HEADER, WORKLOADS_TITLE } from './workload-report.ts';
+import { measureWorkload, type WorkloadPlan, type WorkloadRow } from './workload-runs.ts';
+import { WORKLOADS, type Workload } from './workloads.ts';
 
 const FULL_PLAN: Plan = { rounds: 5, warmUp: 150, duration: 600, isQuick: false };
 const QUICK_PLAN: Plan = { rounds: 3, warmUp: 50, duration: 150, isQuick: true };
@@ -17,10 +20,15 @@ const QUICK_PLAN: Plan = { rounds: 3, warmUp: 50, duration: 150, isQuick: true }
 const MEASUREMENT_OVERHEAD_MS = 60;
 const SUBJECT_START_MS = 2_500;
 
-const ETCD_TABLES = ['etcd', 'open', 'values'];
+const WORKLOADS_TABLE = 'workloads';
+const ETCD_TABLES = [WORKLOADS_TABLE, 'etcd', 'open', 'values'];
+/** The minimum duration of a workload's run, and for the time estimate, its total duration relative to that. */
+const WORKLOAD_SECONDS = 10;
+const QUICK_WORKLOAD_SECONDS = 1;
+const WORKLOAD_OVERHEAD_FACTOR = 1.5;
 
 const USAGE = `usage: npm run bench -- [--quick] [--table NAME,…] [--only WORD,…] [--etcd PATH] [--directory DIR]
-                            [--json FILE] [--markdown FILE]
+                            [--rounds N] [--json FILE] [--markdown FILE]
        npm run bench -- --beside PROGRAM [--quick] [--only WORD,…]
        npm run bench -- --scale [--keys N] [--directory DIR]
 
@@ -29,8 +37,9 @@ process and syncs to a real disk. A machine's speed varies from minute to minute
 interleaved rounds, and the result is the ratio between them: the median of the rounds, with the minimum and maximum.
 
   --quick          fewer and shorter rounds
-  --table NAME,…   only these tables: limit, etcd, open, values, security, snapshots, crowds
+  --table NAME,…   only these tables: limit, etcd, open, values, security, snapshots, crowds, workloads
   --only WORD,…    only rows with one of these words in their name, and the rows that they are compared with
+  --rounds N       the rounds of the table workloads, which runs etcd's own benchmark tool and needs Go (default 1)
   --etcd PATH      the etcd binary to compare with (default: built with Go, or else found on PATH)
   --directory DIR  where the nodes keep their data during the run. It must be on a real disk, or fsync costs nothing
   --json FILE      also writes all results to this file
@@ -56,7 +65,7 @@ function selectTables(
   figures: readonly Figure[],
   { tables, only }: Flags,
 ): Table[] {
-  const names = [...allTables, ...figures].map(({ name }) => name);
+  const names = [...[...allTables, ...figures].map(({ name }) => name), WORKLOADS_TABLE];
   for (const name of tables ?? []) {
     if (!names.includes(name))
       throw new Error(`unknown table "${name}"; expected one of ${names.join(', ')}`);
@@ -91,12 +100,45 @@ function estimateSeconds(
   return [...tableEstimatesMs, ...figureEstimatesMs].reduce((sum, time) => sum + time, 0) / 1_000;
 }
 
+function selectWorkloads({ tables, only }: Flags): readonly Workload[] {
+  if (tables?.includes(WORKLOADS_TABLE) === false) return [];
+  return WORKLOADS.filter(({ name }) => only?.some(word => name.includes(word)) ?? true);
+}
+
+function estimateWorkloadSeconds(workloads: readonly Workload[], { rounds, seconds }: WorkloadPlan): number {
+  const runs = workloads.reduce((sum, { lineOp }) => sum + (lineOp === undefined ? 2 : 3), 0);
+  return rounds * runs * (seconds * WORKLOAD_OVERHEAD_FACTOR + SUBJECT_START_MS / 1_000);
+}
+
+async function runWorkloads(
+  workloads: readonly Workload[],
+  plan: WorkloadPlan,
+  directory: string,
+): Promise<WorkloadRow[]> {
+  const method = `Rounds: ${plan.rounds}, with runs of at least ${plan.seconds} s.`;
+  console.log(`\n\n${WORKLOADS_TITLE}\n${WORKLOADS_ABOUT} ${method}\n\n${WORKLOADS_HEADER}`);
+  const rows: WorkloadRow[] = [];
+  for (const workload of workloads) {
+    try {
+      const measured = await measureWorkload(workload, plan, `${directory}/${WORKLOADS_TABLE}`);
+      for (const row of measured) console.log(formatWorkloadRow(row));
+      rows.push(...measured);
+    } catch (error) {
+      // The other workloads take minutes, and are still worth having.
+      console.error(`bench: ${workload.name}: ${(error as Error).message}`);
+      process.exitCode = 1;
+    }
+  }
+  return rows;
+}
+
 async function main(): Promise<void> {
   const { values } = parseArgs({
     options: {
       quick: { type: 'boolean' },
       table: { type: 'string' },
       only: { type: 'string' },
+      rounds: { type: 'string', default: '1' },
       etcd: { type: 'string' },
       beside: { type: 'string' },
       directory: { type: 'string' },
@@ -127,6 +169,14 @@ async function main(): Promise<void> {
   // `--only` selects table rows, so it excludes the standalone measurements.
   const figures = flags.only ? [] : suiteFigures.filter(({ name }) => flags.tables?.includes(name) ?? true);
   const plan = values.quick ? QUICK_PLAN : FULL_PLAN;
+  const rounds = Number(values.rounds);
+  if (!Number.isInteger(rounds) || rounds < 1) throw new Error('--rounds must be a positive integer');
+  const workloads = isDefaultSuite ? selectWorkloads(flags) : [];
+  const tool = workloads.length > 0 ? buildBenchmarkTool() : undefined;
+  const seconds = values.quick ? QUICK_WORKLOAD_SECONDS : WORKLOAD_SECONDS;
+  const workloadPlan = etcd && tool !== undefined ? { etcd, tool, rounds, seconds } : undefined;
+  if (workloadPlan === undefined && flags.tables?.includes(WORKLOADS_TABLE) && workloads.length > 0)
+    throw new Error(`the table ${WORKLOADS_TABLE} needs Go, to build etcd's benchmark tool`);
 
   const processors = cpus();
   const machine = [
@@ -135,10 +185,11 @@ async function main(): Promise<void> {
     etcd === undefined
       ? 'without etcd'
       : `etcd ${etcd.version}, driven by its ${etcd.hasGoClient ? 'own Go client' : 'Node client'}`,
-    `medians of ${plan.rounds} rounds of ${plan.duration} ms`,
+    ...(tables.length > 0 ? [`medians of ${plan.rounds} rounds of ${plan.duration} ms`] : []),
   ];
   console.log(machine.join('\n'));
-  const minutes = estimateSeconds(tables, figures, plan) / 60;
+  const workloadSeconds = workloadPlan ? estimateWorkloadSeconds(workloads, workloadPlan) : 0;
+  const minutes = (estimateSeconds(tables, figures, plan) + workloadSeconds) / 60;
   console.log(`about ${minutes < 1 ? '1 minute' : `${Math.ceil(minutes)} minutes`}`);
 
   const measuredTables: MeasuredTable[] = [];
@@ -159,6 +210,7 @@ async function main(): Promise<void> {
     measured.push({ figure, lines });
   }
   printRemarks(measuredTables);
+  const workloadRows = workloadPlan ? await runWorkloads(workloads, workloadPlan, directory) : [];
   if (values.json !== undefined) {
     const results = measuredTables.map(({ table: { name, title }, measurements }) => ({
       name,
@@ -166,11 +218,18 @@ async function main(): Promise<void> {
       measurements,
     }));
     const figureResults = measured.map(({ figure: { name, title }, lines }) => ({ name, title, lines }));
-    const report = { machine, plan, tables: results, figures: figureResults };
+    const report = { machine, plan, tables: results, figures: figureResults, workloads: workloadRows };
     writeFileSync(values.json, `${JSON.stringify(report, null, 2)}\n`);
   }
   if (values.markdown !== undefined) {
-    writeFileSync(values.markdown, toMarkdown(measuredTables, measured, `${machine.join('; ')}.`));
+    const workloadLines = [
+      `\n### ${WORKLOADS_TITLE}\n\n${WORKLOADS_ABOUT}\n`,
+      WORKLOADS_HEADER,
+      ...workloadRows.map(formatWorkloadRow),
+      '',
+    ];
+    const markdown = toMarkdown(measuredTables, measured, `${machine.join('; ')}.`);
+    writeFileSync(values.markdown, workloadRows.length > 0 ? markdown + workloadLines.join('\n') : markdown);
   }
 }
 

@@ -13,9 +13,15 @@ export interface Etcd {
   readonly hasGoClient: boolean;
 }
 
-/** The Go module of the load generator, and the package of the etcd server that it requires. */
+/** The Go module of the load generator, and the packages of etcd that it requires. */
 const GO_MODULE = 'tools/bench/etcd-load';
 const ETCD_SERVER_PACKAGE = 'go.etcd.io/etcd/server/v3';
+const BENCHMARK_TOOL_PACKAGE = 'go.etcd.io/etcd/v3/tools/benchmark';
+
+/** Builds etcd's `benchmark` tool, and returns its path; undefined without Go. */
+export function buildBenchmarkTool(): string | undefined {
+  return buildWithGo(GO_MODULE, BENCHMARK_TOOL_PACKAGE, 'benchmark');
+}
 
 /**
  * Finds the etcd to compare with: the binary at this path, one built with Go, or the one on PATH. Returns undefined if

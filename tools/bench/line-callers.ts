@@ -13,14 +13,18 @@ const FIRST_REPLY_TIMEOUT_MS = 10_000;
  * last callers would otherwise wait during the first 0.2 s of the measurement.
  */
 export async function openLineCallers(task: Task, latencies: Histogram): Promise<Callers> {
-  const { address, op, size, callers, depth } = task;
-  const lines = requestLines(op, size);
+  const { address, op, size, keyCount, callers, depth } = task;
+  const lines = requestLines(op, size, keyCount);
   const text = lines.map(line => `${line}\n`).join('');
   const ring = Buffer.from(text + text);
-  const sockets = Array.from({ length: callers }, () => connect({ ...parseAddress(address), noDelay: true }));
+  const addresses = address.split(',');
+  const sockets = Array.from({ length: callers }, (_, n) =>
+    connect({ ...parseAddress(addresses[n % addresses.length] ?? ''), noDelay: true }),
+  );
   await Promise.all(sockets.map(socket => once(socket, 'connect')));
+  const stride = Math.ceil(lines.length / callers);
   const lineCallers = sockets.map(
-    (socket, n) => new LineCaller(socket, { ring, count: lines.length, first: n * 37 }, latencies),
+    (socket, n) => new LineCaller(socket, { ring, count: lines.length, first: n * stride }, latencies),
   );
   let next = 0;
   const callerGroup: Callers = {

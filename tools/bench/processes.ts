@@ -29,6 +29,15 @@ export function cpuTimeMs(pids: readonly number[]): number {
   }
 }
 
+/** The peak resident memory of a process so far; NaN if the system does not report it. */
+export function peakMemoryBytes(pid: number): number {
+  try {
+    return Number(/^VmHWM:\s+(\d+) kB/m.exec(readFileSync(`/proc/${pid}/status`, 'latin1'))?.[1]) * 1_024;
+  } catch {
+    return Number.NaN;
+  }
+}
+
 /** Starts a child that exits with this process. Resolves with the child and the first line that it prints. */
 export async function startProcess(
   command: string,

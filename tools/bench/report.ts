@@ -30,9 +30,9 @@ const formatLine = (cells: readonly string[]): string =>
   }).join('');
 
 const formatPercent = (share: number) => (Number.isNaN(share) ? '' : `${Math.round(share * 100)} %`);
-const formatCount = (number: number) => Math.round(number).toLocaleString('en');
+export const formatCount = (number: number) => Math.round(number).toLocaleString('en');
 
-function formatRatio(number: number): string {
+export function formatRatio(number: number): string {
   return number.toFixed(number < 1 ? 2 : 1);
 }
 

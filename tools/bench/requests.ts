@@ -4,8 +4,9 @@ export type Operation = 'get' | 'set';
 const KEY_COUNT = 1_000;
 
 /** Keys of equal length. Each size of value has its own keys, so that a `get` finds a value of that size. */
-export function keysOf(size: number): string[] {
-  return Array.from({ length: KEY_COUNT }, (_, n) => `/bench/${size}/${String(n).padStart(4, '0')}`);
+export function keysOf(size: number, count = KEY_COUNT): string[] {
+  const digits = String(count).length;
+  return Array.from({ length: count }, (_, n) => `/bench/${size}/${String(n).padStart(digits, '0')}`);
 }
 
 /** The value that every `set` writes, and every `get` reads. */
@@ -14,8 +15,8 @@ export function valueOfSize(size: number): string {
 }
 
 /** Request lines of equal length. */
-export function requestLines(op: Operation, size: number): string[] {
-  return keysOf(size).map((key, n) => {
+export function requestLines(op: Operation, size: number, keyCount?: number): string[] {
+  return keysOf(size, keyCount).map((key, n) => {
     const fields = op === 'set' ? { op, key, value: valueOfSize(size) } : { op, key };
     return JSON.stringify({ id: 1_000_000 + n, ...fields });
   });
@@ -28,11 +29,14 @@ export function requestLines(op: Operation, size: number): string[] {
 export type ClientKind = 'lines' | 'raftline' | 'unnumbered' | 'grpc' | 'etcd3' | 'etcd-go';
 
 export interface Task {
+  /** With several addresses, separated by commas, callers of the kind `lines` are spread over them. */
   readonly address: string;
   readonly clientKind: ClientKind;
   readonly op: Operation;
   /** The length of a value in characters. */
   readonly size: number;
+  /** For callers of the kind `lines`. */
+  readonly keyCount?: number;
   readonly callers: number;
   /** Pending requests of each caller. */
   readonly depth: number;

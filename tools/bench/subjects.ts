@@ -93,19 +93,11 @@ export function withAccessControl({ name, start }: Subject): Subject {
   };
 }
 
-/** A cluster that is measured through its leader's etcd port. */
-export function etcdPort(size: number): Subject {
-  return {
-    name: `${size} nodes with etcd's client`,
-    start: async directory => {
-      const addresses = await freeAddresses(size);
-      const addressOf = (id: string) => addresses[nodeIds(size).indexOf(id)] ?? '';
-      const running = await startNodes(size, directory, id => ['--etcd', addressOf(id)]);
-      const client = connect(running.address);
-      const { node } = await client.status().finally(() => client.close());
-      return { ...running, address: addressOf(node) };
-    },
-  };
+/** Starts a cluster in which each node also serves the etcd API. */
+export async function startNodesWithEtcdPorts(size: number, directory: string) {
+  const etcdAddresses = await freeAddresses(size);
+  const flagsOf = (id: string) => ['--etcd', etcdAddresses[nodeIds(size).indexOf(id)] ?? ''];
+  return { ...(await startNodes(size, directory, flagsOf)), etcdAddresses };
 }
 
 export function etcdCluster(etcd: Etcd, size: number): Subject {
@@ -120,8 +112,9 @@ export async function startNodes(
   directory: string | undefined,
   flagsOf: (id: string) => readonly string[],
   program = PROGRAM,
-): Promise<RunningSubject> {
-  const members = (await freeAddresses(size)).map((address, index) => ({ id: `n${index + 1}`, address }));
+): Promise<RunningSubject & { readonly addresses: readonly string[] }> {
+  const addresses = await freeAddresses(size);
+  const members = addresses.map((address, index) => ({ id: `n${index + 1}`, address }));
   const memberList = members.map(({ id, address }) => `${id}=${address}`).join(',');
   const nodes = members.map(({ id, address }) => {
     const data = directory === undefined ? [] : ['--nodes', memberList, '--data', join(directory, id)];
@@ -139,7 +132,7 @@ export async function startNodes(
       );
       return others.every(other => other?.id === first?.id) && first?.address;
     });
-    return { address, pids: nodes.map(node => node.pid ?? 0), stop };
+    return { address, addresses, pids: nodes.map(node => node.pid ?? 0), stop };
   } catch (error) {
     await stop();
     throw error;

@@ -5,7 +5,6 @@ import {
   echo,
   encrypted,
   etcdCluster,
-  etcdPort,
   type Subject,
   stageZero,
   withAccessControl,
@@ -113,28 +112,22 @@ function etcdTable(etcd: Etcd): Table {
   const withoutSessions = rowsOf(raftline, 'unnumbered').filter(row => row.op === 'set');
   return {
     name: 'etcd',
-    title: 'Compared with etcd',
+    title: 'Client libraries, compared with etcd',
     about:
       `Both clusters have three nodes and default settings. This is etcd ${etcd.version}. All callers share one client, ` +
       'which is connected to the leader. Values have 100 bytes. Reads are linearizable. ' +
       (etcd.hasGoClient
-        ? 'The load for etcd comes from its own Go client. Its Node client (the package etcd3) is slower than etcd ' +
-          'itself, and has separate rows. '
+        ? 'The load for etcd comes from its own Go client. '
         : 'The load for etcd comes from its Node client (the package etcd3), which is slower than etcd itself. ' +
           'Install Go to measure with its own Go client. ') +
       'Our client numbers its writes in a session, so that a retry is applied only once. ' +
-      'The clients of etcd do not. “Unnumbered” is our client without these numbers. “With etcd’s client” is its Go ' +
-      'client at the port that `serve --etcd` opens.',
+      'The clients of etcd do not. “Unnumbered” is our client without these numbers.',
     loads: CLOSED_LOOP_LOADS,
     shows: 'ratio',
     rows: [
       ...rowsOf(other, etcdClientKind(etcd)),
       ...compared(rowsOf(raftline, 'raftline')),
       ...compared(withLabel('unnumbered', withoutSessions)),
-      ...(etcd.hasGoClient
-        ? withGoals({ set: [1, 1, 1], get: [1, 1, 1] }, compared(rowsOf(etcdPort(3), 'etcd-go')))
-        : []),
-      ...(etcd.hasGoClient ? withLabel('Node client', rowsOf(other, 'etcd3')) : []),
     ],
   };
 }
@@ -206,7 +199,7 @@ function valuesTable(etcd: Etcd | undefined): Table {
   return {
     name: 'values',
     title: 'Larger values',
-    about: 'As in the table “Compared with etcd”, with 64 callers and values of 1, 10 and 100 KiB.',
+    about: 'As in the table “Client libraries”, with 64 callers and values of 1, 10 and 100 KiB.',
     loads: [CONCURRENT_LOAD],
     shows: 'ratio',
     rows: largeValueRows(etcd && etcdCluster(etcd, 3), etcd ? etcdClientKind(etcd) : 'etcd3', 2),
