@@ -9,6 +9,7 @@ import { type KeyEntry, VersionedKeys } from './model/keys.ts';
 import { Policies } from './model/policies.ts';
 import { MAX_PAYLOAD_BYTES, readKeys } from './model/reads.ts';
 import { atIndex, type ExpectedReply, type Fields, Rejection, replyOf } from './model/replies.ts';
+import { ResultSizes } from './model/result-sizes.ts';
 import { type Expiring, ReplyCache } from './model/sessions.ts';
 import { WorkBudget } from './model/work.ts';
 
@@ -28,7 +29,7 @@ const DEFAULT_PAGE_LIMIT = 1_000;
 /** The feature levels that change what existing commands do. */
 const FEATURE_LEVEL = { keyOwners: 4, seen: 6, workBudget: 7, implicitLeases: 7, leasePermissions: 8 };
 /** Fields that a node adds to a request, or strips from it, before appending it to the log. */
-const ENVELOPE_FIELDS = ['id', 'timeout', 'forward', 'at', 'epoch', 'who', 'login'];
+const ENVELOPE_FIELDS = ['id', 'timeout', 'forward', 'at', 'epoch', 'who', 'login', 'ticket'];
 
 /** Serializes a write without its envelope, so that a request, its log entry and its retries give the same string. */
 export function payloadOf(write: WriteRequest): string {
@@ -257,7 +258,8 @@ export class Model {
     const work = new WorkBudget(this.level >= FEATURE_LEVEL.workBudget);
     const isImplicit = this.level >= FEATURE_LEVEL.implicitLeases;
     const grant = (ttl: number): LeaseId => this.#grant(ttl, login, undefined, isImplicit);
-    const context = { keys, owner, work, hasLease, grant };
+    const sizes = new ResultSizes('ticket' in op);
+    const context = { keys, owner, work, sizes, hasLease, grant };
     if (owner === undefined) return execute(context, op);
     const before = keys.usageOf(owner);
     const fields = execute(context, op);

@@ -217,10 +217,10 @@ export class KeyOperations {
   }
 
   /** Transactions nested to the maximum depth that the protocol allows. */
-  deepestTxn(depth = 1): OpOf<'txn'> {
-    const inner = depth === MAX_TXN_DEPTH ? this.set() : this.deepestTxn(depth + 1);
+  deepestTxn(depth = 1, maxDepth = MAX_TXN_DEPTH): OpOf<'txn'> {
+    const inner = depth === maxDepth ? this.set() : this.deepestTxn(depth + 1, maxDepth);
     // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-    return { op: 'txn', then: [this.#operation(MAX_TXN_DEPTH), inner] };
+    return { op: 'txn', then: depth > MAX_TXN_DEPTH ? [inner] : [this.#operation(MAX_TXN_DEPTH), inner] };
   }
 
   /**

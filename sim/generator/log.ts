@@ -57,6 +57,9 @@ export class LogGenerator {
     const rng = this.#rng;
     const write = this.requests.write();
     const login = this.requests.login(write);
+    const mayHaveTicket = (write.op === 'txn' || write.op === 'remove') && this.#model.level >= 8;
+    if (mayHaveTicket && rng.chance(0.2))
+      return { ...this.#asCommand(write, login), ticket: 'n2 1' } as Command;
     if (rng.chance(0.6)) return this.#asCommand(write, login);
     const user = this.#model.accounts.userOf(login)?.id;
     const usableSessions = [...this.#model.sessions].filter(

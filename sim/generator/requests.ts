@@ -59,6 +59,7 @@ export class RequestGenerator {
         [6, () => ({ ...keys.remove(), ...this.#policies.message() })],
         [24, () => ({ ...keys.txn(), ...this.#policies.message() })],
         [0.5, () => keys.deepestTxn()],
+        [0.2, () => ({ ...keys.deepestTxn(1, rng.pick([8, 50, 129])), large: true })],
         [7, () => ({ op: 'grant', ttl: keys.ttl(), ...sometimes(rng, 0.4, () => this.#chosenLease()) })],
         [3, () => ({ op: 'renew', lease: keys.lease() })],
         [3, () => this.#batchedRenewal()],
@@ -73,7 +74,7 @@ export class RequestGenerator {
   }
 
   /**
-   * A write with a string of up to 1 MB. With probability `conditionShare`, that string is in the condition of a `set`.
+   * A write with a string of up to 1 MB, or more with `large`. With probability `conditionShare`, that string is in the condition of a `set`.
    */
   largeWrite(conditionShare: number): WriteRequest {
     const rng = this.#rng;
@@ -87,7 +88,8 @@ export class RequestGenerator {
     while (Buffer.byteLength(JSON.stringify(write)) > LIMITS.line - 1_000)
       write = keys.retryUntilSupported(make);
     keys.largeValues = 0;
-    return write;
+    if (write.op !== 'set' || write.value === '' || this.#model.level < 8 || rng.chance(0.6)) return write;
+    return { ...write, value: write.value.padStart(rng.pick([1_000_001, 1_100_000]), 'x'), large: true };
   }
 
   keyRead(): KeyRead {

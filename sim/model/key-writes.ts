@@ -2,8 +2,9 @@ import type { LeaseId } from '../../src/wire/fields.ts';
 import type { KeyOp, SingleOp, TxnBranches } from '../../src/wire/key-ops.ts';
 import { checkConditions, holdsForAll } from './conditions.ts';
 import type { KeyState, VersionedKeys } from './keys.ts';
-import { filtered, firstPage, itemBytes, MAX_PAYLOAD_BYTES, readKeys } from './reads.ts';
+import { filtered, firstPage, MAX_PAYLOAD_BYTES, readKeys } from './reads.ts';
 import { atIndex, type Fields, Rejection } from './replies.ts';
+import type { ResultSizes } from './result-sizes.ts';
 import { checkRangeSizes, type WorkBudget } from './work.ts';
 
 type OpOf<Name extends KeyOp['op']> = Extract<KeyOp, { op: Name }>;
@@ -18,6 +19,7 @@ export interface WriteContext {
   /** The id of the user who will own the written keys. */
   readonly owner: number | undefined;
   readonly work: WorkBudget;
+  readonly sizes: ResultSizes;
   readonly hasLease: (id: LeaseId) => boolean;
   readonly grant: (ttl: number) => LeaseId;
 }
@@ -30,12 +32,12 @@ interface Plan {
 }
 
 /** Executes an operation on keys, and returns its result. The caller commits its writes or rolls them back. */
-export function execute(context: WriteContext, op: KeyOp | Plan, maxBytes = MAX_PAYLOAD_BYTES): Fields {
+export function execute(context: WriteContext, op: KeyOp | Plan, maxBytes = context.sizes.limit): Fields {
   const { keys } = context;
   switch (op.op) {
     case 'get':
     case 'list':
-      return readKeys(keys, op, keys.rev + 1, maxBytes);
+      return readKeys(keys, op, keys.rev + 1, Math.min(maxBytes, MAX_PAYLOAD_BYTES));
     case 'range':
       chargeRange(context, op);
       // A range read in a transaction is never truncated: if the result is too large, the transaction fails.
@@ -107,10 +109,10 @@ function prevField({ prev }: { readonly prev?: boolean }, before: KeyState): Fie
   return prev ? { prev: before.value === null ? null : before } : {};
 }
 
-function remove({ keys }: WriteContext, op: OpOf<'remove'>, maxBytes: number): Fields {
+function remove({ keys, sizes }: WriteContext, op: OpOf<'remove'>, maxBytes: number): Fields {
   checkConditions(keys, op.if, op.key);
   const entries = keys.select(op);
-  if (op.prev && firstPage(entries, maxBytes, itemBytes).length < entries.length)
+  if (op.prev && firstPage(entries, maxBytes, entry => sizes.ofEntry(entry)).length < entries.length)
     throw new Rejection('TOO_LARGE');
   for (const { key } of entries) keys.remove(key);
   return { removed: entries.length, ...(op.prev && entries.length > 0 && { entries }) };
@@ -123,11 +125,15 @@ function plan(context: WriteContext, txn: TxnBranches): Plan {
 }
 
 function transact(context: WriteContext, { succeeded, steps }: Plan, maxBytes: number): Fields {
+  const { sizes } = context;
   let remaining = maxBytes;
   const results = steps.map((op, index) =>
     atIndex(index, () => {
+      const exemptedBefore = sizes.exempted;
       const result = execute(context, op, remaining);
-      remaining -= itemBytes(result);
+      remaining -= sizes.ofResult(result);
+      if (remaining < 0 && op.op !== 'plan') sizes.exemptLargeValue(result);
+      remaining += sizes.exempted - exemptedBefore;
       if (remaining < 0) throw new Rejection('TOO_LARGE');
       return result;
     }),

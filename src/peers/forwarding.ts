@@ -1,6 +1,7 @@
 import type { Clock } from '../ports/clock.ts';
 import { type Responder, type Service, timeoutOutcome } from '../ports/requests.ts';
 import type { Transport } from '../ports/transport.ts';
+import { isLargerThan } from '../state/result-budget.ts';
 import type { NodeAddress } from '../wire/address.ts';
 import { failure, UNKNOWN_OUTCOME } from '../wire/errors.ts';
 import { isObject } from '../wire/json.ts';
@@ -15,6 +16,7 @@ import { checkRequest } from '../wire/request.ts';
  * - `term`: the term in which the sender believes the receiver to be leader. A write is executed only in that term.
  * - `login`: the login id of the requesting user (see `state/access.ts`). The receiver checks its permissions.
  * - `who`: the name in the certificate of a client without a user.
+ * - `largeResult`: the sender takes a large result from its own log (see `RequestForwarder.onApplied`).
  * - `op`: the operation of the request, since gRPC has a reply type for each.
  */
 export type ForwardMessage =
@@ -26,6 +28,7 @@ export type ForwardMessage =
       readonly term?: number;
       readonly login?: number | undefined;
       readonly who?: string | undefined;
+      readonly largeResult?: true;
     }
   | { readonly type: 'forwarded'; readonly number: number; readonly op: OpName; readonly outcome: Outcome };
 
@@ -44,12 +47,18 @@ function leaderUnreachable({ id, address }: NodeAddress): Outcome {
   return failed(failure('NO_LEADER', message));
 }
 
+function ticketOf(node: string, number: number): string {
+  return `${node} ${number}`;
+}
+
 const DEPOSED_LEADER_TIMEOUT_MS = 1_000;
 /**
  * Requests queue while the estimated size of outstanding replies exceeds this. The leader cannot hold back a reply,
  * and large replies share a connection with its heartbeats.
  */
 const MAX_OUTSTANDING_REPLY_BYTES = 4_194_304;
+/** The leader does not send a larger result to a node that can take it from its own log. */
+const MAX_SENT_RESULT_CHARACTERS = 262_144;
 
 interface ForwardedRequest {
   readonly to: NodeAddress;
@@ -124,6 +133,7 @@ export class RequestForwarder {
       term,
       login,
       ...(who !== undefined && { who }),
+      ...(responder.maxReplyBytes !== undefined && { largeResult: true as const }),
     } as const;
     return this.#transport.send(to.id, message);
   }
@@ -151,6 +161,17 @@ export class RequestForwarder {
     return forwarded;
   }
 
+  /**
+   * Replies to a forwarded write that this node, `selfId`, has just applied. Every node computes the same outcome, so a
+   * large one need not cross the network, where it would delay heartbeats.
+   */
+  onApplied(selfId: string, ticket: string, outcome: Outcome): void {
+    const number = Number(ticket.slice(selfId.length + 1));
+    if (ticket !== ticketOf(selfId, number)) return;
+    this.#removePending(number)?.responder.reply(outcome);
+    this.#sendWaiting();
+  }
+
   step(from: string, message: ForwardMessage): void {
     const { number } = message;
     if (message.type === 'forwarded') {
@@ -159,8 +180,10 @@ export class RequestForwarder {
       return;
     }
     const { request, patience: timeoutMs, term = 0, login, who } = message;
+    const ticket = message.largeResult === true ? ticketOf(from, number) : undefined;
     const reply = (outcome: Outcome) => {
       this.#inboundRequests.delete(responder);
+      if (ticket !== undefined && outcome.ok && isLargerThan(outcome, MAX_SENT_RESULT_CHARACTERS)) return;
       this.#transport.send(from, { type: 'forwarded', number, op: request.op, outcome });
     };
     // `term` is 0 before stage 4, for requests other than writes, and if the sender runs an earlier version.
@@ -169,6 +192,7 @@ export class RequestForwarder {
       term: term === 0 ? undefined : term,
       login,
       who,
+      ticket,
       reply,
     };
     this.#inboundRequests.add(responder);

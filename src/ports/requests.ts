@@ -109,8 +109,10 @@ export interface Responder {
   login?: number | undefined;
   /** The name in the certificate of the client, if no user has this name. It is forwarded with the request, too. */
   who?: string | undefined;
-  /** The size limit for the reply to `range` or `list`. By default the reply has to fit on a line. */
+  /** The size limit for the reply to a read. If set, the results of a write need not fit on a line either. */
   readonly maxReplyBytes?: number | undefined;
+  /** Set on a forwarded write whose sender accepts results larger than a line. See `RequestForwarder.onApplied`. */
+  readonly ticket?: string | undefined;
   /** Exempts the request from its user's rate limit. */
   readonly skipsRateLimit?: boolean;
   /** Set on the etcd port if the request only deletes this key, which may be how its client releases a lock. */

@@ -15,6 +15,7 @@ import {
   requiredFeatureLevel,
 } from '../state/command-levels.ts';
 import { apply, needsTime, startLongCommand } from '../state/commands.ts';
+import { mayHaveLargeResult } from '../state/result-budget.ts';
 import type { Work } from '../state/store.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
@@ -198,6 +199,9 @@ export class Writes {
       deadline: responder.deadline,
       login: responder.login,
       who: responder.who,
+      maxReplyBytes: this.#allowsLargeResult(pending.request, responder)
+        ? responder.maxReplyBytes
+        : undefined,
       reply: outcome => {
         const hasNoLeader =
           !outcome.ok && (outcome.error.code === 'NOT_LEADER' || outcome.error.code === 'NO_LEADER');
@@ -208,6 +212,12 @@ export class Writes {
         if (queue !== undefined) this.#onForwardReply(queue);
       },
     };
+  }
+
+  /** Whether the client's protocol and the feature level allow results that exceed a line. A session retains none. */
+  #allowsLargeResult(request: WriteRequest, { maxReplyBytes, ticket }: Responder): boolean {
+    if ((maxReplyBytes ?? ticket) === undefined || request.session !== undefined) return false;
+    return this.#context.store.level >= FEATURE_LEVEL.largeResults && mayHaveLargeResult(request);
   }
 
   #trackForward(pipeline: Pipeline | undefined): ForwardQueue | undefined {
@@ -328,6 +338,8 @@ export class Writes {
       );
     const outcome = isCommand(command) ? this.#applyCommand(term, command) : undefined;
     if (this.#longCommand !== undefined) return false;
+    const { ticket } = (command ?? {}) as { readonly ticket?: string };
+    if (ticket && outcome !== undefined) this.#forwarding.onApplied(this.#state.id, ticket, outcome);
     if (proposed === undefined) return true;
     this.#removeProposal(index, proposed);
     if (proposed.term === term && outcome !== undefined) proposed.responder.reply(outcome);
@@ -361,13 +373,15 @@ export class Writes {
   }
 
   /** Builds the log command: drops the request's routing fields, and adds the login, author and time as needed. */
-  #commandOf(request: WriteRequest, { login, who }: Responder, clusterTime: number): object {
+  #commandOf(request: WriteRequest, responder: Responder, clusterTime: number): object {
+    const { login, who, ticket = '' } = responder;
     const { id, timeout, forward, ...command } = request;
     const { store } = this.#context;
     // Once users exist, the feature level guarantees that every member supports the login field.
     if (login !== undefined && store.access.lastId > 0)
       Object.assign(command, { [loginField(request.op)]: login });
     if (who !== undefined && store.level >= FEATURE_LEVEL.auditLog) Object.assign(command, { who });
+    if (this.#allowsLargeResult(request, responder)) Object.assign(command, { ticket });
     // Avoid `{ ...command, at }`, for which V8 would create a new hidden class each time.
     return needsTime(request) ? Object.assign(command, { at: clusterTime }) : command;
   }

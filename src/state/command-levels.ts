@@ -43,6 +43,11 @@ interface CommandMetadata {
   readonly epoch?: number;
   /** The name in the client's certificate. Set only if it is not the name of a user. */
   readonly who?: string;
+  /**
+   * Set on a `txn` or `remove` whose results may exceed a line. It identifies the request at the node that received it,
+   * and is empty if that was the leader.
+   */
+  readonly ticket?: string;
 }
 
 /** The payload of a log entry for the state machine. A write by an authenticated user carries the login. */
@@ -96,6 +101,7 @@ const writeLevels = new Map<unknown, FieldLevels>();
 for (const [op, spec] of Object.entries<Op>(OPS)) {
   if (spec.kind !== 'change') continue;
   const levels = levelsOfOp(spec).set('at', 1).set(loginField(op), logins);
+  if (op === 'txn' || op === 'remove') levels.set('ticket', FEATURE_LEVEL.largeResults);
   writeLevels.set(op, levels.set('epoch', auditLog).set('who', auditLog));
 }
 const commandLevels: ReadonlyMap<unknown, FieldLevels> = new Map([

@@ -235,6 +235,7 @@ export class Store {
       this.quotaUsage.hasKeys ? FEATURE_LEVEL.keyOwners : 1,
       this.leases.hasStringIds ? FEATURE_LEVEL.stringLeaseIds : 1,
       this.leases.hasImplicitLeases ? FEATURE_LEVEL.implicitLeases : 1,
+      this.mayHaveLargeValues ? FEATURE_LEVEL.largeValues : 1,
       this.#hasFastHashedKeys ? FEATURE_LEVEL.fastHash : 1,
     ];
     this.#featureLevel = Math.min(this.#featureLevel, Math.max(...requiredLevels));

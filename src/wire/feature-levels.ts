@@ -39,6 +39,10 @@ export const FEATURE_LEVEL = {
   implicitLeases: 7,
   /** Using a lease needs write permission for its keys. For a lease without an owner, that permission suffices. */
   leasePermissions: 8,
+  /** A write with `large` can store values that earlier versions cannot replicate. */
+  largeValues: 8,
+  /** The results of a write with a `ticket` may exceed a line. */
+  largeResults: 8,
   /** Prefixes can have policies. */
   policies: 8,
 } as const;

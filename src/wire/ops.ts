@@ -7,6 +7,7 @@ import {
   type FieldValue,
   flag,
   fromLevel,
+  fromStage,
   key,
   type LoggedOp,
   leaseId,
@@ -169,10 +170,15 @@ export const OPS = {
     addsData: true,
     needsTime: false,
     about:
-      'set key value [if, lease, ttl, prev, keep, message]: writes one key if all conditions hold; ttl expires it; keep leaves its value or lease',
+      'set key value [if, lease, ttl, prev, keep, message, large]: writes one key if all conditions hold; ttl expires it; keep leaves its value or lease',
     example: '{"op":"set","key":"/app/db","value":"pg","if":{"absent":true}}',
     required: KEY_OPS.set.required,
-    optional: { ...KEY_OPS.set.optional, message: writeMessage, ...SESSION_FIELDS },
+    optional: {
+      ...KEY_OPS.set.optional,
+      message: writeMessage,
+      large: fromStage(4, fromLevel(8, flag)),
+      ...SESSION_FIELDS,
+    },
   },
   add: {
     kind: 'change',
@@ -230,7 +236,7 @@ export const OPS = {
     addsData: true,
     needsTime: false,
     about:
-      'txn then [if, else, message]: several operations in one step: those of then if all conditions hold, otherwise those of else',
+      'txn then [if, else, message, large]: several operations in one step: those of then if all conditions hold, otherwise those of else',
     example:
       '{"op":"txn","if":{"key":"/app/db","exists":true},"then":[{"op":"set","key":"/app/ready","value":"yes"}]}',
     // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
@@ -239,6 +245,7 @@ export const OPS = {
       if: fromLevel(1, txnConditions),
       else: fromLevel(1, keyOps),
       message: writeMessage,
+      large: fromLevel(8, flag),
       ...SESSION_FIELDS,
     },
   },

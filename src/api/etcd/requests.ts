@@ -5,12 +5,12 @@ import { MAX_LARGE_RESULT_CHARACTERS } from '../../state/result-budget.ts';
 import { type Failure, RaftlineError } from '../../wire/errors.ts';
 import { OPS, type Request } from '../../wire/ops.ts';
 import type { Outcome, Success } from '../../wire/reply.ts';
-import { checkRequest } from '../../wire/request.ts';
 import type { Status } from '../../wire/status.ts';
 import { PendingRequest } from '../pending-request.ts';
 import { localStatus } from '../readiness.ts';
 import { type Call, type EtcdNode, withoutCancellation } from './call.ts';
 import { EtcdError, errorFromFailure, loginError, noLeader } from './errors.ts';
+import { checkEtcdRequest } from './request-size.ts';
 import type { ResponseHeader } from './schema.ts';
 
 /** Hashes a node or cluster name to an etcd id. It has 48 bits, so that every client can represent it exactly. */
@@ -82,7 +82,7 @@ export class RequestBridge implements EtcdNode {
         else reject(this.#toEtcdError(outcome.error, call));
       });
       try {
-        checkRequest(request as unknown as Record<string, unknown>, this.server.service.stage);
+        checkEtcdRequest(request, call, this.server.service.stage);
       } catch (error) {
         reject(error instanceof RaftlineError ? errorFromFailure(error.failure) : error);
         return;

@@ -1,0 +1,43 @@
+import { RaftlineError } from '../../wire/errors.ts';
+import { KEY_OPS, operationsOf, type TxnBranches } from '../../wire/key-ops.ts';
+import { LIMITS } from '../../wire/limits.ts';
+import type { Request } from '../../wire/ops.ts';
+import { checkRequest } from '../../wire/request.ts';
+import type { Call } from './call.ts';
+import { requestTooLarge } from './errors.ts';
+
+/** etcd's default `--max-request-bytes`, less the smallest envelope in which it proposes a request. */
+export const MAX_WRITE_BYTES = 1_572_864 - 17;
+/** Each transaction takes two levels of JSON, and the innermost operation with its conditions takes three. */
+const MAX_ORDINARY_TXN_DEPTH = Math.floor((LIMITS.nesting - 3) / 2);
+
+/**
+ * Validates a request, with etcd's size limit. It sets `large` only on a write that exceeds the ordinary limits, so
+ * that all others work below the feature level of that field.
+ */
+export function checkEtcdRequest(request: Request, call: Call, stage: number): void {
+  const fields = request as unknown as Record<string, unknown>;
+  if (request.op === 'txn' && depthOf(request) > MAX_ORDINARY_TXN_DEPTH) fields.large = true;
+  else {
+    try {
+      checkRequest(fields, stage);
+      return;
+    } catch (error) {
+      const isTooLarge = error instanceof RaftlineError && error.failure.code === 'TOO_LARGE';
+      if (!isTooLarge || (request.op !== 'set' && request.op !== 'txn')) throw error;
+      fields.large = true;
+    }
+  }
+  // etcd does not propose a read-only transaction, so only the limit of a gRPC message applies to it.
+  const isWrite =
+    request.op === 'set' || operationsOf(request).some(({ op }) => KEY_OPS[op].right === 'write');
+  if (isWrite && (call.requestBytes ?? 0) > MAX_WRITE_BYTES) throw requestTooLarge();
+  checkRequest(fields, stage);
+}
+
+function depthOf({ then, else: elseOps = [] }: TxnBranches): number {
+  let depth = 0;
+  for (const ops of [then, elseOps])
+    for (const op of ops) if (op.op === 'txn') depth = Math.max(depth, depthOf(op));
+  return depth + 1;
+}
