@@ -26,7 +26,7 @@ export function checkState(name: string, store: Store, model: Model): void {
   );
   expect(
     'the leases',
-    [...store.leases.entries(0)].map(({ id, ttl, deadline, user }) => [id, ttl, deadline, user]),
+    [...store.leases.entries()].map(({ id, ttl, deadline, user }) => [id, ttl, deadline, user]),
     [...model.leases]
       .sort(([a], [b]) => compareLeaseIds(a, b))
       .map(([id, { ttl, renewedAt, owner }]) => [id, ttl, renewedAt + ttl * 1_000, owner]),
@@ -40,6 +40,7 @@ export function checkState(name: string, store: Store, model: Model): void {
       return [id, ttl, renewedAt, owner, cache.floor, cache.replies.size];
     }),
   );
+  expect('the token key', store.tokenKey, model.tokenKey);
   expect('access control', store.access.isOn, model.accounts.isOn);
   expect(
     'the logins',

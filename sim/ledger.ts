@@ -122,6 +122,7 @@ export class Ledger {
     const effect = this.model.apply(isPut ? ({ ...command, op: 'set' } as Command) : command, appendedAtMs);
     this.#checkNoEarlyExpiry(appendedAtMs);
     if (command.op === 'time' || command.op === 'upgrade' || command.op === 'refused') return;
+    if (command.op === 'token-key') return;
     const mark = markOf(command);
     if (mark !== undefined) this.#recordWrite(mark, index, effect, command.session !== undefined);
     else {

@@ -55,6 +55,8 @@ export class Model {
   compacted = 0;
   /** The leases and sessions that the last command expired. */
   expired: (Expiring & { readonly name: string })[] = [];
+  /** The key that signs auth tokens: the first one in the log. */
+  tokenKey: string | undefined;
   #lastLease = 0;
   #lastSession = 0;
   #permissionsRev = 0;
@@ -71,6 +73,7 @@ export class Model {
     if (command.op !== 'upgrade') this.time = Math.max(this.time, command.at ?? 0);
     if (command.op === 'upgrade') this.#upgrade(command.level);
     else if (command.op === 'time') this.#expire(command.most);
+    else if (command.op === 'token-key') this.tokenKey ??= command.key;
     else if (command.op !== 'refused') {
       const reply = this.#applyOnce(command, command.op === 'add' ? command.login : command.by);
       return { reply, rev: this.rev };
@@ -98,16 +101,13 @@ export class Model {
     return readKeys(this.keys, request, rev, MAX_PAYLOAD_BYTES);
   }
 
-  #listLeases(
-    { lease: id, from = 0, limit = DEFAULT_PAGE_LIMIT }: RequestOf<'leases'>,
-    login: Login,
-  ): Fields {
+  #listLeases({ lease: id, from, limit = DEFAULT_PAGE_LIMIT }: RequestOf<'leases'>, login: Login): Fields {
     const describe = ([lease, { ttl, renewedAt }]: [LeaseId, Expiring]): Fields => {
       const remainingSeconds = Math.max(0, Math.ceil((renewedAt + ttl * 1_000 - this.time) / 1_000));
       return { lease, ttl, left: remainingSeconds, keys: this.#keysOf(lease).length };
     };
     if (id === undefined) {
-      const leases = [...this.leases].filter(([lease]) => compareLeaseIds(lease, from) >= 0);
+      const leases = [...this.leases].filter(([lease]) => compareLeaseIds(lease, from ?? lease) >= 0);
       leases.sort(([a], [b]) => compareLeaseIds(a, b));
       return { leases: leases.slice(0, limit).map(describe), next: leases[limit]?.[0] ?? null };
     }

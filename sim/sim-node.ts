@@ -200,6 +200,7 @@ export class SimNode implements LinkEnd {
         queryStatus: this.#options.queryStatus(this),
         clock: loop.clock,
         random: () => random.next(),
+        newTokenKey: () => `key-${id}-${this.incarnation}`,
         limits: this.#options.limits,
         history: this.#options.history,
         memory: this.memory,

@@ -84,6 +84,8 @@ export class KeyOperations {
    */
   newLease(): LeaseId {
     const rng = this.#rng;
+    if (rng.chance(0.15))
+      return rng.pick([-1, -LIMITS.integer, `${-(2n ** 53n)}`, `${-(10n ** 16n)}`, `${-(2n ** 63n)}`]);
     if (rng.chance(0.3))
       return rng.pick([LIMITS.integer, `${2n ** 53n}`, `${10n ** 16n}`, `${2n ** 63n - 1n}`]);
     const assigned = [...this.#model.leases.keys()].map(Number).filter(id => id < LIMITS.integer);

@@ -49,6 +49,7 @@ export class LogGenerator {
       [this.#retryable.length > 0 ? 8 : 0, () => this.#retry()],
       [8, () => this.#timeEntry()],
       [0.5, () => this.#rejectedLogins()],
+      [0.5, () => ({ op: 'token-key', key: `key-${rng.below(1_000)}`, ...this.#timestamp() })],
     ]);
     return requiredFeatureLevel(command) <= level ? command : this.next();
   }

@@ -1,5 +1,5 @@
 import type { RoleLimits } from '../../src/wire/fields.ts';
-import { LIMITS } from '../../src/wire/limits.ts';
+import { LIMITS, MAX_LEASE_TTL_SECONDS } from '../../src/wire/limits.ts';
 import type { RequestOf, WriteRequest } from '../../src/wire/ops.ts';
 import type { Rng } from '../core/rng.ts';
 import type { Login } from '../model/accounts.ts';
@@ -61,6 +61,7 @@ export class RequestGenerator {
         [0.5, () => keys.deepestTxn()],
         [0.2, () => ({ ...keys.deepestTxn(1, rng.pick([8, 50, 129])), large: true })],
         [7, () => ({ op: 'grant', ttl: keys.ttl(), ...sometimes(rng, 0.4, () => this.#chosenLease()) })],
+        [0.3, () => ({ op: 'grant', ttl: rng.pick([LIMITS.ttl + 1, MAX_LEASE_TTL_SECONDS]) })],
         [3, () => ({ op: 'renew', lease: keys.lease() })],
         [3, () => this.#batchedRenewal()],
         [2, () => ({ op: 'revoke', lease: keys.lease() })],

@@ -1,7 +1,7 @@
 import type { LineServer } from '../api/lines/server.ts';
 import { handleNodeRequest, type NodeStatus, pong } from '../api/lines/status.ts';
 import { listClients } from '../net/client-list.ts';
-import { type Credentials, createToken, decodeToken } from '../net/login-token.ts';
+import type { Credentials } from '../net/legacy-token.ts';
 import { PasswordVerifier } from '../net/logins.ts';
 import { RateLimiter } from '../net/request-rates.ts';
 import type { Clock } from '../ports/clock.ts';
@@ -20,6 +20,7 @@ import { OPS, type Request, type RequestOf } from '../wire/ops.ts';
 import { failed, type Outcome, outcomeOfError } from '../wire/reply.ts';
 import { truncateText } from '../wire/text.ts';
 import type { EarlyRequests } from './early-requests.ts';
+import { TokenLogins } from './token-logins.ts';
 
 /** The node that the requests are sent to. */
 export interface ServedNode {
@@ -68,16 +69,27 @@ export class ClientRequests implements Service {
   readonly #server: () => LineServer;
   readonly #clock: Clock;
   readonly #passwordVerifier = new PasswordVerifier(() => this.#access);
+  readonly #tokens: TokenLogins;
   readonly #rateLimiter = new RateLimiter();
   /** The key versions for which a delete was admitted above the rate limit. */
   readonly #releasedEntries = new WeakSet<object>();
 
-  constructor(node: ServedNode, earlyRequests: EarlyRequests, server: () => LineServer, clock: Clock) {
+  constructor(
+    node: ServedNode,
+    earlyRequests: EarlyRequests,
+    server: () => LineServer,
+    clock: Clock,
+    tokenTtlMs?: number,
+  ) {
     this.stage = node.stage;
     this.#node = node;
     this.#earlyRequests = earlyRequests;
     this.#server = server;
     this.#clock = clock;
+    this.#tokens = new TokenLogins(
+      { store: () => node.replica?.store, catchUp: () => this.catchUp(), clock },
+      tokenTtlMs,
+    );
   }
 
   stop(): void {
@@ -283,10 +295,11 @@ export class ClientRequests implements Service {
   async authenticate(authorization: string, address: string, isRepeat = false): Promise<Identity | Failure> {
     const [, token] = /^Bearer +(\S+)$/i.exec(authorization) ?? [];
     const credentials =
-      token === undefined ? basicCredentials(authorization) : await this.#resolveToken(token);
+      token === undefined ? basicCredentials(authorization) : await this.#tokens.resolve(token);
+    if (typeof credentials === 'number') return { login: credentials };
     if ('code' in credentials) return this.#access.isOn ? credentials : {};
     const { user, password } = credentials;
-    // Tokens are exempt from login throttling: forging one needs the password hash, which allows offline guessing.
+    // A legacy token is not throttled: forging one needs the password hash, which allows offline guessing.
     const login = await this.#verifyPassword(user, password, address, isRepeat || token !== undefined);
     if (typeof login === 'number') return { login };
     // Without access control a wrong password is ignored, as in the line protocol.
@@ -296,9 +309,8 @@ export class ClientRequests implements Service {
   }
 
   recognizes(credential: Identity | string): boolean {
-    const access = this.#access;
-    if (typeof credential === 'string') return decodeToken(access, credential) !== undefined;
-    return access.loginOf(credential) !== undefined;
+    if (typeof credential === 'string') return this.#tokens.use(credential) !== undefined;
+    return this.#access.loginOf(credential) !== undefined;
   }
 
   hasForbiddenKeys(identity: Identity, lease: LeaseId): boolean {
@@ -317,18 +329,12 @@ export class ClientRequests implements Service {
     return replica === undefined ? 0 : estimateReplyBytes(replica.store, request, maxBytes);
   }
 
-  issueToken(login: number, password: string): string | undefined {
-    return createToken(this.#access, login, password);
+  issueToken(login: number, password: string): Promise<string | Failure | undefined> {
+    return this.#tokens.issue(login, password);
   }
 
-  /** Decodes a token. Its login may not have replicated here yet, so the node catches up before rejecting it. */
-  async #resolveToken(token: string): Promise<Credentials | Failure> {
-    const credentials = decodeToken(this.#access, token);
-    if (credentials !== undefined) return credentials;
-    const catchUpFailure =
-      Number.parseInt(token, 10) > this.#access.lastId ? await this.catchUp() : undefined;
-    const message = 'the token is not valid: its user was removed or has a new password; log in again';
-    return catchUpFailure ?? decodeToken(this.#access, token) ?? failure('UNAUTHENTICATED', message);
+  extendToken(token: string): boolean {
+    return this.#tokens.extend(token);
   }
 
   /** Replaces a request's password with its hash, so that the plaintext never reaches another node or a disk. */

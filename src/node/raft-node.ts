@@ -3,6 +3,7 @@ import type { NodeStatus } from '../api/lines/status.ts';
 import { deriveClusterId, type Founding } from '../disk/data-directory.ts';
 import type { OpenedJournal } from '../disk/journal-open.ts';
 import type { HandshakeResult, PeerAcceptor, PeerConnection, RawFields, Security } from '../net/security.ts';
+import { generateTokenKey } from '../net/signed-tokens.ts';
 import type { NodeMessage } from '../peers/codec.ts';
 import { type MembershipView, targetMismatch } from '../peers/handshake.ts';
 import { type Dial, Peers } from '../peers/peers.ts';
@@ -53,7 +54,7 @@ import { fencedNotice, type LocalCluster, SplitBrainGuard } from './split-brain-
 export interface RaftNodeOptions
   extends Pick<
     ReplicaOptions,
-    'id' | 'stage' | 'clock' | 'random' | 'timing' | 'limits' | 'history' | 'memory'
+    'id' | 'stage' | 'clock' | 'random' | 'newTokenKey' | 'timing' | 'limits' | 'history' | 'memory'
   > {
   readonly journal: OpenedJournal;
   /** Opens the connections to other nodes. */
@@ -67,6 +68,8 @@ export interface RaftNodeOptions
   readonly peerProxy?: string | undefined;
   /** Whether to pin the cluster's feature level if an earlier version wrote the data directory. */
   readonly holdsLevel?: boolean | undefined;
+  /** See `NodeOptions`. */
+  readonly tokenTtlMs?: number | undefined;
   /** See `NodeOptions`. */
   readonly bootstrapDelayMs?: number | undefined;
   /** Returns the server for clients. It is a function because the server is created after the node. */
@@ -129,7 +132,13 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     this.#metadata = new NodeMetadata(options.id, options.journal);
     this.#address = address;
     this.#earlyRequests = new EarlyRequests(options.clock, leaderTimeoutOf(options.timing ?? DEFAULT_TIMING));
-    this.requests = new ClientRequests(this, this.#earlyRequests, options.server, options.clock);
+    this.requests = new ClientRequests(
+      this,
+      this.#earlyRequests,
+      options.server,
+      options.clock,
+      options.tokenTtlMs,
+    );
     this.#fencedBy = options.journal.fencedBy;
     this.#splitBrainGuard = new SplitBrainGuard({
       id: options.id,
@@ -383,6 +392,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
   #joinCluster(recovered: RecoveredState, storedCluster: string | null): void {
     const { id, stage, journal, dial, codec, clock } = this.#options;
     const replica = new Replica({
+      newTokenKey: generateTokenKey,
       ...this.#options,
       recovered,
       store: journal.state,

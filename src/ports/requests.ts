@@ -66,10 +66,12 @@ export interface Service {
    */
   authenticate?(authorization: string, address: string, isRepeat?: boolean): Promise<Identity | Failure>;
   /**
-   * Issues a token that every node accepts instead of a user and password until the login expires; undefined if it
-   * already has. `password` is the one that the client has just logged in with.
+   * Issues a token that every node accepts instead of a user and password; undefined if the login is no longer
+   * valid. `password` is the one that the client has just logged in with.
    */
-  issueToken?(login: number, password: string): string | undefined;
+  issueToken?(login: number, password: string): Promise<string | Failure | undefined>;
+  /** Counts as a use of a token that `authenticate` has accepted. Returns false if it has expired since. */
+  extendToken?(token: string): boolean;
   /** Whether this node recognises an identity or a token as a user's or a node's, without a password check. */
   recognizes?(credential: Identity | string): boolean;
   /** Whether a user lacks write permission for any key of a lease, according to the local state. */

@@ -1,5 +1,5 @@
 import type { Position } from '../raft/log.ts';
-import type { FailedLoginsCommand, TimeCommand } from '../state/command-levels.ts';
+import type { FailedLoginsCommand, TimeCommand, TokenKeyCommand } from '../state/command-levels.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { ClusterFeatureLevel } from './cluster-level.ts';
 import type { ClusterTime } from './cluster-time.ts';
@@ -11,12 +11,13 @@ const MAX_EXPIRIES_PER_ENTRY = 512;
 
 type Context = Pick<ReplicaContext, 'core' | 'state' | 'store' | 'storage' | 'scheduleReadyCycle'>;
 
-/** Proposes the entries that no client asked for: cluster time, feature-level upgrades and failed logins. */
+/** Proposes the entries that no client asked for: cluster time, feature-level upgrades, failed logins and the token key. */
 export class LeaderEntries {
   readonly #context: Context;
   readonly #time: ClusterTime;
   readonly #featureLevel: ClusterFeatureLevel;
   readonly #failedLogins: FailedLoginReports;
+  readonly #newTokenKey: (() => string) | undefined;
   /** The last entry proposed here. Within a term, no further entry is proposed until this one is applied. */
   #lastProposed: Position = { index: 0, term: 0 };
 
@@ -25,7 +26,9 @@ export class LeaderEntries {
     time: ClusterTime,
     featureLevel: ClusterFeatureLevel,
     failedLogins: FailedLoginReports,
+    newTokenKey?: () => string,
   ) {
+    this.#newTokenKey = newTokenKey;
     this.#context = context;
     this.#time = time;
     this.#featureLevel = featureLevel;
@@ -41,11 +44,26 @@ export class LeaderEntries {
     if (isInFlight || storage.isFull) return;
     const upgrade = this.#time.canPropose ? this.#featureLevel.proposeUpgrade() : undefined;
     const command =
-      upgrade ?? (clusterTime === undefined ? this.#failedLoginsCommand() : this.#timeCommand(clusterTime));
+      upgrade ??
+      this.#tokenKeyCommand() ??
+      (clusterTime === undefined ? this.#failedLoginsCommand() : this.#timeCommand(clusterTime));
     if (command === undefined) return;
     const proposedIndex = core.propose([storage.encode(state.log.last.index + 1, state.term, command)]);
     this.#lastProposed = { index: proposedIndex, term: state.term };
     scheduleReadyCycle();
+  }
+
+  #tokenKeyCommand(): TokenKeyCommand | undefined {
+    const { access, level, tokenKey } = this.#context.store;
+    const isMissing = access.isOn && tokenKey === undefined && level >= FEATURE_LEVEL.signedTokens;
+    if (!isMissing || !this.#time.canPropose || this.#newTokenKey === undefined) return undefined;
+    const clusterTime = this.#time.now();
+    return {
+      op: 'token-key',
+      key: this.#newTokenKey(),
+      at: clusterTime,
+      ...this.#time.timeOfDay(clusterTime),
+    };
   }
 
   #failedLoginsCommand(): FailedLoginsCommand | undefined {

@@ -65,6 +65,8 @@ export interface ReplicaOptions extends Partial<AdmissionOptions> {
   readonly clock: Clock;
   /** Uniformly distributed in [0, 1). */
   readonly random: () => number;
+  /** Generates the secret that signs auth tokens. Missing where no client can request a token. */
+  readonly newTokenKey?: () => string;
   readonly timing?: Timing | undefined;
   /** From stage 7: when the log is compacted. */
   readonly limits?: CompactionLimits | undefined;
@@ -147,6 +149,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     transport,
     clock,
     random,
+    newTokenKey,
     timing = DEFAULT_TIMING,
     limits = {},
     history = DEFAULT_HISTORY,
@@ -218,7 +221,13 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     this.#incomingSnapshot = new IncomingSnapshot(context, this.#compaction);
     this.#consistency = new ConsistencyChecker(context, onOutvoted);
     this.#failedLogins = new FailedLoginReports(context);
-    this.#leaderEntries = new LeaderEntries(context, this.#time, this.#featureLevel, this.#failedLogins);
+    this.#leaderEntries = new LeaderEntries(
+      context,
+      this.#time,
+      this.#featureLevel,
+      this.#failedLogins,
+      newTokenKey,
+    );
     this.requests = new RequestRouter(context, {
       writes: this.#writes,
       reads: this.#reads,

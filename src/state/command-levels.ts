@@ -1,8 +1,15 @@
 import type { Configuration } from '../raft/configuration.ts';
 import { isNonNegativeInteger } from '../raft/log.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
-import { type LoggedFields, ROLE_LIMITS, SESSION_FIELDS } from '../wire/fields.ts';
+import {
+  type LeaseId,
+  type LoggedFields,
+  levelOfLeaseId,
+  ROLE_LIMITS,
+  SESSION_FIELDS,
+} from '../wire/fields.ts';
 import { CONDITION_FIELDS, KEY_OPS } from '../wire/key-ops.ts';
+import { LIMITS } from '../wire/limits.ts';
 import { OPS, type Op, type RequestOf, type WriteRequest } from '../wire/ops.ts';
 import { truncateText } from '../wire/text.ts';
 import type { FailedLogins } from './access-log.ts';
@@ -35,6 +42,14 @@ export interface FailedLoginsCommand {
   readonly epoch?: number;
 }
 
+/** Sets `Store.tokenKey`, unless an earlier entry has. */
+export interface TokenKeyCommand {
+  readonly op: 'token-key';
+  readonly key: string;
+  readonly at: number;
+  readonly epoch?: number;
+}
+
 /** What the leader adds to a write, so that the history has its time and user. */
 interface CommandMetadata {
   /** The cluster time at which the leader appended the write. Omitted if the previous timestamp is recent enough. */
@@ -56,6 +71,7 @@ export type Command =
   | (AddRequest & CommandMetadata & { readonly login?: number })
   | TimeCommand
   | FailedLoginsCommand
+  | TokenKeyCommand
   | UpgradeCommand;
 
 /** The field of a write that holds the user's login. */
@@ -63,7 +79,7 @@ export function loginField(op: string): 'by' | 'login' {
   return op === 'add' ? 'login' : 'by';
 }
 
-const { upgrades, logins, auditLog, batchedExpiry } = FEATURE_LEVEL;
+const { upgrades, logins, auditLog, batchedExpiry, signedTokens } = FEATURE_LEVEL;
 
 /** The feature level of each field of a command. The `op` entry is the level of the command itself. */
 type LevelsOf<Content extends { readonly op: string }> = {
@@ -79,13 +95,15 @@ type LevelsOf<Content extends { readonly op: string }> = {
  * A new command or field does not compile without a level, which must be one more than the last release's
  * `MAX_FEATURE_LEVEL`. Giving an old field a new meaning requires a new field.
  */
-const INTERNAL_COMMAND_LEVELS: LevelsOf<TimeCommand | UpgradeCommand | FailedLoginsCommand | Configuration> =
-  {
-    time: { op: 1, at: 1, epoch: auditLog, most: batchedExpiry },
-    refused: { op: auditLog, logins: auditLog, at: auditLog, epoch: auditLog },
-    upgrade: { op: upgrades, level: upgrades, version: upgrades },
-    configure: { op: 1, nodes: 1, voters: 1, old: 1, instances: 1, origin: 1 },
-  };
+const INTERNAL_COMMAND_LEVELS: LevelsOf<
+  TimeCommand | UpgradeCommand | FailedLoginsCommand | TokenKeyCommand | Configuration
+> = {
+  time: { op: 1, at: 1, epoch: auditLog, most: batchedExpiry },
+  refused: { op: auditLog, logins: auditLog, at: auditLog, epoch: auditLog },
+  'token-key': { op: signedTokens, key: signedTokens, at: signedTokens, epoch: signedTokens },
+  upgrade: { op: upgrades, level: upgrades, version: upgrades },
+  configure: { op: 1, nodes: 1, voters: 1, old: 1, instances: 1, origin: 1 },
+};
 
 /** The level of a command or field that this version does not know. */
 const UNKNOWN_LEVEL = Number.POSITIVE_INFINITY;
@@ -123,7 +141,7 @@ function levelsOfFields(fields: LoggedFields): Map<unknown, number> {
 export function isCommand(command: unknown): command is Command {
   if (typeof command !== 'object' || command === null || !('op' in command)) return false;
   const { op } = command;
-  return writeLevels.has(op) || op === 'time' || op === 'refused' || op === 'upgrade';
+  return writeLevels.has(op) || op === 'time' || op === 'refused' || op === 'upgrade' || op === 'token-key';
 }
 
 /** The highest feature level that this version supports. */
@@ -223,8 +241,10 @@ const NESTED_FIELD_LEVELS = new Map<string, (item: unknown) => number>([
   ['limits', item => levelOfObject(limitLevels, item)],
   ['then', item => lookUpLevel(keyOpLevels, item)],
   ['else', item => lookUpLevel(keyOpLevels, item)],
-  // Older versions know the field, but not string lease ids.
-  ['lease', item => (typeof item === 'string' ? FEATURE_LEVEL.stringLeaseIds : 1)],
+  // Older versions know these fields, but not all their values.
+  ['lease', item => levelOfLeaseId(item as LeaseId)],
+  ['leases', item => levelOfLeaseId(item as LeaseId)],
+  ['ttl', item => (Number(item) > LIMITS.ttl ? FEATURE_LEVEL.etcdLeaseRanges : 1)],
 ]);
 
 function levelOfFields(fieldLevels: FieldLevels, content: object): number {

@@ -13,6 +13,7 @@ import {
   type FailedLoginsCommand,
   loginField,
   type TimeCommand,
+  type TokenKeyCommand,
   type UpgradeCommand,
 } from './command-levels.ts';
 import { fingerprintOf, type Hash } from './digest.ts';
@@ -67,6 +68,10 @@ export function apply(store: Store, command: Command): Outcome {
     store.accessLog = store.accessLog.withFailedLogins(command.logins, store.rev, store.attribution.date);
     return { ok: true, rev: store.rev };
   }
+  if (command.op === 'token-key') {
+    store.tokenKey ??= command.key;
+    return { ok: true, rev: store.rev };
+  }
   const sessionWrite = admitWrite(store, command);
   if (sessionWrite === undefined) return renderOutcome(applyWrite(store, command));
   return 'ok' in sessionWrite ? sessionWrite : retainResult(store, sessionWrite, applyWrite(store, command));
@@ -103,7 +108,7 @@ function recordTimeAndUser(store: Store, command: Exclude<Command, UpgradeComman
     store.advanceTime(at);
     if (command.epoch !== undefined) store.epoch = command.epoch;
   }
-  const isInternal = command.op === 'time' || command.op === 'refused';
+  const isInternal = command.op === 'time' || command.op === 'refused' || command.op === 'token-key';
   if (isInternal) store.setAttribution(undefined, undefined);
   else
     store.setAttribution(loginOf(command), command.who, (command as { readonly message?: string }).message);
@@ -263,7 +268,7 @@ function seqReused(session: number, seq: number): Outcome {
 
 function applyWrite(
   store: Store,
-  command: Exclude<Command, LongCommand | UpgradeCommand | FailedLoginsCommand> | KeyWrite,
+  command: Exclude<Command, LongCommand | UpgradeCommand | FailedLoginsCommand | TokenKeyCommand> | KeyWrite,
 ): ApplyResult {
   switch (command.op) {
     case 'set':

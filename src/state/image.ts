@@ -16,7 +16,7 @@ import { equalOr, StringPool } from './string-pool.ts';
  * request that created it. The caller may pause between records, so it must pass a copy of the store, which is O(1).
  *
  * 1. The header, `{rev, keys, hash, time, leases, sessions}`, where the last two are the last assigned ids. Optional:
- *    `level` if above 1, `backedUp` (`Store.lastBackupAt`), `ancestors`, and from level 6 on `quickAfter`
+ *    `level` if above 1, `backedUp` (`Store.lastBackupAt`), `ancestors`, `tokenKey`, and from level 6 on `quickAfter`
  *    (`Store.fastHashAfterRev`).
  * 2. Each lease, `{lease: [id, ttl, deadline, user?]}`, and each session, `{session: [id, ttl, used, floor, user?]}`.
  *    From level 7 on, an implicit lease has the tag `implicitLease` instead.
@@ -43,10 +43,11 @@ export function* serializeStore(
     ...totals,
     ...(lastBackupAt !== undefined && { backedUp: lastBackupAt }),
     ...(store.ancestors.length > 0 && { ancestors: store.ancestors }),
+    ...(store.tokenKey !== undefined && { tokenKey: store.tokenKey }),
     ...(level > 1 && { level }),
     ...(store.usesFastHash && { quickAfter: store.fastHashAfterRev }),
   };
-  for (const { id, ttl, deadline, user, isImplicit } of leases.entries(0))
+  for (const { id, ttl, deadline, user, isImplicit } of leases.entries())
     yield {
       [isImplicit ? 'implicitLease' : 'lease']: [id, ttl, deadline, ...(user === undefined ? [] : [user])],
     };
@@ -105,6 +106,7 @@ interface ImageHeader {
   readonly backedUp?: number;
   readonly ancestors: readonly string[];
   readonly quickAfter?: number;
+  readonly tokenKey?: string;
 }
 
 /** The extra fields of the `history` record, from level 4 on. */
@@ -150,6 +152,7 @@ export class ImageReader {
       this.#header = parseHeader(record);
       this.#store.lastBackupAt = this.#header.backedUp;
       this.#store.ancestors = this.#header.ancestors;
+      this.#store.tokenKey = this.#header.tokenKey;
       if (this.#header.quickAfter !== undefined) this.#store.restoreFastHashAfterRev(this.#header.quickAfter);
     } else if (Array.isArray(record)) this.#readKey(record);
     else this.#readTaggedRecord(record);
@@ -254,7 +257,7 @@ export class ImageReader {
     const lastEvent = this.#revision?.at(-1);
     if (name === 'set') {
       const [key, entry] = this.#parseSetRecord(content);
-      if (typeof entry.lease === 'string') this.#store.leases.markStringIds();
+      if (entry.lease !== undefined) this.#store.leases.recordId(entry.lease);
       this.#previousEntry = this.#latestEntries.get(key);
       this.#latestEntries.set(key, entry);
       this.#revision?.push({ key, entry, prev: undefined });
@@ -266,7 +269,7 @@ export class ImageReader {
       this.#revision?.splice(-1, 1, { ...lastEvent, prev: this.#previousEntry });
     } else if (name === 'prev' && Array.isArray(content) && lastEvent !== undefined) {
       const prev = this.#entryOf([lastEvent.key, ...content]);
-      if (typeof prev.lease === 'string') this.#store.leases.markStringIds();
+      if (prev.lease !== undefined) this.#store.leases.recordId(prev.lease);
       this.#revision?.splice(-1, 1, { ...lastEvent, prev: reuseIfEqual(this.#previousEntry, prev) });
     } else throw new Error('unknown record type');
   }
@@ -343,6 +346,7 @@ function parseHeader(record: unknown): ImageHeader {
     ancestors: Array.isArray(ancestors) ? ancestors.map(String) : [],
     ...(isNonNegativeInteger(backedUp) && { backedUp }),
     ...(isNonNegativeInteger(quickAfter) && { quickAfter }),
+    ...(typeof fields.tokenKey === 'string' && { tokenKey: fields.tokenKey }),
   };
 }
 
@@ -372,9 +376,10 @@ interface CountTuples {
   4: [number, number, number, number, number?];
 }
 
-/** Lease ids beyond 2^53-1 are strings. */
+/** Lease ids beyond ±(2^53-1) are strings. */
 function parseLease(value: unknown): LeaseId {
-  return typeof value === 'string' && /^\d{16,19}$/.test(value) ? value : parseCount(value);
+  if (typeof value === 'string' && /^-?\d{16,19}$/.test(value)) return value;
+  return typeof value === 'number' && value < 0 ? -parseCount(-value) : parseCount(value);
 }
 
 function parseCount(value: unknown): number {

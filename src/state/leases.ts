@@ -1,5 +1,5 @@
 import { BTree, type Tree } from '../kv/b-tree.ts';
-import { compareLeases, type LeaseId } from '../wire/fields.ts';
+import { compareLeases, type LeaseId, levelOfLeaseId } from '../wire/fields.ts';
 import type { KeyOrder } from '../wire/key-order.ts';
 import { Deadlines } from './deadlines.ts';
 import { combineHashes, Digest, type Hash, hashOfNumbers, hashOfText } from './digest.ts';
@@ -38,7 +38,7 @@ export class Leases {
   #lastId: number;
   /** Client-chosen ids that `#nextId` has skipped, and that a rollback must therefore not delete. */
   readonly #skippedIds = new Set<LeaseId>();
-  #hasStringIds: boolean;
+  #idLevel: number;
   #implicitCount: number;
   /** The implicit leases that lost their last key during the current write, even if only temporarily. */
   readonly #vacatedIds: LeaseId[] = [];
@@ -52,7 +52,7 @@ export class Leases {
     this.#deadlines = new Deadlines<LeaseId>(source === undefined ? undefined : source.#deadlines);
     this.digest = new Digest(source?.digest);
     this.#lastId = source === undefined ? 0 : source.#lastId;
-    this.#hasStringIds = source === undefined ? false : source.#hasStringIds;
+    this.#idLevel = source === undefined ? 1 : source.#idLevel;
     this.#implicitCount = source === undefined ? 0 : source.#implicitCount;
   }
 
@@ -70,17 +70,17 @@ export class Leases {
     return this.#deadlines.next;
   }
 
-  /** Whether any lease has ever had a string id. Older versions cannot read one, even in the history. */
-  get hasStringIds(): boolean {
-    return this.#hasStringIds;
+  /** The feature level that the ids of all leases so far need. Older versions cannot read them, even in the history. */
+  get idLevel(): number {
+    return this.#idLevel;
   }
 
   get hasImplicitLeases(): boolean {
     return this.#implicitCount > 0;
   }
 
-  markStringIds(): void {
-    this.#hasStringIds = true;
+  recordId(id: LeaseId): void {
+    this.#idLevel = Math.max(this.#idLevel, levelOfLeaseId(id));
   }
 
   get(id: LeaseId): Lease | undefined {
@@ -88,7 +88,7 @@ export class Leases {
   }
 
   /** Iterates in id order, starting at `from`. */
-  *entries(from: LeaseId): Generator<Lease> {
+  *entries(from?: LeaseId): Generator<Lease> {
     for (const [, lease] of this.#leases.entries(from)) yield lease;
   }
 
@@ -216,7 +216,7 @@ export class Leases {
   }
 
   #put(lease: Lease): Lease {
-    if (typeof lease.id === 'string') this.#hasStringIds = true;
+    this.recordId(lease.id);
     this.#leases.set(lease.id, lease);
     this.#deadlines.add(lease.deadline, lease.id);
     this.digest.toggle(hashOf(lease));

@@ -67,7 +67,7 @@ export function readLocally(store: Store, query: ReadRequest): Outcome {
   return outcome.ok ? { ...outcome, local: true } : outcome;
 }
 
-function listLeases(store: Store, { from = 0, limit = LIMITS.listDefault }: RequestOf<'leases'>): Outcome {
+function listLeases(store: Store, { from, limit = LIMITS.listDefault }: RequestOf<'leases'>): Outcome {
   const items: unknown[] = [];
   let next: LeaseId | null = null;
   for (const lease of store.leases.entries(from)) {

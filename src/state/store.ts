@@ -77,6 +77,11 @@ export class Store {
   ancestors: readonly string[];
   /** Whether a key or the history may hold a value above `LIMITS.value`. Only backups depend on it. */
   mayHaveLargeValues: boolean;
+  /**
+   * The secret that signs auth tokens. Backups omit it, so it is not hashed. A successor cluster gets its own, since it
+   * may give a login id to another user.
+   */
+  tokenKey: string | undefined;
   /** The time and the user of the current write. */
   #attribution = UNATTRIBUTED;
   /** The inputs from which `#attribution` was computed. Consecutive writes usually share them. */
@@ -113,6 +118,7 @@ export class Store {
     this.#epoch = source?.epoch;
     this.lastBackupAt = source?.lastBackupAt;
     this.ancestors = source?.ancestors ?? [];
+    this.tokenKey = source?.tokenKey;
     this.mayHaveLargeValues = source?.mayHaveLargeValues ?? false;
     this.#attribution = source === undefined ? UNATTRIBUTED : source.#attribution;
     this.#featureLevel = source === undefined ? 1 : source.#featureLevel;
@@ -224,16 +230,17 @@ export class Store {
   }
 
   /**
-   * Lowers the feature level as far as the content allows, so that older versions can restore a backup. A running
-   * cluster never lowers its level. Retained session results need no level: older versions can hash them in any form,
-   * and a restore closes all sessions.
+   * Drops the token key, and lowers the feature level as far as the content allows, so that older versions can restore
+   * a backup. A running cluster never lowers its level. Retained session results need no level: older versions can
+   * hash them in any form, and a restore closes all sessions.
    */
   downgradeForBackup(): void {
+    this.tokenKey = undefined;
     const requiredLevels = [
       this.access.minFeatureLevel,
       this.policies.size > 0 ? FEATURE_LEVEL.policies : 1,
       this.quotaUsage.hasKeys ? FEATURE_LEVEL.keyOwners : 1,
-      this.leases.hasStringIds ? FEATURE_LEVEL.stringLeaseIds : 1,
+      this.leases.idLevel,
       this.leases.hasImplicitLeases ? FEATURE_LEVEL.implicitLeases : 1,
       this.mayHaveLargeValues ? FEATURE_LEVEL.largeValues : 1,
       this.#hasFastHashedKeys ? FEATURE_LEVEL.fastHash : 1,
@@ -477,10 +484,11 @@ export class Store {
    */
   rebaseForNewCluster(oldOrigin?: string): void {
     if (oldOrigin !== undefined) this.ancestors = [...this.ancestors, oldOrigin];
+    this.tokenKey = undefined;
     this.#keys.rev += NEW_CLUSTER_OFFSET;
     this.history.rebase(NEW_CLUSTER_OFFSET);
     this.accessLog = this.accessLog.rebase(NEW_CLUSTER_OFFSET);
-    for (const { id } of [...this.leases.entries(0)]) this.leases.renew(id, this.#time);
+    for (const { id } of [...this.leases.entries()]) this.leases.renew(id, this.#time);
     this.leases.restoreLastId(this.leases.lastId + NEW_CLUSTER_OFFSET);
     const { lastId } = this.sessions;
     for (const { user } of this.sessions.entries())
@@ -506,6 +514,7 @@ export class Store {
     this.epoch = other.#epoch;
     this.lastBackupAt = other.lastBackupAt;
     this.ancestors = other.ancestors;
+    this.tokenKey = other.tokenKey;
     this.mayHaveLargeValues = other.mayHaveLargeValues;
     this.#featureLevel = other.#featureLevel;
     this.#fastHashAfterRev = other.#fastHashAfterRev;

@@ -39,6 +39,10 @@ export const FEATURE_LEVEL = {
   implicitLeases: 7,
   /** Using a lease needs write permission for its keys. For a lease without an owner, that permission suffices. */
   leasePermissions: 8,
+  /** A lease may have a negative id, and a TTL of more than a year. */
+  etcdLeaseRanges: 8,
+  /** The log carries a key that signs auth tokens. */
+  signedTokens: 8,
   /** A write with `large` can store values that earlier versions cannot replicate. */
   largeValues: 8,
   /** The results of a write with a `ticket` may exceed a line. */

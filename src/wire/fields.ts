@@ -7,8 +7,9 @@ import {
   parseAddress,
 } from './address.ts';
 import { rejectRequest } from './errors.ts';
+import { FEATURE_LEVEL } from './feature-levels.ts';
 import { isObject, jsonStringBytes } from './json.ts';
-import { LARGE_LIMITS, LIMITS } from './limits.ts';
+import { LARGE_LIMITS, LIMITS, MAX_LEASE_TTL_SECONDS } from './limits.ts';
 import { excerpt, isLongerThan, truncateText } from './text.ts';
 import { parseIsoTime } from './time.ts';
 
@@ -244,31 +245,39 @@ export const flag: Field<boolean> = {
 
 export const positive = integer('a positive integer', 1, LIMITS.integer);
 /**
- * The store assigns small lease ids, but a client may choose any of up to 63 bits. Ids beyond 2^53 are always
+ * The store assigns small lease ids, but a client may choose any 64-bit integer except 0. Ids beyond ±2^53 are always
  * strings, since JSON numbers would lose precision.
  */
 export type LeaseId = number | string;
 
-/** Numeric order. String ids are larger than all others. */
+/** Numeric order. */
 export function compareLeases(a: LeaseId, b: LeaseId): number {
   if (typeof a === 'number' && typeof b === 'number') return a - b;
-  if (typeof a === 'number' || typeof b === 'number') return typeof a === 'number' ? -1 : 1;
-  return a.length - b.length || (a < b ? -1 : a === b ? 0 : 1);
+  if (typeof a === 'number' || typeof b === 'number') return Number(a) - Number(b);
+  const isNegative = a.startsWith('-');
+  if (isNegative !== b.startsWith('-')) return isNegative ? -1 : 1;
+  const byMagnitude = a.length - b.length || (a < b ? -1 : a === b ? 0 : 1);
+  return isNegative ? -byMagnitude : byMagnitude;
 }
 
-const MAX_LEASE_ID = 2n ** 63n - 1n;
+/** The feature level from which a lease can have this id. */
+export function levelOfLeaseId(id: LeaseId): number {
+  if (Number(id) < 0) return FEATURE_LEVEL.etcdLeaseRanges;
+  return typeof id === 'string' ? FEATURE_LEVEL.stringLeaseIds : 1;
+}
 
 /** Undefined if the digits are not a valid lease id. */
 export function parseLeaseId(digits: string): LeaseId | undefined {
-  if (!/^[1-9]\d{0,18}$/.test(digits) || BigInt(digits) > MAX_LEASE_ID) return undefined;
+  if (!/^-?[1-9]\d{0,18}$/.test(digits) || BigInt.asIntN(64, BigInt(digits)) !== BigInt(digits))
+    return undefined;
   const number = Number(digits);
   return Number.isSafeInteger(number) ? number : digits;
 }
 
 export const leaseId: Field<LeaseId> = {
-  type: 'a positive integer (above 2^53-1 a decimal string, up to 2^63-1)',
+  type: 'a non-zero 64-bit integer (beyond ±(2^53-1) a decimal string)',
   check: (input, name) => {
-    const isNumber = typeof input === 'number' && input > 0 && Number.isSafeInteger(input);
+    const isNumber = typeof input === 'number' && input !== 0 && Number.isSafeInteger(input);
     // Accept only the canonical form of a lease id, so that ids can be compared with `===`.
     if (isNumber || (typeof input === 'string' && parseLeaseId(input) === input)) return input;
     return rejectFieldType(name, leaseId.type, input);
@@ -290,6 +299,11 @@ export const amount = integer('an integer within ±(2^53-1)', -LIMITS.integer, L
 export const revision = integer('a revision (a non-negative integer)', 0, LIMITS.integer);
 export const keyCount = integer('a number of keys (a non-negative integer)', 0, LIMITS.integer);
 export const seconds = integer(`seconds (an integer from 1 to ${LIMITS.ttl})`, 1, LIMITS.ttl);
+export const leaseSeconds = integer(
+  `seconds (an integer from 1 to ${MAX_LEASE_TTL_SECONDS})`,
+  1,
+  MAX_LEASE_TTL_SECONDS,
+);
 export const pageSize = integer(`an integer from 1 to ${LIMITS.list}`, 1, LIMITS.list);
 
 export const time: Field<string> = {

@@ -19,7 +19,7 @@ export const LIMITS = {
    * raising it would break them against older nodes unless they read the node's limit from `hello`.
    */
   operations: 128,
-  /** Seconds that a lease or a session may live without being renewed or used: a year. */
+  /** The maximum TTL of a key or a session in seconds, and of a lease at every feature level: a year. */
   ttl: 31_536_000,
   /** Characters in the name of a user or a role. */
   name: 64,
@@ -46,6 +46,9 @@ export const LARGE_MARKER_BYTES = 256;
 
 /** The nesting limit for protobuf messages: a transaction of `LARGE_LIMITS.nesting` levels, and its envelope. */
 export const MAX_MESSAGE_DEPTH = 300;
+
+/** The maximum TTL of a `grant`, as in etcd. A TTL above `LIMITS.ttl` needs `FEATURE_LEVEL.etcdLeaseRanges`. */
+export const MAX_LEASE_TTL_SECONDS = 9_000_000_000;
 
 export const DEFAULT_REQUEST_TIMEOUT_MS = 5_000;
 const PASSWORD_TIMEOUT_MS = 60_000;

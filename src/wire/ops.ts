@@ -12,6 +12,7 @@ import {
   type LoggedOp,
   leaseId,
   leaseIds,
+  leaseSeconds,
   literalTrue,
   nodeAddress,
   nodeAddresses,
@@ -318,7 +319,7 @@ export const OPS = {
     about:
       'grant ttl [lease]: makes a lease for ttl seconds, with this number or the next one; keys that are set with it are removed when it ends',
     example: '{"op":"grant","ttl":10}',
-    required: { ttl: fromLevel(1, seconds) },
+    required: { ttl: fromLevel(1, leaseSeconds) },
     optional: { lease: fromLevel(5, leaseId), ...SESSION_FIELDS },
   },
   renew: {

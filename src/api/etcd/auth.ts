@@ -168,8 +168,9 @@ export function createAuthService(node: EtcdNode) {
     const loginResult = await call.connection.identify(basicAuth);
     if ('code' in loginResult && loginResult.code !== 'UNAUTHENTICATED') throw errorFromFailure(loginResult);
     const login = 'code' in loginResult ? undefined : loginResult.login;
-    const token = login === undefined ? undefined : service.issueToken?.(login, password);
+    const token = login === undefined ? undefined : await service.issueToken?.(login, password);
     if (token === undefined) throw authError('wrongPassword');
+    if (typeof token !== 'string') throw errorFromFailure(token);
     return { header: node.header(rev), token };
   };
 

@@ -1,5 +1,6 @@
 import type { Identity } from '../../ports/requests.ts';
-import { LIMITS } from '../../wire/limits.ts';
+import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
+import { LIMITS, MAX_LEASE_TTL_SECONDS } from '../../wire/limits.ts';
 import type { RequestOf } from '../../wire/ops.ts';
 import { asNode, type Call, type EtcdNode, type StreamCall, withoutCancellation } from './call.ts';
 import { EtcdError, errorFromFailure, errorFromThrown, permissionDenied } from './errors.ts';
@@ -33,7 +34,7 @@ export function createLeaseService(node: EtcdNode) {
   const { service } = node.server;
 
   const hasForbiddenKeys = (lease: Int64, { identity }: Call) =>
-    isValidLeaseId(lease) && service.hasForbiddenKeys?.(identity, lease) === true;
+    service.hasForbiddenKeys?.(identity, lease) === true;
 
   /**
    * As in etcd, renewing or revoking a lease needs write permission for all its keys. The state machine enforces that
@@ -56,7 +57,8 @@ export function createLeaseService(node: EtcdNode) {
   }
 
   const LeaseGrant = async ({ TTL, ID }: LeaseGrantRequest, call: Call): Promise<LeaseGrantResponse> => {
-    if (Number(TTL) > LIMITS.ttl) throw new EtcdError('OUT_OF_RANGE', 'etcdserver: too large lease TTL');
+    if (Number(TTL) > MAX_LEASE_TTL_SECONDS)
+      throw new EtcdError('OUT_OF_RANGE', 'etcdserver: too large lease TTL');
     const ttl = Math.max(MIN_TTL_SECONDS, Number(TTL));
     const { rev, lease } = await (ID === 0
       ? grantWithUniqueId(ttl, request => node.send(request, call))
@@ -65,7 +67,7 @@ export function createLeaseService(node: EtcdNode) {
   };
 
   const LeaseRevoke = async ({ ID }: LeaseRequest, call: Call): Promise<HeaderOnly> => {
-    if (!isValidLeaseId(ID)) throw new EtcdError('NOT_FOUND', 'etcdserver: requested lease not found');
+    if (ID === 0) throw new EtcdError('NOT_FOUND', 'etcdserver: requested lease not found');
     if (service.isAccessControlOn && !call.connection.account.isAnonymous)
       await requireWritableKeys(ID, call);
     const { rev } = await node.send({ op: 'revoke', lease: ID }, call);
@@ -78,7 +80,7 @@ export function createLeaseService(node: EtcdNode) {
     call: Call,
   ): Promise<LeaseTimeToLiveResponse> => {
     const { ID } = request;
-    const query = isValidLeaseId(ID) ? ({ op: 'leases', lease: ID } as const) : ({ op: 'ping' } as const);
+    const query = ID !== 0 ? ({ op: 'leases', lease: ID } as const) : ({ op: 'ping' } as const);
     // The first request authenticates the caller, but hides the leases of other users and those with forbidden keys.
     const visible = await node.send(query, call).catch(error => {
       if (error instanceof EtcdError && error.failure?.code === 'DENIED') return undefined;
@@ -100,8 +102,11 @@ export function createLeaseService(node: EtcdNode) {
 
   const LeaseLeases = async (_request: Empty, call: Call): Promise<LeaseLeasesResponse> => {
     const leases: { ID: Int64 }[] = [];
-    for (let from: Int64 | null = 1; ; ) {
-      const page = await node.send({ op: 'leases', from, limit: LIMITS.list }, call);
+    for (let from: Int64 | null = null; ; ) {
+      const page = await node.send(
+        { op: 'leases', ...(from !== null && { from }), limit: LIMITS.list },
+        call,
+      );
       for (const { lease } of page.leases as readonly Lease[]) leases.push({ ID: lease });
       from = page.next as Int64 | null;
       if (from === null) return { header: node.header(page.rev), leases };
@@ -122,11 +127,6 @@ export function createLeaseService(node: EtcdNode) {
   };
 
   return { LeaseGrant, LeaseRevoke, LeaseTimeToLive, LeaseLeases, LeaseKeepAlive };
-}
-
-/** Unlike etcd, raftline has no negative lease ids. */
-function isValidLeaseId(id: Int64): boolean {
-  return typeof id === 'number' ? id > 0 : !id.startsWith('-');
 }
 
 const RENEWAL_BATCH_WINDOW_MS = 20;
@@ -160,7 +160,8 @@ class RenewalBatcher {
 
   async renew(lease: Int64, call: Call): Promise<Renewal> {
     // One invalid id would fail the whole batch.
-    if (!isValidLeaseId(lease)) return { rev: (await this.#node.send({ op: 'ping' }, call)).rev, ttl: 0 };
+    if (Number(lease) <= 0 && !(await this.#mayExist(lease)))
+      return { rev: (await this.#node.send({ op: 'ping' }, call)).rev, ttl: 0 };
     // An anonymous request will be rejected. Send it unbatched, since a batch would retain the call after a disconnect.
     if (call.connection.account.isAnonymous) await this.#node.send({ op: 'renew', leases: [lease] }, call);
     const batchKey = batchKeyOf(call.identity);
@@ -174,6 +175,13 @@ class RenewalBatcher {
     leases.set(lease, index);
     const { rev, ttls } = await outcome;
     return { rev, ttl: ttls[index] ?? 0 };
+  }
+
+  async #mayExist(lease: Int64): Promise<boolean> {
+    const allowsNegativeIds = () => (this.#node.status.level ?? 1) >= FEATURE_LEVEL.etcdLeaseRanges;
+    if (lease === 0) return false;
+    if (!allowsNegativeIds()) await this.#node.server.service.catchUp?.();
+    return allowsNegativeIds();
   }
 
   #startBatch(batchKey: string, call: Call): RenewalBatch {

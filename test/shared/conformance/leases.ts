@@ -141,7 +141,7 @@ export function leases({ connect, uniquePrefix }: Subject): void {
       for (const request of [
         { op: 'grant', ttl: 0 },
         { op: 'grant', ttl: 1.5 },
-        { op: 'grant', ttl: 31_536_001 },
+        { op: 'grant', ttl: 9_000_000_001 },
         { op: 'grant', ttl: '5' },
         { op: 'grant' },
         { op: 'renew' },

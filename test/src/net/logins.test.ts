@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { createToken, decodeToken } from '../../../src/net/login-token.ts';
+import { createLegacyToken, decodeLegacyToken } from '../../../src/net/legacy-token.ts';
 import { hashPassword, PasswordVerifier } from '../../../src/net/logins.ts';
 import { PasswordCache } from '../../../src/net/password-cache.ts';
 import { addEventsListener, type NodeEvent } from '../../../src/ports/events.ts';
@@ -165,18 +165,18 @@ describe('logins', () => {
     expect(await logins.logIn('new', 'secret', '10.0.0.1')).to.equal(next.user('new')?.login);
   });
 
-  it('a token is valid until the password changes or the user is removed', () => {
-    const token = createToken(access, login ?? 0, 'app') ?? '';
-    expect(decodeToken(access, token)).to.deep.equal({ user: 'app', password: 'app' });
+  it('a legacy token is valid until the password changes or the user is removed', () => {
+    const token = createLegacyToken(access, login ?? 0, 'app') ?? '';
+    expect(decodeLegacyToken(access, token)).to.deep.equal({ user: 'app', password: 'app' });
     const changed = access.withChange({ op: 'set-user', user: 'app', hash: cheapHash('app') }, undefined);
-    expect(decodeToken(changed as Access, token)).to.equal(undefined);
+    expect(decodeLegacyToken(changed as Access, token)).to.equal(undefined);
     const removed = access.withChange({ op: 'remove-user', user: 'app' }, undefined);
-    expect(decodeToken(removed as Access, token)).to.equal(undefined);
-    expect(createToken(removed as Access, login ?? 0, 'app')).to.equal(undefined);
+    expect(decodeLegacyToken(removed as Access, token)).to.equal(undefined);
+    expect(createLegacyToken(removed as Access, login ?? 0, 'app')).to.equal(undefined);
   });
 
-  it('a tampered or malformed token is rejected', () => {
-    const token = createToken(access, login ?? 0, 'app') ?? '';
+  it('a tampered or malformed legacy token is rejected', () => {
+    const token = createLegacyToken(access, login ?? 0, 'app') ?? '';
     const other = access.user('other')?.login;
     const alteredTokens = [token.slice(0, -2), `${token}AA`, token.replace(/^\d+/, String(other))];
     for (const invalidToken of [
@@ -188,15 +188,15 @@ describe('logins', () => {
       `${login}.AAAA`,
       'a b',
     ])
-      expect(decodeToken(access, invalidToken), invalidToken).to.equal(undefined);
+      expect(decodeLegacyToken(access, invalidToken), invalidToken).to.equal(undefined);
   });
 
-  it('a token forged without the password is rejected, and token length hides password length', async () => {
-    const forged = decodeToken(access, createToken(access, login ?? 0, 'a guess') ?? '');
+  it('a legacy token forged without the password is rejected, and token length hides password length', async () => {
+    const forged = decodeLegacyToken(access, createLegacyToken(access, login ?? 0, 'a guess') ?? '');
     const { user = '', password = '' } = forged ?? {};
     const logins = createVerifier();
     expect(await logins.logIn(user, password, '10.0.0.3')).to.include({ code: 'UNAUTHENTICATED' });
-    const lengths = ['a', 'ä'.repeat(31)].map(text => createToken(access, login ?? 0, text)?.length);
+    const lengths = ['a', 'ä'.repeat(31)].map(text => createLegacyToken(access, login ?? 0, text)?.length);
     expect(lengths[0]).to.equal(lengths[1]);
   });
 });

@@ -141,7 +141,7 @@ describe('the records of a snapshot', () => {
       write(granted(), revoke),
       write(granted(), { op: 'compact', rev: 1 }, revoke),
     ];
-    expect(stores.map(store => reload(store).leases.hasStringIds)).to.deep.equal([false, true, true]);
+    expect(stores.map(store => reload(store).leases.idLevel)).to.deep.equal([1, 5, 5]);
   });
 
   it('a loaded history shares entry objects between its events and the current keys', () => {

@@ -70,6 +70,27 @@ describe('the etcd Lease service', () => {
     expect(await detailsOf(tooLongGrant)).to.equal('11 etcdserver: too large lease TTL');
   });
 
+  it('a lease can have a negative id and etcd’s maximum TTL', async () => {
+    const client = node.client();
+    const { leaseClient } = client;
+    const ids = ['-9223372036854775808', '-9007199254740992', '-1'];
+    const TTL = '9000000000';
+    for (const ID of ids) {
+      expect(await leaseClient.leaseGrant({ TTL, ID })).to.include({ ID, TTL });
+      await client.kv.put({ key: Buffer.from(ID), value: Buffer.from('x'), lease: ID });
+      expect((await client.kv.range({ key: Buffer.from(ID) })).kvs[0]?.lease).to.equal(ID);
+      expect(await leaseClient.leaseTimeToLive({ ID })).to.include({ grantedTTL: TTL });
+    }
+    expect((await leaseClient.leaseLeases()).leases.slice(0, 3)).to.deep.equal(ids.map(ID => ({ ID })));
+    const renewals = leases.duplex('LeaseKeepAlive');
+    renewals.end({ ID: -1 });
+    expect((await renewals.toArray())[0]).to.include({ ID: -1, TTL: Number(TTL) });
+    for (const ID of ids) {
+      await leaseClient.leaseRevoke({ ID });
+      expect((await client.kv.range({ key: Buffer.from(ID) })).kvs).to.deep.equal([]);
+    }
+  });
+
   it('TimeToLive returns the remaining seconds and the keys, and -1 for a revoked lease', async () => {
     const { ID } = await leases.call('LeaseGrant', { TTL: 40 });
     for (const key of ['/b', '/a']) await node.request({ op: 'set', key, value: 'x', lease: ID });

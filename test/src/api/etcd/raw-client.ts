@@ -4,6 +4,7 @@ import {
   type ClientReadableStream,
   credentials,
   loadPackageDefinition,
+  Metadata,
   type ServiceError,
 } from '@grpc/grpc-js';
 import { loadSync } from '@grpc/proto-loader';
@@ -62,8 +63,8 @@ export class RawClient {
   }
 
   /** A call with streams in both directions. */
-  duplex(method: string): ClientDuplexStream<Message, Message> {
-    return this.#client[method]?.() as ClientDuplexStream<Message, Message>;
+  duplex(method: string, metadata = new Metadata()): ClientDuplexStream<Message, Message> {
+    return this.#client[method]?.(metadata) as ClientDuplexStream<Message, Message>;
   }
 
   close(): void {

@@ -1,3 +1,7 @@
+/**
+ * The auth tokens of a cluster below `FEATURE_LEVEL.signedTokens`. Its older members accept no others, and a client
+ * sends one token to all nodes.
+ */
 import { createCipheriv, createDecipheriv, createHmac, randomBytes } from 'node:crypto';
 import type { Access } from '../state/access.ts';
 
@@ -20,7 +24,7 @@ export interface Credentials {
  * The hash alone cannot forge a token, because the node also verifies the password inside. Otherwise anyone with a
  * backup could impersonate any user. Returns undefined if the login is no longer valid.
  */
-export function createToken(access: Access, login: number, password: string): string | undefined {
+export function createLegacyToken(access: Access, login: number, password: string): string | undefined {
   const key = deriveTokenKey(access, login);
   if (key === undefined) return undefined;
   const passwordBytes = Buffer.from(password);
@@ -35,7 +39,7 @@ export function createToken(access: Access, login: number, password: string): st
 }
 
 /** Returns undefined if the token or its login is not valid. */
-export function decodeToken(access: Access, token: string): Credentials | undefined {
+export function decodeLegacyToken(access: Access, token: string): Credentials | undefined {
   const [, login = '', encoded = ''] = /^([1-9]\d{0,15})\.([\w-]+)$/.exec(token) ?? [];
   const user = access.nameOf(Number(login));
   const key = deriveTokenKey(access, Number(login));
@@ -60,4 +64,8 @@ function deriveTokenKey(access: Access, login: number): Buffer | undefined {
   // A user has a second login id for client certificates. No token is issued or accepted for that one.
   if (user === undefined || user.login !== login || user.hash === '') return undefined;
   return createHmac('sha256', user.hash).update(`raftline token ${login}`).digest();
+}
+
+export function isLegacyToken(token: string): boolean {
+  return /^\d+\.[\w-]+$/.test(token);
 }

@@ -1,0 +1,80 @@
+import {
+  type Credentials,
+  createLegacyToken,
+  decodeLegacyToken,
+  isLegacyToken,
+} from '../net/legacy-token.ts';
+import { SignedTokens } from '../net/signed-tokens.ts';
+import type { Clock } from '../ports/clock.ts';
+import type { Store } from '../state/store.ts';
+import { type Failure, failure } from '../wire/errors.ts';
+import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
+import { DEFAULT_REQUEST_TIMEOUT_MS } from '../wire/limits.ts';
+
+const KEY_POLL_INTERVAL_MS = 10;
+
+const INVALID_TOKEN = failure(
+  'UNAUTHENTICATED',
+  'the token is not valid: it has expired, or its user was removed or has a new password; log in again',
+);
+
+interface TokenHost {
+  /** Undefined while the node belongs to no cluster. */
+  store(): Store | undefined;
+  catchUp(): Promise<Failure | undefined>;
+  readonly clock: Clock;
+}
+
+/** Issues and checks the kind of auth token that the cluster's feature level calls for. */
+export class TokenLogins {
+  readonly #host: TokenHost;
+  readonly #signedTokens: SignedTokens;
+
+  constructor(host: TokenHost, ttlMs?: number) {
+    this.#host = host;
+    this.#signedTokens = new SignedTokens(ttlMs);
+  }
+
+  /** Resolves with undefined if the login is no longer valid. */
+  async issue(login: number, password: string): Promise<string | Failure | undefined> {
+    const { clock } = this.#host;
+    // The leader proposes the key just after access control is enabled.
+    for (const deadline = clock.now() + DEFAULT_REQUEST_TIMEOUT_MS; clock.now() < deadline; ) {
+      const store = this.#host.store();
+      if (store === undefined) return undefined;
+      if (!signsTokens(store)) return createLegacyToken(store.access, login, password);
+      if (store.tokenKey !== undefined) return this.#signedTokens.issue(store, login, clock.date());
+      await new Promise<void>(resolve => clock.after(KEY_POLL_INTERVAL_MS, resolve));
+    }
+    return failure('NO_LEADER', 'no leader has created the key that signs tokens yet; try again');
+  }
+
+  /** The login of a signed token, or the credentials in a legacy token, which the caller must verify. */
+  use(token: string): number | Credentials | undefined {
+    const store = this.#host.store();
+    if (store === undefined) return undefined;
+    if (!signsTokens(store)) return decodeLegacyToken(store.access, token);
+    return this.#signedTokens.use(store, token, this.#host.clock.date());
+  }
+
+  /** Extends a token that this node has accepted before. Returns false if it has expired since. */
+  extend(token: string): boolean {
+    const store = this.#host.store();
+    return store !== undefined && (!signsTokens(store) || this.use(token) !== undefined);
+  }
+
+  /** Like `use`, but catches up with the leader first if the token's login or key may not have replicated here yet. */
+  async resolve(token: string): Promise<number | Credentials | Failure> {
+    const result = this.use(token);
+    if (result !== undefined) return result;
+    const store = this.#host.store();
+    const lacksKey = store?.tokenKey === undefined && !isLegacyToken(token);
+    const login = Number.parseInt(token, 10);
+    const mayLag = login > (store?.access.lastId ?? 0) || (login > 0 && lacksKey);
+    return (mayLag ? await this.#host.catchUp() : undefined) ?? this.use(token) ?? INVALID_TOKEN;
+  }
+}
+
+function signsTokens({ level }: Store): boolean {
+  return level >= FEATURE_LEVEL.signedTokens;
+}
