@@ -1,17 +1,19 @@
 import type { Change, ChangesReply } from '../../client/results.ts';
 import { isInitialRevision } from '../../src/wire/limits.ts';
 import { truncateText } from '../../src/wire/text.ts';
+import { loadMasking, maskChange, REVEAL_FLAG } from '../changes/sensitive.ts';
 import { clientCommand, reportNoResult } from '../program/command-context.ts';
 import { UsageError } from '../program/command-spec.ts';
 import { formatCount, print, printError, printTable, quoteIfNeeded } from '../program/output.ts';
 import { formatLocalTime } from '../program/times.ts';
 
 const MAX_VALUE_WIDTH = 40;
+const CONTEXT_CHARACTERS = 15;
 
 export const changes = clientCommand({
   name: 'changes',
   about: 'prints the audit log: what changed, when, and by whom',
-  usage: 'changes [PREFIX] [--since TIME | --from REV]',
+  usage: 'changes [PREFIX] [--since TIME | --from REV] [--reveal]',
   details: `Prints one line per change under PREFIX, oldest first: time, user, revision, "set" or "remove", key, value, previous value and
 message. Piped output is tab-separated. The user is empty if the client was not logged in or a lease expired. Users with all
 permissions also see changes of permissions and policies, and failed logins.
@@ -26,6 +28,7 @@ no changes.
   flags: {
     since: { type: 'time', about: 'start at this time' },
     from: { type: 'integer', value: 'REV', about: 'start at this revision', min: 1 },
+    ...REVEAL_FLAG,
     json: { type: 'boolean', about: 'print a JSON object for each change' },
   },
   arity: [0, 1],
@@ -36,6 +39,7 @@ no changes.
       throw new UsageError('changes: --since and --from are mutually exclusive');
     const time = typeof since === 'number' ? new Date(since) : undefined;
     const fields = { prefix, since: time?.toISOString(), from };
+    const isMasked = await loadMasking(invocation, client);
     let changeCount = 0;
     let untimedCount = 0;
     let page: ChangesReply | undefined;
@@ -45,7 +49,10 @@ no changes.
       if (after === undefined && !quiet) warnIfCompacted(page, time, from);
       changeCount += page.changes.length;
       untimedCount += page.changes.filter(change => change.time === undefined).length;
-      if (json) for (const change of page.changes) await print(JSON.stringify(change));
+      const shown = page.changes.map(change =>
+        change.type !== 'access' && isMasked(change.key) ? maskChange(change) : change,
+      );
+      if (json) for (const change of shown) await print(JSON.stringify(change));
       else
         await printTable(
           [
@@ -58,7 +65,7 @@ no changes.
             'BEFORE',
             ...(page.changes.some(change => 'message' in change) ? ['MESSAGE'] : []),
           ],
-          page.changes.map(rowOf),
+          shown.map(rowOf),
         );
     } while (page.next !== null && !signal?.aborted);
     if (time !== undefined && untimedCount > 0 && !quiet)
@@ -95,13 +102,13 @@ function rowOf(change: Change): string[] {
     const message = `${formatCount(failedLogins, 'login')} refused${address ? `, the last from ${address}` : ''}`;
     return [...attribution, op, quoteOrEmpty(name), message, ''];
   }
-  const value = change.type === 'set' ? quotedValue(change.value) : '';
+  const [value, previous] = [change.type === 'set' ? change.value : undefined, change.prev?.value];
+  const start = value === undefined || previous === undefined ? 0 : excerptStart(value, previous);
   return [
     ...attribution,
     change.type,
     quoteIfNeeded(change.key),
-    value,
-    change.prev ? quotedValue(change.prev.value) : '',
+    ...[value, previous].map(text => (text === undefined ? '' : quotedValue(text, start))),
     ...(change.message === undefined ? [] : [quoteIfNeeded(change.message)]),
   ];
 }
@@ -110,8 +117,17 @@ function quoteOrEmpty(text: string): string {
   return text === '' ? '' : quoteIfNeeded(text);
 }
 
-function quotedValue(value: string): string {
-  if (!process.stdout.isTTY) return quoteIfNeeded(value);
+/** Where the excerpts of two long values begin, so that they include the first difference. */
+export function excerptStart(a: string, b: string): number {
+  let common = 0;
+  while (common < a.length && a[common] === b[common]) common += 1;
+  const fits = common < MAX_VALUE_WIDTH / 2 || Math.max(a.length, b.length) <= MAX_VALUE_WIDTH;
+  return fits || a === b ? 0 : common - CONTEXT_CHARACTERS;
+}
+
+function quotedValue(whole: string, start: number): string {
+  if (!process.stdout.isTTY) return quoteIfNeeded(whole);
+  const value = start === 0 ? whole : `…${whole.slice(start)}`;
   // Escaping lengthens the string, so truncate again, leaving room for the quotes and the ellipsis.
   return truncateText(quoteIfNeeded(truncateText(value, MAX_VALUE_WIDTH)), MAX_VALUE_WIDTH + 3);
 }

@@ -1,4 +1,5 @@
 import type { ClusterEvent, HistoryEvent, WatchUpdate } from '../../client/results.ts';
+import { loadMasking, maskChange, REVEAL_FLAG } from '../changes/sensitive.ts';
 import { rejectAtPrompt } from '../coordination/lock.ts';
 import { ChildCommand, EXIT_NOT_FOUND } from '../program/child-command.ts';
 import {
@@ -104,7 +105,7 @@ async function runOnChanges(
 export const history = clientCommand({
   name: 'history',
   about: 'prints the change history of a key',
-  usage: 'history KEY [--from REV] [--who]',
+  usage: 'history KEY [--from REV] [--who] [--reveal]',
   details: `Prints one line per change, oldest first: revision, time, user (if logged in), message (if any), "set" or "remove", and value.
 Piped output is tab-separated and has only the revision, "set" or "remove", and the value; --who appends the time, user and message.
 Nodes retain the recent history of the whole store (see raftline serve --help), and the versions that a policy keeps. A warning is
@@ -116,6 +117,7 @@ printed if earlier changes may be missing. Exits with 1 if there are no changes.
   flags: {
     from: { type: 'integer', value: 'REV', about: 'start at this revision', min: 1 },
     who: { type: 'boolean', about: 'include the time, user and message in piped output' },
+    ...REVEAL_FLAG,
     json: { type: 'boolean', about: 'print a JSON object for each change, with the previous value' },
   },
   arity: [1, 1],
@@ -123,8 +125,10 @@ printed if earlier changes may be missing. Exits with 1 if there are no changes.
     const [key = ''] = invocation.args;
     const { from = 1, who, json } = invocation.flags;
     const keyHistory = await client.history(key, { from: Number(from), ...(signal && { signal }) });
-    if (json) for (const event of keyHistory.events) await print(JSON.stringify(event));
-    else await printChanges(keyHistory.events, who === true);
+    const isMasked = await loadMasking(invocation, client);
+    const events = isMasked(key) ? keyHistory.events.map(maskChange) : keyHistory.events;
+    if (json) for (const event of events) await print(JSON.stringify(event));
+    else await printChanges(events, who === true);
     const errorPrefix = `history ${quoteIfNeeded(key)} at ${client.address}`;
     if (keyHistory.events.length === 0)
       return reportNoResult(invocation, `${errorPrefix}: no changes since revision ${keyHistory.from}`);

@@ -1,0 +1,88 @@
+import { createHash } from 'node:crypto';
+import type { Client, Diff, Difference, KeySelection } from '../../client/client.ts';
+import { baseOf } from '../../client/recipes/diff.ts';
+import { decodeBinaryValue, isDataUrl } from '../../src/wire/binary-value.ts';
+import { escapeInvisible } from '../../src/wire/text.ts';
+import type { Invocation } from '../program/command-spec.ts';
+import { colourise, formatCount, print, printError, quoteIfNeeded } from '../program/output.ts';
+import { diffLines, needsLineDiff } from './line-diff.ts';
+import { loadMasking, MASK } from './sensitive.ts';
+
+/** One of the two states that a diff compares. */
+export interface Side {
+  readonly keys: KeySelection;
+  /** Such as `at revision 41`. */
+  readonly note?: string;
+}
+
+const SIGNS = { added: '+', removed: '-', changed: '~' } as const;
+const INDENT = '    ';
+
+/** Prints the differences, and on standard error how many keys were left out. */
+export async function printDiff(
+  command: string,
+  invocation: Invocation,
+  client: Client,
+  { differences, leased }: Diff,
+  [before, after]: readonly [Side, Side],
+): Promise<void> {
+  const { json, quiet } = invocation.flags;
+  if (quiet) return;
+  const isMasked = await loadMasking(invocation, client);
+  if (differences.length > 0 && !json)
+    await print(colourise('heading', `--- ${label(before)}\n+++ ${label(after)}`));
+  for (const difference of differences) {
+    // A secret is the same secret in the other state, even if only one of them has a policy.
+    const masked = [before, after].some(({ keys }) => isMasked(baseOf(keys) + difference.path));
+    const { type, path } = difference;
+    if (json) await print(JSON.stringify(masked ? { type, path, masked } : difference));
+    else await print(formatDifference(difference, path || baseOf(after.keys), masked).join('\n'));
+  }
+  const [example] = leased;
+  if (example === undefined) return;
+  const name = quoteIfNeeded(example || baseOf(after.keys));
+  printError(`${command}: ${formatCount(leased.length, 'key')} left out because of a lease, such as ${name}`);
+}
+
+/** Such as `2 added, 1 changed`. */
+export function summarise(differences: readonly Difference[]): string {
+  const counts = Object.keys(SIGNS).map(
+    type => [differences.filter(other => other.type === type).length, type] as const,
+  );
+  return counts
+    .flatMap(([count, type]) => (count === 0 ? [] : `${formatCount(count, 'key')} ${type}`))
+    .join(', ');
+}
+
+function label({ keys, note }: Side): string {
+  return quoteIfNeeded(baseOf(keys)) + (note === undefined ? '' : ` ${note}`);
+}
+
+function formatDifference({ type, before, after }: Difference, name: string, isMasked: boolean): string[] {
+  const heading = `${SIGNS[type]} ${quoteIfNeeded(name)}`;
+  const values = [before, after].filter(value => value !== null);
+  if (isMasked) return [colouriseBySign(`${heading}: ${MASK}`)];
+  const isInline =
+    type === 'changed' ? !needsLineDiff(before ?? '', after ?? '') : !values[0]?.includes('\n');
+  if (isInline || values.some(isDataUrl))
+    return [colouriseBySign(`${heading}: ${values.map(formatValue).join(' -> ')}`)];
+  const lines = diffLines(before ?? '', after ?? '').flatMap(hunk => [hunk.header, ...hunk.lines]);
+  return [colouriseBySign(heading), ...lines.map(line => INDENT + colouriseBySign(escapeLine(line)))];
+}
+
+function formatValue(value: string): string {
+  const bytes = decodeBinaryValue(value);
+  if (typeof bytes === 'string') return quoteIfNeeded(value);
+  const digest = createHash('sha256').update(bytes).digest('hex').slice(0, 12);
+  return `(binary, ${formatCount(bytes.length, 'byte')}, sha256 ${digest})`;
+}
+
+/** Tabs stay, since they are the indentation of many files. */
+function escapeLine(line: string): string {
+  return line.split('\t').map(escapeInvisible).join('\t');
+}
+
+function colouriseBySign(line: string): string {
+  if (line.startsWith('+')) return colourise('good', line);
+  return line.startsWith('-') ? colourise('bad', line) : line;
+}

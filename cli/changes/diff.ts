@@ -1,0 +1,49 @@
+import { type CommandContext, clientCommand } from '../program/command-context.ts';
+import { type Invocation, UsageError } from '../program/command-spec.ts';
+import { errorPrefixOf, reportError } from '../program/output.ts';
+import { printDiff } from './diff-output.ts';
+import { describePast, PAST_FLAGS, parsePast, selectKeys } from './selection.ts';
+import { REVEAL_FLAG } from './sensitive.ts';
+
+/** diff(1) reserves 1 for "different", so every error needs another status. */
+const EXIT_TROUBLE = 2;
+
+export const diff = clientCommand({
+  name: 'diff',
+  about: 'compares two prefixes, or a prefix with its past',
+  usage: 'diff PREFIX (OTHER | --rev REV | --at TIME) [--reveal]',
+  details: `Prints the keys that are added (+), removed (-) or changed (~) in OTHER compared with PREFIX, or in PREFIX since the earlier
+revision or time. Multi-line values and long JSON values are compared line by line. Keys with a lease are left out. Without a
+trailing slash, /a means that key and all keys under it.
+
+As with diff(1), the exit status is 0 if there is no difference, 1 if there is one, and 2 after any error.
+
+  raftline diff /staging/ /production/
+  raftline diff /production/ --at yesterday`,
+  flags: {
+    ...PAST_FLAGS,
+    ...REVEAL_FLAG,
+    json: { type: 'boolean', about: 'print a JSON object for each difference' },
+    quiet: { type: 'boolean', about: 'print no differences, and only set the exit status' },
+  },
+  arity: [1, 2],
+  async perform(invocation, context): Promise<number> {
+    try {
+      return await compare(invocation, context);
+    } catch (error) {
+      reportError(error, errorPrefixOf(diff, invocation));
+      return EXIT_TROUBLE;
+    }
+  },
+});
+
+async function compare(invocation: Invocation, { client, signal }: CommandContext): Promise<number> {
+  const when = parsePast('diff', invocation);
+  if ((when === undefined) === (invocation.args.length === 1))
+    throw new UsageError(`diff: give either a second prefix, or --rev or --at. Usage: ${diff.usage}`);
+  const [keys = '', other = keys] = await selectKeys('diff', client, invocation.args);
+  const result = await client.diff(keys, when ?? other, signal && { signal });
+  const before = when === undefined ? { keys } : { keys, note: describePast(when) };
+  await printDiff('diff', invocation, client, result, [before, { keys: other }]);
+  return result.differences.length === 0 ? 0 : 1;
+}

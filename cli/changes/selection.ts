@@ -1,0 +1,52 @@
+import { type Client, ClientError, type KeySelection } from '../../client/client.ts';
+import { endsWithName } from '../keys/prefix.ts';
+import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';
+import { formatLocalTime } from '../program/times.ts';
+
+/* What the arguments of `diff`, `promote` and `rollback` select: which keys, and at which point in the past. */
+
+export const PAST_FLAGS: Readonly<Record<string, Flag>> = {
+  rev: { type: 'integer', value: 'REV', about: 'the earlier revision' },
+  at: { type: 'time', about: 'the earlier time, such as 18:00, yesterday, or 2h for two hours ago' },
+};
+
+export function parsePast(command: string, { flags: { rev, at } }: Invocation): number | Date | undefined {
+  if (rev !== undefined && at !== undefined)
+    throw new UsageError(`${command}: --rev and --at are mutually exclusive`);
+  if (rev !== undefined) return Number(rev);
+  return at === undefined ? undefined : new Date(Number(at));
+}
+
+export function describePast(when: number | Date): string {
+  return typeof when === 'number' ? `at revision ${when}` : `at ${formatLocalTime(when.getTime())}`;
+}
+
+/**
+ * Returns one selection for each name. `/app/` is a prefix, and `/app` means that key and the keys below it. If `/app`
+ * is only a directory, it stands for `/app/`, since permissions and policies usually begin there.
+ */
+export async function selectKeys(
+  command: string,
+  client: Client,
+  names: readonly string[],
+): Promise<KeySelection[]> {
+  if (!names.some(endsWithName)) return [...names];
+  const areDirectories = await Promise.all(names.map(name => isOnlyDirectory(client, name)));
+  if (!areDirectories.includes(false) && areDirectories.includes(true))
+    return names.map(name => (endsWithName(name) ? `${name}/` : name));
+  if (names.every(endsWithName)) return names.map(key => ({ key, recursive: true }));
+  throw new UsageError(`${command}: end both names with a slash, or neither: /a/ /b/ or /a /b`);
+}
+
+/** Undefined if there is no key with that name or below it. */
+async function isOnlyDirectory(client: Client, name: string): Promise<boolean | undefined> {
+  if (!endsWithName(name)) return true;
+  try {
+    if ((await client.get(name)).value !== null) return false;
+  } catch (error) {
+    if (error instanceof ClientError && error.code === 'DENIED') return true;
+    throw error;
+  }
+  for await (const _ of client.list(`${name}/`, { limit: 1 })) return true;
+  return undefined;
+}

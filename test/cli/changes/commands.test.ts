@@ -1,0 +1,127 @@
+import { expect } from 'chai';
+import { excerptStart } from '../../../cli/watching/changes.ts';
+import type { Client } from '../../../client/client.ts';
+import { startStore, type TestStore } from '../../../client/testing.ts';
+import { encodeBinaryValue } from '../../../src/wire/binary-value.ts';
+import { connectWithLongTimeout } from '../../shared/patient-client.ts';
+import { runInProcess } from '../../shared/program.ts';
+
+describe('raftline diff, promote and rollback', function () {
+  this.timeout(60_000);
+  let store: TestStore;
+  let client: Client;
+
+  before(async () => {
+    store = await startStore();
+    client = connectWithLongTimeout(store.address);
+  });
+  after(async () => {
+    await client.close();
+    await store.close();
+  });
+  beforeEach(() => client.remove({ prefix: '' }));
+
+  const run = (...args: string[]) => runInProcess([...args, '--address', store.address, '--timeout', '30s']);
+  const read = async (key: string) => (await client.get(key)).value;
+  async function setAll(values: Record<string, string>): Promise<number> {
+    let rev = 0;
+    for (const [key, value] of Object.entries(values)) ({ rev } = await client.set(key, value));
+    return rev;
+  }
+
+  it('diff shows added, removed and changed keys, and the changed lines of a value', async () => {
+    await setAll({ '/s/conf': 'a\nb\u001b[2J\nc\n', '/s/gone': '1', '/s/size': '20' });
+    await setAll({ '/p/conf': 'a\nB\nc\n', '/p/extra': '', '/p/size': '50' });
+    await client.set('/p/logo', encodeBinaryValue(Buffer.of(0xff)));
+    const { status, out } = await run('diff', '/s/', '/p/');
+    expect(status).to.equal(1);
+    expect(out.split('\n')).to.deep.equal([
+      ...[
+        '--- /s/',
+        '+++ /p/',
+        '~ conf',
+        '    @@ -1,3 +1,3 @@',
+        '     a',
+        '    -b\\u001b[2J',
+        '    +B',
+        '     c',
+      ],
+      ...[
+        '+ extra: ""',
+        '- gone: 1',
+        '+ logo: (binary, 1 byte, sha256 a8100ae6aa19)',
+        '~ size: 20 -> 50',
+        '',
+      ],
+    ]);
+  });
+
+  it('diff exits with 0 for equal keys, and with 2 after any error', async () => {
+    const rev = await setAll({ '/s/a': '1', '/p/a': '1' });
+    expect(await run('diff', '/s', '/p')).to.deep.equal({ status: 0, out: '', err: '' });
+    expect(await run('diff', '/p/', '--at', 'now')).to.include({ status: 0 });
+    expect(await run('diff', '/p/', '--rev', String(rev - 1), '--quiet')).to.include({ status: 1, out: '' });
+    expect(await run('diff', '/p/', '--rev', String(rev + 1))).to.include({ status: 2 });
+    expect(await run('diff', '/p/')).to.include({ status: 2 });
+  });
+
+  it('promote shows the diff, writes nothing in a dry run, and records its message', async () => {
+    const rev = await setAll({ '/s/size': '50', '/s/db/host': 's', '/p/db/host': 'p', '/p/old': '1' });
+    const args = ['promote', '/s/', '/p/', '--exclude', 'db/*', '--prune'];
+    const diff = '--- /p/\n+++ /s/\n- old: 1\n+ size: 50\n/p/: 1 key added, 1 key removed';
+    expect((await run(...args, '--dry-run')).out).to.equal(`${diff} (dry run: nothing was written)\n`);
+    expect((await run(...args, '-m', 'release 12')).out).to.equal(`${diff} in revision ${rev + 1}\n`);
+    expect((await client.history('/p/size')).events.at(-1)).to.include({
+      value: '50',
+      message: 'release 12',
+    });
+    expect(await read('/p/db/host')).to.equal('p');
+    expect((await run(...args)).out).to.equal('/p/ is up to date, and nothing was written\n');
+  });
+
+  it('rollback restores one key, or a directory named without its slash', async () => {
+    const rev = String(await setAll({ '/p/a': '1', '/p/b': '1', '/pp': '1' }));
+    await setAll({ '/p/a': '2', '/p/b': '2', '/pp': '2' });
+    await client.remove('/p/a');
+    expect(await run('rollback', '/p/a', '--rev', rev)).to.include({ status: 0 });
+    expect([await read('/p/a'), await read('/p/b')]).to.deep.equal(['1', '2']);
+    expect(await run('rollback', '/p', '--rev', rev)).to.include({ status: 0 });
+    expect([await read('/p/b'), await read('/pp')]).to.deep.equal(['1', '2']);
+  });
+
+  it('a script needs --yes to roll back a prefix that may come from an unset variable', async () => {
+    const rev = String(await setAll({ '/a': '1' }));
+    await setAll({ '/a': '2' });
+    expect(await run('rollback', '/', '--rev', rev)).to.include({ status: 2 });
+    expect(await read('/a')).to.equal('2');
+    expect(await run('rollback', '/', '--rev', rev, '--yes')).to.include({ status: 0 });
+    expect(await read('/a')).to.equal('1');
+  });
+
+  it('sensitive values are masked in diffs and history listings unless they are asked for', async () => {
+    await client.setPolicy('/prod/', { sensitive: ['db/password'] });
+    const rev = String(await setAll({ '/prod/db/password': 'secret1', '/stage/db/password': 'secret2' }));
+    await setAll({ '/prod/db/password': 'secret3' });
+    for (const args of [
+      ['diff', '/prod/', '/stage/'],
+      ['promote', '/stage/', '/prod/', '--dry-run'],
+      ['rollback', '/prod/db/password', '--rev', rev, '--dry-run'],
+      ['history', '/prod/db/password'],
+      ['changes', '/prod/'],
+    ]) {
+      expect((await run(...args)).out, args[0])
+        .to.include('(sensitive)')
+        .and.not.include('secret');
+      expect((await run(...args, '--json')).out, args[0])
+        .to.include('"masked":true')
+        .and.not.include('secret');
+      expect((await run(...args, '--reveal')).out, args[0]).to.include('secret3');
+    }
+  });
+
+  it('changes shows the part of two long values in which they differ', () => {
+    const json = (size: number) => JSON.stringify({ padding: 'x'.repeat(100), pageSize: size });
+    expect(json(50).slice(excerptStart(json(20), json(50)))).to.equal('xx","pageSize":50}');
+    expect(excerptStart('short', 'shorter')).to.equal(0);
+  });
+});
