@@ -2,7 +2,7 @@ import { statSync } from 'node:fs';
 import { gunzipIfNeeded } from '../../src/disk/backup-file.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { key as keyField, value as valueField } from '../../src/wire/fields.ts';
-import { LIMITS } from '../../src/wire/limits.ts';
+import { LARGE_LIMITS, LIMITS } from '../../src/wire/limits.ts';
 import { decodeText, textLines } from '../../src/wire/text-file.ts';
 import { directoryPrefix, joinKey } from '../keys/prefix.ts';
 import { UsageError } from '../program/command-spec.ts';
@@ -93,7 +93,7 @@ async function fileSource(from: string, input: RepeatableInput, options: SourceO
   async function* items(): AsyncGenerator<ExportedItem> {
     switch (layout.kind) {
       case 'lines':
-        return yield* lineItems(textLines(bytes(), name, LIMITS.line));
+        return yield* lineItems(textLines(bytes(), name, LARGE_LIMITS.line));
       case 'objects':
         return yield* objectItems(text());
       case 'consul':

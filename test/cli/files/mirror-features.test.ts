@@ -58,6 +58,17 @@ describe('raftline mirror with other features', function () {
   }
 
   describe('transactions', () => {
+    long.it('a value of the size that etcd accepts is copied', async () => {
+      const setLarge = async (key: string) =>
+        (await source.client.request('set', { key, value: key.padEnd(2_000_000), large: true })).rev;
+      const mirror = startMirror(source, target, {});
+      for (const key of ['/app/first', '/app/second']) {
+        await mirror.reach(await setLarge(key));
+        expect((await target.client.get(key)).value?.length).to.equal(2_000_000);
+      }
+      await mirror.stop();
+    });
+
     it('a maximum-size transaction on the source is applied to the target in one revision', async () => {
       await mirrorUntil(await set('/app/first'));
       const { rev } = await target.client.status();

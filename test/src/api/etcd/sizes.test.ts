@@ -1,0 +1,199 @@
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { MAX_WRITE_BYTES } from '../../../../src/api/etcd/request-size.ts';
+import { TRANSPORTS } from '../../../../src/node/options.ts';
+import { parseAddress } from '../../../../src/wire/address.ts';
+import { encodeBinaryValue } from '../../../../src/wire/binary-value.ts';
+import { PACKAGE } from '../../../../src/wire/version.ts';
+import { freeAddress } from '../../../../tools/shared/free-ports.ts';
+import { FeatureFixture } from '../../../shared/feature-fixture.ts';
+import { InProcessCluster } from '../../../shared/in-process-cluster.ts';
+import { long } from '../../../shared/long.ts';
+import { KeyClient, type KeyMethod } from './key-client.ts';
+
+/** The longest value of a Put with a key of two bytes. */
+const MAX_VALUE_BYTES = MAX_WRITE_BYTES - 8;
+/** Text, text that JSON doubles in part, text that it escapes to six times its size, and binary data. */
+const FILLS = ['x', 'line\n', '\0', '\xff'];
+const TOO_LARGE = { code: 3, error: 'etcdserver: request is too large' };
+const TIMEOUT_MS = 300_000;
+
+const largest = (fill: string) => ''.padEnd(MAX_VALUE_BYTES, fill);
+const stored = (bytes: string) => encodeBinaryValue(Buffer.from(bytes, 'latin1'));
+
+interface KeyValue {
+  readonly value: string;
+}
+interface Reply {
+  readonly code?: number;
+  readonly error?: string;
+  readonly kvs: readonly KeyValue[];
+  readonly prevKv: KeyValue;
+  readonly prevKvs: readonly KeyValue[];
+  readonly responses: readonly Readonly<Record<string, Reply>>[];
+}
+
+/** Retries while the cluster is unavailable: on a busy machine, large writes can cause an election. */
+async function call(client: KeyClient, method: KeyMethod, request: object): Promise<Reply> {
+  for (;;) {
+    const reply = (await client.call(method, request)) as Reply;
+    if (reply.code !== 14) return reply;
+  }
+}
+
+for (const transport of TRANSPORTS) {
+  long.describe(
+    `large etcd requests and replies at a follower, over the ${transport} transport`,
+    function () {
+      this.timeout(TIMEOUT_MS);
+      const cluster = new InProcessCluster();
+      const options = { transport, etcd: { host: '127.0.0.1', port: 0 } };
+      let client: KeyClient;
+
+      before(async () => {
+        for (const id of ['n1', 'n2', 'n3']) await cluster.start(id, options);
+        const leader = await cluster.initialise('n1', 'n2');
+        client = new KeyClient(cluster.etcdAddress(leader === 'n1' ? 'n2' : 'n1'));
+      });
+
+      after(async () => {
+        client.close();
+        await cluster.close();
+      });
+
+      it('a Put up to etcd’s limit is stored whatever its bytes are, and a larger one is rejected', async () => {
+        for (const [index, fill] of FILLS.entries()) {
+          const [key, value] = [`v${index}`, largest(fill)];
+          expect((await call(client, 'Put', { key, value })).error).to.equal(undefined);
+          expect((await call(client, 'Range', { key })).kvs[0]?.value === value, key).to.equal(true);
+          expect(await call(client, 'Put', { key, value: `${value}x` })).to.deep.equal(TOO_LARGE);
+        }
+        expect((await call(client, 'Put', { key: 'v', value: 'x'.repeat(2_097_152) })).code).to.equal(8);
+      });
+
+      it('a Txn is accepted although JSON escapes it to six times its size', async () => {
+        const value = '\0'.repeat(156_000);
+        const success = Array.from({ length: 10 }, (_, index) => ({
+          requestPut: { key: `t${index}`, value },
+        }));
+        expect(await call(client, 'Txn', { success })).to.include({ succeeded: true });
+      });
+
+      it('a Txn that compares and writes returns several megabytes', async () => {
+        const value = largest('x');
+        await call(client, 'Put', { key: 'r1', value });
+        const read = { requestRange: { key: 'r1' } };
+        const { responses } = await call(client, 'Txn', {
+          compare: [{ key: 'r1', target: 3, result: 0, value: value.slice(100) }],
+          failure: [read, { requestPut: { key: 'r2' } }, read],
+        });
+        const matches = responses.map(({ responseRange }) => responseRange?.kvs[0]?.value === value);
+        expect(matches).to.deep.equal([true, false, true]);
+      });
+
+      it('a DeleteRange returns several megabytes of previous values', async () => {
+        const value = largest('\xff');
+        // An attempt that timed out may have deleted the keys.
+        for (let reply: Reply | undefined; reply === undefined || reply.code === 14; ) {
+          for (const key of ['d1', 'd2']) await call(client, 'Put', { key, value });
+          reply = (await client.call('DeleteRange', { key: 'd', rangeEnd: 'e', prevKv: true })) as Reply;
+          if (reply.code !== 14)
+            expect(reply.prevKvs.map(kv => kv.value === value)).to.deep.equal([true, true]);
+        }
+      });
+
+      it('transactions nest as deep as in etcd', async () => {
+        const nested = (depth: number): object => ({
+          success: [depth === 1 ? { requestPut: { key: 'deep' } } : { requestTxn: nested(depth - 1) }],
+        });
+        expect(await call(client, 'Txn', nested(128))).to.include({ succeeded: true });
+        expect((await call(client, 'Range', { key: 'deep' })).kvs).to.have.length(1);
+        expect((await call(client, 'Txn', nested(129))).error).to.include('too many operations');
+      });
+
+      it('large values reach a new member in a snapshot, and survive its restart', async () => {
+        await call(client, 'Put', { key: 's1', value: largest('\xff') });
+        for (const id of ['n1', 'n2']) await cluster.request(id, { op: 'snapshot', timeout: 60_000 });
+        await cluster.addLearner('n3');
+        await call(client, 'Put', { key: 's2', value: largest('\0') });
+        await cluster.waitForEqualState('n1', 'n3');
+        await cluster.stop('n3');
+        await cluster.start('n3', options);
+        await cluster.waitForEqualState('n1', 'n3');
+      });
+    },
+  );
+}
+
+long.describe('values of the size that etcd accepts', function () {
+  this.timeout(TIMEOUT_MS);
+  const [first, second] = [largest('\xff').slice(2), largest('line\n')];
+  let fixture: FeatureFixture;
+  let client: KeyClient;
+
+  async function start(backup?: string): Promise<void> {
+    const address = await freeAddress();
+    await fixture.start(backup, { etcd: parseAddress(address), holdsLevel: backup !== undefined });
+    client = new KeyClient(address);
+  }
+
+  beforeEach(() => {
+    fixture = new FeatureFixture();
+  });
+
+  afterEach(async () => {
+    client.close();
+    await fixture.close();
+  });
+
+  it('native clients read and watch them, but write them only with `large`', async () => {
+    await start();
+    const { admin } = fixture;
+    await call(client, 'Put', { key: '/a', value: first });
+    const { prevKv } = await call(client, 'Put', { key: '/a', value: first, prevKv: true });
+    expect(prevKv.value === first).to.equal(true);
+    const value = stored(first);
+    const { rev, mod } = await admin.get('/a');
+    const holdsValue = (reply: unknown) => JSON.stringify(reply).split(value).length - 1;
+    expect(holdsValue(await admin.request('list', { prefix: '/', values: true }))).to.equal(1);
+    expect(holdsValue(await admin.request('txn', { else: [], ...thenGet('/a') }))).to.equal(1);
+    expect(holdsValue(await admin.request('changes', { from: rev }))).to.equal(2);
+    for await (const update of admin.watch({ key: '/a' }, { from: mod, prev: true })) {
+      if (update.type !== 'events') continue;
+      expect(holdsValue(update)).to.equal(2);
+      break;
+    }
+    const codeOf = (fields: object) =>
+      admin.request('set', { key: '/b', value, ...fields }).catch(e => e.code);
+    expect(await codeOf({})).to.equal('LINE_TOO_LONG');
+    expect(await codeOf({ large: true })).to.include({ ok: true });
+    expect(await codeOf({ large: true, value: `${value}${'x'.repeat(100)}` })).to.equal('TOO_LARGE');
+  });
+
+  it('backup and restore, export and import, and move keep them', async () => {
+    await start();
+    await call(client, 'Put', { key: '/a', value: first });
+    await call(client, 'Put', { key: '/b', value: second });
+    await fixture.restore({ holdsLevel: true });
+    expect((await fixture.admin.status()).level).to.be.at.least(8);
+    const file = fixture.write('keys.ndjson', (await fixture.run('export', '/')).out);
+    expect((await fixture.run('import', file, '--prefix', '/copy')).err).to.equal('');
+    expect((await fixture.run('move', '/copy/a', '/moved')).err).to.equal('');
+    expect((await fixture.admin.get('/moved')).value === stored(first)).to.equal(true);
+    expect((await fixture.admin.get('/copy/b')).value === second).to.equal(true);
+  });
+
+  it('below their feature level they are rejected with the reason, and smaller ones are accepted', async () => {
+    await start(join(PACKAGE.directory, 'test', 'released', '0.3.0', 'backup.ndjson'));
+    expect((await call(client, 'Put', { key: '/a', value: first })).error).to.include(
+      'requires feature level 8',
+    );
+    const success = [{ requestPut: { key: '/a', value: 'x'.repeat(900_000), prevKv: true } }];
+    expect(await call(client, 'Txn', { success })).to.include({ succeeded: true });
+  });
+});
+
+function thenGet(key: string): object {
+  // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+  return { then: [{ op: 'get', key }] };
+}
