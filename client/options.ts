@@ -146,6 +146,8 @@ export interface RangeFields {
   readonly limit?: number;
   /** The sort order. Default: `key`. */
   readonly by?: 'key' | 'version' | 'create' | 'mod' | 'value';
+  /** With `by: 'value'`: sort binary values by their bytes, not by their data URLs. */
+  readonly bytes?: boolean;
   /** Sort in descending order. */
   readonly desc?: boolean;
   /** `keys`: entries without their values. `count`: only the number of keys. */
@@ -333,6 +335,7 @@ type AnyOptions = ClientOptions &
 const OPTION_NAMES: Readonly<Record<keyof AnyOptions, true>> = {
   attempts: true,
   by: true,
+  bytes: true,
   depth: true,
   desc: true,
   failFast: true,

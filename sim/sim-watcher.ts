@@ -5,7 +5,7 @@ import type { Outcome } from '../src/wire/reply.ts';
 import type { ClientContext } from './attempt.ts';
 import { MS } from './event-loop.ts';
 import type { Ledger } from './ledger.ts';
-import { compareStrings, type KeyChange } from './model/keys.ts';
+import { compareStrings, type KeyChange, startsWithBytes } from './model/keys.ts';
 import { abbreviate } from './model/replies.ts';
 import type { SimNode } from './sim-node.ts';
 import { violated } from './violation.ts';
@@ -175,7 +175,7 @@ export class SimWatcher {
     const { ledger, prefix } = this.#options;
     return ledger.model.keys
       .changesOf(rev)
-      .filter(({ key }) => key.startsWith(prefix))
+      .filter(({ key }) => startsWithBytes(key, prefix))
       .map(eventOf);
   }
 }

@@ -3,6 +3,7 @@ import { Transform } from 'node:stream';
 import ndjson from 'ndjson';
 import { ClientError, type Entry } from '../../client/client.ts';
 import { loadBackup } from '../../src/disk/backup-file.ts';
+import { isBinaryKey, keyToBytes } from '../../src/wire/binary-key.ts';
 import { decodeBinaryValue, isDataUrl } from '../../src/wire/binary-value.ts';
 import type { LeaseId } from '../../src/wire/fields.ts';
 import { directoryPrefix, joinKey, keyPrefix } from '../keys/prefix.ts';
@@ -31,7 +32,8 @@ consistent snapshot, use raftline backup. Keys with a lease are omitted, because
 is printed on standard error. --as replaces PREFIX with another prefix in the output.
 
 A binary value is printed as its data URL, which import understands but other stores do not. To copy keys to another store, use
---base64: each line then has the field "base64", with the exact bytes of the value, instead of "value".
+--base64: each line then has the field "base64", with the exact bytes of the value, instead of "value". A key that is not
+UTF-8 also has its exact bytes in "keyBase64".
 
 With --to, each key becomes a file in DIRECTORY: with the PREFIX /app/, the key /app/db becomes the file db, which contains exactly
 its value. Files that already have that content, in any encoding, are left alone. If a key cannot become a file, for example because
@@ -156,6 +158,7 @@ async function printLines(
   const output = process.platform === 'win32' ? lines.pipe(windowsTransform) : lines;
   output.pipe(process.stdout, { end: false });
   let keys = 0;
+  let binaryKeyCount = 0;
   let leasedCount = 0;
   for await (const { key, value, lease } of read(from)) {
     if (lease !== undefined && flags.leased !== true) {
@@ -165,13 +168,21 @@ async function printLines(
     const content = flags.base64
       ? { base64: Buffer.from(decodeBinaryValue(value ?? '')).toString('base64') }
       : { value };
-    if (!lines.write({ key: exportedKeyOf(key), ...content, lease })) await once(lines, 'drain');
+    const exportedKey = exportedKeyOf(key);
+    const needsKeyBytes = flags.base64 === true && isBinaryKey(exportedKey);
+    const keyBase64 = needsKeyBytes ? Buffer.from(keyToBytes(exportedKey)).toString('base64') : undefined;
+    if (needsKeyBytes) binaryKeyCount += 1;
+    if (!lines.write({ key: exportedKey, ...content, lease, keyBase64 })) await once(lines, 'drain');
     keys += 1;
     progress.update(() => `${formatCount(keys, 'key')} exported`);
   }
   lines.end();
   await once(output, 'end');
   progress.end();
+  if (binaryKeyCount > 0 && !flags.quiet)
+    printError(
+      `export: ${formatCount(binaryKeyCount, 'key')} not in UTF-8: use "keyBase64", since most programs would misread "key"`,
+    );
   return leasedCount;
 }
 

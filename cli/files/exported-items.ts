@@ -1,4 +1,5 @@
 import { isUtf8 } from 'node:buffer';
+import { keyFromBytes } from '../../src/wire/binary-key.ts';
 import { encodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { describeJsonFault, findJsonFault, lineAt } from '../../src/wire/json-fault.ts';
 import { UsageError } from '../program/command-spec.ts';
@@ -65,11 +66,10 @@ export async function* etcdItems(
   for await (const { text: object, line } of jsonObjects(etcdKeyList(text), ETCD_LIST_END)) {
     const { key, value, lease } = parseObject(object, line);
     const name = decodeField(key, 'key', line);
-    if (!isUtf8(name)) throw lineError(line, 'has a key that is not UTF-8');
     keyCount += 1;
     yield {
       location: `line ${line}`,
-      key: name.toString(),
+      key: keyFromBytes(name),
       value: encodeBinaryValue(decodeField(value ?? '', 'value', line)),
       // etcd's gateway writes 64-bit integers as strings, where "0" means no lease.
       isLeased: lease !== undefined && Number(lease) !== 0,

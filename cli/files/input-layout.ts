@@ -133,7 +133,7 @@ function isExport(firstObject: FirstObject | undefined, formatsByName: readonly 
 /** Distinguishes an export from a JSON configuration file, which may have settings named "key" and "value". */
 function detectObjectLayout(from: string, firstObject: FirstObject, kind: 'lines' | 'objects'): InputLayout {
   const { key, value } = firstObject.fields;
-  if (/^key,base64(?:,lease)?$/.test(Object.keys(firstObject.fields).join()))
+  if (/^key,base64(?:,lease)?(?:,keyBase64)?$/.test(Object.keys(firstObject.fields).join()))
     throw new UsageError(
       'import: this is the output of export --base64, which is for other stores; export without --base64, which also keeps binary values',
     );

@@ -2,6 +2,7 @@ import { isUtf8 } from 'node:buffer';
 import { lstatSync, mkdirSync, readdirSync, readFileSync, rmdirSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { makeDirectory } from '../../src/disk/file-system.ts';
+import { isBinaryKey } from '../../src/wire/binary-key.ts';
 import { encodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { LARGE_LIMITS } from '../../src/wire/limits.ts';
@@ -195,7 +196,7 @@ const INVALID_WINDOWS_NAME =
   /[\0-\x1f<>:"\\|?*]|[. ]$|^(?:con|prn|aux|nul|com[\d¹²³]|lpt[\d¹²³])\s*(?:\.|$)/i;
 
 export function isFileName(name: string, platform = process.platform): boolean {
-  const isPlain = name !== '' && name !== '.' && !name.includes('\0');
+  const isPlain = name !== '' && name !== '.' && !name.includes('\0') && !isBinaryKey(name);
   const isWindowsName = platform !== 'win32' || !INVALID_WINDOWS_NAME.test(name);
   return isPlain && isWindowsName && !isIgnoredName(name) && Buffer.byteLength(name) <= MAX_FILE_NAME_BYTES;
 }

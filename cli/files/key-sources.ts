@@ -191,7 +191,7 @@ function directorySource(directory: string, prefix: string, asBytes: boolean): K
 /** Throws if a node would reject this key or value. */
 function validateItem(item: SourceItem, location: string): SourceItem {
   try {
-    keyField.check(item.key, 'key', 0);
+    keyField.check(item.key, 'key', Number.POSITIVE_INFINITY);
     if (item.value !== undefined) valueField.check(item.value, 'value', 0, true);
     return item;
   } catch (error) {

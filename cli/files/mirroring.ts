@@ -17,7 +17,7 @@ import {
 import { clusterIdOf } from '../../client/cluster-identity.ts';
 import { sleep } from '../../client/recipes/context.ts';
 import { LIMITS, NEW_CLUSTER_OFFSET } from '../../src/wire/limits.ts';
-import { utf8Bytes } from '../../src/wire/text.ts';
+import { keyBytes } from '../../src/wire/text.ts';
 import { quoteIfNeeded } from '../program/output.ts';
 import { compareWithEntries, type SourceEntry } from './mirror-compare.ts';
 import { checkOverlap } from './mirror-overlap.ts';
@@ -276,7 +276,7 @@ function applyEvents({ entries }: SourceSnapshot, { events }: EventsUpdate): voi
 }
 
 function assertValidKey(targetKey: string, mapping: PrefixMapping): void {
-  if (targetKey !== '' && utf8Bytes(targetKey) <= LIMITS.key) return;
+  if (targetKey !== '' && keyBytes(targetKey) <= LIMITS.key) return;
   const reason = targetKey === '' ? 'be empty' : `exceed ${LIMITS.key} bytes`;
   const message = `${quoteIfNeeded(mapping.sourceKeyOf(targetKey))} cannot be copied, because its name in the target would ${reason}`;
   throw new MirrorConfigError(`${message}: remove that key, or choose another prefix with --as`);

@@ -1,5 +1,6 @@
 import { type Client, ClientError, type Entry, type TxnOp, type WriteOptions } from '../../client/client.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
+import { keyBytes } from '../../src/wire/text.ts';
 import { clientCommand, printConfirmation, reportNoResult } from '../program/command-context.ts';
 import { MESSAGE_FLAG, messageOf, UsageError } from '../program/command-spec.ts';
 import {
@@ -114,7 +115,7 @@ class KeyMover {
     const names = new Set<string>();
     for await (const { key } of this.#listEntries(this.from, false)) {
       const name = this.#newKeyOf(key);
-      if (Buffer.byteLength(name) > LIMITS.key)
+      if (keyBytes(name) > LIMITS.key)
         throw new UsageError(
           `move: ${quoteIfNeeded(name)} would be longer than ${LIMITS.key} bytes; nothing was renamed`,
         );

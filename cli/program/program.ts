@@ -40,7 +40,7 @@ export function isClientCommand(args: readonly string[]): boolean {
 /** Runs the program with its arguments, and resolves with its exit status. */
 export async function runProgram(args: readonly string[], loaders: CommandLoaders): Promise<number> {
   if (!areUtf8(args)) {
-    printError('an argument is not valid UTF-8, which keys and values must be');
+    printError('an argument is not valid UTF-8, which all arguments must be');
     return 2;
   }
   const mangledArg = findGitBashMangledArg(args);

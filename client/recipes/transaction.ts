@@ -1,3 +1,4 @@
+import { hasPrefix } from '../../src/wire/binary-key.ts';
 import type { Condition } from '../../src/wire/key-ops.ts';
 import { LIMITS, MAX_TIMER_MS } from '../../src/wire/limits.ts';
 import type { Success } from '../../src/wire/reply.ts';
@@ -230,7 +231,7 @@ class Attempt implements Transaction {
     const [first] = this.#writes.get(key) ?? [];
     return (
       (first !== undefined && first.op !== 'add') ||
-      [...this.#removedPrefixes].some(prefix => key.startsWith(prefix))
+      [...this.#removedPrefixes].some(prefix => hasPrefix(key, prefix))
     );
   }
 
@@ -298,7 +299,7 @@ class Attempt implements Transaction {
     }
     const prefix = this.#context.canonicalKey(target.prefix);
     this.#removedPrefixes.add(prefix);
-    for (const key of this.#writes.keys()) if (key.startsWith(prefix)) this.#writes.delete(key);
+    for (const key of this.#writes.keys()) if (hasPrefix(key, prefix)) this.#writes.delete(key);
   }
 
   /** Whether the commit can be skipped: there are no writes or guards, and at most one, non-speculative, read. */

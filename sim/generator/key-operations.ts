@@ -1,8 +1,10 @@
 import { requiredFeatureLevel } from '../../src/state/command-levels.ts';
+import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import type { LeaseId } from '../../src/wire/fields.ts';
 import type { Condition, KeyOp } from '../../src/wire/key-ops.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import type { Rng } from '../core/rng.ts';
+import { DATA_URL_HEADER } from '../model/keys.ts';
 import type { Model } from '../model.ts';
 
 type OpOf<Name extends KeyOp['op']> = Extract<KeyOp, { op: Name }>;
@@ -11,9 +13,18 @@ type OpOf<Name extends KeyOp['op']> = Extract<KeyOp, { op: Name }>;
 const KEY_NAMES = ['a', 'a/', 'a/1', 'a/2', 'a/2/x', 'a0', 'b/1', 'b/2', 'b/"\\\n', 'n', 'é', '\ufffd', '😀'];
 const PREFIXES = ['', 'a', 'a/', 'a/', 'a/2', 'b/', 'b/', 'bulk/', '😀'];
 const RANGE_BOUNDS = ['a', 'a/', 'a/1\0', 'a0', 'b/', 'b0', 'bulk/', 'bulk0', 'z', '\ufffd', '😁'];
+/** Keys, prefixes and bounds that are not UTF-8. Some end inside é (C3 A9) or 😀 (F0 9F 98 80). */
+const BINARY_NAMES = [
+  'a/\udc80',
+  'a/\udcff/x',
+  '\udcc3',
+  '\udcc3/x',
+  '\udcc3\udcc0',
+  '\udcf0\udc9f',
+  '\udcff',
+];
 const SHORT_VALUES = ['', 'x', 'y', 'é', '\ufffd', '😀', '"\\\n\0\u2028', '-0', '07', '1.5', ' 1', '1e3'];
 const EXTREME_INTEGERS = [LIMITS.integer, -LIMITS.integer, LIMITS.integer - 1];
-const DATA_URL_HEADER = 'data:application/octet-stream;base64,';
 const BULK_KEYS = 3_000;
 /** Each transaction adds two levels of JSON nesting, and a condition of the innermost operation adds two more. */
 const MAX_TXN_DEPTH = Math.floor((LIMITS.nesting - 3) / 2);
@@ -60,11 +71,11 @@ export class KeyOperations {
 
   key(): string {
     if (this.#rng.chance(0.01)) return `${this.#root}a/`.padEnd(LIMITS.key, 'k');
-    return this.#root + this.#rng.pick(KEY_NAMES);
+    return this.#root + this.#sometimesBinary(this.#rng.pick(KEY_NAMES));
   }
 
   prefix(): string {
-    return this.#root + this.#rng.pick(PREFIXES);
+    return this.#root + this.#sometimesBinary(this.#rng.pick(PREFIXES));
   }
 
   /** Usually a recent revision, and sometimes a future revision. */
@@ -159,6 +170,7 @@ export class KeyOperations {
       ...(rng.chance(0.85) ? this.#bounds() : { key: this.key() }),
       ...sometimes(rng, 0.4, () => ({ limit: rng.pick([1, 2, 5, LIMITS.integer]) })),
       ...sometimes(rng, 0.6, () => ({ by: rng.pick(['key', 'version', 'create', 'mod', 'value'] as const) })),
+      ...(this.#hasBinaryData && sometimes(rng, 0.4, () => ({ bytes: rng.chance(0.9) }))),
       ...sometimes(rng, 0.5, () => ({ desc: rng.chance(0.8) })),
       ...sometimes(rng, 0.25, () => ({ only: rng.pick(['keys', 'count'] as const) })),
       ...sometimes(rng, 0.12, () => ({ minMod: this.#revisionOfKey('mod') })),
@@ -256,7 +268,18 @@ export class KeyOperations {
     // A few ranges end before they start.
     const start = rng.below(RANGE_BOUNDS.length - 2);
     const end = rng.chance(0.1) ? rng.pick(RANGE_BOUNDS) : rng.pick(RANGE_BOUNDS.slice(start + 1));
-    return { key: this.#root + RANGE_BOUNDS[start], to: rng.chance(0.15) ? '' : this.#root + end };
+    return {
+      key: this.#root + this.#sometimesBinary(RANGE_BOUNDS[start] as string),
+      to: rng.chance(0.15) ? '' : this.#root + this.#sometimesBinary(end),
+    };
+  }
+
+  #sometimesBinary(name: string): string {
+    return this.#hasBinaryData && this.#rng.chance(0.12) ? this.#rng.pick(BINARY_NAMES) : name;
+  }
+
+  get #hasBinaryData(): boolean {
+    return this.#model.level >= FEATURE_LEVEL.binaryKeys;
   }
 
   #writeOptions(ownKey: string | undefined): { readonly if?: readonly Condition[]; readonly prev?: boolean } {
@@ -277,6 +300,8 @@ export class KeyOperations {
       const keys = this.#rng.chance(0.3) ? this.#bounds() : { key: this.key() };
       const entries = this.#model.keys.select(keys);
       const condition = { ...keys, ...this.#comparisons(entries[0]?.key ?? keys.key) };
+      if (this.#hasBinaryData && condition.value !== undefined && this.#rng.chance(0.5))
+        return { ...condition, bytes: true };
       if (!('to' in keys) || this.#rng.chance(0.6)) return condition;
       const unleased = entries.filter(({ lease }) => lease === undefined);
       return {

@@ -51,7 +51,12 @@ export class PolicyOperations {
     const unset = (['keepVersions', 'sensitive'] as const).filter(
       name => !(name in settings) && rng.chance(0.3),
     );
-    return { op: 'set-policy', prefix: this.#prefix(0.4), ...settings, ...(unset.length > 0 && { unset }) };
+    return {
+      op: 'set-policy',
+      prefix: this.#prefix(0.4).toWellFormed(),
+      ...settings,
+      ...(unset.length > 0 && { unset }),
+    };
   }
 
   /** With probability `existingShare`, the prefix of an existing policy. */

@@ -1,7 +1,7 @@
 import type { RoleLimits } from '../../src/wire/fields.ts';
 import type { KeyOp } from '../../src/wire/key-ops.ts';
 import type { ReadRequest, RequestOf, WriteRequest } from '../../src/wire/ops.ts';
-import { compareStrings, type Selector } from './keys.ts';
+import { bytesOfKey, type Selector, startsWithBytes } from './keys.ts';
 import { Rejection } from './replies.ts';
 
 export type AccountChange = Extract<
@@ -198,9 +198,9 @@ export class Accounts {
 
 /** Whether every key that the selector could match starts with the `granted` prefix. */
 function covers(granted: string, { key, to, prefix = '' }: Selector): boolean {
-  if (!(key ?? prefix).startsWith(granted)) return false;
+  if (!startsWithBytes(key ?? prefix, granted)) return false;
   if (to === undefined || granted === '') return true;
-  const codePoints = [...granted];
-  const last = codePoints.pop()?.codePointAt(0) ?? 0;
-  return to !== '' && compareStrings(to, codePoints.join('') + String.fromCodePoint(last + 1)) <= 0;
+  const increment = (_: string, last: string) => last && String.fromCharCode(last.charCodeAt(0) + 1);
+  const end = bytesOfKey(granted).replace(/([^\xff]?)\xff*$/, increment);
+  return end === '' || (to !== '' && bytesOfKey(to) <= end);
 }

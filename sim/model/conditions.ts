@@ -1,8 +1,8 @@
 import type { LeaseId } from '../../src/wire/fields.ts';
 import type { Condition } from '../../src/wire/key-ops.ts';
-import { ABSENT, compareStrings, type KeyState, type VersionedKeys } from './keys.ts';
+import { ABSENT, compareStrings, compareValueBytes, type KeyState, type VersionedKeys } from './keys.ts';
 import { Rejection } from './replies.ts';
-import type { WorkBudget } from './work.ts';
+import { DECODED_CHARACTER_COST, type WorkBudget } from './work.ts';
 
 export function compareLeaseIds(a: LeaseId, b: LeaseId): number {
   return Number(BigInt(a) - BigInt(b));
@@ -26,7 +26,12 @@ export function holdsForAll(keys: VersionedKeys, condition: Condition, work: Wor
   const entries = keys.select(condition).filter(({ lease }) => !condition.skipLeased || lease === undefined);
   const operandLength = condition.to === undefined ? 0 : (condition.value?.length ?? 0);
   const allHold = (entries.length === 0 ? [ABSENT] : entries).every(state => {
-    work.charge('characters', Math.min(operandLength, state.value?.length ?? 0));
+    if (condition.bytes && state.value !== null)
+      work.charge(
+        'characters',
+        DECODED_CHARACTER_COST * (state.value.length + (condition.value?.length ?? 0)),
+      );
+    else work.charge('characters', Math.min(operandLength, state.value?.length ?? 0));
     return holds(condition, state);
   });
   return allHold && (condition.count ?? entries.length) === entries.length;
@@ -40,6 +45,7 @@ function holds(condition: Condition, state: KeyState): boolean {
     return operand === undefined ? [] : [state[name] - operand];
   });
   if (lease !== undefined) differences.push(compareLeaseIds(state.lease ?? 0, lease));
-  if (value !== undefined) differences.push(compareStrings(state.value ?? '', value));
+  const compareValues = condition.bytes ? compareValueBytes : compareStrings;
+  if (value !== undefined) differences.push(compareValues(state.value ?? '', value));
   return differences.every(sign => ({ '=': sign === 0, '!=': sign !== 0, '<': sign < 0, '>': sign > 0 })[is]);
 }

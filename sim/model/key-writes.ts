@@ -5,7 +5,7 @@ import type { KeyState, VersionedKeys } from './keys.ts';
 import { filtered, firstPage, MAX_PAYLOAD_BYTES, readKeys } from './reads.ts';
 import { atIndex, type Fields, Rejection } from './replies.ts';
 import type { ResultSizes } from './result-sizes.ts';
-import { checkRangeSizes, type WorkBudget } from './work.ts';
+import { checkRangeSizes, DECODED_CHARACTER_COST, type WorkBudget } from './work.ts';
 
 type OpOf<Name extends KeyOp['op']> = Extract<KeyOp, { op: Name }>;
 
@@ -65,7 +65,8 @@ function chargeRange({ keys, work }: WriteContext, op: OpOf<'range'>): void {
   }
   work.charge('keys', entries.length);
   if (by === 'value')
-    for (const { value } of filtered(entries, op)) work.charge('characters', value?.length ?? 0);
+    for (const { value } of filtered(entries, op))
+      work.charge('characters', (value?.length ?? 0) * (op.bytes ? DECODED_CHARACTER_COST : 1));
 }
 
 function set({ keys, owner, work, hasLease, grant }: WriteContext, op: OpOf<'set'>): Fields {

@@ -35,12 +35,37 @@ interface Version {
   readonly owner: number | undefined;
 }
 
+export const DATA_URL_HEADER = 'data:application/octet-stream;base64,';
+
 /** Long strings are compared in chunks of this many characters, which is faster. */
 const COMPARE_CHUNK_CHARS = 4_096;
 
-/** Compares by code point. JavaScript's `<` compares UTF-16 units, which puts emoji before U+FFFD. */
+/** The bytes of a key, as a `latin1` string. A lone surrogate stands for its low byte. */
+export function bytesOfKey(key: string): string {
+  return key.replace(/[^\0-\x7f]/gu, character =>
+    character.isWellFormed()
+      ? Buffer.from(character).toString('latin1')
+      : String.fromCharCode(character.charCodeAt(0) & 0xff),
+  );
+}
+
+export function startsWithBytes(key: string, prefix: string): boolean {
+  return prefix.isWellFormed() ? key.startsWith(prefix) : bytesOfKey(key).startsWith(bytesOfKey(prefix));
+}
+
+/** Compares the bytes of two values. A canonical data URL stands for its content. */
+export function compareValueBytes(a: string, b: string): number {
+  const bytesOf = (value: string): Buffer => {
+    const content = Buffer.from(value.slice(DATA_URL_HEADER.length), 'base64');
+    return value === DATA_URL_HEADER + content.toString('base64') ? content : Buffer.from(value);
+  };
+  return Buffer.compare(bytesOf(a), bytesOf(b));
+}
+
+/** Compares by bytes. JavaScript's `<` compares UTF-16 units, which puts emoji before U+FFFD. */
 export function compareStrings(a: string, b: string): number {
   if (a === b) return 0;
+  if (!a.isWellFormed() || !b.isWellFormed()) return bytesOfKey(a) < bytesOfKey(b) ? -1 : 1;
   let index = 0;
   while (
     index + COMPARE_CHUNK_CHARS < a.length &&
@@ -81,7 +106,7 @@ export class VersionedKeys {
   /** The selected keys that exist at a revision, in order. */
   select({ key, to, prefix = '' }: Selector, rev = this.rev + 1): KeyEntry[] {
     const isSelected = (name: string): boolean => {
-      if (key === undefined) return name.startsWith(prefix);
+      if (key === undefined) return startsWithBytes(name, prefix);
       return to === undefined ? name === key : to === '' || compareStrings(name, to) < 0;
     };
     const entries: KeyEntry[] = [];
@@ -100,7 +125,7 @@ export class VersionedKeys {
       const latest = versions.at(-1);
       if (latest?.owner !== user) continue;
       usage.keys += 1;
-      usage.bytes += Buffer.byteLength(key) + Buffer.byteLength(latest.state.value ?? '');
+      usage.bytes += bytesOfKey(key).length + Buffer.byteLength(latest.state.value ?? '');
     }
     return usage;
   }

@@ -1,5 +1,5 @@
 import type { RequestOf } from '../../src/wire/ops.ts';
-import { compareStrings } from './keys.ts';
+import { compareStrings, startsWithBytes } from './keys.ts';
 import { type Fields, Rejection } from './replies.ts';
 
 interface ModelPolicy {
@@ -42,5 +42,5 @@ export class Policies {
 }
 
 function haveCommonKey(prefixes: readonly string[]): boolean {
-  return prefixes.some(longest => prefixes.every(prefix => longest.startsWith(prefix)));
+  return prefixes.some(longest => prefixes.every(prefix => startsWithBytes(longest, prefix)));
 }

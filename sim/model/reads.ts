@@ -1,5 +1,5 @@
 import type { RequestOf } from '../../src/wire/ops.ts';
-import { compareStrings, type KeyEntry, type VersionedKeys } from './keys.ts';
+import { compareStrings, compareValueBytes, type KeyEntry, type VersionedKeys } from './keys.ts';
 import type { Fields } from './replies.ts';
 
 /** The maximum payload of a reply: the 1 MiB line limit, minus the space reserved for the other fields. */
@@ -62,8 +62,9 @@ function list(keys: VersionedKeys, request: RequestOf<'list'>, rev: number, maxB
 /** A key that lies more than `depth` levels below the prefix is shown as its directory. */
 function nameAtDepth(key: string, prefix: string, depth: number | undefined): string {
   const base = !prefix.endsWith('/') && key.startsWith(`${prefix}/`) ? `${prefix}/` : prefix;
-  const levels = key.slice(base.length).split('/');
-  return depth === undefined || levels.length <= depth ? key : `${base}${levels.slice(0, depth).join('/')}/`;
+  const levelCount = base.split('/').length - 1 + (depth ?? Number.POSITIVE_INFINITY);
+  const levels = key.split('/');
+  return levels.length <= levelCount ? key : `${levels.slice(0, levelCount).join('/')}/`;
 }
 
 /** The entries that pass the revision filters of a range. */
@@ -77,8 +78,9 @@ export function filtered(entries: readonly KeyEntry[], request: RequestOf<'range
 function range(allEntries: readonly KeyEntry[], request: RequestOf<'range'>, maxBytes: number): Fields {
   const { by = 'key', desc, only, limit } = request;
   if (only === 'count') return { entries: [], count: allEntries.length, more: false };
+  const compare = by === 'value' && request.bytes ? compareValueBytes : compareStrings;
   const order = (a: KeyEntry, b: KeyEntry): number =>
-    by === 'key' || by === 'value' ? compareStrings(a[by] ?? '', b[by] ?? '') : a[by] - b[by];
+    by === 'key' || by === 'value' ? compare(a[by] ?? '', b[by] ?? '') : a[by] - b[by];
   const matching = filtered(allEntries, request)
     .sort((a, b) => (desc ? order(b, a) : order(a, b)))
     .map(entry => (only === 'keys' ? { ...entry, value: null } : entry));

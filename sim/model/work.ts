@@ -3,6 +3,8 @@ import type { Selector, VersionedKeys } from './keys.ts';
 import { Rejection } from './replies.ts';
 
 const MAX_KEYS_IN_RANGES = 1_048_576;
+/** A character that is decoded to bytes counts as this many. */
+export const DECODED_CHARACTER_COST = 8;
 const LIMITS = { keys: 2_097_152, characters: 2 ** 32 };
 
 /** The work of one transaction: the keys that its ranges cover, and the characters that it compares or copies. */

@@ -1,10 +1,11 @@
+import { bytesOfValue } from '../wire/binary-value.ts';
 import { compareLeases } from '../wire/fields.ts';
 import type { Comparison, Condition } from '../wire/key-ops.ts';
 import { byCodePoint } from '../wire/key-order.ts';
 import { type Rejection, rejection } from '../wire/rejection.ts';
 import type { Entry, KeyReader } from './keyspace.ts';
 
-type ConditionTest = Exclude<keyof Condition, 'key' | 'to' | 'is' | 'count' | 'skipLeased'>;
+type ConditionTest = Exclude<keyof Condition, 'key' | 'to' | 'is' | 'count' | 'skipLeased' | 'bytes'>;
 
 /** Returns a CONFLICT for the first condition that fails. A condition without `key` applies to `defaultKey`. */
 export function checkConditions(
@@ -63,6 +64,10 @@ export function firstFailedTest(condition: Condition, entry: Entry | undefined):
   if (condition.exists && entry === undefined) return 'exists';
   if (condition.value === undefined) return undefined;
   if (entry === undefined) return 'value';
+  if (condition.bytes) {
+    const order = bytesOfValue(entry.value).compare(bytesOfValue(condition.value));
+    return comparisonHolds(order, comparison) ? undefined : 'value';
+  }
   const holds =
     comparison === '='
       ? entry.value === condition.value

@@ -1,4 +1,5 @@
-import { byCodePoint, prefixEnd } from '../wire/key-order.ts';
+import { hasPrefix } from '../wire/binary-key.ts';
+import { byCodePoint, ceilingText, prefixEnd } from '../wire/key-order.ts';
 
 /** The half-open interval [from, to). Without `to` it has no upper bound. */
 export interface KeyRange {
@@ -22,9 +23,10 @@ export function rangeOf({ key, to, prefix = '' }: KeyTarget): KeyRange {
   return { from: key, to: to === '' ? undefined : to };
 }
 
-/** Whether every possible key of a range starts with the prefix. */
-export function isWithinPrefix({ from, to }: KeyRange, prefix: string): boolean {
-  if (!from.startsWith(prefix)) return false;
-  const end = prefixEnd(prefix);
+/** Whether every possible key of a range starts with the prefix. With `isTextOnly`, binary keys are not possible. */
+export function isWithinPrefix({ from, to }: KeyRange, prefix: string, isTextOnly = false): boolean {
+  if (!hasPrefix(from, prefix)) return false;
+  let end = prefixEnd(prefix);
+  if (isTextOnly && end !== undefined) end = ceilingText(end);
   return end === undefined || (to !== undefined && byCodePoint(to, end) <= 0);
 }

@@ -1,5 +1,5 @@
 /**
- * The key-value core that every stage shares: keys in code point order, and a revision that counts the writes.
+ * The key-value core that every stage shares: keys in byte order, and a revision that counts the writes.
  *
  * A write is any number of `put` and `deleteRange` calls followed by one `commit`, so all keys that it touches get the
  * same revision. Nothing here reads a clock or does I/O: two copies that apply the same writes stay equal.
@@ -67,10 +67,16 @@ export class Keyspace<S extends Slot = Slot> {
 
   /** Iterates in key order, starting at `from`. */
   *entries(from: string): Generator<[string, Entry]> {
-    for (const [key, { entry }] of this.tree.entries(from)) yield [key, entry];
+    for (const [key, { entry }] of this.tree.entries(this.order.toBound(from))) yield [key, entry];
   }
 
-  *entriesInRange({ from, to }: KeyRange, isReversed = false): Generator<[string, Entry]> {
+  /** A range in the form in which the tree must be searched for it. */
+  boundsOf({ from, to }: KeyRange): KeyRange {
+    return { from: this.order.toBound(from), to: to === undefined ? to : this.order.toBound(to) };
+  }
+
+  *entriesInRange(range: KeyRange, isReversed = false): Generator<[string, Entry]> {
+    const { from, to } = this.boundsOf(range);
     const { compare } = this.order;
     const iterator = isReversed ? this.tree.entriesReversed(to, undefined, true) : this.tree.entries(from);
     for (const [key, { entry }] of iterator) {
@@ -103,10 +109,11 @@ export class Keyspace<S extends Slot = Slot> {
 
   /** Deletes up to `limit` keys from the start of a range, and returns their number. */
   deleteRange(
-    { from, to }: KeyRange,
+    range: KeyRange,
     limit = Number.POSITIVE_INFINITY,
     onDelete?: (key: string, slot: S) => void,
   ): number {
+    const { from, to } = this.boundsOf(range);
     const lastKey = to ?? this.tree.maxKey();
     if (lastKey === undefined || this.order.compare(from, lastKey) > 0) return 0;
     let count = 0;

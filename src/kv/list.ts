@@ -1,3 +1,4 @@
+import { hasPrefix, stemOfPrefix } from '../wire/binary-key.ts';
 import { failure } from '../wire/errors.ts';
 import { jsonStringBytes, LONG_STRING_LENGTH } from '../wire/json.ts';
 import { byCodePoint, prefixEnd } from '../wire/key-order.ts';
@@ -93,7 +94,7 @@ function* listNames(store: KeyReader, query: RequestOf<'list'>): Generator<[stri
   while (from !== undefined) {
     let skipTo: string | undefined;
     for (const [key, entry] of store.entries(from)) {
-      if (!key.startsWith(prefix)) return;
+      if (!hasPrefix(key, prefix)) return;
       const directory: string | undefined = depth === undefined ? undefined : directoryOf(key, prefix, depth);
       const name: string = directory ?? key;
       // `after` is exclusive. Its default, the empty string, precedes every key.
@@ -109,7 +110,7 @@ function* listNames(store: KeyReader, query: RequestOf<'list'>): Generator<[stri
 
 /** The directory, with a `/` at the end, for a key more than `depth` levels below the prefix. */
 function directoryOf(key: string, prefix: string, depth: number): string | undefined {
-  let index = prefix.length;
+  let index = (key.startsWith(prefix) ? prefix : stemOfPrefix(prefix)).length;
   // Below `/app`, the first level of `/app/db` is `db`, so skip the separator.
   if (key[index] === '/' && !prefix.endsWith('/')) index += 1;
   for (let level = 0; level < depth; level += 1) {

@@ -1,6 +1,7 @@
 import type { Client, Notification } from '../ports/requests.ts';
 import type { KeyEvent, Revision } from '../state/history.ts';
 import type { Work } from '../state/store.ts';
+import { hasPrefix, stemOfPrefix } from '../wire/binary-key.ts';
 import type { Failure } from '../wire/errors.ts';
 
 /** A group's notification for one revision, or why it cannot be sent; undefined if no event matches. */
@@ -169,7 +170,7 @@ export class WatchGroups {
         // Compare the actual keys, since hashes can collide.
         for (const group of groups) {
           const { selection } = group;
-          if (keyOrPrefixOf(selection).length === length && isSelected(selection, key))
+          if (stemOf(selection).length === length && isSelected(selection, key))
             addEvent(eventsByGroup, group, event);
         }
       }
@@ -183,11 +184,16 @@ export class WatchGroups {
 }
 
 function isSelected({ key: exactKey, prefix }: WatchSelection, key: string): boolean {
-  return exactKey === undefined ? key.startsWith(prefix) : key === exactKey;
+  return exactKey === undefined ? hasPrefix(key, prefix) : key === exactKey;
 }
 
 function keyOrPrefixOf({ key, prefix }: WatchSelection): string {
   return key ?? prefix;
+}
+
+/** The string with which every selected key starts. */
+function stemOf({ key, prefix }: WatchSelection): string {
+  return key ?? stemOfPrefix(prefix);
 }
 
 function addEvent(eventsByGroup: Map<WatchGroup, KeyEvent[]>, group: WatchGroup, event: KeyEvent): void {
@@ -209,7 +215,7 @@ function nextHash(hash: number, character: number): number {
 }
 
 function hashOf(selection: WatchSelection): number {
-  const text = keyOrPrefixOf(selection);
+  const text = stemOf(selection);
   let hash = FNV_OFFSET_BASIS;
   for (let index = 0; index < text.length; index += 1) hash = nextHash(hash, text.charCodeAt(index));
   return hash;

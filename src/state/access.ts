@@ -1,6 +1,8 @@
 import { BTree, type Tree } from '../kv/b-tree.ts';
 import { isWithinPrefix, type KeyTarget, rangeOf } from '../kv/key-range.ts';
+import { hasPrefix, isBinaryKey } from '../wire/binary-key.ts';
 import { type Failure, failure } from '../wire/errors.ts';
+import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { RoleLimits } from '../wire/fields.ts';
 import { type Condition, KEY_OPS, type TxnBranches } from '../wire/key-ops.ts';
 import { OPS, type Permission, type Request, type RequestOf, type WriteRequest } from '../wire/ops.ts';
@@ -107,6 +109,7 @@ export class Access {
   #lastAccount: Account | undefined;
   #isOn: boolean;
   #lastId: number;
+  #allowsBinaryKeys: boolean;
 
   /** Creates an empty table, or a copy of `source` in O(1). */
   constructor(source?: Access) {
@@ -116,6 +119,14 @@ export class Access {
     this.#digest = new Digest(source === undefined ? undefined : source.#digest);
     this.#isOn = source === undefined ? false : source.#isOn;
     this.#lastId = source === undefined ? 0 : source.#lastId;
+    this.#allowsBinaryKeys = source === undefined ? false : source.#allowsBinaryKeys;
+  }
+
+  /** The same permissions, for a cluster that has reached `FEATURE_LEVEL.binaryKeys`. */
+  withBinaryKeys(): Access {
+    const next = new Access(this);
+    next.#allowsBinaryKeys = true;
+    return next;
   }
 
   get isOn(): boolean {
@@ -137,6 +148,8 @@ export class Access {
   /** The lowest feature level that can represent these users and roles. */
   get minFeatureLevel(): number {
     const { level, optional } = OPS['set-role'];
+    for (const [, { read, write }] of this.roles())
+      if (read.some(isBinaryKey) || write.some(isBinaryKey)) return FEATURE_LEVEL.binaryKeys;
     for (const [, { backup, limits }] of this.roles()) {
       if (backup) return optional.backup.level;
       if (limits !== undefined) return optional.limits.level;
@@ -214,7 +227,8 @@ export class Access {
     const permissions = this.permissionsOf(login);
     if (permissions === undefined) return notLoggedIn(login !== undefined);
     if (permissions.all || permission === 'login') return undefined;
-    const missing = findMissingPermission(permissions, permission ?? 'all', request);
+    const granted = this.#allowsBinaryKeys ? permissions : { ...permissions, isTextOnly: true };
+    const missing = findMissingPermission(granted, permission ?? 'all', request);
     return missing && permissionDenied(this.nameOf(login) ?? '', request.op, missing);
   }
 
@@ -442,11 +456,16 @@ function missingForOperation(
   return undefined;
 }
 
-function covers({ read, write }: AccessPermissions, right: 'read' | 'write', target: KeyTarget): boolean {
+/** `isTextOnly`: no key is binary, so a range may extend to the first text after a prefix, such as from п to р. */
+function covers(
+  { read, write, isTextOnly }: AccessPermissions & { readonly isTextOnly?: boolean },
+  right: 'read' | 'write',
+  target: KeyTarget,
+): boolean {
   const keyOrPrefix = target.key ?? target.prefix ?? '';
   const range = target.to === undefined ? undefined : rangeOf(target);
   const isCovered = (prefix: string) =>
-    range === undefined ? keyOrPrefix.startsWith(prefix) : isWithinPrefix(range, prefix);
+    range === undefined ? hasPrefix(keyOrPrefix, prefix) : isWithinPrefix(range, prefix, isTextOnly);
   return write.some(isCovered) || (right === 'read' && read.some(isCovered));
 }
 

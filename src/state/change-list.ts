@@ -1,3 +1,4 @@
+import { hasPrefix } from '../wire/binary-key.ts';
 import { jsonBytesOf } from '../wire/json.ts';
 import { LIMITS } from '../wire/limits.ts';
 import type { RequestOf } from '../wire/ops.ts';
@@ -136,7 +137,7 @@ function* itemsFrom(
         yield [[rev, item], undefined];
         return;
       }
-      if (exactKey === undefined ? !event.key.startsWith(prefix) : event.key !== exactKey) continue;
+      if (exactKey === undefined ? !hasPrefix(event.key, prefix) : event.key !== exactKey) continue;
       yield [[rev, item], fieldsOfChange(rev, history.attributionOf(rev), event)];
     }
   }

@@ -1,5 +1,6 @@
 import type { Configuration } from '../raft/configuration.ts';
 import { isNonNegativeInteger } from '../raft/log.ts';
+import { isBinaryKey } from '../wire/binary-key.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import {
   type LeaseId,
@@ -245,7 +246,12 @@ const NESTED_FIELD_LEVELS = new Map<string, (item: unknown) => number>([
   ['lease', item => levelOfLeaseId(item as LeaseId)],
   ['leases', item => levelOfLeaseId(item as LeaseId)],
   ['ttl', item => (Number(item) > LIMITS.ttl ? FEATURE_LEVEL.etcdLeaseRanges : 1)],
+  ...['key', 'to', 'prefix', 'after', 'read', 'write'].map(name => [name, levelOfKey] as const),
 ]);
+
+function levelOfKey(key: unknown): number {
+  return typeof key === 'string' && isBinaryKey(key) ? FEATURE_LEVEL.binaryKeys : 1;
+}
 
 function levelOfFields(fieldLevels: FieldLevels, content: object): number {
   let level = 1;
@@ -254,7 +260,8 @@ function levelOfFields(fieldLevels: FieldLevels, content: object): number {
     const levelOfItem = NESTED_FIELD_LEVELS.get(name);
     if (levelOfItem === undefined) continue;
     const items = (content as Readonly<Record<string, unknown>>)[name];
-    for (const item of Array.isArray(items) ? items : [items]) level = Math.max(level, levelOfItem(item));
+    if (!Array.isArray(items)) level = Math.max(level, levelOfItem(items));
+    else for (const item of items) level = Math.max(level, levelOfItem(item));
   }
   return level;
 }

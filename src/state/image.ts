@@ -264,6 +264,7 @@ export class ImageReader {
     } else if (name === 'removed' && typeof content === 'string') {
       this.#previousEntry = this.#latestEntries.get(content);
       this.#latestEntries.delete(content);
+      this.#store.restoreRemovedKey(content);
       this.#revision?.push({ key: content, entry: undefined, prev: undefined });
     } else if (name === 'prev' && content === true && lastEvent && this.#previousEntry) {
       this.#revision?.splice(-1, 1, { ...lastEvent, prev: this.#previousEntry });

@@ -2,6 +2,7 @@
  * Who may use a lease. A lease belongs to the user who granted it, and does not exist for others. Since a lease keeps
  * its keys alive and can delete them, using it also needs the permissions for those keys.
  */
+import { hasPrefix } from '../wire/binary-key.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { LeaseId } from '../wire/fields.ts';
@@ -66,7 +67,7 @@ export function hasForbiddenKeys(
   for (let from: string | undefined = ''; from !== undefined; ) {
     const key = leases.firstKeyOf(id, from);
     if (key === undefined) return false;
-    const prefix = prefixes.find(candidate => key.startsWith(candidate));
+    const prefix = prefixes.find(candidate => hasPrefix(key, candidate));
     if (prefix === undefined) return true;
     from = prefixEnd(prefix);
   }

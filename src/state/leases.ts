@@ -30,6 +30,7 @@ type Attachment = readonly [lease: LeaseId, key: string];
 
 /** All leases and their keys. Time comes from log entries, so a lease expires at the same index on every node. */
 export class Leases {
+  readonly #keyOrder: KeyOrder;
   readonly #leases: Tree<LeaseId, Lease>;
   readonly #attachments: Tree<Attachment, undefined>;
   readonly #deadlines: Deadlines<LeaseId>;
@@ -46,6 +47,7 @@ export class Leases {
   /** Creates an empty table, or a copy of `source` in O(1). */
   constructor(order: KeyOrder, quotaUsage: QuotaUsage, source?: Leases) {
     this.#quotaUsage = quotaUsage;
+    this.#keyOrder = order;
     const compare = (a: Attachment, b: Attachment) => compareLeases(a[0], b[0]) || order.compare(a[1], b[1]);
     this.#leases = source === undefined ? new BTree(undefined, compareLeases) : source.#leases.clone();
     this.#attachments = source === undefined ? new BTree(undefined, compare) : source.#attachments.clone();
@@ -171,7 +173,8 @@ export class Leases {
 
   /** The first key of a lease that is not before `from`. */
   firstKeyOf(id: LeaseId, from: string): string | undefined {
-    for (const [[lease, key]] of this.#attachments.entries([id, from])) return lease === id ? key : undefined;
+    for (const [[lease, key]] of this.#attachments.entries([id, this.#keyOrder.toBound(from)]))
+      return lease === id ? key : undefined;
     return undefined;
   }
 

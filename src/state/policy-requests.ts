@@ -1,4 +1,5 @@
 import { MAX_PAGE_BYTES } from '../kv/list.ts';
+import { hasPrefix } from '../wire/binary-key.ts';
 import { jsonBytesOf } from '../wire/json.ts';
 import { byCodePoint } from '../wire/key-order.ts';
 import { LIMITS } from '../wire/limits.ts';
@@ -58,5 +59,5 @@ export function listPolicies(store: Store, query: RequestOf<'policies'>, login: 
 
 /** Whether some key has both prefixes. */
 function overlap(a: string, b: string): boolean {
-  return a.startsWith(b) || b.startsWith(a);
+  return hasPrefix(a, b) || hasPrefix(b, a);
 }

@@ -2,6 +2,7 @@ import { BTree } from '../kv/b-tree.ts';
 import { type KeyRange, rangeOf } from '../kv/key-range.ts';
 import type { Entry } from '../kv/keyspace.ts';
 import { MAX_PAGE_BYTES } from '../kv/list.ts';
+import { bytesOfValue, type ValueBytes } from '../wire/binary-value.ts';
 import { jsonBytesOf, maxJsonBytesOf } from '../wire/json.ts';
 import type { SingleOp } from '../wire/key-ops.ts';
 import { byCodePoint } from '../wire/key-order.ts';
@@ -12,7 +13,7 @@ import { failed, type Outcome, type Success } from '../wire/reply.ts';
 import { HistoricalKeys } from './historical-keys.ts';
 import { charactersOfEntry, type PageLimit } from './result-budget.ts';
 import type { Store, Work } from './store.ts';
-import { WorkMeter } from './work.ts';
+import { DECODE_TO_COMPARE_COST_RATIO, WorkMeter } from './work.ts';
 
 type RangeQuery = Extract<SingleOp, { op: 'range' }>;
 type RangeParams = Omit<RangeQuery, 'op'>;
@@ -112,10 +113,11 @@ function* pageOfRange(
     return rejection('TOO_LARGE', 'tooManyKeysToSort', { by, limit: MAX_SORTED_KEYS }, details);
   }
   const characters = by === 'value' ? matches.reduce((sum, [, { value }]) => sum + value.length, 0) : 0;
-  return (
-    meter.chargeCharacters(characters) ??
-    (yield* pageOf(yield* firstSorted(matches, by, desc, neededCount, meter), options))
-  );
+  const decodesValues = by === 'value' && query.bytes === true;
+  const rejected = meter.chargeCharacters(characters * (decodesValues ? DECODE_TO_COMPARE_COST_RATIO : 1));
+  if (rejected !== undefined) return rejected;
+  const valueBytes = decodesValues ? yield* decodeValues(matches, meter) : undefined;
+  return yield* pageOf(yield* firstSorted(matches, by, desc, neededCount, meter, valueBytes), options);
 }
 
 function resultOf(
@@ -200,9 +202,18 @@ function* firstMatches(
   return matches;
 }
 
+function* decodeValues(keys: readonly KeyEntryPair[], meter: WorkMeter): Work<ValueBytes[]> {
+  const values: ValueBytes[] = [];
+  for (const [, { value }] of keys) {
+    values.push(bytesOfValue(value));
+    if (meter.endsStep(1, DECODE_TO_COMPARE_COST_RATIO * value.length)) yield;
+  }
+  return values;
+}
+
 /**
  * A stable top-k selection. Unlike `sort`, inserting into a tree can yield between two keys, and most keys take one
- * comparison if `count` is small.
+ * comparison if `count` is small. With `valueBytes`, the keys are sorted by these.
  */
 function* firstSorted(
   keys: readonly KeyEntryPair[],
@@ -210,13 +221,17 @@ function* firstSorted(
   isDescending: boolean,
   count: number,
   meter: WorkMeter,
+  valueBytes: readonly ValueBytes[] | undefined,
 ): Work<KeyEntryPair[]> {
   const compare = (a: number, b: number): number => {
     if (a === b) return 0;
     const entryA = (keys[a] as KeyEntryPair)[1];
     const entryB = (keys[b] as KeyEntryPair)[1];
     const order =
-      sortField === 'value' ? byCodePoint(entryA.value, entryB.value) : entryA[sortField] - entryB[sortField];
+      valueBytes?.[a]?.compare(valueBytes[b] as ValueBytes) ??
+      (sortField === 'value'
+        ? byCodePoint(entryA.value, entryB.value)
+        : entryA[sortField] - entryB[sortField]);
     return (isDescending ? -order : order) || a - b;
   };
   const selected = new BTree<number, undefined>(undefined, compare);

@@ -1,9 +1,10 @@
 import type { KeyRange } from '../kv/key-range.ts';
 import { type Entry, Keyspace } from '../kv/keyspace.ts';
+import { isBinaryKey } from '../wire/binary-key.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { LeaseId } from '../wire/fields.ts';
 import { NEW_CLUSTER_OFFSET } from '../wire/limits.ts';
-import { truncateText, utf8Bytes } from '../wire/text.ts';
+import { keyBytes, truncateText, utf8Bytes } from '../wire/text.ts';
 import { Access } from './access.ts';
 import { AccessLog } from './access-log.ts';
 import { Digest, type Hash, hashOf, hashOfNumbers, isFastHashLength } from './digest.ts';
@@ -208,6 +209,7 @@ export class Store {
   raiseFeatureLevel(featureLevel: number): void {
     if (featureLevel <= this.#featureLevel) return;
     this.#featureLevel = featureLevel;
+    if (featureLevel >= FEATURE_LEVEL.binaryKeys) this.access = this.access.withBinaryKeys();
     if (this.usesFastHash) this.#fastHashAfterRev = Math.min(this.#fastHashAfterRev, this.#keys.rev);
   }
 
@@ -243,6 +245,7 @@ export class Store {
       this.leases.idLevel,
       this.leases.hasImplicitLeases ? FEATURE_LEVEL.implicitLeases : 1,
       this.mayHaveLargeValues ? FEATURE_LEVEL.largeValues : 1,
+      this.#keys.order.hasBinaryKeys ? FEATURE_LEVEL.binaryKeys : 1,
       this.#hasFastHashedKeys ? FEATURE_LEVEL.fastHash : 1,
     ];
     this.#featureLevel = Math.min(this.#featureLevel, Math.max(...requiredLevels));
@@ -267,7 +270,8 @@ export class Store {
   }
 
   /** Counts the keys of a range, much faster than iterating over them. */
-  count({ from, to }: KeyRange): number {
+  count(range: KeyRange): number {
+    const { from, to } = this.#keys.boundsOf(range);
     const { tree, order } = this.#keys;
     const lastKey = to ?? tree.maxKey();
     if (lastKey === undefined || order.compare(from, lastKey) > 0) return 0;
@@ -400,7 +404,7 @@ export class Store {
   #adjustUsage(key: string, { entry, owner }: HashedEntry, sign: 1 | -1): void {
     const { value } = entry;
     this.#characters += sign * (key.length + value.length);
-    if (owner > 0) this.quotaUsage.addKeys(owner, sign, sign * (utf8Bytes(key) + utf8Bytes(value)));
+    if (owner > 0) this.quotaUsage.addKeys(owner, sign, sign * (keyBytes(key) + utf8Bytes(value)));
   }
 
   /** Completes the current write, and returns its revision. */
@@ -457,6 +461,11 @@ export class Store {
     this.#digest.toggle(hashed);
     this.#adjustUsage(key, hashed, 1);
     if (entry.lease !== undefined) this.leases.attach(entry.lease, key);
+  }
+
+  /** Notes a key in the history of a snapshot. If it is binary, backups need the feature level for that. */
+  restoreRemovedKey(key: string): void {
+    if (isBinaryKey(key)) this.#keys.order.registerKey(key);
   }
 
   finishRestore(): void {

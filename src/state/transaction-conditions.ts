@@ -3,7 +3,7 @@ import { rangeOf } from '../kv/key-range.ts';
 import type { Condition } from '../wire/key-ops.ts';
 import type { Rejection } from '../wire/rejection.ts';
 import type { Store, Work } from './store.ts';
-import type { WorkMeter } from './work.ts';
+import { DECODE_TO_COMPARE_COST_RATIO, type WorkMeter } from './work.ts';
 
 /** Whether all conditions of a transaction hold, or a rejection if they exceed the work limit. */
 export function* evaluateConditions(
@@ -12,9 +12,9 @@ export function* evaluateConditions(
   meter: WorkMeter,
 ): Work<boolean | Rejection> {
   for (const condition of conditions) {
-    const { key = '', to } = condition;
+    const { key = '', to, bytes } = condition;
     const holds =
-      to === undefined
+      to === undefined && !bytes
         ? firstFailedTest(condition, store.get(key)) === undefined
         : yield* holdsInRange(store, condition, meter);
     if (holds !== true) return holds;
@@ -30,7 +30,7 @@ function* holdsInRange(store: Store, condition: Condition, meter: WorkMeter): Wo
       if (meter.endsStep(1)) yield;
       continue;
     }
-    const characters = Math.min(entry.value.length, condition.value?.length ?? 0);
+    const characters = comparedCharacters(condition, entry.value);
     const exceeded = meter.chargeCharacters(characters);
     if (exceeded !== undefined) return exceeded;
     if (firstFailedTest(condition, entry) !== undefined) return false;
@@ -39,4 +39,11 @@ function* holdsInRange(store: Store, condition: Condition, meter: WorkMeter): Wo
   }
   if (condition.count !== undefined && condition.count !== count) return false;
   return count > 0 || firstFailedTest(condition, undefined) === undefined;
+}
+
+/** Strings are compared up to the end of the shorter one, but bytes are decoded in full. */
+function comparedCharacters({ value: operand = '', bytes }: Condition, value: string): number {
+  return bytes
+    ? DECODE_TO_COMPARE_COST_RATIO * (value.length + operand.length)
+    : Math.min(value.length, operand.length);
 }

@@ -74,7 +74,7 @@ export function* transact(
 /** Whether a transaction sorts, compares or hashes stored values, which can take long even with few keys. */
 export function processesValues(txn: TxnBranches): boolean {
   const hasValueRange = ({ if: conditions = [] }: TxnBranches) =>
-    conditions.some(({ to, value }) => to !== undefined && value !== undefined);
+    conditions.some(({ to, value, bytes }) => bytes || (to !== undefined && value !== undefined));
   const processesValue = (op: KeyOp) =>
     op.op === 'txn' ? hasValueRange(op) : op.op === 'range' ? op.by === 'value' : keepsValue(op);
   return hasValueRange(txn) || operationsOf(txn).some(processesValue);

@@ -13,6 +13,9 @@ export const MAX_SCANNED_KEYS = 2 ** 21;
 /** Characters of stored values that a transaction may sort, compare or hash in total. */
 export const MAX_VALUE_CHARACTERS = 2 ** 32;
 
+/** Decoding a value to its bytes costs about this many times as much as comparing it. */
+export const DECODE_TO_COMPARE_COST_RATIO = 8;
+
 /** A step visits this many keys, or does other work that takes as long. */
 const KEYS_PER_STEP = 1_024;
 /** Comparing this many characters takes about as long as visiting a key. */

@@ -30,6 +30,13 @@ export function decodeBinaryValue(value: string): string | Buffer {
   return parseDataUrl(value) ?? value;
 }
 
+export type ValueBytes = Buffer;
+
+/** The bytes that a value stands for. */
+export function bytesOfValue(value: string): ValueBytes {
+  return parseDataUrl(value) ?? Buffer.from(value);
+}
+
 export function isDataUrl(value: string): boolean {
   return parseDataUrl(value) !== undefined;
 }

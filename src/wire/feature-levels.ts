@@ -47,6 +47,8 @@ export const FEATURE_LEVEL = {
   largeValues: 8,
   /** The results of a write with a `ticket` may exceed a line. */
   largeResults: 8,
+  /** Keys can have bytes that are not UTF-8 (see `binary-key.ts`). */
+  binaryKeys: 8,
   /** Prefixes can have policies. */
   policies: 8,
 } as const;

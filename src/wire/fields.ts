@@ -6,11 +6,12 @@ import {
   type NodeAddress,
   parseAddress,
 } from './address.ts';
+import { isBinaryKey, isCanonicalKey } from './binary-key.ts';
 import { rejectRequest } from './errors.ts';
 import { FEATURE_LEVEL } from './feature-levels.ts';
 import { isObject, jsonStringBytes } from './json.ts';
 import { LARGE_LIMITS, LIMITS, MAX_LEASE_TTL_SECONDS } from './limits.ts';
-import { excerpt, isLongerThan, truncateText } from './text.ts';
+import { excerpt, isLongerThan, keyBytes, truncateText } from './text.ts';
 import { parseIsoTime } from './time.ts';
 
 /** A field of a request. `check` returns the value to use, or throws an error that names the field. */
@@ -69,6 +70,25 @@ function checkString(input: unknown, name: string, type: string, limit: number):
   return input;
 }
 
+/** Earlier stages have no log, and replicate writes as protobuf strings. */
+const FIRST_STAGE_WITH_BINARY_KEYS = 4;
+
+/** Checks a key, a prefix or a bound. Unlike other strings, these can spell any bytes (see `binary-key.ts`). */
+function checkKey(input: unknown, name: string, type: string, limit: number, stage: number): string {
+  if (stage < FIRST_STAGE_WITH_BINARY_KEYS) return checkString(input, name, type, limit);
+  // With the `u` flag, the class matches only lone surrogates: here, those that are not escapes.
+  if (typeof input !== 'string' || !isBinaryKey(input) || /[\ud800-\udc7f\udd00-\udfff]/u.test(input))
+    return checkString(input, name, type, limit);
+  if (input.length > limit || keyBytes(input) > limit)
+    rejectRequest('TOO_LARGE', `"${name}" is longer than ${limit} bytes`, { field: name, limit });
+  if (!isCanonicalKey(input))
+    rejectField(
+      name,
+      `"${name}" escapes bytes that are valid UTF-8: write them as the character that they encode`,
+    );
+  return input;
+}
+
 export function integer(type: string, min: number, max: number): Field<number> {
   return {
     type,
@@ -81,8 +101,10 @@ export function integer(type: string, min: number, max: number): Field<number> {
 
 export const key: Field<string> = {
   type: 'a non-empty string',
-  check: (input, name) =>
-    input === '' ? rejectFieldType(name, key.type, input) : checkString(input, name, key.type, LIMITS.key),
+  check: (input, name, stage) =>
+    input === ''
+      ? rejectFieldType(name, key.type, input)
+      : checkKey(input, name, key.type, LIMITS.key, stage),
 };
 
 /**
@@ -91,14 +113,14 @@ export const key: Field<string> = {
  */
 export const rangeEnd: Field<string> = {
   type: 'a string',
-  check: (input, name) => checkString(input, name, rangeEnd.type, LIMITS.key + 1),
+  check: (input, name, stage) => checkKey(input, name, rangeEnd.type, LIMITS.key + 1, stage),
 };
 
 /** The start of a range of keys. */
 export const rangeStart: Field<string> = {
   type: key.type,
-  check: (input, name) =>
-    input === '' ? rejectFieldType(name, key.type, input) : rangeEnd.check(input, name, 0),
+  check: (input, name, stage) =>
+    input === '' ? rejectFieldType(name, key.type, input) : rangeEnd.check(input, name, stage),
 };
 
 export function oneOf<const Choice extends string>(...choices: readonly Choice[]): Field<Choice> {
@@ -113,6 +135,12 @@ export function oneOf<const Choice extends string>(...choices: readonly Choice[]
 /** A prefix of keys. The empty one is a prefix of all keys. */
 export const prefix: Field<string> = {
   type: 'a string',
+  check: (input, name, stage) => checkKey(input, name, prefix.type, LIMITS.key, stage),
+};
+
+/** A prefix that is not binary, so that `startsWith` finds its keys. */
+export const textPrefix: Field<string> = {
+  type: prefix.type,
   check: (input, name) => checkString(input, name, prefix.type, LIMITS.key),
 };
 

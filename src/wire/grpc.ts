@@ -1,10 +1,12 @@
 import { isUtf8 } from 'node:buffer';
 import { join } from 'node:path';
 import { loadSync, type MethodDefinition, type PackageDefinition } from '@grpc/proto-loader';
-import { type ErrorCode, type Failure, failure, rejectRequest } from './errors.ts';
+import { isBinaryKey } from './binary-key.ts';
+import { type ErrorCode, type Failure, failure, RaftlineError, rejectRequest } from './errors.ts';
 import { GRPC_STATUS } from './grpc-status.ts';
 import type { OpName } from './ops.ts';
 import { allowDeepMessages } from './protobuf-depth.ts';
+import { escapeInvisible } from './text.ts';
 import { PACKAGE } from './version.ts';
 
 const PROTO_PACKAGE = 'raftline.v1';
@@ -237,9 +239,17 @@ const MAP_FIELDS: ReadonlyMap<string, readonly [name: string, content: string]> 
   ['HelpReply.ops', ['op', 'usage']],
 ]);
 
+/** A protobuf string cannot hold a binary key. An encoder would replace its bytes, and so name another key. */
+export class BinaryKeyError extends RaftlineError {
+  constructor(key: string) {
+    const problem = `the key ${escapeInvisible(key.slice(0, 60))} is not UTF-8, which the gRPC API requires`;
+    super(failure('BAD_ENCODING', `${problem}: use the line protocol or the etcd API`));
+  }
+}
+
 /**
- * Converts line-protocol fields to a protobuf message. Throws if the schema lacks a field, so that no field is lost
- * silently.
+ * Converts line-protocol fields to a protobuf message. Throws if the schema lacks a field or a key is binary, so that
+ * nothing is lost silently.
  */
 export function toMessage(messageType: MessageType, fields: Readonly<Fields>): Message {
   if (messageType.discriminator !== undefined) {
@@ -274,6 +284,7 @@ function toPairs([name, content]: readonly [string, string], pairs: unknown): Me
 function toValue(field: SchemaField, content: unknown): unknown {
   if (field.messageType !== undefined) return toMessage(field.messageType, content as Fields);
   if (field.type === 'bytes') return Buffer.from(content as string);
+  if (typeof content === 'string' && isBinaryKey(content)) throw new BinaryKeyError(content);
   if (field.type !== 'enum') return content;
   return field.enumPrefix + String(content).toUpperCase().replaceAll('-', '_');
 }

@@ -55,6 +55,8 @@ export interface Condition {
   readonly count?: number;
   /** The range excludes the keys that have a lease. Requires `to`. */
   readonly skipLeased?: true;
+  /** Compares `value` by its bytes, which for a binary value are those in its data URL. Only in transactions. */
+  readonly bytes?: true;
 }
 
 export const CONDITION_FIELDS: Readonly<Record<keyof Condition, LoggedField<unknown>>> = {
@@ -70,6 +72,7 @@ export const CONDITION_FIELDS: Readonly<Record<keyof Condition, LoggedField<unkn
   lease: fromLevel(5, leaseOrNone),
   count: fromLevel(8, keyCount),
   skipLeased: fromLevel(8, literalTrue),
+  bytes: fromLevel(8, literalTrue),
 };
 const NON_PREDICATE_FIELDS: ReadonlySet<string> = new Set(['key', 'to', 'is', 'skipLeased']);
 
@@ -86,6 +89,8 @@ function checkCondition(input: unknown, name: string, stage: number, isLarge?: b
   for (const fieldName of ['count', 'skipLeased'])
     if (fieldName in input && !('to' in input))
       rejectField(`${name}.${fieldName}`, `"${name}.${fieldName}" requires "to", the end of a range`);
+  if ('bytes' in input && !('value' in input))
+    rejectField(`${name}.bytes`, `"${name}.bytes" requires "value"`);
   return input;
 }
 
@@ -109,6 +114,8 @@ function conditionListField(check: Field<Condition>['check']) {
 /** The conditions of an operation on keys. */
 export const conditions: Field<readonly Condition[]> = conditionListField((input, name, stage, isLarge) => {
   const checked = checkCondition(input, name, stage, isLarge);
+  if (checked.bytes)
+    rejectField(`${name}.bytes`, `"${name}" cannot have "bytes", which is allowed only in the "if" of a txn`);
   if (checked.to === undefined) return checked;
   const message = `"${name}" cannot have "to": range conditions are allowed only in the "if" of a txn`;
   rejectField(`${name}.to`, message);
@@ -192,6 +199,7 @@ const SINGLE_OPS = {
       maxMod: fromLevel(5, revision),
       minCreate: fromLevel(5, revision),
       maxCreate: fromLevel(5, revision),
+      bytes: fromLevel(8, flag),
     },
   },
 } as const satisfies Record<string, LoggedOp & { readonly right: 'read' | 'write' }>;

@@ -1,6 +1,8 @@
+import { escapedByteAt, isBinaryKey, keyFromBytes, keyToBytes, utf8ByteOf } from './binary-key.ts';
+
 /**
- * Compares strings by code point, which is the order of their UTF-8 bytes. JavaScript's `<` compares UTF-16 code units
- * instead, and so sorts U+FF5E after U+1F600, whose surrogates are smaller.
+ * Compares strings by their bytes (see `binary-key.ts`), which for text is the order of code points. JavaScript's `<`
+ * compares UTF-16 code units instead, and so sorts U+FF5E after U+1F600, whose surrogates are smaller.
  */
 export function byCodePoint(a: string, b: string): number {
   const length = Math.min(a.length, b.length);
@@ -8,7 +10,7 @@ export function byCodePoint(a: string, b: string): number {
   for (let index = start; index < length; index += 1) {
     const x = a.charCodeAt(index);
     const y = b.charCodeAt(index);
-    if (x !== y) return isSurrogate(x) === isSurrogate(y) ? x - y : isSurrogate(x) ? 1 : -1;
+    if (x !== y) return x < 0xd800 && y < 0xd800 ? x - y : compareAt(a, b, index);
   }
   return a.length - b.length;
 }
@@ -32,37 +34,93 @@ function skipEqualBlocks(a: string, b: string, length: number): number {
   return index;
 }
 
-/** A surrogate is half of a code point above U+FFFF, so it sorts after all other units. */
-function isSurrogate(unit: number): boolean {
-  return unit >= 0xd800 && unit <= 0xdfff;
+/** Compares two strings whose first different code unit is at `index`. */
+function compareAt(a: string, b: string, index: number): number {
+  const isEscapeA = escapedByteAt(a, index) !== undefined;
+  const isEscapeB = escapedByteAt(b, index) !== undefined;
+  if (isEscapeA === isEscapeB) return (a.codePointAt(index) as number) - (b.codePointAt(index) as number);
+  return isEscapeA
+    ? compareWithCharacter(a, index, b.codePointAt(index) as number)
+    : -compareWithCharacter(b, index, a.codePointAt(index) as number);
 }
 
-/** The smallest string that is greater than all strings that begin with `prefix`; undefined when there is none. */
-export function prefixEnd(prefix: string): string | undefined {
-  const codePoints = Array.from(prefix);
-  while (codePoints.length > 0) {
-    const last = codePoints.pop()?.codePointAt(0) ?? 0;
-    if (last === 0x10ffff) continue;
-    const next = last === 0xd7ff ? 0xe000 : last + 1;
-    return codePoints.join('') + String.fromCodePoint(next);
+/**
+ * Compares the bytes of a key, from the escape at `index` on, with a character. They differ within that character, or
+ * else they would not be escaped.
+ */
+function compareWithCharacter(key: string, index: number, codePoint: number): number {
+  for (let offset = 0; index + offset < key.length; offset += 1) {
+    const byte =
+      escapedByteAt(key, index + offset) ?? utf8ByteOf(key.codePointAt(index + offset) as number, 0);
+    const order = byte - utf8ByteOf(codePoint, offset);
+    if (order !== 0) return order;
   }
-  return undefined;
+  return -1;
+}
+
+/** The smallest key that is greater than all keys that begin with `prefix`; undefined when there is none. */
+export function prefixEnd(prefix: string): string | undefined {
+  const lastUnit = prefix.charCodeAt(prefix.length - 1);
+  if (lastUnit < 0x7f) return prefix.slice(0, -1) + String.fromCharCode(lastUnit + 1);
+  const bytes = keyToBytes(prefix);
+  const last = bytes.findLastIndex(byte => byte < 0xff);
+  if (last === -1) return undefined;
+  bytes[last] = (bytes[last] as number) + 1;
+  return keyFromBytes(bytes.subarray(0, last + 1));
+}
+
+/** All code points except the surrogates. */
+const CHARACTER_COUNT = 0x110000 - 0x800;
+
+/**
+ * The smallest text that is not less than a bound; undefined if there is none. Among keys that are text, it selects the
+ * same ones as the bound.
+ */
+export function ceilingText(bound: string): string | undefined {
+  if (!isBinaryKey(bound)) return bound;
+  const index = bound.search(/\p{Cs}/u);
+  const codePointOf = (rank: number) => (rank < 0xd800 ? rank : rank + 0x800);
+  let low = 0;
+  for (let high = CHARACTER_COUNT; low < high; ) {
+    const middle = (low + high) >> 1;
+    if (compareWithCharacter(bound, index, codePointOf(middle)) > 0) low = middle + 1;
+    else high = middle;
+  }
+  const text = bound.slice(0, index);
+  if (low < CHARACTER_COUNT) return text + String.fromCodePoint(codePointOf(low));
+  // No character follows U+10FFFF. Dropping it here keeps the recursion shallow.
+  const characters = Array.from(text);
+  while (characters.at(-1) === '\u{10ffff}') characters.pop();
+  const end = prefixEnd(characters.join(''));
+  return end === undefined ? undefined : ceilingText(end);
 }
 
 /**
  * A faster `byCodePoint` for a growing set of keys. It uses the native `<` as long as no key contains a code unit of
- * U+D800 or above. That is correct even if the other operand contains one: the two orders differ only if both do.
+ * U+D800 or above. That is correct even if the other operand contains one, provided that it is text (see `toBound`).
  */
 export class KeyOrder {
   #canCompareNatively = true;
+  #hasBinaryKeys = false;
 
   readonly compare = (a: string, b: string): number => {
     if (!this.#canCompareNatively) return byCodePoint(a, b);
     return a < b ? -1 : a === b ? 0 : 1;
   };
 
+  /** Whether a binary key has ever been registered. */
+  get hasBinaryKeys(): boolean {
+    return this.#hasBinaryKeys;
+  }
+
   /** Must be called with each key before it is added to the set. */
   registerKey(key: string): void {
     if (this.#canCompareNatively && /[\ud800-\uffff]/.test(key)) this.#canCompareNatively = false;
+    if (!this.#canCompareNatively) this.#hasBinaryKeys ||= isBinaryKey(key);
+  }
+
+  /** Must be applied to each bound of a search. Returns an equivalent bound that `compare` places correctly. */
+  toBound(bound: string): string {
+    return this.#canCompareNatively ? (ceilingText(bound) ?? '\uffff') : bound;
   }
 }

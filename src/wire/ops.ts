@@ -223,7 +223,7 @@ export const OPS = {
     stage: 4,
     right: 'read',
     about:
-      'range key [to, limit, by, desc, only, minMod, maxMod, minCreate, maxCreate, rev, read]: the keys from key up to (but without) to, in any order, and their number; with rev as they were then',
+      'range key [to, limit, by, bytes, desc, only, minMod, maxMod, minCreate, maxCreate, rev, read]: the keys from key up to (but without) to, in any order, and their number; with rev as they were then',
     example: '{"op":"range","key":"/app/","to":"/app0","by":"mod","desc":true,"limit":1}',
     required: KEY_OPS.range.required,
     // `rev` is not in `KEY_OPS`: a transaction must not read past revisions, since nodes retain different history.

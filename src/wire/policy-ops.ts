@@ -10,6 +10,7 @@ import {
   readMode,
   rejectField,
   SESSION_FIELDS,
+  textPrefix,
 } from './fields.ts';
 
 /** Each write under a policy copies the key's list of versions, so the list must stay short. */
@@ -52,7 +53,7 @@ export const POLICY_OPS = {
     about:
       'set-policy prefix [keepVersions, sensitive, unset]: creates or changes the policy of a prefix; omitted settings stay unchanged',
     example: '{"op":"set-policy","prefix":"/app/","keepVersions":50}',
-    required: { prefix: fromLevel(8, prefix) },
+    required: { prefix: fromLevel(8, textPrefix) },
     optional: {
       keepVersions: fromLevel(8, versionCount),
       sensitive: fromLevel(8, globs),

@@ -1,6 +1,13 @@
+import { isBinaryKey, keyToBytes } from './binary-key.ts';
+
 /** The length of a string in UTF-8 bytes. */
 export function utf8Bytes(text: string): number {
   return Buffer.byteLength(text);
+}
+
+/** The length of a key in bytes. */
+export function keyBytes(key: string): number {
+  return isBinaryKey(key) ? keyToBytes(key).length : utf8Bytes(key);
 }
 
 /**

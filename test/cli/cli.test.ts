@@ -334,7 +334,7 @@ describe('the command line', () => {
     ]);
     expect({ status, err: String(stderr) }).to.deep.equal({
       status: 2,
-      err: 'raftline: an argument is not valid UTF-8, which keys and values must be\n',
+      err: 'raftline: an argument is not valid UTF-8, which all arguments must be\n',
     });
   });
 

@@ -1,8 +1,8 @@
-import { isUtf8 } from 'node:buffer';
 import type { AccessRequest, AccessRole } from '../../state/access.ts';
-import { byCodePoint } from '../../wire/key-order.ts';
+import { byCodePoint, prefixEnd } from '../../wire/key-order.ts';
 import { OPS, type RequestOf } from '../../wire/ops.ts';
 import { asNode, type Call, type EtcdNode, type UnaryMethod } from './call.ts';
+import { decodeKey } from './entries.ts';
 import { EtcdError, errorFromFailure, unimplemented } from './errors.ts';
 import {
   type AuthenticateRequest,
@@ -297,16 +297,15 @@ function prefixOf({ key, rangeEnd }: { readonly key: Buffer; readonly rangeEnd: 
   if (rangeEnd.equals(ALL_KEYS_END) && (key.length === 0 || key.equals(ALL_KEYS_END))) return '';
   const hint = 'permissions apply to prefixes; grant it with --prefix';
   if (rangeEnd.length === 0) throw unimplemented('permissions for a single key', hint);
-  if (!isUtf8(key) || !rangeEnd.equals(prefixRangeEnd(key)))
+  const prefix = decodeKey(key);
+  if (decodeKey(rangeEnd) !== prefixRangeEnd(prefix))
     throw unimplemented('permissions for a range that is not a prefix', hint);
-  return key.toString();
+  return prefix;
 }
 
-/** The exclusive end of a prefix range. UTF-8 never contains 0xff, so the increment cannot overflow. */
-function prefixRangeEnd(prefix: Buffer): Buffer {
-  const end = Buffer.from(prefix);
-  end[end.length - 1] = (end.at(-1) ?? 0) + 1;
-  return end;
+/** etcd's `range_end` for a prefix. A zero byte means no upper bound. */
+function prefixRangeEnd(prefix: string): string {
+  return prefixEnd(prefix) ?? '\0';
 }
 
 /** The permissions of a role, in the order of their keys. */
@@ -317,6 +316,6 @@ function permissionsOf({ read, write, all }: Role): Permission[] {
     permType: write.includes(prefix) ? PERMISSION.READWRITE : PERMISSION.READ,
     ...(prefix === ''
       ? { key: ALL_KEYS_END, rangeEnd: ALL_KEYS_END }
-      : { key: prefix, rangeEnd: prefixRangeEnd(Buffer.from(prefix)) }),
+      : { key: prefix, rangeEnd: prefixRangeEnd(prefix) }),
   }));
 }

@@ -5,6 +5,7 @@ import protobuf from 'protobufjs';
 import type { Work } from '../../state/store.ts';
 import { allowDeepMessages } from '../../wire/protobuf-depth.ts';
 import { PACKAGE } from '../../wire/version.ts';
+import { encodeBytes } from './entries.ts';
 import { stepsOf } from './large-replies.ts';
 import type { Int64 } from './schema.ts';
 
@@ -257,8 +258,9 @@ class MessageWriter extends protobuf.BufferWriter {
   }
 
   override bytes(value: Uint8Array | string): this {
-    if (typeof value === 'string') this.string(value);
-    else super.bytes(value);
+    const content = encodeBytes(value);
+    if (typeof content === 'string') this.string(content);
+    else super.bytes(content);
     return this;
   }
 

@@ -1,6 +1,6 @@
 import { encodeBinaryValue } from '../../wire/binary-value.ts';
 import { type Call, type EtcdNode, type StreamCall, withoutCancellation } from './call.ts';
-import { decodeUtf8, keyValueOf } from './entries.ts';
+import { decodeKey, keyValueOf } from './entries.ts';
 import { EtcdError, errorFromThrown } from './errors.ts';
 import { KeyEvents } from './key-events.ts';
 import { WaitQueue } from './queue.ts';
@@ -20,7 +20,7 @@ const NO_LEADER = 'election: no leader';
 
 /** etcd's Election service. The leader is first in the election's queue, and its key holds the proclaimed value. */
 export function createElectionService(node: EtcdNode) {
-  const queueOf = (name: Buffer) => new WaitQueue(node, decodeUtf8(name, 'name'), NOT_LEADER);
+  const queueOf = (name: Buffer) => new WaitQueue(node, decodeKey(name), NOT_LEADER);
 
   const Campaign = async ({ name, lease, value }: CampaignRequest, call: Call): Promise<CampaignResponse> => {
     const queueEntry = await queueOf(name).enter(lease, encodeBinaryValue(value), call);
@@ -36,7 +36,7 @@ export function createElectionService(node: EtcdNode) {
     call: Call,
   ) {
     if (leader === null) throw new EtcdError('UNKNOWN', '"leader" field must be provided');
-    const key = decodeUtf8(leader.key, 'key');
+    const key = decodeKey(leader.key);
     const { rev, succeeded } = await node.send(
       {
         op: 'txn',

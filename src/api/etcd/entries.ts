@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer';
+import { isBinaryKey, keyFromBytes, keyToBytes } from '../../wire/binary-key.ts';
 import { decodeBinaryValue } from '../../wire/binary-value.ts';
-import { NotUtf8Error } from './errors.ts';
-import type { Int64, KeyValue } from './schema.ts';
+import type { Bytes, Int64, KeyValue } from './schema.ts';
 
 /** A key with its value and metadata, in the format of the line protocol. */
 export interface Entry {
@@ -24,8 +24,12 @@ export function keyValueOf({ key, value, create, mod, version, lease }: Entry): 
   return lease === undefined ? keyValue : { ...keyValue, lease };
 }
 
-/** etcd allows any bytes in a key, but raftline requires UTF-8. */
-export function decodeUtf8(bytes: Buffer, fieldName: string): string {
-  if (isUtf8(bytes)) return bytes.toString();
-  throw new NotUtf8Error(fieldName);
+/** Spells the bytes of a key as in the line protocol. */
+export function decodeKey(bytes: Buffer): string {
+  return isUtf8(bytes) ? bytes.toString() : keyFromBytes(bytes);
+}
+
+/** The content of a `bytes` field in a reply, where a string may be a binary key. A string that is returned is text. */
+export function encodeBytes(content: Bytes): Bytes {
+  return typeof content === 'string' && isBinaryKey(content) ? keyToBytes(content) : content;
 }

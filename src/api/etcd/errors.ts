@@ -23,13 +23,6 @@ export function invalidArgument(message: string): EtcdError {
   return new EtcdError('INVALID_ARGUMENT', message);
 }
 
-/** The error for bytes that are not UTF-8, which etcd accepts but raftline does not. */
-export class NotUtf8Error extends EtcdError {
-  constructor(subject: string) {
-    super('INVALID_ARGUMENT', `the ${subject} is not valid UTF-8, which raftline requires`);
-  }
-}
-
 /** `hint` tells the user what to do instead. */
 export function unimplemented(feature: string, hint: string): EtcdError {
   return new EtcdError('UNIMPLEMENTED', `raftline does not support ${feature}: ${hint}`);

@@ -1,6 +1,7 @@
 import type { Work } from '../../state/store.ts';
 import { MAX_MESSAGE_DEPTH } from '../../wire/limits.ts';
 import { type Field, int64Of, type MessageType } from './codec.ts';
+import { encodeBytes } from './entries.ts';
 import { invalidArgument } from './errors.ts';
 import { stepsOf } from './large-replies.ts';
 
@@ -130,8 +131,7 @@ function valueToJson(field: Field, content: unknown): unknown {
     case 'enum':
       return content === 0 ? undefined : (field.labels[content as number] ?? content);
     case 'bytes':
-      // A string is encoded as UTF-8.
-      return Buffer.from(content as string | Uint8Array).toString('base64') || undefined;
+      return Buffer.from(encodeBytes(content as string | Uint8Array)).toString('base64') || undefined;
     default:
       return content || undefined;
   }

@@ -9,7 +9,7 @@ import { rejectOtherProtocols } from '../other-protocols.ts';
 import { unreadyReason } from '../readiness.ts';
 import type { CallDispatcher } from './call-dispatcher.ts';
 import type { Endpoint } from './endpoints.ts';
-import { crossOriginError, EtcdError, errorFromThrown, NotUtf8Error, requestTooLarge } from './errors.ts';
+import { crossOriginError, EtcdError, errorFromThrown, requestTooLarge } from './errors.ts';
 import { heldLevelProblem } from './held-level.ts';
 import { EMPTY_BUFFER, IncomingBytes } from './incoming-bytes.ts';
 import { messageFromJson, messageToJson, stringifyInSteps } from './json-messages.ts';
@@ -158,9 +158,7 @@ function writeHead(response: HttpResponse, status: number, size: number): void {
 }
 
 function sendError(request: HttpRequest, response: HttpResponse, error: EtcdError): void {
-  // A plain key such as /app/db is often valid base64 too, but decodes to invalid UTF-8.
-  const hint = error instanceof NotUtf8Error ? '; in JSON, write keys and values in base64' : '';
-  const message = error.message + hint;
+  const { message } = error;
   sendJson(request, response, httpStatusOf(error), { error: message, code: error.code, message });
 }
 

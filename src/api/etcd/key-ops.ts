@@ -1,6 +1,6 @@
 import { encodeBinaryValue } from '../../wire/binary-value.ts';
 import type { KeyOp } from '../../wire/key-ops.ts';
-import { decodeUtf8, type Entry, keyValueOf } from './entries.ts';
+import { decodeKey, type Entry, keyValueOf } from './entries.ts';
 import { invalidArgument } from './errors.ts';
 import type { EntryConverter } from './large-replies.ts';
 import { clampToStoreRange, toKeyRange } from './ranges.ts';
@@ -29,6 +29,7 @@ export function toRangeOp(request: RangeRequest): Op<'range'> {
     throw invalidArgument('etcdserver: invalid sort option');
   const sortField = SORT_TARGETS[sortTarget];
   if (sortField !== undefined) op.by = sortField;
+  if (sortField === 'value') op.bytes = true;
   if (sortOrder === SORT_ORDER.DESCEND) op.desc = true;
   if (typeof limit === 'number' && limit > 0) op.limit = limit;
   if (request.countOnly) op.only = 'count';
@@ -44,7 +45,7 @@ export function toSetOp({ key, value, lease, prevKv, ignoreValue, ignoreLease }:
   if (key.length === 0) throw invalidArgument('etcdserver: key is not provided');
   if (ignoreValue && value.length > 0) throw invalidArgument('etcdserver: value is provided');
   if (ignoreLease && lease !== 0) throw invalidArgument('etcdserver: lease is provided');
-  const op: Writable<Op<'set'>> = { op: 'set', key: decodeUtf8(key, 'key'), value: encodeBinaryValue(value) };
+  const op: Writable<Op<'set'>> = { op: 'set', key: decodeKey(key), value: encodeBinaryValue(value) };
   if (lease !== 0) op.lease = lease;
   if (prevKv) op.prev = true;
   if (ignoreValue) op.keep = ignoreLease ? 'both' : 'value';
@@ -81,7 +82,7 @@ export function rangeResponse(
 }
 
 export function putResponse(header: ResponseHeader, { key }: PutRequest, { prev }: SetResult): PutResponse {
-  return prev == null ? { header } : { header, prevKv: keyValueOf({ key: key.toString(), ...prev }) };
+  return prev == null ? { header } : { header, prevKv: keyValueOf({ key: decodeKey(key), ...prev }) };
 }
 
 export function deleteResponse(

@@ -4,7 +4,7 @@ import { LIMITS } from '../../wire/limits.ts';
 import type { Request, RequestOf } from '../../wire/ops.ts';
 import type { Success } from '../../wire/reply.ts';
 import { type Call, type EtcdNode, runInSteps, type UnaryCall } from './call.ts';
-import { decodeUtf8, type Entry, keyValueOf } from './entries.ts';
+import { decodeKey, type Entry, keyValueOf } from './entries.ts';
 import { EtcdError } from './errors.ts';
 import {
   deleteResponse,
@@ -36,6 +36,7 @@ import type {
   TxnResponse,
 } from './schema.ts';
 import { type SortField, sortInSteps } from './sorting.ts';
+import { sendWithTextFallback } from './text-fallback.ts';
 import { type TxnResult, toTxnOp, txnResponse } from './transactions.ts';
 
 const COMPACTED_MESSAGE = 'etcdserver: mvcc: required revision has been compacted';
@@ -81,7 +82,9 @@ export function createKvService(node: EtcdNode) {
 
   /** Sends a write once memory for its reply is reserved. */
   function write(request: Request, call: UnaryCall): Promise<Success> {
-    return call.reserveReply([request])?.then(() => node.send(request, call)) ?? node.send(request, call);
+    const send = () =>
+      request.op === 'set' ? node.send(request, call) : sendWithTextFallback(node, request, call);
+    return call.reserveReply([request])?.then(send) ?? send();
   }
 
   async function read(query: ReadQuery, call: Call, countBytes: ByteCounter): Promise<RangeResponse> {
@@ -284,7 +287,7 @@ export function createKvService(node: EtcdNode) {
 /** Most Range requests are for the current value of one key, for which `get` is fastest. */
 function toReadRequest(request: RangeRequest, mayBeStale = request.serializable): ReadQuery {
   const mode = mayBeStale ? ({ read: 'stale' } as const) : undefined;
-  if (isGet(request)) return { op: 'get', key: decodeUtf8(request.key, 'key'), ...mode };
+  if (isGet(request)) return { op: 'get', key: decodeKey(request.key), ...mode };
   const rev = clampToStoreRange(request.revision);
   return { ...toRangeOp(request), ...(rev > 0 && { rev }), ...mode };
 }

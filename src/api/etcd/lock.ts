@@ -1,5 +1,5 @@
 import type { EtcdNode, UnaryMethod } from './call.ts';
-import { decodeUtf8 } from './entries.ts';
+import { decodeKey } from './entries.ts';
 import { EtcdError } from './errors.ts';
 import { WaitQueue } from './queue.ts';
 import type { HeaderOnly, LockRequest, LockResponse, UnlockRequest } from './schema.ts';
@@ -7,14 +7,14 @@ import type { HeaderOnly, LockRequest, LockResponse, UnlockRequest } from './sch
 /** etcd's Lock service. The first client in a lock's queue holds the lock. */
 export function createLockService(node: EtcdNode) {
   const Lock: UnaryMethod<LockRequest, LockResponse> = async ({ name, lease }, call) => {
-    const queue = new WaitQueue(node, decodeUtf8(name, 'name'), 'mutex: session is expired');
+    const queue = new WaitQueue(node, decodeKey(name), 'mutex: session is expired');
     const { key, rev } = await queue.enter(lease, '', call);
     return { header: node.header(rev), key };
   };
 
   const Unlock: UnaryMethod<UnlockRequest, HeaderOnly> = async ({ key }, call) => {
     if (key.length === 0) throw new EtcdError('UNKNOWN', 'etcdserver: key is not provided');
-    const { rev } = await node.send({ op: 'remove', key: decodeUtf8(key, 'key') }, call);
+    const { rev } = await node.send({ op: 'remove', key: decodeKey(key) }, call);
     return { header: node.header(rev) };
   };
 

@@ -1,4 +1,4 @@
-import { encodeBinaryValue, isDataUrl } from '../../wire/binary-value.ts';
+import { encodeBinaryValue } from '../../wire/binary-value.ts';
 import { type Comparison, type Condition, type KeyOp, operationsOf } from '../../wire/key-ops.ts';
 import { LIMITS } from '../../wire/limits.ts';
 import type { RequestOf } from '../../wire/ops.ts';
@@ -99,8 +99,7 @@ function toCondition(compare: Compare): Condition {
   const [name, field] = target;
   if (name === 'value') {
     condition.value = encodeBinaryValue(compare.value);
-    if ((operator === '<' || operator === '>') && isDataUrl(condition.value))
-      throw invalidArgument('< and > comparisons require a UTF-8 value; = and != accept any bytes');
+    if (operator === '<' || operator === '>') condition.bytes = true;
   } else if (Number(compare[field]) < 0) {
     // No stored number is negative, so the result is constant: substitute an always-true or always-false condition.
     condition.is = '<';

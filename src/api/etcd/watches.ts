@@ -1,12 +1,12 @@
-import { isUtf8 } from 'node:buffer';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Client, ClientListener, Identity, Notification } from '../../ports/requests.ts';
 import type { Work } from '../../state/store.ts';
 import { ERRORS, type Failure } from '../../wire/errors.ts';
+import { byCodePoint, prefixEnd } from '../../wire/key-order.ts';
 import type { RequestOf } from '../../wire/ops.ts';
 import type { Success } from '../../wire/reply.ts';
 import type { EtcdNode, StreamCall } from './call.ts';
-import { decodeUtf8, type Entry, keyValueOf } from './entries.ts';
+import { decodeKey, type Entry, keyValueOf } from './entries.ts';
 import { EtcdError, errorFromFailure, errorFromThrown } from './errors.ts';
 import type { KeyEvent } from './key-events.ts';
 import {
@@ -363,29 +363,28 @@ const ZERO_BYTE = Buffer.of(0);
  * bound. The node watches the longest common prefix of the range.
  */
 function toWatchedRange(key: Buffer, end: Buffer): WatchedRange {
-  if (end.length === 0) return { watched: { key: key.length === 0 ? '\0' : decodeUtf8(key, 'key') } };
+  if (end.length === 0) return { watched: { key: key.length === 0 ? '\0' : decodeKey(key) } };
+  const from = decodeKey(key);
   if (end.equals(ZERO_BYTE)) {
     if (key.compare(ZERO_BYTE) <= 0) return { watched: { prefix: '' } };
-    return { watched: { prefix: '' }, includes: text => key.compare(Buffer.from(text)) <= 0 };
+    // Only keys with the same leading 0xff bytes can follow.
+    const [prefix = ''] = /^\udcff*/.exec(from) ?? [];
+    return { watched: { prefix }, includes: name => byCodePoint(from, name) <= 0 };
   }
   if (key.compare(end) >= 0) throw new EtcdError('INVALID_ARGUMENT', 'mvcc: watcher range is empty');
-  // A prefix range ends at the prefix with its last byte incremented.
-  const decrementedEnd = Buffer.from(end);
-  decrementedEnd[decrementedEnd.length - 1] = (decrementedEnd.at(-1) ?? 0) - 1;
-  if (key.equals(decrementedEnd) && isUtf8(key)) return { watched: { prefix: key.toString() } };
+  const to = decodeKey(end);
+  if (to === prefixEnd(from)) return { watched: { prefix: from } };
+  // A range that ends where a prefix ends has that whole prefix in common.
+  const lastPrefix = Buffer.from(end);
+  lastPrefix[lastPrefix.length - 1] = (lastPrefix.at(-1) ?? 0) - 1;
   let length = 0;
   while (length < key.length && key[length] === end[length]) length += 1;
-  const commonPrefix = key.subarray(0, decrementedEnd.length).equals(decrementedEnd)
-    ? decrementedEnd
+  const commonPrefix = key.subarray(0, lastPrefix.length).equals(lastPrefix)
+    ? lastPrefix
     : key.subarray(0, length);
-  // A truncated character decodes to U+FFFD.
-  const [prefix = ''] = commonPrefix.toString().split('\ufffd', 1);
   return {
-    watched: { prefix },
-    includes: text => {
-      const bytes = Buffer.from(text);
-      return key.compare(bytes) <= 0 && end.compare(bytes) > 0;
-    },
+    watched: { prefix: decodeKey(commonPrefix) },
+    includes: name => byCodePoint(from, name) <= 0 && byCodePoint(name, to) < 0,
   };
 }
 

@@ -19,6 +19,7 @@ import {
 import type { Work } from '../../state/store.ts';
 import { type ErrorCode, type Failure, failure, RaftlineError } from '../../wire/errors.ts';
 import {
+  BinaryKeyError,
   type Fields,
   fromMessage,
   type Message,
@@ -29,7 +30,7 @@ import {
   validateEncoding,
 } from '../../wire/grpc.ts';
 import { LARGE_LIMITS, LIMITS } from '../../wire/limits.ts';
-import type { Request } from '../../wire/ops.ts';
+import { isMutating, type Request } from '../../wire/ops.ts';
 import { failed, type Outcome, outcomeOfError } from '../../wire/reply.ts';
 import { checkRequest } from '../../wire/request.ts';
 import { PendingRequest } from '../pending-request.ts';
@@ -190,6 +191,11 @@ export class UnaryCall extends PendingRequest {
     try {
       bytes = this.#encodeReply(outcome);
     } catch (error) {
+      // BAD_ENCODING would promise that a write had no effect.
+      if (error instanceof BinaryKeyError && !isMutating(this.#method.op)) {
+        this.#sendUnaryData(serviceErrorOf(error.failure));
+        return;
+      }
       this.#server.log('%s: cannot encode reply: %O', this.#method.op, error);
       // The request was executed; only its reply cannot be encoded.
       this.#sendUnaryData(serviceErrorOf(failure('INTERNAL', `internal error: ${error}`)));
@@ -337,7 +343,8 @@ export class StreamCall extends PendingRequest implements Client {
       this.#write(cached.bytes);
     } catch (error) {
       // Fail this call, not the node.
-      this.#endWithError('INTERNAL', `this event cannot be sent: ${(error as Error).message}`, {});
+      const code = error instanceof BinaryKeyError ? error.failure.code : 'INTERNAL';
+      this.#endWithError(code, `this event cannot be sent: ${(error as Error).message}`, {});
     }
   }
 

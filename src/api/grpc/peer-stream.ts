@@ -7,6 +7,7 @@ import { logger } from '../../ports/events.ts';
 import type { Frame } from '../../ports/transport.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
 import {
+  BinaryKeyError,
   decodeInt64,
   type Fields,
   fromMessage,
@@ -85,12 +86,24 @@ function findDecodeError(bytes: Buffer = Buffer.alloc(0)): string | undefined {
 }
 
 /** Encodes a frame. Throws if the frame has a field that the protobuf schema lacks. */
-export function encodeFrame({ header, lines }: Frame): Message {
+export function encodeFrame(frame: Frame): Message {
+  try {
+    return encodeFields(frame);
+  } catch (error) {
+    const { type, number } = frame.header;
+    if (!(error instanceof BinaryKeyError) || (type !== 'forward' && type !== 'forwarded')) throw error;
+    return { [type]: { number, json: JSON.stringify(frame.header) } };
+  }
+}
+
+function encodeFields({ header, lines }: Frame): Message {
   if (header.type === 'forwarded') return { forwarded: encodeForwarded(header) };
   return toMessage(PEER_MESSAGE, lines.length === 0 ? header : { ...header, lines });
 }
 
 export function decodeFrame(message: Message): Frame {
+  const { json } = (message.forward ?? message.forwarded ?? {}) as Message;
+  if (typeof json === 'string') return { header: { ...JSON.parse(json) }, lines: [] };
   const { lines, ...header } = fromMessage(PEER_MESSAGE, message);
   if (header.type === 'forwarded')
     return { header: decodeForwarded(message.forwarded as Message), lines: [] };

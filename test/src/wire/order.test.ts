@@ -43,32 +43,12 @@ describe('the order of keys', () => {
       }
     }));
 
-  it('the end of a prefix range is the smallest string after all keys with that prefix', () =>
-    withSeed(random => {
-      for (let time = 0; time < COMPARISON_COUNT; time += 1) {
-        const [prefix, other] = [text(random), text(random)];
-        const after = prefixEnd(prefix);
-        const label = JSON.stringify([prefix, other, after]);
-        if (after === undefined) {
-          expect(
-            [...prefix].every(point => point === '\u{10ffff}'),
-            label,
-          ).to.equal(true);
-          continue;
-        }
-        expect(after.isWellFormed(), label).to.equal(true);
-        const isBefore = byCodePoint(other, after) < 0;
-        const isWithinOrBefore = other.startsWith(prefix) || byCodePoint(other, prefix) < 0;
-        expect(isBefore, label).to.equal(isWithinOrBefore);
-      }
-    }));
-
-  it('a prefix made of U+10FFFF has no range end, and range ends skip surrogates', () => {
+  it('the end of a prefix range is the prefix with its last byte incremented, ignoring trailing 0xff bytes', () => {
     expect(prefixEnd('')).to.equal(undefined);
-    expect(prefixEnd('\u{10ffff}\u{10ffff}')).to.equal(undefined);
-    expect(prefixEnd('a\u{10ffff}')).to.equal('b');
-    expect(prefixEnd('\ud7ff')).to.equal('\ue000');
-    expect(prefixEnd('\uffff')).to.equal('\u{10000}');
+    expect(prefixEnd('\udcff\udcff')).to.equal(undefined);
+    expect(prefixEnd('a\udcff')).to.equal('b');
+    expect(prefixEnd('п')).to.equal('\udcd0\udcc0');
+    expect(prefixEnd('\udcc2\x7f')).to.equal('\x80');
     expect(prefixEnd('/app/')).to.equal('/app0');
   });
 

@@ -56,12 +56,6 @@ describe('the etcd JSON gateway', () => {
     expect([unknown.status, unknown.content.message]).to.deep.equal([404, 'Not Found']);
   });
 
-  it('the error for a plain-text key says that keys must be base64', async () => {
-    const { status, content } = await post('/v3/kv/range', '{"key":"/app/db"}');
-    expect([status, content.code]).to.deep.equal([400, 3]);
-    expect(content.message).to.match(/not valid UTF-8.*write keys and values in base64/);
-  });
-
   it('idle connections do not delay a shutdown', async () => {
     // Stage 0 has no files to sync, so its shutdown waits only for connections.
     const stopped = await startNode(0, { etcd: { host: '127.0.0.1', port: 0 } });

@@ -269,9 +269,21 @@ function rejectDuplicateWrites(writes: readonly Write[]): void {
 }
 
 /** D0 BF is п. The end of its prefix range, D0 C0 in `RANGE_ENDS`, is not valid UTF-8. */
-const KEYS = ['a', 'a\0', 'ab', 'b', '\xd0\xbf', '\xd0\xbf/1', '\xf0\x9f\x98\x80'];
+const KEYS = [
+  'a',
+  'a\0',
+  'ab',
+  'b',
+  '\xd0\xbf',
+  '\xd0\xbf/1',
+  '\xf0\x9f\x98\x80',
+  '\x80',
+  '\xd0',
+  '\xd0\xc0',
+  '\xff',
+];
 const RANGE_ENDS = ['\0', 'a\0', 'b', 'c', '\xd0\xc0', '\xff', '\x80', '\xf0\x9f'];
-const VALUES = ['', '1', '2', '10'];
+const VALUES = ['', '1', '2', '10', 'e', '\0\xc8', '\x80', '\xd0\xbf', '\xff'];
 
 /** A random request, or an operation of a transaction. `revision` is roughly the store's current revision. */
 export function randomOp(random: Random, revision: number, depth = 0): RequestOp {

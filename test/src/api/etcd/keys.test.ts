@@ -127,16 +127,6 @@ describe('the etcd KV service', () => {
     });
   });
 
-  it('a non-UTF-8 key is rejected, but a range end may split a UTF-8 character', async () => {
-    const { code, error } = (await client.call('Put', { key: '\xff' })) as { code: number; error: string };
-    expect(code).to.equal(3);
-    expect(error).to.include('the key is not valid UTF-8');
-    // A prefix's range end is the prefix with its last byte incremented, which here is not valid UTF-8.
-    await client.call('Put', { key: '\xd1\xbf/1' });
-    const { count } = (await client.call('Range', { key: '\xd1\xbf', rangeEnd: '\xd1\xc0' })) as Range;
-    expect(count).to.equal(1);
-  });
-
   it('a binary value survives a round trip, and is a data URL for native clients', async () => {
     const url = 'data:application/octet-stream;base64,/wA=';
     const values = ['\xff\x00', url, 'text', '\xc3'];
@@ -160,11 +150,9 @@ describe('the etcd KV service', () => {
       responses: [{ responsePut: { prevKv: { value: string } } }];
     };
     expect(responses[0].responsePut.prevKv.value).to.equal('\xff\x00');
-    const ordered = await client.call('Txn', { compare: [{ ...compare, result: 1 }] });
-    expect(ordered).to.deep.equal({
-      code: 3,
-      error: '< and > comparisons require a UTF-8 value; = and != accept any bytes',
-    });
+    await client.call('Put', { key: compare.key, value: '\0\0\0\xc8' });
+    const isLess = await client.call('Txn', { compare: [{ ...compare, result: 2, value: '\0\0\x01\0' }] });
+    expect(isLess).to.include({ succeeded: true });
   });
 
   it('both branches of a nested transaction may put the same key, and a later operation may delete it', async () => {

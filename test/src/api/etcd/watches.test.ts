@@ -220,11 +220,11 @@ describe('watches of etcd clients', () => {
       { key, watchId: 5 },
       { key, watchId: 5 },
       { key, rangeEnd: key },
-      { key: Buffer.of(0xff) },
+      { key: Buffer.alloc(1_025, 0xff) },
       { key, startRevision: -1 },
     );
     expect(await stream.next()).to.deep.equal({ rev, watchId: 5, created: true });
-    for (const reason of ['duplicate watch ID', 'range is empty', 'not valid UTF-8']) {
+    for (const reason of ['duplicate watch ID', 'range is empty', 'too large']) {
       const { cancelReason, ...rejection } = await stream.next();
       expect(rejection).to.deep.equal({ rev, watchId: -1, created: true, canceled: true });
       expect(cancelReason).to.include(reason);

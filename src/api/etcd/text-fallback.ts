@@ -1,0 +1,50 @@
+/**
+ * Below `FEATURE_LEVEL.binaryKeys`, the log can hold neither range bounds that are not UTF-8 nor comparisons of bytes.
+ * etcd clients need both even for text, since the end of a prefix can fall inside a character. A write that is rejected
+ * for them is repeated in its text form. If it has a binary key or operand, it is rejected again.
+ */
+import { isDataUrl } from '../../wire/binary-value.ts';
+import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
+import type { Condition, KeyOp } from '../../wire/key-ops.ts';
+import { ceilingText } from '../../wire/key-order.ts';
+import type { Request } from '../../wire/ops.ts';
+import type { Success } from '../../wire/reply.ts';
+import type { Call, EtcdNode } from './call.ts';
+import type { EtcdError } from './errors.ts';
+
+/** The leader's rejection decides, since this node may not have applied the latest upgrade yet. */
+export function sendWithTextFallback(node: EtcdNode, request: Request, call: Call): Promise<Success> {
+  return node.send(request, call).catch((error: EtcdError) => {
+    if (error.failure?.code !== 'CHANGE_IN_PROGRESS' || error.failure.level !== FEATURE_LEVEL.binaryKeys)
+      throw error;
+    return node.send(toTextOp(request as KeyOp), call);
+  });
+}
+
+function toTextOp(op: KeyOp): KeyOp {
+  if (op.op === 'remove') return withTextBounds(op);
+  if (op.op === 'range') {
+    const { bytes: _, ...range } = op;
+    return withTextBounds(range);
+  }
+  if (op.op !== 'txn') return op;
+  return {
+    ...op,
+    ...(op.if && { if: op.if.map(toTextCondition) }),
+    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+    then: op.then.map(toTextOp),
+    ...(op.else && { else: op.else.map(toTextOp) }),
+  };
+}
+
+function toTextCondition(condition: Condition): Condition {
+  const { bytes, ...textCondition } = condition;
+  return withTextBounds(bytes && isDataUrl(condition.value ?? '') ? condition : textCondition);
+}
+
+function withTextBounds<Target extends Pick<Condition, 'key' | 'to'>>(target: Target): Target {
+  if (target.key === undefined || target.to === undefined) return target;
+  const key = ceilingText(target.key);
+  if (key === undefined) return { ...target, key: '\0', to: '\0' };
+  return { ...target, key, to: ceilingText(target.to) ?? '' };
+}
