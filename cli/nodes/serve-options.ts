@@ -2,6 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join as joinPath } from 'node:path';
+import { DEFAULT_SEGMENT_BYTES } from '../../src/disk/segmented-log.ts';
 import {
   BOOTSTRAP_DELAY_MS,
   type NodeOptions,
@@ -100,15 +101,32 @@ const COMPACTION_FLAGS: Readonly<Record<string, Flag>> = {
     about: `maximum bytes of log that a leader retains for lagging followers (default: ${DEFAULT_COMPACTION_LIMITS.catchUp})`,
     min: 1,
   },
+  'tail-entries': {
+    type: 'integer',
+    value: 'N',
+    about: `entries before a snapshot that stay in the log, for slightly lagging followers (default: ${DEFAULT_COMPACTION_LIMITS.tail})`,
+  },
+  'segment-bytes': {
+    type: 'integer',
+    value: 'BYTES',
+    about: `size at which a new log file is started; compaction deletes only whole files (default: ${DEFAULT_SEGMENT_BYTES})`,
+    min: 4_096,
+  },
 };
 
 function readLimits({ flags }: Invocation): CompactionLimits | undefined {
-  const { 'compact-entries': entries, 'compact-bytes': bytes, 'catch-up-bytes': catchUp } = flags;
-  if (entries === undefined && bytes === undefined && catchUp === undefined) return undefined;
+  const {
+    'compact-entries': entries,
+    'compact-bytes': bytes,
+    'catch-up-bytes': catchUp,
+    'tail-entries': tail,
+  } = flags;
+  if ([entries, bytes, catchUp, tail].every(value => value === undefined)) return undefined;
   return {
     entries: Number(entries ?? DEFAULT_COMPACTION_LIMITS.entries),
     ...(bytes !== undefined && { bytes: Number(bytes) }),
     ...(catchUp !== undefined && { catchUp: Number(catchUp) }),
+    ...(tail !== undefined && { tail: Number(tail) }),
   };
 }
 
@@ -296,6 +314,7 @@ export function readOptions(invocation: Invocation, stage: Stage): NodeOptions {
     ...(peerProxy && { peerProxy }),
     ...(timing && { timing }),
     ...(limits && { limits }),
+    ...(flags['segment-bytes'] !== undefined && { segmentBytes: Number(flags['segment-bytes']) }),
     ...(history && { history }),
     ...(flags['hold-level'] === true && { holdsLevel: true }),
     ...(data && stage.number >= FIRST_STAGE_WITH_DATA && { data }),

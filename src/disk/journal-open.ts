@@ -20,7 +20,7 @@ import { newInstanceId } from './instance-id.ts';
 import { Journal, VoteFile } from './journal.ts';
 import { encodeResetRecord } from './record.ts';
 import { readStartupState, type StartupState } from './recovery.ts';
-import { listSegments, SegmentedLog, segmentPath } from './segmented-log.ts';
+import { DEFAULT_SEGMENT_BYTES, listSegments, SegmentedLog, segmentPath } from './segmented-log.ts';
 import { SnapshotFiles } from './snapshot-files.ts';
 
 export interface JournalOptions {
@@ -249,7 +249,7 @@ class JournalOpener {
       index: replay.index,
       base: replay.base,
       last: replay.last,
-      segmentBytes: this.#options.segmentBytes ?? 16_777_216,
+      segmentBytes: this.#options.segmentBytes ?? DEFAULT_SEGMENT_BYTES,
     });
     const clock = this.#options.clock ?? systemClock;
     const fatal = (error: Error) => (this.#options.fatal ?? exitWithError)(this.#toFatalError(error));

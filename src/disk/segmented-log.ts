@@ -21,6 +21,8 @@ import {
   RecordReader,
 } from './record.ts';
 
+export const DEFAULT_SEGMENT_BYTES = 16_777_216;
+
 /**
  * One file of the log. Its name is the index of the first entry that was written to it. The names are padded with
  * zeros, so they sort in the order of writing, and a missing segment shows as a gap.

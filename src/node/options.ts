@@ -34,6 +34,8 @@ export interface NodeOptions extends ServerOptions {
   readonly timing?: Timing;
   /** From stage 7: when the log is compacted. */
   readonly limits?: CompactionLimits;
+  /** From stage 4: the size in bytes at which a log segment is rotated. */
+  readonly segmentBytes?: number;
   /** From stage 4: how many revisions the history keeps for watches. */
   readonly history?: HistoryBounds;
   /** From stage 8: pins the feature level (see `ClusterFeatureLevel`) if the data is from an earlier version. */

@@ -161,6 +161,7 @@ export async function startRaftNode(options: NodeOptions, stage: RaftStage): Pro
   const journal = await openJournal(data, identity, {
     maxHistoryCharacters: bounds.history.characters,
     maxDecodedBytes: boundedByHeap(Number.POSITIVE_INFINITY),
+    ...(options.segmentBytes !== undefined && { segmentBytes: options.segmentBytes }),
   });
   try {
     const { snapshot, vote } = journal.recovered;
