@@ -53,6 +53,8 @@ export interface ChildCommandOptions {
   readonly forwardsSignals?: boolean;
   /** If true, the only argument is a command line for the system shell (cmd on Windows). */
   readonly isShellLine?: boolean;
+  /** Receives the child's stdout and stderr. The child then has no terminal, and its own process group. */
+  readonly onOutput?: (text: string) => void;
 }
 
 /** The exit status that shells report for a process that was terminated by a signal. */
@@ -74,7 +76,7 @@ export class ChildCommand {
   /** The child's exit status, as in a shell. If it cannot be run, this is 126 or 127, and an error was printed. */
   readonly status: Promise<number>;
   readonly #commandName: string;
-  readonly #isAtTerminal = [0, 1, 2].some(fd => isatty(fd));
+  readonly #isAtTerminal: boolean;
   readonly #marker = randomUUID();
   readonly #child: ChildProcess | undefined;
   readonly #watchdog: ChildProcess | undefined;
@@ -92,7 +94,10 @@ export class ChildCommand {
       stopTimeout = DEFAULT_STOP_TIMEOUT_MS,
       forwardsSignals = true,
       isShellLine,
+      onOutput,
     } = options;
+    this.#isAtTerminal = onOutput === undefined && [0, 1, 2].some(fd => isatty(fd));
+    const output = onOutput === undefined ? 'inherit' : 'pipe';
     this.#commandName = commandName;
     const reportSpawnError = (error: NodeJS.ErrnoException) => {
       printError(`${commandName}: ${describeSpawnError(command, error, env)}`);
@@ -108,7 +113,7 @@ export class ChildCommand {
         : toSpawnSpec(argv, env?.PATH ?? process.env.PATH);
       this.#child = spawn(file, args, {
         ...spawnOptions,
-        stdio: [input === undefined ? 'inherit' : 'pipe', 'inherit', 'inherit'],
+        stdio: [input === undefined ? 'inherit' : 'pipe', output, output],
         env: {
           ...process.env,
           ...env,
@@ -121,7 +126,12 @@ export class ChildCommand {
       this.status = Promise.resolve(reportSpawnError(error as NodeJS.ErrnoException));
       return;
     }
-    const { pid, stdin } = this.#child;
+    const { pid, stdin, stdout, stderr } = this.#child;
+    for (const stream of [stdout, stderr]) {
+      stream?.setEncoding('utf8').on('data', (text: string) => onOutput?.(text));
+      // A descendant that has left the process group must not keep this process alive.
+      (stream as Socket | null)?.unref();
+    }
     if (pid !== undefined) this.#watchdog?.stdin?.write(`${this.#isAtTerminal ? pid : -pid}\n`);
     // The command may exit without reading its input.
     stdin?.on('error', () => {});
@@ -163,8 +173,15 @@ export class ChildCommand {
     return this.#terminating;
   }
 
-  async #terminate(): Promise<void> {
-    if (this.#sigtermSentAt < 0) this.#sendSignal('SIGTERM');
+  /** Sends SIGKILL to the process tree, with no SIGTERM before it. Resolves when all have exited. */
+  kill(): Promise<void> {
+    this.#killAt = Math.min(this.#killAt, performance.now());
+    this.#terminating ??= this.#terminate(IS_WINDOWS ? 'SIGTERM' : 'SIGKILL');
+    return this.#terminating;
+  }
+
+  async #terminate(firstSignal: NodeJS.Signals = 'SIGTERM'): Promise<void> {
+    if (this.#sigtermSentAt < 0) this.#sendSignal(firstSignal);
     while (this.#signalTargets().length > 0 && performance.now() < this.#killAt + KILL_WAIT_MS) {
       if (performance.now() >= this.#killAt) this.#sendSignal('SIGKILL');
       await sleep(EXIT_POLL_INTERVAL_MS);

@@ -100,17 +100,8 @@ export class Cluster implements LabCluster {
   /** Starts the nodes on these ports; undefined when one of the ports is in use. */
   static async #startOn(block: PortBlock, options: ClusterOptions): Promise<Cluster | undefined> {
     const stage = findStage(options.stage);
-    const switchboard = new Switchboard();
-    try {
-      await switchboard.open(block.claim);
-    } catch (error) {
-      if (isPortUnavailableError(error)) return undefined;
-      throw error;
-    }
-    if (!(await arePortsFree(block.ports))) {
-      await switchboard.close();
-      return undefined;
-    }
+    const switchboard = await reservePortBlock(block);
+    if (switchboard === undefined) return undefined;
     const members = block.ports.map((port, index) => ({
       id: `n${index + 1}`,
       address: formatAddress({ host: '127.0.0.1', port }),
@@ -338,6 +329,20 @@ export class Cluster implements LabCluster {
   killAll(): void {
     for (const { pid } of this.nodes) if (pid !== undefined) process.kill(pid, 'SIGKILL');
   }
+}
+
+/** Opens a switchboard on the port that reserves the block; undefined if any port of the block is in use. */
+export async function reservePortBlock(block: PortBlock): Promise<Switchboard | undefined> {
+  const switchboard = new Switchboard();
+  try {
+    await switchboard.open(block.claim);
+  } catch (error) {
+    if (isPortUnavailableError(error)) return undefined;
+    throw error;
+  }
+  if (await arePortsFree(block.ports)) return switchboard;
+  await switchboard.close();
+  return undefined;
 }
 
 export function findStage(number: number | undefined): Stage {

@@ -1,6 +1,12 @@
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server } from 'node:http';
-import { type AddressInfo, connect, type Socket } from 'node:net';
+import {
+  type AddressInfo,
+  connect,
+  createServer as createTcpServer,
+  type Socket,
+  type Server as TcpServer,
+} from 'node:net';
 import { formatAddress, parseAddress } from '../../src/wire/address.ts';
 import { MAX_TIMER_MS } from '../../src/wire/limits.ts';
 
@@ -12,7 +18,7 @@ const VISIBLE_DELAY_MS = 30;
 /** The longest delay in slow motion. With a longer one, nodes would treat the connection as broken. */
 const MAX_SLOW_MOTION_DELAY_MS = 900;
 
-/** A CONNECT request that is not answered yet. */
+/** A CONNECT request that is not answered yet, or a connection to a route whose link is cut. */
 interface PendingConnect {
   readonly from: string;
   readonly to: string;
@@ -20,6 +26,8 @@ interface PendingConnect {
   readonly early: Buffer[];
   /** The earliest time of the response, after the link delays in both directions. */
   readonly due: number;
+  /** The connection came through a route, so it has no HTTP handshake. */
+  readonly isRouted?: true;
 }
 
 interface Tunnel {
@@ -30,7 +38,8 @@ interface Tunnel {
 
 /**
  * The network between the nodes of a lab. It is an HTTP proxy, through which the nodes dial each other. So it knows
- * both ends of each tunnel, and can cut, delay or break each direction.
+ * both ends of each tunnel, and can cut, delay or break each direction. Programs that cannot use an HTTP proxy dial
+ * a route instead: a plain TCP port for one ordered pair of nodes.
  *
  * A cut looks like a broken network, not like a closed socket. Bytes are buffered, a close is not
  * reported, and a new CONNECT gets no reply until the cut ends.
@@ -46,6 +55,7 @@ export class Switchboard {
   readonly #pendingConnects = new Set<PendingConnect>();
   #pace = 1;
   readonly #tunnels = new Set<Tunnel>();
+  readonly #routes: TcpServer[] = [];
 
   constructor() {
     this.#server = createServer((_request, response) => {
@@ -54,10 +64,12 @@ export class Switchboard {
     this.#server.on('connect', (request, socket, head) =>
       this.#onConnectRequest(request, socket as Socket, head),
     );
-    this.#server.on('connection', socket => {
-      this.#sockets.add(socket);
-      socket.on('close', () => this.#sockets.delete(socket));
-    });
+    this.#server.on('connection', socket => this.#track(socket));
+  }
+
+  #track(socket: Socket): void {
+    this.#sockets.add(socket);
+    socket.on('close', () => this.#sockets.delete(socket));
   }
 
   /** Listens on the given loopback port, or on any free port by default. Rejects if the port is in use. */
@@ -78,7 +90,7 @@ export class Switchboard {
     for (const pending of this.#pendingConnects) {
       if (pending.from !== id && pending.to !== id) continue;
       this.#pendingConnects.delete(pending);
-      rejectConnect(pending.socket, NO_SUCH_NODE_STATUS);
+      rejectPending(pending, NO_SUCH_NODE_STATUS);
     }
   }
 
@@ -86,6 +98,19 @@ export class Switchboard {
   proxyOf(id: string): string {
     const { port } = this.#server.address() as AddressInfo;
     return `http://${id}@127.0.0.1:${port}`;
+  }
+
+  /** Opens a route, and resolves with the address at which `from` reaches `to`. */
+  async openRoute(from: string, to: string): Promise<string> {
+    const route = createTcpServer({ allowHalfOpen: true, pauseOnConnect: true }, socket => {
+      this.#track(socket);
+      socket.on('error', () => socket.destroy());
+      this.#pendingConnects.add({ from, to, socket, early: [], due: 0, isRouted: true });
+      this.#connectPending();
+    });
+    this.#routes.push(route);
+    await once(route.listen(0, '127.0.0.1'), 'listening');
+    return formatAddress({ host: '127.0.0.1', port: (route.address() as AddressInfo).port });
   }
 
   /** The link from one node to another. A connection needs the links of both directions. */
@@ -158,10 +183,16 @@ export class Switchboard {
     this.#setDelay(this.link(from, to));
   }
 
-  /** Breaks the open connections between two nodes. They can dial again at once. */
+  /** Breaks the open connections between two nodes, and drops their bytes in transit. They can dial again at once. */
   reset(a: string, b: string): void {
-    for (const { from, to, ends } of this.#tunnels) {
-      if ((from === a && to === b) || (from === b && to === a)) for (const end of ends) end.resetAndDestroy();
+    const isBetween = ({ from, to }: Tunnel | PendingConnect) =>
+      (from === a && to === b) || (from === b && to === a);
+    for (const tunnel of this.#tunnels)
+      if (isBetween(tunnel)) for (const end of tunnel.ends) resetSocket(end);
+    for (const pending of this.#pendingConnects) {
+      if (!pending.isRouted || !isBetween(pending)) continue;
+      this.#pendingConnects.delete(pending);
+      resetSocket(pending.socket);
     }
   }
 
@@ -174,9 +205,11 @@ export class Switchboard {
   }
 
   async close(): Promise<void> {
-    const closed = new Promise<void>(resolve => this.#server.close(() => resolve()));
+    const closed = [this.#server, ...this.#routes].map(
+      server => new Promise(resolve => server.close(resolve)),
+    );
     for (const socket of this.#sockets) socket.destroy();
-    await closed;
+    await Promise.all(closed);
   }
 
   #onConnectRequest(request: IncomingMessage, socket: Socket, head: Buffer): void {
@@ -209,30 +242,31 @@ export class Switchboard {
     this.#connectPending();
   }
 
-  /** Establishes the pending tunnels whose delay has elapsed, unless either direction is cut. */
+  /** Establishes the pending tunnels whose delay has elapsed, unless a link that their handshake needs is cut. */
   #connectPending(): void {
     for (const pending of this.#pendingConnects) {
-      const { from, to, due } = pending;
-      if (due > performance.now() || this.link(from, to).isCut || this.link(to, from).isCut) continue;
+      const { from, to, due, isRouted } = pending;
+      const isCut = this.link(from, to).isCut || (!isRouted && this.link(to, from).isCut);
+      if (due > performance.now() || isCut) continue;
       this.#pendingConnects.delete(pending);
       this.#connect(pending);
     }
   }
 
-  #connect({ from, to, socket, early }: PendingConnect): void {
+  #connect(pending: PendingConnect): void {
+    const { from, to, socket, early, isRouted } = pending;
     const address = [...this.#idsByAddress].find(([, id]) => id === to)?.[0] ?? '';
     const upstream = connect({ ...parseAddress(address), allowHalfOpen: true, noDelay: true });
-    this.#sockets.add(upstream);
-    const onRefused = () => rejectConnect(socket, '502 Nobody Listens There');
+    this.#track(upstream);
+    const onRefused = () => rejectPending(pending, '502 Nobody Listens There');
     socket.pause();
     upstream.once('error', onRefused);
-    upstream.on('close', () => this.#sockets.delete(upstream));
     const onClientClose = () => upstream.destroy();
     socket.once('close', onClientClose);
     upstream.once('connect', () => {
       upstream.off('error', onRefused).on('error', () => upstream.destroy());
       socket.off('close', onClientClose).removeAllListeners('data').setNoDelay(true);
-      socket.write('HTTP/1.1 200 Connected\r\n\r\n');
+      if (!isRouted) socket.write('HTTP/1.1 200 Connected\r\n\r\n');
       for (const bytes of early) upstream.write(bytes);
       const tunnel: Tunnel = { from, to, ends: [socket, upstream] };
       this.#tunnels.add(tunnel);
@@ -253,6 +287,17 @@ function linkName(from: string, to: string): string {
 
 function rejectConnect(socket: Socket, status: string): void {
   socket.end(`HTTP/1.1 ${status}\r\n\r\n`, () => socket.destroy());
+}
+
+function rejectPending({ socket, isRouted }: PendingConnect, status: string): void {
+  if (isRouted) resetSocket(socket);
+  else rejectConnect(socket, status);
+}
+
+/** libuv cannot reset a socket while it is shutting down. */
+function resetSocket(socket: Socket): void {
+  if (socket.writableEnded) socket.destroy();
+  else socket.resetAndDestroy();
 }
 
 /** The user of `Proxy-Authorization: Basic`, which is the id of the node that dials. */
@@ -303,7 +348,7 @@ export class Link {
 
 /** Buffered bytes, or the end of the stream, with the earliest delivery time. */
 interface Chunk {
-  readonly content: Buffer | 'end' | 'reset';
+  readonly content: Buffer | 'end' | 'close' | 'reset';
   readonly due: number;
 }
 
@@ -327,9 +372,8 @@ class Flow {
       hasEnded = true;
       this.#enqueue('end');
     });
-    source.on('close', () => {
-      if (!hasEnded) this.#enqueue('reset');
-    });
+    // A sender that never reads learns of a closed peer only when its writes fail, so pass on more than the FIN.
+    source.on('close', () => this.#enqueue(hasEnded ? 'close' : 'reset'));
     target.on('drain', () => this.flush());
     target.on('close', () => clearTimeout(this.#timer));
     this.flush();
@@ -365,7 +409,8 @@ class Flow {
 
   #deliver(content: Chunk['content']): void {
     if (content === 'end') this.#target.end();
-    else if (content === 'reset') this.#target.resetAndDestroy();
+    else if (content === 'close') this.#target.destroySoon();
+    else if (content === 'reset') resetSocket(this.#target);
     else {
       this.#bufferedBytes -= content.length;
       if (this.#target.writable) this.#target.write(content);

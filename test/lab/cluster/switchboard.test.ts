@@ -1,8 +1,9 @@
 import { once } from 'node:events';
 import { type ClientRequest, request } from 'node:http';
-import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
+import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
 import { expect } from 'chai';
 import { Switchboard } from '../../../lab/cluster/switchboard.ts';
+import { parseAddress } from '../../../src/wire/address.ts';
 import { eventually, timeoutFactor } from '../../shared/cluster.ts';
 
 /** A stand-in for a node: it listens, and records what it receives. */
@@ -93,6 +94,42 @@ describe('the switchboard between nodes', () => {
 
   /** Waits long enough for any bytes that are not blocked to arrive. */
   const settle = () => new Promise(resolve => setTimeout(resolve, 150));
+
+  describe('a route', () => {
+    async function dialRoute(address: string): Promise<Socket> {
+      const socket = connect({ ...parseAddress(address), allowHalfOpen: true }).on('error', () => {});
+      dialled.push(socket);
+      await once(socket, 'connect');
+      return socket;
+    }
+
+    it('carries plain TCP in both directions', async () => {
+      const socket = await dialRoute(await board.openRoute('a', 'b'));
+      socket.write('request');
+      await eventually('the request arrives', () => b.received === 'request');
+      b.sockets[0]?.write('reply');
+      expect(String(await once(socket, 'data'))).to.equal('reply');
+    });
+
+    it('delivers what was sent during a cut once it is healed, even if the sender has closed', async () => {
+      board.cut('a', 'b');
+      const socket = await dialRoute(await board.openRoute('a', 'b'));
+      await once(socket.end('late'), 'finish');
+      expect(b.sockets).to.have.length(0);
+      board.heal();
+      await eventually('the bytes arrive', () => b.received === 'late');
+    });
+
+    it('fails the writes of a sender that never reads, once its peer has closed', async () => {
+      const socket = await dialRoute(await board.openRoute('a', 'b'));
+      await eventually('b has accepted', () => b.sockets.length === 1);
+      b.sockets[0]?.destroy();
+      await eventually('a write fails', () => {
+        socket.write('anybody there?');
+        return socket.destroyed;
+      });
+    });
+  });
 
   it('a connection carries bytes in both directions, and supports half-close', async () => {
     const { socket, far } = await tunnel();
