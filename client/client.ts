@@ -424,6 +424,18 @@ export class Client implements StoreMethods {
     return this.request('remove-policy', { prefix: this.#context.absoluteKey(prefix) }, options);
   }
 
+  /**
+   * Discards the versions that policies keep for one key or for all keys with a `prefix`, to free memory and quota.
+   * Current values are not affected. `purged` is the number of versions discarded.
+   */
+  purge(
+    keyOrPrefix: string | { readonly prefix: string },
+    options?: CallOptions,
+  ): Promise<Success & { readonly purged: number }> {
+    const target = typeof keyOrPrefix === 'string' ? { key: keyOrPrefix } : { prefix: keyOrPrefix.prefix };
+    return this.request('purge', target, options) as never;
+  }
+
   /** The policies that apply to any key that the user may read, in the order of their prefixes. */
   policies(options?: CallOptions): Promise<Policy[]> {
     return listPolicies(this.#context, options);

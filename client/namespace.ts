@@ -8,7 +8,18 @@ import type { CallOptions } from './options.ts';
 import type { ClientContext } from './recipes/context.ts';
 
 /** The operations that name keys. The others are about the cluster, its leases and its users. */
-const KEYED_OPS = new Set(['get', 'set', 'add', 'remove', 'list', 'range', 'txn', 'watch', 'changes']);
+const KEYED_OPS = new Set([
+  'get',
+  'set',
+  'add',
+  'remove',
+  'list',
+  'range',
+  'txn',
+  'watch',
+  'changes',
+  'purge',
+]);
 
 /**
  * A context that adds a prefix to the keys in requests and strips it from replies, so that every recipe works unchanged

@@ -1,13 +1,15 @@
 import { isDeepStrictEqual } from 'node:util';
 import { OWNER_LOGIN } from '../src/state/access.ts';
+import { entryAfter } from '../src/state/kept-history.ts';
 import { readStore } from '../src/state/queries.ts';
 import type { Store } from '../src/state/store.ts';
 import { compareLeaseIds } from './model/conditions.ts';
+import { ABSENT } from './model/keys.ts';
 import { abbreviate } from './model/replies.ts';
 import type { Model } from './model.ts';
 import { violated } from './violation.ts';
 
-/** Checks that a store has the same keys, leases, sessions, accounts and quota usage as the model. */
+/** Checks that a store has the same keys, kept versions, leases, sessions, accounts and quota usage as the model. */
 export function checkState(name: string, store: Store, model: Model): void {
   const expect = (subject: string, actual: unknown, expected: unknown): void => {
     if (isDeepStrictEqual(actual, expected)) return;
@@ -23,6 +25,22 @@ export function checkState(name: string, store: Store, model: Model): void {
     'the keys',
     [...store.entries('')].map(([key, entry]) => ({ key, ...entry })),
     model.keys.select({}),
+  );
+  expect(
+    'the kept versions',
+    [...store.versions.inRange({ from: '', to: undefined })].flatMap(([key, { changes }]) =>
+      changes.map(change => {
+        const { rev, prev = ABSENT, attribution } = change;
+        return {
+          key,
+          rev,
+          before: prev,
+          after: entryAfter(store, change) ?? ABSENT,
+          message: attribution.message,
+        };
+      }),
+    ),
+    model.kept.all(),
   );
   expect(
     'the leases',

@@ -4,6 +4,7 @@ import type { KeyOp } from '../src/wire/key-ops.ts';
 import type { ReadRequest, RequestOf, WriteRequest } from '../src/wire/ops.ts';
 import { type AccountChange, Accounts, type Login } from './model/accounts.ts';
 import { compareLeaseIds } from './model/conditions.ts';
+import { KeptVersions } from './model/kept-versions.ts';
 import { execute } from './model/key-writes.ts';
 import { type KeyEntry, VersionedKeys } from './model/keys.ts';
 import { Policies } from './model/policies.ts';
@@ -47,6 +48,7 @@ export class Model {
   readonly leases = new Map<LeaseId, Expiring>();
   readonly sessions = new Map<number, Expiring & { readonly cache: ReplyCache }>();
   readonly policies = new Policies();
+  readonly kept = new KeptVersions(this.keys, this.policies);
   accounts = new Accounts();
   level = 1;
   /** The cluster time in milliseconds. */
@@ -96,7 +98,8 @@ export class Model {
     const { rev, compacted } = this;
     if (request.op === 'range' && request.rev !== undefined) {
       if (request.rev > rev) throw new Rejection('FUTURE_REV');
-      if (request.rev < compacted) throw new Rejection('COMPACTED', { compacted });
+      const oldest = request.rev < compacted ? Math.min(compacted, this.kept.oldestRev(request)) : 0;
+      if (request.rev < oldest) throw new Rejection('COMPACTED', { compacted: oldest });
     }
     return readKeys(this.keys, request, rev, MAX_PAYLOAD_BYTES);
   }
@@ -129,7 +132,7 @@ export class Model {
         return { role: name, ...this.accounts.roles.get(name) };
       const { id, roles, all, login } = user;
       const usage = request.usage && {
-        ...this.keys.usageOf(id),
+        ...this.#usageOf(id),
         leases: countOwned(this.leases, id),
         sessions: countOwned(this.sessions, id),
       };
@@ -201,7 +204,7 @@ export class Model {
     const leases = new Set(this.leases.keys());
     const reply = replyOf(() => {
       const fields = this.#execute(write, login);
-      if (this.keys.hasUncommitted) this.keys.commit();
+      if (this.keys.hasUncommitted) this.#commitKeys('message' in write ? write.message : undefined);
       this.#removeEmptyImplicitLeases();
       return { rev: this.rev, ...fields };
     });
@@ -241,9 +244,12 @@ export class Model {
       case 'set-policy':
       case 'remove-policy':
         this.policies.change(write);
+        this.kept.onPolicyChange(write.prefix);
         this.keys.commit();
         this.#permissionsRev = this.rev;
         return {};
+      case 'purge':
+        return { purged: this.kept.purge(write) };
       case 'note-backup':
         return {};
       default:
@@ -261,12 +267,22 @@ export class Model {
     const sizes = new ResultSizes('ticket' in op);
     const context = { keys, owner, work, sizes, hasLease, grant };
     if (owner === undefined) return execute(context, op);
-    const before = keys.usageOf(owner);
+    const before = this.#usageOf(owner);
     const fields = execute(context, op);
-    const after = keys.usageOf(owner);
+    const after = this.#usageOf(owner);
     for (const resource of ['keys', 'bytes'] as const)
       if (after[resource] > before[resource]) this.accounts.checkQuota(login, resource, after[resource]);
     return fields;
+  }
+
+  #commitKeys(message?: string): void {
+    this.kept.record(message);
+    this.keys.commit();
+  }
+
+  #usageOf(user: number): { readonly keys: number; readonly bytes: number } {
+    const [current, kept] = [this.keys.usageOf(user), this.kept.usageOf(user)];
+    return { keys: current.keys + kept.keys, bytes: current.bytes + kept.bytes };
   }
 
   #changeAccounts(change: AccountChange, login: Login): Fields {
@@ -313,7 +329,7 @@ export class Model {
   #revoke(id: LeaseId): number {
     const entries = this.#keysOf(id);
     for (const { key } of entries) this.keys.remove(key);
-    if (entries.length > 0) this.keys.commit();
+    if (entries.length > 0) this.#commitKeys();
     this.leases.delete(id);
     return entries.length;
   }

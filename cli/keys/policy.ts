@@ -3,8 +3,8 @@ import type { PoliciesReply, PolicyChange } from '../../client/recipes/policies.
 import { MAX_KEPT_VERSIONS } from '../../src/wire/policy-ops.ts';
 import { commandGroup, pagesOf, printConfirmation, sendRequest } from '../program/command-context.ts';
 import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';
-import { print, printTable, quoteIfNeeded } from '../program/output.ts';
-import { keyPrefix } from './prefix.ts';
+import { formatCount, print, printTable, quoteIfNeeded } from '../program/output.ts';
+import { containsName, endsWithName, keyPrefix } from './prefix.ts';
 
 const SETTING_FLAGS: Readonly<Record<string, Flag>> = {
   'keep-versions': {
@@ -24,17 +24,22 @@ export const policy = commandGroup(
     name: 'policy',
     about: 'sets, removes or lists the policies of prefixes',
     usage:
-      'policy set PREFIX [--keep-versions N] [--sensitive GLOB[,GLOB…]] | policy remove PREFIX | policy list [PREFIX]',
+      'policy set PREFIX [--keep-versions N] [--sensitive GLOB[,GLOB…]] | policy remove PREFIX | policy list [PREFIX] | policy purge KEY|PREFIX',
     details: `A policy applies to all keys under PREFIX; /app means /app/. "policy set" changes only the settings that it is given, and "none"
 removes one. If policies are nested, a key gets --keep-versions from the longest prefix that sets it, and is sensitive if any of them
 says so. With access control, changing a policy requires all permissions.
+
+Kept versions are not subject to the limits of the history, and count toward memory and quotas even after their key is removed.
+"policy purge" discards them for a key and all keys under it, and requires write permission. Lowering or removing --keep-versions
+discards the excess at once.
 
 --sensitive replaces the list of globs. It only masks values on display, and is not encryption.
 
   raftline policy set /production/ --keep-versions 50
   raftline policy set /production/ --sensitive 'db/password,tls/*'
-  raftline policy list`,
-    flags: SETTING_FLAGS,
+  raftline policy list
+  raftline policy purge /production/old/`,
+    flags: { ...SETTING_FLAGS, yes: { type: 'boolean', about: 'allow policy purge for the whole store' } },
     arity: [1, 2],
   },
   {
@@ -51,6 +56,21 @@ says so. With access control, changing a policy requires all permissions.
       const prefix = await resolvePrefix(invocation, context.client);
       await sendRequest(context, 'remove-policy', { prefix });
       await printConfirmation(invocation, `the policy of ${quoteIfNeeded(prefix)} is removed`);
+      return 0;
+    },
+    async purge(invocation, context) {
+      rejectSettings(invocation);
+      const [, name] = invocation.args;
+      if (name === undefined) throw new UsageError('policy purge: missing argument KEY or PREFIX');
+      if (!containsName(name) && !invocation.flags.yes)
+        throw new UsageError(
+          `policy purge: add --yes to purge ${quoteIfNeeded(name)} (is a shell variable unset?)`,
+        );
+      const purgeTarget = async (target: { key: string } | { prefix: string }) =>
+        (await sendRequest<{ readonly purged: number }>(context, 'purge', target)).purged;
+      let purged = await purgeTarget({ prefix: keyPrefix(name) });
+      if (endsWithName(name)) purged += await purgeTarget({ key: name });
+      await printConfirmation(invocation, `${formatCount(purged, 'kept version')} discarded`);
       return 0;
     },
     async list(invocation, context) {

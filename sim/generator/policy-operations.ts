@@ -25,6 +25,8 @@ export class PolicyOperations {
     return weighted<WriteRequest>(this.#rng, [
       [4, () => this.#setPolicy()],
       [1, () => ({ op: 'remove-policy', prefix: this.#prefix(0.9) })],
+      [0.5, () => ({ op: 'purge', prefix: this.#prefix(0.2) })],
+      [0.5, () => ({ op: 'purge', key: this.#keys.key() })],
     ]);
   }
 

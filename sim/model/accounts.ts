@@ -120,6 +120,9 @@ export class Accounts {
         requireKeyPermission('write', request);
         for (const { key = request.key } of request.if ?? []) requireKeyPermission('read', { key });
         return;
+      case 'purge':
+        requireKeyPermission('write', request);
+        return;
       case 'txn':
         for (const condition of request.if ?? []) requireKeyPermission('read', condition);
         for (const op of [...request.then, ...(request.else ?? [])]) this.authorize(login, op);
@@ -197,7 +200,7 @@ export class Accounts {
 }
 
 /** Whether every key that the selector could match starts with the `granted` prefix. */
-function covers(granted: string, { key, to, prefix = '' }: Selector): boolean {
+export function covers(granted: string, { key, to, prefix = '' }: Selector): boolean {
   if (!startsWithBytes(key ?? prefix, granted)) return false;
   if (to === undefined || granted === '') return true;
   const increment = (_: string, last: string) => last && String.fromCharCode(last.charCodeAt(0) + 1);

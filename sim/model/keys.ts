@@ -130,6 +130,17 @@ export class VersionedKeys {
     return usage;
   }
 
+  /** The id of the user who wrote the version that a key had at a revision. */
+  ownerOf(key: string, rev: number): number | undefined {
+    return this.#versions.get(key)?.findLast(version => version.rev <= rev)?.owner;
+  }
+
+  /** What `commit` would record. */
+  get uncommittedChanges(): KeyChange[] {
+    const keys = [...this.#uncommitted].sort(compareStrings);
+    return keys.map(key => ({ key, after: this.get(key), before: this.get(key, this.rev) }));
+  }
+
   changesOf(rev: number): readonly KeyChange[] {
     return this.#revisions[rev - 1] ?? [];
   }
@@ -147,9 +158,8 @@ export class VersionedKeys {
   }
 
   commit(): void {
-    const keys = [...this.#uncommitted].sort(compareStrings);
+    this.#revisions.push(this.uncommittedChanges);
     this.#uncommitted.clear();
-    this.#revisions.push(keys.map(key => ({ key, after: this.get(key), before: this.get(key, this.rev) })));
   }
 
   rollback(): void {

@@ -27,6 +27,13 @@ export class Policies {
     this.byPrefix.set(prefix, policy);
   }
 
+  /** The policies that keep versions of the keys with a prefix, longest prefix first. */
+  keeping(prefix: string): ModelPolicy[] {
+    return [...this.byPrefix.values()]
+      .filter(policy => policy.keepVersions !== undefined && prefix.startsWith(policy.prefix))
+      .sort((a, b) => b.prefix.length - a.prefix.length);
+  }
+
   /** `readable`: the prefixes that the user may read. */
   list(request: RequestOf<'policies'>, readable: readonly string[]): Fields {
     const { prefix: requested = '', after, limit = DEFAULT_PAGE_LIMIT } = request;

@@ -10,6 +10,10 @@ const MORE_MEMORY_HINT = 'start the nodes with more memory (NODE_OPTIONS=--max-o
 /** What can fill the memory of a node, and what an operator can do about it. */
 const MEMORY_CONSUMERS = {
   keys: ['keys and their values', `remove some, or ${MORE_MEMORY_HINT}`],
+  versions: [
+    'the versions that policies keep',
+    `discard some with raftline policy purge, lower --keep-versions, or ${MORE_MEMORY_HINT}`,
+  ],
   history: [
     'the history for watches',
     `start the nodes with a smaller --history-size, or ${MORE_MEMORY_HINT}`,

@@ -1,3 +1,4 @@
+import { rangeOf } from '../kv/key-range.ts';
 import { hasPrefix } from '../wire/binary-key.ts';
 import { jsonBytesOf } from '../wire/json.ts';
 import { LIMITS } from '../wire/limits.ts';
@@ -5,8 +6,11 @@ import type { RequestOf } from '../wire/ops.ts';
 import type { Outcome } from '../wire/reply.ts';
 import { formatIsoTime, parseIsoTime } from '../wire/time.ts';
 import type { AuditRecord } from './access-log.ts';
-import type { Attribution, History, KeyEvent } from './history.ts';
+import type { Attribution, KeyEvent } from './history.ts';
+import { entryAfter, keptChangesFrom, oldestKnown } from './kept-history.ts';
+import type { Moment } from './kept-versions.ts';
 import type { Store } from './store.ts';
+import { runToCompletion, WorkMeter } from './work.ts';
 
 /** Bounds the work for one page, so a page may be empty without being the last. */
 const MAX_SCANNED_EVENTS = 32_768;
@@ -58,10 +62,10 @@ export function listChanges(
   maxBytes: number,
 ): Outcome {
   const { limit = LIMITS.listDefault, after, since } = query;
-  const { history } = store;
   const sinceMs = since === undefined ? undefined : parseIsoTime(since);
-  const firstRev = Math.max(query.from ?? 1, sinceMs === undefined ? 0 : history.firstSince(sinceMs));
-  const from = Math.max(firstRev, history.compacted + 1);
+  const before = sinceMs === undefined ? momentOf(store, (query.from ?? 1) - 1) : lastBefore(store, sinceMs);
+  const oldest = runToCompletion(oldestKnown(store, rangeOf(query), new WorkMeter()));
+  const from = before.rev + 1;
   const canReadAuditLog = store.access.checkPermission(login, { op: 'users' }) === undefined;
   const auditRecords = canReadAuditLog ? auditRecordsFrom(store, query.from ?? 0, sinceMs ?? 0) : [];
   const items: object[] = [];
@@ -80,13 +84,25 @@ export function listChanges(
     rev: store.rev,
     changes: items,
     next,
-    before: describeRevision(history, from - 1),
-    oldest: describeRevision(history, history.compacted),
+    before: describeRevision(before.rev > oldest.rev ? before : oldest),
+    oldest: describeRevision(oldest),
   };
 }
 
-function describeRevision(history: History, rev: number): object {
-  return { rev, ...fieldsOfAttribution({ ...history.attributionOf(rev), user: undefined }) };
+function momentOf({ history }: Store, rev: number): Moment {
+  return { rev, date: history.attributionOf(rev).date };
+}
+
+/** The last revision known to be older than `date`. Before the history, only revisions with kept changes have a time. */
+function lastBefore(store: Store, date: number): Moment {
+  const { history, versions } = store;
+  const last = momentOf(store, history.firstSince(date) - 1);
+  if ((last.date ?? date) < date) return last;
+  return versions.lastBefore(date) ?? { rev: 0 };
+}
+
+function describeRevision({ rev, date }: Moment): object {
+  return { rev, ...fieldsOfAttribution({ date, user: undefined }) };
 }
 
 /** Parses the `next` of the previous page. */
@@ -112,11 +128,11 @@ function auditRecordsFrom({ accessLog }: Store, from: number, sinceMs: number): 
 
 /**
  * Yields the items from a cursor on. Audit records follow the events of their revision, and outlive the history. An
- * undefined item means that the scan limit was reached.
+ * undefined item means that the scan limit was reached, and ends the page.
  */
 function* itemsFrom(
-  { history }: Store,
-  { key: exactKey, prefix = '' }: RequestOf<'changes'>,
+  store: Store,
+  query: RequestOf<'changes'>,
   from: number,
   auditRecords: readonly CursorItem[],
   [startRev, startItem]: Cursor,
@@ -124,22 +140,42 @@ function* itemsFrom(
   const pendingRecords = auditRecords.filter(
     ([[rev, item]]) => rev > startRev || (rev === startRev && item >= startItem),
   );
-  let scannedEvents = 0;
   let recordIndex = 0;
-  for (let rev = Math.max(from, startRev); rev <= history.lastRev; rev += 1) {
+  for (const change of changesFrom(store, query, from > startRev ? [from, 0] : [startRev, startItem])) {
+    const [[rev]] = change;
     for (; (pendingRecords[recordIndex]?.[0][0] ?? rev) < rev; recordIndex += 1)
       yield pendingRecords[recordIndex] as CursorItem;
+    yield change;
+  }
+  yield* pendingRecords.slice(recordIndex);
+}
+
+/** Yields the kept changes of the revisions that the history has compacted, and then the events of the history. */
+function* changesFrom(
+  store: Store,
+  query: RequestOf<'changes'>,
+  [startRev, startItem]: Cursor,
+): Generator<CursorItem> {
+  const { history } = store;
+  const { key: exactKey, prefix = '' } = query;
+  const isSkipped = (key: string) => (exactKey === undefined ? !hasPrefix(key, prefix) : key !== exactKey);
+  let scannedEvents = 0;
+  for (const change of keptChangesFrom(store, query, { rev: startRev, item: startItem })) {
+    const { key, rev, item, prev, attribution } = change;
+    if (rev > history.compacted) break;
+    scannedEvents += 1;
+    if (scannedEvents > MAX_SCANNED_EVENTS) yield [[rev, item], undefined];
+    else if (!isSkipped(key))
+      yield [[rev, item], fieldsOfChange(rev, attribution, { key, entry: entryAfter(store, change), prev })];
+  }
+  for (let rev = Math.max(startRev, history.compacted + 1); rev <= history.lastRev; rev += 1) {
     const events = history.at(rev) ?? [];
     for (let item = rev === startRev ? startItem : 0; item < events.length; item += 1) {
       const event = events[item] as KeyEvent;
       scannedEvents += 1;
-      if (scannedEvents > MAX_SCANNED_EVENTS) {
-        yield [[rev, item], undefined];
-        return;
-      }
-      if (exactKey === undefined ? !hasPrefix(event.key, prefix) : event.key !== exactKey) continue;
-      yield [[rev, item], fieldsOfChange(rev, history.attributionOf(rev), event)];
+      if (scannedEvents > MAX_SCANNED_EVENTS) yield [[rev, item], undefined];
+      else if (!isSkipped(event.key))
+        yield [[rev, item], fieldsOfChange(rev, history.attributionOf(rev), event)];
     }
   }
-  yield* pendingRecords.slice(recordIndex);
 }

@@ -20,7 +20,7 @@ import { fingerprintOf, type Hash } from './digest.ts';
 import { add, isRangeRemoval, prepareQuotaCheck, remove, removeAll, set } from './key-writes.ts';
 import { authorizeLease, deleteLease, grant, renew, revoke, type WithLogin } from './lease-writes.ts';
 import { retainedForm } from './legacy-messages.ts';
-import { changePolicy } from './policy-requests.ts';
+import { changePolicy, purge, visitsManyVersions } from './policy-requests.ts';
 import type { RetainedResult, Session, WriteResult } from './sessions.ts';
 import { Store, type Work } from './store.ts';
 import { processesValues, rangesIn, transact } from './transaction.ts';
@@ -114,12 +114,24 @@ function recordTimeAndUser(store: Store, command: Exclude<Command, UpgradeComman
     store.setAttribution(loginOf(command), command.who, (command as { readonly message?: string }).message);
 }
 
-/** Commands that may change any number of keys. */
-type LongCommand = Extract<Command, { op: 'remove' | 'txn' | 'revoke' | 'time' }>;
+/** Commands that may change any number of keys or kept versions. */
+type LongCommand = Extract<
+  Command,
+  { op: 'remove' | 'txn' | 'revoke' | 'time' | 'set-policy' | 'remove-policy' | 'purge' }
+>;
 
 function mayBeLong(command: Command): command is LongCommand {
   const { op } = command;
-  return op === 'txn' || op === 'revoke' || op === 'time' || (op === 'remove' && isRangeRemoval(command));
+  if (op === 'set') return false;
+  if (op === 'remove') return isRangeRemoval(command);
+  return (
+    op === 'txn' ||
+    op === 'revoke' ||
+    op === 'time' ||
+    op === 'set-policy' ||
+    op === 'remove-policy' ||
+    op === 'purge'
+  );
 }
 
 function isLong(store: Store, command: LongCommand): boolean {
@@ -131,6 +143,10 @@ function isLong(store: Store, command: LongCommand): boolean {
       return processesValues(command) || touchesManyKeys(store, command);
     case 'revoke':
       return (leases.get(command.lease)?.keys ?? 0) >= LONG_COMMAND_ITEMS;
+    case 'set-policy':
+    case 'remove-policy':
+    case 'purge':
+      return visitsManyVersions(store, command, LONG_COMMAND_ITEMS);
     case 'time': {
       const due = leases.due(command.at, Math.min(LONG_COMMAND_ITEMS, command.most ?? LONG_COMMAND_ITEMS));
       const keys = due.reduce((sum: number, id) => sum + 1 + (leases.get(id)?.keys ?? 0), 0);
@@ -305,9 +321,6 @@ function applyWrite(
     case 'remove-role':
     case 'access':
       return applyAccessChange(store, command);
-    case 'set-policy':
-    case 'remove-policy':
-      return changePolicy(store, command);
   }
 }
 
@@ -340,6 +353,9 @@ function applyAccessChange(store: Store, command: AccessRequest & WithLogin): Ap
 
 function* applyLongWrite(store: Store, command: Exclude<LongCommand, TimeCommand>): Work<ApplyResult> {
   if (command.op === 'revoke') return yield* revoke(store, command);
+  if (command.op === 'purge') return yield* purge(store, command);
+  if (command.op === 'set-policy' || command.op === 'remove-policy')
+    return yield* changePolicy(store, command);
   const outcome = yield* command.op === 'txn' ? transact(store, command) : removeAll(store, command);
   // A transaction has already committed or rolled back, so this commits only other writes.
   if (store.hasChanged) store.commit();

@@ -3,10 +3,11 @@ import type { KeyRange } from '../kv/key-range.ts';
 import type { Entry } from '../kv/keyspace.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { byCodePoint } from '../wire/key-order.ts';
+import { oldestKnown } from './kept-history.ts';
 import type { Store, Work } from './store.ts';
 import type { WorkMeter } from './work.ts';
 
-/** A range at a past revision: the current keys, with the later events from the history undone. */
+/** A range at a past revision: the current keys, with the later events from the history or the kept versions undone. */
 export class HistoricalKeys {
   readonly #store: Store;
   readonly #range: KeyRange;
@@ -33,24 +34,37 @@ export class HistoricalKeys {
     }
   }
 
-  /** Fails if the revision is in the future, or has been compacted. */
+  *#readKeptVersionsAfter(rev: number, meter: WorkMeter): Work<void> {
+    for (const [key, { changes, isDeleted }] of this.#store.versions.inRange(this.#range)) {
+      if (meter.endsStep(changes.length, key.length)) yield;
+      const next = changes.find(change => change.rev > rev);
+      if (next === undefined) continue;
+      this.#changed.set(key, next.prev);
+      this.#countDelta += Number(next.prev !== undefined) - Number(!isDeleted);
+    }
+  }
+
+  /** Fails if the revision is in the future, or if any key of the range is unknown at that revision. */
   static *atRevision(
     store: Store,
     range: KeyRange,
     rev: number,
     meter: WorkMeter,
   ): Work<HistoricalKeys | Failure> {
-    const { compacted } = store.history;
     if (rev > store.rev) {
       const message = `revision ${rev} is a future revision: the current revision is ${store.rev}`;
       return failure('FUTURE_REV', message, { rev: store.rev });
     }
+    const isInHistory = rev >= store.history.compacted;
+    const compacted = isInHistory ? 0 : (yield* oldestKnown(store, range, meter)).rev;
     if (rev < compacted) {
       const message = `revision ${rev} has been compacted: the oldest available revision is ${compacted}`;
-      return failure('COMPACTED', `${message}; start the nodes with a longer --history-time`, { compacted });
+      const hint =
+        'start the nodes with a longer --history-time, or keep more versions with raftline policy set';
+      return failure('COMPACTED', `${message}; ${hint}`, { compacted });
     }
     const keys = new HistoricalKeys(store, range);
-    yield* keys.#readHistoryAfter(rev, meter);
+    yield* isInHistory ? keys.#readHistoryAfter(rev, meter) : keys.#readKeptVersionsAfter(rev, meter);
     return keys;
   }
 

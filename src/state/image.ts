@@ -7,6 +7,7 @@ import type { Outcome } from '../wire/reply.ts';
 import type { AccessPermissions, User } from './access.ts';
 import { AccessLog } from './access-log.ts';
 import { type Attribution, type KeyEvent, UNATTRIBUTED, UNBOUNDED_HISTORY } from './history.ts';
+import { KeptVersionsReader, serializeKeptVersions } from './kept-versions-image.ts';
 import type { Policy } from './policies.ts';
 import { Store } from './store.ts';
 import { equalOr, StringPool } from './string-pool.ts';
@@ -21,7 +22,7 @@ import { equalOr, StringPool } from './string-pool.ts';
  * 2. Each lease, `{lease: [id, ttl, deadline, user?]}`, and each session, `{session: [id, ttl, used, floor, user?]}`.
  *    From level 7 on, an implicit lease has the tag `implicitLease` instead.
  *    If there are users or roles: `{access: [lastId, isOn]}`, each `{role: {name, …}}` and each `{user: {name, …}}`.
- *    From level 8 on, each `{policy: {prefix, …}}`.
+ *    From level 8 on, each `{policy: {prefix, …}}`, and the kept versions (see `kept-versions-image.ts`).
  * 3. Each retained result, `{result: [session, seq, high, low, outcome]}`, where `high` and `low` are the write's
  *    fingerprint. From level 7 on, the outcome of a failed write is a `Rejection`.
  * 4. Each key, `[key, value, create, mod, version, lease?, owner?]`. With an owner and no lease, `lease` is 0.
@@ -57,6 +58,7 @@ export function* serializeStore(
   for (const [name, role] of access.roles()) yield { role: { name, ...role } };
   for (const [name, user] of access.users()) yield { user: { name, ...user } };
   for (const policy of store.policies.all()) yield { policy };
+  yield* serializeKeptVersions(store.versions);
   for (const { id, results } of sessions.entries()) {
     for (const { seq, fingerprint, outcome } of results)
       yield { result: [id, seq, fingerprint.high, fingerprint.low, outcome] };
@@ -120,6 +122,7 @@ interface HistoryHeader {
 /** Rebuilds a store from the records of `serializeStore`. Throws at the first malformed record. */
 export class ImageReader {
   readonly #store: Store;
+  readonly #keptVersions: KeptVersionsReader;
   /**
    * How many more characters of previous values may be left out of the history's size. The node that wrote the snapshot
    * did not count these values (see `History.prevCharactersOf`), so counting them here would shorten a full history at
@@ -144,6 +147,7 @@ export class ImageReader {
    */
   constructor(maxHistoryCharacters = Number.POSITIVE_INFINITY) {
     this.#store = new Store(undefined, { ...UNBOUNDED_HISTORY, characters: maxHistoryCharacters });
+    this.#keptVersions = new KeptVersionsReader(this.#store.versions);
     this.#remainingExemptPrevChars = maxHistoryCharacters;
   }
 
@@ -211,6 +215,12 @@ export class ImageReader {
         this.#store.policies = this.#store.policies.with(policy.prefix, policy);
         return;
       }
+      case 'keptSince':
+      case 'purge':
+      case 'versions':
+      case 'change':
+        this.#keptVersions.addRecord(name, content);
+        return;
       case 'result':
         this.#readResult(content);
         return;

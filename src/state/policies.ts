@@ -63,6 +63,13 @@ export class Policies {
     return low === 0 ? undefined : firstMatching(chains[low - 1], key);
   }
 
+  /** How many versions of a key are kept: the setting of the longest prefix that has one, or 0. */
+  keepVersionsOf(key: string): number {
+    for (let chain = this.matching(key); chain !== undefined; chain = chain.outer)
+      if (chain.policy.keepVersions !== undefined) return chain.policy.keepVersions;
+    return 0;
+  }
+
   /** Returns a copy in which the policy of a prefix is replaced or removed. */
   with(prefix: string, policy: Policy | undefined): Policies {
     const next = new Policies();

@@ -1,3 +1,4 @@
+import { rangeOf } from '../kv/key-range.ts';
 import { MAX_PAGE_BYTES } from '../kv/list.ts';
 import { hasPrefix } from '../wire/binary-key.ts';
 import { jsonBytesOf } from '../wire/json.ts';
@@ -8,13 +9,14 @@ import { POLICY_SETTINGS } from '../wire/policy-ops.ts';
 import { type ApplyResult, rejection } from '../wire/rejection.ts';
 import type { Outcome } from '../wire/reply.ts';
 import { clusterFull } from './access.ts';
+import { startOfKeeping } from './kept-history.ts';
 import type { Policy, PolicyRequest } from './policies.ts';
-import type { Store } from './store.ts';
+import type { Store, Work } from './store.ts';
 
 const MAX_POLICIES = 1_000;
 
 /** Like a permission change, a policy change gets its own revision and a record in the audit log. */
-export function changePolicy(store: Store, request: PolicyRequest): ApplyResult {
+export function* changePolicy(store: Store, request: PolicyRequest): Work<ApplyResult> {
   const { prefix } = request;
   const existing = store.policies.get(prefix);
   const policy = request.op === 'set-policy' ? mergeSettings(existing, request) : undefined;
@@ -23,10 +25,39 @@ export function changePolicy(store: Store, request: PolicyRequest): ApplyResult 
       return rejection('BAD_REQUEST', 'unknownPolicy', { prefix }, { field: 'prefix' });
     if (store.policies.size >= MAX_POLICIES) return clusterFull('policies', MAX_POLICIES);
   }
+  const range = rangeOf({ prefix });
+  const start = startOfKeeping(store, range) ?? { rev: store.rev, date: store.attribution.date };
   store.policies = store.policies.with(prefix, policy);
+  if (policy?.keepVersions !== existing?.keepVersions) {
+    store.versions.setStart(prefix, policy?.keepVersions === undefined ? undefined : start);
+    yield* store.versions.trim(range, key => store.policies.keepVersionsOf(key));
+  }
   const rev = store.commit();
   store.accessLog = store.accessLog.withAccessChange(request, rev, store.attribution);
   return { ok: true, rev };
+}
+
+/** Discards the kept versions of a key or prefix. This is how a user frees the space of deleted keys. */
+export function* purge(store: Store, request: RequestOf<'purge'>): Work<ApplyResult> {
+  const { rev, versions, attribution } = store;
+  const range = rangeOf(request);
+  const purged = yield* versions.trim(range, () => 0);
+  if (purged > 0) versions.addPurge({ ...range, rev, date: attribution.date });
+  return { ok: true, rev, purged };
+}
+
+/** Whether a request may have to visit at least `count` kept changes. */
+export function visitsManyVersions(
+  store: Store,
+  request: PolicyRequest | RequestOf<'purge'>,
+  count: number,
+): boolean {
+  let changesLeft = count;
+  for (const [, { changes }] of store.versions.inRange(rangeOf(request))) {
+    changesLeft -= changes.length;
+    if (changesLeft <= 0) return true;
+  }
+  return false;
 }
 
 function mergeSettings(existing: Policy | undefined, request: RequestOf<'set-policy'>): Policy {

@@ -1,7 +1,7 @@
 export interface UserUsage {
-  /** The number of keys whose last writer is this user. */
+  /** The number of keys whose last writer is this user, including deleted keys that have kept versions. */
   readonly keys: number;
-  /** The size of those keys and their values in UTF-8. */
+  /** The size of those keys and their values in UTF-8, plus that of the kept versions that this user wrote. */
   readonly bytes: number;
   readonly leases: number;
   readonly sessions: number;
@@ -69,7 +69,7 @@ export class QuotaUsage {
     return usage;
   }
 
-  #deleteIfEmpty(user: number, { keys, leases, sessions }: MutableUsage): void {
-    if (keys === 0 && leases === 0 && sessions === 0) this.#usageByUser.delete(user);
+  #deleteIfEmpty(user: number, { keys, bytes, leases, sessions }: MutableUsage): void {
+    if (keys === 0 && bytes === 0 && leases === 0 && sessions === 0) this.#usageByUser.delete(user);
   }
 }

@@ -17,6 +17,7 @@ import {
   type Revision,
   UNATTRIBUTED,
 } from './history.ts';
+import { KeptVersions } from './kept-versions.ts';
 import { Leases } from './leases.ts';
 import { Policies } from './policies.ts';
 import { QuotaUsage } from './quota-usage.ts';
@@ -64,6 +65,7 @@ export class Store {
   access: Access;
   /** Immutable, like `access`. */
   policies: Policies;
+  versions: KeptVersions;
   history: History;
   /** The audit log of permission changes and failed logins. Immutable, like `access`. */
   accessLog: AccessLog;
@@ -113,6 +115,7 @@ export class Store {
     this.sessions = new Sessions(this.quotaUsage, source?.sessions);
     this.access = source?.access ?? new Access();
     this.policies = source?.policies ?? new Policies();
+    this.versions = new KeptVersions(this.quotaUsage, source?.versions);
     this.history = new History(history, source?.history);
     this.accessLog = source?.accessLog ?? new AccessLog();
     this.#time = source?.time ?? 0;
@@ -134,9 +137,10 @@ export class Store {
   }
 
   /** Estimated memory use in bytes. */
-  get memory(): { readonly [Kind in 'keys' | 'history' | 'leases' | 'sessions']: number } {
+  get memory(): { readonly [Kind in 'keys' | 'versions' | 'history' | 'leases' | 'sessions']: number } {
     return {
       keys: this.#characters + this.#keys.tree.size * KEY_OVERHEAD_BYTES + this.policies.bytes,
+      versions: this.versions.bytes,
       history: this.history.characters,
       leases: this.leases.size * LEASE_OVERHEAD_BYTES,
       sessions: this.sessions.bytes,
@@ -144,8 +148,8 @@ export class Store {
   }
 
   get bytes(): number {
-    const { keys, history, leases, sessions } = this.memory;
-    return keys + history + leases + sessions;
+    const { keys, versions, history, leases, sessions } = this.memory;
+    return keys + versions + history + leases + sessions;
   }
 
   get size(): number {
@@ -367,11 +371,26 @@ export class Store {
 
   /** Most writes have one event, and an array literal does not reserve spare capacity as `push` does. */
   #recordEvent(event: KeyEvent, replaced: HashedEntry | undefined): void {
+    if (this.policies.size > 0) this.#keepVersion(event, replaced?.owner ?? 0);
     this.#replacedEntries[this.#pendingEvents.length] = replaced;
     if (this.#pendingEvents.length === 0) this.#pendingEvents = [event];
     else this.#pendingEvents.push(event);
     if (event.entry !== undefined) this.#pendingSetCount += 1;
     this.#pendingCharacters += this.history.charactersOf(event);
+  }
+
+  #keepVersion({ key, entry, prev }: KeyEvent, owner: number): void {
+    const limit = this.policies.keepVersionsOf(key);
+    if (limit === 0) return;
+    const change = {
+      key,
+      rev: this.nextRev,
+      item: this.#pendingEvents.length,
+      prev,
+      owner,
+      attribution: this.#attribution,
+    };
+    this.versions.record(change, entry === undefined, limit);
   }
 
   #replaceEntry(key: string, before: HashedEntry | undefined, after: HashedEntry | undefined): void {
@@ -431,6 +450,7 @@ export class Store {
   }
 
   #resetPending(): void {
+    this.versions.endWrite();
     this.#pendingEvents = [];
     this.#pendingSetCount = 0;
     this.#pendingCharacters = 0;
@@ -446,6 +466,7 @@ export class Store {
       if (event === undefined) break;
       const replaced = this.#replacedEntries[this.#pendingEvents.length];
       this.#replaceEntry(event.key, this.#keys.tree.get(event.key), replaced);
+      this.versions.rollBack(event.key, this.nextRev);
     }
     if (this.#pendingEvents.length === 0) this.#resetPending();
     return count;
@@ -495,6 +516,7 @@ export class Store {
     if (oldOrigin !== undefined) this.ancestors = [...this.ancestors, oldOrigin];
     this.tokenKey = undefined;
     this.#keys.rev += NEW_CLUSTER_OFFSET;
+    this.versions.rebase(NEW_CLUSTER_OFFSET);
     this.history.rebase(NEW_CLUSTER_OFFSET);
     this.accessLog = this.accessLog.rebase(NEW_CLUSTER_OFFSET);
     for (const { id } of [...this.leases.entries()]) this.leases.renew(id, this.#time);
@@ -516,6 +538,7 @@ export class Store {
     this.sessions = other.sessions;
     this.access = other.access;
     this.policies = other.policies;
+    this.versions = other.versions;
     other.history.setBounds(this.history.bounds);
     this.history = other.history;
     this.accessLog = other.accessLog;
@@ -538,6 +561,7 @@ export class Store {
     combined.add(this.sessions.digest);
     combined.add(this.access.digest);
     combined.add(this.policies.digest);
+    combined.add(this.versions.digest);
     combined.toggle(hashOfNumbers(this.#time, this.leases.lastId, this.sessions.lastId));
     // At level 1, the hash must match that of versions without feature levels.
     if (this.#featureLevel > 1) combined.toggle(hashOfNumbers(this.#featureLevel));

@@ -49,7 +49,7 @@ export const POLICY_OPS = {
     level: 8,
     // An operator must be able to lower `keepVersions` while the store is full.
     addsData: false,
-    needsTime: true,
+    needsTime: false,
     about:
       'set-policy prefix [keepVersions, sensitive, unset]: creates or changes the policy of a prefix; omitted settings stay unchanged',
     example: '{"op":"set-policy","prefix":"/app/","keepVersions":50}',
@@ -73,6 +73,19 @@ export const POLICY_OPS = {
     required: { prefix: fromLevel(8, prefix) },
     optional: SESSION_FIELDS,
   },
+  purge: {
+    kind: 'change',
+    stage: 5,
+    right: 'write',
+    level: 8,
+    addsData: false,
+    needsTime: false,
+    about:
+      'purge key or prefix: discards the versions that policies keep for these keys, to free their space',
+    example: '{"op":"purge","prefix":"/app/old/"}',
+    required: {},
+    optional: { key: fromLevel(8, key), prefix: fromLevel(8, prefix), ...SESSION_FIELDS },
+  },
   policies: {
     kind: 'read',
     stage: 5,
@@ -88,4 +101,9 @@ export const POLICY_OPS = {
 export function checkSetPolicy(request: PolicySettings & { readonly unset?: readonly string[] }): void {
   const name = POLICY_SETTINGS.find(name => request[name] !== undefined && request.unset?.includes(name));
   if (name !== undefined) rejectField('unset', `set-policy cannot both set and unset "${name}"`);
+}
+
+export function checkPurge(request: { readonly key?: string; readonly prefix?: string }): void {
+  if ((request.key === undefined) === (request.prefix === undefined))
+    rejectField('key', 'purge requires exactly one of "key" and "prefix"');
 }

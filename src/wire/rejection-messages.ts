@@ -21,9 +21,11 @@ const VALUE_MISMATCHES: Readonly<Record<Comparison, string>> = {
   '>': 'is not greater than',
 };
 
+const FREE_KEYS_HINT = 'remove some keys, discard any kept versions (raftline policy purge)';
+
 const QUOTA_DESCRIPTIONS: Readonly<Record<keyof RoleLimits, readonly [unit: string, hint: string]>> = {
-  keys: ['keys', 'remove some keys'],
-  bytes: ['bytes of keys and values', 'remove some keys'],
+  keys: ['keys', FREE_KEYS_HINT],
+  bytes: ['bytes of keys and values', FREE_KEYS_HINT],
   leases: ['leases', 'revoke some leases'],
   sessions: ['sessions', 'wait for some to expire, write without a session'],
   watches: ['watches per node', 'cancel some watches'],

@@ -153,6 +153,7 @@ describe('memory accounting of a store', () => {
       keys: 160 + 7,
       history: 4 * 64 + 8 + 4 + 7 + 5,
       leases: 400,
+      versions: 0,
       sessions: 400 + 220 + retained,
     };
     const replaced = new Store();

@@ -1,0 +1,57 @@
+/** Reads of the past that the history has compacted, from the versions that policies keep. */
+import { isWithinPrefix, type KeyRange, type KeyTarget, rangeOf } from '../kv/key-range.ts';
+import type { Entry } from '../kv/keyspace.ts';
+import { byCodePoint } from '../wire/key-order.ts';
+import { byPosition, type KeptChange, type Moment, type Position } from './kept-versions.ts';
+import type { Store, Work } from './store.ts';
+import type { WorkMeter } from './work.ts';
+
+/** Since when the changes of every key in a range have been recorded; undefined unless one policy covers the range. */
+export function startOfKeeping({ policies, versions }: Store, range: KeyRange): Moment | undefined {
+  for (let chain = policies.matching(range.from); chain !== undefined; chain = chain.outer) {
+    const { prefix } = chain.policy;
+    const start = versions.starts.get(prefix);
+    if (start !== undefined && isWithinPrefix(range, prefix)) return start;
+  }
+  return undefined;
+}
+
+/** The oldest revision at which every key of a range is known, from the history or from the kept versions. */
+export function* oldestKnown(store: Store, range: KeyRange, meter: WorkMeter): Work<Moment> {
+  const { history, versions } = store;
+  const compacted = { rev: history.compacted, date: history.attributionOf(history.compacted).date };
+  let oldest = startOfKeeping(store, range) ?? compacted;
+  for (const purge of versions.purges) if (purge.rev > oldest.rev && overlap(purge, range)) oldest = purge;
+  for (const [key, { trimmed }] of versions.inRange(range)) {
+    if (oldest.rev >= compacted.rev) break;
+    if (trimmed !== undefined && trimmed.rev > oldest.rev) oldest = trimmed;
+    if (meter.endsStep(1, key.length)) yield;
+  }
+  return oldest.rev < compacted.rev ? oldest : compacted;
+}
+
+function overlap(a: KeyRange, b: KeyRange): boolean {
+  return isBeforeEnd(a.from, b) && isBeforeEnd(b.from, a);
+}
+
+function isBeforeEnd(key: string, { to }: KeyRange): boolean {
+  return to === undefined || byCodePoint(key, to) < 0;
+}
+
+/** Kept changes from a position on, oldest first. They include all those of the target, and possibly others. */
+export function keptChangesFrom(
+  { versions }: Store,
+  target: KeyTarget,
+  start: Position,
+): Iterable<KeptChange> {
+  if (target.key !== undefined)
+    return versions.get(target.key)?.changes.filter(change => byPosition(change, start) >= 0) ?? [];
+  const [first] = versions.inRange(rangeOf(target));
+  return first === undefined ? [] : versions.changesFrom(start);
+}
+
+/** The entry that a kept change wrote; undefined if it deleted the key. */
+export function entryAfter(store: Store, { key, rev }: KeptChange): Entry | undefined {
+  const next = store.versions.get(key)?.changes.find(change => change.rev > rev);
+  return next === undefined ? store.get(key) : next.prev;
+}

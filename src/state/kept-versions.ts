@@ -1,0 +1,298 @@
+/**
+ * The versions that policies keep. Unlike the `History`, they are replicated state: they count toward quotas, and so
+ * decide whether a write succeeds.
+ *
+ * For each key, this is an undo log: a change holds the entry that it replaced. The entry that it wrote is the `prev` of
+ * the key's next change, or else the current entry. Setting a policy therefore copies nothing.
+ */
+import { BTree, type Tree } from '../kv/b-tree.ts';
+import type { KeyRange } from '../kv/key-range.ts';
+import type { Entry } from '../kv/keyspace.ts';
+import { byCodePoint } from '../wire/key-order.ts';
+import { keyBytes, utf8Bytes } from '../wire/text.ts';
+import { Digest, fingerprintOf, type Hash } from './digest.ts';
+import type { Attribution } from './history.ts';
+import type { QuotaUsage } from './quota-usage.ts';
+
+/** A revision, and its time in Unix milliseconds. Times are not hashed, since the epoch is not. */
+export interface Moment {
+  readonly rev: number;
+  readonly date?: number | undefined;
+}
+
+/** Where a change is in the history: its revision, and its index among the events of that revision. */
+export interface Position {
+  readonly rev: number;
+  readonly item: number;
+}
+
+/** A write or a deletion of one key. */
+export interface KeptChange extends Position {
+  readonly key: string;
+  /** The entry before this revision; undefined if the key was absent. */
+  readonly prev: Entry | undefined;
+  /** The id of the user who wrote `prev`, and whose quota it counts toward; 0 if there is none. */
+  readonly owner: number;
+  readonly attribution: Attribution;
+}
+
+interface HashedChange extends KeptChange {
+  readonly hash: Hash;
+}
+
+/** The kept changes of one key. Immutable. */
+export interface KeyVersions {
+  /** Oldest first, and never empty. */
+  readonly changes: readonly HashedChange[];
+  /** Whether the last change is a deletion. */
+  readonly isDeleted: boolean;
+  /** The last change that was dropped. The key is unknown before that revision. */
+  readonly trimmed: Moment | undefined;
+}
+
+/** A range whose versions were purged, so that it is unknown before that revision. */
+export interface Purge extends KeyRange, Moment {}
+
+/** Beyond this number, the two oldest purges are merged into one that covers both. */
+const MAX_PURGES = 256;
+const VISITS_PER_STEP = 512;
+/** Estimated memory overhead per change and per key. */
+const CHANGE_OVERHEAD_BYTES = 300;
+const KEY_OVERHEAD_BYTES = 150;
+
+export class KeptVersions {
+  readonly #byKey: Tree<string, KeyVersions>;
+  /** All changes, oldest first. */
+  readonly #byPosition: Tree<Position, KeptChange>;
+  readonly #digest: Digest;
+  readonly #quotaUsage: QuotaUsage;
+  #starts: ReadonlyMap<string, Moment>;
+  #purges: readonly Purge[];
+  #bytes: number;
+  /** What the keys of the current write had before it, for a rollback. */
+  readonly #beforeWrite = new Map<string, KeyVersions>();
+
+  /** Creates an empty table, or a copy of `source` in O(1). */
+  constructor(quotaUsage: QuotaUsage, source?: KeptVersions) {
+    this.#quotaUsage = quotaUsage;
+    this.#byKey = source === undefined ? new BTree(undefined, byCodePoint) : source.#byKey.clone();
+    this.#byPosition = source === undefined ? new BTree(undefined, byPosition) : source.#byPosition.clone();
+    this.#digest = new Digest(source === undefined ? undefined : source.#digest);
+    this.#starts = source?.starts ?? new Map();
+    this.#purges = source?.purges ?? [];
+    this.#bytes = source?.bytes ?? 0;
+  }
+
+  /** Estimated memory use. */
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  get digest(): Digest {
+    const combined = new Digest(this.#digest);
+    for (const [prefix, { rev }] of this.#starts) combined.toggle(fingerprintOf({ prefix, rev }));
+    if (this.#purges.length > 0)
+      combined.toggle(fingerprintOf(this.#purges.map(({ from, to, rev }) => ({ from, to, rev }))));
+    return combined;
+  }
+
+  /** For the prefix of each policy with `keepVersions`: the revision after which its changes have been recorded. */
+  get starts(): ReadonlyMap<string, Moment> {
+    return this.#starts;
+  }
+
+  /** Oldest first. */
+  get purges(): readonly Purge[] {
+    return this.#purges;
+  }
+
+  get(key: string): KeyVersions | undefined {
+    return this.#byKey.get(key);
+  }
+
+  /** The keys of a range that have kept changes, in order. */
+  inRange(range: KeyRange): Iterable<readonly [key: string, KeyVersions]> {
+    return pairsInRange(this.#byKey, range);
+  }
+
+  /** The changes of all keys from a position on, oldest first. */
+  changesFrom(start: Position): Iterable<KeptChange> {
+    return this.#byPosition.values(start);
+  }
+
+  /** The last revision with a kept change that was made before `date`. */
+  lastBefore(date: number): Moment | undefined {
+    let found: Moment | undefined;
+    for (let low = 0, high = this.#byPosition.maxKey()?.rev ?? -1; low <= high; ) {
+      const middle = low + Math.floor((high - low) / 2);
+      const [, change] = this.#byPosition.getPairOrNextHigher({ rev: middle, item: 0 }) ?? [];
+      if (change === undefined || (change.attribution.date ?? date) >= date) high = middle - 1;
+      else {
+        found = momentOf(change);
+        low = change.rev + 1;
+      }
+    }
+    return found;
+  }
+
+  /** Records a `put` or `delete` of the current write, and keeps the last `limit` changes of its key. */
+  record(change: KeptChange, isDeleted: boolean, limit: number): void {
+    const { key, rev } = change;
+    const current = this.#byKey.get(key);
+    const last = current?.changes.at(-1);
+    if (current === undefined || last?.rev !== rev) {
+      if (current !== undefined) this.#beforeWrite.set(key, current);
+      const changes = [...(current?.changes ?? []), withHash(change)];
+      this.#replace(key, current, withLast({ changes, isDeleted, trimmed: current?.trimmed }, limit));
+    } else if (isDeleted && last.prev === undefined) this.rollBack(key, rev);
+    else this.#replace(key, current, { ...current, isDeleted });
+  }
+
+  /** Undoes what the current write, which would get the revision `rev`, has recorded for a key. */
+  rollBack(key: string, rev: number): void {
+    const current = this.#byKey.get(key);
+    if (current?.changes.at(-1)?.rev === rev) this.#replace(key, current, this.#beforeWrite.get(key));
+  }
+
+  /** Called when the current write is committed or rolled back. */
+  endWrite(): void {
+    if (this.#beforeWrite.size > 0) this.#beforeWrite.clear();
+  }
+
+  /** Keeps the last `limitOf(key)` changes of each key in a range, which may be 0. Returns how many were dropped. */
+  *trim(range: KeyRange, limitOf: (key: string) => number): Generator<void, number, void> {
+    let dropped = 0;
+    let visitsInStep = 0;
+    for (const [key, current] of pairsInRange(this.#byKey.clone(), range)) {
+      const limit = limitOf(key);
+      const excess = Math.max(0, current.changes.length - limit);
+      if (excess > 0) this.#replace(key, current, limit === 0 ? undefined : withLast(current, limit));
+      dropped += excess;
+      visitsInStep += 1 + excess;
+      if (visitsInStep < VISITS_PER_STEP) continue;
+      visitsInStep = 0;
+      yield;
+    }
+    return dropped;
+  }
+
+  setStart(prefix: string, start: Moment | undefined): void {
+    const starts = new Map(this.#starts);
+    if (start === undefined) starts.delete(prefix);
+    else starts.set(prefix, start);
+    this.#starts = starts;
+    if (starts.size === 0) this.#purges = [];
+  }
+
+  addPurge(purge: Purge): void {
+    const purges = [...this.#purges.filter(older => !encloses(purge, older)), purge];
+    const [oldest, next, ...rest] = purges;
+    const isFull = oldest !== undefined && next !== undefined && purges.length > MAX_PURGES;
+    this.#purges = isFull ? [{ ...next, ...enclosingRange(oldest, next) }, ...rest] : purges;
+  }
+
+  /** Unlike `addPurge`, this keeps older purges that the new one encloses, which a merge can leave behind. */
+  restorePurge(purge: Purge): void {
+    this.#purges = [...this.#purges, purge];
+  }
+
+  /** Adds a key from a snapshot. */
+  restore(
+    key: string,
+    changes: readonly KeptChange[],
+    isDeleted: boolean,
+    trimmed: Moment | undefined,
+  ): void {
+    this.#replace(key, this.#byKey.get(key), { changes: changes.map(withHash), isDeleted, trimmed });
+  }
+
+  /** See `Store.rebaseForNewCluster`. */
+  rebase(offset: number): void {
+    const shift = <T extends Moment>(item: T): T => ({ ...item, rev: item.rev + offset });
+    const all = this.#byKey.toArray();
+    // After several restores, a shifted position could otherwise collide with one that is yet to be shifted.
+    for (const [key, versions] of all) this.#replace(key, versions, undefined);
+    for (const [key, { changes, isDeleted, trimmed }] of all)
+      this.restore(key, changes.map(shift), isDeleted, trimmed && shift(trimmed));
+    this.#starts = new Map([...this.#starts].map(([prefix, start]) => [prefix, shift(start)]));
+    this.#purges = this.#purges.map(shift);
+  }
+
+  #replace(key: string, before: KeyVersions | undefined, after: KeyVersions | undefined): void {
+    if (after === undefined) this.#byKey.delete(key);
+    else this.#byKey.set(key, after);
+    if (before !== undefined) this.#account(key, before, after, -1);
+    if (after !== undefined) this.#account(key, after, before, 1);
+  }
+
+  /** Adds or subtracts a key's versions, except for the changes that `other` has too. */
+  #account(key: string, versions: KeyVersions, other: KeyVersions | undefined, sign: 1 | -1): void {
+    const { changes, isDeleted, trimmed } = versions;
+    const firstShared = other?.changes[0]?.rev ?? Number.POSITIVE_INFINITY;
+    const lastShared = other?.changes.at(-1)?.rev ?? 0;
+    for (const change of changes)
+      if (change.rev < firstShared || change.rev > lastShared) this.#accountChange(change, sign);
+    this.#bytes += sign * KEY_OVERHEAD_BYTES;
+    if (isDeleted || trimmed !== undefined)
+      this.#digest.toggle(fingerprintOf([key, isDeleted, trimmed?.rev]));
+    // Otherwise a user with a quota of keys could fill the memory with deleted ones.
+    const owner = isDeleted ? (changes.at(-1)?.owner ?? 0) : 0;
+    if (owner > 0) this.#quotaUsage.addKeys(owner, sign, 0);
+  }
+
+  #accountChange(change: HashedChange, sign: 1 | -1): void {
+    const { key, prev, owner, attribution, hash } = change;
+    if (sign === 1) this.#byPosition.set(change, change);
+    else this.#byPosition.delete(change);
+    this.#digest.toggle(hash);
+    const characters = key.length + (prev?.value.length ?? 0) + (attribution.message?.length ?? 0);
+    this.#bytes += sign * (CHANGE_OVERHEAD_BYTES + characters);
+    if (prev !== undefined && owner > 0)
+      this.#quotaUsage.addKeys(owner, 0, sign * (keyBytes(key) + utf8Bytes(prev.value)));
+  }
+}
+
+function* pairsInRange(
+  tree: Tree<string, KeyVersions>,
+  { from, to }: KeyRange,
+): Generator<readonly [key: string, KeyVersions]> {
+  for (const pair of tree.entries(from)) {
+    if (to !== undefined && byCodePoint(pair[0], to) >= 0) return;
+    yield pair;
+  }
+}
+
+export function byPosition(a: Position, b: Position): number {
+  return a.rev - b.rev || a.item - b.item;
+}
+
+function momentOf({ rev, attribution }: KeptChange): Moment {
+  return { rev, date: attribution.date };
+}
+
+function withHash({ key, rev, item, prev, owner, attribution }: KeptChange): HashedChange {
+  const hash = fingerprintOf(
+    [key, rev, item, owner, attribution.user, attribution.message, prev],
+    undefined,
+    true,
+  );
+  return { key, rev, item, prev, owner, attribution, hash };
+}
+
+function withLast(versions: KeyVersions, limit: number): KeyVersions {
+  const { changes, isDeleted } = versions;
+  const lastDropped = changes.at(-limit - 1);
+  if (lastDropped === undefined) return versions;
+  return { changes: changes.slice(-limit), isDeleted, trimmed: momentOf(lastDropped) };
+}
+
+function encloses(outer: KeyRange, inner: KeyRange): boolean {
+  const { from, to } = enclosingRange(outer, inner);
+  return from === outer.from && to === outer.to;
+}
+
+function enclosingRange(a: KeyRange, b: KeyRange): KeyRange {
+  const from = byCodePoint(a.from, b.from) < 0 ? a.from : b.from;
+  if (a.to === undefined || b.to === undefined) return { from, to: undefined };
+  return { from, to: byCodePoint(a.to, b.to) > 0 ? a.to : b.to };
+}
