@@ -7,6 +7,7 @@ export const STANDALONE_COMMANDS: CommandLoaders = {
   backup: async () => (await import('../cli/files/backup.ts')).backup,
   restore: async () => (await import('../cli/files/restore.ts')).restore,
   edit: async () => (await import('../cli/keys/edit.ts')).edit,
+  ui: async () => (await import('../cli/console/ui.ts')).ui,
   env: async () => (await import('../cli/watching/env.ts')).env,
   render: async () => (await import('../cli/watching/render.ts')).render,
   export: async () => (await import('../cli/files/export.ts')).exportKeys,

@@ -1,10 +1,18 @@
 import { randomUUID } from 'node:crypto';
-import { type ChangePlan, type Client, ClientError, type HistoryEvent } from '../../client/client.ts';
+import {
+  type ChangePlan,
+  type Client,
+  ClientError,
+  type HistoryEvent,
+  type Policy,
+} from '../../client/client.ts';
 import type { PageReply } from '../../client/results.ts';
 import { encodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
+import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
+import { LIMITS } from '../../src/wire/limits.ts';
 import { isSensitive } from '../../src/wire/sensitive.ts';
-import { truncateText } from '../../src/wire/text.ts';
+import { isLongerThan, truncateText } from '../../src/wire/text.ts';
 import { reportHealth } from '../cluster/status.ts';
 import type { ConsoleApi, HistoryEntry, PolicyView, Target } from './api.ts';
 import { diffOf, displayValue, listedDiffs, type ValueChange } from './diffs.ts';
@@ -24,7 +32,7 @@ export function createBackend(currentClient: () => Client): ConsoleApi {
 
   /** Call it after reading the values, so that it knows every policy that is older than they are. */
   const sensitivity = async () => {
-    const policies = await readPolicies(currentClient());
+    const policies = await loadPolicies(currentClient());
     return (key: string) => isSensitive(policies, key);
   };
   const maskedDiff = async (key: string, change: ValueChange, reveal: boolean) =>
@@ -36,9 +44,13 @@ export function createBackend(currentClient: () => Client): ConsoleApi {
       const [permissions, { level = 0 }, policies] = await Promise.all([
         readPermissions(client),
         client.status(),
-        readPolicies(client, 'stale'),
+        loadPolicies(client),
       ]);
-      return { ...permissions, supportsMessages: level >= 8, policies };
+      return {
+        ...permissions,
+        supportsMessages: level >= FEATURE_LEVEL.policies,
+        policies: policies.map(viewOf),
+      };
     },
 
     health: () => reportHealth(currentClient()),
@@ -69,8 +81,7 @@ export function createBackend(currentClient: () => Client): ConsoleApi {
       const isMasked = await sensitivity();
       const listedDiff = listedDiffs();
       const entries = events.slice(0, limit).map((event): HistoryEntry => {
-        const { key, rev, time, user } = event;
-        const message = undefined;
+        const { key, rev, time, user, message } = event;
         const type = event.type === 'remove' ? 'removed' : event.version === 1 ? 'added' : 'changed';
         return { key, rev, time, user, message, type, diff: listedDiff(changeOf(event), isMasked(key)) };
       });
@@ -97,8 +108,10 @@ export function createBackend(currentClient: () => Client): ConsoleApi {
     },
 
     async save({ key, value, mod, keepLease, message }) {
-      const options = { ...writeOptions(mod, message), ...(keepLease && { keep: 'lease' as const }) };
-      return { rev: (await currentClient().set(key, value, options)).mod };
+      // etcd clients can write values above the usual limit, and these must be editable too.
+      const large = isLongerThan(value, LIMITS.value);
+      const fields = { key, value, ...writeOptions(mod, message), ...(keepLease && { keep: 'lease' }) };
+      return { rev: (await currentClient().request('set', large ? { ...fields, large } : fields)).rev };
     },
 
     async remove({ key, mod, message }) {
@@ -159,7 +172,16 @@ async function latestEvents(
   return events.slice(-count).sort((a, b) => b.rev - a.rev);
 }
 
-async function readPolicies(_client: Client, _read?: 'stale'): Promise<PolicyView[]> {
-  void ClientError;
-  return [];
+function viewOf({ prefix, keepVersions, sensitive = [] }: Policy): PolicyView {
+  return { prefix, keepVersions, sensitive, schema: undefined };
+}
+
+/** Nodes from before policies have none. */
+async function loadPolicies(client: Client): Promise<Policy[]> {
+  try {
+    return await client.policies();
+  } catch (error) {
+    if (error instanceof ClientError && ['UNKNOWN_OP', 'WRONG_STAGE'].includes(error.code)) return [];
+    throw error;
+  }
 }

@@ -1,3 +1,4 @@
+import { hasPrefix } from '../../src/wire/binary-key.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import type { Target } from './api.ts';
 
@@ -104,9 +105,7 @@ export class KeyTree {
   }
 
   #endOf(prefix: string, start: number): number {
-    return partitionPoint(start, this.#keys.length, index =>
-      (this.#keys[index] as string).startsWith(prefix),
-    );
+    return partitionPoint(start, this.#keys.length, index => hasPrefix(this.#keys[index] as string, prefix));
   }
 }
 

@@ -1,5 +1,6 @@
 import type { Client } from '../../client/client.ts';
 import type { WhoamiReply } from '../../client/results.ts';
+import { hasPrefix } from '../../src/wire/binary-key.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 
 export interface Permissions {
@@ -20,7 +21,7 @@ function outermost(prefixes: readonly string[]): string[] {
   const roots: string[] = [];
   for (const prefix of prefixes.toSorted(byCodePoint)) {
     const last = roots.at(-1);
-    if (last === undefined || !prefix.startsWith(last)) roots.push(prefix);
+    if (last === undefined || !hasPrefix(prefix, last)) roots.push(prefix);
   }
   return roots;
 }

@@ -1,4 +1,5 @@
-import { spawnSync } from 'node:child_process';
+import { spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
 import {
   cpSync,
   existsSync,
@@ -17,6 +18,8 @@ import { expect } from 'chai';
 import { connect } from '../../client/client.ts';
 import { startStore } from '../../client/testing.ts';
 import { slowdownFactor } from '../../sim/deadline.ts';
+import { callConsole, urlOf } from '../cli/console/console-fixture.ts';
+import { FeatureFixture } from '../shared/feature-fixture.ts';
 import { long } from '../shared/long.ts';
 import { LabProgram } from '../shared/program.ts';
 import { skip } from '../shared/skip.ts';
@@ -207,6 +210,22 @@ long.describe('the package', function () {
     });
     expect(status, stderr).to.equal(0);
     expect(stdout).to.contain('"value":"1"');
+  });
+
+  long.it('the installed console serves its page and the keys', async () => {
+    const cluster = new FeatureFixture();
+    await cluster.start();
+    const program = join(project, 'node_modules', '.bin', 'raftline');
+    const ui = spawn(program, ['ui', '--address', cluster.address, '--timeout', '60s'], { cwd: project });
+    try {
+      const url = String((await once(ui.stdout, 'data'))[0]).trim();
+      expect(await (await fetch(url)).text()).to.contain('console.js');
+      expect(await (await fetch(urlOf(url, '/console.js'))).text()).to.contain('THIRD-PARTY-NOTICES.txt');
+      expect(await callConsole(url, 'session', {})).to.deep.include({ readable: [''] });
+    } finally {
+      ui.kill();
+      await cluster.close();
+    }
   });
 
   it('the package has the licence of each library in the console', () => {

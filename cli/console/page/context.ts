@@ -1,5 +1,6 @@
 import { createContext } from 'preact';
 import { useContext } from 'preact/hooks';
+import { hasPrefix } from '../../../src/wire/binary-key.ts';
 import type { Session } from '../api.ts';
 
 /** An unsaved value. `mod` is the mod revision that it is based on, or 0 for a new key. */
@@ -24,5 +25,5 @@ export function useConsole(): ConsoleState {
 }
 
 export function isCovered(prefixes: readonly string[], path: string): boolean {
-  return prefixes.some(prefix => path.startsWith(prefix));
+  return prefixes.some(prefix => hasPrefix(path, prefix));
 }

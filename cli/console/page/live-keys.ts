@@ -1,4 +1,5 @@
 import { useEffect, useState } from 'preact/hooks';
+import { hasPrefix } from '../../../src/wire/binary-key.ts';
 import type { Target } from '../api.ts';
 import { KeyTree } from '../key-tree.ts';
 import { type Query, sleep, useInterval } from './hooks.ts';
@@ -18,7 +19,7 @@ export function invalidate(keys?: readonly string[]): void {
 export function useLiveReload({ reload, error }: Query<unknown>, { path, isPrefix }: Target): void {
   useEffect(() => {
     const listener = (keys: readonly string[] | undefined) => {
-      if (keys?.some(key => (isPrefix ? key.startsWith(path) : key === path)) ?? true) reload();
+      if (keys?.some(key => (isPrefix ? hasPrefix(key, path) : key === path)) ?? true) reload();
     };
     listeners.add(listener);
     return () => void listeners.delete(listener);

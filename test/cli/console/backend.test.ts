@@ -4,6 +4,7 @@ import { expect } from 'chai';
 import type { Diff, KeyFeedEvent } from '../../../cli/console/api.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { FeatureFixture } from '../../shared/feature-fixture.ts';
+import { long } from '../../shared/long.ts';
 import { ConsoleFixture, urlOf } from './console-fixture.ts';
 
 const linesOf = (diff: Diff | undefined) =>
@@ -88,6 +89,13 @@ describe('the API of the console', () => {
     expect(await cluster.admin.get('/own/leased')).not.to.have.property('lease');
   });
 
+  long.it('a value above the usual size limit can be saved, up to the limit for large values', async () => {
+    const { rev } = await ui.call('save', edit('/large', 'x'.repeat(1_500_000), 0));
+    expect((await ui.call('entry', { key: '/large', reveal: false })).value).to.have.length(1_500_000);
+    const failure = await ui.failureOf('save', edit('/large', 'x'.repeat(3_000_000), rev));
+    expect(failure).to.include({ code: 'TOO_LARGE', definite: true });
+  });
+
   it('the history is newest first, and defers the diff of a large value', async () => {
     await set('/history/a', '');
     const rev = await set('/history/a', 'x'.repeat(10_000));
@@ -125,6 +133,39 @@ describe('the API of the console', () => {
     ]);
     await ui.call('applyRollback', { plan, message: '' });
     expect([await storedValue('/undo/a'), await storedValue('/undo/b')]).to.deep.equal(['good', null]);
+  });
+
+  it('no reply contains a sensitive value, unless the request asks for it', async () => {
+    const key = '/vault/db/password';
+    const rev = await set(key, 'secret 1');
+    await cluster.admin.setPolicy('/vault/', { sensitive: ['db/*'] });
+    const mod = await set(key, 'secret 2');
+    const preview = await ui.call('planRollback', { path: '/vault/', isPrefix: true, rev });
+    const readKey = (reveal: boolean) =>
+      Promise.all([
+        ui.call('entry', { key, reveal }),
+        ui.call('historyDiff', { key, rev: mod, reveal }),
+        ui.call('review', { ...edit(key, 'secret 3', mod), reveal }),
+        ui.call('rollbackDiff', { plan: preview.plan, key, reveal }),
+      ]);
+    const replies = [
+      preview,
+      await readKey(false),
+      await ui.call('children', { prefix: '/vault/db/' }),
+      await ui.call('history', { path: '', isPrefix: true, limit: 10 }),
+      await ui.call('history', { path: key, isPrefix: false, limit: 10 }),
+      await ui.failureOf('save', edit(key, 'secret 3', rev)),
+    ];
+    expect(JSON.stringify(replies)).not.to.contain('secret');
+    for (const reply of await readKey(true)) expect(JSON.stringify(reply)).to.contain('secret 2');
+  });
+
+  it('a policy also masks values for a user who may read only a part of its prefix', async () => {
+    await cluster.admin.setPolicy('/sh', { sensitive: ['ared/token'] });
+    await set('/shared/token', 'secret');
+    ui.client = cluster.connect('app');
+    const entry = await ui.call('entry', { key: '/shared/token', reveal: false });
+    expect(entry).to.include({ value: null, isSensitive: true });
   });
 
   it('the console has the permissions of its user, and no others', async () => {

@@ -1,0 +1,43 @@
+import { clientCommand, runUntilStopped, whenAborted } from '../program/command-context.ts';
+import { UsageError } from '../program/command-spec.ts';
+import { print, printError } from '../program/output.ts';
+import { readPermissions } from './permissions.ts';
+import { ConsoleServer } from './server.ts';
+
+const MAX_PORT = 65_535;
+
+export const ui = clientCommand({
+  name: 'ui',
+  about: 'serves a web console for browsing, editing and rolling back keys',
+  usage: 'ui [--port N]',
+  details: `Prints a URL, and serves the console on 127.0.0.1 until Ctrl-C. The console acts with the login and certificates of this
+command, so anyone on this machine who has the URL has your permissions. The token in the URL is new at each start. Give the
+addresses of several nodes, so that the console can fail over.
+
+  raftline ui --address 10.0.0.1:7001,10.0.0.2:7001 --user ann`,
+  flags: { port: { type: 'integer', value: 'N', about: 'the port to listen on (default: any free port)' } },
+  hasSession: true,
+  staysConnected: true,
+  async perform({ flags }, context) {
+    const port = Number(flags.port ?? 0);
+    if (port > MAX_PORT) throw new UsageError(`ui: invalid --port ${port}: expected 0 to ${MAX_PORT}`);
+    const { client } = context;
+    // Report a wrong address or login here, and not in the browser. Neither request needs a quorum.
+    await Promise.all([client.status(), readPermissions(client)]);
+    const server = new ConsoleServer(() => client);
+    const url = await server.open(port).catch(({ code }: NodeJS.ErrnoException) => {
+      throw new UsageError(`ui: cannot listen on port ${port} (${code}): choose another with --port`);
+    });
+    try {
+      await runUntilStopped(context, async stopSignal => {
+        await print(flags.json ? JSON.stringify({ url }) : url);
+        if (!flags.quiet)
+          printError('ui: open this URL in a browser, and keep it private; Ctrl-C stops the console');
+        await whenAborted(stopSignal);
+      });
+    } finally {
+      await server.close();
+    }
+    return 0;
+  },
+});

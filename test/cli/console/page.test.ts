@@ -1,0 +1,337 @@
+import { readFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { expect } from 'chai';
+import type { Browser, Page } from 'playwright-core';
+import { CHROMIUM, NO_BROWSER, openBrowser, openPage } from '../../lab/web/browser.ts';
+import { eventually } from '../../shared/cluster.ts';
+import { FeatureFixture } from '../../shared/feature-fixture.ts';
+import { long } from '../../shared/long.ts';
+import { skip } from '../../shared/skip.ts';
+import { ConsoleFixture } from './console-fixture.ts';
+
+interface AxeResults {
+  readonly violations: readonly { readonly id: string; readonly nodes: readonly { html: string }[] }[];
+}
+
+long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})` : ''}`, function () {
+  this.timeout(180_000).slow(20_000);
+  let cluster: FeatureFixture;
+  let browser: Browser;
+  let ui: ConsoleFixture;
+  let page: Page;
+  let faults: string[] = [];
+  const requestedUrls: string[] = [];
+
+  before(async function () {
+    if (CHROMIUM === undefined) skip(this, 'needs chromium');
+    cluster = new FeatureFixture();
+    await cluster.start();
+    await cluster.logIn({ read: ['/readable/'], write: ['/writable/'] });
+    ui = await ConsoleFixture.open(cluster.connect('root'));
+    browser = await openBrowser();
+    ({ page, faults } = await openPage(browser, 'about:blank'));
+    page.on('request', request => requestedUrls.push(request.url()));
+    await page.goto(ui.url);
+  });
+
+  after(async () => {
+    await browser?.close();
+    await ui?.close();
+    await cluster?.close();
+  });
+
+  afterEach(() => {
+    // Chromium also logs each reply with an error status, which the page shows to the user.
+    const errors = faults.splice(0).filter(fault => !/status of (400|409|503)/.test(fault));
+    expect(errors, 'errors in the browser').to.deep.equal([]);
+    const { origin } = new URL(ui.url);
+    expect(requestedUrls.splice(0).filter(url => !url.startsWith(`${origin}/`))).to.deep.equal([]);
+  });
+
+  const set = async (key: string, value: string) => (await cluster.admin.set(key, value)).mod;
+  const storedValue = async (key: string) => (await cluster.admin.get(key)).value;
+  const button = (name: string) => page.getByRole('button', { name, exact: true });
+  const editor = () => page.getByRole('textbox', { name: 'Value' });
+  const dialog = () => page.getByRole('dialog');
+  const row = (path: string) => page.getByRole('tree').getByTitle(path, { exact: true });
+  const shows = (text: string | RegExp) => page.locator('main').getByText(text).first().waitFor();
+
+  async function open(kind: 'key' | 'prefix', path: string, suffix = ''): Promise<void> {
+    await page.goto(`${ui.url}#${kind}=${encodeURIComponent(path)}${suffix}`);
+    await eventually(`${path} is shown`, async () => (await page.locator('h1').textContent()) === path);
+  }
+
+  async function replaceText(text: string): Promise<void> {
+    await editor().press('ControlOrMeta+a');
+    await page.keyboard.insertText(text);
+  }
+
+  async function confirm(action: string): Promise<void> {
+    await button(action).click();
+    await dialog().waitFor({ state: 'detached' });
+  }
+
+  async function save(): Promise<void> {
+    await button('Review and save…').click();
+    await confirm('Save');
+  }
+
+  it('a key can be found, edited, reviewed and saved with the keyboard alone', async () => {
+    await set('/keyboard/pageSize', '20');
+    await row('/keyboard/').waitFor();
+    const { keyboard } = page;
+    await keyboard.press('/');
+    await keyboard.type('KEYB size');
+    await page.getByText(/^1 of \d+ keys?$/).waitFor();
+    await keyboard.press('Enter');
+    await editor().waitFor();
+    for (let tabs = 0; (await page.locator('.cm-content:focus').count()) === 0; tabs += 1) {
+      expect(tabs, 'presses of Tab before the editor').to.be.below(10);
+      await keyboard.press('Tab');
+    }
+    await replaceText('50');
+    await page.locator('.primary:enabled').waitFor();
+    await keyboard.press('ControlOrMeta+s');
+    await dialog().locator('.diff-line').first().waitFor();
+    expect(await dialog().locator('.diff-line').allTextContents()).to.deep.equal(['−20', '+50']);
+    expect(await storedValue('/keyboard/pageSize')).to.equal('20');
+    await keyboard.type('raise page size');
+    await keyboard.press('Enter');
+    await dialog().waitFor({ state: 'detached' });
+    expect(await storedValue('/keyboard/pageSize')).to.equal('50');
+    const { events } = await cluster.admin.history('/keyboard/pageSize');
+    expect(events.at(-1)).to.include({ user: 'root', message: 'raise page size' });
+    await page.locator('.cm-content:focus').waitFor();
+    await page.getByRole('searchbox').clear();
+  });
+
+  it('the arrow keys move through the tree, and expand and collapse prefixes', async () => {
+    for (const key of ['/tree/a/1', '/tree/b']) await set(key, 'x');
+    await open('key', '/tree/b');
+    await row('/tree/b').waitFor();
+    const moves = [
+      ['ArrowUp', '/tree/a/', 'false'],
+      ['ArrowRight', '/tree/a/', 'true'],
+      ['ArrowRight', '/tree/a/1', undefined],
+      ['ArrowLeft', '/tree/a/', 'true'],
+      ['ArrowLeft', '/tree/a/', 'false'],
+      ['ArrowDown', '/tree/b', undefined],
+      ['Home', '/', 'true'],
+    ] as const;
+    for (const [key, path, isExpanded] of moves) {
+      await page.getByRole('tree').press(key);
+      await page
+        .locator(`.cursor[title="${path}"]${isExpanded ? `[aria-expanded=${isExpanded}]` : ''}`)
+        .waitFor();
+    }
+  });
+
+  it('the tree and an unedited value follow the store, and only the rows in view are rendered', async () => {
+    await set('/live/a', 'first');
+    await open('key', '/live/a');
+    await shows('first');
+    await set('/live/a', 'second');
+    await shows('second');
+    await Promise.all(Array.from({ length: 500 }, (_, index) => set(`/live/many-${index}`, '')));
+    await row('/live/').getByText('501').waitFor();
+    expect(await page.getByRole('treeitem').count()).to.be.below(100);
+    await cluster.admin.remove({ prefix: '/live/' });
+    await shows('This key does not exist.');
+    await row('/live/').waitFor({ state: 'detached' });
+  });
+
+  it('a concurrent edit is shown, and is replaced only after the user has accepted that', async () => {
+    await set('/race', 'base');
+    await open('key', '/race');
+    await replaceText('mine');
+    await set('/race', 'theirs');
+    await page.getByRole('alert').getByText('theirs').waitFor();
+    expect(await button('Review and save…').isDisabled()).to.equal(true);
+    await button('Keep my text').click();
+    await button('Review and save…').click();
+    await dialog().getByText('theirs').waitFor();
+
+    await set('/race', 'during the review');
+    await button('Save').click();
+    await shows('Nothing was written. Someone else has changed this key.');
+    await confirm('Cancel');
+    expect(await storedValue('/race')).to.equal('during the review');
+    expect(await editor().textContent()).to.equal('mine');
+    await button('Keep my text').click();
+    await save();
+    expect(await storedValue('/race')).to.equal('mine');
+  });
+
+  it('a change of type needs a confirmation, and unsaved text survives navigation', async () => {
+    await set('/typed', '50');
+    await open('key', '/typed');
+    await replaceText('5O');
+    await open('prefix', '/');
+    await open('key', '/typed');
+    await button('Review and save…').click();
+    const checkbox = page.getByLabel('Change the value from a number to text');
+    await checkbox.waitFor();
+    expect(await button('Save').isDisabled()).to.equal(true);
+    await checkbox.check();
+    await confirm('Save');
+    expect(await storedValue('/typed')).to.equal('5O');
+  });
+
+  it('an edit keeps line endings, control characters, the spelling of JSON and the lease', async () => {
+    const { lease } = await cluster.admin.grant(3_600);
+    const values = ['a\r\nb\r\n', '\ufeffa\r\nb\nc\r\0\u2028', '{"a": 1.10,\n"b":007}\n'];
+    for (const [index, value] of values.entries()) {
+      await cluster.admin.set(`/exact/${index}`, value, { lease });
+      await open('key', `/exact/${index}`);
+      await editor().press('ControlOrMeta+Home');
+      await page.keyboard.insertText('x');
+      await save();
+      expect(await cluster.admin.get(`/exact/${index}`)).to.include({ value: `x${value}`, lease });
+    }
+  });
+
+  it('a binary value is shown as bytes, and is replaced with a file', async () => {
+    await set('/binary', 'data:application/octet-stream;base64,/wAB');
+    await open('key', '/binary');
+    await shows('ff 00 01');
+    const file = { name: 'a.bin', mimeType: 'application/octet-stream', buffer: Buffer.from([0xfe, 2]) };
+    await page.locator('input[type=file]').setInputFiles(file);
+    await save();
+    expect(await storedValue('/binary')).to.equal('data:application/octet-stream;base64,/gI=');
+  });
+
+  it('a key with markup in its name and value is created, shown as text, deleted and restored', async () => {
+    const key = '/markup/<img src=x onerror=alert(1)> #&%2F+';
+    const value = '<script>alert(1)</script><marquee>"\'';
+    await page.getByRole('link', { name: 'New key' }).click();
+    await page.getByLabel('Key', { exact: true }).fill(key);
+    await replaceText(value);
+    await button('Review and create…').click();
+    await button('Create').click();
+    await row(key).waitFor();
+    const { mod, value: stored } = await cluster.admin.get(key);
+    expect(stored).to.equal(value);
+    for (const [kind, path, suffix] of [
+      ['prefix', '/markup/', ''],
+      ['prefix', '/markup/', '&history'],
+      ['key', key, ''],
+    ] as const) {
+      await open(kind, path, suffix);
+      await shows(value);
+      expect(await page.locator('body :is(img, script, marquee)').count()).to.equal(0);
+    }
+    await button('Delete…').click();
+    await confirm('Delete');
+    expect(await storedValue(key)).to.equal(null);
+    await page.getByRole('link', { name: 'History' }).click();
+    await button(`Roll back to revision ${mod}`).click();
+    await confirm('Roll back');
+    expect(await storedValue(key)).to.equal(value);
+  });
+
+  it('a key with invisible characters or bytes that are not UTF-8 is shown escaped, and can be opened', async () => {
+    await set('/odd/a\n\u202e\udcffé', 'odd value');
+    await open('prefix', '/odd/');
+    await page.getByRole('link', { name: 'a\\n\\u202e\\udcffé' }).click();
+    await editor().getByText('odd value').waitFor();
+  });
+
+  it('a sensitive value is in the page only while the user asks for it, and can be replaced unseen', async () => {
+    await cluster.admin.setPolicy('/vault/', { sensitive: ['password'] });
+    await set('/vault/password', 'hunter2');
+    await open('key', '/vault/password');
+    await shows('This value is sensitive.');
+    await button('Reveal').click();
+    await shows('hunter2');
+    await button('Hide').click();
+    await button('Replace').click();
+    await replaceText('hunter3');
+    await save();
+    expect(await storedValue('/vault/password')).to.equal('hunter3');
+    await page.getByRole('link', { name: 'History' }).click();
+    await shows('changed');
+    expect(await page.content()).not.to.contain('hunter');
+    await button('Reveal').last().click();
+    await shows('hunter2');
+    expect(await page.content()).not.to.contain('hunter3');
+  });
+
+  it('the history of a prefix has authors and messages, and a rollback is one revision', async () => {
+    const rev = await set('/undo/a', 'good');
+    await cluster.admin.set('/undo/a', 'bad', { message: 'try <b>this</b>' });
+    const last = await set('/undo/b', 'new');
+    await open('prefix', '/undo/', '&history');
+    await shows(/^root, /);
+    await shows('try <b>this</b>');
+    await button(`Roll back to revision ${rev}`).click();
+    await shows('This changes 2 keys in one revision.');
+    await confirm('Roll back');
+    expect(await cluster.admin.get('/undo/a')).to.include({ value: 'good', rev: last + 1 });
+    expect(await storedValue('/undo/b')).to.equal(null);
+  });
+
+  it('axe finds no violation, and nothing overflows, in light and dark and at the width of a phone', async () => {
+    await set('/axe/json', '{"a": 1,\n"b": "text"}');
+    await set('/axe/json', '{"a": 2,\n"b": "text"}');
+    await page.evaluate(readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8'));
+    const found: string[] = [];
+    const check = async (view: string) => {
+      for (const [width, colorScheme] of [
+        [390, 'dark'],
+        [1280, 'light'],
+      ] as const) {
+        await page.setViewportSize({ width, height: 720 });
+        await page.emulateMedia({ colorScheme });
+        const { violations } = await page.evaluate<AxeResults>("axe.run({ resultTypes: ['violations'] })");
+        const problems = violations.map(
+          ({ id, nodes }) => `${id}: ${nodes.map(({ html }) => html).join(' ')}`,
+        );
+        const overflows =
+          "[...document.querySelectorAll('html, main')].some(e => e.scrollWidth > e.clientWidth)";
+        if (await page.evaluate(overflows)) problems.push('horizontal overflow');
+        found.push(...problems.map(problem => `${view}, ${colorScheme}: ${problem}`));
+      }
+    };
+    await page.getByRole('link', { name: /^Cluster/ }).click();
+    await shows('All is well');
+    await check('cluster');
+    await page.goto(`${ui.url}#keys`);
+    await page.locator('.children').waitFor();
+    await check('home');
+    await open('prefix', '/axe/', '&history');
+    await shows('changed');
+    await check('history');
+    await open('key', '/axe/json');
+    await replaceText('{"a": 3,\n"b": "text"');
+    await set('/axe/json', '{}');
+    await page.getByRole('alert').getByText('Revision').waitFor();
+    await check('editor');
+    await button('Keep my text').click();
+    await button('Review and save…').click();
+    await shows('Change the value from');
+    await check('review');
+    await confirm('Cancel');
+    await button('Discard').click();
+    expect(found.join('\n')).to.equal('');
+  });
+
+  it('the tree starts at the readable prefixes, and a read-only key cannot be edited', async () => {
+    await set('/readable/a', 'old');
+    await set('/readable/a', 'fixed');
+    ui.client = cluster.connect('app');
+    await page.goto(`${ui.url}#key=/readable/a`);
+    await page.reload();
+    await row('/readable/a').waitFor();
+    expect(await page.locator('[aria-level="1"] .label').allTextContents()).to.deep.equal([
+      '/readable/',
+      '/writable/',
+    ]);
+    await shows('Read-only');
+    await editor().press('x');
+    expect(await editor().textContent()).to.equal('fixed');
+    expect(await page.locator('main').getByRole('button').allTextContents()).to.deep.equal(['Download']);
+    await page.getByRole('link', { name: 'History' }).click();
+    await shows('No older change');
+    expect(await page.locator('main').getByRole('button').count()).to.equal(0);
+  });
+});
