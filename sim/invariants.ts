@@ -11,7 +11,7 @@ import { violated } from './violation.ts';
 
 /** The maximum messages and bytes that a leader may have in flight to one node. The last batch may exceed the window. */
 const MAX_IN_FLIGHT_MESSAGES = 128;
-const MAX_IN_FLIGHT_BYTES = 5 * 1_048_576;
+const MAX_IN_FLIGHT_BYTES = 6.5 * 1_048_576;
 
 /** The last known state of one process. */
 interface TrackedNode {

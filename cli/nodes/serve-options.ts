@@ -160,6 +160,8 @@ export function readHistory({ flags }: Invocation): HistoryBounds | undefined {
     revisions: Number(maxRevisions ?? revisions),
     characters: Number(size ?? characters),
     ...(time !== undefined && { time: Number(time) }),
+    // Without a size or a number of revisions, a node with an etcd port uses its spare memory.
+    ...(flags.etcd !== undefined && (maxRevisions ?? size) === undefined && { extendedTime: Number(time) }),
   };
 }
 

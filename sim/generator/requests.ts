@@ -59,6 +59,7 @@ export class RequestGenerator {
         [6, () => ({ ...keys.remove(), ...this.#policies.message() })],
         [24, () => ({ ...keys.txn(), ...this.#policies.message() })],
         [0.5, () => keys.deepestTxn()],
+        [0.5, () => ({ ...keys.set(), large: true })],
         [0.2, () => ({ ...keys.deepestTxn(1, rng.pick([8, 50, 129])), large: true })],
         [7, () => ({ op: 'grant', ttl: keys.ttl(), ...sometimes(rng, 0.4, () => this.#chosenLease()) })],
         [0.3, () => ({ op: 'grant', ttl: rng.pick([LIMITS.ttl + 1, MAX_LEASE_TTL_SECONDS]) })],

@@ -12,7 +12,7 @@ import { MAX_SNAPSHOT_INTERVAL_BYTES, NO_COMPACTION } from '../replica/compactio
 import type { StatusQuery } from '../replica/membership.ts';
 import type { RaftStage } from '../replica/replica.ts';
 import { viewOf } from '../replica/view.ts';
-import { DEFAULT_HISTORY } from '../state/history.ts';
+import { DEFAULT_HISTORY, ETCD_HISTORY_TIME_MS } from '../state/history.ts';
 import { formatAddress } from '../wire/address.ts';
 import { rejectRequest } from '../wire/errors.ts';
 import { OPS } from '../wire/ops.ts';
@@ -55,7 +55,7 @@ function assertSameFixedLeader(data: string, { number, leader }: RaftStage, { te
 }
 
 /** The timing and the limits. Their defaults depend on the stage and on the size of the heap. */
-function resolveLimits({ timing, limits, history }: NodeOptions, { number }: RaftStage) {
+function resolveLimits({ timing, limits, history, etcd }: NodeOptions, { number }: RaftStage) {
   // When a node starts, it reads all entries after the last snapshot into memory.
   const maxBytes = boundedByHeap(MAX_SNAPSHOT_INTERVAL_BYTES);
   return {
@@ -64,7 +64,11 @@ function resolveLimits({ timing, limits, history }: NodeOptions, { number }: Raf
       number < OPS.snapshot.stage
         ? NO_COMPACTION
         : { ...(maxBytes < MAX_SNAPSHOT_INTERVAL_BYTES && { bytes: maxBytes }), ...limits },
-    history: history ?? { ...DEFAULT_HISTORY, characters: boundedByHeap(DEFAULT_HISTORY.characters) },
+    history: history ?? {
+      ...DEFAULT_HISTORY,
+      characters: boundedByHeap(DEFAULT_HISTORY.characters),
+      ...(etcd !== undefined && { extendedTime: ETCD_HISTORY_TIME_MS }),
+    },
   };
 }
 

@@ -3,7 +3,7 @@ import { abbreviate } from '../../sim/model/replies.ts';
 import { COMMAND_LEVELS, requiredFeatureLevel } from '../../src/state/command-levels.ts';
 import type { Fields } from '../../src/wire/fields.ts';
 import { CONDITION_FIELDS, KEY_OPS } from '../../src/wire/key-ops.ts';
-import { LIMITS } from '../../src/wire/limits.ts';
+import { LARGE_LIMITS, LIMITS } from '../../src/wire/limits.ts';
 import { OPS } from '../../src/wire/ops.ts';
 import { checkRequest } from '../../src/wire/request.ts';
 import { long } from '../shared/long.ts';
@@ -65,7 +65,8 @@ describe('the generator of commands', () => {
       model.apply(generator.next());
       for (const request of [generator.requests.write(), generator.requests.read()]) {
         const line = JSON.stringify(request);
-        longestLine = Math.max(longestLine, Buffer.byteLength(line));
+        if (!('large' in request)) longestLine = Math.max(longestLine, Buffer.byteLength(line));
+        expect(Buffer.byteLength(line)).to.be.at.most(LARGE_LIMITS.line);
         expect(() => checkRequest(JSON.parse(line), LAST_STAGE), abbreviate(request)).not.to.throw();
       }
     }
