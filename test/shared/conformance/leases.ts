@@ -136,7 +136,7 @@ export function leases({ connect, uniquePrefix }: Subject): void {
       for (const lease of [firstLease, other]) await client.request({ op: 'revoke', lease });
     });
 
-    it('a lease TTL must be between one second and one year, and a lease id must be a positive integer', async () => {
+    it('a lease TTL must be from 1 to 9,000,000,000 seconds, and a lease id must be a non-zero integer', async () => {
       const client = await connect();
       for (const request of [
         { op: 'grant', ttl: 0 },
