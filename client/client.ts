@@ -2,6 +2,7 @@ import { RaftlineError } from '../src/wire/errors.ts';
 import type { LeaseId, ReadMode } from '../src/wire/fields.ts';
 import type { Condition } from '../src/wire/key-ops.ts';
 import type { ReadRequest, WriteRequest } from '../src/wire/ops.ts';
+import type { Violation } from '../src/wire/policy-ops.ts';
 import type { Success } from '../src/wire/reply.ts';
 import type { Fields } from './call.ts';
 import { ClientError } from './errors.ts';
@@ -36,7 +37,14 @@ import { lead, type Turn } from './recipes/lead.ts';
 import { Lease, setWithTtl } from './recipes/lease.ts';
 import { elect, type Leader, type Leadership, type Lock, leader, lock, withLock } from './recipes/lock.ts';
 import { once } from './recipes/once.ts';
-import { listPolicies, type Policy, type PolicyChange, setPolicy } from './recipes/policies.ts';
+import {
+  listPolicies,
+  type Policy,
+  type PolicyChange,
+  type SetPolicyReply,
+  setPolicy,
+  validate,
+} from './recipes/policies.ts';
 import { countInstances, type Instance, Registration, Services } from './recipes/services.ts';
 import { type Settings, type SettingsOptions, settings } from './recipes/settings.ts';
 import { type Transaction, type TransactionOptions, transaction } from './recipes/transaction.ts';
@@ -88,12 +96,14 @@ export type {
   ReadMode,
   Registration,
   Services,
+  SetPolicyReply,
   Settings,
   SettingsOptions,
   Success,
   Transaction,
   TransactionOptions,
   Turn,
+  Violation,
 };
 export { ClientError, RaftlineError };
 
@@ -415,8 +425,19 @@ export class Client implements StoreMethods {
    *
    *     await client.setPolicy('/production/', { keepVersions: 50, sensitive: ['db/password'] });
    */
-  setPolicy(prefix: string, change: PolicyChange, options?: CallOptions): Promise<Success> {
+  setPolicy(prefix: string, change: PolicyChange, options?: CallOptions): Promise<SetPolicyReply> {
     return setPolicy(this.#context, prefix, change, options);
+  }
+
+  /**
+   * Checks the stored keys with a prefix against the schemas of their policies, or one `value` for a `key` without
+   * writing it. Resolves with at most one violation for each key.
+   */
+  validate(
+    prefixOrEntry: string | { readonly key: string; readonly value: string },
+    options?: CallOptions,
+  ): Promise<Violation[]> {
+    return validate(this.#context, prefixOrEntry, options);
   }
 
   /** Removes the policy of a prefix, and the versions that only it kept. Rejects with BAD_REQUEST if there is none. */

@@ -21,7 +21,7 @@ export interface Effect {
 }
 
 /** The reads that the model can answer. It does not record dates and authors, which `changes` reports. */
-export type ModelRead = Exclude<ReadRequest, { op: 'changes' }>;
+export type ModelRead = Exclude<ReadRequest, { op: 'changes' | 'validate' }>;
 
 /** The grace period by which leases and sessions outlive their TTL. */
 const EXPIRY_GRACE_MS = 250;
@@ -30,7 +30,7 @@ const DEFAULT_PAGE_LIMIT = 1_000;
 /** The feature levels that change what existing commands do. */
 const FEATURE_LEVEL = { keyOwners: 4, seen: 6, workBudget: 7, implicitLeases: 7, leasePermissions: 8 };
 /** Fields that a node adds to a request, or strips from it, before appending it to the log. */
-const ENVELOPE_FIELDS = ['id', 'timeout', 'forward', 'at', 'epoch', 'who', 'login', 'ticket'];
+const ENVELOPE_FIELDS = ['id', 'timeout', 'forward', 'at', 'epoch', 'who', 'login', 'violations', 'ticket'];
 
 /** Serializes a write without its envelope, so that a request, its log entry and its retries give the same string. */
 export function payloadOf(write: WriteRequest): string {
@@ -265,7 +265,8 @@ export class Model {
     const isImplicit = this.level >= FEATURE_LEVEL.implicitLeases;
     const grant = (ttl: number): LeaseId => this.#grant(ttl, login, undefined, isImplicit);
     const sizes = new ResultSizes('ticket' in op);
-    const context = { keys, owner, work, sizes, hasLease, grant };
+    const checkValue = this.policies.checkValue.bind(this.policies);
+    const context = { checkValue, keys, owner, work, sizes, hasLease, grant };
     if (owner === undefined) return execute(context, op);
     const before = this.#usageOf(owner);
     const fields = execute(context, op);

@@ -7,6 +7,7 @@ import { isInteractive, promptYesNo } from '../program/confirm.ts';
 import { print, quoteIfNeeded } from '../program/output.ts';
 import { printDiff, type Side, summarise } from './diff-output.ts';
 import { REVEAL_FLAG } from './sensitive.ts';
+import { findViolations, rejectViolations } from './violations.ts';
 
 export const PLAN_FLAGS: Readonly<Record<string, Flag>> = {
   ...MESSAGE_FLAG,
@@ -37,6 +38,12 @@ export async function applyPlan(
     await printConfirmation(invocation, `${quoteIfNeeded(target)} is up to date, and nothing was written`);
     return 0;
   }
+  const violations = await findViolations(client, () =>
+    plan.differences.flatMap(({ path, after }) =>
+      after === null ? [] : { key: target + path, value: after },
+    ),
+  );
+  if (violations.length > 0) return rejectViolations(command, violations);
   if (isDryRun) {
     await printConfirmation(invocation, `${summary} (dry run: nothing was written)`);
     return 0;

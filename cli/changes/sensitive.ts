@@ -1,4 +1,4 @@
-import { type Client, ClientError, type HistoryEvent } from '../../client/client.ts';
+import { type Client, ClientError, type HistoryEvent, type Policy } from '../../client/client.ts';
 import { isSensitive } from '../../src/wire/sensitive.ts';
 import type { Flag, Invocation } from '../program/command-spec.ts';
 
@@ -11,13 +11,16 @@ export const REVEAL_FLAG: Readonly<Record<string, Flag>> = {
 /** Returns a function that says whether the values of a key must be masked. */
 export async function loadMasking({ flags }: Invocation, client: Client): Promise<(key: string) => boolean> {
   if (flags.reveal) return () => false;
+  const policies = await policiesOf(client);
+  return key => isSensitive(policies, key);
+}
+
+/** Nodes of earlier versions and stages have no policies. */
+export async function policiesOf(client: Client): Promise<Policy[]> {
   try {
-    const policies = await client.policies();
-    return key => isSensitive(policies, key);
+    return await client.policies();
   } catch (error) {
-    // Nodes from before policies have nothing to mask.
-    if (error instanceof ClientError && ['UNKNOWN_OP', 'WRONG_STAGE'].includes(error.code))
-      return () => false;
+    if (error instanceof ClientError && ['UNKNOWN_OP', 'WRONG_STAGE'].includes(error.code)) return [];
     throw error;
   }
 }

@@ -2,6 +2,7 @@ import { type Client, ClientError, type GetReply, type WriteOptions } from '../.
 import { hashOfText } from '../../src/state/digest.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
+import { findViolations, rejectViolations } from '../changes/violations.ts';
 import { batchesOf, largeFieldFor } from '../keys/batches.ts';
 import { containsName, keyPrefix } from '../keys/prefix.ts';
 import { type ClientCommand, clientCommand, printConfirmation } from '../program/command-context.ts';
@@ -116,6 +117,8 @@ cluster, and its value in the source.
       if (source.warnings.size > 0) progress.end();
       if (!flags.quiet)
         for (const warning of source.warnings) printError(`import: ${source.name}: ${warning}`);
+      const violations = await findViolations(client, () => writesFromSource(source, scan));
+      if (violations.length > 0) return rejectViolations('import', violations);
       if (flags.compare)
         return await compareAll(writesFromSource(source, scan), staleKeys, client, invocation, scan.count);
       const counts = await writeAll(
@@ -250,7 +253,10 @@ function hashKey(key: string): number {
 }
 
 /** The keys to write. For a duplicate key, the last value wins. */
-async function* writesFromSource(source: KeySource, { repeated }: SourceScan): AsyncGenerator<KeyWrite> {
+async function* writesFromSource(
+  source: KeySource,
+  { repeated }: SourceScan,
+): AsyncGenerator<Extract<KeyWrite, { op: 'set' }>> {
   let index = -1;
   for await (const { key, value, isLeased } of source.read()) {
     index += 1;

@@ -1,9 +1,14 @@
 import type { Client } from '../../client/client.ts';
 import type { PoliciesReply, PolicyChange } from '../../client/recipes/policies.ts';
+import { describeSystemError, isSystemError } from '../../src/wire/errors.ts';
+import { describeJsonFault } from '../../src/wire/json-fault.ts';
 import { MAX_KEPT_VERSIONS } from '../../src/wire/policy-ops.ts';
+import { readSmallFile } from '../../src/wire/small-file.ts';
+import { decodeTextFile } from '../../src/wire/text-file.ts';
+import { printViolations } from '../changes/violations.ts';
 import { commandGroup, pagesOf, printConfirmation, sendRequest } from '../program/command-context.ts';
 import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';
-import { formatCount, print, printTable, quoteIfNeeded } from '../program/output.ts';
+import { formatCount, print, printError, printTable, quoteIfNeeded } from '../program/output.ts';
 import { containsName, endsWithName, keyPrefix } from './prefix.ts';
 
 const SETTING_FLAGS: Readonly<Record<string, Flag>> = {
@@ -12,6 +17,7 @@ const SETTING_FLAGS: Readonly<Record<string, Flag>> = {
     value: 'N',
     about: `keep the last N versions of each key (at most ${MAX_KEPT_VERSIONS}), or none`,
   },
+  schema: { type: 'string', value: 'FILE', about: 'reject values that violate this JSON Schema, or none' },
   sensitive: {
     type: 'string',
     value: 'GLOB[,GLOB…]',
@@ -24,7 +30,7 @@ export const policy = commandGroup(
     name: 'policy',
     about: 'sets, removes or lists the policies of prefixes',
     usage:
-      'policy set PREFIX [--keep-versions N] [--sensitive GLOB[,GLOB…]] | policy remove PREFIX | policy list [PREFIX] | policy purge KEY|PREFIX',
+      'policy set PREFIX [--keep-versions N] [--schema FILE] [--sensitive GLOB[,GLOB…]] | policy remove PREFIX | policy list [PREFIX] | policy purge KEY|PREFIX',
     details: `A policy applies to all keys under PREFIX; /app means /app/. "policy set" changes only the settings that it is given, and "none"
 removes one. If policies are nested, a key gets --keep-versions from the longest prefix that sets it, and is sensitive if any of them
 says so. With access control, changing a policy requires all permissions.
@@ -33,9 +39,13 @@ Kept versions are not subject to the limits of the history, and count toward mem
 "policy purge" discards them for a key and all keys under it, and requires write permission. Lowering or removing --keep-versions
 discards the excess at once.
 
+The properties of the schema are the key paths below PREFIX. A write must meet the schemas of all policies above its key. Stored
+keys that violate a new schema are reported and left unchanged, and the exit status is still 0.
+
 --sensitive replaces the list of globs. It only masks values on display, and is not encryption.
 
   raftline policy set /production/ --keep-versions 50
+  raftline policy set /production/ --schema schema.json
   raftline policy set /production/ --sensitive 'db/password,tls/*'
   raftline policy list
   raftline policy purge /production/old/`,
@@ -49,6 +59,12 @@ discards the excess at once.
       const reply = await client.setPolicy(prefix, change);
       if (invocation.flags.json) await print(JSON.stringify(reply));
       await printConfirmation(invocation, `the policy of ${quoteIfNeeded(prefix)} is set`);
+      const { violations = [] } = reply;
+      if (violations.length === 0 || invocation.flags.json) return 0;
+      printViolations('policy set', violations);
+      printError(
+        `policy set: the schema rejects the current value of ${formatCount(violations.length, 'key')}, which stays until you write or remove it`,
+      );
       return 0;
     },
     async remove(invocation, context) {
@@ -77,12 +93,14 @@ discards the excess at once.
       rejectSettings(invocation);
       const [, prefix] = invocation.args;
       for await (const { policies } of pagesOf<PoliciesReply>(context, 'policies', 'after', { prefix })) {
-        const rows = policies.map(({ prefix, keepVersions, sensitive }) => [
+        const rows = policies.map(({ prefix, keepVersions, sensitive, schema }) => [
           quoteIfNeeded(prefix),
           String(keepVersions ?? ''),
           sensitive?.map(glob => quoteIfNeeded(glob)).join(',') ?? '',
+          schema === undefined ? '' : 'yes',
         ]);
-        if (!invocation.flags.json) await printTable(['PREFIX', 'KEEP VERSIONS', 'SENSITIVE'], rows);
+        if (!invocation.flags.json)
+          await printTable(['PREFIX', 'KEEP VERSIONS', 'SENSITIVE', 'SCHEMA'], rows);
       }
       return 0;
     },
@@ -100,13 +118,26 @@ function parseSettings({ flags }: Invocation): PolicyChange {
   const names = Object.keys(SETTING_FLAGS);
   if (names.every(name => flags[name] === undefined))
     throw new UsageError(`policy set: give at least one of ${names.map(name => `--${name}`).join(', ')}`);
-  const { 'keep-versions': count, sensitive } = flags;
+  const { 'keep-versions': count, sensitive, schema } = flags;
   return {
+    ...(schema !== undefined && { schema: schema === 'none' ? null : readSchema(String(schema)) }),
     ...(count !== undefined && { keepVersions: count === 'none' ? null : parseVersionCount(String(count)) }),
     ...(sensitive !== undefined && {
       sensitive: sensitive === 'none' ? null : parseGlobs(String(sensitive)),
     }),
   };
+}
+
+function readSchema(file: string): string {
+  let text = '';
+  try {
+    text = decodeTextFile(readSmallFile(file), file);
+    return JSON.stringify(JSON.parse(text));
+  } catch (error) {
+    if (isSystemError(error)) throw new UsageError(`policy set: ${describeSystemError(error, file)}`);
+    if (!(error instanceof SyntaxError)) throw error;
+    throw new UsageError(`policy set: ${quoteIfNeeded(file)} is not valid JSON${describeJsonFault(text)}`);
+  }
 }
 
 function parseVersionCount(text: string): number {

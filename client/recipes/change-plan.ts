@@ -1,3 +1,4 @@
+import { isLargeValue } from '../../src/wire/fields.ts';
 /*
  * Rollback and promotion. Both compare a target with the state that it should have, and commit the differences in one
  * transaction, on the condition that the target is still as it was read.
@@ -5,7 +6,7 @@
 import { jsonBytesOf } from '../../src/wire/json.ts';
 import type { Condition, KeyOp } from '../../src/wire/key-ops.ts';
 import { matchesKeyPattern } from '../../src/wire/key-pattern.ts';
-import { LIMITS } from '../../src/wire/limits.ts';
+import { LARGE_LIMITS, LIMITS } from '../../src/wire/limits.ts';
 import { localError } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
 import type { TxnReply } from '../results.ts';
@@ -44,7 +45,7 @@ export interface PromoteOptions extends CallOptions {
 }
 
 /** Leaves room in the request line for the conditions, the message and the envelope. */
-const MAX_PLAN_BYTES = LIMITS.line - 32_768;
+const RESERVED_BYTES = 32_768;
 /** One transaction holds the others, each with as many writes as it may have. */
 const MAX_PLAN_KEYS = LIMITS.operations ** 2;
 
@@ -92,7 +93,9 @@ function contains(keys: KeySelection, base: string, key: string): boolean {
 
 function planOf(context: ClientContext, target: KeyState, diff: Diff): ChangePlan {
   const writes = diff.differences.map(difference => writeFor(target.base, difference));
-  checkSize(context, writes);
+  // A value that was written through the etcd port may exceed the ordinary limits.
+  const isLarge = diff.differences.some(({ after }) => after !== null && isLargeValue(after));
+  checkSize(context, writes, (isLarge ? LARGE_LIMITS : LIMITS).line - RESERVED_BYTES);
   // The plan may be shown for a long time, and must not retain the whole target.
   const { base, rev } = target;
   const conditions = unchangedConditions(target);
@@ -102,7 +105,7 @@ function planOf(context: ClientContext, target: KeyState, diff: Diff): ChangePla
     async apply({ message, ...options } = {}) {
       if (writes.length === 0) return { rev };
       // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
-      const fields = { if: conditions, then: nest(writes), message };
+      const fields = { large: isLarge || undefined, if: conditions, then: nest(writes), message };
       const reply = (await context.request('txn', fields, options)) as TxnReply;
       if (reply.succeeded) return { rev: reply.rev };
       const problem = `${base} has changed since it was compared at revision ${rev}, so nothing was written`;
@@ -123,13 +126,13 @@ function unchangedConditions({ ranges, rev }: KeyState): Condition[] {
   return ranges.map(range => ({ ...range, skipLeased: true, is: '<', mod: rev + 1 }));
 }
 
-function checkSize(context: ClientContext, writes: readonly KeyOp[]): void {
+function checkSize(context: ClientContext, writes: readonly KeyOp[], maxBytes: number): void {
   const bytes = jsonBytesOf(writes) + writes.length * jsonBytesOf(context.absoluteKey(''));
-  if (bytes <= MAX_PLAN_BYTES && writes.length <= MAX_PLAN_KEYS) return;
+  if (bytes <= maxBytes && writes.length <= MAX_PLAN_KEYS) return;
   const size = `the change has ${writes.length} keys and ${bytes} bytes`;
-  const limit = `one revision can have ${MAX_PLAN_KEYS} keys and ${MAX_PLAN_BYTES} bytes`;
+  const limit = `one revision can have ${MAX_PLAN_KEYS} keys and ${maxBytes} bytes`;
   const message = `${size}, but ${limit}; nothing was written. Change a longer prefix at a time`;
-  throw localError('TOO_LARGE', message, { op: 'txn' }, { limit: MAX_PLAN_BYTES });
+  throw localError('TOO_LARGE', message, { op: 'txn' }, { limit: maxBytes });
 }
 
 /** Divides the writes among nested transactions, since each list of operations has a limit. */

@@ -1,4 +1,4 @@
-import { POLICY_SETTINGS, type PolicySettings } from '../../src/wire/policy-ops.ts';
+import { POLICY_SETTINGS, type PolicySettings, type Violation } from '../../src/wire/policy-ops.ts';
 import type { Success } from '../../src/wire/reply.ts';
 import type { CallOptions } from '../options.ts';
 import type { ClientContext } from './context.ts';
@@ -9,6 +9,18 @@ export interface PolicyChange {
   readonly keepVersions?: number | null;
   /** Globs, relative to the prefix, for the keys whose values tools should mask. This is not encryption. */
   readonly sensitive?: readonly string[] | null;
+  /** A JSON Schema, or its text, whose properties are the key paths below the prefix. */
+  readonly schema?: object | string | null;
+}
+
+export interface SetPolicyReply extends Success {
+  /** If a schema was set: the stored keys that violate a schema. They are not changed. */
+  readonly violations?: readonly Violation[];
+}
+
+interface ValidateReply extends Success {
+  readonly violations: readonly Violation[];
+  readonly next: string | null;
 }
 
 /** The policy of a prefix, as `client.policies` lists it. */
@@ -27,18 +39,63 @@ export interface PoliciesReply extends Success {
   readonly next: string | null;
 }
 
-export function setPolicy(
+export async function setPolicy(
   context: ClientContext,
   prefix: string,
   change: PolicyChange,
   options?: CallOptions,
-): Promise<Success> {
+): Promise<SetPolicyReply> {
   const fields: Record<string, unknown> = { ...change, prefix: context.absoluteKey(prefix) };
   const isRemoval = (setting: unknown) =>
     setting === null || (Array.isArray(setting) && setting.length === 0);
   const unset = POLICY_SETTINGS.filter(name => isRemoval(fields[name]));
   for (const name of unset) fields[name] = undefined;
-  return context.request('set-policy', unset.length === 0 ? fields : { ...fields, unset }, options);
+  // As text, a schema may be nested more deeply than a request.
+  if (typeof fields.schema === 'object') fields.schema = JSON.stringify(fields.schema);
+  const reply = await context.request(
+    'set-policy',
+    unset.length === 0 ? fields : { ...fields, unset },
+    options,
+  );
+  if (fields.schema === undefined) return reply;
+  const { violations: _, next, ...rest } = reply as Partial<ValidateReply> & Success;
+  return { ...rest, violations: await collectViolations(context, prefix, reply, options) };
+}
+
+/** The violations of one value, which is not written, or of all stored keys with a prefix. */
+export async function validate(
+  context: ClientContext,
+  target: string | { readonly key: string; readonly value: string },
+  options?: CallOptions,
+): Promise<Violation[]> {
+  const fields =
+    typeof target === 'string'
+      ? { prefix: context.absoluteKey(target) }
+      : { key: context.absoluteKey(target.key), value: target.value };
+  const firstPage = await context.request('validate', fields, options);
+  return collectViolations(context, typeof target === 'string' ? target : '', firstPage, options);
+}
+
+async function collectViolations(
+  context: ClientContext,
+  prefix: string,
+  firstPage: Partial<ValidateReply>,
+  options?: CallOptions,
+): Promise<Violation[]> {
+  const violations = [...(firstPage.violations ?? [])];
+  for (let after = firstPage.next ?? null; after !== null; ) {
+    const fields = { prefix: context.absoluteKey(prefix), after };
+    const page = (await context.request('validate', fields, options)) as ValidateReply;
+    violations.push(...page.violations);
+    after = page.next;
+  }
+  const namespace = context.absoluteKey('');
+  if (namespace === '') return violations;
+  return violations.map(({ key, prefix, ...rest }) => ({
+    key: `/${key.slice(namespace.length)}`,
+    prefix: relativeTo(namespace, { prefix }).prefix,
+    ...rest,
+  }));
 }
 
 export async function listPolicies(context: ClientContext, options?: CallOptions): Promise<Policy[]> {

@@ -1,3 +1,4 @@
+import { findViolations } from '../../src/schema/write-validation.ts';
 import {
   type Command,
   loginField,
@@ -92,10 +93,19 @@ export class LogGenerator {
     const { accounts } = this.#model;
     return {
       ...write,
+      ...this.#violationsField(write),
       ...(login !== undefined && accounts.users.size > 0 && { [loginField(write.op)]: login }),
       ...sometimes(rng, 0.1, () => ({ who: 'certificate.example' })),
       ...sometimes(rng, needsTime(write) ? 1 : 0.3, () => this.#timestamp()),
     } as Command;
+  }
+
+  /** Runs the leader's validation. The model ignores its result, and validates the write itself. */
+  #violationsField(write: WriteRequest): object | undefined {
+    const policies = [...this.#model.policies.byPrefix.values()].filter(({ schema }) => schema !== undefined);
+    const validation = findViolations(key => policies.filter(({ prefix }) => key.startsWith(prefix)), write);
+    for (let step = validation.next(); ; step = validation.next())
+      if (step.done) return step.value.length === 0 ? undefined : { violations: step.value };
   }
 
   /** A third of the `time` entries land exactly on the expiry of a lease or session, or 1 ms before it. */

@@ -1,10 +1,12 @@
 import { MAX_MESSAGE_BYTES } from '../../src/wire/fields.ts';
 import type { RequestOf, WriteRequest } from '../../src/wire/ops.ts';
 import type { Rng } from '../core/rng.ts';
+import type { ModelSchema } from '../model/schemas.ts';
 import type { Model } from '../model.ts';
 import { type KeyOperations, listOf, sometimes, weighted } from './key-operations.ts';
 
 const MESSAGES = ['', 'raise the page size', 'zwölf\n"😀"', '\u0001'.repeat(MAX_MESSAGE_BYTES)];
+const PROPERTY_NAMES = ['a/1', 'a/2', 'a/count', 'b', 'n', '1', '2', 'count', 'x'];
 const GLOBS = ['*', 'db/password', 'tls/**', 'ü'];
 
 /** Generates the requests about policies, and the messages of writes. */
@@ -46,19 +48,46 @@ export class PolicyOperations {
 
   #setPolicy(): WriteRequest {
     const rng = this.#rng;
+    const prefix = this.#prefix(0.4).toWellFormed();
     const settings = {
+      // Other clients write outside the root, and expect their writes to succeed.
+      ...sometimes(rng, prefix.startsWith(this.#root) ? 0.35 : 0, () => ({
+        schema: JSON.stringify(this.#directory(2)),
+      })),
       ...sometimes(rng, 0.7, () => ({ keepVersions: rng.pick([1, 2, 3, 5, 1_000]) })),
       ...sometimes(rng, 0.3, () => ({ sensitive: listOf(rng.between(1, 3), () => rng.pick(GLOBS)) })),
     };
-    const unset = (['keepVersions', 'sensitive'] as const).filter(
+    const unset = (['keepVersions', 'sensitive', 'schema'] as const).filter(
       name => !(name in settings) && rng.chance(0.3),
     );
     return {
       op: 'set-policy',
-      prefix: this.#prefix(0.4).toWellFormed(),
+      prefix,
       ...settings,
       ...(unset.length > 0 && { unset }),
     };
+  }
+
+  #directory(depth: number): ModelSchema {
+    const rng = this.#rng;
+    const properties = listOf(rng.between(1, 3), () => [rng.pick(PROPERTY_NAMES), this.#schema(depth - 1)]);
+    return {
+      properties: Object.fromEntries(properties),
+      ...sometimes(rng, 0.15, () => ({ additionalProperties: this.#schema(depth - 1) })),
+    };
+  }
+
+  #schema(depth: number): ModelSchema {
+    const rng = this.#rng;
+    const integer = { type: 'integer', minimum: rng.between(-3, 0), maximum: rng.between(1, 20) } as const;
+    return weighted<ModelSchema>(rng, [
+      [depth > 0 ? 2 : 0, () => this.#directory(depth)],
+      [3, () => integer],
+      [2, () => ({ properties: {}, additionalProperties: integer })],
+      [1, () => ({ type: 'string', maxLength: rng.between(1, 2) })],
+      [1, () => ({ enum: ['x', 'y', '1', '2', ''] })],
+      [1, () => rng.chance(0.5)],
+    ]);
   }
 
   /** With probability `existingShare`, the prefix of an existing policy. */

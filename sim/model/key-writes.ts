@@ -21,6 +21,7 @@ export interface WriteContext {
   readonly work: WorkBudget;
   readonly sizes: ResultSizes;
   readonly hasLease: (id: LeaseId) => boolean;
+  readonly checkValue: (key: string, value: string, isSum: boolean) => void;
   readonly grant: (ttl: number) => LeaseId;
 }
 
@@ -69,9 +70,10 @@ function chargeRange({ keys, work }: WriteContext, op: OpOf<'range'>): void {
       work.charge('characters', (value?.length ?? 0) * (op.bytes ? DECODED_CHARACTER_COST : 1));
 }
 
-function set({ keys, owner, work, hasLease, grant }: WriteContext, op: OpOf<'set'>): Fields {
+function set({ keys, owner, work, hasLease, grant, checkValue }: WriteContext, op: OpOf<'set'>): Fields {
   const { key, keep, lease } = op;
   checkConditions(keys, op.if, key);
+  if (keep === undefined || keep === 'lease') checkValue(key, op.value, false);
   if (lease !== undefined && !hasLease(lease)) throw new Rejection('LEASE_NOT_FOUND', { lease });
   const before = keys.get(key);
   if (keep !== undefined && before.value === null) throw new Rejection('KEY_NOT_FOUND', { key });
@@ -86,7 +88,7 @@ function set({ keys, owner, work, hasLease, grant }: WriteContext, op: OpOf<'set
   return { mod, ...prevField(op, before) };
 }
 
-function add({ keys, owner, grant }: WriteContext, op: OpOf<'add'>): Fields {
+function add({ keys, owner, grant, checkValue }: WriteContext, op: OpOf<'add'>): Fields {
   const { key, by, ttl, window } = op;
   checkConditions(keys, op.if, key);
   const before = keys.get(key);
@@ -95,6 +97,7 @@ function add({ keys, owner, grant }: WriteContext, op: OpOf<'add'>): Fields {
     throw new Rejection('BAD_REQUEST', { field: 'key', key });
   const sum = BigInt(digits) + BigInt(by);
   if (!isSafeInteger(sum)) throw new Rejection('TOO_LARGE', { field: 'by', key });
+  checkValue(key, `${sum}`, true);
   let { lease } = before;
   if (before.value === null && ttl !== undefined) lease = grant(ttl);
   if (lease === undefined && window !== undefined) lease = grant(window);

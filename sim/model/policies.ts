@@ -1,11 +1,13 @@
 import type { RequestOf } from '../../src/wire/ops.ts';
 import { compareStrings, startsWithBytes } from './keys.ts';
 import { type Fields, Rejection } from './replies.ts';
+import { allows } from './schemas.ts';
 
 interface ModelPolicy {
   prefix: string;
   keepVersions?: number;
   sensitive?: readonly string[];
+  schema?: string;
 }
 
 const DEFAULT_PAGE_LIMIT = 1_000;
@@ -23,6 +25,7 @@ export class Policies {
     const policy = { ...this.byPrefix.get(prefix), prefix };
     if (request.keepVersions !== undefined) policy.keepVersions = request.keepVersions;
     if (request.sensitive !== undefined) policy.sensitive = request.sensitive;
+    if (request.schema !== undefined) policy.schema = request.schema;
     for (const name of request.unset ?? []) delete policy[name];
     this.byPrefix.set(prefix, policy);
   }
@@ -32,6 +35,16 @@ export class Policies {
     return [...this.byPrefix.values()]
       .filter(policy => policy.keepVersions !== undefined && prefix.startsWith(policy.prefix))
       .sort((a, b) => b.prefix.length - a.prefix.length);
+  }
+
+  /** Rejects a value that a schema does not allow. `isSum`: the value is the result of an `add`. */
+  checkValue(key: string, value: string, isSum: boolean): void {
+    for (const { prefix, schema } of this.byPrefix.values()) {
+      if (schema === undefined || !key.startsWith(prefix)) continue;
+      const hasSeparator = !prefix.endsWith('/') && key[prefix.length] === '/';
+      const path = key.slice(prefix.length + (hasSeparator ? 1 : 0));
+      if (!allows(JSON.parse(schema), path, value, isSum)) throw new Rejection('BAD_REQUEST', { key });
+    }
   }
 
   /** `readable`: the prefixes that the user may read. */

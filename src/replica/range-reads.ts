@@ -20,7 +20,7 @@ interface LongRead {
 }
 
 /**
- * Serves `range` requests. A request that filters, sorts or reads a past revision can take seconds, which would delay
+ * Serves `range` and `validate` requests. A request that filters, sorts or reads a past revision can take seconds, which would delay
  * heartbeats and cause an election. So such a request runs in time slices on a copy of the store, while writes and
  * other reads continue. These long reads run one at a time, round-robin across clients.
  */
@@ -34,7 +34,7 @@ export class RangeReads {
   }
 
   /** Replies, synchronously or later, with the keys as of this call. */
-  execute(request: RequestOf<'range'>, responder: Responder): void {
+  execute(request: RequestOf<'range'> | RequestOf<'validate'>, responder: Responder): void {
     const readFrom = (store: Store) =>
       readRangeInSteps(store, request, responder.login, responder.maxReplyBytes);
     const liveStore = this.#context.store;

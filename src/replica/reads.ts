@@ -122,7 +122,7 @@ export class Reads {
   }
 
   #serveRead(request: ReadRequest, responder: Responder): void {
-    if (request.op === 'range') this.#ranges.execute(request, responder);
+    if (request.op === 'range' || request.op === 'validate') this.#ranges.execute(request, responder);
     else responder.reply(readStore(this.#context.store, request, responder.login, responder.maxReplyBytes));
   }
 

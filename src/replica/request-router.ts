@@ -83,7 +83,8 @@ export class RequestRouter {
     const { store, hasHeartbeats } = this.#context;
     const { writes, reads, watches, compaction } = this.#handlers;
     if (isOfKind(request, 'change')) {
-      writes.submit(request, responder);
+      const setsSchema = request.op === 'set-policy' && request.schema !== undefined;
+      writes.submit(request, setsSchema ? this.#withViolations(request.prefix, responder) : responder);
       return;
     }
     if (isOfKind(request, 'read')) {
@@ -123,6 +124,28 @@ export class RequestRouter {
       default:
         request satisfies never;
     }
+  }
+
+  /** Adds the first page of existing violations to the reply for a new schema, at the node that the client talks to. */
+  #withViolations(prefix: string, responder: Responder): Responder {
+    const { deadline, pipeline, login, who, term } = responder;
+    if (term !== undefined) return responder;
+    const reply = (outcome: Outcome) => {
+      if (!outcome.ok) return responder.reply(outcome);
+      // The policy is set even if the read fails or takes too long. The client can then continue from the first key.
+      const finish = (page?: Outcome) => {
+        timer.stop();
+        if (hasReplied) return;
+        hasReplied = true;
+        const { violations = [], next = '' } = page?.ok ? page : ({} as Record<string, undefined>);
+        responder.reply({ ...outcome, violations, next });
+      };
+      let hasReplied = false;
+      const { clock } = this.#context;
+      const timer = clock.after((deadline - clock.now()) / 2, finish);
+      this.#handlers.reads.read({ op: 'validate', prefix }, { deadline, login, reply: finish });
+    };
+    return { deadline, pipeline, login, who, reply };
   }
 
   /** Proceeds if the user has permission. Before rejecting, it catches up with the leader and checks again. */

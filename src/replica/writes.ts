@@ -37,6 +37,7 @@ import {
   type PendingRequest,
   shuttingDown,
 } from './leadership.ts';
+import { ProposalValidator } from './proposal-validator.ts';
 
 /** The limit on the total size of uncommitted entries. A small heap lowers this limit. */
 const MAX_UNCOMMITTED_BYTES = 67_108_864;
@@ -84,6 +85,7 @@ export class Writes {
   readonly #forwarding: RequestForwarder;
   readonly #time: ClusterTime;
   readonly #featureLevel: ClusterFeatureLevel;
+  readonly #validator: ProposalValidator;
   /** Writes to propose in the next Ready cycle. */
   #toPropose: PendingRequest<WriteRequest>[] = [];
   /** Writes that are waiting for a leader, or for a leadership transfer to finish. */
@@ -114,6 +116,7 @@ export class Writes {
     this.#forwarding = forwarding;
     this.#time = time;
     this.#featureLevel = featureLevel;
+    this.#validator = new ProposalValidator(context);
     this.#maxUncommittedBytes = context.memory.capLimit(MAX_UNCOMMITTED_BYTES);
   }
 
@@ -291,13 +294,25 @@ export class Writes {
     const proposals: Proposal[] = [];
     const rejected: [Responder, Failure][] = [];
     const accepted: ProposedWrite[] = [];
+    this.#validator.startBatch();
     for (const { request, responder, until } of toPropose) {
       const rejection = this.#checkProposal(request);
       if (rejection !== undefined) {
         rejected.push([responder, rejection]);
         continue;
       }
+      const verdict = this.#validator.check(request, responder.login);
+      if (verdict.type === 'wait') {
+        this.#toPropose = toPropose.slice(accepted.length + rejected.length);
+        break;
+      }
+      if (verdict.type === 'rejected') {
+        rejected.push([responder, verdict.failure]);
+        continue;
+      }
+      this.#validator.onProposed(request, firstIndex + proposals.length);
       const command = this.#commandOf(request, responder, clusterTime);
+      if (verdict.type === 'violations') Object.assign(command, { violations: verdict.violations });
       // `timeOfDay` assumes that its result is logged, so call it only for an accepted write.
       if (proposals.length === 0) Object.assign(command, this.#time.timeOfDay(clusterTime));
       const proposal = this.#context.storage.encode(firstIndex + proposals.length, state.term, command);
@@ -340,6 +355,7 @@ export class Writes {
     if (this.#longCommand !== undefined) return false;
     const { ticket } = (command ?? {}) as { readonly ticket?: string };
     if (ticket && outcome !== undefined) this.#forwarding.onApplied(this.#state.id, ticket, outcome);
+    this.#validator.onApplied(index);
     if (proposed === undefined) return true;
     this.#removeProposal(index, proposed);
     if (proposed.term === term && outcome !== undefined) proposed.responder.reply(outcome);

@@ -131,7 +131,11 @@ function describePolicyChange(request: PolicyRequest): string {
   const parts = [formatList([request.prefix || "''"])];
   if (request.op === 'remove-policy') return parts.join();
   for (const name of POLICY_SETTINGS) {
-    const setting = request.unset?.includes(name) ? 'none' : request[name];
+    const setting = request.unset?.includes(name)
+      ? 'none'
+      : name === 'schema' && request.schema
+        ? 'set'
+        : request[name];
     if (setting !== undefined) parts.push(`${name} ${formatList([setting].flat().map(String))}`);
   }
   return parts.join(', ');

@@ -121,6 +121,7 @@ for (const [op, spec] of Object.entries<Op>(OPS)) {
   if (spec.kind !== 'change') continue;
   const levels = levelsOfOp(spec).set('at', 1).set(loginField(op), logins);
   if (op === 'txn' || op === 'remove') levels.set('ticket', FEATURE_LEVEL.largeResults);
+  if (op === 'txn' || op === 'set' || op === 'add') levels.set('violations', FEATURE_LEVEL.policies);
   writeLevels.set(op, levels.set('epoch', auditLog).set('who', auditLog));
 }
 const commandLevels: ReadonlyMap<unknown, FieldLevels> = new Map([

@@ -24,13 +24,14 @@ import { changePolicy, purge, visitsManyVersions } from './policy-requests.ts';
 import type { RetainedResult, Session, WriteResult } from './sessions.ts';
 import { Store, type Work } from './store.ts';
 import { processesValues, rangesIn, transact } from './transaction.ts';
+import type { ValidatedWrite } from './violations.ts';
 import { runToCompletion } from './work.ts';
 
 /**
  * Fields that may differ between a write and its retry. A password hash has a random salt, and the login (see
  * `loginField`) can change.
  */
-const NON_PAYLOAD_FIELDS = ['session', 'seq', 'answered', 'at', 'epoch', 'who', 'hash'];
+const NON_PAYLOAD_FIELDS = ['session', 'seq', 'answered', 'at', 'epoch', 'who', 'violations', 'hash'];
 const NON_PAYLOAD_BY_LOGIN_FIELD = {
   by: new Set([...NON_PAYLOAD_FIELDS, 'by']),
   login: new Set([...NON_PAYLOAD_FIELDS, 'login']),
@@ -331,9 +332,13 @@ function compact(store: Store, { rev }: RequestOf<'compact'>): ApplyResult {
   return { ok: true, rev: store.rev };
 }
 
-function applyKeyWrite(store: Store, command: KeyWrite | RequestOf<'add'>, login?: number): ApplyResult {
-  if (command.op === 'set') return set(store, command, login);
-  return command.op === 'add' ? add(store, command, login) : remove(store, command);
+function applyKeyWrite(
+  store: Store,
+  command: (KeyWrite | RequestOf<'add'>) & ValidatedWrite,
+  login?: number,
+): ApplyResult {
+  if (command.op === 'set') return set(store, command, login, command.violations);
+  return command.op === 'add' ? add(store, command, login, command.violations) : remove(store, command);
 }
 
 function applyAccessChange(store: Store, command: AccessRequest & WithLogin): ApplyResult {

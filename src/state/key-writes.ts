@@ -3,12 +3,14 @@ import { rangeOf } from '../kv/key-range.ts';
 import { removeReply, setReply } from '../kv/replies.ts';
 import type { SingleOp } from '../wire/key-ops.ts';
 import { LIMITS } from '../wire/limits.ts';
+import type { LoggedViolation } from '../wire/policy-ops.ts';
 import { type ApplyResult, type Rejection, rejection } from '../wire/rejection.ts';
 import { quotaExceeded } from './access.ts';
 import { leaseNotFound, newImplicitLease } from './lease-writes.ts';
 import { entriesWithin } from './ranges.ts';
 import { ResultBudget } from './result-budget.ts';
 import type { Store, Work } from './store.ts';
+import { checkViolations } from './violations.ts';
 
 type OpOf<Name extends SingleOp['op']> = Extract<SingleOp, { readonly op: Name }>;
 
@@ -21,13 +23,21 @@ export function isRangeRemoval({ key, to }: Omit<OpOf<'remove'>, 'op'>): boolean
 
 /*
  * Each function below applies one operation as part of a write, which the caller commits or rolls back. An operation
- * that fails has changed nothing. `login` identifies the requesting user.
+ * that fails has changed nothing. `login` identifies the requesting user, and `violations` are those that the leader
+ * has found in this operation.
  */
 
-export function set(store: Store, op: OpOf<'set'>, login: number | undefined): ApplyResult {
+export function set(
+  store: Store,
+  op: OpOf<'set'>,
+  login: number | undefined,
+  violations?: readonly LoggedViolation[],
+): ApplyResult {
   const { key, lease, ttl, prev, keep } = op;
   const conflictRejection = checkConditions(store, op.if, key);
   if (conflictRejection) return conflictRejection;
+  const schemaRejection = checkViolations(violations);
+  if (schemaRejection) return schemaRejection;
   if (lease !== undefined && store.leases.get(lease) === undefined) return leaseNotFound(lease);
   const existing = prev || keep !== undefined ? store.get(key) : undefined;
   if (keep !== undefined && existing === undefined)
@@ -44,7 +54,12 @@ export function set(store: Store, op: OpOf<'set'>, login: number | undefined): A
  * Increments a counter. The key keeps its lease, so the counter resets when the TTL of the first `add` expires, however
  * often it is incremented meanwhile. `ttl` applies only to a new key, and `window` to any key without a lease.
  */
-export function add(store: Store, op: OpOf<'add'>, login: number | undefined): ApplyResult {
+export function add(
+  store: Store,
+  op: OpOf<'add'>,
+  login: number | undefined,
+  violations?: readonly LoggedViolation[],
+): ApplyResult {
   const { key, by, prev } = op;
   const conflictRejection = checkConditions(store, op.if, key);
   if (conflictRejection) return conflictRejection;
@@ -54,6 +69,8 @@ export function add(store: Store, op: OpOf<'add'>, login: number | undefined): A
   const sum = parsed + by;
   if (!Number.isSafeInteger(sum))
     return rejection('TOO_LARGE', 'integerOverflow', { key }, { field: 'by', key, limit: LIMITS.integer });
+  const schemaRejection = checkViolations(violations, sum);
+  if (schemaRejection) return schemaRejection;
   const ttl = op.window ?? (previous === undefined ? op.ttl : undefined);
   const lease = previous?.lease ?? (ttl === undefined ? undefined : newImplicitLease(store, ttl, login));
   if (typeof lease === 'object') return lease;

@@ -13,7 +13,7 @@ import { failed, type Outcome } from '../wire/reply.ts';
 /** The reasons that a session can retain at those levels. The others are temporary, or were added later. */
 type LegacyReason = Exclude<
   RejectionReason,
-  'clusterFull' | 'tooManyKeysScanned' | 'tooMuchValueWork' | 'unknownPolicy'
+  'clusterFull' | 'tooManyKeysScanned' | 'tooMuchValueWork' | 'unknownPolicy' | 'schemaViolation'
 >;
 
 const FIELD_PHRASES = {

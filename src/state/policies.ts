@@ -70,6 +70,14 @@ export class Policies {
     return 0;
   }
 
+  /** The policies with a schema that apply to a key, longest prefix first. */
+  schemasOf(key: string): Policy[] {
+    const policies: Policy[] = [];
+    for (let chain = this.matching(key); chain !== undefined; chain = chain.outer)
+      if (chain.policy.schema !== undefined) policies.push(chain.policy);
+    return policies;
+  }
+
   /** Returns a copy in which the policy of a prefix is replaced or removed. */
   with(prefix: string, policy: Policy | undefined): Policies {
     const next = new Policies();

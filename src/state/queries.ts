@@ -12,6 +12,7 @@ import type { Lease } from './leases.ts';
 import { listPolicies } from './policy-requests.ts';
 import { range } from './ranges.ts';
 import type { Store, Work } from './store.ts';
+import { validate } from './validate.ts';
 import { runToCompletion } from './work.ts';
 
 const MAX_LEASE_JSON_BYTES = 128;
@@ -32,6 +33,8 @@ export function readStore(
       return list(store, query, maxBytes);
     case 'range':
       return runToCompletion(range(store, query, maxBytes));
+    case 'validate':
+      return runToCompletion(validate(store, query));
     case 'leases':
       return query.lease === undefined
         ? listLeases(store, query)
@@ -46,15 +49,16 @@ export function readStore(
   }
 }
 
-/** A `range` in steps, since it may scan any number of keys. The store must not change between two steps. */
+/** A `range` or `validate` in steps, since it may scan any number of keys. The store must not change between two steps. */
 export function* readRangeInSteps(
   store: Store,
-  query: RequestOf<'range'>,
+  query: RequestOf<'range'> | RequestOf<'validate'>,
   login?: number,
   maxBytes = MAX_PAGE_BYTES,
 ): Work<Outcome> {
   const denial = store.access.checkPermission(login, query);
-  return denial === undefined ? yield* range(store, query, maxBytes) : failed(denial);
+  if (denial !== undefined) return failed(denial);
+  return yield* query.op === 'range' ? range(store, query, maxBytes) : validate(store, query);
 }
 
 /** Serves a read before stage 5. The node's own store may be stale, so the reply has `"local": true`. */

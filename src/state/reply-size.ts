@@ -43,6 +43,7 @@ export function estimateReplyBytes(store: Store, request: Request, maxBytes = MA
     case 'users':
     case 'roles':
     case 'policies':
+    case 'validate':
     case 'clients':
       return ASSUMED_LISTING_BYTES;
     default:

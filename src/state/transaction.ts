@@ -10,12 +10,14 @@ import {
   type TxnBranches,
 } from '../wire/key-ops.ts';
 import type { RequestOf } from '../wire/ops.ts';
+import type { LoggedViolation } from '../wire/policy-ops.ts';
 import { type ApplyResult, type Rejection, rejection } from '../wire/rejection.ts';
 import { add, isRangeRemoval, prepareQuotaCheck, remove, removeAll, set } from './key-writes.ts';
 import { rangeInTransaction } from './ranges.ts';
 import { ResultBudget } from './result-budget.ts';
 import type { Store, Work } from './store.ts';
 import { evaluateConditions } from './transaction-conditions.ts';
+import { violationsByOperation } from './violations.ts';
 import { WorkMeter } from './work.ts';
 
 const ROLLBACK_KEYS_PER_STEP = 256;
@@ -34,6 +36,7 @@ interface Context {
   readonly login: number | undefined;
   readonly meter: WorkMeter;
   readonly budget: ResultBudget;
+  readonly violations: ReadonlyMap<object, readonly LoggedViolation[]> | undefined;
 }
 
 /** The branch that a transaction will run, once its conditions are evaluated. */
@@ -58,7 +61,8 @@ export function* transact(
   const { lastId } = store.leases;
   const checkQuota = prepareQuotaCheck(store, request.by);
   const meter = new WorkMeter(store.level >= FEATURE_LEVEL.boundedTransactions);
-  const context = { store, login: request.by, meter, budget: new ResultBudget(request) };
+  const violations = violationsByOperation(request);
+  const context = { store, login: request.by, meter, budget: new ResultBudget(request), violations };
   const plan = yield* planTransaction(context, request);
   if ('code' in plan) return plan;
   const results = yield* executePlan(context, plan);
@@ -168,7 +172,7 @@ function withOperationIndex(rejected: Rejection, index: number): Rejection {
 }
 
 function* applyOperation(context: Context, op: SingleOp): Work<ApplyResult> {
-  const { store, login, meter, budget } = context;
+  const { store, login, meter, budget, violations } = context;
   switch (op.op) {
     case 'get':
       return get(store, op.key);
@@ -177,14 +181,14 @@ function* applyOperation(context: Context, op: SingleOp): Work<ApplyResult> {
     case 'range':
       return yield* rangeInTransaction(store, op, budget.pageLimit, meter);
     case 'set': {
-      const applied = set(store, op, login);
+      const applied = set(store, op, login, violations?.get(op));
       if (!applied.ok || !keepsValue(op)) return applied;
       const characters = HASH_TO_COMPARE_COST_RATIO * (store.get(op.key)?.value.length ?? 0);
       if (meter.endsStep(0, characters)) yield;
       return meter.chargeCharacters(characters) ?? applied;
     }
     case 'add':
-      return add(store, op, login);
+      return add(store, op, login, violations?.get(op));
     case 'remove':
       return isRangeRemoval(op) ? yield* removeAll(store, op, budget) : remove(store, op);
   }

@@ -212,6 +212,8 @@ const OMITTED_WHEN_UNSET: ReadonlySet<string> = new Set([
   'LeaseReply.ttls',
   'LeasesReply.keys',
   'Policy.sensitive',
+  'PolicyReply.violations',
+  'ValidateReply.next',
   'StatusReply.stalled',
   'StatusReply.ancestors',
 ]);

@@ -9,9 +9,13 @@ import {
   prefix,
   readMode,
   rejectField,
+  rejectFieldType,
   SESSION_FIELDS,
   textPrefix,
+  value,
 } from './fields.ts';
+import { isObject } from './json.ts';
+import { isLongerThan } from './text.ts';
 
 /** Each write under a policy copies the key's list of versions, so the list must stay short. */
 export const MAX_KEPT_VERSIONS = 1_000;
@@ -22,9 +26,49 @@ export interface PolicySettings {
   readonly keepVersions?: number;
   /** Globs, relative to the prefix, for the keys whose values tools should mask. Nodes only store them. */
   readonly sensitive?: readonly string[];
+  /** The text of a JSON Schema whose properties are the key paths below the prefix. */
+  readonly schema?: string;
 }
 
-export const POLICY_SETTINGS = ['keepVersions', 'sensitive'] as const satisfies (keyof PolicySettings)[];
+/** A value that does not meet the schema of a policy. */
+export interface Violation {
+  readonly key: string;
+  /** The prefix of the policy. */
+  readonly prefix: string;
+  /** A keyword of the schema, such as `maximum`. */
+  readonly rule: string;
+  /** Such as `must be <= 500`. It does not contain the value. */
+  readonly reason: string;
+}
+
+/** A violation in a log entry. */
+export interface LoggedViolation extends Violation {
+  /** Which of the write's operations that store a value has it. If omitted, all do. */
+  readonly index?: number;
+  /** For an `add`: the violation applies only to a sum in this inclusive range. */
+  readonly from?: number;
+  readonly to?: number;
+}
+
+export const MAX_SCHEMA_BYTES = 262_144;
+
+/** A schema is stored as text. On the line protocol, it may also be sent as an object. */
+const schemaText: Field<string> = {
+  type: 'a JSON Schema, as an object or a string',
+  check: (input, name, stage) => {
+    const text = isObject(input) ? JSON.stringify(input) : input;
+    if (typeof text !== 'string') rejectFieldType(name, schemaText.type, input);
+    if (isLongerThan(text, MAX_SCHEMA_BYTES))
+      rejectField(name, `"${name}" is longer than ${MAX_SCHEMA_BYTES} bytes`);
+    return value.check(text, name, stage);
+  },
+};
+
+export const POLICY_SETTINGS = [
+  'keepVersions',
+  'sensitive',
+  'schema',
+] as const satisfies (keyof PolicySettings)[];
 
 /** gRPC cannot distinguish an empty list from a missing one, so an empty list cannot mean "remove the setting". */
 const globList = listOf(key, 'a list of globs, such as ["db/*"]');
@@ -51,12 +95,13 @@ export const POLICY_OPS = {
     addsData: false,
     needsTime: false,
     about:
-      'set-policy prefix [keepVersions, sensitive, unset]: creates or changes the policy of a prefix; omitted settings stay unchanged',
+      'set-policy prefix [keepVersions, schema, sensitive, unset]: creates or changes the policy of a prefix; omitted settings stay unchanged',
     example: '{"op":"set-policy","prefix":"/app/","keepVersions":50}',
     required: { prefix: fromLevel(8, textPrefix) },
     optional: {
       keepVersions: fromLevel(8, versionCount),
       sensitive: fromLevel(8, globs),
+      schema: fromLevel(8, schemaText),
       unset: fromLevel(8, settingNames),
       ...SESSION_FIELDS,
     },
@@ -96,7 +141,29 @@ export const POLICY_OPS = {
     required: {},
     optional: { prefix, after: prefix, limit: pageSize, read: readMode },
   },
+  validate: {
+    kind: 'read',
+    stage: 5,
+    right: 'read',
+    about:
+      'validate key value, or prefix [after, read]: the schema violations of a value without writing it, or of the stored keys (after = next)',
+    example: '{"op":"validate","prefix":"/app/"}',
+    required: {},
+    optional: { key, value, prefix, after: prefix, read: readMode },
+  },
 } as const;
+
+export function checkValidate(request: {
+  key?: string;
+  value?: string;
+  prefix?: string;
+  after?: string;
+}): void {
+  if ((request.key === undefined) === (request.prefix === undefined))
+    rejectField('key', 'validate requires exactly one of "key" and "prefix"');
+  if ((request.key === undefined) !== (request.value === undefined))
+    rejectField('value', 'validate requires "value" with "key", and only with it');
+}
 
 export function checkSetPolicy(request: PolicySettings & { readonly unset?: readonly string[] }): void {
   const name = POLICY_SETTINGS.find(name => request[name] !== undefined && request.unset?.includes(name));

@@ -3,7 +3,7 @@ import type { RoleLimits } from './fields.ts';
 import type { Comparison } from './key-ops.ts';
 import type { Rejection, RejectionMessages, RejectionReason } from './rejection.ts';
 import { failed, type Outcome } from './reply.ts';
-import { truncateText } from './text.ts';
+import { excerpt, truncateText } from './text.ts';
 
 const FIELD_NAMES = { mod: 'mod revision', create: 'create revision', version: 'version', lease: 'lease' };
 
@@ -73,6 +73,8 @@ export const REJECTION_MESSAGES: RejectionMessages = {
   accessChanged: ({ seen }) =>
     `users or roles have changed since revision ${seen}; read them again and retry`,
   unknownAccount: ({ kind, name }) => `${kind} ${name} does not exist; raftline ${kind}s lists all ${kind}s`,
+  schemaViolation: ({ key, prefix, rule, reason }) =>
+    `${excerpt(key, 200)} ${reason} (rule "${rule}" in the schema of ${excerpt(prefix)}); nothing was written`,
   unknownPolicy: ({ prefix }) =>
     `there is no policy for the prefix ${JSON.stringify(truncateText(prefix))}; raftline policy list lists all policies`,
   noAdministrator: () =>

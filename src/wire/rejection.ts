@@ -25,6 +25,7 @@ export interface RejectionFacts {
   tooManyKeysToSort: { by: string; limit: number };
   tooManyKeysScanned: { limit: number };
   tooMuchValueWork: { limit: number };
+  schemaViolation: { key: string; prefix: string; rule: string; reason: string };
   leaseExists: { lease: LeaseId };
   leaseNotFound: { lease: LeaseId };
   futureRevision: { rev: number; latest: number };

@@ -15,7 +15,7 @@ import {
   type RequestOf,
   type WriteRequest,
 } from './ops.ts';
-import { checkPurge, checkSetPolicy } from './policy-ops.ts';
+import { checkPurge, checkSetPolicy, checkValidate } from './policy-ops.ts';
 import { closestMatch } from './suggestions.ts';
 import { excerpt, isLongerThan, truncateText } from './text.ts';
 
@@ -213,6 +213,7 @@ const CROSS_FIELD_CHECKS: { readonly [Name in Request['op']]?: (request: Request
   renew: request => checkRenew(request as RequestOf<'renew'>),
   list: request => checkList(request as RequestOf<'list'>),
   changes: request => checkChanges(request as RequestOf<'changes'>),
+  validate: request => checkValidate(request as RequestOf<'validate'>),
   'set-policy': request => checkSetPolicy(request as RequestOf<'set-policy'>),
   purge: request => checkPurge(request as RequestOf<'purge'>),
   watch: request => checkWatch(request as RequestOf<'watch'>),

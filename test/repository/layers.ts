@@ -7,7 +7,7 @@ const SOURCE_DIRECTORIES = ['src', 'stages', 'sim', 'client', 'cli', 'lab', 'bin
 /** The layers of `src`, lowest first. A module imports only from itself and from lower layers. */
 const LAYERS: readonly (readonly string[])[] = [
   ['wire', 'raft'],
-  ['kv', 'ports'],
+  ['kv', 'ports', 'schema'],
   ['state'],
   ['disk', 'net'],
   ['peers'],

@@ -59,6 +59,13 @@ function isDeepStrictEqual(a, b) {
 const join = (/** @type {string[]} */ ...parts) => parts.join('/').replace(/\/+/g, '/');
 const dirname = (/** @type {string} */ path) => path.replace(/\/[^/]*$/, '') || '/';
 
+/** The packages that the source loads with `createRequire`. The bundler sees only literal names. */
+const LIBRARIES = {
+  'sorted-btree': () => require('sorted-btree'),
+  'ajv/dist/2020.js': () => require('ajv/dist/2020.js'),
+  re2js: () => require('re2js'),
+};
+
 module.exports = {
   'node:buffer': {
     isAscii: (/** @type {Uint8Array} */ bytes) => bytes.every(byte => byte < 128),
@@ -72,7 +79,7 @@ module.exports = {
   'node:dns': {},
   'node:events': { once: missing },
   'node:fs': { readFileSync: () => '{"name":"raftline","version":"simulated"}' },
-  'node:module': { createRequire: () => () => require('sorted-btree') },
+  'node:module': { createRequire: () => (/** @type {keyof typeof LIBRARIES} */ name) => LIBRARIES[name]() },
   'node:net': { isIP: (/** @type {string} */ text) => (/^[\d.]+$/.test(text) ? 4 : 0) },
   'node:path': { join, dirname },
   'node:perf_hooks': {},

@@ -25,7 +25,7 @@ describe('raftline policy', function () {
   it('policy set keeps the settings that it is not given, and none removes one', async () => {
     await run('policy', 'set', '/app', '--keep-versions', '50');
     await run('policy', 'set', '/app/', '--sensitive', 'db/password,tls/*');
-    expect(await run('policy', 'list')).to.equal('/app/\t50\tdb/password,tls/*\n');
+    expect(await run('policy', 'list')).to.equal('/app/\t50\tdb/password,tls/*\t\n');
     await run('policy', 'set', '/app/', '--sensitive', 'none');
     expect(await fixture.admin.policies()).to.deep.equal([{ prefix: '/app/', keepVersions: 50 }]);
     await run('policy', 'remove', '/app');

@@ -19,7 +19,7 @@ const FIRST_STAGE_BY_OP: Readonly<Record<string, number>> = {
   },
   ...{ auth: 5, whoami: 5, users: 5, roles: 5, access: 5, clients: 5 },
   ...{ 'set-user': 5, 'remove-user': 5, 'set-role': 5, 'remove-role': 5 },
-  ...{ 'set-policy': 5, 'remove-policy': 5, policies: 5, purge: 5 },
+  ...{ 'set-policy': 5, 'remove-policy': 5, policies: 5, purge: 5, validate: 5 },
   ...{ grant: 6, renew: 6, revoke: 6, leases: 6, session: 6, init: 6, 'transfer-leader': 6 },
   ...{
     snapshot: 7,

@@ -1,0 +1,88 @@
+import { TIME_SLICE_MS } from '../ports/clock.ts';
+import type { Validation } from '../schema/key-schema.ts';
+import { checkSchema, findViolations, valueWritesOf } from '../schema/write-validation.ts';
+import type { Policies } from '../state/policies.ts';
+import { type Failure, failure } from '../wire/errors.ts';
+import type { WriteRequest } from '../wire/ops.ts';
+import type { LoggedViolation } from '../wire/policy-ops.ts';
+import type { ReplicaContext } from './context.ts';
+
+type Context = Pick<ReplicaContext, 'store' | 'state' | 'clock' | 'scheduleReadyCycle'>;
+
+/** `wait`: the write, and all after it, must stay queued until a later Ready cycle. */
+export type Verdict =
+  | { readonly type: 'valid' | 'wait' }
+  | { readonly type: 'violations'; readonly violations: readonly LoggedViolation[] }
+  | { readonly type: 'rejected'; readonly failure: Failure };
+
+const VALID: Verdict = { type: 'valid' };
+const WAIT: Verdict = { type: 'wait' };
+
+/**
+ * Validates the leader's writes against the schemas before they enter the log. A write must meet the schemas that are in
+ * force at its own index, so after a policy change the leader proposes nothing until it has applied that change.
+ */
+export class ProposalValidator {
+  readonly #context: Context;
+  #policyChange = { term: 0, index: 0 };
+  #unfinished: { request: WriteRequest; policies: Policies; validation: Validation<Verdict> } | undefined;
+  /** The end of the current time slice. Undefined until the batch has a write that needs validation. */
+  #deadline: number | undefined;
+
+  constructor(context: Context) {
+    this.#context = context;
+  }
+
+  startBatch(): void {
+    this.#deadline = undefined;
+  }
+
+  check(request: WriteRequest, login: number | undefined): Verdict {
+    const { store, state, clock } = this.#context;
+    if (this.#policyChange.index > state.lastApplied && this.#policyChange.term === state.term) return WAIT;
+    const { policies } = store;
+    if (!needsValidation(request, policies)) return VALID;
+    if (this.#unfinished?.request !== request || this.#unfinished.policies !== policies)
+      this.#unfinished = { request, policies, validation: this.#validate(request, login) };
+    this.#deadline ??= clock.now() + TIME_SLICE_MS;
+    do {
+      const { done, value } = this.#unfinished.validation.next();
+      if (!done) continue;
+      this.#unfinished = undefined;
+      return value;
+    } while (clock.now() < this.#deadline);
+    this.#context.scheduleReadyCycle();
+    return WAIT;
+  }
+
+  onProposed({ op }: WriteRequest, index: number): void {
+    if (op === 'set-policy' || op === 'remove-policy')
+      this.#policyChange = { term: this.#context.state.term, index };
+  }
+
+  onApplied(index: number): void {
+    if (index === this.#policyChange.index) this.#context.scheduleReadyCycle();
+  }
+
+  *#validate(request: WriteRequest, login: number | undefined): Validation<Verdict> {
+    const { access, policies } = this.#context.store;
+    if (request.op !== 'set-policy') {
+      const violations = yield* findViolations(key => policies.schemasOf(key), request);
+      return violations.length === 0 ? VALID : { type: 'violations', violations };
+    }
+    // Compiling a schema is expensive, so not just any user may cause it.
+    const denial = access.checkPermission(login, request);
+    if (denial !== undefined) return { type: 'rejected', failure: denial };
+    const problem = yield* checkSchema(request.schema ?? '{}');
+    if (problem === undefined) return VALID;
+    const message = `the schema cannot be enforced: ${problem}`;
+    return { type: 'rejected', failure: failure('BAD_REQUEST', message, { field: 'schema' }) };
+  }
+}
+
+function needsValidation(request: WriteRequest, policies: Policies): boolean {
+  if (request.op === 'set-policy') return request.schema !== undefined;
+  if (policies.size === 0) return false;
+  if (request.op === 'set' && policies.matching(request.key) === undefined) return false;
+  return valueWritesOf(request).some(({ key }) => policies.schemasOf(key).length > 0);
+}

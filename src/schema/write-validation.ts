@@ -1,0 +1,114 @@
+/*
+ * Validates writes against the schemas of their policies. Only the leader does this. It records the violations in the
+ * log entry, and the state machine rejects the operations that they name. Replicated state thus depends on the log
+ * alone, and not on the version of the validator.
+ */
+import { type KeyOp, operationsOf } from '../wire/key-ops.ts';
+import type { WriteRequest } from '../wire/ops.ts';
+import type { LoggedViolation, Violation } from '../wire/policy-ops.ts';
+import { invalidIntegers } from './counters.ts';
+import { SchemaError } from './dialect.ts';
+import { KeySchema, type Validation } from './key-schema.ts';
+import type { BrokenRule } from './value-rule.ts';
+
+export interface SchemaPolicy {
+  readonly prefix: string;
+  readonly schema?: string;
+}
+
+/** Returns the policies with a schema that apply to a key. */
+export type SchemaLookup = (key: string) => readonly SchemaPolicy[];
+
+/** Later writes wait for the validation of a request. This much work takes up to two seconds. */
+export const MAX_WORK_PER_REQUEST = 20_000_000;
+/** Bounds the size of a log entry. */
+const MAX_LOGGED_VIOLATIONS = 1_024;
+
+/** A policy object is replaced whenever the policy changes. */
+const parsedSchemas = new WeakMap<SchemaPolicy, KeySchema>();
+
+/** The operations of a write that store a new value. A violation names one by its position in this list. */
+export function valueWritesOf(write: WriteRequest): readonly Extract<KeyOp, { op: 'set' | 'add' }>[] {
+  const ops =
+    write.op === 'txn' ? operationsOf(write) : write.op === 'set' || write.op === 'add' ? [write] : [];
+  return ops.filter(op => op.op === 'add' || (op.op === 'set' && (op.keep ?? 'lease') === 'lease')) as never;
+}
+
+export function* findViolations(lookUp: SchemaLookup, write: WriteRequest): Validation<LoggedViolation[]> {
+  const violations: LoggedViolation[] = [];
+  const budget = { workLeft: MAX_WORK_PER_REQUEST };
+  for (const [index, op] of valueWritesOf(write).entries()) {
+    for (const policy of lookUp(op.key)) {
+      const check = op.op === 'set' ? checkValue(policy, op.key, op.value) : checkCounter(policy, op.key);
+      const found = yield* within(budget, check);
+      if (found === undefined || violations.length + found.length > MAX_LOGGED_VIOLATIONS) {
+        const reason = 'is part of a request that is too large to be validated';
+        const [first = { key: op.key, prefix: policy.prefix, rule: 'limit', reason }] = violations.filter(
+          ({ from }) => from === undefined,
+        );
+        const { index: _, ...ofWholeWrite } = first as LoggedViolation;
+        return [ofWholeWrite];
+      }
+      violations.push(...found.map(violation => ({ ...violation, index })));
+    }
+  }
+  return violations;
+}
+
+/** Runs a validation until it has used up a budget. Returns undefined if it did not finish. */
+export function* within<Result>(
+  budget: { workLeft: number },
+  validation: Validation<Result>,
+): Validation<Result | undefined> {
+  for (let step = validation.next(); ; step = validation.next()) {
+    if (step.done) return step.value;
+    budget.workLeft -= step.value;
+    if (budget.workLeft < 0) return undefined;
+    yield step.value;
+  }
+}
+
+/** Returns at most one violation. */
+export function checkValue(policy: SchemaPolicy, key: string, value: string): Validation<Violation[]> {
+  return checkKey(policy, key, function* (schema, path) {
+    const broken = yield* schema.check(path, value);
+    return broken === undefined ? [] : [broken];
+  });
+}
+
+/** The sum of an `add` is known only when it is applied, so its violations are ranges of sums. */
+function checkCounter(policy: SchemaPolicy, key: string): Validation<LoggedViolation[]> {
+  return checkKey(policy, key, invalidIntegers);
+}
+
+function* checkKey<Broken extends BrokenRule>(
+  policy: SchemaPolicy,
+  key: string,
+  check: (schema: KeySchema, path: string) => Validation<readonly Broken[]>,
+): Validation<Violation[]> {
+  const { prefix, schema: text = '{}' } = policy;
+  try {
+    const schema = parsedSchemas.get(policy) ?? new KeySchema(text);
+    parsedSchemas.set(policy, schema);
+    // Under the prefix `/app`, the key `/app/db` has the path `db`.
+    const path = key.slice(prefix.length).replace(prefix.endsWith('/') ? '' : /^\//, '');
+    return (yield* check(schema, path)).map(broken => ({ key, prefix, ...broken }));
+  } catch (error) {
+    // A node with another version of the validator accepted this schema.
+    if (!(error instanceof SchemaError)) throw error;
+    return [
+      { key, prefix, rule: 'schema', reason: `has a schema that this node cannot use (${error.message})` },
+    ];
+  }
+}
+
+/** Returns why a schema cannot be enforced; undefined if it can. */
+export function* checkSchema(text: string): Validation<string | undefined> {
+  try {
+    yield* new KeySchema(text).compileAll();
+    return undefined;
+  } catch (error) {
+    if (error instanceof SchemaError) return error.message;
+    throw error;
+  }
+}
