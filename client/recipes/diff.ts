@@ -64,7 +64,8 @@ export async function readState(
   const base = baseOf(keys);
   const ranges: KeyState['ranges'][number][] = [];
   const entries = new Map<string, Entry>();
-  let rev = when instanceof Date ? await revisionAt(context, base, when, options) : when;
+  const target = typeof keys === 'string' || keys.recursive ? { prefix: base } : { key: base };
+  let rev = when instanceof Date ? await revisionAt(context, target, when, options) : when;
   for (const { key, to } of rangesOf(keys)) {
     let count = 0;
     for (let start: string | undefined = key; start !== undefined; ) {

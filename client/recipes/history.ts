@@ -137,7 +137,7 @@ export async function* listAt(
   when: number | Date,
   options: CallOptions = {},
 ): AsyncGenerator<Entry, void, void> {
-  const rev = await revisionAt(context, prefix, when, options);
+  const rev = await revisionAt(context, { prefix }, when, options);
   const entries = new Map<string, Entry>();
   let after: string | undefined;
   do {
@@ -167,12 +167,12 @@ export async function* listAt(
 /** Resolves a time to the last revision at or before it. Rejects if that revision is no longer retained. */
 export async function revisionAt(
   context: ClientContext,
-  prefix: string,
+  target: WatchTarget,
   when: number | Date,
   options: CallOptions,
 ): Promise<number> {
   const start = typeof when === 'number' ? { from: when + 1 } : { since: formatIsoTime(when.getTime() + 1) };
-  const reply = await context.request('changes', { prefix, ...start, limit: 1 }, options);
+  const reply = await context.request('changes', { ...target, ...start, limit: 1 }, options);
   const { before, oldest, rev } = reply as ChangesReply;
   if (typeof when === 'number') {
     if (when > rev) {
@@ -198,7 +198,8 @@ function untimedError(when: Date, rev: number): Error {
 function compactedError(when: number | Date, { rev, time }: ChangesReply['oldest']): Error {
   const pointInTime = typeof when === 'number' ? `revision ${when}` : formatIsoTime(when.getTime());
   const oldest = `the oldest available revision is ${rev}, ${time === undefined ? 'which has no timestamp' : `of ${time}`}`;
-  const hint = 'start the nodes with a longer --history-time to retain more';
+  const hint =
+    'to retain more, start the nodes with a longer --history-time, or use raftline policy set --keep-versions';
   const message = `the history at ${pointInTime} has been compacted: ${oldest}; ${hint}`;
   return localError('COMPACTED', message, { op: 'list' }, { compacted: rev, time });
 }

@@ -10,7 +10,15 @@ import type { KeyRange } from '../kv/key-range.ts';
 import type { Entry } from '../kv/keyspace.ts';
 import { byCodePoint } from '../wire/key-order.ts';
 import { keyBytes, utf8Bytes } from '../wire/text.ts';
-import { Digest, fingerprintOf, type Hash } from './digest.ts';
+import {
+  combineHashes,
+  Digest,
+  fingerprintOf,
+  type Hash,
+  hashOf,
+  hashOfNumbers,
+  hashOfText,
+} from './digest.ts';
 import type { Attribution } from './history.ts';
 import type { QuotaUsage } from './quota-usage.ts';
 
@@ -234,7 +242,9 @@ export class KeptVersions {
       if (change.rev < firstShared || change.rev > lastShared) this.#accountChange(change, sign);
     this.#bytes += sign * KEY_OVERHEAD_BYTES;
     if (isDeleted || trimmed !== undefined)
-      this.#digest.toggle(fingerprintOf([key, isDeleted, trimmed?.rev]));
+      this.#digest.toggle(
+        combineHashes(hashOfText(key), hashOfNumbers(Number(isDeleted), trimmed?.rev ?? 0)),
+      );
     // Otherwise a user with a quota of keys could fill the memory with deleted ones.
     const owner = isDeleted ? (changes.at(-1)?.owner ?? 0) : 0;
     if (owner > 0) this.#quotaUsage.addKeys(owner, sign, 0);
@@ -271,11 +281,10 @@ function momentOf({ rev, attribution }: KeptChange): Moment {
 }
 
 function withHash({ key, rev, item, prev, owner, attribution }: KeptChange): HashedChange {
-  const hash = fingerprintOf(
-    [key, rev, item, owner, attribution.user, attribution.message, prev],
-    undefined,
-    true,
-  );
+  const { user = '', message = '' } = attribution;
+  const entryHash = prev === undefined ? hashOfText(key) : hashOf(key, prev, owner, true);
+  const authorHash = combineHashes(hashOfText(user), hashOfText(message));
+  const hash = combineHashes(combineHashes(hashOfNumbers(rev, item), entryHash), authorHash);
   return { key, rev, item, prev, owner, attribution, hash };
 }
 

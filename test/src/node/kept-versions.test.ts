@@ -1,0 +1,148 @@
+import { expect } from 'chai';
+import type { Client, ClientError } from '../../../client/client.ts';
+import { LIMITS, NEW_CLUSTER_OFFSET } from '../../../src/wire/limits.ts';
+import { eventually } from '../../shared/cluster.ts';
+import { FeatureFixture } from '../../shared/feature-fixture.ts';
+import { long } from '../../shared/long.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
+import { EtcdNode } from '../api/etcd/etcd-node.ts';
+import { KeyClient } from '../api/etcd/key-client.ts';
+
+const HISTORY = { revisions: 10, characters: 1_000_000 };
+
+/** Writes unrelated keys until the history has none of the earlier revisions. */
+async function evictHistory(client: Client): Promise<void> {
+  await Promise.all(Array.from({ length: 3 * HISTORY.revisions }, () => client.add('/limits/ann')));
+}
+
+/** Writes a key, and resolves with a time at which that was the last write. */
+async function setAndWait(client: Client, key: string, value: string, message = '') {
+  const { rev } = await client.set(key, value, { message });
+  const date = new Date((await client.history(key)).events.at(-1)?.time ?? '');
+  await eventually('writes get a later time', async () => {
+    await client.set('/clock', '');
+    return new Date((await client.history('/clock')).events.at(-1)?.time ?? '') > date;
+  });
+  return { rev, date };
+}
+
+describe('kept versions on a node', function () {
+  this.timeout(120_000);
+  let fixture: FeatureFixture;
+
+  beforeEach(() => {
+    fixture = new FeatureFixture();
+  });
+  afterEach(() => fixture.close());
+
+  async function run(name: string, ...args: string[]): Promise<string> {
+    const { status, out, err } = await fixture.run(name, ...args);
+    expect(status, err).to.equal(0);
+    return out;
+  }
+
+  long.it('history, get and export reach past other traffic, a restart and a restore', async () => {
+    await fixture.start(undefined, { history: HISTORY });
+    await fixture.admin.set('/p/old', 'before the policy');
+    await fixture.admin.setPolicy('/p/', { keepVersions: 3 });
+    await fixture.logIn({ write: ['/p/'] });
+    const { rev, date } = await setAndWait(fixture.admin, '/p/size', '20', 'first');
+    await run('set', '/p/size', '50', '-m', 'raise page size');
+    await run('remove', '/p/old');
+    await fixture.admin.set('/p/new', 'x'.repeat(LIMITS.value), { message: '\u0001'.repeat(1_024) });
+    await fixture.admin.remove('/p/new', { message: '\u0001'.repeat(1_024) });
+    await evictHistory(fixture.admin);
+
+    async function expectKeptVersions(offset: number): Promise<void> {
+      const history = await run('history', '/p/size', '--who');
+      expect(history).to.match(/^\d+\tset\t20\t.+\troot\tfirst\n\d+\tset\t50\t.+\tapp\traise page size\n$/);
+      expect(await run('get', '/p/size', '--rev', `${offset + rev}`)).to.equal('20\n');
+      expect((await fixture.run('get', '/p/new', '--rev', `${offset + rev}`)).err).to.include('no such key');
+      for (const when of [`--rev=${offset + rev}`, `--at=${date.toISOString()}`]) {
+        const lines = (await run('export', '/p/', when)).trim().split('\n');
+        expect(
+          lines.map(line => JSON.parse(line).value),
+          when,
+        ).to.deep.equal(['before the policy', '20']);
+      }
+      expect((await fixture.run('export', '/p/', '--at', '2020-01-01 00:00')).err).to.include('compacted');
+    }
+
+    await expectKeptVersions(0);
+    await fixture.admin.request('snapshot');
+    await fixture.stop();
+    await fixture.resume();
+    await expectKeptVersions(0);
+
+    await fixture.connect('root').request('access', { on: false });
+    await fixture.restore({ history: HISTORY });
+    await expectKeptVersions(NEW_CLUSTER_OFFSET);
+
+    expect(await run('policy', 'purge', '/p/old')).to.equal('1 kept version discarded\n');
+    expect((await fixture.run('export', '/p/', `--rev=${NEW_CLUSTER_OFFSET + rev}`)).err).to.include(
+      'compacted',
+    );
+    expect((await fixture.run('policy', 'purge', '')).err).to.include('add --yes');
+    expect(await fixture.admin.namespace('/p/').purge('size')).to.include({ purged: 2 });
+  });
+
+  long.it('a time resolves for one key although a key with a longer name has lost versions', async () => {
+    await fixture.start(undefined, { history: HISTORY });
+    const { admin } = fixture;
+    await admin.setPolicy('/p/', { keepVersions: 2 });
+    const { date } = await setAndWait(admin, '/p/a', 'old');
+    await admin.set('/p/a', 'new');
+    for (let count = 0; count < 3; count += 1) await admin.add('/p/a2');
+    await evictHistory(admin);
+    const { differences } = await admin.diff({ key: '/p/a' }, date);
+    expect(differences).to.deep.equal([{ type: 'changed', path: '', before: 'old', after: 'new' }]);
+    expect(await admin.diff('/p/', date).catch((error: ClientError) => error.code)).to.equal('COMPACTED');
+  });
+});
+
+describe('kept versions and the etcd API', function () {
+  this.timeout(60_000);
+
+  long.it('after Compact, etcd clients get an error and native clients read the kept versions', async () => {
+    const node = await EtcdNode.start();
+    const etcd = new KeyClient(node.address);
+    try {
+      await node.request({ op: 'set-policy', prefix: '/p/', keepVersions: 5 });
+      const { rev } = await node.request({ op: 'set', key: '/p/a', value: '1' });
+      for (const value of ['2', '3']) await etcd.call('Put', { key: '/p/a', value });
+      await etcd.call('Compact', { revision: Number(rev) + 2 });
+      const range = { key: '/p/a', revision: rev };
+      const compacted = { code: 11, error: 'etcdserver: mvcc: required revision has been compacted' };
+      expect(await etcd.call('Range', range)).to.deep.equal(compacted);
+      for (const writes of [[], [{ requestPut: { key: 'k', value: 'v' } }]])
+        expect(await etcd.call('Txn', { success: [{ requestRange: range }, ...writes] })).to.deep.equal(
+          compacted,
+        );
+      const reply = await node.request({ op: 'range', key: '/p/a', rev });
+      expect(reply).to.nested.include({ 'entries[0].value': '1' });
+    } finally {
+      etcd.close();
+      await node.close();
+    }
+  });
+});
+
+long.describe('kept versions in a cluster', function () {
+  this.timeout(120_000);
+  const flags = ['--history-revisions', `${HISTORY.revisions}`];
+  const fixture = TestCluster.forSuite({ flags });
+
+  it('every node has the same versions, including one that was down while they were written', async () => {
+    const [leader = '', other = '', follower = ''] = await fixture.idsFromLeader();
+    const client = fixture.client([leader, other], { timeout: 60_000 });
+    await client.setPolicy('/p/', { keepVersions: 2 });
+    await fixture.cluster.node(follower).kill();
+    for (const value of ['1', '2', '3']) await client.set('/p/a', value, { message: `to ${value}` });
+    await evictHistory(client);
+    await fixture.cluster.node(follower).start();
+    const expected = await client.history('/p/a');
+    expect(expected.events.map(({ message }) => message)).to.deep.equal(['to 2', 'to 3']);
+    for (const id of [other, follower])
+      expect(await fixture.client([id], { timeout: 60_000 }).history('/p/a'), id).to.deep.equal(expected);
+  });
+});
