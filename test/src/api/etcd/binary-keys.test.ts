@@ -5,6 +5,7 @@ import { GRPC_STATUS } from '../../../../src/wire/grpc-status.ts';
 import { PACKAGE } from '../../../../src/wire/version.ts';
 import { freeAddress } from '../../../../tools/shared/free-ports.ts';
 import { FeatureFixture } from '../../../shared/feature-fixture.ts';
+import { GrpcClient } from '../../../shared/grpc-client.ts';
 import { InProcessCluster } from '../../../shared/in-process-cluster.ts';
 import { long } from '../../../shared/long.ts';
 import { EtcdNode } from './etcd-node.ts';
@@ -83,7 +84,7 @@ long.describe('binary keys with other features', function () {
   });
 
   afterEach(async () => {
-    client.close();
+    client?.close();
     await fixture.close();
   });
 
@@ -112,6 +113,20 @@ long.describe('binary keys with other features', function () {
     expect((await fixture.run('list', '/')).out).to.equal('"/\\udcff"\n');
     const toFiles = await fixture.run('export', '--to', join(fixture.directory, 'files'));
     expect(toFiles.err).to.include('"/\\udcff" cannot be a file');
+  });
+
+  it('the native gRPC API fails instead of replacing their bytes', async () => {
+    const address = await freeAddress();
+    await fixture.start(undefined, { grpcListen: parseAddress(address) });
+    await fixture.admin.set('\udcff', 'x');
+    const grpc = new GrpcClient(address);
+    try {
+      const { error } = (await grpc.call('List', {})).reply;
+      expect(error).to.include({ code: 'BAD_ENCODING' });
+      expect(error?.message).to.include('\\udcff is not UTF-8');
+    } finally {
+      grpc.close();
+    }
   });
 
   it('a permission covers the keys that start with its bytes, and no others', async () => {
