@@ -1,0 +1,172 @@
+import type { ClientOperation } from '../history.ts';
+import { LIVENESS_TIMEOUT_MS } from '../program-cluster.ts';
+import { Violation } from '../violation.ts';
+import type { Check, CheckContext } from './check.ts';
+import { expectNoCommit, FORBIDDEN_REQUEST_TIMEOUT_MS, findRoles } from './moves.ts';
+
+/** How long an isolated leader may go on serving reads, which allows for a lease. */
+const MAX_LEASE_MS = 3_000;
+
+/** Waits until these nodes have applied a write. Only an election is reason to write again. */
+async function expectAppliedWithoutWrites(
+  { cluster, clients, monitor }: CheckContext,
+  ids: readonly string[],
+  write: ClientOperation,
+  commitTerm: number,
+): Promise<void> {
+  let term = commitTerm;
+  let lagging: ClientOperation[] = [];
+  const haveApplied = await cluster.waitFor(async () => {
+    // A new leader without a no-op cannot commit the entries of earlier terms until the next write (§5.4.2).
+    if (monitor.lastLeaderTerm > term) {
+      term = monitor.lastLeaderTerm;
+      await clients.commit(ids);
+    }
+    const reads = await Promise.all(ids.map(id => clients.getStale(id, write.key)));
+    lagging = reads.filter(({ value }) => value === null);
+    return lagging.length === 0;
+  });
+  if (haveApplied) return;
+  const nodes = lagging.map(({ node }) => node).join(', ');
+  const message = `${nodes} did not apply the last write within ${LIVENESS_TIMEOUT_MS / 1_000} s`;
+  throw new Violation('replication', message, { operations: [write, ...lagging] });
+}
+
+export const REPLICATION_CHECKS: readonly Check[] = [
+  {
+    name: 'replication',
+    stage: 2,
+    title: 'every write reaches every node',
+    hint: 'The leader sends each write to the addresses in its --nodes, and retries connections that fail: the others may start later. A follower rejects a set from a client, or forwards it. Every node answers a get with "read":"stale" from its own map.',
+    async run(context) {
+      const { cluster, clients } = context;
+      await clients.sync(cluster.ids);
+      for (let index = 1; index <= 5; index += 1) await clients.commit(cluster.ids, `/key/${index}`);
+      const { a, b } = await findRoles(context);
+      for (const follower of [a, b])
+        await clients.set(follower, `/via/${follower}`, { timeoutMs: FORBIDDEN_REQUEST_TIMEOUT_MS });
+      await clients.verify(cluster.ids);
+    },
+  },
+  {
+    name: 'majority',
+    stage: 4,
+    title: 'a write needs a majority, and no more',
+    hint: 'The leader advances commitIndex to the highest index that a majority has stored, itself included. Nodes apply entries only up to commitIndex, and the leader replies only then. It must not wait for followers that are down.',
+    shape: { nodes: 5 },
+    async run(context) {
+      const { cluster, clients } = context;
+      const { leader, a } = await findRoles(context);
+      cluster.partition([leader, a]);
+      const situation = `only ${leader} and ${a} of 5 nodes could store it`;
+      const write = await expectNoCommit(context, leader, '/minority', situation);
+      for (const id of [leader, a]) {
+        const read = await clients.getStale(id, write.key);
+        if (read.value === write.value)
+          throw new Violation('majority', `${id} applied a write, although ${situation}`, {
+            operations: [write, read],
+          });
+      }
+      cluster.heal();
+      await clients.sync(cluster.ids);
+      const roles = await findRoles(context);
+      await cluster.kill(roles.a, roles.b);
+      await clients.commitMany(cluster.upIds, '/three', 8);
+      await clients.verify(cluster.upIds);
+    },
+  },
+  {
+    name: 'catch-up',
+    stage: 4,
+    title: 'a follower catches up after a crash or a partition',
+    hint: 'Keep nextIndex for each follower. A follower rejects AppendEntries unless it has the preceding entry, and the leader then retries with earlier entries. Reconnect after any error, and expect messages to arrive late or twice.',
+    shape: { nodes: 3 },
+    async run(context) {
+      const { cluster, clients } = context;
+      const { leader, a, b } = await findRoles(context);
+      await clients.commit(cluster.ids, '/before');
+      await cluster.kill(a);
+      await clients.commitMany([leader, b], '/while-down', 20);
+      await cluster.start(a);
+      await clients.verify(cluster.ids);
+      for (const partition of ['partition', 'partitionWithoutLoss'] as const) {
+        cluster[partition]([b]);
+        await clients.commitMany([leader, a], '/while-cut', 12);
+        cluster[partition]();
+        await clients.verify(cluster.ids);
+      }
+    },
+  },
+  {
+    name: 'durability',
+    stage: 4,
+    title: 'acknowledged writes survive kill -9 of all nodes',
+    hint: 'Write and flush each entry to a file in --data before acknowledging it, and read the log back at startup. The state is rebuilt by applying the log again.',
+    shape: { nodes: 3 },
+    async run({ cluster, clients, rng }) {
+      for (const round of [1, 2]) {
+        await clients.underLoad(rng, 0, async () => {
+          await cluster.sleep(rng.between(100, 300));
+          await clients.commitMany(cluster.ids, `/round-${round}`, 8);
+          await cluster.kill(...cluster.ids);
+        });
+        await cluster.start(...cluster.ids);
+        await clients.verify(cluster.ids);
+      }
+    },
+  },
+  {
+    name: 'heartbeats',
+    stage: 5,
+    title: 'followers catch up without further writes',
+    hint: 'Send AppendEntries to each follower every 50 to 100 ms, with leaderCommit and the entries that it lacks.',
+    shape: { nodes: 3 },
+    async run(context) {
+      const { cluster, clients, monitor } = context;
+      const { leader, a, b } = await findRoles(context);
+      const term = monitor.lastLeaderTerm;
+      cluster.partition([a]);
+      const write = await clients.commit([leader, b], '/last');
+      await expectAppliedWithoutWrites(context, [leader, b], write, term);
+      cluster.heal();
+      await expectAppliedWithoutWrites(context, cluster.ids, write, term);
+    },
+  },
+  {
+    name: 'stale-reads',
+    stage: 5,
+    title: 'a node that is cut off or has just restarted serves no outdated value',
+    hint: 'Before the leader answers a get, a majority must respond to a heartbeat that was sent after the request arrived, and the leader must have applied everything that was ever committed. After a restart, it knows that only once it has committed an entry. Followers reject a get, or forward it.',
+    shape: { nodes: 3 },
+    async run(context) {
+      const { cluster, clients } = context;
+      await clients.commit(cluster.ids, '/x');
+      await clients.sync(cluster.ids);
+      const { leader, a, b } = await findRoles(context);
+      cluster.partition([a]);
+      await clients.commit([leader, b], '/x');
+      await clients.get(a, '/x', FORBIDDEN_REQUEST_TIMEOUT_MS);
+      clients.assertLinearizable();
+
+      cluster.partition([leader], [a], [b]);
+      let read: ClientOperation | undefined;
+      const rejectsRead = async () => {
+        read = await clients.get(leader, '/x', FORBIDDEN_REQUEST_TIMEOUT_MS);
+        return !read.ok;
+      };
+      if (!(await cluster.waitFor(rejectsRead, MAX_LEASE_MS, 200))) {
+        const message = `${leader} still served reads ${MAX_LEASE_MS / 1_000} s after it was cut off from all other nodes, which might have elected another leader by then`;
+        throw new Violation('linearizability', message, { operations: read ? [read] : [] });
+      }
+
+      await cluster.kill(...cluster.ids);
+      cluster.heal();
+      const readAtOnce = async (id: string) => {
+        await cluster.start(id);
+        await cluster.watchFor(async () => (await clients.get(id, '/x', 300)).ok, 1_500);
+      };
+      await Promise.all(cluster.ids.map(readAtOnce));
+      await clients.verify(cluster.ids);
+    },
+  },
+];

@@ -1,0 +1,208 @@
+import { rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { Rng } from '../../sim/core/rng.ts';
+import { CHECKS } from './checks/catalog.ts';
+import type { Check } from './checks/check.ts';
+import { Clients } from './clients.ts';
+import { type ClusterShape, type Program, ProgramCluster } from './program-cluster.ts';
+import type { Recording } from './recording.ts';
+import { RoleMonitor } from './role-monitor.ts';
+import { Violation } from './violation.ts';
+
+/** Checks mostly wait for timeouts, so several clusters run at once even on a small machine. */
+const MAX_CONCURRENT_CLUSTERS = 4;
+const DEFAULT_START_TIMEOUT_MS = 20_000;
+const HELLO_TIMEOUT_MS = 2_000;
+const FIRST_STAGE_WITH = { peers: 2, log: 4, elections: 6 } as const;
+
+export interface JudgeOptions {
+  readonly argv: readonly string[];
+  readonly stage: number;
+  readonly seed: number;
+  /** Runs only this check, after `ping`. */
+  readonly only?: Check | undefined;
+  /** An empty directory. Only the nodes' data of the failed check remains in it. */
+  readonly directory: string;
+  readonly startTimeoutMs?: number;
+  /** Stops the run. `runJudge` then rejects with the signal's reason, once all processes have exited. */
+  readonly signal?: AbortSignal;
+  /** Called in the order of the checks. */
+  readonly onResult?: (result: CheckResult) => void;
+}
+
+export interface Failure {
+  readonly violation: Violation;
+  readonly recording: Recording;
+  readonly nodes: readonly string[];
+  readonly at: number;
+  readonly directory: string;
+}
+
+export interface CheckResult {
+  readonly check: Check;
+  readonly milliseconds: number;
+  readonly failure?: Failure;
+}
+
+/** Runs the checks up to a stage. The results end with the first check that failed. */
+export function runJudge(options: JudgeOptions): Promise<CheckResult[]> {
+  return new Run(options).execute();
+}
+
+/** Checks that use one cluster, one after the other. */
+interface Group {
+  readonly checks: readonly Check[];
+  readonly shape: ClusterShape;
+  /** Aborted when the results are no longer needed. */
+  readonly controller: AbortController;
+}
+
+class Run {
+  readonly #options: JudgeOptions;
+  readonly #results = new Map<Check, CheckResult>();
+  readonly #reported: CheckResult[] = [];
+  readonly #groups: readonly Group[];
+  #program: Program;
+
+  /** Runs first and alone, which lets `go run` and `cargo run` build once, and tells which flags the program needs. */
+  readonly #ping: Check = {
+    name: 'ping',
+    stage: 0,
+    title: 'the program starts, and answers ping',
+    hint: '',
+    run: async ({ cluster }) => {
+      await cluster.start('n1');
+      // `hello` is not in the contract. If the program mishandles it, the check for bad lines will say so.
+      const hello = await cluster
+        .node('n1')
+        .request({ op: 'hello' }, HELLO_TIMEOUT_MS)
+        .catch(() => undefined);
+      this.#program = { ...this.#program, isRaftline: hello?.fields.name === 'raftline' };
+    },
+  };
+
+  constructor(options: JudgeOptions) {
+    const { argv, stage, only, startTimeoutMs = DEFAULT_START_TIMEOUT_MS } = options;
+    this.#options = options;
+    this.#program = { argv, startTimeoutMs, isRaftline: false };
+    const checks = only === undefined ? CHECKS.filter(check => check.stage <= stage) : [only];
+    const groups = [
+      { checks: [this.#ping], shape: { nodes: 1 } },
+      {
+        checks: checks.filter(({ shape }) => !shape),
+        shape: { nodes: stage < FIRST_STAGE_WITH.peers ? 1 : 3 },
+      },
+      ...checks.flatMap(check => (check.shape ? [{ checks: [check], shape: check.shape }] : [])),
+    ];
+    this.#groups = groups
+      .filter(group => group.checks.length > 0)
+      .map(group => ({ ...group, controller: new AbortController() }));
+  }
+
+  async execute(): Promise<CheckResult[]> {
+    const { signal } = this.#options;
+    signal?.throwIfAborted();
+    const cancelAll = () => this.#cancelFrom(0);
+    signal?.addEventListener('abort', cancelAll);
+    const queue = [...this.#groups];
+    const work = async (count: number) => {
+      for (let done = 0; done < count && queue.length > 0; done += 1)
+        await this.#runGroup(queue.shift() as Group);
+    };
+    const errors: unknown[] = [];
+    const onError = (error: unknown) => {
+      errors.push(error);
+      cancelAll();
+    };
+    await work(1).catch(onError);
+    await Promise.all(Array.from({ length: MAX_CONCURRENT_CLUSTERS }, () => work(Infinity).catch(onError)));
+    signal?.removeEventListener('abort', cancelAll);
+    signal?.throwIfAborted();
+    if (errors.length > 0) throw errors[0];
+    for (const result of this.#results.values())
+      if (result.failure && !this.#reported.includes(result)) removeDirectory(result.failure.directory);
+    return this.#reported;
+  }
+
+  #cancelFrom(index: number): void {
+    for (const { controller } of this.#groups.slice(index)) controller.abort();
+  }
+
+  async #runGroup(group: Group): Promise<void> {
+    const { signal } = group.controller;
+    if (signal.aborted) return;
+    const directory = join(this.#options.directory, group.checks[0]?.name ?? '');
+    const cluster = await ProgramCluster.create(this.#program, group.shape, directory);
+    const cancel = () => cluster.abort(signal.reason);
+    if (signal.aborted) cancel();
+    signal.addEventListener('abort', cancel);
+    let hasFailed = false;
+    try {
+      hasFailed = !(await this.#runChecks(group, cluster, directory));
+    } catch (error) {
+      if (!signal.aborted) throw error;
+    } finally {
+      await cluster.close();
+      if (!hasFailed) removeDirectory(directory);
+    }
+  }
+
+  /** Resolves with whether all checks of the group passed. */
+  async #runChecks(group: Group, cluster: ProgramCluster, directory: string): Promise<boolean> {
+    const { stage, seed } = this.#options;
+    const { recording } = cluster;
+    const monitor = new RoleMonitor(cluster, stage >= FIRST_STAGE_WITH.elections);
+    const clients = new Clients(cluster, monitor);
+    for (const check of group.checks) {
+      const startedAt = recording.now;
+      clients.hasLog = check.stage >= FIRST_STAGE_WITH.log;
+      try {
+        if (check === group.checks[0] && check !== this.#ping) {
+          if (cluster.ids.length > 1) monitor.startPolling();
+          await cluster.start(...cluster.ids.slice(0, group.shape.voters));
+          if (check.shape !== undefined) await clients.sync(cluster.upIds);
+        }
+        // Each check has its own random numbers, so that a seed means the same when it runs alone.
+        await check.run({ cluster, clients, monitor, rng: new Rng(seed * 100 + CHECKS.indexOf(check)) });
+        cluster.signal.throwIfAborted();
+        clients.assertLinearizable();
+        this.#record({ check, milliseconds: recording.now - startedAt });
+      } catch (error) {
+        cluster.abort(error);
+        const violation = strongestViolation(cluster.signal.reason, clients);
+        const failure = { violation, recording, nodes: cluster.ids, at: recording.now, directory };
+        this.#cancelFrom(this.#groups.indexOf(group) + 1);
+        this.#record({ check, milliseconds: recording.now - startedAt, failure });
+        return false;
+      }
+    }
+    return true;
+  }
+
+  /** Stores a result, and reports those whose predecessors have all passed. */
+  #record(result: CheckResult): void {
+    this.#results.set(result.check, result);
+    for (const check of this.#groups.flatMap(({ checks }) => checks).slice(this.#reported.length)) {
+      const next = this.#results.get(check);
+      if (next === undefined || this.#reported.at(-1)?.failure !== undefined) return;
+      this.#reported.push(next);
+      this.#options.onResult?.(next);
+    }
+  }
+}
+
+/** A contradiction in the history explains more than a timeout that followed it. Rethrows what is no violation. */
+function strongestViolation(error: unknown, clients: Clients): Violation {
+  if (!(error instanceof Violation)) throw error;
+  try {
+    if (error.property === 'availability' || error.property === 'replication') clients.assertLinearizable();
+    return error;
+  } catch (contradiction) {
+    if (contradiction instanceof Violation) return contradiction;
+    throw contradiction;
+  }
+}
+
+export function removeDirectory(directory: string): void {
+  rmSync(directory, { recursive: true, force: true, maxRetries: 5 });
+}

@@ -1,0 +1,211 @@
+import { setMaxListeners } from 'node:events';
+import { mkdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Deadline } from '../../sim/deadline.ts';
+import { formatAddress } from '../../src/wire/address.ts';
+import { reservePortBlock } from '../cluster/cluster.ts';
+import { portBlocks, randomFirstPort } from '../cluster/ports.ts';
+import type { Switchboard } from '../cluster/switchboard.ts';
+import { type ClusterLayout, contractFlags, raftlineFlags } from './node-flags.ts';
+import { ProgramNode } from './program-node.ts';
+import { Recording } from './recording.ts';
+
+/** How long the cluster has for anything that it must eventually do, on an idle machine. */
+export const LIVENESS_TIMEOUT_MS = 10_000;
+const RETRY_INTERVAL_MS = 20;
+
+export interface Program {
+  readonly argv: readonly string[];
+  readonly startTimeoutMs: number;
+  /** See `raftlineFlags`. */
+  readonly isRaftline: boolean;
+}
+
+export interface ClusterShape {
+  readonly nodes: number;
+  /** How many of the nodes are in the initial configuration; by default all. */
+  readonly voters?: number;
+}
+
+/** The processes of the judged program and the network between them. Every fault is recorded. */
+export class ProgramCluster {
+  readonly recording = new Recording();
+  readonly #nodes = new Map<string, ProgramNode>();
+  readonly #switchboard: Switchboard;
+  readonly #controller = new AbortController();
+
+  private constructor(switchboard: Switchboard) {
+    this.#switchboard = switchboard;
+    setMaxListeners(0, this.signal);
+    this.signal.addEventListener('abort', () => {
+      for (const node of this.#nodes.values()) node.disconnect();
+    });
+  }
+
+  /** Reserves ports and creates the data directories in `directory`. No node is started. */
+  static async create(program: Program, shape: ClusterShape, directory: string): Promise<ProgramCluster> {
+    const layout = await reserveLayout(shape);
+    const cluster = new ProgramCluster(layout.switchboard);
+    for (const { id, address } of layout.nodes) {
+      const data = join(directory, id);
+      mkdirSync(data, { recursive: true });
+      const flags = program.isRaftline ? raftlineFlags(id, layout) : await contractFlags(id, layout);
+      const node = new ProgramNode({
+        id,
+        address,
+        argv: [...program.argv, '--id', id, '--listen', address, '--data', data, ...flags],
+        data,
+        startTimeoutMs: program.startTimeoutMs,
+        recording: cluster.recording,
+        signal: cluster.signal,
+        onViolation: violation => cluster.abort(violation),
+      });
+      cluster.#nodes.set(id, node);
+    }
+    return cluster;
+  }
+
+  /** Aborted at the first failure, with that failure as its reason. */
+  get signal(): AbortSignal {
+    return this.#controller.signal;
+  }
+
+  /** Ends the check: all pending and later waits throw. Only the first reason counts. */
+  abort(reason: unknown): void {
+    this.#controller.abort(reason);
+  }
+
+  /** Lets a task run alongside the scenario. If it fails, so does the check. */
+  background(task: Promise<unknown>): Promise<unknown> {
+    return task.catch(error => this.abort(error));
+  }
+
+  get ids(): string[] {
+    return [...this.#nodes.keys()];
+  }
+
+  get upIds(): string[] {
+    return this.ids.filter(id => this.node(id).isUp);
+  }
+
+  node(id: string): ProgramNode {
+    const node = this.#nodes.get(id);
+    if (node === undefined) throw new Error(`there is no node ${id}`);
+    return node;
+  }
+
+  sleep(milliseconds: number): Promise<void> {
+    return sleep(milliseconds, undefined, { signal: this.signal });
+  }
+
+  /** Repeats `probe` until its result is truthy; undefined at the timeout, which is longer on a busy machine. */
+  async waitFor<T>(
+    probe: () => Promise<T | false | undefined> | T | false | undefined,
+    timeoutMs = LIVENESS_TIMEOUT_MS,
+    intervalMs = RETRY_INTERVAL_MS,
+  ): Promise<T | undefined> {
+    for (const deadline = new Deadline(timeoutMs); ; await this.sleep(intervalMs)) {
+      // The last probe starts after the deadline, in case this process itself was stalled.
+      const isLast = deadline.remainingMs === 0;
+      const result = await probe();
+      if (result) return result;
+      if (isLast) return undefined;
+    }
+  }
+
+  /** Like `waitFor`, for a step that only makes a scenario sharper. Its time is not extended. */
+  watchFor<T>(probe: () => Promise<T | false | undefined>, durationMs: number): Promise<T | undefined> {
+    const end = performance.now() + durationMs;
+    const probeUntilEnd = async () => {
+      const result = (await probe()) || undefined;
+      return (result !== undefined || performance.now() > end) && { result };
+    };
+    return this.waitFor(probeUntilEnd, durationMs).then(outcome => outcome?.result);
+  }
+
+  async start(...ids: string[]): Promise<void> {
+    const isRestart = ids.every(id => this.node(id).incarnation > 0);
+    this.recording.addStep(`${isRestart ? 'restart' : 'start'} ${ids.join(', ')}`);
+    await Promise.all(ids.map(id => this.node(id).start()));
+  }
+
+  async kill(...ids: string[]): Promise<void> {
+    this.recording.addStep(`kill -9 ${ids.join(', ')}`);
+    for (const id of ids) this.recording.setState(id, 'down');
+    await Promise.all(ids.map(id => this.node(id).kill()));
+  }
+
+  async restart(...ids: string[]): Promise<void> {
+    await this.kill(...ids);
+    await this.start(...ids);
+  }
+
+  /**
+   * Lets nodes reach only their own group; unlisted nodes form one more group. Messages between groups are lost,
+   * including those that an earlier partition has held back.
+   */
+  partition(...groups: (readonly string[])[]): void {
+    this.#dropHeldMessages();
+    this.#setPartition(groups, '');
+    this.#dropHeldMessages();
+  }
+
+  /** Like `partition`, but no message is lost: those that were held back arrive late, once their link is healed. */
+  partitionWithoutLoss(...groups: (readonly string[])[]): void {
+    this.#setPartition(groups, ' (held messages arrive late)');
+  }
+
+  #setPartition(groups: readonly (readonly string[])[], note: string): void {
+    const rest = this.ids.filter(id => !groups.flat().includes(id));
+    const sides = [...groups, rest]
+      .filter(group => group.length > 0)
+      .map(group => group.toSorted().join(','));
+    this.recording.addStep(
+      `${sides.length > 1 ? `partition ${sides.join(' | ')}` : 'heal the network'}${note}`,
+    );
+    this.#switchboard.partition(groups);
+  }
+
+  heal(): void {
+    this.partition();
+  }
+
+  /** Holds back all bytes from one node to another, until the next `partition` or `heal`. */
+  cut(from: string, to: string): void {
+    this.recording.addStep(`cut ${from} → ${to}`);
+    this.#switchboard.cut(from, to);
+  }
+
+  /** Delays the messages between any two nodes; 0 ends the delay. */
+  delay(milliseconds: number): void {
+    this.recording.addStep(milliseconds > 0 ? `delay all messages by ${milliseconds} ms` : 'end the delay');
+    for (const id of this.ids) this.#switchboard.delay(id, milliseconds / 2);
+  }
+
+  #dropHeldMessages(): void {
+    for (const [from, to] of this.#switchboard.cuts) this.#switchboard.reset(from, to);
+  }
+
+  /** Kills all nodes, and closes the network. */
+  async close(): Promise<void> {
+    this.abort(new Error('the cluster is closed'));
+    await Promise.all([...this.#nodes.values()].map(node => node.kill()));
+    await this.#switchboard.close();
+  }
+}
+
+async function reserveLayout(shape: ClusterShape): Promise<ClusterLayout> {
+  for (const block of portBlocks(randomFirstPort(), shape.nodes)) {
+    const switchboard = await reservePortBlock(block);
+    if (switchboard === undefined) continue;
+    const nodes = block.ports.map((port, index) => ({
+      id: `n${index + 1}`,
+      address: formatAddress({ host: '127.0.0.1', port }),
+    }));
+    for (const { id, address } of nodes) switchboard.register(id, address);
+    const voters = shape.voters === undefined ? undefined : nodes.slice(0, shape.voters).map(({ id }) => id);
+    return { nodes, voters, switchboard };
+  }
+  throw new Error(`cannot find ${shape.nodes} consecutive free ports`);
+}

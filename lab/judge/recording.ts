@@ -1,0 +1,81 @@
+import type { ClientOperation } from './history.ts';
+
+/** How much of each node's latest output is retained. */
+const MAX_OUTPUT_LENGTH = 262_144;
+
+/** A fault or another step of a scenario. */
+export interface Step {
+  readonly at: number;
+  readonly text: string;
+}
+
+/** A node's state from this moment on: `down`, `starting`, or what its `status` reports. */
+export interface StateChange {
+  readonly at: number;
+  readonly node: string;
+  readonly role: string;
+  readonly term?: number;
+}
+
+export interface OutputLine {
+  readonly at: number;
+  readonly text: string;
+}
+
+/** Everything that happened in one cluster, for the reports. Times are milliseconds since its start. */
+export class Recording {
+  readonly steps: Step[] = [];
+  readonly states: StateChange[] = [];
+  readonly operations: ClientOperation[] = [];
+  readonly #output = new Map<string, { readonly chunks: OutputLine[]; length: number }>();
+  readonly #startedAt = performance.now();
+
+  get now(): number {
+    return performance.now() - this.#startedAt;
+  }
+
+  addStep(text: string): void {
+    this.steps.push({ at: this.now, text });
+  }
+
+  setState(node: string, role: string, term?: number): void {
+    const previous = this.stateOf(node);
+    if (previous?.role === role && previous.term === term) return;
+    this.states.push({ at: this.now, node, role, ...(term !== undefined && { term }) });
+  }
+
+  stateOf(node: string): StateChange | undefined {
+    return this.states.findLast(state => state.node === node);
+  }
+
+  addOutput(node: string, text: string): void {
+    const output = this.#output.get(node) ?? { chunks: [], length: 0 };
+    this.#output.set(node, output);
+    output.chunks.push({ at: this.now, text });
+    output.length += text.length;
+    while (output.length > MAX_OUTPUT_LENGTH) output.length -= output.chunks.shift()?.text.length ?? 0;
+  }
+
+  /** A node's latest output. Each line has the time at which it began. */
+  outputOf(node: string): OutputLine[] {
+    const lines: OutputLine[] = [];
+    let partial: OutputLine | undefined;
+    for (const { at, text } of this.#output.get(node)?.chunks ?? []) {
+      for (const part of text.match(/[^\n]*\n|[^\n]+/g) ?? []) {
+        partial = { at: partial?.at ?? at, text: (partial?.text ?? '') + part };
+        if (!part.endsWith('\n')) continue;
+        lines.push({ at: partial.at, text: partial.text.trimEnd() });
+        partial = undefined;
+      }
+    }
+    return partial === undefined ? lines : [...lines, partial];
+  }
+}
+
+export function formatSeconds(milliseconds: number): string {
+  return `${(milliseconds / 1_000).toFixed(3)} s`;
+}
+
+export function describeState({ role, term }: Pick<StateChange, 'role' | 'term'>): string {
+  return term === undefined ? role : `${role} in term ${term}`;
+}
