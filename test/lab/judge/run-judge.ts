@@ -1,0 +1,61 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { CHECKS } from '../../../lab/judge/checks/catalog.ts';
+import type { FailureReport } from '../../../lab/judge/report.ts';
+import { PROGRAM, type RunResult, raftline } from '../../shared/program.ts';
+
+export const JUDGE_TIMEOUT_MS = 240_000;
+
+export interface Verdict {
+  readonly ok: boolean;
+  readonly checks: readonly { readonly name: string; readonly stage: number; readonly ok: boolean }[];
+  readonly failure?: FailureReport;
+}
+
+/** Gives each test of a suite a directory, which is also the temporary directory of the judge. */
+export function useJudge(suite: Mocha.Suite) {
+  suite.timeout(JUDGE_TIMEOUT_MS);
+  let directory = '';
+  beforeEach(() => {
+    directory = mkdtempSync(join(tmpdir(), 'raftline-judge-test-'));
+  });
+  afterEach(() => rmSync(directory, { recursive: true, force: true, maxRetries: 3 }));
+
+  const run = (...args: string[]): Promise<RunResult> =>
+    raftline(['judge', ...args], { env: { TMPDIR: directory }, timeoutMs: JUDGE_TIMEOUT_MS });
+
+  async function verdict(stage: number, argv: readonly string[], ...flags: string[]): Promise<Verdict> {
+    const { status, out, err } = await run(String(stage), '--json', ...flags, '--', ...argv);
+    expect(err).to.equal('');
+    const parsed: Verdict = JSON.parse(out);
+    expect(status).to.equal(parsed.ok ? 0 : 1);
+    return parsed;
+  }
+
+  return {
+    path: (...names: string[]) => join(directory, ...names),
+    run,
+    verdict,
+
+    async expectPass(stage: number, argv: readonly string[]): Promise<void> {
+      const { checks, failure } = await verdict(stage, argv);
+      expect(failure, JSON.stringify(failure, undefined, 1)).to.equal(undefined);
+      const names = CHECKS.filter(check => check.stage <= stage).map(({ name }) => name);
+      expect(checks.map(({ name }) => name)).to.deep.equal(['ping', ...names]);
+    },
+
+    /** Runs one check, which is enough to fail its stage. */
+    async expectFailure(check: string, argv: readonly string[]): Promise<FailureReport> {
+      const stage = CHECKS.find(({ name }) => name === check)?.stage ?? -1;
+      const { failure } = await verdict(stage, argv, '--check', check);
+      expect(failure?.check, JSON.stringify(failure, undefined, 1)).to.equal(check);
+      return failure as FailureReport;
+    },
+  };
+}
+
+export function raftlineStage(stage: number): string[] {
+  return [process.execPath, PROGRAM, 'serve', '--stage', String(stage)];
+}
