@@ -1,0 +1,128 @@
+import { once } from 'node:events';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { expect } from 'chai';
+import { CHECKS } from '../../../lab/judge/checks/catalog.ts';
+import { runJudge } from '../../../lab/judge/judge.ts';
+import { PACKAGE } from '../../../src/wire/version.ts';
+import { eventually } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
+import { startProgram } from '../../shared/program.ts';
+import { skip } from '../../shared/skip.ts';
+import { useJudge } from './run-judge.ts';
+
+const FAULTY_PROGRAM = fileURLToPath(new URL('faulty-program.js', import.meta.url));
+
+describe('raftline judge', function () {
+  const judge = useJudge(this);
+  const faulty = (fault: string) => [process.execPath, FAULTY_PROGRAM, fault, judge.path('pids')];
+  const startedPids = () =>
+    existsSync(judge.path('pids'))
+      ? readFileSync(judge.path('pids'), 'utf8').split('\n').filter(Boolean)
+      : [];
+
+  it('the guide lists every check with its stage', () => {
+    const guide = readFileSync(join(PACKAGE.directory, 'docs/guides/build-your-own.md'), 'utf8');
+    const rows = [...guide.matchAll(/^\| (\d) \| `([\w-]+)` \|/gm)].map(
+      ([, stage, name]) => `${stage} ${name}`,
+    );
+    expect(rows).to.deep.equal(['0 ping', ...CHECKS.map(({ stage, name }) => `${stage} ${name}`)]);
+  });
+
+  long.it('an invalid command line is rejected with its cause, and status 2', async () => {
+    const cases = [
+      [[], 'missing argument STAGE'],
+      [['9', '--', 'x'], 'invalid stage "9"'],
+      [['6'], 'missing PROGRAM'],
+      [['0', '--check', 'failover', '--', 'x'], 'stage 0 has no check "failover"'],
+      [['0', '--', judge.path('absent')], 'command not found'],
+      [['--starter', 'cobol', judge.path('new')], 'choose typescript, python, go, rust'],
+      [['--starter', 'go', PACKAGE.directory], 'is not an empty directory'],
+    ] as const;
+    for (const [args, message] of cases) {
+      const { status, err } = await judge.run(...args);
+      expect(err).to.include(message);
+      expect(status).to.equal(2);
+    }
+  });
+
+  long.it('a program that exits at once is reported with its status and output', async () => {
+    const script = 'console.error("no config"); process.exitCode = 3';
+    const { status, out } = await judge.run('6', '--seed', '5', '--', process.execPath, '-e', script, '--');
+    expect(status).to.equal(1);
+    expect(out).to.include('n1 exited with status 3 before it answered ping');
+    expect(out).to.include(`judge 6 --seed 5 -- ${process.execPath} -e '${script}' --`);
+    expect(out).to.match(/Output of n1\n.* s {2}no config/);
+  });
+
+  long.it('a crash is reported with the output that explains it, and only its data is kept', async () => {
+    const { checks, failure } = await judge.verdict(0, faulty('crashes-on-bad-line'));
+    expect(checks.map(({ ok }) => ok)).to.deep.equal([true, true, true, false]);
+    expect(failure?.message).to.include('n1 exited with status 1');
+    expect(JSON.stringify(failure?.output)).to.include('SyntaxError');
+    expect(failure?.repeat).to.include('--check bad-lines --seed');
+    expect(readdirSync(join(failure?.data ?? '', '..'))).to.have.length(1);
+  });
+
+  long.it('garbage is quoted, and can control neither the terminal nor the timeline', async () => {
+    const { out } = await judge.run('0', '--', ...faulty('garbage'));
+    expect(out).to.match(/n1 replied to \{"op":"ping"\} with "HTTP.*which is not JSON/);
+    expect(out).not.to.include('\u001b');
+    const html = readFileSync(/timeline +(.+)/.exec(out)?.[1] ?? '', 'utf8');
+    expect(html).to.include('&#60;b&#62;started').and.include('<svg');
+    expect(html).not.to.match(/<script|src=|href=/);
+  });
+
+  for (const [fault, message] of [
+    ['never-listens', /^n1 did not listen on 127/],
+    ['no-newline', /^n1 did not (answer ping|listen)/],
+  ] as const)
+    long.it(`a program that hangs (${fault}) fails the first check`, async () => {
+      const options = {
+        argv: faulty(fault),
+        stage: 0,
+        seed: 1,
+        directory: judge.path(),
+        startTimeoutMs: 1_000,
+      };
+      const results = await runJudge(options);
+      expect(results).to.have.length(1);
+      expect(results[0]?.failure?.violation.message).to.match(message);
+    });
+
+  describe('leaves no process behind, not even a grandchild that ignores SIGTERM,', () => {
+    /** The shell stays as the parent of the server, as `go run` does. */
+    const wrapped = (fault: string) => ['sh', '-c', '"$@"; exit', 'sh', ...faulty(fault)];
+    const isRunning = (pid: string) => {
+      try {
+        return readFileSync(`/proc/${pid}/cmdline`, 'utf8').includes(judge.path());
+      } catch {
+        return false;
+      }
+    };
+
+    beforeEach(function () {
+      if (process.platform !== 'linux') skip(this, 'needs /proc');
+    });
+
+    long.it('after a failure', async () => {
+      expect((await judge.verdict(0, wrapped('twice'))).failure?.property).to.equal('Line protocol');
+      expect(startedPids()).not.to.deep.equal([]);
+      expect(startedPids().filter(isRunning)).to.deep.equal([]);
+    });
+
+    for (const signal of ['SIGINT', 'SIGKILL'] as const)
+      long.it(`after ${signal}`, async () => {
+        const child = startProgram(['judge', '0', '--', ...wrapped('stuck')], { TMPDIR: judge.path() });
+        const exited = once(child, 'exit');
+        await eventually('the second check has started a node', () => startedPids().length >= 2);
+        child.kill(signal);
+        const [status] = await exited;
+        await eventually('all nodes have exited', () => !startedPids().some(isRunning));
+        if (signal === 'SIGKILL') return;
+        expect(status).to.equal(130);
+        expect(readdirSync(judge.path()).filter(name => name.startsWith('raftline-judge'))).to.deep.equal([]);
+      });
+  });
+});
