@@ -4,6 +4,7 @@ import { type CommandLoaders, runProgram } from '../cli/program/program.ts';
 export const STANDALONE_COMMANDS: CommandLoaders = {
   serve: async () => (await import('../cli/nodes/serve.ts')).serve,
   lab: async () => (await import('../lab/cluster/lab.ts')).lab,
+  judge: async () => (await import('../lab/judge/command.ts')).judge,
   backup: async () => (await import('../cli/files/backup.ts')).backup,
   restore: async () => (await import('../cli/files/restore.ts')).restore,
   edit: async () => (await import('../cli/keys/edit.ts')).edit,

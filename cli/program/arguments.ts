@@ -197,6 +197,7 @@ function usageError(command: Command, message: string): UsageError {
 export const SHELL_ONLY_COMMANDS: readonly string[] = [
   'serve',
   'lab',
+  'judge',
   'backup',
   'restore',
   'edit',

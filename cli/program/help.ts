@@ -27,6 +27,7 @@ const COMMAND_GROUPS: readonly (readonly [title: string, names: readonly string[
     ],
   ],
   ['Troubleshooting', ['ping', 'hello', 'clients', 'log', 'discover', 'recover']],
+  ['Learning Raft', ['judge']],
   ['Shell integration', ['completion']],
 ];
 

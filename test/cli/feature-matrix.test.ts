@@ -98,7 +98,7 @@ type Line = keyof typeof COMMANDS;
 /** Commands that need a data directory. `checkRecovery` runs them. */
 const OFFLINE_COMMANDS = ['log', 'recover', 'reset-user', 'restore'];
 /** Commands that have their own feature tests, or do not depend on the content of a store. */
-const OTHER_COMMANDS = ['import', 'mirror', 'serve', 'lab', 'discover', 'certs', 'ui'];
+const OTHER_COMMANDS = ['import', 'mirror', 'serve', 'lab', 'judge', 'discover', 'certs', 'ui'];
 
 const FILES = {
   'both.liquid': '{{ "{p}a" | key }} {{ "{p}b" | key }}',
