@@ -108,7 +108,7 @@ function mayImport(file: string, imported: string): boolean {
     case 'lab':
       return mayImportInLab(fromModule, imported);
     case 'bin':
-      return ['bin', 'cli'].includes(to) || imported.startsWith('lab/cluster/');
+      return ['bin', 'cli'].includes(to) || /^lab\/(cluster|judge)\//.test(imported);
     case 'tools':
       return to !== 'test';
     default:
@@ -126,6 +126,7 @@ function mayImportInLab(part: string, imported: string): boolean {
     cluster: ['lab/cluster/', 'cli/', 'client/', 'src/wire/', 'stages/stages.ts'],
     web: ['lab/web/', 'sim/', 'src/', 'stages/', ...LAB_COMMANDS],
     exercises: ['lab/exercises/', 'lab/cluster/', 'cli/', 'sim/', 'src/'],
+    judge: ['lab/judge/', 'lab/cluster/', 'cli/', 'sim/', 'src/wire/', 'stages/stages.ts'],
   };
   return allowed[part]?.some(prefix => imported.startsWith(prefix)) ?? false;
 }

@@ -49,11 +49,7 @@ export async function expectNoCommit(
  * Leaves `id` as the only node that can lead a cluster of three. It commits an entry with `helper` while the third node is
  * cut off, and then `helper` is killed.
  */
-export async function forceElection(
-  context: CheckContext,
-  id: string,
-  helper: string,
-): Promise<void> {
+export async function forceElection(context: CheckContext, id: string, helper: string): Promise<void> {
   const { cluster, clients } = context;
   cluster.partition([id, helper]);
   await clients.commit([id, helper]);
