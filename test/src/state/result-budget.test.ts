@@ -4,6 +4,7 @@ import type { Command } from '../../../src/state/command-levels.ts';
 import { apply } from '../../../src/state/commands.ts';
 import { Store } from '../../../src/state/store.ts';
 import type { KeyOp } from '../../../src/wire/key-ops.ts';
+import { long } from '../../shared/long.ts';
 
 /** Applies a command to a store with a large value at `large`, and to the model. Returns the error code of both. */
 function codeOf(command: Command): string | undefined {
@@ -25,7 +26,6 @@ function codeOf(command: Command): string | undefined {
   return code;
 }
 
-// biome-ignore lint/suspicious/noThenProperty: a field of the protocol
 const txn = (...then: KeyOp[]) => ({ op: 'txn', then }) as const;
 const read = (key: string) => ({ op: 'range', key }) as const;
 
@@ -36,7 +36,7 @@ describe('the size limit for the results of a write', () => {
     expect(codeOf(txn(read('ordinary'), read('ordinary')))).to.equal('TOO_LARGE');
   });
 
-  it('a ticket raises the limit to 144 MiB, above which nothing is written', () => {
+  long.it('a ticket raises the limit to 144 MiB, above which nothing is written', () => {
     const reads = (count: number) =>
       txn({ op: 'set', key: 'k', value: '' }, ...Array(count).fill(read('large')));
     expect(codeOf({ ...reads(100), ticket: '' })).to.equal(undefined);

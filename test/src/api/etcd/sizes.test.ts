@@ -2,6 +2,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { MAX_WRITE_BYTES } from '../../../../src/api/etcd/request-size.ts';
 import { TRANSPORTS } from '../../../../src/node/options.ts';
+import { DEFAULT_HISTORY } from '../../../../src/state/history.ts';
 import { parseAddress } from '../../../../src/wire/address.ts';
 import { encodeBinaryValue } from '../../../../src/wire/binary-value.ts';
 import { PACKAGE } from '../../../../src/wire/version.ts';
@@ -190,6 +191,28 @@ long.describe('values of the size that etcd accepts', function () {
     );
     const success = [{ requestPut: { key: '/a', value: 'x'.repeat(900_000), prevKv: true } }];
     expect(await call(client, 'Txn', { success })).to.include({ succeeded: true });
+  });
+});
+
+long.describe('the history of a node with an etcd port', function () {
+  this.timeout(TIMEOUT_MS);
+
+  it('it exceeds 10,000 revisions, unless a flag limits it', async () => {
+    const fixture = new FeatureFixture();
+    const etcd = { host: '127.0.0.1', port: 0 };
+    try {
+      for (const [options, isRetained] of [
+        [{ etcd }, true],
+        [{ etcd, history: DEFAULT_HISTORY }, false],
+      ] as const) {
+        await fixture.start(undefined, options);
+        await Promise.all(Array.from({ length: 10_100 }, () => fixture.admin.set('/k', '')));
+        const { oldest } = await fixture.admin.request('changes', { limit: 1 });
+        expect((oldest as { rev: number }).rev === 0).to.equal(isRetained);
+      }
+    } finally {
+      await fixture.close();
+    }
   });
 });
 
