@@ -225,6 +225,10 @@ export const SERVE_FLAGS: Readonly<Record<string, Flag>> = {
     value: 'ADDRESS',
     about: 'a separate address for etcd clients, such as 127.0.0.1:2379',
   },
+  'token-ttl': {
+    type: 'duration',
+    about: 'how long an unused auth token of an etcd client stays valid (default: 5m)',
+  },
   'log-format': { type: 'string', value: LOG_FORMATS.join('|'), about: 'the log format (default: text)' },
   'peer-proxy': {
     type: 'string',
@@ -318,6 +322,7 @@ export function readOptions(invocation: Invocation, stage: Stage): NodeOptions {
     ...(limits && { limits }),
     ...(flags['segment-bytes'] !== undefined && { segmentBytes: Number(flags['segment-bytes']) }),
     ...(history && { history }),
+    ...(flags['token-ttl'] !== undefined && { tokenTtlMs: Number(flags['token-ttl']) }),
     ...(flags['hold-level'] === true && { holdsLevel: true }),
     ...(data && stage.number >= FIRST_STAGE_WITH_DATA && { data }),
   };

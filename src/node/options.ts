@@ -40,6 +40,8 @@ export interface NodeOptions extends ServerOptions {
   readonly history?: HistoryBounds;
   /** From stage 8: pins the feature level (see `ClusterFeatureLevel`) if the data is from an earlier version. */
   readonly holdsLevel?: boolean;
+  /** How long an unused auth token stays valid; five minutes by default. */
+  readonly tokenTtlMs?: number;
   /**
    * From stage 8: how long an empty node waits before it bootstraps the cluster of `nodes`. The delay gives members
    * outside that list time to connect and reveal that the node has lost its data. 0 by default.

@@ -186,6 +186,7 @@ export async function startRaftNode(options: NodeOptions, stage: RaftStage): Pro
       queryStatus: createStatusQuery(options),
       clock,
       random: Math.random,
+      tokenTtlMs: options.tokenTtlMs,
       security,
       peerProxy,
       ...bounds,
