@@ -206,7 +206,8 @@ long.describe('the history of a node with an etcd port', function () {
         [{ etcd, history: DEFAULT_HISTORY }, false],
       ] as const) {
         await fixture.start(undefined, options);
-        await Promise.all(Array.from({ length: 10_100 }, () => fixture.admin.set('/k', '')));
+        for (let batch = 0; batch < 11; batch += 1)
+          await Promise.all(Array.from({ length: 920 }, () => fixture.admin.set('/k', '')));
         const { oldest } = await fixture.admin.request('changes', { limit: 1 });
         expect((oldest as { rev: number }).rev === 0).to.equal(isRetained);
       }
