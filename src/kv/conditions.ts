@@ -1,4 +1,4 @@
-import { bytesOfValue } from '../wire/binary-value.ts';
+import { bytesOfValue } from '../wire/data-url.ts';
 import { compareLeases } from '../wire/fields.ts';
 import type { Comparison, Condition } from '../wire/key-ops.ts';
 import { byCodePoint } from '../wire/key-order.ts';

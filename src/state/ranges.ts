@@ -2,7 +2,7 @@ import { BTree } from '../kv/b-tree.ts';
 import { type KeyRange, rangeOf } from '../kv/key-range.ts';
 import type { Entry } from '../kv/keyspace.ts';
 import { MAX_PAGE_BYTES } from '../kv/list.ts';
-import { bytesOfValue, type ValueBytes } from '../wire/binary-value.ts';
+import { bytesOfValue, type ValueBytes } from '../wire/data-url.ts';
 import { jsonBytesOf, maxJsonBytesOf } from '../wire/json.ts';
 import type { SingleOp } from '../wire/key-ops.ts';
 import { byCodePoint } from '../wire/key-order.ts';

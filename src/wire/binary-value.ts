@@ -1,12 +1,7 @@
 import { isUtf8 } from 'node:buffer';
+import { DATA_URL_PREFIX, parseDataUrl } from './data-url.ts';
 import { isTooLongAsJson } from './fields.ts';
 import { LARGE_LIMITS, LIMITS } from './limits.ts';
-
-/**
- * Values are strings. Binary data is stored as a base64 data URL (RFC 2397), which browsers and many languages can
- * read.
- */
-const DATA_URL_PREFIX = 'data:application/octet-stream;base64,';
 
 /** The maximum bytes that fit into a value as a data URL. */
 export const MAX_BINARY_VALUE_BYTES = Math.floor((LIMITS.value - DATA_URL_PREFIX.length) / 4) * 3;
@@ -30,21 +25,6 @@ export function decodeBinaryValue(value: string): string | Buffer {
   return parseDataUrl(value) ?? value;
 }
 
-export type ValueBytes = Buffer;
-
-/** The bytes that a value stands for. */
-export function bytesOfValue(value: string): ValueBytes {
-  return parseDataUrl(value) ?? Buffer.from(value);
-}
-
 export function isDataUrl(value: string): boolean {
   return parseDataUrl(value) !== undefined;
-}
-
-/** Undefined unless the value is a canonical data URL. One with a line break or a typo counts as text. */
-function parseDataUrl(value: string): Buffer | undefined {
-  if (!value.startsWith(DATA_URL_PREFIX)) return undefined;
-  const encoded = value.slice(DATA_URL_PREFIX.length);
-  const bytes = Buffer.from(encoded, 'base64');
-  return bytes.toString('base64') === encoded ? bytes : undefined;
 }
