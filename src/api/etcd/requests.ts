@@ -63,7 +63,8 @@ export class RequestBridge implements EtcdNode {
       const isEmpty = rev === 0 && (await this.#send({ op: 'get', key: BOOTSTRAP_KEY }, call)).rev === 0;
       const then = [
         { op: 'set', key: BOOTSTRAP_KEY, value: '' } as const,
-        { op: 'remove', key: BOOTSTRAP_KEY } as const,
+        // Fails, and rolls back the `set`, if another node or a client has created revision 1 meanwhile.
+        { op: 'remove', key: BOOTSTRAP_KEY, if: [{ mod: 1 }] } as const,
       ];
       if (isEmpty) await this.#send({ op: 'txn', then }, call);
       this.#hasFirstRevision = (this.server.service.rev ?? 0) > 0;

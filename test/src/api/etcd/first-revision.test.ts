@@ -1,0 +1,28 @@
+import { expect } from 'chai';
+import { eventually } from '../../../shared/cluster.ts';
+import { InProcessCluster } from '../../../shared/in-process-cluster.ts';
+import { long } from '../../../shared/long.ts';
+import { KeyClient } from './key-client.ts';
+
+const IDS = ['n1', 'n2', 'n3'];
+
+describe('the first revision for etcd clients', () => {
+  long.it('is created once when all nodes get their first request at the same time', async () => {
+    const cluster = new InProcessCluster();
+    const clients: KeyClient[] = [];
+    try {
+      for (const id of IDS) await cluster.start(id, { etcd: { host: '127.0.0.1', port: 0 } });
+      await cluster.initialise(...IDS);
+      clients.push(...IDS.map(id => new KeyClient(cluster.etcdAddress(id))));
+      const readAtAll = () => Promise.all(clients.map(client => client.call('Range', { key: 'a' })));
+      await eventually('all nodes reply', async () =>
+        (await readAtAll()).every(reply => 'revision' in reply),
+      );
+      await cluster.waitForEqualState(...IDS);
+      expect((await cluster.request('n1', { op: 'ping' })).rev).to.equal(1);
+    } finally {
+      for (const client of clients) client.close();
+      await cluster.close();
+    }
+  });
+});
