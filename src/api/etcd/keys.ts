@@ -278,7 +278,7 @@ export function createKvService(node: EtcdNode) {
       const history = await node.send({ op: 'changes', limit: 1 }, call);
       if (clampToStoreRange(revision) > history.rev) throw new EtcdError('OUT_OF_RANGE', FUTURE_REV_MESSAGE);
       const rev = Math.max(0, clampToStoreRange(revision) - 1);
-      if (isCompacted(rev)) throw new EtcdError('OUT_OF_RANGE', COMPACTED_MESSAGE);
+      if (Number(revision) < 0 || isCompacted(rev)) throw new EtcdError('OUT_OF_RANGE', COMPACTED_MESSAGE);
       return { header: node.header((await node.send({ op: 'compact', rev }, call)).rev) };
     },
   };

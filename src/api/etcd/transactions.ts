@@ -100,12 +100,12 @@ function toCondition(compare: Compare): Condition {
   if (name === 'value') {
     condition.value = encodeBinaryValue(compare.value);
     if (operator === '<' || operator === '>') condition.bytes = true;
-  } else if (Number(compare[field]) < 0) {
-    // No stored number is negative, so the result is constant: substitute an always-true or always-false condition.
+  } else if (name === 'lease') condition.lease = compare.lease;
+  else if (Number(compare[field]) < 0) {
+    // No revision or version is negative, so the result is constant: substitute an always-true or always-false condition.
     condition.is = '<';
     condition.version = operator === '>' || operator === '!=' ? Number.MAX_SAFE_INTEGER : 0;
-  } else if (name === 'lease') condition.lease = compare.lease;
-  else condition[name] = clampToStoreRange(compare[field]);
+  } else condition[name] = clampToStoreRange(compare[field]);
   return condition;
 }
 

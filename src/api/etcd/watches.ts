@@ -124,7 +124,7 @@ class WatchStream implements Client {
 
   async #create(request: WatchCreateRequest): Promise<void> {
     const { key, rangeEnd, startRevision, prevKv, filters } = request;
-    const id = request.watchId === 0 ? this.#allocateId() : request.watchId;
+    const id = request.watchId === 0 ? this.#firstFreeId() : request.watchId;
     const from = Math.min(Number(startRevision), Number.MAX_SAFE_INTEGER);
     try {
       if (from < 0)
@@ -132,6 +132,8 @@ class WatchStream implements Client {
       if (this.#watches.has(id))
         throw new EtcdError('INVALID_ARGUMENT', 'mvcc: duplicate watch ID provided on the WatchStream');
       const { watched, includes } = toWatchedRange(key, rangeEnd);
+      // As in etcd, an invalid request uses up no id.
+      if (request.watchId === 0) this.#nextId += 1;
       const startRev = from === 0 ? this.#defaultStartRev : from;
       const watchRequest = { op: 'watch', ...watched, prev: prevKv } as const;
       const { rev, watch: number } = await this.#startWatch(watchRequest, startRev);
@@ -161,10 +163,9 @@ class WatchStream implements Client {
     return this.#watches.size === 0 ? 0 : (this.#node.nextRevision ?? 0);
   }
 
-  #allocateId(): number {
+  #firstFreeId(): number {
     while (this.#watches.has(this.#nextId)) this.#nextId += 1;
-    this.#nextId += 1;
-    return this.#nextId - 1;
+    return this.#nextId;
   }
 
   /** If `startRev` is in the future, watches from the next revision instead. If rate-limited, waits and retries. */

@@ -234,6 +234,15 @@ describe('watches of etcd clients', () => {
     expect(await stream.next()).to.include({ watchId: 5 });
   });
 
+  it('a watch with an empty range or a negative revision uses up no id', async () => {
+    const stream = open();
+    const key = Buffer.from('/ids');
+    stream.create({ key }, { key, rangeEnd: key }, { key, startRevision: -1 }, { key });
+    const ids: number[] = [];
+    for (let count = 0; count < 4; count += 1) ids.push((await stream.next()).watchId ?? 0);
+    expect(ids).to.deep.equal([0, -1, -1, 1]);
+  });
+
   it('a watch from a compacted revision reports where the client can resume', async () => {
     const rev = (await setMany(700, '/old')) + 699;
     const stream = open();
