@@ -4,7 +4,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { fileURLToPath } from 'node:url';
-import { buildWithGo } from '../bench/etcd.ts';
+import { buildWithGo, type Etcd } from '../bench/etcd.ts';
 import type { Server, ServerRequirements } from './servers.ts';
 
 /** etcd clients that run the same operations against etcd and raftline, and report what they observe. */
@@ -15,7 +15,24 @@ export interface CompatCase {
   prepare(options: CompatOptions): PreparedCase;
 }
 
+/** A test case that decides for itself whether raftline behaves as it should, and starts its own servers. */
+export interface Judge {
+  readonly name: string;
+  readonly description: string;
+  /** `directory` is an empty scratch directory. Throws a `MissingDependencyError` like `CompatCase.prepare`. */
+  judge(options: CompatOptions, directory: string): Promise<Verdict>;
+}
+
+export interface Verdict {
+  readonly summary: string;
+  /** Lines that describe the failures. The case passes if there are none. */
+  readonly failures: readonly string[];
+}
+
 export interface CompatOptions {
+  readonly etcd: Etcd;
+  /** The seeds of a randomised case, one for each run. */
+  readonly seeds: readonly number[];
   /** The directory of a checkout of the client library `etcd3`. */
   readonly checkout: string | undefined;
 }
@@ -29,10 +46,9 @@ export interface PreparedCase {
 /** The message names the dependency, and where to get it. */
 export class MissingDependencyError extends Error {}
 
-const GO_MODULE = 'tools/compat/clients';
-
-export function buildGoProgram(source: string, name: string): string {
-  const program = buildWithGo(GO_MODULE, source, name);
+/** `module` is the directory of a Go module in tools/compat. */
+export function buildGoProgram(source: string, name: string, module = 'clients'): string {
+  const program = buildWithGo(`tools/compat/${module}`, source, name);
   if (program === undefined)
     throw new MissingDependencyError(
       `Go 1.26 or later to build ${name} (the first build needs network access)`,

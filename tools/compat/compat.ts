@@ -3,17 +3,28 @@ import { join } from 'node:path';
 import { isDeepStrictEqual, parseArgs } from 'node:util';
 import { makeDirectory } from '../bench/disk.ts';
 import { type Etcd, findEtcd } from '../bench/etcd.ts';
-import { type CompatCase, MissingDependencyError, type PreparedCase, runForLines } from './compat-case.ts';
+import {
+  type CompatCase,
+  type CompatOptions,
+  type Judge,
+  MissingDependencyError,
+  type PreparedCase,
+  runForLines,
+  type Verdict,
+} from './compat-case.ts';
 import { coredns } from './coredns.ts';
+import { differential } from './differential.ts';
 import { failover, go } from './go-client.ts';
 import { kubernetes } from './kubernetes.ts';
+import { kubernetesStorage } from './kubernetes-storage.ts';
 import { etcd3 } from './node-client.ts';
 import { patroni } from './patroni.ts';
+import { robustness } from './robustness.ts';
 import { apisix, etcdctl } from './scripts.ts';
 import { type Server, startEtcdServer, startRaftlineServer } from './servers.ts';
 import { vault } from './vault.ts';
 
-const TEST_CASES: readonly CompatCase[] = [
+const TEST_CASES: readonly (CompatCase | Judge)[] = [
   etcdctl,
   go,
   apisix,
@@ -23,18 +34,26 @@ const TEST_CASES: readonly CompatCase[] = [
   kubernetes,
   vault,
   failover,
+  kubernetesStorage,
+  differential,
+  robustness,
 ];
 
-const USAGE = `usage: npm run compat -- [CASE…] [--save DIR] [--etcd PATH] [--checkout DIR]
+const DEFAULT_RUNS = 10;
+
+const USAGE = `usage: npm run compat -- [CASE…] [--save DIR] [--etcd PATH] [--checkout DIR] [--runs N] [--seed N]
        npm run compat -- --list
 
 Runs etcd clients against a real etcd, and then against raftline. A test case passes if the clients observe the same
-results from both. A case with a missing dependency is skipped, and names the dependency.
+results from both. The cases from k8s-storage on have their own checks. A case with a missing dependency is skipped,
+and names the dependency.
 
   --list          lists the test cases
   --save DIR      also writes what the clients saw at etcd to DIR/CASE.txt
   --etcd PATH     the etcd binary (default: built with Go, or else found on PATH)
   --checkout DIR  for the case etcd3: a checkout of the client library etcd3, with its packages installed
+  --runs N        for the cases differential and robustness: the number of runs (default: ${DEFAULT_RUNS})
+  --seed N        the seed of the first run; each further run takes the next one (default: 1)
   --help          shows this help
 `;
 
@@ -46,6 +65,8 @@ async function main(): Promise<void> {
       save: { type: 'string' },
       etcd: { type: 'string' },
       checkout: { type: 'string' },
+      runs: { type: 'string', default: String(DEFAULT_RUNS) },
+      seed: { type: 'string', default: '1' },
       help: { type: 'boolean', short: 'h' },
     },
   });
@@ -53,32 +74,32 @@ async function main(): Promise<void> {
   const names = TEST_CASES.map(({ name }) => name);
   if (values.list)
     return console.log(
-      TEST_CASES.map(testCase => testCase.name.padEnd(10) + testCase.description).join('\n'),
+      TEST_CASES.map(testCase => testCase.name.padEnd(14) + testCase.description).join('\n'),
     );
   const unknown = positionals.find(arg => !names.includes(arg));
   if (unknown !== undefined)
     throw new Error(`unknown test case "${unknown}"; expected one of ${names.join(', ')}`);
+  const firstSeed = parsePositive('--seed', values.seed);
+  const seeds = Array.from({ length: parsePositive('--runs', values.runs) }, (_, run) => firstSeed + run);
   const etcd = findEtcd(values.etcd);
   if (etcd === undefined) throw new Error('etcd not found: install Go or etcd, or pass --etcd PATH');
 
   const directory = makeDirectory();
   chmodSync(directory, 0o711); // PostgreSQL may have to run as another user
+  const options = { etcd, seeds, checkout: values.checkout };
   const counts = { passed: 0, failed: 0, skipped: 0 };
   for (const testCase of TEST_CASES) {
     if (positionals.length > 0 && !positionals.includes(testCase.name)) continue;
     const caseDirectory = join(directory, testCase.name);
     try {
-      const prepared = testCase.prepare({ checkout: values.checkout });
-      const outputs = await runAgainstBoth(prepared, etcd, caseDirectory);
-      if (values.save !== undefined)
-        writeFileSync(join(values.save, `${testCase.name}.txt`), `${outputs.etcd.join('\n')}\n`);
-      const lines = await diffLines(outputs, caseDirectory);
-      counts[lines.length === 0 ? 'passed' : 'failed'] += 1;
-      const sameMessage = `${outputs.etcd.length} lines are the same at etcd ${etcd.version} and at raftline`;
-      console.log(
-        `${testCase.name}: ${lines.length === 0 ? sameMessage : 'these lines differ (- etcd, + raftline)'}`,
-      );
-      for (const line of lines) console.log(`  ${line}`);
+      mkdirSync(caseDirectory);
+      const { summary, failures } =
+        'judge' in testCase
+          ? await testCase.judge(options, caseDirectory)
+          : await compareOutputs(testCase, options, caseDirectory, values.save);
+      counts[failures.length === 0 ? 'passed' : 'failed'] += 1;
+      console.log(`${testCase.name}: ${summary}`);
+      for (const line of failures) console.log(`  ${line}`);
     } catch (error) {
       const isMissing = error instanceof MissingDependencyError;
       counts[isMissing ? 'skipped' : 'failed'] += 1;
@@ -88,6 +109,28 @@ async function main(): Promise<void> {
   }
   console.log(`${counts.passed} passed, ${counts.failed} failed, ${counts.skipped} skipped`);
   if (counts.failed > 0) process.exitCode = 1;
+}
+
+function parsePositive(flag: string, text: string): number {
+  if (!/^[1-9]\d{0,8}$/.test(text)) throw new Error(`${flag} must be a positive integer, not "${text}"`);
+  return Number(text);
+}
+
+async function compareOutputs(
+  testCase: CompatCase,
+  options: CompatOptions,
+  directory: string,
+  saveDirectory: string | undefined,
+): Promise<Verdict> {
+  const outputs = await runAgainstBoth(testCase.prepare(options), options.etcd, directory);
+  if (saveDirectory !== undefined)
+    writeFileSync(join(saveDirectory, `${testCase.name}.txt`), `${outputs.etcd.join('\n')}\n`);
+  const failures = await diffLines(outputs, directory);
+  const summary =
+    failures.length === 0
+      ? `${outputs.etcd.length} lines are the same at etcd ${options.etcd.version} and at raftline`
+      : 'these lines differ (- etcd, + raftline)';
+  return { summary, failures };
 }
 
 /** Runs a case against a fresh etcd and a fresh raftline, and returns both outputs. */
