@@ -27,7 +27,7 @@ const OVER_QUOTA: Outcome = [4, 'LIMIT_REACHED'];
 
 /**
  * `{p}` is a prefix with the keys `a` and `b`. `{value}` is the value of `a`, and `{rev}` the revision of `b`.
- * `{dir}` is a directory with the files of `FILES`, and `{name}` a name that no other line uses.
+ * `{previous}` is the revision before that. `{dir}` is a directory with the files of `FILES`, and `{name}` a name that no other line uses.
  */
 const COMMANDS = {
   'get {p}a': [0, '{value}\n'],
@@ -50,6 +50,12 @@ const COMMANDS = {
   'edit {p}b': [0, 'is set'],
   'history {p}a': [0, 'set\t{value}\n'],
   'changes {p} --since 1h': [0, 'set\t{p}a\t{value}'],
+  'diff {p} --rev {rev}': [0],
+  'diff {p} {p}copy/': [1, '- b: 2'],
+  'rollback {p} --rev {previous}': [0, '1 key removed'],
+  'promote {p}a {p}c': [0, '1 key added'],
+  'policy set {p} --keep-versions 5': [0, 'is set'],
+  'policy list': [0],
   'watch {p} -- sh {dir}/stop.sh': [127],
   'env {p} --format dotenv': [0, 'B=2\n'],
   'env {p} -- sh {dir}/exit-b.sh': [2],
@@ -134,7 +140,7 @@ function outcomesOf(pattern: RegExp, outcome: Outcome): Partial<Record<Line, Out
 }
 
 const ADMIN_OUTCOMES = outcomesOf(
-  /^(backup|users?|roles?|access|clients|init|add-learner|change-membership|remove-node|transfer-leader|hold-level|snapshot)( |$)/,
+  /^(policy set|backup|users?|roles?|access|clients|init|add-learner|change-membership|remove-node|transfer-leader|hold-level|snapshot)( |$)/,
   DENIED,
 );
 
@@ -249,7 +255,7 @@ function quotas(): Feature {
     },
     outcomes: {
       ...ADMIN_OUTCOMES,
-      ...outcomesOf(/--ttl|^lease grant|^set \{p\}c/, OVER_QUOTA),
+      ...outcomesOf(/--ttl|^lease grant|^set \{p\}c|^promote/, OVER_QUOTA),
       // A TTL on an existing key does not count against the lease quota.
       'set {p}b 3 --ttl 600': [0, 'for 600 s'],
     },
@@ -299,6 +305,7 @@ const leasedKeys: Feature = {
     ...outcomesOf(/^export/, [0, '2 keys left out because of a lease']),
     'export {p} --at now': [0],
     'set {p}b 2 --if-changed': [0, 'is set'],
+    ...outcomesOf(/^(diff|rollback|promote)/, [0, 'left out because of a lease']),
   },
   tests(fixture) {
     it('edit --keep-lease, add and move keep the lease of a key', async () => {
@@ -461,7 +468,11 @@ function restoredCluster(): Feature {
 function heldUpgrade(release: string, outcomes: NonNullable<Feature['outcomes']>): Feature {
   return {
     setUp: fixture => fixture.startHeldAt(release),
-    outcomes: { 'hold-level on': [0, 'is held'], ...outcomes },
+    outcomes: {
+      'hold-level on': [0, 'is held'],
+      ...outcomesOf(/^(rollback|promote|policy set)/, [1, 'hold-level off']),
+      ...outcomes,
+    },
   };
 }
 
@@ -471,6 +482,13 @@ const FEATURES: Readonly<Record<string, Feature>> = {
   'leased keys': leasedKeys,
   'binary values': binaryValues,
   namespaces,
+  'a policy with versions and a schema': {
+    async setUp(fixture) {
+      await fixture.start();
+      const schema = { additionalProperties: { properties: { b: { type: 'integer', maximum: 3 } } } };
+      await fixture.admin.setPolicy('/app/', { keepVersions: 3, schema });
+    },
+  },
   'a restored cluster': restoredCluster(),
   'a held upgrade from 0.2.0': heldUpgrade('0.2.0', {
     ...outcomesOf(/^add |--max-keys/, [1, 'hold-level off']),
@@ -494,7 +512,15 @@ async function checkLine(
   const rev = await (feature.seed?.(fixture, p) ?? seed(fixture.admin, p, value));
   const name = `line${index}`;
   const dir = join(fixture.directory, name);
-  const fields: Record<string, unknown> = { p, value, rev, name, dir, address: fixture.address };
+  const fields: Record<string, unknown> = {
+    p,
+    value,
+    rev,
+    previous: rev - 1,
+    name,
+    dir,
+    address: fixture.address,
+  };
   const fill = (text: string) => text.replace(/\{(\w+)\}/g, (_, field) => String(fields[field]));
   mkdirSync(dir);
   for (const [file, content] of Object.entries(FILES)) writeFileSync(join(dir, file), fill(content));

@@ -1,0 +1,204 @@
+import { readFileSync, rmSync } from 'node:fs';
+import { dirname } from 'node:path';
+import { expect } from 'chai';
+import { Etcd3 } from 'etcd3';
+import type { Client, ClientError } from '../../../client/client.ts';
+import { LineClient } from '../../../tools/shared/line-client.ts';
+import { eventually } from '../../shared/cluster.ts';
+import { FeatureFixture } from '../../shared/feature-fixture.ts';
+import { InProcessCluster } from '../../shared/in-process-cluster.ts';
+import { long } from '../../shared/long.ts';
+import { connectWithLongTimeout } from '../../shared/patient-client.ts';
+import { failureOf } from '../../shared/scripted-server.ts';
+import { skip } from '../../shared/skip.ts';
+
+const SCHEMA = { properties: { size: { type: 'integer', minimum: 0, maximum: 500 } } };
+const ANY_PORT = { host: '127.0.0.1', port: 0 };
+const set = (key: string, value: string) => ({ op: 'set', key, value }) as const;
+
+long.describe('the enforcement of schemas in a cluster', function () {
+  this.timeout(120_000);
+  const cluster = new InProcessCluster();
+  let follower = '';
+  let client: Client;
+
+  before(async () => {
+    for (const id of ['n1', 'n2', 'n3']) await cluster.start(id, { etcd: ANY_PORT });
+    const leader = await cluster.initialise('n1', 'n2', 'n3');
+    follower = leader === 'n1' ? 'n2' : 'n1';
+    client = connectWithLongTimeout(cluster.address(follower));
+    await client.setPolicy('/p/', { schema: SCHEMA });
+  });
+  after(async () => {
+    await client.close();
+    await cluster.close();
+  });
+  beforeEach(() => client.set('/p/size', '499'));
+
+  it('a violating write is rejected on every protocol, and all nodes keep the same state', async () => {
+    const rejected = await cluster.request(follower, set('/p/size', '5O'));
+    expect(rejected.error).to.include({ code: 'BAD_REQUEST', key: '/p/size', rule: 'type', definite: true });
+    expect(rejected.error?.message).not.to.include('5O');
+    const etcd = new Etcd3({ hosts: cluster.etcdAddress(follower) });
+    const etcdError = await etcd
+      .put('/p/size')
+      .value('501')
+      .exec()
+      .catch(error => error);
+    etcd.close();
+    expect(etcdError.message).to.include('rule "maximum"');
+    expect((await client.get('/p/size')).value).to.equal('499');
+    await eventually('all nodes have the same hash', async () => {
+      const statuses = await Promise.all(cluster.ids.map(id => cluster.status(id)));
+      return new Set(statuses.map(({ hash }) => hash)).size === 1;
+    });
+  });
+
+  it('a transaction is rejected as a whole, but only if it executes the violating operation', async () => {
+    // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
+    const branches = { then: [set('/p/other', '1')], else: [set('/p/other', '2'), set('/p/size', '501')] };
+    expect(await client.txn({ if: { key: '/p/size', exists: true }, ...branches })).to.include({
+      succeeded: true,
+    });
+    const error = await failureOf<ClientError>(
+      client.txn({ if: { key: '/p/size', absent: true }, ...branches }),
+    );
+    expect(error.failure).to.include({ rule: 'maximum', index: 1 });
+    expect((await client.get('/p/other')).value).to.equal('1');
+  });
+
+  it('concurrent increments stop exactly at the maximum', async () => {
+    await client.set('/p/size', '490');
+    const outcomes = await Promise.allSettled(Array.from({ length: 30 }, () => client.add('/p/size')));
+    expect(outcomes.filter(({ status }) => status === 'fulfilled')).to.have.length(10);
+    expect((await client.get('/p/size')).value).to.equal('500');
+  });
+
+  it('a write that is pipelined behind a policy change meets the new policy', async () => {
+    const lines = await LineClient.connect(cluster.address(await cluster.leader()));
+    const write = { ...set('/q/size', 'x'), timeout: 60_000 };
+    const policy = { prefix: '/q/', timeout: 60_000 };
+    lines.send(
+      write,
+      { op: 'set-policy', ...policy, schema: SCHEMA },
+      write,
+      { op: 'remove-policy', ...policy },
+      write,
+    );
+    const replies = await lines.readReplies(5, 60_000);
+    await lines.close();
+    expect(replies.map(({ ok }) => ok)).to.deep.equal([true, true, false, true, true]);
+    // The reply lists the violations after the change, and the policy may be gone again by then.
+    expect(replies[1]).to.have.property('violations');
+  });
+
+  it('the retry of an applied write gets its result, even if a new schema would reject it', async () => {
+    const { session } = await client.request('session', {});
+    const write = { ...set('/r/size', 'x'), session, seq: 1 };
+    const { mod } = await cluster.request(follower, write);
+    const { violations } = await cluster.request(follower, {
+      op: 'set-policy',
+      prefix: '/r/',
+      schema: SCHEMA,
+      timeout: 60_000,
+    });
+    expect(violations).to.deep.equal([
+      { key: '/r/size', prefix: '/r/', rule: 'type', reason: 'must be integer' },
+    ]);
+    expect(await cluster.request(follower, write)).to.include({ ok: true, mod });
+  });
+});
+
+long.describe('schemas with the other features', function () {
+  this.timeout(120_000);
+  const fixture = new FeatureFixture();
+  beforeEach(() => fixture.start());
+  after(() => fixture.close());
+
+  it('setting a schema reports all existing violations, also in a namespace', async () => {
+    const app = fixture.admin.namespace('/app/');
+    await Promise.all(
+      Array.from({ length: 250 }, (_, index) => app.set(`limits/${index}`, index === 7 ? '1' : 'x')),
+    );
+    const schema = { additionalProperties: { type: 'integer' } };
+    const { violations = [] } = await app.setPolicy('limits/', { schema });
+    expect(violations).to.have.length(249);
+    expect(violations[0]).to.include({ key: '/limits/0', prefix: '/limits/' });
+    expect(await app.validate('limits/')).to.deep.equal(violations);
+    expect(await app.validate({ key: 'limits/new', value: '1' })).to.deep.equal([]);
+  });
+
+  it('a schema works over gRPC', async () => {
+    await fixture.start(undefined, { transport: 'grpc' });
+    const client = connectWithLongTimeout(`grpc://${fixture.address}`);
+    try {
+      await client.set('/p/size', '501');
+      expect((await client.setPolicy('/p/', { schema: SCHEMA })).violations).to.have.length(1);
+      expect(await client.validate({ key: '/p/size', value: '1' })).to.deep.equal([]);
+      expect((await failureOf<ClientError>(client.set('/p/size', '-1'))).failure).to.include({
+        rule: 'minimum',
+      });
+      const { rev } = await client.set('/p/size', '1');
+      await client.set('/p/size', '2');
+      await (await client.planRollback('/p/', rev)).apply();
+      expect((await client.get('/p/size')).value).to.equal('1');
+    } finally {
+      await client.close();
+    }
+  });
+
+  it('a schema that cannot be enforced leaves the policy unchanged', async () => {
+    const file = fixture.write('schema.json', '\ufeff{"required":["size"]}\r\n');
+    const { status, err } = await fixture.run(
+      'policy',
+      'set',
+      '/p/',
+      '--keep-versions',
+      '5',
+      '--schema',
+      file,
+    );
+    expect([status, err.includes('"required" cannot be enforced')]).to.deep.equal([2, true]);
+    expect(await fixture.admin.policies()).to.deep.equal([]);
+  });
+
+  it('a schema survives a restore, and a user can validate only what the user may read', async () => {
+    await fixture.admin.setPolicy('/p/', { schema: SCHEMA });
+    await fixture.restore();
+    await fixture.logIn({ write: ['/p/other'] });
+    const app = fixture.connect('app');
+    expect((await failureOf<ClientError>(app.set('/p/size', 'x'))).code).to.equal('DENIED');
+    expect((await failureOf<ClientError>(app.validate('/p/'))).code).to.equal('DENIED');
+    expect((await failureOf<ClientError>(app.setPolicy('/p/', { schema: {} }))).code).to.equal('DENIED');
+    expect(
+      (await failureOf<ClientError>(fixture.admin.set('/p/size', 'x', { ttl: 600 }))).failure,
+    ).to.include({
+      rule: 'type',
+    });
+  });
+
+  it('import and promote write nothing if any value is invalid', async () => {
+    await fixture.admin.setPolicy('/p/', { schema: SCHEMA });
+    const lines = Array.from({ length: 300 }, (_, index) => `a${index}: 1\n`);
+    const file = fixture.write('app.yaml', `${lines.join('')}size: 5O\n`);
+    expect(await fixture.run('import', file, '--prefix', '/s/')).to.include({ status: 0 });
+    for (const [name = '', ...args] of [
+      ['import', file, '--prefix', '/p/'],
+      ['promote', '/s/', '/p/', '--dry-run'],
+    ]) {
+      const { status, err } = await fixture.run(name, ...args);
+      expect([status, err.includes('/p/size must be integer')], err).to.deep.equal([2, true]);
+    }
+    expect((await fixture.admin.range('/p/', { to: '/p0' })).count).to.equal(0);
+  });
+
+  it('edit keeps the text that was rejected', async function () {
+    if (process.platform === 'win32') skip(this, 'the editor is a shell command');
+    await fixture.admin.setPolicy('/p/', { schema: SCHEMA });
+    fixture.env.VISUAL = 'echo 5O >';
+    const { status, err } = await fixture.run('edit', '/p/size');
+    const [, file = ''] = /saved in (.*)/.exec(err) ?? [];
+    expect([status, readFileSync(file, 'utf8')]).to.deep.equal([2, '5O\n']);
+    rmSync(dirname(file), { recursive: true });
+  });
+});
