@@ -238,8 +238,12 @@ export class KeptVersions {
     const { changes, isDeleted, trimmed } = versions;
     const firstShared = other?.changes[0]?.rev ?? Number.POSITIVE_INFINITY;
     const lastShared = other?.changes.at(-1)?.rev ?? 0;
-    for (const change of changes)
-      if (change.rev < firstShared || change.rev > lastShared) this.#accountChange(change, sign);
+    // The shared changes are in the middle, and a write must not pay for visiting them.
+    let [start, end] = [0, changes.length];
+    for (; start < end && (changes[start] as HashedChange).rev < firstShared; start += 1)
+      this.#accountChange(changes[start] as HashedChange, sign);
+    for (; start < end && (changes[end - 1] as HashedChange).rev > lastShared; end -= 1)
+      this.#accountChange(changes[end - 1] as HashedChange, sign);
     this.#bytes += sign * KEY_OVERHEAD_BYTES;
     if (isDeleted || trimmed !== undefined)
       this.#digest.toggle(
