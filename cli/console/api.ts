@@ -54,7 +54,6 @@ export interface PolicyView {
   readonly prefix: string;
   readonly keepVersions: number | undefined;
   readonly sensitive: readonly string[];
-  /** Formatted JSON. */
   readonly schema: string | undefined;
 }
 
@@ -122,10 +121,10 @@ export interface History {
 
 export interface Review {
   readonly diff: Diff;
-  /** Set if the edit changes the type of the value, for example from a number to text. */
-  readonly typeChange: { readonly from: string; readonly to: string } | undefined;
+  /** Set if the edit changes the type of the value, as in `from a number to text`. */
+  readonly typeChange: string | undefined;
   /** Why the cluster would reject the write. */
-  readonly rejection: string | undefined;
+  readonly rejections: readonly string[];
 }
 
 export interface RollbackPreview {
@@ -133,6 +132,8 @@ export interface RollbackPreview {
   readonly changes: readonly KeyChange[];
   /** The number of keys that are left alone because they have a lease. */
   readonly leasedKeys: number;
+  /** Old values may violate a schema that was set later. */
+  readonly rejections: readonly string[];
 }
 
 /**

@@ -1,18 +1,15 @@
 import { randomUUID } from 'node:crypto';
-import {
-  type ChangePlan,
-  type Client,
-  ClientError,
-  type HistoryEvent,
-  type Policy,
-} from '../../client/client.ts';
+import type { ChangePlan, Client, HistoryEvent, Policy } from '../../client/client.ts';
 import type { PageReply } from '../../client/results.ts';
 import { encodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
-import { LIMITS } from '../../src/wire/limits.ts';
+import { isLargeValue } from '../../src/wire/fields.ts';
+import { describePosition, findJsonFault } from '../../src/wire/json-fault.ts';
 import { isSensitive } from '../../src/wire/sensitive.ts';
-import { isLongerThan, truncateText } from '../../src/wire/text.ts';
+import { escapeInvisible, truncateText } from '../../src/wire/text.ts';
+import { policiesOf } from '../changes/sensitive.ts';
+import { findViolations } from '../changes/violations.ts';
 import { reportHealth } from '../cluster/status.ts';
 import type { ConsoleApi, HistoryEntry, PolicyView, Target } from './api.ts';
 import { diffOf, displayValue, listedDiffs, type ValueChange } from './diffs.ts';
@@ -23,6 +20,8 @@ const MAX_CHILDREN = 200;
 const MAX_PREVIEW_CHARS = 200;
 /** Rollback plans wait here until the user confirms them. The oldest is dropped first. */
 const MAX_PLANS = 16;
+/** Numbers of revisions. */
+const HISTORY_WINDOWS = [64, 512, 4_096];
 
 /** Implements the console's API with the client library, so the cluster checks the permissions of each request. */
 export function createBackend(currentClient: () => Client): ConsoleApi {
@@ -32,7 +31,7 @@ export function createBackend(currentClient: () => Client): ConsoleApi {
 
   /** Call it after reading the values, so that it knows every policy that is older than they are. */
   const sensitivity = async () => {
-    const policies = await loadPolicies(currentClient());
+    const policies = await policiesOf(currentClient());
     return (key: string) => isSensitive(policies, key);
   };
   const maskedDiff = async (key: string, change: ValueChange, reveal: boolean) =>
@@ -44,7 +43,7 @@ export function createBackend(currentClient: () => Client): ConsoleApi {
       const [permissions, { level = 0 }, policies] = await Promise.all([
         readPermissions(client),
         client.status(),
-        loadPolicies(client),
+        policiesOf(client),
       ]);
       return {
         ...permissions,
@@ -69,8 +68,7 @@ export function createBackend(currentClient: () => Client): ConsoleApi {
       const children = entries.map(({ key, value, lease }) => ({
         path: key,
         isPrefix: value === null,
-        preview:
-          value === null || isMasked(key) ? null : truncateText(displayValue(value), MAX_PREVIEW_CHARS),
+        preview: value === null || isMasked(key) ? null : previewOf(value),
         isLeased: lease !== undefined,
       }));
       return { children, hasMore: next !== null };
@@ -103,13 +101,13 @@ export function createBackend(currentClient: () => Client): ConsoleApi {
       if (current.mod !== mod)
         rejectRequest('CONFLICT', `the key has mod revision ${current.mod}, expected ${mod}`);
       const diff = await maskedDiff(key, { before: current.value, after: value }, reveal);
-      const [from, to] = [typeOfValue(current.value ?? value), typeOfValue(value)];
-      return { diff, typeChange: from === to ? undefined : { from, to }, rejection: undefined };
+      const rejections = await rejectionsOf(currentClient(), [{ key, value }]);
+      return { diff, typeChange: typeChangeOf(current.value, value), rejections };
     },
 
     async save({ key, value, mod, keepLease, message }) {
       // etcd clients can write values above the usual limit, and these must be editable too.
-      const large = isLongerThan(value, LIMITS.value);
+      const large = isLargeValue(value);
       const fields = { key, value, ...writeOptions(mod, message), ...(keepLease && { keep: 'lease' }) };
       return { rev: (await currentClient().request('set', large ? { ...fields, large } : fields)).rev };
     },
@@ -129,7 +127,11 @@ export function createBackend(currentClient: () => Client): ConsoleApi {
         const key = base + difference.path;
         return { key, type: difference.type, diff: listedDiff(difference, isMasked(key)) };
       });
-      return { plan: id, changes, leasedKeys: plan.leased.length };
+      const writes = plan.differences.flatMap(({ path, after }) =>
+        after === null ? [] : { key: base + path, value: after },
+      );
+      const rejections = await rejectionsOf(currentClient(), writes);
+      return { plan: id, changes, leasedKeys: plan.leased.length, rejections };
     },
 
     async rollbackDiff({ plan: id, key, reveal }) {
@@ -156,32 +158,53 @@ function changeOf(event: HistoryEvent): ValueChange {
   return { before: event.prev?.value ?? null, after: event.type === 'set' ? event.value : null };
 }
 
-/** The last `count` changes of a target, newest first. */
+/**
+ * The last `count` changes of a target, newest first. Nodes list changes oldest first, so a prefix is first searched in
+ * the latest revisions only.
+ */
 async function latestEvents(
   client: Client,
   { path, isPrefix }: Target,
   count: number,
 ): Promise<HistoryEvent[]> {
+  const { rev } = await client.ping();
+  const starts = isPrefix ? HISTORY_WINDOWS.map(revisions => rev - revisions).filter(from => from > 1) : [];
   let events: HistoryEvent[] = [];
-  for await (const change of client.changes(isPrefix ? path : { key: path })) {
-    if (change.type !== 'set' && change.type !== 'remove') continue;
-    events.push(change);
-    if (events.length === 2 * count) events = events.slice(count);
+  for (const from of [...starts, 1]) {
+    events = [];
+    for await (const change of client.changes(isPrefix ? path : { key: path }, { from })) {
+      if (change.type !== 'set' && change.type !== 'remove') continue;
+      events.push(change);
+      if (events.length === 2 * count) events = events.slice(count);
+    }
+    if (events.length >= count) break;
   }
   // The sort is stable, so the keys of one revision stay in order.
   return events.slice(-count).sort((a, b) => b.rev - a.rev);
 }
 
-function viewOf({ prefix, keepVersions, sensitive = [] }: Policy): PolicyView {
-  return { prefix, keepVersions, sensitive, schema: undefined };
+/** Why the cluster would reject these values. The reasons never quote a value. */
+async function rejectionsOf(
+  client: Client,
+  entries: readonly { key: string; value: string }[],
+): Promise<string[]> {
+  const violations = await findViolations(client, () => entries);
+  return violations.map(({ key, reason, rule }) => `${escapeInvisible(key)} ${reason} (rule "${rule}")`);
 }
 
-/** Nodes from before policies have none. */
-async function loadPolicies(client: Client): Promise<Policy[]> {
-  try {
-    return await client.policies();
-  } catch (error) {
-    if (error instanceof ClientError && ['UNKNOWN_OP', 'WRONG_STAGE'].includes(error.code)) return [];
-    throw error;
-  }
+function typeChangeOf(before: string | null, after: string): string | undefined {
+  const [from, to] = [typeOfValue(before ?? after), typeOfValue(after)];
+  if (from === to) return undefined;
+  const fault = from.includes('JSON') && to === 'text' ? findJsonFault(after) : undefined;
+  const hint =
+    fault === undefined ? '' : ` (invalid JSON at ${describePosition(after, fault.at)}: ${fault.reason})`;
+  return `from ${from} to ${to}${hint}`;
+}
+
+function previewOf(value: string): string {
+  return truncateText(displayValue(value), MAX_PREVIEW_CHARS).replace(/\r?\n\s*/g, ' ');
+}
+
+function viewOf({ prefix, keepVersions, sensitive = [], schema }: Policy): PolicyView {
+  return { prefix, keepVersions, sensitive, schema };
 }

@@ -25,7 +25,7 @@ export function HistoryView({ target }: { target: Target }) {
   const rollbackButton = (rev: number) =>
     canWrite &&
     rev !== entries[0]?.rev && (
-      <button type="button" aria-label={`Roll back to revision ${rev}`} onClick={() => setRollbackRev(rev)}>
+      <button type="button" onClick={() => setRollbackRev(rev)}>
         Roll back to {rev}…
       </button>
     );
@@ -39,12 +39,13 @@ export function HistoryView({ target }: { target: Target }) {
         <div class="actions">
           {hasMore ? (
             <button type="button" onClick={() => setLimit(limit * 2)}>
-              Show older changes
+              Show more changes
             </button>
           ) : (
-            <span class="muted grow">No older change is retained.</span>
+            <span class="muted">No older change is retained.</span>
           )}
-          {!hasMore && oldest.type !== 'added' && rollbackButton(oldest.rev - 1)}
+          <span class="grow" />
+          {(hasMore || oldest.type !== 'added') && rollbackButton(oldest.rev - 1)}
         </div>
       )}
       {rollbackRev !== undefined && (

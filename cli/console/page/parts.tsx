@@ -26,6 +26,18 @@ export function ErrorNotice({ error }: { error: Error | undefined }) {
   return error === undefined ? null : <Notice tone="error">{error.message}</Notice>;
 }
 
+export function Rejections({ reasons }: { reasons: readonly string[] }) {
+  if (reasons.length === 0) return null;
+  return (
+    <Notice tone="error">
+      <strong>A schema rejects this change.</strong>
+      {reasons.map(reason => (
+        <p key={reason}>{reason}</p>
+      ))}
+    </Notice>
+  );
+}
+
 /** Stands in for data that has not arrived. */
 export function Pending({ error }: { error: Error | undefined }) {
   return error === undefined ? <p class="muted">Loading…</p> : <ErrorNotice error={error} />;

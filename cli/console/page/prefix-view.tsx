@@ -65,7 +65,7 @@ export function Policies({ path }: { path: string }) {
               Sensitive: <KeyName path={policy.sensitive.join(', ')} />
             </p>
           )}
-          {policy.schema !== undefined && <pre>{policy.schema}</pre>}
+          {policy.schema !== undefined && <pre>{JSON.stringify(JSON.parse(policy.schema), null, 2)}</pre>}
         </details>
       ))}
     </>

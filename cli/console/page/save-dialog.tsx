@@ -4,7 +4,7 @@ import { useConsole } from './context.ts';
 import { DiffView } from './diff-view.tsx';
 import { useQuery } from './hooks.ts';
 import { invalidate } from './live-keys.ts';
-import { KeyName, Notice, Pending, WriteDialog } from './parts.tsx';
+import { KeyName, Notice, Pending, Rejections, WriteDialog } from './parts.tsx';
 import { call } from './requests.ts';
 
 interface SaveDialogProps {
@@ -30,7 +30,7 @@ export function SaveDialog({ edit, lease, reveal = false, onSaved, onClose }: Sa
     announce(`Saved as revision ${rev}`);
     onSaved(rev);
   };
-  const isValid = review !== undefined && review.rejection === undefined;
+  const isValid = review !== undefined && review.rejections.length === 0;
   return (
     <WriteDialog
       title={
@@ -48,12 +48,12 @@ export function SaveDialog({ edit, lease, reveal = false, onSaved, onClose }: Sa
         <Pending error={error?.code === 'CONFLICT' ? new Error(conflictMessage) : error} />
       ) : (
         <>
-          {review.rejection !== undefined && <Notice tone="error">{review.rejection}</Notice>}
+          <Rejections reasons={review.rejections} />
           {isValid && review.typeChange && (
             <Notice tone="warning">
               <label>
                 <input type="checkbox" checked={acceptsType} onChange={() => setAcceptsType(!acceptsType)} />
-                Change the value from {review.typeChange.from} to {review.typeChange.to}
+                Change the value {review.typeChange}
               </label>
             </Notice>
           )}

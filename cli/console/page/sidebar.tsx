@@ -44,15 +44,20 @@ export function Sidebar({ tree, selected }: { tree: KeyTree | undefined; selecte
     setCursor(selected);
   }, [selected?.path, selected?.isPrefix]);
   useLayoutEffect(() => {
+    list.current?.scrollTo(0, 0);
+    setScrollTop(0);
+  }, [query, rows.length === 0]);
+  // On a narrow screen, the list has no height while something is selected, and scrolls when it is shown again.
+  useLayoutEffect(() => {
     const element = list.current;
-    if (element === null) return;
+    if (element === null || element.clientHeight === 0 || foundIndex === -1) return;
     const top = cursorIndex * ROW_HEIGHT_PX;
     element.scrollTop = Math.min(
       top,
       Math.max(element.scrollTop, top + ROW_HEIGHT_PX - element.clientHeight),
     );
     setScrollTop(element.scrollTop);
-  }, [cursor, query, foundIndex === -1]);
+  }, [cursor, query, foundIndex === -1, selected === undefined]);
   useEffect(() => {
     const focusSearch = (event: KeyboardEvent) => {
       if (event.key !== '/' || (event.target as Element).closest('input, dialog, .editor')) return;
@@ -103,8 +108,11 @@ export function Sidebar({ tree, selected }: { tree: KeyTree | undefined; selecte
   const renderRow = (index: number) => {
     const row = rows[index] as TreeRow;
     const { path, isPrefix, level, count } = row;
-    const onClick = ({ target }: MouseEvent) =>
-      isPrefix && (target as Element).matches('.twisty') ? setExpanded([path], !isExpanded(path)) : open(row);
+    const onClick = ({ target }: MouseEvent) => {
+      setCursor(row);
+      if (isPrefix && (target as Element).matches('.twisty')) setExpanded([path], !isExpanded(path));
+      else open(row);
+    };
     return (
       // biome-ignore lint/a11y/useKeyWithClickEvents lint/a11y/useFocusableInteractive: the tree has the focus, and handles keys
       <div

@@ -65,15 +65,15 @@ describe('the API of the console', () => {
 
   it('a review shows the diff and a change of type, and writes nothing', async () => {
     const cases = [
-      ['50', '5O', { from: 'a number', to: 'text' }],
-      ['true', 'ture', { from: 'a boolean', to: 'text' }],
-      ['{"a":1}', '{"a":1,}', { from: 'a JSON object', to: 'text' }],
-      ['data:application/octet-stream;base64,/w==', 'x', { from: 'binary data', to: 'text' }],
-      ['50', '60', undefined],
+      ['50', '5O', /^from a number to text$/],
+      ['true', 'ture', /^from a boolean to text$/],
+      ['{"a":1}', '{"a":1,}', /^from a JSON object to text \(invalid JSON at character \d/],
+      ['data:application/octet-stream;base64,/w==', 'x', /^from binary data to text$/],
+      ['50', '60', /^none$/],
     ] as const;
     for (const [before, after, typeChange] of cases) {
       const review = await ui.call('review', edit('/typed', after, await set('/typed', before)));
-      expect(review.typeChange).to.deep.equal(typeChange);
+      expect(review.typeChange ?? 'none').to.match(typeChange);
       expect(linesOf(review.diff)).to.include(`added ${after}`);
       expect(await storedValue('/typed')).to.equal(before);
     }
@@ -115,6 +115,34 @@ describe('the API of the console', () => {
     expect(latest).to.deep.equal({ entries: history.entries.slice(0, 1), hasMore: true });
     const diff = await ui.call('historyDiff', { key: '/history/a', rev, reveal: false });
     expect(linesOf(diff)).to.deep.equal([`added ${'x'.repeat(10_000)}`]);
+  });
+
+  it('the history of a prefix has its kept versions, however many revisions came later', async () => {
+    await cluster.admin.setPolicy('/kept/', { keepVersions: 5 });
+    const first = await set('/kept/a', '1');
+    const second = await set('/kept/a', '2');
+    await Promise.all(Array.from({ length: 70 }, () => cluster.admin.add('/noise')));
+    const third = await set('/kept/a', '3');
+    await cluster.admin.request('compact', { rev: third });
+    const { entries } = await ui.call('history', { path: '/kept/', isPrefix: true, limit: 10 });
+    expect(entries.map(({ rev }) => rev)).to.deep.equal([third, second, first]);
+    const diff = await ui.call('historyDiff', { key: '/kept/a', rev: second, reveal: false });
+    expect(linesOf(diff)).to.deep.equal(['removed 1', 'added 2']);
+    const { changes } = await ui.call('planRollback', { path: '/kept/a', isPrefix: false, rev: first });
+    expect(linesOf(changes[0]?.diff)).to.deep.equal(['removed 3', 'added 1']);
+  });
+
+  it('a review and a rollback plan name the key and the rule that a value violates', async () => {
+    const rev = await set('/checked/size', '900');
+    const mod = await set('/checked/size', '50');
+    await cluster.admin.setPolicy('/checked/', {
+      schema: { properties: { size: { type: 'integer', maximum: 500 } } },
+    });
+    const review = await ui.call('review', edit('/checked/size', '501', mod));
+    const preview = await ui.call('planRollback', { path: '/checked/', isPrefix: true, rev });
+    for (const { rejections } of [review, preview])
+      expect(rejections.join('\n')).to.match(/^\/checked\/size .*500.*\(rule "maximum"\)$/);
+    expect((await ui.call('review', edit('/checked/size', '500', mod))).rejections).to.deep.equal([]);
   });
 
   it('a rollback applies the plan that was shown, or nothing if a key has changed since', async () => {

@@ -4,8 +4,9 @@ import { expect } from 'chai';
 import type { Browser, Page } from 'playwright-core';
 import { CHROMIUM, NO_BROWSER, openBrowser, openPage } from '../../lab/web/browser.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { FeatureFixture } from '../../shared/feature-fixture.ts';
+import { FeatureFixture, PASSWORD } from '../../shared/feature-fixture.ts';
 import { long } from '../../shared/long.ts';
+import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { skip } from '../../shared/skip.ts';
 import { ConsoleFixture } from './console-fixture.ts';
 
@@ -135,6 +136,14 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     await Promise.all(Array.from({ length: 500 }, (_, index) => set(`/live/many-${index}`, '')));
     await row('/live/').getByText('501').waitFor();
     expect(await page.getByRole('treeitem').count()).to.be.below(100);
+
+    // A narrow screen hides the tree while a key is open. It must come back at the same place.
+    await page.setViewportSize({ width: 390, height: 720 });
+    await open('key', '/live/many-99');
+    await page.getByRole('link', { name: 'Keys', exact: true }).click();
+    await row('/live/many-98').click();
+    await page.setViewportSize({ width: 1280, height: 720 });
+
     await cluster.admin.remove({ prefix: '/live/' });
     await shows('This key does not exist.');
     await row('/live/').waitFor({ state: 'detached' });
@@ -175,6 +184,26 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     await checkbox.check();
     await confirm('Save');
     expect(await storedValue('/typed')).to.equal('5O');
+  });
+
+  it('a schema violation is shown before saving, or after it if the schema is newer, and the text is kept', async () => {
+    await set('/checked/size', '50');
+    await open('key', '/checked/size');
+    await replaceText('900');
+    await button('Review and save…').click();
+    await dialog().locator('.diff').waitFor();
+    await cluster.admin.setPolicy('/checked/', {
+      schema: { properties: { size: { type: 'integer', maximum: 500 } } },
+    });
+    await button('Save').click();
+    await shows(/^Nothing was written: .*500/);
+    await confirm('Cancel');
+    await button('Review and save…').click();
+    await shows(/^\/checked\/size .*\(rule "maximum"\)$/);
+    expect(await button('Save').isDisabled()).to.equal(true);
+    await confirm('Cancel');
+    expect(await editor().textContent()).to.equal('900');
+    await button('Discard').click();
   });
 
   it('an edit keeps line endings, control characters, the spelling of JSON and the lease', async () => {
@@ -224,7 +253,7 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     await confirm('Delete');
     expect(await storedValue(key)).to.equal(null);
     await page.getByRole('link', { name: 'History' }).click();
-    await button(`Roll back to revision ${mod}`).click();
+    await button(`Roll back to ${mod}…`).click();
     await confirm('Roll back');
     expect(await storedValue(key)).to.equal(value);
   });
@@ -263,7 +292,7 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     await open('prefix', '/undo/', '&history');
     await shows(/^root, /);
     await shows('try <b>this</b>');
-    await button(`Roll back to revision ${rev}`).click();
+    await button(`Roll back to ${rev}…`).click();
     await shows('This changes 2 keys in one revision.');
     await confirm('Roll back');
     expect(await cluster.admin.get('/undo/a')).to.include({ value: 'good', rev: last + 1 });
@@ -293,7 +322,7 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
       }
     };
     await page.getByRole('link', { name: /^Cluster/ }).click();
-    await shows('All is well');
+    await page.getByRole('cell', { name: 'leader' }).waitFor();
     await check('cluster');
     await page.goto(`${ui.url}#keys`);
     await page.locator('.children').waitFor();
@@ -313,6 +342,31 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     await confirm('Cancel');
     await button('Discard').click();
     expect(found.join('\n')).to.equal('');
+  });
+
+  it('an outage is reported, and the edit and the live updates continue after it', async () => {
+    const client = connectWithLongTimeout(cluster.address, {
+      user: 'root',
+      password: PASSWORD,
+      failFast: true,
+    });
+    try {
+      await set('/outage/a', 'before');
+      ui.client = client;
+      await open('key', '/outage/a');
+      await replaceText('after');
+      await cluster.stop();
+      await shows('This page may be out of date.');
+      await cluster.resume();
+      cluster.admin = cluster.connect('root');
+      await set('/outage/b', 'new');
+      await row('/outage/b').waitFor();
+      await save();
+      expect(await storedValue('/outage/a')).to.equal('after');
+    } finally {
+      ui.client = cluster.admin;
+      await client.close();
+    }
   });
 
   it('the tree starts at the readable prefixes, and a read-only key cannot be edited', async () => {
