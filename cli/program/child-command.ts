@@ -175,9 +175,17 @@ export class ChildCommand {
 
   /** Sends SIGKILL to the process tree, with no SIGTERM before it. Resolves when all have exited. */
   kill(): Promise<void> {
-    this.#killAt = Math.min(this.#killAt, performance.now());
-    this.#terminating ??= this.#terminate(IS_WINDOWS ? 'SIGTERM' : 'SIGKILL');
+    this.#terminating ??= this.#kill();
     return this.#terminating;
+  }
+
+  async #kill(): Promise<void> {
+    // Listing a group's processes reads all of /proc. Once the child has been reaped, there are usually none to list.
+    const pid = this.#child?.pid;
+    const hasOwnGroup = pid !== undefined && !this.#isAtTerminal && !IS_WINDOWS;
+    if (hasOwnGroup && tryKill(-pid, 'SIGKILL')) await this.status;
+    this.#killAt = performance.now();
+    return this.#terminate(IS_WINDOWS ? 'SIGTERM' : 'SIGKILL');
   }
 
   async #terminate(firstSignal: NodeJS.Signals = 'SIGTERM'): Promise<void> {
@@ -210,7 +218,7 @@ export class ChildCommand {
       if (!this.#isAtTerminal && !IS_WINDOWS) return tryKill(-pid, 0) ? [-pid] : [];
       return exitCode === null && signalCode === null ? [pid] : [];
     }
-    if (!this.#isAtTerminal) return processesInGroup(pid).length > 0 ? [-pid] : [];
+    if (!this.#isAtTerminal) return tryKill(-pid, 0) && processesInGroup(pid).length > 0 ? [-pid] : [];
     return processesInGroup(processGroupOf('self'))
       .filter(member => readProcFile(`/proc/${member}/environ`).includes(this.#marker))
       .map(Number);

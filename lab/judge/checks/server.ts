@@ -1,10 +1,11 @@
 import type { Connection, Reply } from '../connection.ts';
+import { LIVENESS_TIMEOUT_MS } from '../program-cluster.ts';
+import type { ProgramNode } from '../program-node.ts';
 import { excerpt, Violation } from '../violation.ts';
 import type { Check, CheckContext } from './check.ts';
 
 const REPLY_TIMEOUT_MS = 2_000;
-/** Long enough for a single node with elections to elect itself. */
-const SINGLE_NODE_TIMEOUT_MS = 4_000;
+const RETRY_INTERVAL_MS = 100;
 /** Long enough for the program to read each packet on its own. */
 const PACKET_INTERVAL_MS = 15;
 
@@ -86,10 +87,18 @@ async function converse(context: CheckContext, send: Sender, exchanges: readonly
     const mismatch = await send(connection, exchanges);
     connection.close();
     violation = mismatch && describeMismatch(id, mismatch);
-    return mismatch === undefined || mismatch.reply.ok;
+    if (mismatch === undefined || mismatch.reply.ok) return true;
+    // A single node that has no `status` has no elections either, so its rejection is final.
+    const isRejection = mismatch.reply.line !== undefined;
+    return isRejection && cluster.ids.length === 1 && (await lacksStatus(cluster.node(id)));
   };
-  await cluster.waitFor(attempt, cluster.ids.length === 1 ? SINGLE_NODE_TIMEOUT_MS : undefined, 100);
+  await cluster.waitFor(attempt, LIVENESS_TIMEOUT_MS, RETRY_INTERVAL_MS);
   if (violation !== undefined) throw violation;
+}
+
+async function lacksStatus(node: ProgramNode): Promise<boolean> {
+  const { line, fields } = await node.request({ op: 'status' }, REPLY_TIMEOUT_MS);
+  return line !== undefined && fields.role === undefined;
 }
 
 function describeMismatch(id: string, { exchange: { line, ok, value }, reply }: Mismatch): Violation {
