@@ -25,6 +25,7 @@ export class RoleMonitor {
   readonly #durableTerms = new Map<string, number>();
   /** Why a node's last `status` failed. */
   readonly #problems = new Map<string, string | undefined>();
+  #lastLeaderTerm = 0;
 
   constructor(cluster: ProgramCluster, hasElections: boolean) {
     this.#cluster = cluster;
@@ -33,7 +34,7 @@ export class RoleMonitor {
 
   /** The highest term that has had a leader. */
   get lastLeaderTerm(): number {
-    return Math.max(0, ...this.#leadersByTerm.keys());
+    return this.#lastLeaderTerm;
   }
 
   /** Polls every node until the check ends. */
@@ -65,6 +66,7 @@ export class RoleMonitor {
     }
     const status = { id, role: excerpt(role), term: typeof term === 'number' ? term : 0 };
     this.#cluster.recording.setState(id, status.role, this.#hasElections ? status.term : undefined);
+    if (role === 'leader') this.#lastLeaderTerm = Math.max(this.#lastLeaderTerm, status.term);
     if (!this.#hasElections) return status;
     if (status.term < minTerm) {
       const message = `${id} reported term ${minTerm}, and ${isSameProcess ? 'later' : 'after a restart'} term ${term}`;

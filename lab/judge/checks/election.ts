@@ -1,6 +1,13 @@
 import { Violation } from '../violation.ts';
 import type { Check, CheckContext } from './check.ts';
-import { electAndIsolate, findRoles, forceElection, MESSAGE_DELAY_MS, without } from './moves.ts';
+import {
+  electAndIsolate,
+  findRoles,
+  forceElection,
+  MESSAGE_DELAY_MS,
+  OPTIONAL_REPLY_TIMEOUT_MS,
+  without,
+} from './moves.ts';
 
 /** The longest election timeout that the contract allows, and a little more. */
 const ELECTION_WAIT_MS = 1_300;
@@ -31,6 +38,25 @@ async function appendUncommitted(
     );
     await cluster.sleep(5);
   }
+}
+
+/** Kills the leader when the followers have its last write, but do not know yet that it is committed. */
+async function killLeaderAfterCommit(context: CheckContext, key: string): Promise<void> {
+  const { cluster, clients, monitor } = context;
+  const { leader, a, b } = await findRoles(context);
+  cluster.delay(MESSAGE_DELAY_MS);
+  await clients.commit(cluster.ids, key);
+  cluster.partition([leader]);
+  await cluster.kill(leader);
+  // The read comes before any write that would let the new leader commit.
+  await clients.get((await monitor.waitForLeader([a, b])).id, key, OPTIONAL_REPLY_TIMEOUT_MS);
+  cluster.delay(0);
+  await clients.verify([a, b]);
+  await cluster.start(leader);
+  // Until the network is healed, the node can know its term only from its disk.
+  await monitor.status(leader);
+  cluster.heal();
+  await clients.sync(cluster.ids);
 }
 
 /** Lets a node that lacks committed entries campaign first, with only `voter` to ask. */
@@ -133,21 +159,7 @@ export const ELECTION_CHECKS: readonly Check[] = [
     shape: { nodes: 3 },
     async run(context) {
       const { cluster, clients } = context;
-      // The followers have the last write, but do not know yet that it is committed.
-      const first = await findRoles(context);
-      const survivors = [first.a, first.b];
-      cluster.delay(MESSAGE_DELAY_MS);
-      await clients.commit(cluster.ids, '/last');
-      cluster.partition([first.leader]);
-      await cluster.kill(first.leader);
-      const readEarly = (id: string) =>
-        cluster.watchFor(async () => (await clients.get(id, '/last', 300)).ok, ELECTION_WAIT_MS);
-      await Promise.all(survivors.map(readEarly));
-      cluster.delay(0);
-      await clients.verify(survivors);
-      cluster.heal();
-      await cluster.start(first.leader);
-      await clients.sync(cluster.ids);
+      for (const round of [1, 2]) await killLeaderAfterCommit(context, `/last/${round}`);
 
       // The only surviving copy is on the disk of a follower.
       const { leader, a, b } = await findRoles(context);
@@ -181,15 +193,40 @@ export const ELECTION_CHECKS: readonly Check[] = [
       cluster.partition([deposed]);
       await appendUncommitted(context, deposed, 4);
       await clients.commitMany(majority, '/committed', 8);
-      // A follower hears from the deposed leader before the new leader can correct either of them.
+      // The deposed leader reaches a follower, which must reject its entries, before the new leader can correct it.
       const successor = await monitor.waitForLeader(majority);
-      cluster.partitionWithoutLoss([successor.id]);
-      await cluster.sleep(MIN_ELECTION_TIMEOUT_MS / 2);
+      cluster.heal();
+      cluster.cut(deposed, successor.id);
+      cluster.cut(successor.id, deposed);
+      await cluster.watchFor(
+        async () => (await monitor.status(deposed))?.role === 'follower',
+        ELECTION_WAIT_MS,
+      );
+      await clients.getStale(deposed, '/uncommitted/1');
       cluster.partitionWithoutLoss();
       await clients.verify(cluster.ids);
       await cluster.restart(deposed);
       await forceElection(context, deposed, followers.b);
       await clients.verify([deposed, followers.a]);
+    },
+  },
+  {
+    name: 'divergent-logs',
+    stage: 6,
+    title: 'a log that diverged two leaders ago is repaired',
+    hint: 'A follower rejects AppendEntries, heartbeats included, unless its entry at prevLogIndex has prevLogTerm. It raises commitIndex no further than the last entry that the message covers (§5.3).',
+    shape: { nodes: 3 },
+    async run(context) {
+      const { cluster, clients } = context;
+      const { leader, a, b } = await findRoles(context);
+      cluster.partition([leader]);
+      await appendUncommitted(context, leader, 12);
+      await clients.commitMany([a, b], '/committed', 3);
+      // The next leader's nextIndex for the first one points into the uncommitted entries.
+      await cluster.restart(a, b);
+      await clients.commit([a, b]);
+      cluster.heal();
+      await clients.verify(cluster.ids);
     },
   },
   {

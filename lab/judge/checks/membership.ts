@@ -2,7 +2,7 @@ import { LIVENESS_TIMEOUT_MS } from '../program-cluster.ts';
 import { Violation } from '../violation.ts';
 import type { Check, CheckContext } from './check.ts';
 import { WRITES_BEYOND_SNAPSHOT } from './compaction.ts';
-import { expectNoCommit, FORBIDDEN_REQUEST_TIMEOUT_MS, findRoles, forceElection, without } from './moves.ts';
+import { expectNoCommit, findRoles, forceElection, OPTIONAL_REPLY_TIMEOUT_MS, without } from './moves.ts';
 
 const CHANGE_TIMEOUT_MS = 5_000;
 const RETRY_INTERVAL_MS = 100;
@@ -110,7 +110,7 @@ export const MEMBERSHIP_CHECKS: readonly Check[] = [
       const requestChange = async (members: readonly string[]) => {
         cluster.recording.addStep(`request the configuration ${members.join(',')} at ${leader}`);
         const request = { op: 'change-membership', members };
-        if (!(await cluster.node(leader).request(request, FORBIDDEN_REQUEST_TIMEOUT_MS)).ok) return;
+        if (!(await cluster.node(leader).request(request, OPTIONAL_REPLY_TIMEOUT_MS)).ok) return;
         const message = `${leader} acknowledged the configuration ${members.join(',')} while it was cut off from ${a} and ${b}`;
         throw new Violation('membership', message);
       };

@@ -2,8 +2,8 @@ import type { ClientOperation } from '../history.ts';
 import { Violation } from '../violation.ts';
 import type { CheckContext } from './check.ts';
 
-/** How long a request that must not succeed is given to do so. */
-export const FORBIDDEN_REQUEST_TIMEOUT_MS = 700;
+/** How long the judge waits for a request that a correct node may leave unanswered. */
+export const OPTIONAL_REPLY_TIMEOUT_MS = 700;
 /** Long enough for the judge to see a node's new role before the node's messages arrive. */
 export const MESSAGE_DELAY_MS = 50;
 const FAST_POLL_INTERVAL_MS = 5;
@@ -38,7 +38,7 @@ export async function expectNoCommit(
   key: string,
   situation: string,
 ): Promise<ClientOperation> {
-  const write = await clients.set(node, key, { timeoutMs: FORBIDDEN_REQUEST_TIMEOUT_MS });
+  const write = await clients.set(node, key, { timeoutMs: OPTIONAL_REPLY_TIMEOUT_MS });
   if (!write.ok) return write;
   throw new Violation('majority', `${node} acknowledged a write, although ${situation}`, {
     operations: [write],

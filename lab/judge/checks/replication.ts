@@ -2,7 +2,7 @@ import type { ClientOperation } from '../history.ts';
 import { LIVENESS_TIMEOUT_MS } from '../program-cluster.ts';
 import { Violation } from '../violation.ts';
 import type { Check, CheckContext } from './check.ts';
-import { expectNoCommit, FORBIDDEN_REQUEST_TIMEOUT_MS, findRoles } from './moves.ts';
+import { expectNoCommit, findRoles, OPTIONAL_REPLY_TIMEOUT_MS } from './moves.ts';
 
 /** How long an isolated leader may go on serving reads, which allows for a lease. */
 const MAX_LEASE_MS = 3_000;
@@ -44,7 +44,7 @@ export const REPLICATION_CHECKS: readonly Check[] = [
       for (let index = 1; index <= 5; index += 1) await clients.commit(cluster.ids, `/key/${index}`);
       const { a, b } = await findRoles(context);
       for (const follower of [a, b])
-        await clients.set(follower, `/via/${follower}`, { timeoutMs: FORBIDDEN_REQUEST_TIMEOUT_MS });
+        await clients.set(follower, `/via/${follower}`, { timeoutMs: OPTIONAL_REPLY_TIMEOUT_MS });
       await clients.verify(cluster.ids);
     },
   },
@@ -145,13 +145,13 @@ export const REPLICATION_CHECKS: readonly Check[] = [
       const { leader, a, b } = await findRoles(context);
       cluster.partition([a]);
       await clients.commit([leader, b], '/x');
-      await clients.get(a, '/x', FORBIDDEN_REQUEST_TIMEOUT_MS);
+      await clients.get(a, '/x', OPTIONAL_REPLY_TIMEOUT_MS);
       clients.assertLinearizable();
 
       cluster.partition([leader], [a], [b]);
       let read: ClientOperation | undefined;
       const rejectsRead = async () => {
-        read = await clients.get(leader, '/x', FORBIDDEN_REQUEST_TIMEOUT_MS);
+        read = await clients.get(leader, '/x', OPTIONAL_REPLY_TIMEOUT_MS);
         return !read.ok;
       };
       if (!(await cluster.waitFor(rejectsRead, MAX_LEASE_MS, 200))) {
