@@ -3,10 +3,13 @@ import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { parseArgs } from 'node:util';
+import { JUDGE_USAGE, measureJudge } from './judge.ts';
 import { prepare, ROOT, type SourceMutant, TARGETS, type Target } from './targets.ts';
 import { TestRunner, type Verdict } from './test-runner.ts';
+import { positiveInteger, UsageError } from './usage.ts';
 
 const USAGE = `usage: npm run mutate -- [raft] [state] [FLAGS]
+       npm run mutate -- judge --help
 
 Injects small bugs (mutants) into the Raft code and the state machine, one at a time, and prints those that no test detects.
 Exits with 1 if a score is below its target: ${TARGETS.map(({ name, minPercent }) => `${name} ${minPercent}%`).join(', ')}.
@@ -25,8 +28,6 @@ interface Options {
   readonly file: string;
   readonly survivors: boolean;
 }
-
-class UsageError extends Error {}
 
 const print = (line: string) => process.stdout.write(`${line}\n`);
 const keyOf = ({ file, name }: SourceMutant) => `${file} ${name}`;
@@ -121,11 +122,6 @@ async function mutate(target: Target, options: Options): Promise<boolean | undef
   return percent >= target.minPercent && isEquivalentsListCorrect;
 }
 
-function positiveInteger(flag: string, value: string): number {
-  if (!/^[1-9]\d*$/.test(value)) throw new UsageError(`--${flag} takes a positive integer, not "${value}"`);
-  return Number(value);
-}
-
 function targetNamed(name: string): Target {
   const target = TARGETS.find(target => target.name === name);
   if (target === undefined) throw new UsageError(`unknown target "${name}"`);
@@ -163,11 +159,14 @@ async function main(): Promise<number> {
   return results.includes(false) ? 1 : 0;
 }
 
+const measuresJudge = process.argv[2] === 'judge';
 try {
-  process.exitCode = await main();
+  process.exitCode = await (measuresJudge ? measureJudge(process.argv.slice(3)) : main());
 } catch (error) {
   const { code, message } = error as NodeJS.ErrnoException;
   const isUsageError = error instanceof UsageError || code?.startsWith('ERR_PARSE_ARGS');
-  process.stderr.write(`mutate: ${message}\n${isUsageError ? `${USAGE}\n` : ''}`);
+  process.stderr.write(
+    `mutate: ${message}\n${isUsageError ? `${measuresJudge ? JUDGE_USAGE : USAGE}\n` : ''}`,
+  );
   process.exitCode = 2;
 }
