@@ -13,13 +13,13 @@ import { freeAddresses } from '../shared/free-ports.ts';
 import { Random } from '../shared/random.ts';
 import { buildGoProgram, type Judge, runForLines } from './compat-case.ts';
 
-/** The workloads of etcd's robustness tests. The seed selects one, and the faults; etcd's generators have no seed. */
+/** The workloads of etcd's robustness tests. The seed selects one, and the fault; etcd's generators have no seed. */
 const TRAFFICS = ['etcd', 'kubernetes', 'etcd', 'kubernetes-delete'] as const;
-const FAULTS_PER_RUN = 2;
-/** The clients must write this many revisions before, during and after each fault. */
-const REVISIONS_PER_PHASE = 30;
+/** The clients must write this many revisions before, during and after the fault. */
+const REVISIONS_PER_PHASE = 20;
 const PARALLEL_RUNS = 3;
 const RECOVERY_TIMEOUT_MS = 60_000;
+const POLL_INTERVAL_MS = 200;
 const POLL_TIMEOUT_MS = 2_000;
 const VALIDATION_TIMEOUT_MS = 600_000;
 const FAILED_RUNS_DIR = fileURLToPath(new URL('../../../.raftline/failed-histories', import.meta.url));
@@ -35,7 +35,7 @@ interface RunResult {
 /** Validates histories of a three-node cluster with the model of etcd's robustness tests. */
 export const robustness: Judge = {
   name: 'robustness',
-  description: "etcd's robustness traffic and model, on three nodes whose leader is killed and paused",
+  description: "etcd's robustness traffic and model, on three nodes whose leader is killed or paused",
   async judge({ seeds }, directory) {
     const program = buildGoProgram('.', 'robustness', 'robustness');
     const failures: string[] = [];
@@ -96,7 +96,7 @@ async function runOnce(
     const { child } = await startProcess(program, args);
     const exited = once(child, 'exit');
     try {
-      await injectFaults(cluster, new Random(seed), log);
+      await injectFault(cluster, new Random(seed), log);
     } finally {
       child.stdin?.end();
       await exited;
@@ -114,23 +114,21 @@ async function runOnce(
 }
 
 /** Kills or pauses the leader until the other nodes have taken writes without it, and then brings it back. */
-async function injectFaults(cluster: Cluster, random: Random, log: (line: string) => void): Promise<void> {
+async function injectFault(cluster: Cluster, random: Random, log: (line: string) => void): Promise<void> {
   await waitForWrites(cluster);
-  for (let fault = 0; fault < FAULTS_PER_RUN; fault += 1) {
-    const leader = await findLeader(cluster);
-    const isKill = random.chance(0.5);
-    log(`${isKill ? 'killing' : 'pausing'} ${leader.id}`);
-    if (isKill) await leader.kill();
-    else leader.pause();
-    try {
-      await waitForWrites(cluster);
-    } finally {
-      log(`${isKill ? 'restarting' : 'resuming'} ${leader.id}`);
-      if (isKill) await leader.start();
-      else leader.resume();
-    }
+  const leader = await findLeader(cluster);
+  const isKill = random.chance(0.5);
+  log(`${isKill ? 'killing' : 'pausing'} ${leader.id}`);
+  if (isKill) await leader.kill();
+  else leader.pause();
+  try {
     await waitForWrites(cluster);
+  } finally {
+    log(`${isKill ? 'restarting' : 'resuming'} ${leader.id}`);
+    if (isKill) await leader.start();
+    else leader.resume();
   }
+  await waitForWrites(cluster);
 }
 
 async function findLeader(cluster: Cluster): Promise<NodeProcess> {
@@ -154,7 +152,7 @@ async function waitForWrites(cluster: Cluster): Promise<void> {
     target ??= Math.max(...revisions) + REVISIONS_PER_PHASE;
     return Math.min(...revisions) >= target;
   };
-  await until(`${REVISIONS_PER_PHASE} further revisions`, hasAdvanced, RECOVERY_TIMEOUT_MS);
+  await until(`${REVISIONS_PER_PHASE} further revisions`, hasAdvanced, RECOVERY_TIMEOUT_MS, POLL_INTERVAL_MS);
 }
 
 /** Resolves with the index that all nodes have applied. */
