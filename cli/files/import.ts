@@ -121,6 +121,7 @@ cluster, and its value in the source.
       if (violations.length > 0) return rejectViolations('import', violations);
       if (flags.compare)
         return await compareAll(writesFromSource(source, scan), staleKeys, client, invocation, scan.count);
+      if (!flags.quiet) await warnOfLowerRevision(source, client, progress);
       const counts = await writeAll(
         writesFromSource(source, scan),
         staleKeys,
@@ -141,6 +142,23 @@ cluster, and its value in the source.
     }
   },
 });
+
+/** A watch that resumes above the cluster's revision waits for that revision, and gets no error. */
+async function warnOfLowerRevision(
+  { etcdRev }: KeySource,
+  client: Client,
+  progress: ProgressReporter,
+): Promise<void> {
+  // An etcd cluster at revision 1 has never been written to.
+  if (etcdRev === undefined || etcdRev <= 1) return;
+  const { rev } = await client.ping();
+  if (rev >= etcdRev) return;
+  progress.end();
+  printError(
+    `import: etcd was at revision ${etcdRev}, and this cluster is at ${rev}, so etcd clients that resume a watch here will miss events. ` +
+      'Restart them, or import into a restored cluster: see "Replacing an etcd cluster" in docs/guides/etcd.md',
+  );
+}
 
 function parseFormatFlag({ flags: { format } }: Invocation): Format | undefined {
   if (format === undefined) return undefined;

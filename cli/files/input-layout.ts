@@ -23,6 +23,8 @@ export type InputLayout =
 export interface EtcdTotals {
   readonly count: number;
   readonly hasMore: boolean;
+  /** The revision of the etcd cluster; 0 if the response has none. */
+  readonly rev: number;
 }
 
 /** Reads the input from its start. */
@@ -176,7 +178,8 @@ async function readEtcdTotals(
         : hasOnlyFields(response.header, ETCD_HEADER_FIELDS) || 'revision' in Object(response.header);
     if (!hasHeader && !isEtcdRequested) return undefined;
   }
-  return { count: Number(response?.count ?? 0), hasMore: response?.more === true };
+  const rev = Number(Object(response?.header).revision ?? 0);
+  return { count: Number(response?.count ?? 0), hasMore: response?.more === true, rev };
 }
 
 function hasOnlyFields(value: unknown, names: readonly string[]): boolean {

@@ -37,6 +37,8 @@ export interface KeySource {
   readonly prefix: string | undefined;
   /** True for an empty file or pipe, which is typically the output of a failed command. */
   readonly isZeroBytes: boolean;
+  /** The revision of the etcd cluster that the keys come from, if they do. */
+  readonly etcdRev?: number;
   /** Warnings about the input. The set is complete only after the input has been read. */
   readonly warnings: ReadonlySet<string>;
   read(): AsyncIterable<SourceItem>;
@@ -110,6 +112,7 @@ async function fileSource(from: string, input: RepeatableInput, options: SourceO
     name,
     prefix: isSettings ? prefix : undefined,
     isZeroBytes: await isEmpty(bytes()),
+    ...(layout.kind === 'etcd' && { etcdRev: layout.rev }),
     warnings,
     async *read() {
       for await (const { location, key, value, isLeased = false } of items())

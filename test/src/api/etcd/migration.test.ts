@@ -24,10 +24,25 @@ describe('replacing an etcd cluster', () => {
     rmSync(directory, { recursive: true });
   });
 
-  async function run(...args: string[]): Promise<void> {
+  /** Resolves with the standard error. */
+  async function run(...args: string[]): Promise<string> {
     const { status, err } = await runInProcess(args);
     expect(status, err).to.equal(0);
+    return err;
   }
+
+  it('an import warns if the cluster is below the revision of etcd', async () => {
+    const exported = join(directory, 'etcd.json');
+    const kvs = [{ key: btoa('/a'), value: btoa('1') }];
+    writeFileSync(exported, JSON.stringify({ header: { revision: String(SOURCE_REV) }, kvs, count: 1 }));
+    await cluster.start('n1');
+    await cluster.initialise('n1');
+    const warning = await run('import', exported, '--address', cluster.address('n1'));
+    expect(warning).to.include('etcd was at revision 1200, and this cluster is at 0');
+    expect(warning).to.include('"Replacing an etcd cluster"');
+    expect(await cluster.request('n1', { op: 'get', key: '/a' })).to.include({ value: '1' });
+    expect(await run('import', exported, '--quiet', '--address', cluster.address('n1'))).to.equal('');
+  });
 
   long.it(
     'a cluster restored from an empty backup continues above etcd, and cancels its watches as compacted',
@@ -50,7 +65,7 @@ describe('replacing an etcd cluster', () => {
       await cluster.leader('n1');
       const kvs = [{ key: btoa('/a'), mod_revision: SOURCE_REV, value: btoa('1') }];
       writeFileSync(exported, JSON.stringify({ header: { revision: SOURCE_REV }, kvs, count: 1 }));
-      await run('import', exported, '--address', cluster.address('n1'));
+      expect(await run('import', exported, '--address', cluster.address('n1'))).not.to.include('miss events');
       const { create } = await cluster.request('n1', { op: 'get', key: '/a' });
       expect(create).to.be.above(SOURCE_REV);
 
