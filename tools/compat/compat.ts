@@ -17,6 +17,7 @@ import { differential } from './differential.ts';
 import { failover, go } from './go-client.ts';
 import { kubernetes } from './kubernetes.ts';
 import { kubernetesStorage } from './kubernetes-storage.ts';
+import { migration } from './migration.ts';
 import { etcd3 } from './node-client.ts';
 import { patroni } from './patroni.ts';
 import { robustness } from './robustness.ts';
@@ -36,6 +37,7 @@ const TEST_CASES: readonly (CompatCase | Judge)[] = [
   failover,
   kubernetesStorage,
   differential,
+  migration,
   robustness,
 ];
 

@@ -8,7 +8,11 @@ const PACKAGE = 'k8s.io/apiserver/pkg/storage/etcd3';
 const TIMEOUT_MS = 3_600_000;
 
 /** The tests that require etcd 3.7's RangeStream. The API server falls back to Range without it. */
-const EXPECTED_FAILURES: readonly RegExp[] = [];
+const EXPECTED_FAILURES: readonly RegExp[] = [
+  /^TestGetListStreamMultiChunk$/,
+  /^TestWatchChanSync\/RangeStream\//,
+  /^TestWatchChanSyncStream(MatchesPaginated|CompactionError|Metrics\/success_)/,
+];
 
 /** A line of `go test -json`. */
 interface TestEvent {

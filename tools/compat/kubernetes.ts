@@ -15,6 +15,9 @@ const CONVERGE_TIMEOUT_MS = 90_000;
 /** The number of objects that are created during the leader failover. */
 const FAILOVER_OBJECT_COUNT = 30;
 
+/** Returns the directory of the Kubernetes programs. */
+export const findKubernetes = () => findPrograms('kubernetes', PROGRAMS, PACKAGES);
+
 /** A Node object without a kubelet, so that the scheduler has somewhere to put pods. */
 const FAKE_NODE = {
   apiVersion: 'v1',
@@ -60,7 +63,7 @@ export const kubernetes: CompatCase = {
   description:
     'the control plane of Kubernetes: objects, pods, events, compaction, and a leader that is killed',
   prepare() {
-    const binDir = findPrograms('kubernetes', PROGRAMS, PACKAGES);
+    const binDir = findKubernetes();
     return {
       requirements: { nodes: 3 },
       run: async (server, directory) => {
@@ -126,8 +129,13 @@ export const kubernetes: CompatCase = {
   },
 };
 
-/** Starts the API server, the controllers and the scheduler. */
-async function startControlPlane(binDir: string, endpoints: readonly string[], directory: string) {
+/** Starts the API server, and by default also the controllers and the scheduler. */
+export async function startControlPlane(
+  binDir: string,
+  endpoints: readonly string[],
+  directory: string,
+  { hasControllers = true } = {},
+) {
   const [port, controllers, scheduler] = await freePorts(3);
   const path = (name: string) => join(directory, name);
   const key = path('accounts.key');
@@ -167,9 +175,12 @@ async function startControlPlane(binDir: string, endpoints: readonly string[], d
       `--token-auth-file=${path('tokens.csv')}`,
       '--authorization-mode=RBAC',
     ]),
-    daemon('kube-controller-manager', controllers, [`--kubeconfig=${config}`]),
-    daemon('kube-scheduler', scheduler, [`--kubeconfig=${config}`]),
   ];
+  if (hasControllers)
+    daemons.push(
+      daemon('kube-controller-manager', controllers, [`--kubeconfig=${config}`]),
+      daemon('kube-scheduler', scheduler, [`--kubeconfig=${config}`]),
+    );
   /** Runs kubectl, and resolves with its output lines, including error output. */
   const kubectl = (...args: string[]) => {
     const command = ['-c', '"$0" "$@" 2>&1', join(binDir, 'kubectl'), `--kubeconfig=${config}`, ...args];

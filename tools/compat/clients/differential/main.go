@@ -133,7 +133,7 @@ func (r *run) call(method string, request, expected proto.Message) bool {
 		r.Tolerated[topic]++
 		return false // etcd does not get the request, so that the states stay equal
 	}
-	expectedErr := r.etcd.Invoke(r.ctx, method, request, expected)
+	expectedErr := r.etcd.Invoke(r.ctx, method, r.withExplicitOrder(request), expected)
 	if expectedErr != nil {
 		r.Errors++
 	}

@@ -45,6 +45,19 @@ func documentedAcceptance(request proto.Message, err error) string {
 	return topic
 }
 
+// withExplicitOrder returns the request for etcd, which without a sort order would apply the limit before it sorts.
+func (r *run) withExplicitOrder(request proto.Message) proto.Message {
+	request = proto.Clone(request)
+	forEachOperation(request, func(op proto.Message) {
+		read, ok := op.(*pb.RangeRequest)
+		if ok && read.Limit > 0 && read.SortTarget != pb.RangeRequest_KEY && read.SortOrder == pb.RangeRequest_NONE {
+			r.Tolerated["sorting with a limit"]++
+			read.SortOrder = pb.RangeRequest_ASCEND
+		}
+	})
+	return request
+}
+
 // forEachOperation visits a request, and the operations in all its branches.
 func forEachOperation(request proto.Message, visit func(proto.Message)) {
 	visit(request)

@@ -3,10 +3,10 @@
 package embed
 
 import (
-	"bufio"
 	"crypto/tls"
 	"fmt"
 	"io"
+	"net/http"
 	"net/url"
 	"os"
 	"os/exec"
@@ -69,10 +69,7 @@ func StartEtcd(config *Config) (*Etcd, error) {
 		"--data", config.Dir, "--nodes", config.InitialCluster, "--etcd", server.clientAddress)
 	var stderr strings.Builder
 	node.Stderr = &stderr
-	stdout, err := node.StdoutPipe()
-	if err != nil {
-		return nil, err
-	}
+	var err error
 	if server.stdin, err = node.StdinPipe(); err != nil {
 		return nil, err
 	}
@@ -82,11 +79,6 @@ func StartEtcd(config *Config) (*Etcd, error) {
 	go func() {
 		defer close(server.exited)
 		defer close(server.errors)
-		for lines := bufio.NewScanner(stdout); lines.Scan(); {
-			if strings.Contains(lines.Text(), " listens on ") {
-				close(server.ready)
-			}
-		}
 		err := node.Wait()
 		select {
 		case <-server.stopping:
@@ -94,7 +86,27 @@ func StartEtcd(config *Config) (*Etcd, error) {
 			server.errors <- fmt.Errorf("raftline exited (%v): %s", err, stderr.String())
 		}
 	}()
+	go server.pollUntilReady()
 	return &Etcd{server}, nil
+}
+
+// pollUntilReady waits until the node serves a linearizable read, since etcd is ready only once it has a leader.
+func (server *Server) pollUntilReady() {
+	for {
+		reply, err := http.Post(server.ClientURLs()[0]+"/v3/kv/range", "application/json", strings.NewReader(`{"key":"YQ=="}`))
+		if err == nil {
+			reply.Body.Close()
+			if reply.StatusCode == http.StatusOK {
+				close(server.ready)
+				return
+			}
+		}
+		select {
+		case <-server.exited:
+			return
+		case <-time.After(50 * time.Millisecond):
+		}
+	}
 }
 
 func (server *Server) ReadyNotify() <-chan struct{} { return server.ready }
