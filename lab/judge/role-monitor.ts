@@ -98,12 +98,8 @@ export class RoleMonitor {
   }
 
   /** Waits for a leader among nodes that are able to have one. */
-  async waitForLeader(ids: readonly string[], afterTerm = -1, intervalMs?: number): Promise<NodeStatus> {
-    const probe = async () => {
-      const leader = await this.findLeader(ids);
-      return leader !== undefined && leader.term > afterTerm && leader;
-    };
-    const leader = await this.#cluster.waitFor(probe, LIVENESS_TIMEOUT_MS, intervalMs);
+  async waitForLeader(ids: readonly string[], intervalMs?: number): Promise<NodeStatus> {
+    const leader = await this.#cluster.waitFor(() => this.findLeader(ids), LIVENESS_TIMEOUT_MS, intervalMs);
     if (leader === undefined) throw this.noLeaderViolation(ids);
     return leader;
   }

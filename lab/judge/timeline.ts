@@ -5,7 +5,7 @@ import type { FailureReport } from './report.ts';
 /** The geometry of the chart, in pixels. */
 const WIDTH = 1_100;
 const LEFT = 40;
-const RIGHT = 20;
+const RIGHT = 40;
 const TOP = 84;
 const LANE_HEIGHT = 62;
 const ROLE_HEIGHT = 20;
@@ -26,7 +26,7 @@ td { padding: 0 1rem 0 0; vertical-align: top } td:not(:last-child) { white-spac
 .leader { fill: #8fd6a4; background: #8fd6a4 } .candidate { fill: #ffd98a; background: #ffd98a }
 .follower { fill: #cfe0f7; background: #cfe0f7 } .down { fill: #c4c7cc; background: #c4c7cc } .other { fill: #eceef1 }
 rect { stroke: #fff } .ok { fill: #3d6fb4; stroke: none } .failed { fill: #b9bec6; stroke: none }
-.evidence { fill: #b3261e; stroke: none } .fault { stroke: #8a919c; stroke-dasharray: 3 3 } circle { fill: #fff; stroke: #555d69 }`;
+.evidence { fill: #b3261e; stroke: none } .fault { fill: none; stroke: #8a919c; stroke-dasharray: 3 3 } circle { fill: #fff; stroke: #555d69 }`;
 
 /** A page without scripts or external resources that shows a failure: each node's role and requests over time. */
 export function renderTimeline(report: FailureReport, recording: Recording): string {
@@ -72,10 +72,7 @@ function renderChart(report: FailureReport, recording: Recording, steps: readonl
   const bottom = TOP + nodes.length * LANE_HEIGHT;
   const x: Scale = at =>
     Math.round((LEFT + (Math.min(at, report.at) / report.at) * (WIDTH - LEFT - RIGHT)) * 10) / 10;
-  const markers = steps.map(({ at, text }, index) => {
-    const y = MARKER_RADIUS + 4 + (index % MARKER_ROWS) * (2 * MARKER_RADIUS + 4);
-    return `<g><title>${escapeHtml(text)}</title><line class="fault" x1="${x(at)}" x2="${x(at)}" y1="${y}" y2="${bottom}"/><circle cx="${x(at)}" cy="${y}" r="${MARKER_RADIUS}"/>${label(x(at), y + 4, String(index + 1), 'middle')}</g>`;
-  });
+  const markers = renderMarkers(steps, x, bottom);
   const lanes = nodes.map(
     (id, index) =>
       `<g transform="translate(0 ${TOP + index * LANE_HEIGHT})">${renderLane(id, report, recording, x)}</g>`,
@@ -85,6 +82,20 @@ function renderChart(report: FailureReport, recording: Recording, steps: readonl
     label(x(index * tickMs), bottom + 14, `${(index * tickMs) / 1_000} s`, 'middle'),
   );
   return `<svg viewBox="0 0 ${WIDTH} ${bottom + 22}" role="img" aria-label="The role and the requests of each node over time">${[...markers, ...lanes, ...ticks].join('\n')}</svg>`;
+}
+
+/** Numbers the steps above the chart. Where they crowd, a number moves to the right of its line. */
+function renderMarkers(steps: readonly Step[], x: Scale, bottom: number): string[] {
+  const spacing = 2 * MARKER_RADIUS + 4;
+  const centres: number[] = [];
+  return steps.map(({ at, text }, index) => {
+    const centre = Math.max(x(at), (centres[index - MARKER_ROWS] ?? 0) + spacing);
+    centres.push(centre);
+    const y = MARKER_RADIUS + 4 + (index % MARKER_ROWS) * spacing;
+    const line = `<path class="fault" d="M${centre} ${y}H${x(at)}V${bottom}"/>`;
+    const number = `<circle cx="${centre}" cy="${y}" r="${MARKER_RADIUS}"/>${label(centre, y + 4, String(index + 1), 'middle')}`;
+    return `<g><title>${escapeHtml(text)}</title>${line}${number}</g>`;
+  });
 }
 
 function renderLane(id: string, report: FailureReport, recording: Recording, x: Scale): string {

@@ -82,7 +82,7 @@ async function askForSecondVote(context: CheckContext): Promise<boolean> {
   const oldTerm = monitor.lastLeaderTerm;
   cluster.delay(MESSAGE_DELAY_MS);
   await cluster.kill(rival);
-  const { voter, term } = await electAndIsolate(context, [a, b], oldTerm);
+  const { voter, term } = await electAndIsolate(context, [a, b]);
   let hasCampaigned = false;
   // The rival's first campaign is for the next term. After a split vote, the voter is already past that.
   if (term === oldTerm + 1) {
@@ -109,18 +109,16 @@ async function askForSecondVote(context: CheckContext): Promise<boolean> {
 async function overwriteOldEntry(context: CheckContext, round: number): Promise<boolean> {
   const { cluster, clients, monitor } = context;
   const { leader: first, a, b } = await findRoles(context);
-  await clients.sync(cluster.ids);
-  const oldTerm = monitor.lastLeaderTerm;
   const key = `/old-term/${round}`;
   cluster.delay(MESSAGE_DELAY_MS);
   cluster.partition([first]);
   void cluster.background(clients.set(first, key));
-  const { winner: second, voter, term } = await electAndIsolate(context, [a, b], oldTerm);
+  const { winner: second, voter } = await electAndIsolate(context, [a, b]);
   void cluster.background(clients.set(second, `/new-term/${round}`));
   await cluster.restart(first);
   await cluster.kill(second);
   cluster.partition([first, voter]);
-  const third = await monitor.waitForLeader([first, voter], term);
+  const third = await monitor.waitForLeader([first, voter]);
   // Only stale reads are used here, since any entry of the new term would make the commit safe.
   await cluster.watchFor(async () => (await clients.getStale(first, key)).value !== null, 600);
   await cluster.kill(first);

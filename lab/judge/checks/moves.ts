@@ -58,15 +58,14 @@ export async function forceElection(context: CheckContext, id: string, helper: s
 }
 
 /**
- * Lets one of two nodes win a term after `term`, and isolates it before its first AppendEntries arrives. The voter then
+ * Lets one of two nodes win an election, and isolates it before its first AppendEntries arrives. The voter then
  * knows the new term, but has no entry of it. Messages must be delayed by `MESSAGE_DELAY_MS`.
  */
 export async function electAndIsolate(
   { cluster, monitor }: CheckContext,
   pair: readonly [string, string],
-  term: number,
 ): Promise<{ readonly winner: string; readonly voter: string; readonly term: number }> {
-  const winner = await monitor.waitForLeader(pair, term, FAST_POLL_INTERVAL_MS);
+  const winner = await monitor.waitForLeader(pair, FAST_POLL_INTERVAL_MS);
   cluster.partition(...cluster.ids.map(id => [id]));
   cluster.delay(0);
   return { winner: winner.id, voter: winner.id === pair[0] ? pair[1] : pair[0], term: winner.term };
