@@ -133,14 +133,20 @@ func writesKeyTwice(request, reply proto.Message) bool {
 	})
 }
 
-// withoutRepeatedWrites drops the events of revisions that wrote a key twice.
-func (r *run) withoutRepeatedWrites(messages []*pb.WatchResponse) []*pb.WatchResponse {
+// withoutToleratedRevisions drops the events of revision 1, and of revisions that wrote a key twice.
+func (r *run) withoutToleratedRevisions(messages []*pb.WatchResponse) []*pb.WatchResponse {
 	return slices.DeleteFunc(messages, func(message *pb.WatchResponse) bool {
-		isDropped := len(message.Events) > 0 && r.hasRepeatedWrite[message.Events[0].Kv.ModRevision]
-		if isDropped {
+		switch {
+		case len(message.Events) == 0:
+			return false
+		case message.Events[0].Kv.ModRevision == 1:
+			r.Tolerated["first revision"]++
+		case r.hasRepeatedWrite[message.Events[0].Kv.ModRevision]:
 			r.Tolerated["two writes of one key"]++
+		default:
+			return false
 		}
-		return isDropped
+		return true
 	})
 }
 

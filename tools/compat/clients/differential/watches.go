@@ -163,8 +163,8 @@ func (r *run) compareMessages(streams *streamPair) {
 	ids := slices.AppendSeq(slices.Collect(maps.Keys(streams.etcd.messages)), maps.Keys(streams.raftline.messages))
 	slices.Sort(ids)
 	for _, id := range slices.Compact(ids) {
-		expected := r.withoutRepeatedWrites(splitByRevision(streams.etcd.messages[id]))
-		actual := r.withoutRepeatedWrites(splitByRevision(streams.raftline.messages[id]))
+		expected := r.withoutToleratedRevisions(splitByRevision(streams.etcd.messages[id]))
+		actual := r.withoutToleratedRevisions(splitByRevision(streams.raftline.messages[id]))
 		for index := range max(len(expected), len(actual)) {
 			want, got := messageAt(expected, index), messageAt(actual, index)
 			r.tolerate(streams.watches[id], want, got)
