@@ -130,6 +130,8 @@ export function createLeaseService(node: EtcdNode) {
 }
 
 const RENEWAL_BATCH_WINDOW_MS = 20;
+/** A batch of this many leases is worth a log entry, so it does not wait for the end of its window. */
+const EARLY_BATCH_RENEWALS = 16;
 /** The maximum number of leases in one `renew` request. */
 const MAX_RENEWALS_PER_BATCH = 1_000;
 
@@ -143,6 +145,7 @@ interface Renewal {
 interface RenewalBatch {
   readonly leases: Map<Int64, number>;
   readonly outcome: Promise<{ readonly rev: number; readonly ttls: readonly number[] }>;
+  readonly endWindow: () => void;
 }
 
 /**
@@ -170,9 +173,11 @@ class RenewalBatcher {
       batch = this.#startBatch(batchKey, call);
       this.#batches.set(batchKey, batch);
     }
-    const { leases, outcome } = batch;
+    const { leases, outcome, endWindow } = batch;
     const index = leases.get(lease) ?? leases.size;
     leases.set(lease, index);
+    // Deferred, so that the other renewals of this event-loop iteration join the batch.
+    if (leases.size === EARLY_BATCH_RENEWALS) setImmediate(endWindow);
     const { rev, ttls } = await outcome;
     return { rev, ttl: ttls[index] ?? 0 };
   }
@@ -186,13 +191,19 @@ class RenewalBatcher {
 
   #startBatch(batchKey: string, call: Call): RenewalBatch {
     const leases = new Map<Int64, number>();
-    const outcome = new Promise(resolve => setTimeout(resolve, RENEWAL_BATCH_WINDOW_MS)).then(async () => {
+    let endWindow = () => {};
+    const window = new Promise<void>(resolve => {
+      endWindow = resolve;
+    });
+    const timer = setTimeout(endWindow, RENEWAL_BATCH_WINDOW_MS);
+    const outcome = window.then(async () => {
+      clearTimeout(timer);
       if (this.#batches.get(batchKey)?.leases === leases) this.#batches.delete(batchKey);
       const request: RequestOf<'renew'> = { op: 'renew', leases: [...leases.keys()] };
       const { rev, ttls } = await this.#node.send(request, withoutCancellation(call));
       return { rev, ttls: ttls as readonly number[] };
     });
-    return { leases, outcome };
+    return { leases, outcome, endWindow };
   }
 }
 
