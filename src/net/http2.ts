@@ -90,6 +90,9 @@ export class Http2Session implements StreamOwner {
   #hasWindowGrown = false;
   #writeBuffer = Buffer.allocUnsafe(WRITE_BUFFER_BYTES);
   #writeOffset = 0;
+  /** If the last frame in the write buffer is DATA that can be extended: its stream and offset. The id is 0 otherwise. */
+  #openDataStreamId = 0;
+  #openDataOffset = 0;
   #isFlushScheduled = false;
   /** Set for `PING_ACK_DELAY_MS` after a PING ack was buffered. */
   #hasPingTimer = false;
@@ -485,7 +488,8 @@ export class Http2Session implements StreamOwner {
     while (offset < bytes.length) {
       const size = Math.min(bytes.length - offset, MAX_FRAME_BYTES, this.#windowOf(stream));
       if (size <= 0) break;
-      this.#sendFrame(DATA, 0, stream.id, bytes.subarray(offset, offset + size));
+      this.#appendData(stream.id, size === bytes.length ? bytes : bytes.subarray(offset, offset + size));
+      this.#flushSoon();
       this.#sendWindow -= size;
       stream.windowDelta -= size;
       offset += size;
@@ -568,7 +572,23 @@ export class Http2Session implements StreamOwner {
     this.#flushSoon();
   }
 
+  /** Consecutive data of a stream shares a frame, because clients spend as much time on a frame as on a small message. */
+  #appendData(id: number, payload: Buffer): void {
+    const end = this.#writeOffset + payload.length;
+    const mergedSize = end - this.#openDataOffset - FRAME_HEADER_BYTES;
+    if (id === this.#openDataStreamId && end <= this.#writeBuffer.length && mergedSize <= MAX_FRAME_BYTES) {
+      this.#writeBuffer.writeUIntBE(mergedSize, this.#openDataOffset, 3);
+      this.#writeBuffer.set(payload, this.#writeOffset);
+      this.#writeOffset = end;
+      return;
+    }
+    this.#appendFrame(DATA, 0, id, payload);
+    this.#openDataStreamId = id;
+    this.#openDataOffset = this.#writeOffset - payload.length - FRAME_HEADER_BYTES;
+  }
+
   #appendFrame(type: number, flags: number, id: number, payload: Buffer): void {
+    this.#openDataStreamId = 0;
     const size = FRAME_HEADER_BYTES + payload.length;
     if (this.#writeOffset + size > this.#writeBuffer.length) {
       if (this.#writeOffset + size > WRITE_BUFFER_BYTES) this.#write();
@@ -601,6 +621,7 @@ export class Http2Session implements StreamOwner {
 
   #write(): void {
     if (this.#writeOffset === 0) return;
+    this.#openDataStreamId = 0;
     if (this.#socket.writable)
       this.#socket.write(this.#writeBuffer.subarray(0, this.#writeOffset), this.#onDrain);
     if (this.#socket.writableLength >= MAX_UNREAD_BYTES) this.#onUnread(this.unread);
