@@ -92,3 +92,20 @@ export function deleteResponse(
 ): DeleteRangeResponse {
   return { header, deleted: removed, prevKvs: converter.convert(entries) };
 }
+
+/** Whether a Range only reads the current value of one key. */
+export function isGet(request: RangeRequest): boolean {
+  return (
+    request.key.length > 0 &&
+    request.rangeEnd.length === 0 &&
+    !request.keysOnly &&
+    !request.countOnly &&
+    request.revision === 0 &&
+    request.sortOrder === 0 &&
+    request.sortTarget === 0 &&
+    request.minModRevision === 0 &&
+    request.maxModRevision === 0 &&
+    request.minCreateRevision === 0 &&
+    request.maxCreateRevision === 0
+  );
+}

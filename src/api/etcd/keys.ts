@@ -4,10 +4,12 @@ import { LIMITS } from '../../wire/limits.ts';
 import type { Request, RequestOf } from '../../wire/ops.ts';
 import type { Success } from '../../wire/reply.ts';
 import { type Call, type EtcdNode, runInSteps, type UnaryCall } from './call.ts';
+import { tryConditionalGets } from './conditional-gets.ts';
 import { decodeKey, type Entry, keyValueOf } from './entries.ts';
 import { EtcdError } from './errors.ts';
 import {
   deleteResponse,
+  isGet,
   putResponse,
   type RangeResult,
   type RemoveResult,
@@ -261,7 +263,9 @@ export function createKvService(node: EtcdNode) {
     },
 
     async Txn(request: TxnRequest, call: UnaryCall): Promise<TxnResponse> {
-      const readOnlyResponse = await tryReadOnlyTxn(request, call);
+      const readOnlyResponse = await (request.compare.length === 0
+        ? tryReadOnlyTxn(request, call)
+        : tryConditionalGets(node, request, call));
       if (readOnlyResponse !== undefined) return readOnlyResponse;
       if (pastRangesOf(request).length > 0) return txnWithPastRanges(request, call);
       const reply = await write(toTxnOp(request), call);
@@ -290,20 +294,4 @@ function toReadRequest(request: RangeRequest, mayBeStale = request.serializable)
   if (isGet(request)) return { op: 'get', key: decodeKey(request.key), ...mode };
   const rev = clampToStoreRange(request.revision);
   return { ...toRangeOp(request), ...(rev > 0 && { rev }), ...mode };
-}
-
-function isGet(request: RangeRequest): boolean {
-  return (
-    request.key.length > 0 &&
-    request.rangeEnd.length === 0 &&
-    !request.keysOnly &&
-    !request.countOnly &&
-    request.revision === 0 &&
-    request.sortOrder === 0 &&
-    request.sortTarget === 0 &&
-    request.minModRevision === 0 &&
-    request.maxModRevision === 0 &&
-    request.minCreateRevision === 0 &&
-    request.maxCreateRevision === 0
-  );
 }

@@ -88,7 +88,7 @@ const COMPARE_TARGETS = [
   ['lease', 'lease'],
 ] as const;
 
-function toCondition(compare: Compare): Condition {
+export function toCondition(compare: Compare): Condition {
   // Built incrementally: a literal with a spread and a computed key is a slow object in V8.
   const condition: Writable<Condition> = toKeyRange(compare.key, compare.rangeEnd);
   const operator = COMPARISONS[compare.result];
