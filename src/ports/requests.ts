@@ -146,6 +146,13 @@ export interface Client {
   readonly identity?: Identity;
   /** Sends a notification. `watch` is the id of the watch that it belongs to. */
   push(notification: Notification, watch?: number): void;
+  /** Sends several small revisions of a lagging watch as one message. Missing if the protocol has no such message. */
+  pushBatch?(notifications: readonly Notification[], watch: number): void;
+  /**
+   * Whether a watch may be acknowledged before the leader has confirmed its permission. Its events still wait for that,
+   * and it is closed if the permission is gone.
+   */
+  readonly allowsEarlyAck?: boolean;
   /**
    * Encodes a large revision (see `Notification.isLarge`) for this client's protocol. The caller drives the generator
    * in time slices, and then calls `push`.

@@ -2,7 +2,7 @@ import { type Client, type ClientListener, Notification, type Responder } from '
 import { type Access, limitReached } from '../state/access.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import type { RequestOf } from '../wire/ops.ts';
-import { failed } from '../wire/reply.ts';
+import { failed, type Outcome } from '../wire/reply.ts';
 import type { ClusterStatus } from './cluster-status.ts';
 import type { ReplicaContext } from './context.ts';
 import { noLeader } from './leadership.ts';
@@ -10,6 +10,8 @@ import type { Reads } from './reads.ts';
 import { type ClusterWatcher, Watcher, WatchGroups, type WatchSelection } from './watcher.ts';
 
 const MAX_WATCHES_PER_CONNECTION = 10_000;
+/** The watches that are acknowledged early within this time share one read barrier. */
+const CONFIRM_DELAY_MS = 10;
 const SHUTDOWN_MESSAGE = 'this node is shutting down; resume the watch at another node';
 
 const NO_WATCHERS: ReadonlyMap<number, never> = new Map<number, never>();
@@ -26,6 +28,8 @@ interface ClientWatches extends ClientListener {
 /** Delivers events to key watchers. Implemented by `Watches`. */
 interface Dispatcher {
   onAdd(watcher: Watcher): void;
+  /** Called when watchers are no longer `isUnconfirmed`. */
+  onConfirm(): void;
   onRemove(watcher: Watcher): void;
   onDrain(): void;
   /** Finishes dispatching the current revision, and returns the last revision sent to up-to-date watchers. */
@@ -43,6 +47,8 @@ export class WatchRegistry {
   readonly #clusterWatchers = new Set<ClusterWatcher>();
   readonly #countByUser = new Map<number, number>();
   #count = 0;
+  /** The unconfirmed watchers whose read barrier has not been requested yet. */
+  readonly #unconfirmed: Watcher[] = [];
   /** The users and permissions against which the watches were last checked. */
   #access: Access;
 
@@ -96,12 +102,42 @@ export class WatchRegistry {
     const { store } = this.#context;
     // A watch without `from`, or from a revision beyond the next local one, needs a read barrier. With access control
     // on, every watch does, since this node may not know yet that a user was removed.
-    if (request.from === undefined || request.from > store.rev + 1 || store.access.isOn) {
+    if (this.#mayAckEarly(client, request, responder)) this.#openWatch(client, request, responder, true);
+    else if (request.from === undefined || request.from > store.rev + 1 || store.access.isOn) {
       this.#reads.confirm(responder, () => this.#openWatch(client, request, responder));
     } else this.#openWatch(client, request, responder);
   }
 
-  #openWatch(client: Client, request: RequestOf<'watch'>, responder: Responder): void {
+  /**
+   * Whether the read barrier can follow the reply. A client that creates thousands of watches sequentially then does
+   * not wait for the leader each time. Its first watch does, so that it does not stay on a partitioned node.
+   */
+  #mayAckEarly(client: Client, request: RequestOf<'watch'>, { login }: Responder): boolean {
+    const { access, rev } = this.#context.store;
+    if (!access.isOn || client.allowsEarlyAck !== true || request.from !== rev + 1) return false;
+    return this.watchersOf(client).size > 0 && access.checkPermission(login, request) === undefined;
+  }
+
+  #confirmLater(watcher: Watcher): void {
+    watcher.isUnconfirmed = true;
+    if (this.#unconfirmed.push(watcher) > 1) return;
+    this.#context.clock.after(CONFIRM_DELAY_MS, () => this.#confirm(this.#unconfirmed.splice(0)));
+  }
+
+  /** After the barrier, `checkPermissions` closes the watchers that were opened under outdated permissions. */
+  #confirm(watchers: readonly Watcher[]): void {
+    const reply = (outcome: Outcome) => {
+      for (const watcher of watchers)
+        if (!outcome.ok && watcher.group.watchers.has(watcher)) this.close(watcher, outcome.error);
+    };
+    this.#reads.confirm({ deadline: Number.POSITIVE_INFINITY, reply }, () => {
+      this.checkPermissions();
+      for (const watcher of watchers) watcher.isUnconfirmed = false;
+      this.#dispatcher.onConfirm();
+    });
+  }
+
+  #openWatch(client: Client, request: RequestOf<'watch'>, responder: Responder, isEarly = false): void {
     const { key, prefix = '', from, prev = false, who = false } = request;
     const { store, clock, core, hasHeartbeats } = this.#context;
     const { rev, history, access } = store;
@@ -126,6 +162,7 @@ export class WatchRegistry {
         if (nextRev <= rev) watcher.replayEndRev = rev;
         this.#add(clientWatches, watcher);
         group.watchers.add(watcher);
+        if (isEarly) this.#confirmLater(watcher);
         this.#dispatcher.onAdd(watcher);
       });
     }

@@ -1,8 +1,22 @@
 import type { Client, Notification } from '../ports/requests.ts';
-import type { KeyEvent, Revision } from '../state/history.ts';
+import { EVENT_CHARACTERS, type KeyEvent, type Revision } from '../state/history.ts';
 import type { Work } from '../state/store.ts';
 import { hasPrefix, stemOfPrefix } from '../wire/binary-key.ts';
 import type { Failure } from '../wire/errors.ts';
+
+/** A stalled watcher is closed once this many characters of events wait for it. */
+export const MAX_BACKLOG_CHARACTERS = 8_388_608;
+
+/** How much these events add to a watcher's backlog. Capped, so that one revision alone never exceeds the limit. */
+export function charactersOf(events: readonly KeyEvent[], withPrev: boolean): number {
+  let characters = 0;
+  for (const { key, entry, prev } of events) {
+    characters += EVENT_CHARACTERS + key.length + (entry?.value.length ?? 0);
+    if (withPrev) characters += prev?.value.length ?? 0;
+    if (characters >= MAX_BACKLOG_CHARACTERS / 2) return MAX_BACKLOG_CHARACTERS / 2;
+  }
+  return characters;
+}
 
 /** A group's notification for one revision, or why it cannot be sent; undefined if no event matches. */
 export type Delivery = Notification | Failure | undefined;
@@ -48,6 +62,8 @@ export class Watcher {
   isBehind = true;
   /** The watcher started at a past revision and has not caught up yet, which does not count as being slow. */
   isReplaying = true;
+  /** The watcher was acknowledged early, and gets no events until a read barrier has confirmed its permission. */
+  isUnconfirmed = false;
   /** The notification for `nextRev`, while it is being serialised or encoded. */
   notification: SharedNotification | undefined;
   /** The size of the events that have accumulated since this lagging watcher's last delivery. */
@@ -109,12 +125,16 @@ export class WatchGroup {
     this.selection = selection;
   }
 
+  includes(key: string): boolean {
+    return isSelected(this.selection, key);
+  }
+
   /** Returns the events of a revision that match the group's selection. */
   *select(revision: Revision): Work<readonly KeyEvent[]> {
     const events: KeyEvent[] = [];
     for (let index = 0; index < revision.length; index += 1) {
       const event = revision[index] as KeyEvent;
-      if (isSelected(this.selection, event.key)) events.push(event);
+      if (this.includes(event.key)) events.push(event);
       if (index % EVENTS_PER_STEP === EVENTS_PER_STEP - 1) yield;
     }
     return events;

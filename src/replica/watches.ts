@@ -1,6 +1,6 @@
 import { TIME_SLICE_MS } from '../ports/clock.ts';
 import { type Client, Notification, type Responder } from '../ports/requests.ts';
-import { EVENT_CHARACTERS, type KeyEvent, type Revision } from '../state/history.ts';
+import type { KeyEvent, Revision } from '../state/history.ts';
 import type { Work } from '../state/store.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import type { WatchRequest } from '../wire/ops.ts';
@@ -9,14 +9,20 @@ import type { ClusterStatus } from './cluster-status.ts';
 import type { ReplicaContext } from './context.ts';
 import { EventSerializer, MAX_NOTIFICATION_CHARACTERS } from './event-serializer.ts';
 import type { Reads } from './reads.ts';
+import { type WatchBatch, WatchBatches } from './watch-batches.ts';
 import { PAUSE_CHECK_INTERVAL_MS, WatchPacing } from './watch-pacing.ts';
 import { compactedFailure, slowConsumerFailure, WatchRegistry } from './watch-registry.ts';
-import { type Delivery, SharedNotification, Watcher, type WatchGroup } from './watcher.ts';
+import {
+  charactersOf,
+  type Delivery,
+  MAX_BACKLOG_CHARACTERS,
+  SharedNotification,
+  Watcher,
+  type WatchGroup,
+} from './watcher.ts';
 
 /** A lagging client that reads nothing for this long is stalled, and the history stops retaining revisions for it. */
 const STALL_TIMEOUT_MS = 3_000;
-/** A stalled watcher is closed once this many characters of events wait for it. */
-const MAX_BACKLOG_CHARACTERS = 8_388_608;
 /** Characters of applied revisions that may wait for dispatch before the next entry is applied. */
 const MAX_UNDISPATCHED_CHARACTERS = 262_144;
 /** How far, in characters, a client that is still reading may lag before the node pauses (see `WatchPacing`). */
@@ -26,6 +32,8 @@ const PROGRESS_INTERVAL_MS = 10_000;
 const PROGRESS_CHECK_INTERVAL_MS = 500;
 /** Revisions that one slow watcher reads before the next one has its turn. */
 const CATCH_UP_REVISIONS_PER_STEP = 64;
+/** When revisions wait for dispatch, a group with this many watchers gets them in batches. */
+const MIN_BATCHED_GROUP_WATCHERS = 64;
 const NOTIFICATION_CACHE_TTL_MS = 5_000;
 
 type Context = Pick<ReplicaContext, 'store' | 'core' | 'clock' | 'hasHeartbeats' | 'scheduleReadyCycle'>;
@@ -54,6 +62,7 @@ export class Watches {
   readonly #reads: Pick<Reads, 'isWaiting'>;
   readonly #registry: WatchRegistry;
   readonly #serializer = new EventSerializer();
+  readonly #batches = new WatchBatches((group, rev, events) => this.#notificationFor(group, rev, events));
   readonly #laggingWatchers = new Set<Watcher>();
   readonly #pacing = new WatchPacing();
   /** The revision that the slowest watcher with pause credit has reached. */
@@ -83,10 +92,8 @@ export class Watches {
     this.#context = context;
     this.#reads = reads;
     this.#registry = new WatchRegistry(context, reads, cluster, {
-      onAdd: watcher => {
-        this.#markLagging(watcher);
-        this.#wake();
-      },
+      onAdd: watcher => this.#start(watcher),
+      onConfirm: () => this.#wake(),
       onRemove: watcher => {
         this.#laggingWatchers.delete(watcher);
         if (this.#activeEncoding?.watcher === watcher) this.#endPreparation();
@@ -106,6 +113,15 @@ export class Watches {
 
   countOf(client: Client): number {
     return this.#registry.watchersOf(client).size;
+  }
+
+  #start(watcher: Watcher): void {
+    if (watcher.isUnconfirmed) this.#markLagging(watcher);
+    else if (watcher.replayEndRev === 0 && watcher.nextRev > this.#dispatchedRev) this.#markUpToDate(watcher);
+    else {
+      this.#markLagging(watcher);
+      this.#wake();
+    }
   }
 
   /** Handles `watch`, `unwatch` and `progress`. */
@@ -289,13 +305,26 @@ export class Watches {
     }
   }
 
-  /** Whether a watcher is up to date and can take this revision. Marks it as lagging if its client is full. */
+  /** Whether a watcher is up to date and can take this revision. If it cannot, marks it as lagging. */
   #isReadyFor(watcher: Watcher, rev: number): boolean {
     if (watcher.isBehind || watcher.nextRev > rev) return false;
-    if (!watcher.client.isFull) return true;
+    if (!watcher.client.isFull && !this.#prefersBatch(watcher, rev)) return true;
     watcher.nextRev = rev;
     this.#markLagging(watcher);
     return false;
+  }
+
+  /** A large group cannot keep up with one message per watcher and revision, so it catches up in batches instead. */
+  #prefersBatch({ client, group }: Watcher, rev: number): boolean {
+    const isLargeGroup = group.watchers.size >= MIN_BATCHED_GROUP_WATCHERS;
+    return isLargeGroup && rev < this.#context.store.rev && client.pushBatch !== undefined;
+  }
+
+  #markUpToDate(watcher: Watcher): void {
+    watcher.isBehind = false;
+    watcher.isReplaying = false;
+    watcher.backlogCharacters = 0;
+    this.#laggingWatchers.delete(watcher);
   }
 
   #markLagging(watcher: Watcher): void {
@@ -324,10 +353,18 @@ export class Watches {
   /** Sends a watcher some revisions from the history. Returns false if it made no progress. */
   #catchUp(watcher: Watcher): boolean {
     const { store, clock } = this.#context;
+    if (watcher.isUnconfirmed) return false;
     for (let steps = 0; watcher.nextRev <= this.#dispatchedRev; steps += 1) {
       // Finish an encoding in progress even if the client has filled up, since other watchers are waiting for it.
       if (watcher.client.isFull && this.#activeEncoding?.watcher !== watcher) return steps > 0;
       if (steps === CATCH_UP_REVISIONS_PER_STEP) return true;
+      const batch = this.#nextBatchOf(watcher);
+      if (batch !== undefined) {
+        this.#sendBatch(watcher, batch);
+        // One batch per turn, so that more revisions accumulate for the next.
+        if (watcher.nextRev <= this.#dispatchedRev) return true;
+        break;
+      }
       if (watcher.notification === undefined) {
         const revision = store.history.at(watcher.nextRev);
         if (revision === undefined) {
@@ -366,11 +403,26 @@ export class Watches {
       if (watcher.lastNotifiedRev < watcher.replayEndRev)
         watcher.notify(this.#progressNotification(), clock.now());
     }
-    watcher.isBehind = false;
-    watcher.isReplaying = false;
-    watcher.backlogCharacters = 0;
-    this.#laggingWatchers.delete(watcher);
+    this.#markUpToDate(watcher);
     return true;
+  }
+
+  /** Undefined if the watcher's next revision has to be sent on its own. */
+  #nextBatchOf({ client, group, nextRev, notification }: Watcher): WatchBatch | undefined {
+    if (client.pushBatch === undefined || notification !== undefined) return undefined;
+    return this.#batches.get(this.#context.store.history, group, nextRev, this.#dispatchedRev);
+  }
+
+  #sendBatch(watcher: Watcher, { notifications, nextRev, characters }: WatchBatch): void {
+    watcher.nextRev = nextRev;
+    const lastRev = notifications.at(-1)?.revision?.rev;
+    if (lastRev === undefined) return;
+    const now = this.#context.clock.now();
+    watcher.backlogCharacters = 0;
+    watcher.lastNotifiedRev = lastRev;
+    watcher.notifiedAt = now;
+    watcher.client.pushBatch?.(notifications, watcher.id);
+    this.#pacing.recordRead(watcher.client, characters, now);
   }
 
   /**
@@ -459,6 +511,7 @@ export class Watches {
   sweep(): void {
     this.#replyToProgressRequests();
     this.#registry.closeAllIfRemoved();
+    this.#batches.clear();
     const now = this.#context.clock.now();
     for (const watcher of this.#laggingWatchers) {
       if (watcher.backlogCharacters > MAX_BACKLOG_CHARACTERS && this.#isStalled(watcher, now))
@@ -483,17 +536,6 @@ export class Watches {
 /** Whether a watcher's client must encode a notification in steps before it can be pushed. */
 function needsPreparation({ client }: Watcher, result: Notification | Failure): boolean {
   return result instanceof Notification && result.isLarge && client.prepare !== undefined;
-}
-
-/** How much these events add to a watcher's backlog. Capped, so that one revision alone never exceeds the limit. */
-function charactersOf(events: readonly KeyEvent[], withPrev: boolean): number {
-  let characters = 0;
-  for (const { key, entry, prev } of events) {
-    characters += EVENT_CHARACTERS + key.length + (entry?.value.length ?? 0);
-    if (withPrev) characters += prev?.value.length ?? 0;
-    if (characters >= MAX_BACKLOG_CHARACTERS / 2) return MAX_BACKLOG_CHARACTERS / 2;
-  }
-  return characters;
 }
 
 /** Uses COMPACTED, since the client recovers in the same way. */

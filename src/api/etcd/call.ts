@@ -78,7 +78,7 @@ export interface EtcdNode {
   readonly status: Status;
   /**
    * The next revision, or undefined if the leader must be consulted. It is known locally if this node has applied every
-   * revision that the etcd port has reported, and access control is off.
+   * revision that the etcd port has reported.
    */
   readonly nextRevision: number | undefined;
   header(revision: number): ResponseHeader;

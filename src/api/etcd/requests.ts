@@ -106,8 +106,8 @@ export class RequestBridge implements EtcdNode {
   }
 
   get nextRevision(): number | undefined {
-    const { rev = 0, isAccessControlOn } = this.server.service;
-    return isAccessControlOn || rev < this.#highestRepliedRev ? undefined : rev + 1;
+    const { rev = 0 } = this.server.service;
+    return rev < this.#highestRepliedRev ? undefined : rev + 1;
   }
 
   header(revision: number): ResponseHeader {

@@ -60,6 +60,8 @@ type NodeEvent = KeyEvent & { readonly prev?: Omit<Entry, 'key'> | null };
  * clients match `created` responses to them by order.
  */
 class WatchStream implements Client {
+  /** etcd's clients wait for each `created` response before they request the next watch. */
+  readonly allowsEarlyAck = true;
   readonly #node: EtcdNode;
   readonly #call: StreamCall<WatchRequest, WatchResponse>;
   readonly #watches = new Map<Int64, Watch>();
@@ -295,6 +297,24 @@ class WatchStream implements Client {
     else if (watch.wantsProgress) this.#call.send({ header: this.#node.header(rev), watchId: watch.id });
   }
 
+  /** As in etcd, one message can carry several revisions of a watch that is catching up. */
+  pushBatch(notifications: readonly Notification[], number: number): void {
+    const watch = this.#watchesByNumber.get(number);
+    if (watch === undefined) return;
+    const revOf = (notification: Notification | undefined) => notification?.revision?.rev ?? 0;
+    if (revOf(notifications[0]) < watch.from) {
+      for (const notification of notifications) this.push(notification, number);
+      return;
+    }
+    let batch = batchCache.get(notifications);
+    if (batch === undefined) {
+      const events = notifications.flatMap(each => this.#batchOf(each, revOf(each)).events);
+      batch = { header: this.#node.header(revOf(notifications.at(-1))), events };
+      batchCache.set(notifications, batch);
+    }
+    this.#sendEvents(watch, batch);
+  }
+
   #batchOf(notification: Notification, rev: number): EventBatch {
     let batch = batchCache.get(notification);
     if (batch === undefined) {
@@ -396,11 +416,11 @@ function createEventFilter(filters: readonly number[], includes: WatchedRange['i
   return ({ type = EVENT.PUT, kv }) => !isFilteredOut(type) && (includes?.(kv.key as string) ?? true);
 }
 
-/** The events of one revision, shared by all watches on the same keys. */
+/** The events of one or more revisions, shared by all watches on the same keys. */
 type EventBatch = Required<Pick<WatchResponse, 'header' | 'events'>>;
 
 /** Converted once per notification, and shared by all streams. */
-const batchCache = new WeakMap<Notification, EventBatch>();
+const batchCache = new WeakMap<Notification | readonly Notification[], EventBatch>();
 
 /** The encoded chunks of large revisions, by encoding. */
 const encodedChunks = new WeakMap<Notification, Map<string, readonly Buffer[]>>();

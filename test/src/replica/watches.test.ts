@@ -1,18 +1,20 @@
 import { expect } from 'chai';
 import type { Clock } from '../../../src/ports/clock.ts';
-import type { Client, ClientListener, Notification } from '../../../src/ports/requests.ts';
+import type { Client, ClientListener, Notification, Responder } from '../../../src/ports/requests.ts';
 import type { ReplicaContext } from '../../../src/replica/context.ts';
 import { MAX_APPLY_DELAY_MS, MAX_PAUSE_MS, WatchPacing } from '../../../src/replica/watch-pacing.ts';
 import { WatchGroups } from '../../../src/replica/watcher.ts';
 import { Watches } from '../../../src/replica/watches.ts';
-import type { Command } from '../../../src/state/command-levels.ts';
+import { type Command, MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { apply } from '../../../src/state/commands.ts';
 import type { KeyEvent } from '../../../src/state/history.ts';
 import { Store } from '../../../src/state/store.ts';
+import { failure } from '../../../src/wire/errors.ts';
 import type { WatchRequest } from '../../../src/wire/ops.ts';
-import type { Outcome } from '../../../src/wire/reply.ts';
-import { withSeed } from '../../../tools/shared/random.ts';
+import { failed, type Outcome } from '../../../src/wire/reply.ts';
+import { Random, withSeed } from '../../../tools/shared/random.ts';
 import { IS_MUTATION_RUN, long } from '../../shared/long.ts';
+import { cheapHash } from '../../shared/passwords.ts';
 
 // biome-ignore lint/suspicious/noExplicitAny: a test says what it expects of each field
 type Line = Readonly<Record<string, any>>;
@@ -23,6 +25,8 @@ class ManualClock {
   /** Milliseconds that each clock reading takes. */
   cost = 0;
   readonly due: (() => void)[] = [];
+  /** Timers never fire by themselves. */
+  readonly timers: (() => void)[] = [];
   readonly clock: Clock = {
     date: () => 0,
     now: () => {
@@ -30,7 +34,10 @@ class ManualClock {
       return this.time;
     },
     soon: run => void this.due.push(run),
-    after: () => ({ stop: () => {} }),
+    after: (_, run) => {
+      this.timers.push(run);
+      return { stop: () => {} };
+    },
     every: () => ({ stop: () => {} }),
   };
 
@@ -91,6 +98,17 @@ class Reader implements Client {
   }
 }
 
+/** A client that takes batches and early acknowledgements, like a stream of the etcd port. */
+class StreamReader extends Reader {
+  readonly allowsEarlyAck = true;
+  readonly batches: (readonly Notification[])[] = [];
+
+  pushBatch(notifications: readonly Notification[], watch: number): void {
+    this.batches.push(notifications);
+    for (const notification of notifications) this.push(notification, watch);
+  }
+}
+
 class WatchFixture {
   readonly manualClock = new ManualClock();
   readonly clock = this.manualClock.clock;
@@ -99,7 +117,7 @@ class WatchFixture {
   isConfirmed = true;
   hasHeartbeats = true;
   readonly reads = {
-    confirm: (_: unknown, run: () => void) => void (this.isConfirmed && run()),
+    confirm: (_: Responder, run: () => void) => void (this.isConfirmed && run()),
     isWaiting: false,
   };
   readonly scheduleReadyCycle = () => {};
@@ -126,10 +144,11 @@ class WatchFixture {
     this.do({ op: 'set', key, value });
   }
 
-  request(client: Client, request: WatchRequest): Outcome {
+  request(client: Client, request: WatchRequest, login?: number): Outcome {
     let outcome: Outcome | undefined;
     const responder = {
       client,
+      login,
       deadline: Number.POSITIVE_INFINITY,
       reply: (result: Outcome, onSent?: () => void) => {
         outcome = result;
@@ -862,5 +881,111 @@ describe('finding the watches of a changed key', () => {
       groups.getOrCreate({ key: undefined, prefix: `${'a'.repeat(length)}b`, prev: false });
     const events = Array.from({ length: 1_000 }, (_, index) => removed(`${'a'.repeat(1_000)}${index}`));
     expect(affectedGroups(groups, events).steps).to.be.above(50);
+  });
+});
+
+describe('watches of a client that takes batches', () => {
+  const openMany = (fixture: WatchFixture, count: number, prefixOf = (_: number) => '') =>
+    Array.from({ length: count }, (_, index) => {
+      const reader = new StreamReader();
+      fixture.request(reader, { op: 'watch', prefix: prefixOf(index) });
+      return reader;
+    });
+
+  it('a large group shares one batch for the revisions that wait for dispatch', () => {
+    const fixture = new WatchFixture();
+    const readers = openMany(fixture, 100);
+    for (const key of 'abc') fixture.set(key);
+    fixture.manualClock.run();
+    for (const { revs } of readers) expect(revs).to.deep.equal([1, 2, 3]);
+    const batches = readers.flatMap(reader => reader.batches);
+    expect([batches.length, new Set(batches).size]).to.deep.equal([100, 1]);
+  });
+
+  it('a watcher that keeps up gets each revision on its own', () => {
+    const fixture = new WatchFixture();
+    const readers = openMany(fixture, 100);
+    for (const key of 'abc') {
+      fixture.set(key);
+      fixture.manualClock.run();
+    }
+    for (const { revs, batches } of readers) expect([revs, batches]).to.deep.equal([[1, 2, 3], []]);
+  });
+
+  it('each revision arrives once and in order, whatever the sizes, time slices and backpressure', () => {
+    const fixture = new WatchFixture();
+    const random = new Random(1);
+    const prefixOf = (index: number) => (index < 70 ? 'a' : 'b');
+    const readers = openMany(fixture, 73, prefixOf);
+    const expected: Record<string, number[]> = { a: [], b: [] };
+    fixture.manualClock.cost = 0.02;
+    for (let rev = 1; rev <= 100; rev += 1) {
+      const key = 'aabc'.charAt(random.below(4));
+      fixture.set(key, 'v'.repeat(rev % 40 === 0 ? 70_000 : 1));
+      expected[key]?.push(rev);
+      random.pick(readers).read(random.below(3));
+      while (random.chance(0.5)) fixture.manualClock.due.shift()?.();
+    }
+    for (const reader of readers) reader.read(Number.POSITIVE_INFINITY);
+    fixture.manualClock.run();
+    for (const [index, { revs }] of readers.entries()) expect(revs).to.deep.equal(expected[prefixOf(index)]);
+    expect(readers.some(({ batches }) => batches.some(({ length }) => length > 1))).to.equal(true);
+  });
+});
+
+describe('watches that are acknowledged before their read barrier', () => {
+  /** A user with one confirmed watch, and two early ones whose barrier has been requested. */
+  function openEarly() {
+    const fixture = new WatchFixture();
+    const hash = cheapHash('secret');
+    fixture.do(
+      { op: 'upgrade', level: MAX_FEATURE_LEVEL, version: '' },
+      { op: 'set-user', user: 'root', hash, all: true },
+      { op: 'set-role', role: 'r', read: ['a', 'b'] },
+      { op: 'set-user', user: 'ann', hash, roles: ['r'] },
+    );
+    const [root, ann] = ['root', 'ann'].map(user => fixture.store.access.loginOf({ user })) as [
+      number,
+      number,
+    ];
+    fixture.do({ op: 'access', on: true, by: root });
+    const reader = new StreamReader();
+    const watch = (key: string) =>
+      fixture.request(reader, { op: 'watch', key, from: fixture.store.rev + 1 }, ann);
+    watch('a');
+    const barriers: { responder: Responder; run: () => void }[] = [];
+    fixture.reads.confirm = (responder, run) => void barriers.push({ responder, run });
+    for (const key of 'bb') expect(watch(key)).to.include({ ok: true });
+    for (const fire of fixture.manualClock.timers.splice(0)) fire();
+    fixture.do({ op: 'set', key: 'b', value: '', by: root });
+    fixture.manualClock.run();
+    expect([barriers.length, reader.lines]).to.deep.equal([1, []]);
+    return { fixture, reader, root, watch, barrier: barriers[0] as (typeof barriers)[number] };
+  }
+
+  it('they share one barrier, and get their events after it', () => {
+    const { fixture, reader, barrier } = openEarly();
+    barrier.run();
+    fixture.manualClock.run();
+    expect(reader.revs).to.deep.equal([fixture.store.rev, fixture.store.rev]);
+  });
+
+  it('they get no event if the permission was revoked before the barrier', () => {
+    const { fixture, reader, root, barrier } = openEarly();
+    fixture.do({ op: 'set-role', role: 'r', read: ['a'], by: root });
+    barrier.run();
+    fixture.manualClock.run();
+    expect(reader.lines.map(({ closed }) => closed?.code)).to.deep.equal(['DENIED', 'DENIED']);
+  });
+
+  it('they are closed if the barrier fails', () => {
+    const { fixture, reader, barrier } = openEarly();
+    barrier.responder.reply(failed(failure('NO_LEADER', 'no leader')));
+    fixture.manualClock.run();
+    expect(reader.lines.map(({ closed }) => closed?.code)).to.deep.equal(['NO_LEADER', 'NO_LEADER']);
+  });
+
+  it('a watch that this node would deny waits for the barrier', () => {
+    expect(() => openEarly().watch('c')).to.throw('no answer');
   });
 });

@@ -125,6 +125,23 @@ describe('watches of etcd clients', () => {
     expect(await resumed.next()).to.include({ rev });
   });
 
+  it('a replay carries several revisions in one message, and applies the filters to each', async () => {
+    const first = await set('/batch/a');
+    await remove('/batch/a');
+    await set('/other');
+    const last = await set('/batch/b');
+    // A watch replays only what has been dispatched, which a progress report waits for.
+    const stream = open();
+    stream.create({ key: Buffer.from('/idle') });
+    await stream.next();
+    stream.call.write({ progressRequest: {} });
+    await stream.next();
+    stream.create({ ...prefixRange('/batch/'), startRevision: first, filters: ['NODELETE'] });
+    await stream.next();
+    const { rev, events } = await stream.next();
+    expect([rev, events.map(({ kv }: Any) => kv.modRevision)]).to.deep.equal([last, [first, last]]);
+  });
+
   it('a watch gets the changes of its keys, and their previous values on request', async () => {
     const stream = open();
     const rev = await set('/kv/other');
@@ -197,9 +214,11 @@ describe('watches of etcd clients', () => {
       { ...range, watchId: 3, startRevision: first + 4, filters: ['NOPUT'] },
     );
     const received: Record<number, number[]> = { 1: [], 2: [], 3: [] };
+    /** Counts events and `created` responses, since a message can have several events. */
     const take = async (count: number) => {
-      for (let remaining = count; remaining > 0; remaining -= 1) {
+      for (let remaining = count; remaining > 0; ) {
         const { watchId, events = [] } = await stream.next();
+        remaining -= Math.max(1, events.length);
         received[watchId]?.push(...events.map(({ kv }: Any) => kv.modRevision - first));
       }
     };
@@ -253,7 +272,7 @@ describe('watches of etcd clients', () => {
     expect(cancellation).to.deep.equal({ rev, canceled: true });
     stream.create({ ...range, startRevision: compactRevision });
     expect(await stream.next()).to.include({ created: true });
-    expect((await stream.next()).rev).to.equal(compactRevision);
+    expect((await stream.next()).events[0].kv.modRevision).to.equal(compactRevision);
   });
 
   long.it(
