@@ -26,9 +26,8 @@ export const RANGE_KEY = 'bench';
 export const LINE_PROTOCOL_GOAL = 3;
 
 const KEY_FLAGS = `--key-size=8 --key-space-size=${KEY_COUNT}`;
-/** 5,000 watches, 50 on each key. */
-const WATCH =
-  'watch --streams=10 --watch-per-stream=500 --watched-key-total=100 --key-space-size=100 --sequential-keys';
+/** 5,000 watches on one key. */
+const WATCH = 'watch --streams=10 --watch-per-stream=500';
 
 export const WORKLOADS: readonly Workload[] = [
   {
@@ -69,8 +68,17 @@ export const WORKLOADS: readonly Workload[] = [
     name: 'stm, 60 keys',
     connections: 10,
     clients: 30,
+    // With one key per transaction, the tool writes nothing.
+    args: size => `stm --keys=60 --total=${size}`,
+    initialSize: 2_000,
+    goal: 1,
+  },
+  {
+    name: 'stm, 60 keys, with writes',
+    connections: 10,
+    clients: 30,
     args: size => `stm --keys=60 --keys-per-txn=2 --total=${size}`,
-    initialSize: 1_000,
+    initialSize: 500,
     goal: 1,
   },
   {
@@ -101,7 +109,7 @@ export const WORKLOADS: readonly Workload[] = [
     connections: 10,
     clients: 10,
     args: size => `${WATCH} --put-total=${size}`,
-    initialSize: 1_000,
+    initialSize: 50,
     // The tool's latency of an event is only the time that it takes to count it.
     resultOf: ([, events]) => events && { ...events, p99: Number.NaN },
     goal: 1.5,
