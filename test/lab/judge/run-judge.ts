@@ -6,7 +6,8 @@ import { CHECKS } from '../../../lab/judge/checks/catalog.ts';
 import type { FailureReport } from '../../../lab/judge/report.ts';
 import { PROGRAM, type RunResult, raftline } from '../../shared/program.ts';
 
-export const JUDGE_TIMEOUT_MS = 240_000;
+/** Only a guard against a hang: the judge has deadlines of its own, which grow with the load. */
+export const JUDGE_TIMEOUT_MS = 900_000;
 
 export interface Verdict {
   readonly ok: boolean;
