@@ -45,8 +45,9 @@ export interface Session {
   /** The readable prefixes, in order. None contains another. */
   readonly readable: readonly string[];
   readonly writable: readonly string[];
-  /** Whether the cluster's feature level supports the message of a write. */
+  /** What the cluster's feature level allows. */
   readonly supportsMessages: boolean;
+  readonly supportsRollback: boolean;
   readonly policies: readonly PolicyView[];
 }
 

@@ -48,6 +48,7 @@ export function createBackend(currentClient: () => Client): ConsoleApi {
       return {
         ...permissions,
         supportsMessages: level >= FEATURE_LEVEL.policies,
+        supportsRollback: level >= FEATURE_LEVEL.policies,
         policies: policies.map(viewOf),
       };
     },

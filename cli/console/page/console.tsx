@@ -17,7 +17,14 @@ import { TargetView } from './target-view.tsx';
 const POLL_INTERVAL_MS = 5_000;
 const CLUSTER_VIEW_POLL_INTERVAL_MS = 2_000;
 const ANNOUNCEMENT_MS = 5_000;
-const NO_SESSION: Session = { user: null, readable: [], writable: [], supportsMessages: false, policies: [] };
+const NO_SESSION: Session = {
+  user: null,
+  readable: [],
+  writable: [],
+  supportsMessages: false,
+  supportsRollback: false,
+  policies: [],
+};
 
 function App() {
   const route = parseRoute(useBrowserState('hashchange', () => location.hash));

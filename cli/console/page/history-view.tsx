@@ -15,7 +15,8 @@ const PAGE_SIZE = 50;
 const TIME_FORMAT = new Intl.DateTimeFormat(undefined, { dateStyle: 'medium', timeStyle: 'medium' });
 
 export function HistoryView({ target }: { target: Target }) {
-  const canWrite = isCovered(useConsole().session.writable, target.path);
+  const { session } = useConsole();
+  const canRollBack = session.supportsRollback && isCovered(session.writable, target.path);
   const [limit, setLimit] = useState(PAGE_SIZE);
   const [rollbackRev, setRollbackRev] = useState<number>();
   const query = useQuery('history', { ...target, limit }, target.path);
@@ -23,7 +24,7 @@ export function HistoryView({ target }: { target: Target }) {
   if (query.data === undefined) return <Pending error={query.error} />;
   const { entries, hasMore } = query.data;
   const rollbackButton = (rev: number) =>
-    canWrite &&
+    canRollBack &&
     rev !== entries[0]?.rev && (
       <button type="button" onClick={() => setRollbackRev(rev)}>
         Roll back to {rev}…
