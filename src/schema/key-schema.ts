@@ -9,13 +9,17 @@ import { excerpt } from '../wire/text.ts';
 import { Compiler } from './compiler.ts';
 import { KEYWORDS_BY_TYPE, normalise, type Schema, SchemaError, type SchemaObject } from './dialect.ts';
 import { Pattern } from './pattern.ts';
-import { type BrokenRule, parseJson, ValueRule } from './value-rule.ts';
+import { type BrokenRule, parseJson, typesOf, ValueRule } from './value-rule.ts';
 
 interface Directory {
   /** A name may have several segments, as in `db/port`. */
   readonly properties: ReadonlyMap<string, SchemaNode>;
   readonly patterns: readonly (readonly [Pattern, SchemaNode])[];
   readonly additional: SchemaNode;
+  /** The directories that such names imply, by their first segment: `db/port` also applies to a JSON object at `db`. */
+  readonly implied: ReadonlyMap<string, Directory>;
+  /** The schema says nothing about the path of an implied directory itself, so it may hold any other value. */
+  readonly isImplied?: true;
 }
 
 /** `true` allows anything at and below a path, and `false` nothing. */
@@ -30,6 +34,7 @@ const MAX_WORK_PER_STEP = 1_000_000;
 const WORK_PER_NAME_CHARACTER = 4;
 /** The patterns of a directory are matched with a key in one step. */
 const MAX_DIRECTORY_PATTERN_SIZE = 1_000;
+const MAX_NAME_SEGMENTS = 32;
 
 const TOO_EXPENSIVE: BrokenRule = {
   rule: 'limit',
@@ -130,10 +135,14 @@ export class KeySchema {
       Object.entries(children as Record<string, Schema>).map(
         ([name, child]) => [name, this.#nodeOf(child, `${location}/${keyword}/${name}`)] as const,
       );
+    const named = new Map(
+      childrenOf('properties', properties).map(([name, node]) => [name.replace(/^\//, ''), node]),
+    );
+    if ([...named.keys()].some(name => name.split('/').length > MAX_NAME_SEGMENTS))
+      throw new SchemaError(location, `a name in "properties" has more than ${MAX_NAME_SEGMENTS} segments`);
     return {
-      properties: new Map(
-        childrenOf('properties', properties).map(([name, node]) => [name.replace(/^\//, ''), node]),
-      ),
+      properties: named,
+      implied: impliedDirectories(named),
       patterns: childrenOf('patternProperties', patternProperties).map(([source, node]) => [
         this.#patternOf(source, location),
         node,
@@ -148,6 +157,28 @@ export class KeySchema {
     if (this.#patternSize <= MAX_DIRECTORY_PATTERN_SIZE) return pattern;
     throw new SchemaError(location, 'the patterns in "patternProperties" are too many or too large');
   }
+}
+
+function impliedDirectories(named: Directory['properties']): Directory['implied'] {
+  const groups = new Map<string, Map<string, SchemaNode>>();
+  for (const [name, node] of named) {
+    const slash = name.indexOf('/');
+    if (slash === -1) continue;
+    const first = name.slice(0, slash);
+    groups.set(first, (groups.get(first) ?? new Map()).set(name.slice(slash + 1), node));
+  }
+  return new Map(
+    [...groups].map(([first, properties]) => [
+      first,
+      {
+        properties,
+        patterns: [],
+        additional: true,
+        implied: impliedDirectories(properties),
+        isImplied: true,
+      },
+    ]),
+  );
 }
 
 /** What a path leads to: something that constrains its value, or the reason why it must not exist. */
@@ -171,6 +202,8 @@ function targetsAt(node: SchemaNode, path: string | undefined): Target[] {
   for (const [pattern, child] of node.patterns)
     if (pattern.test(segments[0] ?? '')) children.push([child, restAfter(1)]);
   if (children.length === 0) children.push([node.additional, restAfter(1)]);
+  const implied = segments.reduce<Directory | undefined>((parent, name) => parent?.implied.get(name), node);
+  if (implied !== undefined) children.push([implied, undefined]);
   return children.flatMap(([child, rest]) => targetsAt(child, rest));
 }
 
@@ -202,7 +235,7 @@ function* checkMembers(
   value: unknown,
   patternSize: number,
 ): Validation<BrokenRule | undefined> {
-  if (!isObject(value)) return NOT_AN_OBJECT;
+  if (!isObject(value)) return directory.isImplied ? undefined : NOT_AN_OBJECT;
   for (const [name, member] of Object.entries(value)) {
     const work = (WORK_PER_NAME_CHARACTER + patternSize) * (name.length + 1);
     if (work > MAX_WORK_PER_STEP || name.length > LIMITS.key) return TOO_EXPENSIVE;
@@ -215,7 +248,10 @@ function* checkMembers(
   return undefined;
 }
 
-/** In JSON Schema, `{"maximum":5}` accepts any string. Every value here is a string, so the rule would have no effect. */
+/**
+ * In JSON Schema, `{"maximum":5}` accepts any string. Every value here is a string, so the rule would have no effect.
+ * Likewise, `required` without a type would accept an object with a syntax error.
+ */
 function checkKeywordsApply(
   schema: SchemaObject,
   types: ReadonlySet<string> | undefined,
@@ -227,4 +263,8 @@ function checkKeywordsApply(
     const name = type === 'number' ? '"number" or "integer"' : `"${type}"`;
     throw new SchemaError(location, `"${keyword}" has no effect unless "type" is ${name}`);
   }
+  for (const keyword of ['allOf', 'anyOf', 'oneOf'])
+    for (const [index, branch] of ((schema[keyword] ?? []) as Schema[]).entries())
+      if (typeof branch !== 'boolean')
+        checkKeywordsApply(branch, typesOf(branch) ?? types, `${location}/${keyword}/${index}`);
 }

@@ -91,7 +91,8 @@ function brokenRuleOf({ keyword, message = 'is invalid', params, instancePath }:
   return { rule: keyword, reason: escapeInvisible(truncateText(reason.join(''), MAX_REASON_LENGTH)) };
 }
 
-function typesOf(schema: Schema): ReadonlySet<string> | undefined {
+/** The JSON types that a schema may accept; undefined if it names none. */
+export function typesOf(schema: Schema): ReadonlySet<string> | undefined {
   if (typeof schema === 'boolean') return schema ? undefined : new Set();
   if (schema.type !== undefined)
     return new Set([schema.type].flat().map(type => (type === 'integer' ? 'number' : String(type))));

@@ -6,6 +6,7 @@
 import { type KeyOp, operationsOf } from '../wire/key-ops.ts';
 import type { WriteRequest } from '../wire/ops.ts';
 import type { LoggedViolation, Violation } from '../wire/policy-ops.ts';
+import { truncateText } from '../wire/text.ts';
 import { invalidIntegers } from './counters.ts';
 import { SchemaError } from './dialect.ts';
 import { KeySchema, type Validation } from './key-schema.ts';
@@ -94,8 +95,10 @@ function* checkKey<Broken extends BrokenRule>(
     const path = key.slice(prefix.length).replace(prefix.endsWith('/') ? '' : /^\//, '');
     return (yield* check(schema, path)).map(broken => ({ key, prefix, ...broken }));
   } catch (error) {
+    // No value may stop a node. For example, Ajv throws when it compares objects that have a member "valueOf".
+    if (!(error instanceof SchemaError))
+      return [{ key, prefix, rule: 'limit', reason: 'cannot be validated' }];
     // A node with another version of the validator accepted this schema.
-    if (!(error instanceof SchemaError)) throw error;
     return [
       { key, prefix, rule: 'schema', reason: `has a schema that this node cannot use (${error.message})` },
     ];
@@ -109,6 +112,6 @@ export function* checkSchema(text: string): Validation<string | undefined> {
     return undefined;
   } catch (error) {
     if (error instanceof SchemaError) return error.message;
-    throw error;
+    return `it is malformed, or nested too deeply (${truncateText(String(error))})`;
   }
 }

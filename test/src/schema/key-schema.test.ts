@@ -86,11 +86,42 @@ describe('the schema of a prefix', function () {
     [property({ type: 'string', pattern: '(a)\\1' }), 'backreference'],
     [property({ type: 'string', pattern: '(' }), 'is invalid'],
     [{ properties: [] }, 'must be an object'],
+    [property({ type: { toString: 1 } }), 'malformed'],
+    [property({ allOf: [{ required: ['host'] }] }), 'at "/properties/a/allOf/0": "required" has no effect'],
+    [property({ anyOf: [{ const: 'none' }, { maximum: 5 }] }), '"maximum" has no effect'],
+    [{ properties: { ['a/'.repeat(33)]: true } }, 'more than 32 segments'],
   ];
   for (const [schema, message] of rejected)
     it(`rejects ${JSON.stringify(schema)}`, () => {
       expect(problemOf(schema)).to.include(message);
     });
+
+  it('rejects a constant that is nested too deeply for the stack', () => {
+    const constant = '['.repeat(100_000) + ']'.repeat(100_000);
+    expect(finish(checkSchema(`{"properties":{"a":{"const":${constant}}}}`))).to.include('malformed');
+  });
+
+  it('rejects a value that makes the validator throw', () => {
+    const lists = policyWith(property({ type: 'array', uniqueItems: true }));
+    expect(ruleOf(lists, 'a', '[{"valueOf":1},{"valueOf":1}]')).to.equal('limit');
+  });
+
+  it('a branch of allOf or anyOf may rely on the type that is given beside it', () => {
+    expect(problemOf(property({ type: 'integer', anyOf: [{ maximum: 5 }, { minimum: 9 }] }))).to.equal(
+      undefined,
+    );
+    expect(problemOf(property({ allOf: [{ type: 'integer' }, { maximum: 5 }] }))).to.equal(undefined);
+  });
+
+  it('a name with slashes also applies inside a JSON object at one of its parents', () => {
+    const flat = policyWith({ properties: { 'db/main/port': { type: 'integer' } } });
+    expect([
+      ruleOf(flat, 'db', '{"main":{"port":"x"}}'),
+      ruleOf(flat, 'db/main', '{"port":"x"}'),
+      ruleOf(flat, 'db', '{"main":{"port":1},"other":"x"}'),
+      ruleOf(flat, 'db', 'postgres'),
+    ]).to.deep.equal(['type', 'type', 'valid', 'valid']);
+  });
 
   it('rejects references that expand exponentially', () => {
     const twice = (index: number) => ({ allOf: Array(2).fill({ $ref: `#/$defs/${index + 1}` }) });
