@@ -79,6 +79,7 @@ describe('raftline policy', function () {
   });
 
   long.it('policies and messages work over gRPC', async () => {
+    await fixture.start(undefined, { transport: 'grpc' });
     const client = connectWithLongTimeout(`grpc://${fixture.address}`);
     try {
       await client.setPolicy('', { keepVersions: 3, sensitive: ['x'] });
