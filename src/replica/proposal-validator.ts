@@ -1,6 +1,7 @@
 import { TIME_SLICE_MS } from '../ports/clock.ts';
 import type { Validation } from '../schema/key-schema.ts';
 import { checkSchema, findViolations, valueWritesOf } from '../schema/write-validation.ts';
+import type { AccessRequest } from '../state/access.ts';
 import type { Policies } from '../state/policies.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import type { WriteRequest } from '../wire/ops.ts';
@@ -17,14 +18,35 @@ export type Verdict =
 
 const VALID: Verdict = { type: 'valid' };
 const WAIT: Verdict = { type: 'wait' };
+/** For a write that the state machine will deny. It looks at permissions first, so no client sees this violation. */
+const NOT_VALIDATED: Verdict = {
+  type: 'violations',
+  violations: [{ key: '', prefix: '', rule: 'limit', reason: 'was not validated' }],
+};
+
+const ACCESS_OPS: Readonly<Record<AccessRequest['op'], true>> = {
+  'set-user': true,
+  'remove-user': true,
+  'set-role': true,
+  'remove-role': true,
+  access: true,
+};
+
+interface LogPosition {
+  readonly term: number;
+  readonly index: number;
+}
 
 /**
  * Validates the leader's writes against the schemas before they enter the log. A write must meet the schemas that are in
  * force at its own index, so after a policy change the leader proposes nothing until it has applied that change.
+ *
+ * Both delay all later writes, so a request that is going to be denied causes neither.
  */
 export class ProposalValidator {
   readonly #context: Context;
-  #policyChange = { term: 0, index: 0 };
+  #policyChange: LogPosition = { term: 0, index: 0 };
+  #accessChange: LogPosition = { term: 0, index: 0 };
   #unfinished: { request: WriteRequest; policies: Policies; validation: Validation<Verdict> } | undefined;
   /** The end of the current time slice. Undefined until the batch has a write that needs validation. */
   #deadline: number | undefined;
@@ -38,8 +60,8 @@ export class ProposalValidator {
   }
 
   check(request: WriteRequest, login: number | undefined): Verdict {
-    const { store, state, clock } = this.#context;
-    if (this.#policyChange.index > state.lastApplied && this.#policyChange.term === state.term) return WAIT;
+    const { store, clock } = this.#context;
+    if (this.#isPending(this.#policyChange)) return WAIT;
     const { policies } = store;
     if (!needsValidation(request, policies)) return VALID;
     if (this.#unfinished?.request !== request || this.#unfinished.policies !== policies)
@@ -55,18 +77,36 @@ export class ProposalValidator {
     return WAIT;
   }
 
-  onProposed({ op }: WriteRequest, index: number): void {
-    if (op === 'set-policy' || op === 'remove-policy')
-      this.#policyChange = { term: this.#context.state.term, index };
+  onProposed(request: WriteRequest, login: number | undefined, index: number): void {
+    const { op } = request;
+    if (op === 'set') return;
+    const isPolicyChange = op === 'set-policy' || op === 'remove-policy';
+    if (!(isPolicyChange || op in ACCESS_OPS) || this.#willBeDenied(request, login)) return;
+    const position = { term: this.#context.state.term, index };
+    if (isPolicyChange) this.#policyChange = position;
+    else this.#accessChange = position;
   }
 
   onApplied(index: number): void {
     if (index === this.#policyChange.index) this.#context.scheduleReadyCycle();
   }
 
+  #isPending({ term, index }: LogPosition): boolean {
+    const { state } = this.#context;
+    return index > state.lastApplied && term === state.term;
+  }
+
+  /** This is known only while no change of permissions is waiting to be applied. */
+  #willBeDenied(request: WriteRequest, login: number | undefined): boolean {
+    if (this.#isPending(this.#accessChange)) return false;
+    return this.#context.store.access.checkPermission(login, request) !== undefined;
+  }
+
   *#validate(request: WriteRequest, login: number | undefined): Validation<Verdict> {
     const { access, policies } = this.#context.store;
     if (request.op !== 'set-policy') {
+      // The entry is still logged, since it may be the retry of a write whose result a session retains.
+      if (this.#willBeDenied(request, login)) return NOT_VALIDATED;
       const violations = yield* findViolations(key => policies.schemasOf(key), request);
       return violations.length === 0 ? VALID : { type: 'violations', violations };
     }

@@ -310,7 +310,7 @@ export class Writes {
         rejected.push([responder, verdict.failure]);
         continue;
       }
-      this.#validator.onProposed(request, firstIndex + proposals.length);
+      this.#validator.onProposed(request, responder.login, firstIndex + proposals.length);
       const command = this.#commandOf(request, responder, clusterTime);
       if (verdict.type === 'violations') Object.assign(command, { violations: verdict.violations });
       // `timeOfDay` assumes that its result is logged, so call it only for an accepted write.
