@@ -41,8 +41,8 @@ interface Watch {
   prepared: readonly Buffer[] | undefined;
   readonly wantsProgress: boolean;
   readonly wantsFragments: boolean;
-  /** Whether the client wants an event. Undefined if it wants all. */
-  readonly filter: ((event: Event) => boolean) | undefined;
+  /** Reduces events to what the client gets. Undefined if it gets all of them unchanged. */
+  readonly filter: ((events: readonly Event[]) => readonly Event[]) | undefined;
 }
 
 interface WatchNotification {
@@ -131,9 +131,9 @@ class WatchStream implements Client {
     try {
       if (from < 0)
         throw new EtcdError('OUT_OF_RANGE', 'etcdserver: mvcc: required revision has been compacted');
+      const { watched, includes } = toWatchedRange(key, rangeEnd);
       if (this.#watches.has(id))
         throw new EtcdError('INVALID_ARGUMENT', 'mvcc: duplicate watch ID provided on the WatchStream');
-      const { watched, includes } = toWatchedRange(key, rangeEnd);
       // As in etcd, an invalid request uses up no id.
       if (request.watchId === 0) this.#nextId += 1;
       const startRev = from === 0 ? this.#defaultStartRev : from;
@@ -146,7 +146,7 @@ class WatchStream implements Client {
         prepared: undefined,
         wantsProgress: request.progressNotify,
         wantsFragments: request.fragment,
-        filter: createEventFilter(filters, includes),
+        filter: createEventFilter(filters, includes, this.#isCompactionRev(from, rev) ? from : undefined),
       };
       this.#watches.set(id, watch);
       this.#watchesByNumber.set(watch.number, watch);
@@ -163,6 +163,12 @@ class WatchStream implements Client {
    */
   get #defaultStartRev(): number {
     return this.#watches.size === 0 ? 0 : (this.#node.nextRevision ?? 0);
+  }
+
+  /** Whether `from` is the oldest retained revision of a compacted history, whose latest revision is `rev`. */
+  #isCompactionRev(from: number, rev: number): boolean {
+    const { compactedRev = 0 } = this.#node.server.service;
+    return compactedRev > 0 && from === compactedRev + 1 && from <= rev;
   }
 
   #firstFreeId(): number {
@@ -256,7 +262,7 @@ class WatchStream implements Client {
       if (cache?.has(encoding)) break;
       const { events: nodeEvents = [] } = fields as WatchNotification;
       const batch = nodeEvents.map(event => toEtcdEvent(event, revision.rev));
-      const filteredEvents = watch.filter === undefined ? batch : batch.filter(watch.filter);
+      const filteredEvents = watch.filter === undefined ? batch : watch.filter(batch);
       for (const events of splitIntoFragments(filteredEvents)) {
         chunks.push(this.#call.encodeItems('events', events));
         yield;
@@ -328,7 +334,7 @@ class WatchStream implements Client {
   #sendEvents(watch: Watch, batch: EventBatch): void {
     const { id, filter, wantsFragments } = watch;
     const { header } = batch;
-    const filtered = filter === undefined ? batch : { header, events: batch.events.filter(filter) };
+    const filtered = filter === undefined ? batch : { header, events: filter(batch.events) };
     if (filtered.events.length === 0) return;
     const fragments = wantsFragments ? splitIntoFragments(filtered.events) : [];
     if (fragments.length <= 1) this.#call.send({ watchId: id }, filtered);
@@ -409,11 +415,23 @@ function toWatchedRange(key: Buffer, end: Buffer): WatchedRange {
   };
 }
 
-function createEventFilter(filters: readonly number[], includes: WatchedRange['includes']): Watch['filter'] {
-  if (filters.length === 0 && includes === undefined) return undefined;
+/** etcd has no previous values for the events of its compaction revision, and Kubernetes' tests rely on that. */
+function createEventFilter(
+  filters: readonly number[],
+  includes: WatchedRange['includes'],
+  compactionRev: number | undefined,
+): Watch['filter'] {
+  if (filters.length === 0 && includes === undefined && compactionRev === undefined) return undefined;
   const isFilteredOut = (type: number) =>
     filters.includes(type === EVENT.PUT ? FILTER.NOPUT : FILTER.NODELETE);
-  return ({ type = EVENT.PUT, kv }) => !isFilteredOut(type) && (includes?.(kv.key as string) ?? true);
+  const isWanted = ({ type = EVENT.PUT, kv }: Event) =>
+    !isFilteredOut(type) && (includes?.(kv.key as string) ?? true);
+  if (compactionRev === undefined) return events => events.filter(isWanted);
+  const withoutPrevKv = ({ prevKv: _, ...event }: Event): Event => event;
+  return events =>
+    events
+      .filter(isWanted)
+      .map(event => (event.kv.modRevision === compactionRev ? withoutPrevKv(event) : event));
 }
 
 /** The events of one or more revisions, shared by all watches on the same keys. */

@@ -262,6 +262,26 @@ describe('watches of etcd clients', () => {
     expect(ids).to.deep.equal([0, -1, -1, 1]);
   });
 
+  it('an empty range is reported before a duplicate id', async () => {
+    const stream = open();
+    const key = Buffer.from('/ids');
+    stream.create({ key, watchId: 5 }, { key, rangeEnd: key, watchId: 5 });
+    await stream.next();
+    expect((await stream.next()).cancelReason).to.include('range is empty');
+  });
+
+  it('the events of the compaction revision have no previous values, and later ones have', async () => {
+    await set('/edge', '1');
+    const rev = await set('/edge', '2');
+    await node.client().kv.compact({ revision: rev });
+    const stream = open();
+    stream.create({ key: Buffer.from('/edge'), startRevision: rev, prevKv: true });
+    await stream.next();
+    expect((await stream.next()).events[0]).not.to.have.property('prevKv');
+    await set('/edge', '3');
+    expect((await stream.next()).events[0].prevKv).to.include({ value: '2' });
+  });
+
   it('a watch from a compacted revision reports where the client can resume', async () => {
     const rev = (await setMany(700, '/old')) + 699;
     const stream = open();
