@@ -1,4 +1,4 @@
-import { hasPrefix } from '../wire/binary-key.ts';
+import { hasPrefix, isBinaryKey } from '../wire/binary-key.ts';
 import { byCodePoint, ceilingText, prefixEnd } from '../wire/key-order.ts';
 
 /** The half-open interval [from, to). Without `to` it has no upper bound. */
@@ -23,10 +23,22 @@ export function rangeOf({ key, to, prefix = '' }: KeyTarget): KeyRange {
   return { from: key, to: to === '' ? undefined : to };
 }
 
-/** Whether every possible key of a range starts with the prefix. With `isTextOnly`, binary keys are not possible. */
-export function isWithinPrefix({ from, to }: KeyRange, prefix: string, isTextOnly = false): boolean {
-  if (!hasPrefix(from, prefix)) return false;
-  let end = prefixEnd(prefix);
-  if (isTextOnly && end !== undefined) end = ceilingText(end);
+/** Whether every possible key of a range starts with the prefix. */
+export function isWithinPrefix({ from, to }: KeyRange, prefix: string): boolean {
+  return hasPrefix(from, prefix) && endsBy(to, prefixEnd(prefix));
+}
+
+/**
+ * The part of a range beyond a text prefix, provided that only binary keys can lie in it. A client that knows only text
+ * ends the range for п (D0 BF) at р (D1 80), which adds the keys from D0 C0 on.
+ */
+export function binaryOverhang({ from, to }: KeyRange, prefix: string): KeyRange | undefined {
+  const end = isBinaryKey(prefix) || !hasPrefix(from, prefix) ? undefined : prefixEnd(prefix);
+  if (end === undefined || endsBy(to, end) || !endsBy(to, ceilingText(end))) return undefined;
+  return { from: end, to };
+}
+
+/** Compares two upper bounds, of which undefined is the highest. */
+function endsBy(to: string | undefined, end: string | undefined): boolean {
   return end === undefined || (to !== undefined && byCodePoint(to, end) <= 0);
 }

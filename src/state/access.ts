@@ -1,5 +1,5 @@
 import { BTree, type Tree } from '../kv/b-tree.ts';
-import { isWithinPrefix, type KeyTarget, rangeOf } from '../kv/key-range.ts';
+import { binaryOverhang, isWithinPrefix, type KeyRange, type KeyTarget, rangeOf } from '../kv/key-range.ts';
 import { hasPrefix, isBinaryKey } from '../wire/binary-key.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
@@ -29,6 +29,11 @@ export interface AccessPermissions {
   readonly backup?: true;
   /** Whether everything is allowed, including the management of users and roles. */
   readonly all: boolean;
+}
+
+/** The keys that a request would run on. */
+interface StoredKeys {
+  isEmpty(range: KeyRange): boolean;
 }
 
 /** A role's permissions, and the quotas for each of its users. */
@@ -109,7 +114,6 @@ export class Access {
   #lastAccount: Account | undefined;
   #isOn: boolean;
   #lastId: number;
-  #allowsBinaryKeys: boolean;
 
   /** Creates an empty table, or a copy of `source` in O(1). */
   constructor(source?: Access) {
@@ -119,14 +123,6 @@ export class Access {
     this.#digest = new Digest(source === undefined ? undefined : source.#digest);
     this.#isOn = source === undefined ? false : source.#isOn;
     this.#lastId = source === undefined ? 0 : source.#lastId;
-    this.#allowsBinaryKeys = source === undefined ? false : source.#allowsBinaryKeys;
-  }
-
-  /** The same permissions, for a cluster that has reached `FEATURE_LEVEL.binaryKeys`. */
-  withBinaryKeys(): Access {
-    const next = new Access(this);
-    next.#allowsBinaryKeys = true;
-    return next;
   }
 
   get isOn(): boolean {
@@ -219,16 +215,18 @@ export class Access {
     return login ?? (user === undefined ? undefined : this.#users.get(user)?.id);
   }
 
-  /** Returns an error that names the first missing permission, if any. */
-  checkPermission(login: number | undefined, request: Request | WriteRequest): Failure | undefined {
+  /**
+   * Returns an error that names the first missing permission, if any. With `keys`, a range may exceed a permitted prefix
+   * by a `binaryOverhang` that is empty, as it always is below `FEATURE_LEVEL.binaryKeys`.
+   */
+  checkPermission(login: number | undefined, request: Request | WriteRequest, keys?: StoredKeys): Failure | undefined {
     if (!this.#isOn) return undefined;
     const permission = PERMISSION_BY_OP.get(request.op);
     if (permission === 'none') return undefined;
     const permissions = this.permissionsOf(login);
     if (permissions === undefined) return notLoggedIn(login !== undefined);
     if (permissions.all || permission === 'login') return undefined;
-    const granted = this.#allowsBinaryKeys ? permissions : { ...permissions, isTextOnly: true };
-    const missing = findMissingPermission(granted, permission ?? 'all', request);
+    const missing = findMissingPermission(permissions, permission ?? 'all', request, keys);
     return missing && permissionDenied(this.nameOf(login) ?? '', request.op, missing);
   }
 
@@ -399,6 +397,7 @@ function findMissingPermission(
   permissions: AccessPermissions,
   permission: Permission,
   request: Request | WriteRequest,
+  keys: StoredKeys | undefined,
 ): MissingPermission | undefined {
   switch (permission) {
     case 'none':
@@ -411,29 +410,30 @@ function findMissingPermission(
     case 'all':
       return { right: permission };
     case 'parts':
-      return missingForTransaction(permissions, request as RequestOf<'txn'>);
+      return missingForTransaction(permissions, request as RequestOf<'txn'>, keys);
     default:
       // Any user may watch the leader and the members.
       if (request.op === 'watch' && request.cluster === true) return undefined;
       // Users may look up their own leases; `leases` hides those of others.
       if (request.op === 'leases' && request.lease !== undefined) return undefined;
-      return missingForOperation(permissions, permission, request as KeyOperation);
+      return missingForOperation(permissions, permission, request as KeyOperation, keys);
   }
 }
 
 function missingForTransaction(
   permissions: AccessPermissions,
   { if: conditions, ...branches }: TxnBranches,
+  keys: StoredKeys | undefined,
 ): MissingPermission | undefined {
   for (const { key = '', to } of conditions ?? [])
-    if (!covers(permissions, 'read', { key, to })) return { right: 'read', key, to };
+    if (!covers(permissions, 'read', { key, to }, keys)) return { right: 'read', key, to };
   // Both branches are checked, so that authorisation does not depend on the conditions.
   for (const ops of [branches.then, branches.else ?? []]) {
     for (const op of ops) {
       const missing =
         op.op === 'txn'
-          ? missingForTransaction(permissions, op)
-          : missingForOperation(permissions, KEY_OPS[op.op].right, op);
+          ? missingForTransaction(permissions, op, keys)
+          : missingForOperation(permissions, KEY_OPS[op.op].right, op, keys);
       if (missing !== undefined) return missing;
     }
   }
@@ -445,8 +445,9 @@ function missingForOperation(
   permissions: AccessPermissions,
   permission: 'read' | 'write',
   { key, to, prefix, if: conditions }: KeyOperation,
+  keys: StoredKeys | undefined,
 ): MissingPermission | undefined {
-  if (!covers(permissions, permission, { key, to, prefix }))
+  if (!covers(permissions, permission, { key, to, prefix }, keys))
     return key === undefined ? { right: permission, prefix: prefix ?? '' } : { right: permission, key, to };
   if (conditions === undefined) return undefined;
   for (const condition of conditions) {
@@ -456,16 +457,20 @@ function missingForOperation(
   return undefined;
 }
 
-/** `isTextOnly`: no key is binary, so a range may extend to the first text after a prefix, such as from п to р. */
 function covers(
-  { read, write, isTextOnly }: AccessPermissions & { readonly isTextOnly?: boolean },
+  { read, write }: AccessPermissions,
   right: 'read' | 'write',
   target: KeyTarget,
+  keys?: StoredKeys,
 ): boolean {
   const keyOrPrefix = target.key ?? target.prefix ?? '';
   const range = target.to === undefined ? undefined : rangeOf(target);
-  const isCovered = (prefix: string) =>
-    range === undefined ? hasPrefix(keyOrPrefix, prefix) : isWithinPrefix(range, prefix, isTextOnly);
+  const isCovered = (prefix: string) => {
+    if (range === undefined) return hasPrefix(keyOrPrefix, prefix);
+    if (isWithinPrefix(range, prefix)) return true;
+    const overhang = binaryOverhang(range, prefix);
+    return overhang !== undefined && keys?.isEmpty(overhang) === true;
+  };
   return write.some(isCovered) || (right === 'read' && read.some(isCovered));
 }
 

@@ -223,7 +223,7 @@ function admitWrite(store: Store, command: WriteCommand): SessionWrite | Outcome
 
 function authorizeWrite(store: Store, command: WriteCommand): Failure | undefined {
   const login = loginOf(command);
-  const denial = store.access.checkPermission(login, command);
+  const denial = store.access.checkPermission(login, command, store);
   if (denial !== undefined || command.op !== 'txn') return denial ?? authorizeLease(store, command, login);
   for (const ops of [command.then, command.else ?? []]) {
     for (const [index, op] of ops.entries()) {

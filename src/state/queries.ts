@@ -1,19 +1,21 @@
+import type { KeyRange } from '../kv/key-range.ts';
 import { list, MAX_PAGE_BYTES } from '../kv/list.ts';
 import { get } from '../kv/replies.ts';
-import { failure } from '../wire/errors.ts';
+import { type Failure, failure } from '../wire/errors.ts';
 import type { LeaseId } from '../wire/fields.ts';
 import { jsonBytesOf, jsonStringBytes } from '../wire/json.ts';
 import { LIMITS } from '../wire/limits.ts';
 import type { ReadRequest, RequestOf } from '../wire/ops.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 import { listChanges } from './change-list.ts';
+import { HistoricalKeys } from './historical-keys.ts';
 import { checkLeaseKeys, isLeaseVisible } from './lease-permissions.ts';
 import type { Lease } from './leases.ts';
 import { listPolicies } from './policy-requests.ts';
 import { range } from './ranges.ts';
 import type { Store, Work } from './store.ts';
 import { validate } from './validate.ts';
-import { runToCompletion } from './work.ts';
+import { runToCompletion, WorkMeter } from './work.ts';
 
 const MAX_LEASE_JSON_BYTES = 128;
 
@@ -24,6 +26,8 @@ export function readStore(
   login?: number,
   maxBytes = MAX_PAGE_BYTES,
 ): Outcome {
+  if (query.op === 'range' || query.op === 'validate')
+    return runToCompletion(readRangeInSteps(store, query, login, maxBytes));
   const denial = store.access.checkPermission(login, query);
   if (denial !== undefined) return failed(denial);
   switch (query.op) {
@@ -31,10 +35,6 @@ export function readStore(
       return get(store, query.key);
     case 'list':
       return list(store, query, maxBytes);
-    case 'range':
-      return runToCompletion(range(store, query, maxBytes));
-    case 'validate':
-      return runToCompletion(validate(store, query));
     case 'leases':
       return query.lease === undefined
         ? listLeases(store, query)
@@ -56,9 +56,32 @@ export function* readRangeInSteps(
   login?: number,
   maxBytes = MAX_PAGE_BYTES,
 ): Work<Outcome> {
-  const denial = store.access.checkPermission(login, query);
+  const denial =
+    query.op === 'range' && query.rev !== undefined
+      ? yield* authorizePastRange(store, query, query.rev, login)
+      : store.access.checkPermission(login, query, store);
   if (denial !== undefined) return failed(denial);
   return yield* query.op === 'range' ? range(store, query, maxBytes) : validate(store, query);
+}
+
+/** What a range has beyond the permitted prefix must have been empty at the requested revision. */
+function* authorizePastRange(
+  store: Store,
+  query: RequestOf<'range'>,
+  rev: number,
+  login: number | undefined,
+): Work<Failure | undefined> {
+  const overhangs: KeyRange[] = [];
+  const isEmpty = (overhang: KeyRange): boolean => {
+    overhangs.push(overhang);
+    return false;
+  };
+  const denial = store.access.checkPermission(login, query, { isEmpty });
+  const [overhang] = overhangs;
+  if (denial === undefined || overhang === undefined) return denial;
+  const keys = yield* HistoricalKeys.atRevision(store, overhang, rev, new WorkMeter());
+  if ('code' in keys) return keys;
+  return keys.count === 0 ? undefined : denial;
 }
 
 /** Serves a read before stage 5. The node's own store may be stale, so the reply has `"local": true`. */

@@ -213,7 +213,6 @@ export class Store {
   raiseFeatureLevel(featureLevel: number): void {
     if (featureLevel <= this.#featureLevel) return;
     this.#featureLevel = featureLevel;
-    if (featureLevel >= FEATURE_LEVEL.binaryKeys) this.access = this.access.withBinaryKeys();
     if (this.usesFastHash) this.#fastHashAfterRev = Math.min(this.#fastHashAfterRev, this.#keys.rev);
   }
 
@@ -349,6 +348,10 @@ export class Store {
       this.#keys.tree.editRange(key, lastKey, true, visit);
     }
     return keys.length;
+  }
+
+  isEmpty(range: KeyRange): boolean {
+    return this.countUpTo(range, 1) === 0;
   }
 
   /** Counts the keys of a range, stopping at `limit`. */
