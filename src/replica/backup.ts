@@ -33,6 +33,7 @@ export function streamBackup(
   // Copy the store, since writes continue while the backup is sent.
   const copy = new Store(store);
   const reply = { rev: copy.rev, applied: index, hash: copy.hash };
+  copy.history.dropExtension();
   copy.downgradeForBackup();
   const text = storage.snapshots.openStream(header, serializeStore(copy, true));
   sendBackup({ text, ...reply }, responder, clock);

@@ -173,6 +173,7 @@ export class Compaction {
     this.#bytesSinceSnapshot = 0;
     const startedAt = this.#clock.now();
     const copy = new Store(this.#context.store);
+    copy.history.dropExtension();
     const onWritten = (snapshotInfo: SnapshotInfo | undefined) => {
       this.#isWriting = false;
       log('entry %d: %o, %d ms', index, snapshotInfo, this.#clock.now() - startedAt);

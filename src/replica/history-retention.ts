@@ -32,7 +32,7 @@ export class HistoryRetention {
   adjust(): void {
     const { store, clock, memory } = this.#context;
     const { history } = store;
-    const { revisions, characters, time, extendedTime } = this.#bounds;
+    const { characters, extendedTime } = this.#bounds;
     const baseCharacters = memory.isFull ? characters / FULL_MEMORY_DIVISOR : characters;
     if (extendedTime === undefined) {
       if (history.bounds.characters !== baseCharacters)
@@ -41,8 +41,8 @@ export class HistoryRetention {
     }
     history.setBounds({
       ...this.#bounds,
-      characters: Math.max(baseCharacters, this.#spareCharacters()),
-      persisted: { revisions: time === undefined ? revisions : Number.POSITIVE_INFINITY, characters },
+      characters: baseCharacters,
+      extendedCharacters: this.#spareCharacters(),
     });
     if (history.earlyCompactions > this.#earlyCompactions) this.#shortUntil = clock.now() + extendedTime;
     this.#earlyCompactions = history.earlyCompactions;

@@ -219,7 +219,11 @@ export class Access {
    * Returns an error that names the first missing permission, if any. With `keys`, a range may exceed a permitted prefix
    * by a `binaryOverhang` that is empty, as it always is below `FEATURE_LEVEL.binaryKeys`.
    */
-  checkPermission(login: number | undefined, request: Request | WriteRequest, keys?: StoredKeys): Failure | undefined {
+  checkPermission(
+    login: number | undefined,
+    request: Request | WriteRequest,
+    keys?: StoredKeys,
+  ): Failure | undefined {
     if (!this.#isOn) return undefined;
     const permission = PERMISSION_BY_OP.get(request.op);
     if (permission === 'none') return undefined;

@@ -31,8 +31,8 @@ export interface HistoryBounds {
   readonly time?: number;
   /** Like `time`, but as far as spare memory allows (see `HistoryRetention`). */
   readonly extendedTime?: number;
-  /** The part of the history that snapshots and backups include; all of it by default. */
-  readonly persisted?: Pick<HistoryBounds, 'revisions' | 'characters'>;
+  /** The size that spare memory currently allows. It has no effect while it is below `characters`. */
+  readonly extendedCharacters?: number;
 }
 
 export const UNBOUNDED_HISTORY: HistoryBounds = {
@@ -137,17 +137,25 @@ export class History {
     return this.#earlyCompactions;
   }
 
-  /** The last revision that snapshots and backups omit. */
-  get lastOmittedRev(): number {
-    const { persisted } = this.#bounds;
-    if (persisted === undefined) return this.#compactedRev;
-    let low = Math.max(this.#compactedRev, this.#lastRev - persisted.revisions);
-    for (let high = this.#lastRev; low < high; ) {
-      const middle = low + Math.floor((high - low) / 2);
-      if (this.charactersAfter(middle) > persisted.characters) low = middle + 1;
+  /**
+   * Drops the revisions that only spare memory holds. A copy for a snapshot or a backup must do so at once: it can live
+   * for minutes, and would keep that memory in use when the keys need it.
+   */
+  dropExtension(): void {
+    const { revisions, characters, time, extendedTime } = this.#bounds;
+    if (extendedTime === undefined) return;
+    let rev = Math.max(this.#compactedRev, time === undefined ? this.#lastRev - revisions : 0);
+    for (let high = this.#lastRev; rev < high; ) {
+      const middle = rev + Math.floor((high - rev) / 2);
+      if (this.charactersAfter(middle) > characters) rev = middle + 1;
       else high = middle;
     }
-    return low;
+    this.#compactedAttribution = this.attributionOf(rev);
+    this.#removedCharacters = this.#addedCharacters - this.charactersAfter(rev);
+    this.#compactedRev = rev;
+    const chunkCount = Math.floor((rev + 1 - this.#firstRev) / REVISIONS_PER_CHUNK);
+    this.#chunks.splice(0, chunkCount);
+    this.#firstRev += chunkCount * REVISIONS_PER_CHUNK;
   }
 
   /** The characters of the retained revisions after this one. */
@@ -169,7 +177,7 @@ export class History {
   /**
    * Records the progress of the watches: synced ones have every revision through `dispatchedRev`, and those that are
    * catching up have every revision through `deliveredRev`. To retain undelivered revisions, the history may grow to
-   * twice its bounds, plus one revision of any size.
+   * twice its bounds, plus one revision of any size. `extendedCharacters` is not doubled, since no more memory is spare.
    */
   setWatchProgress(dispatchedRev: number, deliveredRev = dispatchedRev): void {
     this.#dispatchedRev = dispatchedRev;
@@ -307,12 +315,14 @@ export class History {
 
   get #shouldRemoveOldest(): boolean {
     if (this.#compactedRev < Math.min(this.#compactTargetRev, this.#dispatchedRev)) return true;
-    const { revisions, characters } = this.#bounds;
+    const { revisions, characters, extendedCharacters = 0 } = this.#bounds;
     const count = this.#lastRev - this.#compactedRev;
     const isOldestUndelivered = this.#compactedRev >= this.#deliveredRev;
     if (isOldestUndelivered && count <= 1) return false;
-    if (this.characters > (isOldestUndelivered ? 2 * characters + this.#largestNeededCharacters : characters))
-      return true;
+    const maxCharacters = isOldestUndelivered
+      ? Math.max(2 * characters, extendedCharacters) + this.#largestNeededCharacters
+      : Math.max(characters, extendedCharacters);
+    if (this.characters > maxCharacters) return true;
     if (count <= (isOldestUndelivered ? 2 * revisions : revisions)) return false;
     return !this.#isOldestRecent;
   }

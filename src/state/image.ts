@@ -66,7 +66,7 @@ export function* serializeStore(
   for (const [key, entry, owner] of store.ownedEntries())
     yield owner === 0 ? [key, ...entryToTuple(entry)] : [key, ...entryToTuple({ lease: 0, ...entry }), owner];
   // Older versions would let a watch start anywhere in the history, so they do not get the inherited part.
-  const historyBaseRev = Math.max(history.lastOmittedRev, includeAuditLog ? 0 : history.inherited);
+  const historyBaseRev = includeAuditLog ? history.compacted : Math.max(history.compacted, history.inherited);
   const { date } = history.attributionOf(historyBaseRev);
   const inherited = history.inherited > 0 ? history.inherited : undefined;
   yield includeAuditLog

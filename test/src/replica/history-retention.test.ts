@@ -57,6 +57,15 @@ describe('the extended history of a node with an etcd port', () => {
     expect(store.history.characters).to.be.within(BOUNDS.characters - 2_000, BOUNDS.characters);
   });
 
+  it('a lagging watcher does not make the history outgrow the spare memory', () => {
+    const { store, memory, write } = startStore(8_000_000);
+    memory.others = 1_600_000;
+    store.history.setWatchProgress(0, 0);
+    write(290);
+    expect(store.history.characters).to.be.above(2 * BOUNDS.characters);
+    expect(memory.usedBytes / memory.maxBytes).to.be.below(0.46);
+  });
+
   it('a compaction on request causes no notice', () => {
     const { store, write, retention } = startStore(100_000_000);
     write(50);
@@ -72,8 +81,12 @@ describe('the extended history of a node with an etcd port', () => {
     ] as const) {
       const { store, write } = startStore(100_000_000, bounds);
       write(100);
+      const copy = new Store(store);
+      copy.history.dropExtension();
+      expect(copy.history.characters).to.be.at.most(BOUNDS.characters);
+      expect(store.history.compacted).to.equal(0);
       const reader = new ImageReader();
-      for (const record of serializeStore(new Store(store))) reader.addRecord(record);
+      for (const record of serializeStore(copy)) reader.addRecord(record);
       const { history, rev } = reader.finish();
       expect(rev - history.compacted).to.equal(revisions);
       expect(history.at(history.compacted + 1)).to.deep.equal(store.history.at(history.compacted + 1));
