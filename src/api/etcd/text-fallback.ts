@@ -1,7 +1,8 @@
 /**
  * Below `FEATURE_LEVEL.binaryKeys`, the log can hold neither range bounds that are not UTF-8 nor comparisons of bytes.
  * etcd clients need both even for text, since the end of a prefix can fall inside a character. A write that is rejected
- * for them is repeated in its text form. If it has a binary key or operand, it is rejected again.
+ * for them, or for a comparison with a negative lease id, is repeated in a form that has the same effect at such a
+ * level. If it has a binary key or operand, it is rejected again.
  */
 import { isDataUrl } from '../../wire/binary-value.ts';
 import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
@@ -38,6 +39,12 @@ function toTextOp(op: KeyOp): KeyOp {
 }
 
 function toTextCondition(condition: Condition): Condition {
+  if (Number(condition.lease) < 0) {
+    // No lease has a negative id yet, so the result is the same for every key.
+    const isAlwaysTrue = condition.is === '>' || condition.is === '!=';
+    const { lease: _, ...keys } = condition;
+    return withTextBounds({ ...keys, is: '<', version: isAlwaysTrue ? Number.MAX_SAFE_INTEGER : 0 });
+  }
   const { bytes, ...textCondition } = condition;
   return withTextBounds(bytes && isDataUrl(condition.value ?? '') ? condition : textCondition);
 }

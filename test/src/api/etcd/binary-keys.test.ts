@@ -155,6 +155,17 @@ long.describe('binary keys with other features', function () {
       client.call('Txn', { compare: [{ ...range, target: 3, result: 1, value }] });
     expect(await isGreater('a')).to.include({ succeeded: true });
     expect(await isGreater('\xff')).to.include({ code: GRPC_STATUS.FAILED_PRECONDITION });
+    const comparesWithNegativeLease = async (result: number) => {
+      const reply = await client.call('Txn', { compare: [{ ...range, target: 4, result, lease: -1 }] });
+      expect(reply).not.to.have.property('error');
+      return (reply as { succeeded?: boolean }).succeeded === true;
+    };
+    expect(await Promise.all([0, 1, 2, 3].map(comparesWithNegativeLease))).to.deep.equal([
+      false,
+      true,
+      false,
+      true,
+    ]);
     await fixture.logIn({ write: ['п'] });
     expect(await fixture.connect('app').request('range', { key: 'п', to: 'р' })).to.include({ count: 1 });
     await fixture.admin.request('access', { on: false });
