@@ -113,7 +113,7 @@ export interface SetOptions<Id extends LeaseId = Unchecked> extends ChangeOption
 }
 
 export interface GrantOptions extends CallOptions {
-  /** The id of the new lease: a positive integer, or a decimal string beyond 2^53. Default: the cluster assigns one. */
+  /** The id of the new lease: a non-zero integer, or a decimal string beyond ±2^53. Default: the cluster assigns one. */
   readonly lease?: LeaseId;
 }
 

@@ -80,7 +80,7 @@ function parseLeaseIdArg(invocation: Invocation): LeaseId {
 }
 
 function rejectArgument({ args: [action, text = ''] }: Invocation, name: string): never {
-  const rule = name === 'TTL' ? 'seconds, or a duration such as 5m' : 'a positive integer';
+  const rule = name === 'TTL' ? 'seconds, or a duration such as 5m' : 'a non-zero 64-bit integer';
   const problem =
     text === ''
       ? `missing argument ${name}`

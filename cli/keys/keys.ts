@@ -480,6 +480,6 @@ function parseLeaseFlag({ flags: { lease } }: Invocation): LeaseId | undefined {
   const id = parseLeaseId(String(lease).replace(/^\+?0*(?=\d)/, ''));
   if (id !== undefined) return id;
   throw new UsageError(
-    `set: --lease must be an integer of at least 1, not ${JSON.stringify(escapeInvisible(String(lease)))}`,
+    `set: --lease must be a non-zero 64-bit integer, not ${JSON.stringify(escapeInvisible(String(lease)))}`,
   );
 }

@@ -225,7 +225,8 @@ describe('the transaction, watch, lease, lock, election and service commands', f
       for (const [args, message] of [
         [['lease', 'grnat', '5'], 'did you mean grant?'],
         [['lease', 'grant'], 'missing argument TTL'],
-        [['lease', 'renew', 'x'], 'ID must be a positive integer'],
+        [['lease', 'renew', 'x'], 'ID must be a non-zero 64-bit integer'],
+        [['set', '/a', 'b', '--lease', '0'], '--lease must be a non-zero 64-bit integer'],
         [['lease', 'list', '7'], 'takes no arguments'],
       ] as const) {
         const { status, err } = await run(args);
