@@ -1,8 +1,9 @@
 import { escapedByteAt, isBinaryKey, keyFromBytes, keyToBytes, utf8ByteOf } from './binary-key.ts';
 
 /**
- * Compares strings by their bytes (see `binary-key.ts`), which for text is the order of code points. JavaScript's `<`
- * compares UTF-16 code units instead, and so sorts U+FF5E after U+1F600, whose surrogates are smaller.
+ * Compares strings by their bytes. Only for text is that the order of code points: an escape in a binary key sorts as
+ * the byte that it stands for (see `binary-key.ts`). JavaScript's `<` compares UTF-16 code units instead, and so sorts
+ * U+FF5E after U+1F600, whose surrogates are smaller.
  */
 export function byCodePoint(a: string, b: string): number {
   const length = Math.min(a.length, b.length);
