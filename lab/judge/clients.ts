@@ -179,12 +179,15 @@ export class Clients {
     for (const key of this.#keys) await this.read(ids, key);
     this.assertLinearizable();
     let difference: readonly ClientOperation[] | undefined;
-    const areEqual = await this.#cluster.waitFor(async () => {
+    const summarise = () => JSON.stringify(difference?.map(({ node, key, value }) => [node, key, value]));
+    await this.#cluster.waitFor(async () => {
+      const previous = summarise();
       await this.sync(ids);
       difference = await this.#findDifference(ids);
-      return difference === undefined;
-    }, LIVENESS_TIMEOUT_MS / 2);
-    if (areEqual || difference === undefined) return;
+      // A late write can make nodes differ for a moment, but both have applied it by the end of the next sync.
+      return difference === undefined || (difference.every(({ ok }) => ok) && summarise() === previous);
+    });
+    if (difference === undefined) return;
     const nodes = difference.map(({ node }) => node).join(' and ');
     const message = `${nodes} have different values for ${difference[0]?.key}, although both have applied later writes`;
     throw new Violation('stateMachineSafety', message, { operations: difference });

@@ -193,14 +193,13 @@ export const ELECTION_CHECKS: readonly Check[] = [
       await clients.commitMany(majority, '/committed', 8);
       // The deposed leader reaches a follower, which must reject its entries, before the new leader can correct it.
       const successor = await monitor.waitForLeader(majority);
-      cluster.heal();
-      cluster.cut(deposed, successor.id);
-      cluster.cut(successor.id, deposed);
+      cluster.partition([successor.id]);
       await cluster.watchFor(
         async () => (await monitor.status(deposed))?.role === 'follower',
         ELECTION_WAIT_MS,
       );
       await clients.getStale(deposed, '/uncommitted/1');
+      await clients.verify(without(cluster.ids, successor.id));
       cluster.partitionWithoutLoss();
       await clients.verify(cluster.ids);
       await cluster.restart(deposed);
