@@ -71,7 +71,7 @@ export const MISTAKES: readonly Mistake[] = [
   },
   {
     name: 'no-consistency-check',
-    check: 'deposed-leader',
+    check: 'divergent-logs',
     patches: [['self.log.term_at(prev_index) != request["prev_term"]', 'False']],
   },
   {
@@ -101,7 +101,7 @@ export const MISTAKES: readonly Mistake[] = [
   },
   {
     name: 'term-not-persisted',
-    check: 'durable-vote',
+    check: 'failover',
     patches: [[SAVE_TERM_AND_VOTE, 'replace_records(self.state_path, [0, None])']],
   },
   {

@@ -16,8 +16,8 @@ import sys
 import time
 
 HEARTBEAT_INTERVAL_S = 0.08
-ELECTION_TIMEOUT_S = (0.5, 1.0)
-RPC_TIMEOUT_S = 0.9
+ELECTION_TIMEOUT_S = (0.6, 1.2)
+RPC_TIMEOUT_S = 2
 MAX_ENTRIES_PER_APPEND = 64
 ENTRIES_PER_SNAPSHOT = 100
 MAX_LINE_BYTES = 16 << 20
@@ -103,31 +103,38 @@ class Log:
         replace_records(self.path, [snapshot, *entries])
 
 
-class Connection:
-    """Sends one RPC at a time to a peer, and reconnects after any failure."""
+class Peer:
+    """Sends RPCs to another node, each over a connection that no other RPC is using."""
 
     def __init__(self, address):
-        self.address = address
-        self.reader = self.writer = None
+        self.address = split_address(address)
+        self.idle_connections = []
 
     async def call(self, request):
         """Returns the reply, or None if there was none in time."""
         try:
             return await asyncio.wait_for(self.exchange(request), RPC_TIMEOUT_S)
         except (OSError, ValueError, asyncio.TimeoutError):
-            self.close()
             return None
 
-    async def exchange(self, request):
-        if not self.writer:
-            self.reader, self.writer = await asyncio.open_connection(*split_address(self.address))
-        self.writer.write(encode(request))
-        return json.loads(await self.reader.readline())
+    async def connect(self):
+        while self.idle_connections:
+            reader, writer = self.idle_connections.pop()
+            if not reader.at_eof() and not writer.is_closing():
+                return reader, writer
+            writer.close()
+        return await asyncio.open_connection(*self.address)
 
-    def close(self):
-        if self.writer:
-            self.writer.transport.abort()
-        self.reader = self.writer = None
+    async def exchange(self, request):
+        reader, writer = await self.connect()
+        try:
+            writer.write(encode(request))
+            reply = json.loads(await reader.readline())
+        except BaseException:
+            writer.transport.abort()
+            raise
+        self.idle_connections.append((reader, writer))
+        return reply
 
 
 class Progress:
@@ -143,7 +150,7 @@ class Progress:
 class Node:
     def __init__(self, node_id, addresses, voters, directory):
         self.id = node_id
-        self.addresses = addresses
+        self.peers = {id: Peer(address) for id, address in addresses.items()}
         self.state_path = os.path.join(directory, "state")
         self.term, self.voted_for = read_records(self.state_path) or (0, None)
         self.log = Log(os.path.join(directory, "log"), voters)
@@ -218,9 +225,7 @@ class Node:
             self.spawn(self.request_vote(peer, request))
 
     async def request_vote(self, peer, request):
-        connection = Connection(self.addresses[peer])
-        reply = await connection.call(request)
-        connection.close()
+        reply = await self.peers[peer].call(request)
         if reply:
             self.observe_term(reply["term"])
             if reply["granted"] and self.role == "candidate" and self.term == request["term"]:
@@ -255,11 +260,10 @@ class Node:
             progress.wake.set()
 
     async def replicate(self, peer, progress):
-        connection = Connection(self.addresses[peer])
         while self.progress.get(peer) is progress:
             progress.wake.clear()
             read_round = self.read_round
-            reply = await connection.call(self.next_request(progress))
+            reply = await self.peers[peer].call(self.next_request(progress))
             if not reply:
                 await asyncio.sleep(HEARTBEAT_INTERVAL_S)
                 continue
@@ -275,7 +279,6 @@ class Node:
                 heartbeat = asyncio.get_running_loop().call_later(HEARTBEAT_INTERVAL_S, progress.wake.set)
                 await progress.wake.wait()
                 heartbeat.cancel()
-        connection.close()
 
     def next_request(self, progress):
         prev_index = progress.next_index - 1
@@ -408,7 +411,7 @@ class Node:
 
     async def on_change_membership(self, request):
         members = request.get("members")
-        if not isinstance(members, list) or not members or any(id not in list(self.addresses) for id in members):
+        if not isinstance(members, list) or not members or any(id not in list(self.peers) for id in members):
             raise Rejected("members must be a list of ids from --nodes")
         await self.commit_in_current_term()
         if self.configuration()["index"] > self.commit_index:
