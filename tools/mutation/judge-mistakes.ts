@@ -46,7 +46,7 @@ export const MISTAKES: readonly Mistake[] = [
   { name: 'log-not-persisted', check: 'durability', patches: [[APPEND_TO_FILE, 'pass']] },
   {
     name: 'local-reads',
-    check: 'stale-reads',
+    check: 'deposed-leader',
     patches: [['await self.confirm_leadership()', 'pass']],
   },
   {
