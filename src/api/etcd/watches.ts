@@ -135,7 +135,7 @@ class WatchStream implements Client {
       if (this.#watches.has(id))
         throw new EtcdError('INVALID_ARGUMENT', 'mvcc: duplicate watch ID provided on the WatchStream');
       // As in etcd, an invalid request uses up no id.
-      if (request.watchId === 0) this.#nextId += 1;
+      if (request.watchId === 0) this.#nextId = Number(id) + 1;
       const startRev = from === 0 ? this.#defaultStartRev : from;
       const watchRequest = { op: 'watch', ...watched, prev: prevKv } as const;
       const { rev, watch: number } = await this.#startWatch(watchRequest, startRev);
@@ -172,8 +172,9 @@ class WatchStream implements Client {
   }
 
   #firstFreeId(): number {
-    while (this.#watches.has(this.#nextId)) this.#nextId += 1;
-    return this.#nextId;
+    let id = this.#nextId;
+    while (this.#watches.has(id)) id += 1;
+    return id;
   }
 
   /** If `startRev` is in the future, watches from the next revision instead. If rate-limited, waits and retries. */

@@ -262,6 +262,16 @@ describe('watches of etcd clients', () => {
     expect(ids).to.deep.equal([0, -1, -1, 1]);
   });
 
+  it('an invalid watch does not skip an id that is in use', async () => {
+    const stream = open();
+    const key = Buffer.from('/ids');
+    stream.create({ key }, { key, watchId: 1 }, { key, rangeEnd: key });
+    stream.call.write({ cancelRequest: { watchId: 1 } });
+    stream.create({ key });
+    for (let count = 0; count < 4; count += 1) await stream.next();
+    expect(await stream.next()).to.include({ watchId: 1, created: true });
+  });
+
   it('an empty range is reported before a duplicate id', async () => {
     const stream = open();
     const key = Buffer.from('/ids');
