@@ -74,14 +74,6 @@ export const WORKLOADS: readonly Workload[] = [
     goal: 1,
   },
   {
-    name: 'stm, 60 keys, with writes',
-    connections: 10,
-    clients: 30,
-    args: size => `stm --keys=60 --keys-per-txn=2 --total=${size}`,
-    initialSize: 500,
-    goal: 1,
-  },
-  {
     name: 'lease-keepalive',
     connections: 10,
     clients: 100,
