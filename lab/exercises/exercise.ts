@@ -1,4 +1,4 @@
-import { readFileSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, posix } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { wrap } from '../../cli/program/layout.ts';
@@ -27,9 +27,9 @@ interface BaseExercise {
   readonly paper: string;
   /** The situation, in a few sentences. */
   readonly story: string;
-  /** A bug exercise also runs the scenario that catches its mutant. */
+  /** Run after the reaction tests, and in a bug exercise after the scenario that catches its mutant. */
   readonly tests: readonly TestSelection[];
-  /** Hints, revealed one at a time. The last one nearly gives the answer. */
+  /** Hints, revealed one at a time. None of them contains the solution. */
   readonly hints: readonly string[];
   /** What the production code does, and why. Shown when the exercise is solved. */
   readonly production: string;
@@ -40,7 +40,7 @@ export interface RuleExercise extends BaseExercise {
   readonly kind: 'write the rule';
   /** The source file that contains the rule. */
   readonly file: string;
-  /** The rule in words. The learner's file has it as a comment in place of the code. */
+  /** What the code must achieve, but not how. The learner's file has it as a comment in place of the code. */
   readonly rule: string;
   /** The code of the rule. It occurs once in the file. */
   readonly code: string;
@@ -117,9 +117,20 @@ export function rebaseImports(text: string, from: string, to: string): string {
   );
 }
 
+/** The tests that explain a wrong solution: those of the stage's reactions.test.ts whose suite names the exercise. */
+export function reactionTestsOf({ name }: Exercise): Extract<TestSelection, { file: string }> {
+  const prefix = `${Number.parseInt(name, 10)}-`;
+  const stage = readdirSync(join(PROJECT_ROOT, 'stages')).find(directory => directory.startsWith(prefix));
+  return { file: `stages/${stage}/reactions`, titles: [name] };
+}
+
 export function testsOf(exercise: Exercise): readonly TestSelection[] {
   const scenario = exercise.kind === 'find the bug' ? mutantOf(exercise).caughtBy : undefined;
-  return typeof scenario === 'string' ? [{ scenario }, ...exercise.tests] : exercise.tests;
+  return [
+    reactionTestsOf(exercise),
+    ...(typeof scenario === 'string' ? [{ scenario }] : []),
+    ...exercise.tests,
+  ];
 }
 
 /** The simulator scenario that demonstrates the exercise's bug, if there is one. */

@@ -72,7 +72,10 @@ export async function withAttempt<T>(
   }
 }
 
-async function compileAttempt(exercise: Exercise, { text, directory, path }: Attempt): Promise<string> {
+export async function compileAttempt(
+  exercise: Exercise,
+  { text, directory, path }: Attempt,
+): Promise<string> {
   const options = { target: 'es2023', verbatimModuleSyntax: true, useDefineForClassFields: true };
   try {
     const { code } = await transform(text, {

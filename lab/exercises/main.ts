@@ -4,12 +4,11 @@ import { createInterface } from 'node:readline';
 import { wrap } from '../../cli/program/layout.ts';
 import { alignColumns, colourise } from '../../cli/program/output.ts';
 import { messageOf } from '../../sim/violation.ts';
-import { truncateText } from '../../src/wire/text.ts';
 import { EXERCISES } from './catalog.ts';
 import { type Exercise, fileOf, scenarioOf } from './exercise.ts';
 import { BUILD_COPIES_DIR, isPassed, judge, type Verdict } from './judge.ts';
 import { type ReplayServer, serveReplay } from './replay.ts';
-import { mostInformative, ruleOf } from './rules.ts';
+import { describeFailures, MAX_LINE_CHARS } from './report.ts';
 import { Workspace } from './workspace.ts';
 
 const USAGE = `usage: npm run learn                   lists the exercises, and what is done
@@ -22,11 +21,8 @@ const USAGE = `usage: npm run learn                   lists the exercises, and w
   --again    begins the exercise again; your file is kept beside the new one`;
 const FLAGS = ['--once', '--hint', '--film', '--again', '--help'];
 
-const MAX_LINE_CHARS = 92;
 /** Unlike `fs.watch`, polling also sees a file that an editor replaces. */
 const POLL_INTERVAL_MS = 150;
-const MAX_FAILURES_SHOWN = 3;
-const MAX_MESSAGE_CHARS = 300;
 
 // Tests override the workspace directory with this variable.
 const workspace = new Workspace(process.env.RAFTLINE_EXERCISES);
@@ -86,21 +82,7 @@ function printVerdict(exercise: Exercise, verdict: Verdict): void {
     return;
   }
   print(colourise('bad', tests === 1 ? 'The test fails.' : `${failures.length} of ${tests} tests fail.`));
-  const shownFailures = mostInformative(failures).slice(0, MAX_FAILURES_SHOWN);
-  for (const failure of shownFailures) {
-    const rule = ruleOf(failure);
-    print();
-    printParagraph(rule ?? failure.title, '  ');
-    const location = failure.location ? ` (${failure.location})` : '';
-    printParagraph(`${firstLines(failure.message)}${location}`, '    ');
-    if (rule !== undefined) printParagraph(`test: ${failure.title}`, '    ');
-  }
-  if (failures.length > shownFailures.length) print(`\n  and ${failures.length - shownFailures.length} more`);
-}
-
-/** The first lines of an error message, without the object dumps that an assertion may append. */
-function firstLines(message = ''): string {
-  return truncateText(message.split('\n', 2).join(' '), MAX_MESSAGE_CHARS);
+  for (const line of describeFailures(failures)) print(line);
 }
 
 function openHint(exercise: Exercise): void {

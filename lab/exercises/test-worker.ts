@@ -12,6 +12,14 @@ export interface WorkerJob {
   readonly path: string;
 }
 
+/** A case in which the code reacted wrongly, in words. */
+export interface ReactionReport {
+  readonly state: string;
+  readonly message: string;
+  readonly expected: string;
+  readonly actual: string;
+}
+
 export interface TestResult {
   readonly title: string;
   /** The test's file; undefined for a simulator scenario. */
@@ -20,6 +28,8 @@ export interface TestResult {
   readonly message: string | undefined;
   /** The line of the learner's file where an exception came from. */
   readonly location: string | undefined;
+  /** Set by the failure of a reaction test. */
+  readonly reaction?: ReactionReport | undefined;
 }
 
 /** The worker's messages: a test has started, a test has finished, or all have. */
@@ -45,10 +55,16 @@ async function runFile(tree: string, selection: Extract<TestSelection, { file: s
   await mocha.loadFilesAsync();
   if (selectTests(mocha.suite, selection) === 0)
     throw new Error(`no matching test in test/${selection.file}.test.ts`);
-  const reportResult = (test: Mocha.Runnable, error?: Error) => {
+  const reportResult = (test: Mocha.Runnable, error?: Error & Pick<TestResult, 'reaction'>) => {
     const { title } = test;
     const file = `test/${selection.file}.test.ts`;
-    report({ title, file, message: error && messageOf(error), location: locationOf(error) });
+    report({
+      title,
+      file,
+      message: error && messageOf(error),
+      location: locationOf(error),
+      reaction: error?.reaction,
+    });
   };
   await new Promise<void>(resolve => {
     const runner = mocha.run(() => resolve());

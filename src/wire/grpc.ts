@@ -358,7 +358,7 @@ export function* lengthDelimitedFields(
 }
 
 /** Reads a varint of up to 32 bits. Returns its value and the offset just past it. */
-function readVarint(bytes: Buffer, from: number): readonly [value: number, end: number] {
+export function readVarint(bytes: Buffer, from: number): readonly [value: number, end: number] {
   let value = 0;
   for (let offset = from, scale = 1; ; offset += 1, scale *= 128) {
     const byte = bytes[offset] ?? 0;

@@ -20,6 +20,15 @@ export function initialState(
   };
 }
 
+/** The terms of the entries in a log. */
+export function termsOf({ log }: State): readonly number[] {
+  const { base, last } = log;
+  return Array.from(
+    { length: last.index - base.index },
+    (_, offset) => log.termAt(base.index + 1 + offset) ?? 0,
+  );
+}
+
 /**
  * One Raft core without a cluster. The test plays its peers, message by message. Its disk syncs after each Ready cycle.
  */

@@ -15,13 +15,13 @@ export const ELECTION_EXERCISES: readonly Exercise[] = [
     story:
       'Terms are the clock of Raft. Each message carries one, and so every node learns how late it is. A leader that was away learns in this way that its time is over.',
     file: ELECTION_SOURCE,
-    rule: 'the term of the message is later than that of this node, so the node enters it. It is a follower there. `#becomeFollower(term)` does that.',
+    rule: 'the message shows that a later term has begun. Bring this node up to date, whatever its role, before the message is handled.',
     code: 'this.#becomeFollower(message.term);',
     stub: '',
     tests: [PAPER_TESTS, SCHEDULE_TESTS],
     hints: [
       'This must happen before the message is handled: the vote of the new term is still free.',
-      'this.#becomeFollower(message.term);',
+      'Term, vote, role and leader all change. One private method of this class does all of that.',
     ],
     production:
       'One line in one place, before any chapter sees the message. A message of an earlier term never gets that far, and its sender is told the current term. There are two exceptions, which protect a working leader: a PreVote request changes no term, and a node that hears its leader ignores candidates.',
@@ -34,14 +34,14 @@ export const ELECTION_EXERCISES: readonly Exercise[] = [
     story:
       'The leader dies. All followers have heard its last heartbeat at the same moment, so they time out at the same moment, too. Each votes for itself, and nobody wins. Then they try again, all at the same moment.',
     file: ELECTION_SOURCE,
-    rule: 'a node waits for a random time between one and two election timeouts. `this.#random()` is evenly distributed in [0, 1). Time is counted in whole ticks.',
+    rule: 'choose how many ticks this node waits, between one and two times `electionTicks`, so that split votes do not repeat. The simulator must be able to replay the choice.',
     code: 'this.#electionTimeout = electionTicks + Math.floor(this.#random() * (electionTicks + 1));',
     stub: 'this.#electionTimeout = electionTicks;',
     tests: [PAPER_TESTS],
     hints: [
       'The shortest time stays as it is: a node must not time out while its leader works.',
-      'Add a random number of ticks, from 0 to `electionTicks`.',
-      'electionTicks + Math.floor(this.#random() * (electionTicks + 1))',
+      '`this.#random` is the injected generator. Its values are evenly distributed in [0, 1).',
+      'Add a random number of ticks, from 0 to `electionTicks`, each time the timer restarts.',
     ],
     production:
       'A new timeout is drawn whenever the node begins to wait, so two unlucky nodes do not stay in step. The core has no random number generator of its own: `random` is injected, so the simulator can replay every election exactly.',
@@ -54,14 +54,14 @@ export const ELECTION_EXERCISES: readonly Exercise[] = [
     story:
       'Two nodes want to lead the same term. Each needs a majority, and two majorities always share a node. Everything depends on that node.',
     file: ELECTION_SOURCE,
-    rule: 'this node is free to vote for `from` if it has not voted in this term and knows no leader of it, or if it has voted for the same candidate before: its answer may have been lost.',
+    rule: 'decide whether the vote of this term is available to the candidate `from`. Requests can be repeated, responses can be lost, and a term that has a leader needs no more votes.',
     code: ': state.votedFor === from || (state.votedFor === null && state.leader === null);',
     stub: ': true;',
     tests: [PAPER_TESTS, SCHEDULE_TESTS],
     hints: [
       '`state.votedFor` is the candidate that has the vote of this term, or null.',
       'A candidate asks again when it hears nothing. The second answer has to be the same as the first.',
-      'state.votedFor === from || state.votedFor === null, and the second case only without a leader.',
+      'There are two cases: the vote is already with this candidate, or it is unused and `state.leader` is unknown.',
     ],
     production:
       'The vote is a field of the state that is on the disk. `State.setTermAndVote` checks the rule once more, and throws when a second vote would be given: a cluster with two leaders in one term loses data, so the node stops instead.',
@@ -95,7 +95,7 @@ export const ELECTION_EXERCISES: readonly Exercise[] = [
     story:
       'A new leader finds an entry of an earlier leader in its log, and copies it to the others. Now a majority has it. Is it committed? Figure 8 has the answer, and it is the most famous trap of Raft.',
     file: 'stages/4-log-replication/replication.ts',
-    rule: 'nothing is committed if `index` is not beyond the commit index, or if the entry there is not of the current term of this leader.',
+    rule: 'a majority has the log up to `index`. Return, and so commit nothing, unless that is progress and no later leader can overwrite the entry there.',
     code: 'if (index <= state.commitIndex || log.termAt(index) !== state.term) return;',
     stub: 'if (index <= state.commitIndex) return;',
     tests: [
@@ -106,7 +106,7 @@ export const ELECTION_EXERCISES: readonly Exercise[] = [
     hints: [
       'In (c) of Figure 8 a majority has entry 2 of term 2. In (d) it is overwritten all the same. Who won that election, and why could it?',
       'An entry of the own term protects all entries before it: nobody without it can win an election any more.',
-      '`log.termAt(index)` has to be `state.term`.',
+      'Compare the term of the entry at `index` with the term of this leader.',
     ],
     production:
       'An earlier entry is committed together with the first entry of the own term. So that this does not have to wait for a client, each leader begins with an entry that does nothing. That is the next exercise.',
@@ -119,11 +119,15 @@ export const ELECTION_EXERCISES: readonly Exercise[] = [
     story:
       'All clients are asleep. A leader dies, and a new one is elected. Its log has entries that the old one had committed, and it may not commit them by counting, as you know. Without a new write it would never find out, and no read could be answered.',
     file: 'stages/6-election/raft.ts',
-    rule: 'the new leader appends NO_OP to its log. `this.state.termStartIndex` becomes the index of that entry: reads wait until it is committed. `propose` takes a list, and returns the index of the first entry.',
+    rule: 'make sure that this leader learns which entries are committed, even if no client writes, and that it serves no read until then.',
     code: 'this.state.termStartIndex = this.#replication.propose([NO_OP]);',
     stub: '',
     tests: [PAPER_TESTS, SCHEDULE_TESTS],
-    hints: ['One statement does both.', 'this.state.termStartIndex = this.#replication.propose([NO_OP]);'],
+    hints: [
+      'An entry of the own term commits all entries before it. This file imports one that does nothing.',
+      'Reads wait until the entry at `termStartIndex` of the state is committed.',
+      '`propose` takes a list, and returns the index of the first entry.',
+    ],
     production:
       'The entry costs a few bytes in each term. Three rules rest on it: earlier entries are committed with it, reads wait for it, and from stage 8 on no membership change starts before it.',
   },
@@ -131,7 +135,7 @@ export const ELECTION_EXERCISES: readonly Exercise[] = [
     name: '6/two-leaders',
     kind: 'find the bug',
     title: 'two nodes lead the same term',
-    paper: 'Figure 2, State: "updated on stable storage before responding to RPCs"',
+    paper: '§5.2; Figure 2',
     story:
       'The rule "one vote in a term" is there, and it is correct. But after a power cut, a node votes a second time in the same term, and two leaders are elected.',
     mutant: 'a vote is sent before it is durable',
@@ -148,8 +152,7 @@ export const ELECTION_EXERCISES: readonly Exercise[] = [
     name: '6/old-votes',
     kind: 'find the bug',
     title: 'a leader that nobody has elected',
-    paper:
-      '§5.2: "if it receives votes from a majority of the servers in the full cluster for the same term"',
+    paper: '§5.2; Figure 2, Candidates',
     story:
       'A candidate gets one vote, and no more. It tries again in the next term, and gets one vote there, from somebody else. Now it leads.',
     mutant: 'votes of an earlier campaign count',

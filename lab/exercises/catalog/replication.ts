@@ -16,7 +16,7 @@ export const REPLICATION_EXERCISES: readonly Exercise[] = [
     story:
       'A leader sends entries, and names the one just before them by its index and term. The follower was away for a while. Perhaps it lacks that entry, or has one of another leader in its place. If it appended the new entries all the same, its log would have a gap or a false past.',
     file: REPLICATION_SOURCE,
-    rule: 'reject the request if this log has no entry at `prevIndex`, or one that is not of the term `prevTerm`.',
+    rule: 'the leader names the entry before its new ones by `prevIndex` and `prevTerm`. Reject the request unless that proves that the two logs are identical up to there.',
     code: 'if (log.termAt(prevIndex) !== prevTerm) {',
     stub: 'if (prevIndex > log.last.index) {',
     tests: [PAPER_TESTS, SCHEDULE_TESTS],
@@ -36,7 +36,7 @@ export const REPLICATION_EXERCISES: readonly Exercise[] = [
     story:
       'Entries arrive, and the follower may have some of them already. The simplest way would be to cut the log off there and to append what came. Your file does that. But messages can be late: an old one brings entries 1 to 3, while the log has been acknowledged up to 9.',
     file: REPLICATION_SOURCE,
-    rule: 'find the first of the new entries that this log lacks, or has in another term. The log is replaced from there on. The result is the position of that entry in `entries`, or -1 when all of them are there already.',
+    rule: 'make this log agree with `entries`, without losing an entry that the leader may have counted. The code below replaces the log from position `firstNewOffset` of `entries` on; with -1 it changes nothing.',
     code: 'const firstNewOffset = entries.findIndex(entry => log.termAt(entry.index) !== entry.term);',
     stub: 'const firstNewOffset = entries.length > 0 ? 0 : -1;',
     tests: [PAPER_TESTS, { scenario: 'old messages change nothing' }, SCHEDULE_TESTS],
@@ -56,7 +56,7 @@ export const REPLICATION_EXERCISES: readonly Exercise[] = [
     story:
       'The leader knows for each log up to where it agrees with its own, for example 7, 7, 4, 9 and 5. An entry is safe when more than half of the nodes have it. Up to which index is that true?',
     file: 'src/raft/configuration.ts',
-    rule: 'return the highest number N such that more than half of the `values` are at least N; 0 if there are none.',
+    rule: '`values` has the last matching index of each voter. Return the highest index that is safe, or 0 if there are no voters.',
     code: `  let highest = 0;
   for (const candidate of values) {
     if (candidate <= highest) continue;
@@ -79,7 +79,7 @@ export const REPLICATION_EXERCISES: readonly Exercise[] = [
     name: '4/unchecked-commit',
     kind: 'find the bug',
     title: 'nodes apply different entries',
-    paper: 'Figure 2, AppendEntries 5: "min(leaderCommit, index of last new entry)"',
+    paper: '§5.3; Figure 2, AppendEntries RPC',
     story:
       'A follower has some entries that a former leader left there. The new leader has not compared them yet. All messages arrive, no disk fails, and still two nodes apply different commands at the same index.',
     mutant: 'a follower commits entries that no message has verified',
@@ -96,7 +96,7 @@ export const REPLICATION_EXERCISES: readonly Exercise[] = [
     name: '4/acknowledged-and-lost',
     kind: 'find the bug',
     title: 'an acknowledged write is gone after a power cut',
-    paper: 'Figure 2, State: "updated on stable storage before responding to RPCs"',
+    paper: '§5.3; Figure 2',
     story:
       'A client has got its "ok". Then the power fails, and when all nodes are back, the write does not exist. The leader counted correctly. But some of what it counted was not true any more.',
     mutant: 'entries are acknowledged before they are durable',
@@ -117,7 +117,7 @@ export const REPLICATION_EXERCISES: readonly Exercise[] = [
     story:
       'A leader is cut off together with one follower. It still leads, as far as it knows, and its clients wait for ever. It needs to notice that it cannot commit anything.',
     file: 'stages/5-heartbeats/heartbeats.ts',
-    rule: 'the leader has a quorum if a majority of the voters was active since the last count. `progress` knows who was. The leader itself has no `progress`, and counts as active.',
+    rule: 'decide whether this leader could still commit, judging by the voters that it has heard from since the last check. `progress` has a record for each other node.',
     code: `this.#state.hasQuorum = quorum.hasMajority(
       voter => voter === id || progress.get(voter)?.isActive === true,
     );`,
@@ -126,7 +126,7 @@ export const REPLICATION_EXERCISES: readonly Exercise[] = [
     hints: [
       '`quorum.hasMajority(test)` tells whether the voters that pass a test are a majority.',
       '`progress.get(voter)?.isActive` is true when that node has sent something since the last count.',
-      'quorum.hasMajority(voter => voter === id || …)',
+      'The leader has no record in `progress`, but it is a voter too.',
     ],
     production:
       'In stage 5 such a leader rejects requests at once, with an error that says why. From stage 6 on it steps down, so that its clients look for the leader that the other side may have elected.',
@@ -139,7 +139,7 @@ export const REPLICATION_EXERCISES: readonly Exercise[] = [
     story:
       'A leader was paused for a minute. Meanwhile the others have elected another one, and a client has changed a key there. Now the old leader wakes up, and somebody asks it for that key. It has an answer at hand, and the answer is old.',
     file: 'stages/5-heartbeats/heartbeats.ts',
-    rule: 'go on only if a majority has answered this round of heartbeats, whose number is `roundNumber`, or a later one. `progress.get(voter)?.ackedRound` is the latest round that a node has answered. This node itself needs no answer.',
+    rule: 'the reads arrived just before heartbeat round `roundNumber` started. Return, and so keep them waiting, unless the responses prove that this node still led at that time. `progress` has a record for each other node.',
     code: `if (!quorum.hasMajority(voter => voter === id || (progress.get(voter)?.ackedRound ?? 0) >= roundNumber))
         return;`,
     stub: 'if (!quorum.hasMajority(voter => voter === id || progress.has(voter))) return;',
@@ -151,7 +151,7 @@ export const REPLICATION_EXERCISES: readonly Exercise[] = [
     hints: [
       'Each heartbeat has the number of its round, and each answer repeats it. An answer to round 7 proves that the node followed this leader after round 7 began.',
       'The read came before the round began. So the answer must be to that round or a later one.',
-      'quorum.hasMajority(voter => voter === id || (progress.get(voter)?.ackedRound ?? 0) >= roundNumber)',
+      '`ackedRound` in `progress` is the latest round that a node has responded to. The leader needs no response from itself.',
     ],
     production:
       'One round confirms all reads that came before it, so thousands of reads cost one heartbeat to each node. Nothing is written to the log. Production uses no clocks for this: a lease of the leader would save the round, but a clock that runs too slowly would then return old values.',

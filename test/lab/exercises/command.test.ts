@@ -78,12 +78,13 @@ long.describe('npm run learn', function () {
     const before = ORIGINALS.map(file => readFileSync(join(PROJECT_ROOT, file), 'utf8'));
     const run = learn('2/majority');
     await waitForOutput(run, 'Judging your file');
-    await waitForOutput(run, '3 of 6 tests fail.');
+    await waitForOutput(run, '6 of 12 tests fail.');
+    await waitForOutput(run, 'expected: replies to the client');
     edit(WRONG_SOLUTION, 'proposal.written.size >= majority');
-    await waitForOutput(run, '4 of 6 tests fail.');
+    await waitForOutput(run, '7 of 12 tests fail.');
     edit('proposal.written.size >= majority', CORRECT_SOLUTION);
     expect(await run.exit).to.equal(0);
-    expect(run.output).to.include('Done: all 6 tests pass.').and.include('What production does');
+    expect(run.output).to.include('Done: all 12 tests pass.').and.include('What production does');
     expect(run.output, 'the next one, and not the first').to.include('Next: npm run learn 3/varint');
     expect(ORIGINALS.map(file => readFileSync(join(PROJECT_ROOT, file), 'utf8'))).to.deep.equal(before);
     const list = learn();

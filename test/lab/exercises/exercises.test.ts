@@ -35,12 +35,6 @@ function verdictFor(exercise: Exercise, text: string): Promise<Verdict> {
   return judge(exercise, { text, directory: directoryOf(exercise), path: fileOf(exercise) });
 }
 
-/** The exercise with only its first test, which is enough to show that a solution fails. */
-function withFirstTestOnly(exercise: Exercise): Exercise {
-  // A "find the bug" exercise needs no test here, since the scenario that catches its bug runs first.
-  return { ...exercise, tests: exercise.kind === 'find the bug' ? [] : exercise.tests.slice(0, 1) };
-}
-
 /** Alternative correct solutions: the code of the rule, and its replacement. */
 const OTHER_SOLUTIONS: readonly (readonly [name: string, code: string])[] = [
   ['0/get', '  return { ok: true, rev: store.rev, key, ...(store.get(key) ?? ABSENT_ENTRY) };'],
@@ -73,24 +67,6 @@ const OTHER_SOLUTIONS: readonly (readonly [name: string, code: string])[] = [
   ['8/joint', 'const sets = [voters, old].filter(set => set !== undefined);\n  return new Quorum(...sets);'],
 ];
 
-/** Likely mistakes, as replacements for the rule. */
-const WRONG_SOLUTIONS: readonly (readonly [name: string, code: string])[] = [
-  ['4/majority', '  return values.toSorted((a, b) => b - a)[Math.ceil(values.length / 2) - 1] ?? 0;'],
-  [
-    '5/stale-read',
-    'if (!quorum.hasMajority(voter => voter === id || (progress.get(voter)?.ackedRound ?? 0) > roundNumber)) return;',
-  ],
-  // With this mistake a node with an empty log gets no votes, so no leader is ever elected.
-  [
-    '6/up-to-date',
-    'const isUpToDate = lastTerm > lastEntry.term || (lastTerm === lastEntry.term && lastIndex > lastEntry.index);',
-  ],
-  ['6/no-op', 'this.#replication.propose([NO_OP]);'],
-  ['7/for-the-others', 'return [matchIndex];'],
-  ['8/joint', 'return new Quorum([...voters, ...(old ?? [])]);'],
-  ['8/one-change', 'const isStable = commitIndex >= configurationIndex;'],
-];
-
 describe('the exercises', () => {
   after(() => rmSync(BUILD_COPIES_DIR, { recursive: true, force: true }));
 
@@ -116,6 +92,25 @@ describe('the exercises', () => {
       expect(rule !== -1, exercise.name).to.equal(exercise.kind === 'write the rule');
       if (rule !== -1)
         expect(lines[rule - 1], 'no other comment gives the rule away').to.not.match(/^ *\/\/ /);
+    }
+  });
+
+  it('a prompt names no function that the solution has to call, and no hint contains a line of the solution', () => {
+    const callsIn = (code: string) => [...code.matchAll(/(\w+)\(/g)].map(([, name = '']) => name);
+    for (const exercise of EXERCISES) {
+      if (exercise.kind !== 'write the rule') continue;
+      const { name, title, paper, story, rule, hints, code, stub } = exercise;
+      const prompt = [title, paper, story, rule].join('\n');
+      const quotedCode = prompt.match(/`[^`]+`/g)?.join(' ') ?? '';
+      expect(quotedCode, `${name} quotes only names`).to.not.match(/[(=<>?]/);
+      for (const call of callsIn(code).filter(called => !callsIn(stub).includes(called)))
+        expect(quotedCode, name).to.not.match(new RegExp(`\\b${call}\\b`));
+      // The expression of each line, without the declaration or assignment around it.
+      const expressions = code
+        .split('\n')
+        .map(line => line.replace(/^.*? = |^\s*(?:return|if \(|:)|[;){ ]+$/g, '').trim());
+      for (const expression of expressions.filter(text => text.length > 20))
+        expect([prompt, ...hints].join('\n'), name).to.not.include(expression);
     }
   });
 
@@ -194,14 +189,6 @@ describe('the exercises', () => {
   });
 
   long.describe('each exercise', () => {
-    for (const exercise of EXERCISES) {
-      it(`the starter file fails the tests of ${exercise.name}`, async () => {
-        const stubResult = await verdictFor(withFirstTestOnly(exercise), brokenSourceOf(exercise));
-        expect(stubResult.error).to.equal(undefined);
-        expect(stubResult.failures).to.not.deep.equal([]);
-      });
-    }
-
     // An exercise with an alternative solution is checked with that solution instead.
     const others = new Set(OTHER_SOLUTIONS.map(([name]) => name));
     const rest = EXERCISES.filter(({ name }) => !others.has(name));
@@ -233,15 +220,6 @@ describe('the exercises', () => {
       const [failure] = (await verdictFor(exercise, text)).failures;
       expect(failure?.location).to.equal('src/kv/replies.ts:7');
     });
-
-    for (const [name, code] of WRONG_SOLUTIONS) {
-      it(`a typical mistake fails ${name}, and the tests explain what is wrong`, async () => {
-        const { exercise, text } = exerciseWithSolution(name, code);
-        const verdict = await verdictFor(withFirstTestOnly(exercise), text);
-        expect(verdict.error).to.equal(undefined);
-        expect(verdict.failures).to.not.deep.equal([]);
-      });
-    }
 
     for (const [name, code] of OTHER_SOLUTIONS) {
       it(`another correct solution passes ${name}`, async () => {

@@ -1,0 +1,62 @@
+import { wrap } from '../../cli/program/layout.ts';
+import { truncateText } from '../../src/wire/text.ts';
+import { mostInformative, ruleOf } from './rules.ts';
+import type { ReactionReport, TestResult } from './test-worker.ts';
+
+export const MAX_LINE_CHARS = 92;
+const MAX_FAILURES_SHOWN = 3;
+const MAX_MESSAGE_CHARS = 300;
+const REACTION_LABELS = ['state', 'message', 'expected', 'actual'] as const;
+const LABEL_CHARS = 10;
+
+/**
+ * The lines that explain failed tests. Wrong reactions come first, followed by one property of the paper that they
+ * violate. Other assertions need their test's source to be understood, so they are shown only if there is nothing else.
+ */
+export function describeFailures(failures: readonly TestResult[]): readonly string[] {
+  const reactions = failures.filter(({ reaction }) => reaction !== undefined);
+  const others = mostInformative(failures.filter(({ reaction }) => reaction === undefined));
+  const violation = others.filter(failure => ruleOf(failure) !== undefined).slice(0, 1);
+  const shown =
+    reactions.length === 0
+      ? others.slice(0, MAX_FAILURES_SHOWN)
+      : [...reactions.slice(0, MAX_FAILURES_SHOWN - violation.length), ...violation];
+  const lines = shown.flatMap(failure => [
+    '',
+    ...(failure.reaction ? describeReaction(failure, failure.reaction) : describeAssertion(failure)),
+  ]);
+  return failures.length > shown.length
+    ? [...lines, '', `  and ${failures.length - shown.length} more`]
+    : lines;
+}
+
+function describeReaction(failure: TestResult, reaction: ReactionReport): readonly string[] {
+  const texts = { ...reaction, actual: withLocation(reaction.actual, failure) };
+  return [
+    ...paragraph(failure.title, '  '),
+    ...REACTION_LABELS.flatMap(label => paragraph(texts[label], `    ${`${label}:`.padEnd(LABEL_CHARS)}`)),
+  ];
+}
+
+function describeAssertion(failure: TestResult): readonly string[] {
+  const { title, file, message = '' } = failure;
+  const rule = ruleOf(failure);
+  const source = rule === undefined ? file : title;
+  return [
+    ...paragraph(rule ?? title, '  '),
+    // Later lines are object dumps that an assertion has appended.
+    ...paragraph(withLocation(message.split('\n', 2).join(' '), failure), '    '),
+    ...(source === undefined ? [] : paragraph(source, '    test: ')),
+  ];
+}
+
+function withLocation(text: string, { location }: TestResult): string {
+  return `${truncateText(text, MAX_MESSAGE_CHARS)}${location ? ` (${location})` : ''}`;
+}
+
+/** Wraps a text after a prefix, with a hanging indent. */
+function paragraph(text: string, prefix: string): readonly string[] {
+  return wrap(text, MAX_LINE_CHARS - prefix.length).map(
+    (line, index) => `${index === 0 ? prefix : ' '.repeat(prefix.length)}${line}`,
+  );
+}

@@ -1,0 +1,267 @@
+import { DEFAULT_TIMING } from '../../../src/raft/core.ts';
+import type { Envelope, RequestVote } from '../../../src/raft/messages.ts';
+import { Raft } from '../../../stages/6-election/raft.ts';
+import { itReacts, listOf, nodeIds } from '../../shared/reactions.ts';
+import { initialState, ScriptedNode, termsOf } from '../../shared/scripted-node.ts';
+
+const { electionTicks } = DEFAULT_TIMING;
+
+type Node = ScriptedNode<Raft>;
+
+function nodeWith(...args: Parameters<typeof initialState>): Node {
+  return new ScriptedNode(new Raft(initialState(...args), DEFAULT_TIMING, () => 0));
+}
+
+function voteRequest(term: number, lastIndex = 0, lastTerm = 0): RequestVote {
+  return { type: 'request-vote', term, pre: false, transfer: false, lastIndex, lastTerm };
+}
+
+const describeVote = (isGranted: boolean) => (isGranted ? 'grants its vote' : 'denies its vote');
+
+function requestVote(node: Node, request: RequestVote): string {
+  node.receive('n2', request);
+  const [response] = node.sent('vote', 'n2');
+  return response === undefined ? 'does not respond' : describeVote(response.granted);
+}
+
+/** Ticks until the node starts its next PreVote phase, and returns the number of ticks. */
+function ticksUntilCampaign(node: Node): number {
+  for (let ticks = 1; ticks <= 100 * electionTicks; ticks += 1) {
+    node.raft.tick();
+    if (node.sent('request-vote').length > 0) return ticks;
+  }
+  return Number.POSITIVE_INFINITY;
+}
+
+describe('stage 6: a message of a later term (exercise 6/later-term)', () => {
+  const ROLES = {
+    follower: () => nodeWith([], { term: 1, vote: 'n3' }),
+    candidate: () => nodeWith().campaign(),
+    leader: () => nodeWith().lead(),
+  };
+  const rejection = { type: 'append-refused', term: 5, prevIndex: 0, hint: 0, hintTerm: 0 } as const;
+  const denial = { type: 'vote', term: 5, pre: false, granted: false } as const;
+  const heartbeat = { type: 'heartbeat', term: 5, commit: 0, round: 1 } as const;
+  for (const [title, role, description, message, vote, leader] of [
+    ['a leader steps down', 'leader', 'an AppendEntries rejection', rejection, null, null],
+    ['a candidate gives up', 'candidate', 'a denied vote', denial, null, null],
+    ['a follower follows the new leader', 'follower', 'a heartbeat', heartbeat, null, 'n2'],
+    ['a follower can vote again', 'follower', 'a RequestVote', voteRequest(5), 'n2', null],
+  ] as const) {
+    const describeNode = (state: Pick<Node['state'], 'role' | 'term' | 'votedFor' | 'leader'>) =>
+      `is a ${state.role} in term ${state.term}, with votedFor ${state.votedFor} and leader ${state.leader}`;
+    itReacts(
+      `in a later term, ${title}`,
+      {
+        state: `n1 is a ${role} in term 1, and has voted in that term`,
+        message: `${description} of term 5 from n2`,
+        expected: describeNode({ role: 'follower', term: 5, votedFor: vote, leader }),
+      },
+      () => {
+        const node = ROLES[role]();
+        node.receive('n2', message);
+        return describeNode(node.state);
+      },
+    );
+  }
+});
+
+describe('stage 6: the election timeout (exercise 6/patience)', () => {
+  const CAMPAIGNS = 20;
+  for (const [title, first, later, min, max] of [
+    ['the shortest timeout is electionTicks', 0, 0, 10, 11],
+    ['the timeouts are spread evenly', 0.5, 0.5, 14, 16],
+    ['the longest timeout is twice electionTicks', 0.999, 0.999, 19, 20],
+    ['each campaign draws a new timeout', 0, 0.999, 19, 20],
+  ] as const) {
+    const values =
+      first === later ? `always returns ${later}` : `returned ${first} at startup, and ${later} since`;
+    const expected = `campaigns every ${min} to ${max} ticks`;
+    itReacts(
+      title,
+      {
+        state: `electionTicks is ${electionTicks}, and random() ${values}`,
+        message: `no message arrives, so ${CAMPAIGNS} campaigns fail`,
+        expected,
+      },
+      () => {
+        let value: number = first;
+        const node = new ScriptedNode(new Raft(initialState(), DEFAULT_TIMING, () => value));
+        value = later;
+        ticksUntilCampaign(node);
+        const waits = Array.from({ length: CAMPAIGNS }, () => ticksUntilCampaign(node));
+        if (waits.every(ticks => ticks >= min && ticks <= max)) return expected;
+        return `campaigns every ${[...new Set([Math.min(...waits), Math.max(...waits)])].join(' to ')} ticks`;
+      },
+    );
+  }
+});
+
+describe('stage 6: one vote in a term (exercise 6/one-vote)', () => {
+  for (const [title, vote, leader, isGranted] of [
+    ['the first candidate gets the vote', null, null, true],
+    ['a second candidate gets no vote', 'n3', null, false],
+    ['a node that has voted for itself has no vote left', 'n1', null, false],
+    ['a repeated request gets the same response', 'n2', null, true],
+    ['no vote is granted in a term that has a leader', null, 'n3', false],
+  ] as const) {
+    itReacts(
+      title,
+      {
+        state: `n1 is in term 2, has voted for ${vote ?? 'nobody'}, and follows ${leader ?? 'no leader'}`,
+        message: 'a RequestVote of term 2 from n2, whose log is up to date',
+        expected: describeVote(isGranted),
+      },
+      () => {
+        const node = nodeWith([], { term: 2, vote });
+        if (leader !== null) node.receive(leader, { type: 'heartbeat', commit: 0, round: 1 });
+        return requestVote(node, voteRequest(2));
+      },
+    );
+  }
+});
+
+describe('stage 6: the election restriction (exercise 6/up-to-date)', () => {
+  const LOG = [1, 2, 3];
+  for (const [title, lastIndex, lastTerm, isGranted] of [
+    ['a longer log that ends in an earlier term gets no vote', 9, 2, false],
+    ['a shorter log that ends in the same term gets no vote', 2, 3, false],
+    ['an equal log gets the vote', 3, 3, true],
+    ['a longer log that ends in the same term gets the vote', 4, 3, true],
+    ['a shorter log that ends in a later term gets the vote', 1, 4, true],
+  ] as const) {
+    itReacts(
+      title,
+      {
+        state: `n1 has not voted in term 5, and its log has entries of the terms ${listOf(LOG)}`,
+        message: `a RequestVote of term 5 with lastIndex ${lastIndex} and lastTerm ${lastTerm}`,
+        expected: describeVote(isGranted),
+      },
+      () => requestVote(nodeWith(LOG, { term: 5 }), voteRequest(5, lastIndex, lastTerm)),
+    );
+  }
+});
+
+describe('stage 6: entries of earlier terms (exercise 6/own-term)', () => {
+  for (const [title, match, commitIndex] of [
+    ['an entry of an old term is not committed by counting', 2, 1],
+    ['an entry of the previous term is not committed by counting', 3, 1],
+    ['the first entry of the current term commits all entries before it', 4, 4],
+    ['the last entry of the current term is committed by counting', 5, 5],
+  ] as const) {
+    itReacts(
+      title,
+      {
+        state:
+          'n1 leads three nodes in term 4; its log has the terms [1, 2, 3, 4, 4], and its commit index is 1',
+        message: `n2 acknowledges the entries up to ${match}`,
+        expected: `has the commit index ${commitIndex}`,
+      },
+      () => {
+        const node = nodeWith([1, 2, 3], { commit: 1 }).elect();
+        node.propose();
+        node.runReady();
+        node.receive('n2', { type: 'appended', match });
+        return `has the commit index ${node.state.commitIndex}`;
+      },
+    );
+  }
+});
+
+describe('stage 6: the first entry of a term (exercise 6/no-op)', () => {
+  for (const commit of [1, 2]) {
+    itReacts(
+      `a new leader appends one no-op, ${commit === 2 ? 'even if its whole log is committed' : 'to commit earlier entries'}`,
+      {
+        state: `n1 is a candidate in term 2; its log has the terms [1, 1], and its commit index is ${commit}`,
+        message: 'the votes of a majority',
+        expected: 'has a log with the terms [1, 1, 2]',
+      },
+      () => `has a log with the terms ${listOf(termsOf(nodeWith([1, 1], { commit }).elect().state))}`,
+    );
+  }
+
+  for (const [title, match, expected] of [
+    ['a read waits until the no-op is committed', 2, 'keeps the read waiting'],
+    ['a read is served once the no-op is committed', 3, 'serves the read'],
+  ] as const) {
+    itReacts(
+      title,
+      {
+        state: 'n1 was elected with two committed entries in its log, and a read is waiting',
+        message: `n2 acknowledges the entries up to ${match}, and responds to every heartbeat`,
+        expected,
+      },
+      () => {
+        const node = nodeWith([1, 1], { commit: 2 }).elect();
+        node.raft.heartbeats.requestReadIndex(1);
+        node.runReady();
+        node.receive('n2', { type: 'appended', match });
+        node.runReady();
+        node.receive('n2', { type: 'heartbeat-answer', round: node.raft.heartbeats.round });
+        node.runReady();
+        return node.reads.length > 0 ? 'serves the read' : 'keeps the read waiting';
+      },
+    );
+  }
+});
+
+describe('stage 6: durable votes (exercise 6/two-leaders)', () => {
+  const hasVote = (envelopes: readonly Envelope[]) =>
+    envelopes.some(({ message }) => message.type === 'vote' && message.granted);
+  for (const [title, isRepeated] of [
+    ['a vote is sent when it is durable', false],
+    ['a repeated vote is sent when it is durable', true],
+  ] as const) {
+    itReacts(
+      title,
+      {
+        state: `n1 is in term 1, and ${isRepeated ? 'is still writing its vote for n2 to disk' : 'has not voted'}`,
+        message: 'a RequestVote of term 1 from n2',
+        expected: 'sends its vote after the fsync',
+      },
+      () => {
+        const node = nodeWith([], { term: 1 });
+        if (isRepeated) {
+          node.receive('n2', voteRequest(1));
+          node.raft.ready();
+        }
+        node.receive('n2', voteRequest(1));
+        const { messages, messagesAfterSync } = node.raft.ready();
+        if (hasVote(messages)) return 'sends its vote before the fsync';
+        return hasVote(messagesAfterSync) ? 'sends its vote after the fsync' : 'never sends its vote';
+      },
+    );
+  }
+});
+
+describe('stage 6: counting votes (exercise 6/old-votes)', () => {
+  const grant = (node: Node, pre: boolean, voters: readonly string[]) => {
+    const term = node.state.term + (pre ? 1 : 0);
+    for (const id of voters) node.receive(id, { type: 'vote', term, pre, granted: true });
+    node.runReady();
+  };
+  const FIRST = 'n1 is a candidate of five nodes in term 1, with the pre-votes of n2 and n3';
+  const TIMED_OUT = 'n1 got the vote of n2 in term 1, timed out, and is a pre-candidate of five nodes';
+  const SECOND = 'n1 got the vote of n2 in term 1, timed out, and is a candidate of five nodes in term 2';
+  for (const [title, state, voters, role] of [
+    ['votes of an earlier term do not count', SECOND, ['n5'], 'candidate'],
+    ['pre-votes do not count as votes', FIRST, ['n4'], 'candidate'],
+    ['votes do not count as pre-votes of the next campaign', TIMED_OUT, ['n4'], 'pre-candidate'],
+    ['a majority of one term elects a leader', SECOND, ['n4', 'n5'], 'leader'],
+  ] as const) {
+    const pre = state === TIMED_OUT;
+    const message = `a granted ${pre ? 'pre-vote' : 'vote'} from each of ${listOf(voters)}`;
+    itReacts(title, { state, message, expected: `is a ${role}` }, () => {
+      const node = nodeWith([], { voters: nodeIds(5) }).timeOut();
+      grant(node, true, ['n2', 'n3']);
+      if (state !== FIRST) {
+        grant(node, false, ['n2']);
+        ticksUntilCampaign(node);
+      }
+      if (state === SECOND) grant(node, true, ['n2', 'n3']);
+      grant(node, pre, voters);
+      return `is a ${node.state.role}`;
+    });
+  }
+});

@@ -1,0 +1,91 @@
+import { DEFAULT_TIMING } from '../../../src/raft/core.ts';
+import { State } from '../../../src/raft/state.ts';
+import { Raft } from '../../../stages/7-compaction/raft.ts';
+import { Snapshots } from '../../../stages/7-compaction/snapshots.ts';
+import { itReacts, listOf } from '../../shared/reactions.ts';
+import { initialState, ScriptedNode, termsOf } from '../../shared/scripted-node.ts';
+
+const describeSnapshot = (index: number, term: number) =>
+  `a snapshot that ends with entry ${index} of term ${term}`;
+
+describe('stage 7: the log after a snapshot is installed (exercise 7/what-stays)', () => {
+  const describeLog = (index: number, terms: readonly number[]) =>
+    `has a log that starts after entry ${index}, with the terms ${listOf(terms)}`;
+  for (const [title, log, index, term, retained] of [
+    ['the entries after a matching entry stay', [1, 1, 1], 2, 1, [1]],
+    ['the entries that stay may be of a later term', [1, 1, 2], 2, 1, [2]],
+    ['a log with an earlier term at that index is discarded', [1, 1, 1], 2, 2, []],
+    ['a log with a later term at that index is discarded', [1, 3, 3], 2, 2, []],
+    ['a log that has the term at another index is discarded', [1, 1, 2], 2, 2, []],
+    ['a log that ends before the snapshot is discarded', [1, 1, 1], 5, 1, []],
+  ] as const) {
+    itReacts(
+      title,
+      {
+        state: `a follower whose log has entries of the terms ${listOf(log)}`,
+        message: describeSnapshot(index, term),
+        expected: describeLog(index, retained),
+      },
+      () => {
+        const state = new State(initialState(log, { term: 4 }));
+        state.restore({ index, term }, state.configuration);
+        return describeLog(state.log.base.index, termsOf(state));
+      },
+    );
+  }
+});
+
+describe('stage 7: retaining the log for followers (exercise 7/for-the-others)', () => {
+  for (const [title, match, isHeld, base] of [
+    ['the entries that a follower has not acknowledged are retained', 3, true, 3],
+    ['nothing is retained for a follower that is down', 3, false, 6],
+    ['nothing is retained for a follower that has everything', 6, true, 6],
+  ] as const) {
+    itReacts(
+      title,
+      {
+        state: `the leader has sent 6 entries; n2 has acknowledged all, and n3 the first ${match}; the log is ${isHeld ? '' : 'not '}held for n3`,
+        message: 'the host asks to discard the entries up to 6, which a snapshot covers',
+        expected: `discards the entries up to ${base}`,
+      },
+      () => {
+        const node = new ScriptedNode(new Raft(initialState(), DEFAULT_TIMING, () => 0)).lead();
+        node.propose(5);
+        node.runReady();
+        node.acknowledge('n2');
+        node.receive('n3', { type: 'appended', match });
+        node.runReady();
+        const { snapshots } = node.raft;
+        snapshots.compact(node.state.log.last);
+        const { index } = snapshots.compactLog(6, { minIndex: 0, isHeldFor: id => id === 'n2' || isHeld });
+        return `discards the entries up to ${index}`;
+      },
+    );
+  }
+});
+
+describe('stage 7: stale snapshots (exercise 7/back-in-time)', () => {
+  const LOG = [1, 1, 1, 1, 1];
+  const describeDecision = (isInstalled: boolean) => `${isInstalled ? 'installs' : 'ignores'} the snapshot`;
+  for (const [title, role, index, term, isInstalled] of [
+    ['a snapshot before the commit index is ignored', 'follower', 2, 1, false],
+    ['a snapshot at the commit index is ignored', 'follower', 3, 1, false],
+    ['a snapshot that conflicts with uncommitted entries is installed', 'follower', 4, 2, true],
+    ['a snapshot beyond the log is installed', 'follower', 9, 2, true],
+    ['a leader installs no snapshot', 'leader', 9, 2, false],
+  ] as const) {
+    itReacts(
+      title,
+      {
+        state: `a ${role} whose log has the terms ${listOf(LOG)}; 3 entries are committed, and none is applied yet`,
+        message: describeSnapshot(index, term),
+        expected: describeDecision(isInstalled),
+      },
+      () => {
+        const state = new State(initialState(LOG, { term: 2, commit: 3 }));
+        state.role = role;
+        return describeDecision(new Snapshots(state).needsSnapshot({ index, term }));
+      },
+    );
+  }
+});
