@@ -85,7 +85,7 @@ function forEachNamedNode(
     const lines: string[] = [];
     for (const node of nodes) {
       await action(node);
-      lines.push(`${node.id} ${doneMessage}${node.pid === undefined ? '' : ` (pid ${node.pid})`}`);
+      lines.push(`${node.id} ${doneMessage}${pidSuffix(node.pid)}`);
     }
     return lines.join('\n');
   };
@@ -118,7 +118,8 @@ export const COMMANDS: Readonly<Record<string, LabCommand>> = {
     usage: 'stop n2',
     about: 'SIGTERM: lets the node shut down',
     run: forEachNamedNode('is stopped', node => {
-      if (node.pid === undefined) throw new Error(`${node.id} is not running: it is ${node.state}`);
+      const isRunning = node.pid !== undefined || node.state === 'running' || node.state === 'paused';
+      if (!isRunning) throw new Error(`${node.id} is not running: it is ${node.state}`);
       return node.stop();
     }),
   },
@@ -223,7 +224,7 @@ export const COMMANDS: Readonly<Record<string, LabCommand>> = {
       const [requestedId, ...extra] = parseIds(args);
       if (extra.length > 0) throw new Error('usage: add [n6]; one at a time');
       const { id, address, pid } = await cluster.add(requestedId);
-      return `${id} at ${address} votes now (pid ${pid})`;
+      return `${id} at ${address} votes now${pidSuffix(pid)}`;
     },
   },
   remove: {
@@ -240,6 +241,11 @@ export const COMMANDS: Readonly<Record<string, LabCommand>> = {
     },
   },
 };
+
+/** Simulated nodes have no process id. */
+function pidSuffix(pid: number | undefined): string {
+  return pid === undefined ? '' : ` (pid ${pid})`;
+}
 
 function parseIds(text: string): string[] {
   return text.split(/[\s,]+/).filter(id => id !== '');

@@ -160,7 +160,7 @@ export const FIRST_TOUR: readonly Tour[] = [
         until: (scene, since) =>
           hasNewLeader(scene, since) &&
           scene.leaders.length === 1 &&
-          minorityNodes(scene).some(({ view }) => view?.role === 'pre-candidate'),
+          minorityNodes(scene).every(({ view }) => view?.role === 'pre-candidate'),
         outcome:
           'The three elected a leader in a new term. The two ask around for votes as well, but two are not enough. The number that is needed, here three of five, is called the quorum. Only one side can ever reach it.',
       },
@@ -217,9 +217,12 @@ export const ELECTION_TOURS: Readonly<Record<Election, Tour>> = {
         pace: MESSAGE_PACE,
         commands: ({ paused }) => paused.map(id => `resume ${id}`),
         until: scene =>
-          scene.leaders.length === 1 && runningNodes(scene).every(({ process }) => process === 'running'),
+          scene.leaders.length === 1 &&
+          runningNodes(scene).every(
+            ({ process, view }) => process === 'running' && view?.leader === leaderOf(scene)?.id,
+          ),
         outcome:
-          'The first answer told it of the newer term, and it follows the new leader. Whoever sees a higher term accepts it.',
+          'A message from the others told it of the newer term. It stopped leading before it could commit anything, and follows the new leader.',
       },
     ],
   },
@@ -240,7 +243,7 @@ export const ELECTION_TOURS: Readonly<Record<Election, Tour>> = {
         commands: ({ leader, followers }) => [...followers.map(id => `delay ${id} 250ms`), `kill ${leader}`],
         until: hasSplitVote,
         outcome:
-          'Each had given its only vote to itself before the others asked. The votes were split, and nobody got three in time. So this term has no leader.',
+          'Each of them had given its only vote to itself before the others asked. The votes were split, and nobody can get three. So this term has no leader.',
       },
       {
         text: 'Now messages are quick again. Each computer waits for a time that it draws at random, and then asks again in a new term.',
@@ -252,18 +255,22 @@ export const ELECTION_TOURS: Readonly<Record<Election, Tour>> = {
         pace: ELECTION_PACE,
         commands: ({ leader, followers }) => [leader, ...followers].map(id => `delay ${id} 0`),
         until: scene => leaderOf(scene) !== undefined && scene.delays.size === 0,
-        outcome: 'One was first this time, and got three votes, with its own, before anybody else asked.',
+        outcome:
+          'The votes can split again, but sooner or later one computer is far enough ahead of the others. This one got at least three votes, with its own, and leads a new term.',
       },
     ],
   },
 };
 
-/** Whether a new term has several candidates and no leader, and one candidate has given up. */
+/** Whether a new term has so many candidates that none can win, and one of them has given up. */
 function hasSplitVote(scene: Scene, { term }: Baseline): boolean {
   const nodes = runningNodes(scene);
   const latestTerm = Math.max(...nodes.map(({ view }) => view?.term ?? 0));
   if (latestTerm <= term) return false;
   const candidates = nodes.filter(({ id, view }) => view?.term === latestTerm && view.votedFor === id);
   const hasGivenUp = candidates.some(({ view }) => view?.role === 'pre-candidate');
-  return candidates.length > 1 && hasGivenUp && scene.leaders.length === 0;
+  const votes = nodes.map(({ view }) => (view?.term === latestTerm ? view.votedFor : null));
+  const canWin = (id: string) =>
+    votes.filter(vote => vote === id || vote === null).length > scene.nodes.size / 2;
+  return !nodes.some(({ id }) => canWin(id)) && hasGivenUp && scene.leaders.length === 0;
 }

@@ -29,6 +29,8 @@ export class Sandbox implements SceneSource, LabCluster, TimeControl {
   /** The recorded actions that lie ahead after a rewind. */
   #futureActions: RecordedAction[] = [];
   #checkpoints: number[] = [];
+  /** The commands that reply when their membership change is complete. */
+  readonly #pendingChanges = new Set<{ isComplete(): boolean; resolve(): void }>();
   end = 0;
 
   constructor(options: TimedOptions) {
@@ -69,6 +71,15 @@ export class Sandbox implements SceneSource, LabCluster, TimeControl {
     const { version } = this.scene;
     this.#cluster.advance(timeMs);
     if (this.scene.version !== version) this.#recordCheckpoint();
+    for (const change of this.#pendingChanges) {
+      if (!change.isComplete()) continue;
+      this.#pendingChanges.delete(change);
+      change.resolve();
+    }
+  }
+
+  #waitForChange(isComplete: () => boolean): Promise<void> {
+    return new Promise(resolve => this.#pendingChanges.add({ isComplete, resolve }));
   }
 
   #recordCheckpoint(): void {
@@ -151,7 +162,7 @@ export class Sandbox implements SceneSource, LabCluster, TimeControl {
     };
     return {
       id,
-      address: id,
+      address: `${id}:7001`,
       pid: undefined,
       exit: undefined,
       state: state(),
@@ -219,12 +230,21 @@ export class Sandbox implements SceneSource, LabCluster, TimeControl {
     const id = requestedId ?? `n${Math.max(...numbers, ...removed) + 1}`;
     if (this.ids.includes(id)) throw new Error(`${id} already exists: choose another id, or omit it`);
     this.#perform({ do: 'add', node: id });
+    await this.#waitForChange(() => this.#isVoter(id));
     return this.node(id);
   }
 
   async remove(id: string): Promise<void> {
     this.#requireMembership();
     this.#perform({ do: 'remove', node: this.node(id).id });
+    await this.#waitForChange(() => !this.ids.includes(id));
+  }
+
+  /** Whether a leader has completed the change that gives a node its vote. */
+  #isVoter(id: string): boolean {
+    return [...this.scene.nodes.values()].some(
+      ({ view }) => view?.role === 'leader' && view.old === undefined && view.voters?.includes(id),
+    );
   }
 
   #requireMembership(): void {

@@ -4,7 +4,7 @@ import { Scenario } from '../../sim/core/scenario.ts';
 import { type InFlightMessage, Scene, type SceneSource, type TimeControl } from '../../sim/core/scene.ts';
 import { webStage } from '../../sim/core/stages.ts';
 import type { Message } from '../../src/raft/messages.ts';
-import { messageViewOf, viewOf } from '../../src/replica/view.ts';
+import { type LogView, messageViewOf, viewOf } from '../../src/replica/view.ts';
 import { Store } from '../../src/state/store.ts';
 
 /** The duration of a step, and the fraction of that duration during which messages move. */
@@ -145,7 +145,14 @@ export class ScenarioPlayer implements SceneSource, TimeControl {
     for (const id of cluster.ids) {
       const isRunning = cluster.isRunning(id);
       const view = isRunning ? viewOf(cluster.core(id), this.#store) : undefined;
-      scene.updateNode(id, isRunning ? 'running' : 'killed', view, this.#decisionTracer.stackOfNode(id));
+      const diskLog = isRunning ? undefined : diskLogOf(cluster, id);
+      scene.updateNode(
+        id,
+        isRunning ? 'running' : 'killed',
+        view,
+        this.#decisionTracer.stackOfNode(id),
+        diskLog,
+      );
     }
     scene.cuts = new Set(cluster.cuts);
     scene.inFlight = messagesInFlight(cluster, (from, to, message) =>
@@ -164,4 +171,11 @@ function messagesInFlight(
       cluster.queue(from, to).map((message, position) => toFlight(from, to, message, position)),
     ),
   );
+}
+
+function diskLogOf(cluster: CoreCluster, id: string): LogView {
+  const { entries, commit } = cluster.durable(id);
+  const last = entries.at(-1)?.index ?? commit;
+  const base = last - entries.length;
+  return { base, snapshot: base, commit, last, entries: entries.map(({ term }) => [term, 'on disk']) };
 }

@@ -3,7 +3,7 @@ import {
   countReplies,
   hasNewLeader,
   hasVoters,
-  isCaughtUp,
+  isSettled,
   leaderOf,
   logAt,
   runningNodes,
@@ -11,10 +11,13 @@ import {
   valueAt,
 } from './tour.ts';
 
+/** How long a replay at the next stage shows a write that waits for a majority. */
+const VISIBLE_WAIT_MS = 1_000;
+
 export const TOURS: readonly Tour[] = [
   {
     stage: 2,
-    title: 'Copies that differ for ever',
+    title: 'Copies that stay different',
     intro:
       'Programs, called clients, write values under names, called keys. n1 leads. It sends each change to the four others, and answers the client when a majority has written it.',
     steps: [
@@ -32,11 +35,13 @@ export const TOURS: readonly Tour[] = [
           answers: ['Yes', 'No'],
           correctIndex: 1,
         },
+        tables: ['keys', 'replies'],
         commands: () => ['kill n3', 'kill n4', 'kill n5', '@n1 set /app/db oracle'],
         until: (scene, since) =>
           countReplies(scene, since, /set \/app\/db: NO_QUORUM/) > 0 &&
           new Set(runningNodes(scene).map(node => valueAt(node, '/app/db'))).size === 2,
-        untilAtNextStage: scene =>
+        untilAtNextStage: (scene, { at }) =>
+          scene.now >= at + VISIBLE_WAIT_MS &&
           runningNodes(scene).length === 2 &&
           (logAt(scene, 'n1')?.last ?? 0) > (logAt(scene, 'n1')?.commit ?? 0),
         outcome:
@@ -55,12 +60,13 @@ export const TOURS: readonly Tour[] = [
           runningNodes(scene).filter(({ view }) => view?.size === 0).length === 3,
         untilAtNextStage: scene => runningNodes(scene).length === 5,
         outcome:
-          'They are empty. They never get the changes that they missed, and no later change will make the five nodes equal.',
+          'They are empty, and nobody sends them the changes that they missed. The nodes differ until a client happens to write this key again.',
       },
     ],
     why: 'Each change travels by itself. Nothing says which comes first, and nothing remembers which node lacks what. Stage 4 puts the changes into one sequence: the log.',
     next: {
       stage: 4,
+      tables: ['logs', 'keys'],
       until: scene => allHave(scene, '/app/db', 'oracle'),
       outcome:
         'The same at stage 4: the change waited in the log. When the nodes came back, they got all changes that they had missed, and all five are equal.',
@@ -80,7 +86,8 @@ export const TOURS: readonly Tour[] = [
         },
         commands: () => ['set /count 0', 'delay n3 300ms', 'delay n4 300ms', 'delay n5 300ms'],
         until: scene => allHave(scene, '/count', '0'),
-        outcome: 'Both clients read the counter now. Its revision is 1.',
+        outcome:
+          'All five have the counter. It was the first write, so its revision is 1. Suppose that two clients have read it.',
       },
       {
         text: 'Both write, each on the condition that the revision is still 1. Only one may succeed.',
@@ -89,6 +96,7 @@ export const TOURS: readonly Tour[] = [
           answers: ['One', 'Both'],
           correctIndex: 1,
         },
+        tables: ['keys', 'replies'],
         commands: () => ['set /count a --if-mod 1', 'set /count b --if-mod 1'],
         until: (scene, since) => countReplies(scene, since, /set \/count: done/) === 2,
         untilAtNextStage: (scene, since) => countReplies(scene, since, /set \/count/) === 2,
@@ -98,6 +106,7 @@ export const TOURS: readonly Tour[] = [
     why: 'The leader checks a condition when a change arrives, and writes when the followers have answered. In between, the second change passes the same check. With a log, the condition is checked when its entry is applied, in the order of the log.',
     next: {
       stage: 4,
+      tables: ['keys', 'replies'],
       until: (scene, since) =>
         countReplies(scene, since, /set \/count: CONFLICT/) === 1 &&
         countReplies(scene, since, /set \/count: done/) === 2,
@@ -108,18 +117,19 @@ export const TOURS: readonly Tour[] = [
     stage: 4,
     title: 'A stale read',
     intro:
-      'Now there is a log. The rows of boxes show it: a box is an entry, dashed until a majority has it on disk.',
+      'Now there is a log. The rows of boxes show it: a box is an entry, dashed until its node knows that it is committed.',
     steps: [
       {
         text: 'Write a key, and watch its box: first at n1, then at the others, then filled.',
         question: {
-          text: 'When is the box filled?',
+          text: 'When does n1 fill the box?',
           answers: ['When n1 has the entry on disk', 'When a majority has it on disk'],
           correctIndex: 1,
         },
+        tables: ['logs', 'keys'],
         commands: () => ['set /app/db pg'],
         until: scene => allHave(scene, '/app/db', 'pg'),
-        outcome: 'The entry is committed. Only then do the nodes write it into their maps.',
+        outcome: 'The entry is committed. Only then do the nodes apply it to their keys.',
       },
       {
         text: 'Cut n5 off from the others, and write again.',
@@ -141,7 +151,7 @@ export const TOURS: readonly Tour[] = [
           answers: ['The old value', 'The new value', 'An error'],
           correctIndex: 0,
         },
-        tables: ['truth', 'keys'],
+        tables: ['keys', 'replies'],
         commands: () => ['@n5 get /app/db'],
         until: (scene, since) => countReplies(scene, since, /n5 answers get \/app\/db: pg/) > 0,
         untilAtNextStage: (scene, since) => countReplies(scene, since, /n5 answers get/) > 0,
@@ -151,9 +161,10 @@ export const TOURS: readonly Tour[] = [
     why: 'The core knows no time yet: n5 cannot tell a silent leader from one that has nothing to say. Stage 5 brings heartbeats, and a read waits until a majority has confirmed the leader.',
     next: {
       stage: 5,
-      until: (scene, since) => countReplies(scene, since, /n5 answers get \/app\/db: (?:TIMEOUT|NO_)/) > 0,
+      tables: ['keys', 'replies'],
+      until: (scene, since) => countReplies(scene, since, /n5 answers get \/app\/db: TIMEOUT/) > 0,
       outcome:
-        'The same at stage 5: n5 does not guess. It finds no leader that a majority confirms, and says so.',
+        'The same at stage 5: n5 does not guess. It waits for the leader to confirm the read, so the client gets the error TIMEOUT instead of the old value.',
     },
   },
   {
@@ -170,12 +181,15 @@ export const TOURS: readonly Tour[] = [
           correctIndex: 0,
         },
         commands: ({ leader }) => [`kill ${leader}`],
-        until: (scene, { leader }) => scene.nodes.get(leader)?.process === 'killed',
+        until: (scene, { leader }) =>
+          scene.nodes.get(leader)?.process === 'killed' &&
+          !scene.inFlight.some(({ from }) => from === leader),
         outcome: 'The heartbeats have stopped. So every node can notice that the leader is gone.',
       },
       {
         text: 'Write a key through another node.',
         question: { text: 'Does another node accept the change?', answers: ['Yes', 'No'], correctIndex: 1 },
+        tables: ['truth', 'replies'],
         commands: ({ leader, followers: [other = leader] }) => ['speed 1/2', `@${other} set /app/db pg`],
         until: (scene, since) =>
           countReplies(scene, since, /set \/app\/db: (?!done)/) > 0 && scene.leaders.length === 0,
@@ -186,6 +200,7 @@ export const TOURS: readonly Tour[] = [
     why: 'The leader is fixed, and no other node may replace it. At stage 6, the nodes elect a new leader.',
     next: {
       stage: 6,
+      tables: ['truth', 'replies'],
       until: hasNewLeader,
       outcome:
         'The same at stage 6: after a timeout one of the others asked for votes, and a majority made it the leader of a new term.',
@@ -235,7 +250,8 @@ export const TOURS: readonly Tour[] = [
         },
         commands: ({ followers }) => ['heal', `kill ${followers.at(-1)}`, 'speed 1/2', 'load on'],
         until: (scene, { last }) => (logAt(scene, leaderOf(scene)?.id ?? '')?.last ?? 0) > last + 60,
-        outcome: 'The logs grow all the time. They still begin with the first entry.',
+        outcome:
+          'The logs grow all the time, as the indexes above the boxes show. No committed entry is ever discarded.',
       },
       {
         text: 'Restart the node that is down.',
@@ -245,36 +261,43 @@ export const TOURS: readonly Tour[] = [
           correctIndex: 1,
         },
         commands: ({ dead }) => ['load off', ...dead.map(id => `restart ${id}`)],
-        until: (scene, { dead }) => scene.load === 0 && dead.every(id => isCaughtUp(scene, id)),
+        until: scene => scene.load === 0 && runningNodes(scene).length === 5 && isSettled(scene),
         outcome: 'It got every entry that it had missed. After a year, that would be all changes of a year.',
       },
     ],
     why: 'The log grows for ever. So a restart takes longer and longer, and so does the start of a new node. Stage 7 replaces old entries with a snapshot.',
     next: {
       stage: 7,
+      tables: ['truth', 'logs'],
       until: scene =>
         runningNodes(scene).length === 5 &&
-        runningNodes(scene).every(({ id }) => isCaughtUp(scene, id) && (logAt(scene, id)?.base ?? 0) > 0),
+        runningNodes(scene).every(({ id }) => (logAt(scene, id)?.base ?? 0) > 0),
       outcome:
-        'The same at stage 7: a snapshot has replaced the hatched part of each log. The node that was down got a snapshot, and the few entries after it.',
+        'The same at stage 7: a snapshot has replaced the start of each log, which is drawn hatched. The node that was down got a snapshot, and only the entries after it.',
     },
   },
   {
     stage: 7,
     title: 'Machines that never come back',
-    intro: 'Logs are short now. But the five members were chosen when the cluster began.',
+    intro: 'Snapshots keep the logs short. But the five members were chosen when the cluster began.',
     steps: [
       {
-        text: 'Two machines are destroyed.',
+        text: 'Two machines are destroyed. Write a key.',
         question: { text: 'Does the cluster still work?', answers: ['Yes', 'No'], correctIndex: 0 },
-        commands: ({ followers }) => followers.slice(-2).map(id => `kill ${id}`),
-        until: scene => runningNodes(scene).length === 3 && leaderOf(scene) !== undefined,
+        tables: ['truth', 'replies'],
+        commands: ({ leader, followers }) => [
+          ...followers.slice(-2).map(id => `kill ${id}`),
+          `@${leader} set /app/cache redis`,
+        ],
+        until: (scene, since) =>
+          runningNodes(scene).length === 3 && countReplies(scene, since, /set \/app\/cache: done/) > 0,
         outcome:
           'Three of five nodes are left. That is a majority, so the cluster still works. But it must not lose another one.',
       },
       {
         text: 'Try to replace them: remove each from the cluster, and add a new machine for it.',
         question: { text: 'Can new machines take their places?', answers: ['Yes', 'No'], correctIndex: 1 },
+        tables: ['truth', 'replies'],
         commands: ({ dead }) => [...dead.map(id => `remove ${id}`), ...dead.map(() => 'add')],
         until: (scene, { at: since }) =>
           scene.events.some(
@@ -287,6 +310,7 @@ export const TOURS: readonly Tour[] = [
       {
         text: 'One more machine fails. Write a key.',
         question: { text: 'Is the change done?', answers: ['Yes, two nodes have it', 'No'], correctIndex: 1 },
+        tables: ['truth', 'replies'],
         commands: ({ leader, followers }) => [`kill ${followers.at(-1)}`, `@${leader} set /app/db pg`],
         until: (scene, since) => countReplies(scene, since, /set \/app\/db: (?!done)/) > 0,
         untilAtNextStage: (scene, since) => countReplies(scene, since, /set \/app\/db/) > 0,
@@ -296,6 +320,7 @@ export const TOURS: readonly Tour[] = [
     why: 'Suppose that each node got a new list of members by hand. For a while, some nodes would use the old list and some the new one, and each group could elect a leader. Stage 8 changes the members through the log.',
     next: {
       stage: 8,
+      tables: ['truth', 'replies'],
       until: (scene, since) =>
         runningNodes(scene).length === 4 && countReplies(scene, since, /set \/app\/db: done/) > 0,
       outcome:
@@ -305,7 +330,7 @@ export const TOURS: readonly Tour[] = [
   {
     stage: 8,
     title: 'Replace the leader itself',
-    intro: 'This is the production server. Members come and go while it works.',
+    intro: 'These nodes run the code of the production server. Members come and go while it works.',
     steps: [
       {
         text: 'Add a node, while clients write.',
@@ -329,16 +354,15 @@ export const TOURS: readonly Tour[] = [
         commands: ({ leader }) => [`remove ${leader}`],
         until: (scene, { leader }) => hasVoters(scene, 5) && !scene.nodes.has(leader),
         outcome:
-          'It led until the others had agreed, without counting itself. Then it transferred leadership, and left.',
+          'It led until the others had committed the new list of members. Then it transferred leadership, and left: one follower asked for votes at once, without waiting for a timeout.',
       },
       {
         text: 'Stop the writes, and look at the logs and the keys.',
         question: { text: 'Do all nodes have the same data?', answers: ['Yes', 'No'], correctIndex: 0 },
+        tables: ['logs', 'keys'],
         commands: () => ['load off'],
-        until: scene =>
-          scene.load === 0 &&
-          new Set(runningNodes(scene).map(({ view }) => JSON.stringify([view?.rev, view?.keys]))).size === 1,
-        outcome: 'They are equal. Nothing was lost.',
+        until: scene => scene.load === 0 && isSettled(scene),
+        outcome: 'They are equal. Every node has every committed change.',
       },
     ],
     why: 'Now break it in your own way. The commands of this page are those of npm start, which runs real processes on your machine.',

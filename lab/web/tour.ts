@@ -21,8 +21,11 @@ export interface Baseline extends NodeRoles {
 
 type Condition = (scene: Scene, since: Baseline) => boolean;
 
-/** The panes that a text can refer to. `changes`: simplified logs. `terms`: terms and votes. `truth`: also the leader. */
-export type Table = 'keys' | 'logs' | 'changes' | 'terms' | 'truth';
+/**
+ * The panes that a text can refer to. `changes`: simplified logs. `terms`: terms and votes. `truth`: also the leader.
+ * `replies`: the latest replies in the event list.
+ */
+export type Table = 'keys' | 'logs' | 'changes' | 'terms' | 'truth' | 'replies';
 
 /** What the reader predicts before a step. */
 export interface Question {
@@ -60,6 +63,7 @@ export interface Tour {
   /** Repeats the same commands at a later stage. `until` receives the baseline from the start of the tour. */
   readonly next?: {
     readonly stage: number;
+    readonly tables: readonly Table[];
     readonly until: Condition;
     readonly outcome: string;
   };
@@ -108,13 +112,20 @@ export const hasNewLeader: Condition = (scene, { term }) => (leaderOf(scene)?.te
 
 export const logAt = (scene: Scene, id: string) => scene.nodes.get(id)?.view?.log;
 
-/** Whether a node has nearly all entries of the leader. */
-export const isCaughtUp = (scene: Scene, id: string) => {
-  const last = logAt(scene, leaderOf(scene)?.id ?? '')?.last ?? Number.POSITIVE_INFINITY;
-  return scene.nodes.get(id)?.process === 'running' && last - (logAt(scene, id)?.last ?? 0) < 5;
+/** Whether every running node has the same log, all of it committed, and no write is on its way to the leader. */
+export const isSettled = (scene: Scene) => {
+  const last = logAt(scene, leaderOf(scene)?.id ?? '')?.last;
+  return (
+    runningNodes(scene).every(({ view }) => view?.log?.last === last && view?.log?.commit === last) &&
+    !scene.inFlight.some(({ type }) => type === 'forward')
+  );
 };
 
-const votersOf = (scene: Scene) => scene.nodes.get(leaderOf(scene)?.id ?? '')?.view?.voters ?? [];
+/** The voters according to the leader; none while its configuration is joint. */
+export const votersOf = (scene: Scene) => {
+  const { voters = [], old } = scene.nodes.get(leaderOf(scene)?.id ?? '')?.view ?? {};
+  return old === undefined ? voters : [];
+};
 
 export const hasVoters = (scene: Scene, count: number) =>
   votersOf(scene).length === count &&

@@ -1,6 +1,6 @@
 import type { Scene, SceneSource } from '../../sim/core/scene.ts';
 import { Sandbox } from './sandbox.ts';
-import { type Baseline, captureBaseline, rolesOf, type Tour } from './tour.ts';
+import { type Baseline, captureBaseline, rolesOf, type Table, type Tour } from './tour.ts';
 
 const CLUSTER_SIZE = 5;
 /** A cluster runs for this many milliseconds before it is shown, so that it has elected its first leader. */
@@ -52,6 +52,16 @@ export class TourProgress {
   /** The commands of the current step, for the cluster as it is now. */
   commands(scene: Scene): readonly string[] {
     return this.tour.steps[this.stepIndex]?.commands(rolesOf(scene)) ?? [];
+  }
+
+  /** The panes that the current text refers to. Undefined after the last tour, when all controls are shown. */
+  get tables(): readonly Table[] | undefined {
+    const { stage, steps, next } = this.tour;
+    if (this.isNextStage) return next?.tables;
+    const step = steps[this.stepIndex];
+    if (step === undefined && next === undefined) return undefined;
+    // Before stage 4 there are no logs or elections.
+    return step?.tables ?? (stage < 4 ? ['keys'] : ['truth', 'logs']);
   }
 
   /** A step can run only after the reader has answered its question. */

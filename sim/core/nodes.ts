@@ -1,4 +1,4 @@
-import type { NodeView } from '../../src/replica/view.ts';
+import type { LogView, NodeView } from '../../src/replica/view.ts';
 import type { Request } from '../../src/wire/ops.ts';
 import type { Outcome } from '../../src/wire/reply.ts';
 
@@ -35,6 +35,8 @@ export interface Nodes {
   linkUp(id: string, peer: string): void;
   linkDown(id: string, peer: string): void;
   viewOf(id: string): NodeView;
+  /** From stage 4: the log that a node had on disk when it last stopped. */
+  storedLogOf?(id: string): LogView | undefined;
   sendRequest(id: string, request: Request, reply: ReplyCallback): void;
   /** Answers a request about the node itself, such as `status`. */
   handleNodeRequest(id: string, request: Request): Outcome;

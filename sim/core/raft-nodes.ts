@@ -14,7 +14,7 @@ import { type CompactionLimits, NO_COMPACTION } from '../../src/replica/compacti
 import { roleOf } from '../../src/replica/leadership.ts';
 import type { StatusQuery } from '../../src/replica/membership.ts';
 import { type RaftStage, Replica } from '../../src/replica/replica.ts';
-import { type NodeView, viewOf } from '../../src/replica/view.ts';
+import { durableLogView, type LogView, type NodeView, viewOf } from '../../src/replica/view.ts';
 import { OWNER_LOGIN } from '../../src/state/access.ts';
 import { failure } from '../../src/wire/errors.ts';
 import { OPS, type Request } from '../../src/wire/ops.ts';
@@ -26,12 +26,15 @@ import type { AnyMessage, NodeEnvironment, Nodes, ReplyCallback } from './nodes.
 /** The limits are low, so that compaction is visible in the web UI. */
 const COMPACTION_LIMITS: CompactionLimits = { entries: 30, tail: 8, piece: 1_000 };
 const MEMBERSHIP_RETRY_MS = 250;
+/** A removed leader stays this long after it has stepped down, so that its TimeoutNow can be seen arriving. */
+const REMOVED_LEADER_EXIT_MS = 200;
 const CLUSTER_ID = 'sandbox';
 
 interface Node {
   readonly storage: MemoryStorage;
   /** Undefined while the process is down. */
   process: Process | undefined;
+  storedLog?: LogView;
 }
 
 interface Process {
@@ -55,6 +58,8 @@ export class RaftNodes implements Nodes {
   /** Nodes that will become voters, and nodes that will be removed. */
   readonly #joining = new Set<string>();
   readonly #leaving = new Set<string>();
+  /** Removed leaders, which exit after they have transferred leadership. */
+  readonly #retiring = new Set<string>();
   /** The earliest time of the next attempt at a membership change. */
   #nextChangeAt = 0;
 
@@ -116,6 +121,7 @@ export class RaftNodes implements Nodes {
     const node = this.#nodes.get(id);
     const pending = node?.process?.pending ?? [];
     if (node === undefined) return;
+    if (node.process !== undefined) node.storedLog = durableLogView(node.process.replica.core.state);
     node.process = undefined;
     node.storage.crash();
     for (const reply of pending) reply(undefined);
@@ -144,6 +150,10 @@ export class RaftNodes implements Nodes {
   viewOf(id: string): NodeView {
     const { replica } = this.#process(id);
     return viewOf(replica.core, replica.store);
+  }
+
+  storedLogOf(id: string): LogView | undefined {
+    return this.#nodes.get(id)?.storedLog;
   }
 
   handleNodeRequest(id: string, request: Request): Outcome {
@@ -210,7 +220,9 @@ export class RaftNodes implements Nodes {
 
   /** Called after each Ready cycle. */
   #onNodeChanged(id: string): void {
-    this.#changeMembers(id);
+    if (!this.#retiring.has(id)) this.#changeMembers(id);
+    else if (this.#process(id).replica.core.state.role !== 'leader')
+      this.#world.after(id, REMOVED_LEADER_EXIT_MS, () => this.#deleteNode(id));
     this.#world.onNodeChanged(id);
   }
 
@@ -223,7 +235,8 @@ export class RaftNodes implements Nodes {
 
   remove(id: string): void {
     this.#joining.delete(id);
-    this.#leaving.add(id);
+    if (this.#retiring.has(id)) this.#deleteNode(id);
+    else this.#leaving.add(id);
   }
 
   #statusQueryFrom(from: string): StatusQuery {
@@ -275,6 +288,12 @@ export class RaftNodes implements Nodes {
 
   #onRemoved(id: string): void {
     if (!this.#leaving.delete(id)) return;
+    if (this.#nodes.get(id)?.process?.replica.core.state.role === 'leader') this.#retiring.add(id);
+    else this.#deleteNode(id);
+  }
+
+  #deleteNode(id: string): void {
+    this.#retiring.delete(id);
     this.crash(id);
     this.#nodes.delete(id);
     this.#world.onNodeRemoved(id);

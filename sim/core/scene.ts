@@ -8,6 +8,8 @@ export interface SceneNode {
   readonly process: ProcessState;
   /** The node's last reported state; undefined before its first report. */
   readonly view: NodeView | undefined;
+  /** The log on the disk of a node that is down. If the source cannot read that disk, it is the last reported log. */
+  readonly storedLog?: LogView | undefined;
   /** When the node last reported its election timer. The timer animation extrapolates from this time. */
   readonly seenAt: number;
 }
@@ -81,6 +83,7 @@ export interface TimeControl {
   stepBack(): void;
 }
 
+const FIRST_ELECTION_STAGE = 6;
 const MAX_EVENTS = 400;
 /** Above this, link rates are shown instead of individual messages. */
 const MAX_IN_FLIGHT_MESSAGES = 400;
@@ -121,11 +124,18 @@ export class Scene {
   }
 
   /** Updates the state of a node, and adds an event for each change. A node's first report adds no events. */
-  updateNode(id: string, process: ProcessState, view: NodeView | undefined, rule?: DecisionStack): void {
+  updateNode(
+    id: string,
+    process: ProcessState,
+    view: NodeView | undefined,
+    rule?: DecisionStack,
+    diskLog?: LogView,
+  ): void {
     const before = this.nodes.get(id);
     const isSameTimer = before?.view?.timer?.elapsed === view?.timer?.elapsed;
     const seenAt = before !== undefined && isSameTimer ? before.seenAt : this.now;
-    this.nodes.set(id, { id, process, view, seenAt });
+    const storedLog = view === undefined ? (diskLog ?? before?.view?.log ?? before?.storedLog) : undefined;
+    this.nodes.set(id, { id, process, view, storedLog, seenAt });
     if (before?.view !== undefined && view !== undefined) {
       for (const { kind, text, election } of diffViews(id, before.view, view))
         this.addEvent(kind, text, id, rule, election);
@@ -135,7 +145,7 @@ export class Scene {
 
   removeNode(id: string): void {
     this.nodes.delete(id);
-    this.version += 1;
+    this.dropMessages(({ from, to }) => from === id || to === id);
   }
 
   addMessage(flight: InFlightMessage): void {
@@ -212,7 +222,7 @@ export function describeLeadership({ noReportsReason, stage, leaders }: Scene): 
   const [first, ...others] = [...leaders].sort((a, b) => b.term - a.term);
   if (stage < 2) return 'There is only one node. If it fails, nothing replaces it.';
   if (first === undefined) return 'There is no leader, so nothing can be changed.';
-  if (first.term === 0) return `${first.id} always leads.`;
+  if (stage < FIRST_ELECTION_STAGE) return `${first.id} always leads.`;
   const staleLeaders = others.map(({ id, term }) => `${id} still believes that it leads term ${term}`);
   return `${first.id} leads term ${first.term}${staleLeaders.length > 0 ? `; ${staleLeaders.join(', ')}` : ''}.`;
 }

@@ -178,7 +178,13 @@ export class TimedCluster {
     const slot = this.#slots.get(id);
     if (slot === undefined || this.#isReplaying) return;
     const view = this.#nodes.isRunning(id) ? this.#nodes.viewOf(id) : undefined;
-    this.scene.updateNode(id, slot.process, view, this.#tracer.stackOfNode(id));
+    this.scene.updateNode(
+      id,
+      slot.process,
+      view,
+      this.#tracer.stackOfNode(id),
+      this.#nodes.storedLogOf?.(id),
+    );
   }
 
   /** Runs a callback on a node, unless it has stopped. A paused node defers it. */

@@ -48,7 +48,8 @@ export function viewOf({ state, election, membership }: LogCore & Partial<Chapte
   return {
     role,
     term,
-    votedFor,
+    // A fixed leader is stored as the vote of term 1, but nobody has voted.
+    votedFor: election?.timer === undefined ? null : votedFor,
     leader,
     ...(election?.timer && role !== 'leader' && { timer: election.timer }),
     log: logView(state),
@@ -67,6 +68,14 @@ export function keysView(store: Store): Pick<NodeView, 'rev' | 'size' | 'keys'> 
     if (keys.length === MAX_VIEW_KEYS) break;
   }
   return { rev: store.rev, size: store.size, keys };
+}
+
+/** The part of a log that survives a crash. */
+export function durableLogView(state: State): LogView {
+  const view = logView(state);
+  const last = Math.max(view.base, state.durableIndex);
+  const entries = view.entries.slice(0, Math.max(0, view.entries.length - (view.last - last)));
+  return { ...view, commit: Math.min(view.commit, last), last, entries };
 }
 
 function logView({ log, commitIndex, snapshot }: State): LogView {

@@ -1,4 +1,4 @@
-import { type Scene, type SceneEvent, termAt } from '../../../sim/core/scene.ts';
+import { type Scene, type SceneEvent, type SceneNode, termAt } from '../../../sim/core/scene.ts';
 import type { LogView } from '../../../src/replica/view.ts';
 import { button, elementById, html, setAttributes, setText, termClass } from './dom.ts';
 
@@ -21,7 +21,7 @@ export class LogsPane {
     this.#pane.addEventListener('pointerover', ({ target }) => {
       for (const [id, { cells }] of this.#rows) {
         const column = cells.indexOf(target as HTMLElement);
-        const log = this.#scene?.nodes.get(id)?.view?.log;
+        const log = logOf(this.#scene?.nodes.get(id));
         if (column !== -1)
           setAttributes(cells[column] ?? this.#pane, {
             title: log && describeEntry(log, this.#firstIndex + column),
@@ -33,7 +33,7 @@ export class LogsPane {
   draw(scene: Scene): void {
     this.#scene = scene;
     const nodes = [...scene.nodes.values()];
-    const logs = nodes.flatMap(({ view }) => view?.log ?? []);
+    const logs = nodes.flatMap(node => logOf(node) ?? []);
     elementById('logs-card').hidden = scene.stage < 4;
     const columns = Math.max(6, Math.floor((this.#pane.clientWidth - NAME_WIDTH_PX) / ENTRY_WIDTH_PX));
     const last = Math.max(0, ...logs.map(log => log.last));
@@ -47,7 +47,7 @@ export class LogsPane {
     }
     for (const name of rowNames) this.#ensureRow(name, columns);
     this.#drawIndexes(first);
-    for (const { id, view } of nodes) this.#drawLog(id, view?.log, first);
+    for (const node of nodes) this.#drawLog(node, first);
   }
 
   #ensureRow(name: string, columns: number): void {
@@ -77,10 +77,18 @@ export class LogsPane {
       setText(cell, (first + column) % step === 0 ? String(first + column) : '');
   }
 
-  #drawLog(id: string, log: LogView | undefined, first: number): void {
+  #drawLog(node: SceneNode, first: number): void {
+    const { id, view } = node;
+    const log = logOf(node);
     const { row, cells = [] } = this.#rows.get(id) ?? {};
     if (row === undefined) return;
-    setAttributes(row, { 'aria-label': log === undefined ? `${id} is down` : describeLog(id, log) });
+    const name = view === undefined ? `${id} is down` : id;
+    const endsBeforeFirstColumn = log !== undefined && log.last > 0 && log.last < first;
+    setAttributes(row, {
+      class: view === undefined ? 'log down' : 'log',
+      'aria-label': log === undefined ? name : describeLog(name, log),
+      'data-note': endsBeforeFirstColumn ? `← ends at entry ${log.last}` : undefined,
+    });
     for (const [column, cell] of cells.entries()) {
       const index = first + column;
       const term = log === undefined ? undefined : termAt(log, index);
@@ -99,6 +107,10 @@ export class LogsPane {
       setText(cell, isCompacted || term === undefined ? '' : String(term));
     }
   }
+}
+
+function logOf(node: SceneNode | undefined): LogView | undefined {
+  return node?.view?.log ?? node?.storedLog;
 }
 
 function describeEntry(log: LogView, index: number): string | undefined {

@@ -29,7 +29,7 @@ const MAX_ECHO_CHARS = 200;
 
 const SAMPLE_VALUES = ['pg', 'mysql', 'oracle', 'sqlite', 'redis', 'kafka'];
 
-const TABLES: readonly Table[] = ['keys', 'logs', 'changes', 'terms', 'truth'];
+const TABLES: readonly Table[] = ['keys', 'logs', 'changes', 'terms', 'truth', 'replies'];
 
 interface ShowOptions {
   /** Called several times a second. */

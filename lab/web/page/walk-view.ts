@@ -2,7 +2,7 @@ import type { Scene, SceneSource } from '../../../sim/core/scene.ts';
 import type { Election } from '../address.ts';
 import { ELECTION_TOURS, FIRST_TOUR } from '../first-tour.ts';
 import { TOURS } from '../stage-tours.ts';
-import type { Question, Table, Tour, TourStep } from '../tour.ts';
+import type { Question, Tour, TourStep } from '../tour.ts';
 import { clusterFor, TourProgress } from '../walk.ts';
 import { ChangesPane } from './changes.ts';
 import { button, html } from './dom.ts';
@@ -61,18 +61,13 @@ function showWalk(
     const content = draw(walk, makeButton);
     if (content.length === 0) return;
     showGuide(...content);
-    picture.showTables(tablesOf(walk));
+    picture.showTables(walk.tables);
     // The simulation is paused while beginners read.
     if (isBeginnerMode) picture.isStopped = walk.phase !== 'waiting';
   };
   picture.show(source, { onRefresh: refresh, tables: [], isBeginnerMode });
   const walk = createWalk();
   refresh();
-}
-
-/** The pane that the current step refers to. Before stage 4 there are no logs or elections. */
-function tablesOf({ tour, stepIndex: index }: TourProgress): readonly Table[] {
-  return tour.steps[index]?.tables ?? (tour.stage < 4 ? ['keys'] : ['truth', 'logs']);
 }
 
 function renderHeader(tour: Tour): HTMLElement {

@@ -1,8 +1,10 @@
 import { existsSync, readFileSync } from 'node:fs';
+import { setImmediate } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { Sandbox } from '../../../lab/web/sandbox.ts';
 import { DEFAULT_RULE_LOCATIONS } from '../../../lab/web/usual-rules.ts';
+import { describeLeadership } from '../../../sim/core/scene.ts';
 import { type Clock, PacedClock } from '../../../src/ports/clock.ts';
 import { long } from '../../shared/long.ts';
 
@@ -111,6 +113,55 @@ describe('the simulated cluster in the browser', () => {
     expect(await cuts()).to.match(/^cut: .*n1 → n5/);
     await sandbox.execute('heal');
     expect(await cuts()).to.equal(undefined);
+  });
+
+  it('no vote or election term is shown before stage 6', () => {
+    for (const stage of [4, 5]) {
+      const sandbox = new Sandbox({ stage, size: 3, seed: 1 });
+      sandbox.goTo(500);
+      expect([...sandbox.scene.nodes.values()].map(({ view }) => view?.votedFor)).to.deep.equal([
+        null,
+        null,
+        null,
+      ]);
+      expect(describeLeadership(sandbox.scene)).to.equal('n1 always leads.');
+    }
+  });
+
+  it('a killed node shows the entries that are on its disk, also after a rewind', async () => {
+    const sandbox = new Sandbox({ stage: 4, size: 3, seed: 1 });
+    sandbox.goTo(500);
+    const durableLog = sandbox.scene.nodes.get('n1')?.view?.log;
+    expect(durableLog?.last).to.be.above(0);
+    void sandbox.execute('@n1 set /a 1');
+    await Promise.resolve();
+    sandbox.goTo(500.01);
+    expect(sandbox.scene.nodes.get('n1')?.view?.log?.last).to.be.above(durableLog?.last ?? 0);
+    await sandbox.execute('kill n1');
+    for (const time of [900, 700]) {
+      sandbox.goTo(time);
+      expect(sandbox.scene.nodes.get('n1')?.storedLog).to.deep.equal(durableLog);
+    }
+  });
+
+  it('add and remove reply when the change is complete, and no command mentions a process id', async () => {
+    const sandbox = new Sandbox({ stage: 8, size: 3, seed: 1 });
+    sandbox.goTo(2_000);
+    const replies: string[] = [];
+    for (const line of ['add', 'remove n2']) {
+      const count = replies.length;
+      void sandbox.execute(line).then(reply => replies.push(reply));
+      await setImmediate();
+      expect(replies).to.have.length(count);
+      sandbox.goTo(sandbox.scene.now + 2_000);
+      await setImmediate();
+    }
+    expect(replies).to.deep.equal([
+      'n4 at n4:7001 votes now',
+      'n2 is no longer a member; members: n1, n3, n4',
+    ]);
+    expect(await sandbox.execute('stop n3')).to.equal('n3 is stopped');
+    expect(await sandbox.execute('stop n3')).to.equal('n3 is not running: it is stopped');
   });
 
   it('heal names the nodes that are still paused', async () => {

@@ -2,9 +2,10 @@ import { expect } from 'chai';
 import { ELECTION_TOURS, FIRST_TOUR } from '../../../lab/web/first-tour.ts';
 import type { Sandbox } from '../../../lab/web/sandbox.ts';
 import { TOURS } from '../../../lab/web/stage-tours.ts';
-import type { Tour } from '../../../lab/web/tour.ts';
+import { captureBaseline, type Tour } from '../../../lab/web/tour.ts';
 import { clusterFor, TourProgress } from '../../../lab/web/walk.ts';
 import { long } from '../../shared/long.ts';
+import { CLAIMS, type Claims, type Frame, frameOf, NEXT_STAGE_CLAIMS, type StepRun } from './tour-claims.ts';
 
 /** The timeout of a step, in milliseconds of simulated time. */
 const TIMEOUT_MS = 40_000;
@@ -13,9 +14,14 @@ const FRAME_MS = 20;
 const QUICK_SEED_COUNT = 3;
 const MORE_SEEDS = 20;
 
-/** Advances simulated time until the step has its expected result. */
-async function expectStepOutcome(walk: TourProgress, sandbox: Sandbox, seed: number): Promise<void> {
+/** Advances simulated time until the step has its expected result, and returns what the picture showed meanwhile. */
+async function expectStepOutcome(
+  walk: TourProgress,
+  sandbox: Sandbox,
+  seed: number,
+): Promise<readonly Frame[]> {
   const end = sandbox.scene.now + TIMEOUT_MS;
+  const frames = [frameOf(sandbox.scene)];
   while (!walk.checkOutcome()) {
     if (sandbox.scene.now >= end) {
       const recentEvents = sandbox.scene.events.map(({ text }) => text).slice(-12);
@@ -25,27 +31,52 @@ async function expectStepOutcome(walk: TourProgress, sandbox: Sandbox, seed: num
     }
     sandbox.goTo(sandbox.scene.now + FRAME_MS);
     await Promise.resolve(); // lets pending commands start
+    frames.push(frameOf(sandbox.scene));
+  }
+  return frames;
+}
+
+/** Plays until the next outcome, and checks the claims of its text. */
+async function expectClaims(
+  text: string,
+  claims: Claims | undefined,
+  sandbox: Sandbox,
+  seed: number,
+  start: () => TourProgress,
+): Promise<void> {
+  const { scene } = sandbox;
+  const since = captureBaseline(scene);
+  const earlierEvents = new Set(scene.events);
+  const frames = await expectStepOutcome(start(), sandbox, seed);
+  const events = scene.events.filter(event => !earlierEvents.has(event)).map(event => event.text);
+  const run: StepRun = { sandbox, scene, since, frames, events };
+  expect(claims, `the claims of: ${text}`).to.be.an('object');
+  for (const [quote, holds] of Object.entries(claims ?? {})) {
+    expect(text).to.include(quote);
+    expect(await holds(run), `"${quote}" with seed ${seed}, after: ${events.join('; ')}`).to.equal(true);
   }
 }
 
 async function play(tour: Tour, seed: number): Promise<void> {
   const sandbox = clusterFor(tour, tour.stage, seed);
-  const walk = new TourProgress(tour, sandbox, line => sandbox.execute(line));
-  for (const _ of tour.steps) {
-    walk.runStep();
-    await expectStepOutcome(walk, sandbox, seed);
+  const replies: string[] = [];
+  const walk = new TourProgress(tour, sandbox, async line => replies.push(await sandbox.execute(line)));
+  for (const [index, { text, question, outcome }] of tour.steps.entries()) {
+    const shown = [tour.intro, text, question.answers[question.correctIndex], outcome].join(' ');
+    await expectClaims(shown, CLAIMS[tour.title]?.[index], sandbox, seed, () => {
+      walk.runStep();
+      return walk;
+    });
     walk.nextStep();
   }
+  expect(replies.join('\n')).to.not.match(/undefined|NaN/);
 }
 
 async function playNext(tour: Tour, seed: number): Promise<void> {
   if (tour.next === undefined) return;
   const sandbox = clusterFor(tour, tour.next.stage, seed);
-  await expectStepOutcome(
-    new TourProgress(tour, sandbox, line => sandbox.execute(line), true),
-    sandbox,
-    seed,
-  );
+  const start = () => new TourProgress(tour, sandbox, line => sandbox.execute(line), true);
+  await expectClaims(tour.next.outcome, NEXT_STAGE_CLAIMS[tour.stage], sandbox, seed, start);
 }
 
 async function playAll(play: (tour: Tour, seed: number) => Promise<void>, tour: Tour, seeds: number) {
