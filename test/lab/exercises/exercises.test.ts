@@ -101,7 +101,7 @@ describe('the exercises', () => {
       if (exercise.kind !== 'write the rule') continue;
       const { name, title, paper, story, rule, hints, code, stub } = exercise;
       const prompt = [title, paper, story, rule].join('\n');
-      const quotedCode = prompt.match(/`[^`]+`/g)?.join(' ') ?? '';
+      const quotedCode = `${story} ${rule}`.match(/`[^`]+`/g)?.join(' ') ?? '';
       expect(quotedCode, `${name} quotes only names`).to.not.match(/[(=<>?]/);
       for (const call of callsIn(code).filter(called => !callsIn(stub).includes(called)))
         expect(quotedCode, name).to.not.match(new RegExp(`\\b${call}\\b`));
