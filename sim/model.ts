@@ -248,8 +248,13 @@ export class Model {
         this.keys.commit();
         this.#permissionsRev = this.rev;
         return {};
-      case 'purge':
-        return { purged: this.kept.purge(write) };
+      case 'purge': {
+        const purged = this.kept.purge(write);
+        if (purged === 0) return { purged };
+        this.keys.commit();
+        this.#permissionsRev = this.rev;
+        return { purged };
+      }
       case 'note-backup':
         return {};
       default:

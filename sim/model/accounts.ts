@@ -120,9 +120,6 @@ export class Accounts {
         requireKeyPermission('write', request);
         for (const { key = request.key } of request.if ?? []) requireKeyPermission('read', { key });
         return;
-      case 'purge':
-        requireKeyPermission('write', request);
-        return;
       case 'txn':
         for (const condition of request.if ?? []) requireKeyPermission('read', condition);
         for (const op of [...request.then, ...(request.else ?? [])]) this.authorize(login, op);

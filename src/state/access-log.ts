@@ -1,15 +1,18 @@
+import type { RequestOf } from '../wire/ops.ts';
 import { POLICY_SETTINGS } from '../wire/policy-ops.ts';
 import { truncateText } from '../wire/text.ts';
 import type { AccessRequest } from './access.ts';
 import type { Attribution } from './history.ts';
 import type { PolicyRequest } from './policies.ts';
 
-/** A change of permissions or of a policy, or a group of failed logins. */
+type AuditedRequest = AccessRequest | PolicyRequest | RequestOf<'purge'>;
+
+/** A change of permissions or of a policy, a purge, or a group of failed logins. */
 export interface AuditRecord extends Attribution {
   /** The revision of the change, or the last revision before the failed logins. */
   readonly rev: number;
   /** The operation, such as `set-user`; `auth` for failed logins. */
-  readonly op: AccessRequest['op'] | PolicyRequest['op'] | 'auth';
+  readonly op: AuditedRequest['op'] | 'auth';
   /** The user or role. Omitted for a failed login with an unknown name, which may be a mistyped password. */
   readonly name: string | undefined;
   /** A description of the permissions that were granted. */
@@ -59,11 +62,7 @@ export class AccessLog {
     return new AccessLog(shiftRevisions(this.rights), shiftRevisions(this.logins));
   }
 
-  withAccessChange(
-    request: AccessRequest | PolicyRequest,
-    rev: number,
-    { date, user }: Attribution,
-  ): AccessLog {
+  withAccessChange(request: AuditedRequest, rev: number, { date, user }: Attribution): AccessLog {
     const name = 'user' in request ? request.user : 'role' in request ? request.role : undefined;
     const record: AuditRecord = { rev, date, user, op: request.op, name, about: describeChange(request) };
     return new AccessLog(trimToLimits([...this.rights, record]), this.logins);
@@ -99,7 +98,7 @@ function formatList(names: readonly string[]): string {
 }
 
 /** Describes a change in the terms of `raftline user set` and `raftline role set`. Never includes a password. */
-function describeChange(request: AccessRequest | PolicyRequest): string | undefined {
+function describeChange(request: AuditedRequest): string | undefined {
   const parts: string[] = [];
   switch (request.op) {
     case 'set-user':
@@ -118,6 +117,8 @@ function describeChange(request: AccessRequest | PolicyRequest): string | undefi
     case 'set-policy':
     case 'remove-policy':
       return describePolicyChange(request);
+    case 'purge':
+      return `${request.key === undefined ? 'prefix' : 'key'} ${formatList([(request.key ?? request.prefix) || "''"])}`;
     case 'access':
       return request.on ? 'on' : 'off';
     default:

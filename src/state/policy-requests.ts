@@ -15,7 +15,6 @@ import type { Store, Work } from './store.ts';
 
 const MAX_POLICIES = 1_000;
 
-/** Like a permission change, a policy change gets its own revision and a record in the audit log. */
 export function* changePolicy(store: Store, request: PolicyRequest): Work<ApplyResult> {
   const { prefix } = request;
   const existing = store.policies.get(prefix);
@@ -32,18 +31,24 @@ export function* changePolicy(store: Store, request: PolicyRequest): Work<ApplyR
     store.versions.setStart(prefix, policy?.keepVersions === undefined ? undefined : start);
     yield* store.versions.trim(range, key => store.policies.keepVersionsOf(key));
   }
-  const rev = store.commit();
-  store.accessLog = store.accessLog.withAccessChange(request, rev, store.attribution);
-  return { ok: true, rev };
+  return { ok: true, rev: commitAudited(store, request) };
 }
 
-/** Discards the kept versions of a key or prefix. This is how a user frees the space of deleted keys. */
+/** Discards the kept versions of a key or prefix. This is how an operator frees the space of deleted keys. */
 export function* purge(store: Store, request: RequestOf<'purge'>): Work<ApplyResult> {
   const { rev, versions, attribution } = store;
   const range = rangeOf(request);
   const purged = yield* versions.trim(range, () => 0);
-  if (purged > 0) versions.addPurge({ ...range, rev, date: attribution.date });
-  return { ok: true, rev, purged };
+  if (purged === 0) return { ok: true, rev, purged };
+  versions.addPurge({ ...range, rev, date: attribution.date });
+  return { ok: true, rev: commitAudited(store, request), purged };
+}
+
+/** Like a permission change, the request gets its own revision and a record in the audit log. */
+function commitAudited(store: Store, request: PolicyRequest | RequestOf<'purge'>): number {
+  const rev = store.commit();
+  store.accessLog = store.accessLog.withAccessChange(request, rev, store.attribution);
+  return rev;
 }
 
 /** Whether a request may have to visit at least `count` kept changes. */

@@ -121,7 +121,8 @@ export const POLICY_OPS = {
   purge: {
     kind: 'change',
     stage: 5,
-    right: 'write',
+    // Kept versions show what a writer did, so a writer must not be able to erase them.
+    right: 'all',
     level: 8,
     addsData: false,
     needsTime: false,

@@ -120,7 +120,7 @@ describe('kept versions', () => {
     expect(stateAt(restored, 2)).to.equal(`COMPACTED ${NEW_CLUSTER_OFFSET + 2}`);
   });
 
-  it('a user at the quota can remove a key, and frees its space with purge', () => {
+  it('a user at the quota can remove a key, but only an administrator can purge it, which is audited', () => {
     const by = 1;
     const store = storeAfter(
       { op: 'set-role', role: 'app', write: ['/p/'], limits: { keys: 1, bytes: 28 } },
@@ -139,8 +139,13 @@ describe('kept versions', () => {
       ...['ok', 'LIMIT_REACHED keys'],
     ]);
     expect(reload(store).quotaUsage.forUser(by)).to.include({ keys: 1, bytes: 28 });
-    expect(resultOf({ op: 'purge', prefix: '/' })).to.equal('DENIED undefined');
-    expect([{ op: 'purge', key: '/p/a' }, set('/p/b')].map(resultOf)).to.deep.equal(['ok', 'ok']);
+    const purge = { op: 'purge', key: '/p/a' } as const;
+    expect(resultOf(purge)).to.equal('DENIED undefined');
+    const rev = store.rev + 1;
+    for (const purged of [3, 0]) expect(apply(store, { ...purge, by: 2 })).to.include({ rev, purged });
+    const record = { rev, op: 'purge', user: 'root', about: 'key /p/a' };
+    expect(reload(store).accessLog.rights.at(-1)).to.include(record);
+    expect(resultOf(set('/p/b'))).to.equal('ok');
   });
 
   it('the writes that free kept versions are accepted while the memory is full', () => {
