@@ -1,13 +1,14 @@
-import { isLargeValue } from '../../src/wire/fields.ts';
 /*
  * Rollback and promotion. Both compare a target with the state that it should have, and commit the differences in one
  * transaction, on the condition that the target is still as it was read.
  */
+import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
+import { isLargeValue } from '../../src/wire/fields.ts';
 import { jsonBytesOf } from '../../src/wire/json.ts';
 import type { Condition, KeyOp } from '../../src/wire/key-ops.ts';
 import { matchesKeyPattern } from '../../src/wire/key-pattern.ts';
 import { LARGE_LIMITS, LIMITS } from '../../src/wire/limits.ts';
-import { localError } from '../errors.ts';
+import { ClientError, localError } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
 import type { TxnReply } from '../results.ts';
 import type { ClientContext } from './context.ts';
@@ -106,12 +107,21 @@ function planOf(context: ClientContext, target: KeyState, diff: Diff): ChangePla
       if (writes.length === 0) return { rev };
       // biome-ignore lint/suspicious/noThenProperty: a field of the protocol
       const fields = { large: isLarge || undefined, if: conditions, then: nest(writes), message };
-      const reply = (await context.request('txn', fields, options)) as TxnReply;
+      const reply = (await context.request('txn', fields, options).catch(explainOldNode)) as TxnReply;
       if (reply.succeeded) return { rev: reply.rev };
       const problem = `${base} has changed since it was compared at revision ${rev}, so nothing was written`;
       throw localError('CONFLICT', `${problem}; compare it again`, { op: 'txn' });
     },
   };
+}
+
+/** The conditions of a plan are well-formed, so only a node that does not know them rejects them. */
+function explainOldNode(error: unknown): never {
+  if (!(error instanceof ClientError) || error.code !== 'BAD_REQUEST' || error.failure.field !== 'if')
+    throw error;
+  const level = FEATURE_LEVEL.policies;
+  const message = `rollback and promote require raftline 0.5.0 on every node (feature level ${level}), so nothing was written; upgrade the cluster`;
+  throw localError('CHANGE_IN_PROGRESS', message, { op: 'txn' }, { level, retry: false });
 }
 
 function writeFor(base: string, { path, before, after }: Difference): KeyOp {

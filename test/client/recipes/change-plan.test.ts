@@ -3,6 +3,7 @@ import type { Client, ClientError } from '../../../client/client.ts';
 import { startStore, type TestStore } from '../../../client/testing.ts';
 import { long } from '../../shared/long.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
+import { rejection, reply, startScriptedServer } from '../../shared/scripted-server.ts';
 
 describe('diff, rollback and promotion in the client', function () {
   this.timeout(60_000);
@@ -34,6 +35,22 @@ describe('diff, rollback and promotion in the client', function () {
       () => expect.fail('the call succeeded'),
       (error: ClientError) => error,
     );
+
+  it('a node that does not know the conditions of a plan is reported as too old', async () => {
+    const server = await startScriptedServer(({ id, op, key }, socket) => {
+      const entries = key === '/s/' ? [{ key: '/s/a', value: '1' }] : [];
+      const unknownCondition = rejection('BAD_REQUEST', true, false, { field: 'if' });
+      reply(socket, id, op === 'txn' ? unknownCondition : { ok: true, rev: 1, entries });
+    });
+    const oldClient = connectWithLongTimeout(server.address);
+    try {
+      const plan = await oldClient.planPromote('/s/', '/p/');
+      expect((await errorOf(plan.apply())).message).to.include('require raftline 0.5.0');
+    } finally {
+      await oldClient.close();
+      await server.close();
+    }
+  });
 
   it('a diff has the added, removed and changed keys in order, and leaves out leased ones', async () => {
     await setAll({
