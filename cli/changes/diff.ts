@@ -41,7 +41,7 @@ async function compare(invocation: Invocation, { client, signal }: CommandContex
   const when = parsePast('diff', invocation);
   if ((when === undefined) === (invocation.args.length === 1))
     throw new UsageError(`diff: give either a second prefix, or --rev or --at. Usage: ${diff.usage}`);
-  const [keys = '', other = keys] = await selectKeys('diff', client, invocation.args);
+  const [keys = '', other = keys] = await selectKeys('diff', client, invocation.args, when);
   const result = await client.diff(keys, when ?? other, signal && { signal });
   const before = when === undefined ? { keys } : { keys, note: describePast(when) };
   await printDiff('diff', invocation, client, result, [before, { keys: other }]);

@@ -2,6 +2,7 @@ import { baseOf } from '../../client/recipes/diff.ts';
 import { truncateText } from '../../src/wire/text.ts';
 import { clientCommand } from '../program/command-context.ts';
 import { applyPlan, PLAN_FLAGS, PLAN_HELP } from './apply-plan.ts';
+import { parsePatterns } from './patterns.ts';
 import { selectKeys } from './selection.ts';
 
 export const promote = clientCommand({
@@ -19,7 +20,7 @@ ${PLAN_HELP}
   raftline promote /staging/ /production/ --exclude 'db/*' --dry-run
   raftline promote /staging/ /production/ --exclude 'db/*' -m 'release 12'`,
   flags: {
-    exclude: { type: 'string', value: 'PATTERN[,…]', about: 'leave matching keys alone' },
+    exclude: { type: 'string', value: 'PATTERN[,…]', isRepeatable: true, about: 'leave matching keys alone' },
     prune: { type: 'boolean', about: 'remove the keys that PREFIX does not have' },
     ...PLAN_FLAGS,
   },
@@ -29,7 +30,8 @@ ${PLAN_HELP}
     const { exclude, prune } = invocation.flags;
     const [from = '', to = ''] = await selectKeys('promote', client, invocation.args);
     const plan = await client.planPromote(from, to, {
-      exclude: exclude === undefined ? [] : String(exclude).split(','),
+      exclude:
+        exclude === undefined ? [] : parsePatterns('promote: --exclude', String(exclude), invocation.args),
       prune: prune === true,
       ...(signal && { signal }),
     });

@@ -23,7 +23,7 @@ ${PLAN_HELP}
     const { client, signal } = context;
     const when = parsePast('rollback', invocation);
     if (when === undefined) throw new UsageError('rollback: missing option --rev REV or --at TIME');
-    const [keys = ''] = await selectKeys('rollback', client, invocation.args);
+    const [keys = ''] = await selectKeys('rollback', client, invocation.args, when);
     const plan = await client.planRollback(keys, when, signal && { signal });
     return applyPlan('rollback', invocation, context, plan, {
       target: { keys },

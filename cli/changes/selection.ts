@@ -2,6 +2,7 @@ import { type Client, ClientError, type KeySelection } from '../../client/client
 import { endsWithName } from '../keys/prefix.ts';
 import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';
 import { formatLocalTime } from '../program/times.ts';
+import { policiesOf } from './sensitive.ts';
 
 /* What the arguments of `diff`, `promote` and `rollback` select: which keys, and at which point in the past. */
 
@@ -23,15 +24,17 @@ export function describePast(when: number | Date): string {
 
 /**
  * Returns one selection for each name. `/app/` is a prefix, and `/app` means that key and the keys below it. If `/app`
- * is only a directory, it stands for `/app/`, since permissions and policies usually begin there.
+ * is only a directory, it stands for `/app/`, since permissions and policies usually begin there. With `when`, it
+ * must have been only a directory then, too.
  */
 export async function selectKeys(
   command: string,
   client: Client,
   names: readonly string[],
+  when?: number | Date,
 ): Promise<KeySelection[]> {
   if (!names.some(endsWithName)) return [...names];
-  const areDirectories = await Promise.all(names.map(name => isOnlyDirectory(client, name)));
+  const areDirectories = await Promise.all(names.map(name => isOnlyDirectory(client, name, when)));
   if (!areDirectories.includes(false) && areDirectories.includes(true))
     return names.map(name => (endsWithName(name) ? `${name}/` : name));
   if (names.every(endsWithName)) return names.map(key => ({ key, recursive: true }));
@@ -39,13 +42,21 @@ export async function selectKeys(
 }
 
 /** Undefined if there is no key with that name or below it. */
-async function isOnlyDirectory(client: Client, name: string): Promise<boolean | undefined> {
+async function isOnlyDirectory(
+  client: Client,
+  name: string,
+  when?: number | Date,
+): Promise<boolean | undefined> {
   if (!endsWithName(name)) return true;
   try {
     if ((await client.get(name)).value !== null) return false;
+    if (when !== undefined && (await client.diff({ key: name }, when)).differences.length > 0) return false;
   } catch (error) {
-    if (error instanceof ClientError && error.code === 'DENIED') return true;
-    throw error;
+    if (!(error instanceof ClientError)) throw error;
+    if (error.code === 'DENIED') return true;
+    if (error.code !== 'COMPACTED') throw error;
+    // A policy for `/app/` does not keep the key `/app`, and shows that the name is a directory.
+    return (await policiesOf(client)).some(({ prefix }) => prefix === `${name}/`);
   }
   for await (const _ of client.list(`${name}/`, { limit: 1 })) return true;
   return undefined;

@@ -2,6 +2,7 @@ import { type Client, ClientError, type GetReply, type WriteOptions } from '../.
 import { hashOfText } from '../../src/state/digest.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
+import { loadMasking, MASK, REVEAL_FLAG } from '../changes/sensitive.ts';
 import { findViolations, rejectViolations } from '../changes/violations.ts';
 import { batchesOf, largeFieldFor } from '../keys/batches.ts';
 import { containsName, keyPrefix } from '../keys/prefix.ts';
@@ -78,6 +79,7 @@ cluster, and its value in the source.
     bytes: { type: 'boolean', about: 'import the files of a DIRECTORY byte for byte, including binary ones' },
     prune: { type: 'boolean', about: 'also remove keys that are not in the DIRECTORY or configuration file' },
     compare: { type: 'boolean', about: 'print what would change, and write nothing' },
+    ...REVEAL_FLAG,
     yes: { type: 'boolean', about: 'allow --prune for the whole store, as with the prefix /' },
     'allow-empty': { type: 'boolean', about: 'accept an input of zero bytes' },
     ...MESSAGE_FLAG,
@@ -401,16 +403,22 @@ async function compareAll(
   total: number,
 ): Promise<number> {
   let isEqual = true;
+  const isMasked = await loadMasking(invocation, client);
   for await (const batch of batchesOf(withRemovals(setOps, staleKeys.toReversed()), op => [op])) {
     for (const { op, now } of await effectiveWrites(batch, client)) {
       isEqual = false;
       const value = op.op === 'remove' ? null : op.value;
       const state =
         value === null ? 'extra' : now === null ? 'missing' : now === value ? 'leased' : 'different';
-      if (invocation.flags.json) await print(JSON.stringify({ state, key: op.key, now, value }));
+      const mask = (text: string | null) => (text !== null && isMasked(op.key) ? MASK : text);
+      const fields = { key: op.key, now: mask(now), value: mask(value) };
+      if (invocation.flags.json)
+        await print(JSON.stringify({ state, ...fields, ...(isMasked(op.key) && { masked: true }) }));
       else if (!invocation.flags.quiet)
         await print(
-          [state, ...[op.key, now, value].map(text => (text === null ? '' : quoteIfNeeded(text)))].join('\t'),
+          [state, ...Object.values(fields).map(text => (text === null ? '' : quoteIfNeeded(text)))].join(
+            '\t',
+          ),
         );
     }
   }

@@ -5,6 +5,7 @@ import { describeJsonFault } from '../../src/wire/json-fault.ts';
 import { MAX_KEPT_VERSIONS } from '../../src/wire/policy-ops.ts';
 import { readSmallFile } from '../../src/wire/small-file.ts';
 import { decodeTextFile } from '../../src/wire/text-file.ts';
+import { parsePatterns } from '../changes/patterns.ts';
 import { printViolations } from '../changes/violations.ts';
 import { commandGroup, pagesOf, printConfirmation, sendRequest } from '../program/command-context.ts';
 import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';
@@ -21,6 +22,7 @@ const SETTING_FLAGS: Readonly<Record<string, Flag>> = {
   sensitive: {
     type: 'string',
     value: 'GLOB[,GLOB…]',
+    isRepeatable: true,
     about: 'mask the values of these keys, relative to PREFIX, or none',
   },
 };
@@ -33,11 +35,10 @@ export const policy = commandGroup(
       'policy set PREFIX [--keep-versions N] [--schema FILE] [--sensitive GLOB[,GLOB…]] | policy remove PREFIX | policy list [PREFIX] | policy purge KEY|PREFIX',
     details: `A policy applies to all keys under PREFIX; /app means /app/. "policy set" changes only the settings that it is given, and "none"
 removes one. If policies are nested, a key gets --keep-versions from the longest prefix that sets it, and is sensitive if any of them
-says so. With access control, changing a policy requires all permissions.
+says so. With access control, "set", "remove" and "purge" require all permissions, and appear in the audit log.
 
 Kept versions are not subject to the limits of the history, and count toward memory and quotas even after their key is removed.
-"policy purge" discards them for a key and all keys under it, and requires write permission. Lowering or removing --keep-versions
-discards the excess at once.
+"policy purge" discards them for a key and all keys under it. Lowering or removing --keep-versions discards the excess at once.
 
 The properties of the schema are the key paths below PREFIX. A write must meet the schemas of all policies above its key. Stored
 keys that violate a new schema are reported and left unchanged, and the exit status is still 0.
@@ -114,7 +115,7 @@ async function resolvePrefix({ args: [subcommand, prefix] }: Invocation, client:
   return (await client.policies()).some(policy => policy.prefix === prefix) ? prefix : keyPrefix(prefix);
 }
 
-function parseSettings({ flags }: Invocation): PolicyChange {
+function parseSettings({ args, flags }: Invocation): PolicyChange {
   const names = Object.keys(SETTING_FLAGS);
   if (names.every(name => flags[name] === undefined))
     throw new UsageError(`policy set: give at least one of ${names.map(name => `--${name}`).join(', ')}`);
@@ -123,7 +124,10 @@ function parseSettings({ flags }: Invocation): PolicyChange {
     ...(schema !== undefined && { schema: schema === 'none' ? null : readSchema(String(schema)) }),
     ...(count !== undefined && { keepVersions: count === 'none' ? null : parseVersionCount(String(count)) }),
     ...(sensitive !== undefined && {
-      sensitive: sensitive === 'none' ? null : parseGlobs(String(sensitive)),
+      sensitive:
+        sensitive === 'none'
+          ? null
+          : parsePatterns('policy set: --sensitive', String(sensitive), args.slice(1)),
     }),
   };
 }
@@ -144,14 +148,6 @@ function parseVersionCount(text: string): number {
   if (/^[1-9]\d*$/.test(text) && Number(text) <= MAX_KEPT_VERSIONS) return Number(text);
   throw new UsageError(
     `policy set: --keep-versions must be an integer from 1 to ${MAX_KEPT_VERSIONS}, or none, not ${quoteIfNeeded(text)}`,
-  );
-}
-
-function parseGlobs(text: string): string[] {
-  const globs = text.split(',').map(glob => glob.trim());
-  if (!globs.includes('')) return globs;
-  throw new UsageError(
-    'policy set: --sensitive has an empty glob; to remove the setting, use --sensitive none',
   );
 }
 

@@ -140,12 +140,14 @@ function parseFlags(command: Command, flagArgs: string[]): Invocation['flags'] {
   });
   const flags: Record<string, string | number | boolean | undefined> = {};
   for (const [name, flag] of Object.entries(command.flags)) {
-    const value = parsed[name];
-    if (Array.isArray(value))
+    const value = flag.isRepeatable && Array.isArray(parsed[name]) ? parsed[name].join(',') : parsed[name];
+    if (Array.isArray(value)) {
+      const hint = flag.value?.includes('[,') ? '; separate the values with commas' : '';
       throw usageError(
         command,
-        `option --${name} is given ${value.length} times, but can be given only once`,
+        `option --${name} is given ${value.length} times, but can be given only once${hint}`,
       );
+    }
     if (typeof value === 'string') flags[name] = parseFlagValue(command, name, flag, value);
     else if (value === true || (command.hasSettings && flagArgs.includes(`--${name}=false`)))
       flags[name] = value as boolean;

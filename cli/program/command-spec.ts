@@ -14,6 +14,8 @@ export interface Flag {
   readonly about: string;
   /** The minimum value. Default: 0 for `integer` and `seconds`, and 1 (ms) for `duration` and `milliseconds`. */
   readonly min?: number;
+  /** For a comma-separated list: `--name a --name b` means `--name a,b`. */
+  readonly isRepeatable?: true;
 }
 
 export interface Invocation {

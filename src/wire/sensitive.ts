@@ -9,7 +9,13 @@ interface SensitivePatterns {
 export function isSensitive(policies: Iterable<SensitivePatterns>, key: string): boolean {
   for (const { prefix, sensitive = [] } of policies) {
     if (!key.startsWith(prefix)) continue;
-    if (sensitive.some(pattern => matchesKeyPattern(pattern, key.slice(prefix.length)))) return true;
+    const path = key.slice(prefix.length);
+    if (sensitive.some(pattern => matchesKeyPattern(pattern, path) || isBelow(pattern, path))) return true;
   }
   return false;
+}
+
+/** The value of `db` may be a JSON object that contains `db/password`. */
+function isBelow(pattern: string, path: string): boolean {
+  return pattern.replace(/^\//, '').startsWith(`${path.replace(/^\//, '')}/`);
 }

@@ -1,3 +1,6 @@
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { expect } from 'chai';
 import { excerptStart } from '../../../cli/watching/changes.ts';
 import type { Client } from '../../../client/client.ts';
@@ -87,6 +90,49 @@ describe('raftline diff, promote and rollback', function () {
     expect([await read('/p/a'), await read('/p/b')]).to.deep.equal(['1', '2']);
     expect(await run('rollback', '/p', '--rev', rev)).to.include({ status: 0 });
     expect([await read('/p/b'), await read('/pp')]).to.deep.equal(['1', '2']);
+  });
+
+  it('rollback restores a key that has since been replaced by a directory', async () => {
+    const rev = String(await setAll({ '/p/db': '{}' }));
+    await client.remove('/p/db');
+    await setAll({ '/p/db/host': 'h' });
+    expect(await run('rollback', '/p/db', '--rev', rev)).to.include({ status: 0 });
+    expect([await read('/p/db'), await read('/p/db/host')]).to.deep.equal(['{}', null]);
+  });
+
+  it('without the history, rollback restores an emptied directory from its policy, and refuses a lost key', async () => {
+    await client.setPolicy('/kept/', { keepVersions: 2 });
+    const rev = String(await setAll({ '/kept/a': '1' }));
+    await client.request('compact', { rev: (await client.remove('/kept/a')).rev });
+    expect(await run('rollback', '/kept', '--rev', rev)).to.include({ status: 0 });
+    expect(await read('/kept/a')).to.equal('1');
+    await client.request('compact', { rev: (await client.remove('/kept/a')).rev });
+    expect((await run('rollback', '/kept/a', '--rev', rev)).err).to.include('compacted');
+  });
+
+  it('--exclude can be repeated, and rejects a pattern that repeats a prefix', async () => {
+    await setAll({ '/s/a': '1', '/s/b': '1', '/s/c': '1', '/s/d': '1' });
+    expect((await run('promote', '/s', '/p', '--exclude', '/p/a')).err).to.include('write a instead of /p/a');
+    const { out } = await run('promote', '/s/', '/p/', '--exclude', 'a', '--exclude', 'b, c');
+    expect(out).to.include('+ d: 1\n/p/: 1 key added');
+  });
+
+  it('import --compare masks sensitive values', async () => {
+    await client.setPolicy('/prod/', { sensitive: ['db/password'] });
+    await setAll({ '/prod/db/password': 'secret1' });
+    const directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    try {
+      const file = join(directory, 'app.json');
+      writeFileSync(file, '{"db":{"password":"secret2"}}');
+      const args = ['import', file, '--prefix', '/prod/', '--compare'];
+      expect((await run(...args)).out).to.equal('different\t/prod/db/password\t(sensitive)\t(sensitive)\n');
+      expect((await run(...args, '--json')).out)
+        .to.include('"masked":true')
+        .and.not.include('secret');
+      expect((await run(...args, '--reveal')).out).to.include('secret1\tsecret2');
+    } finally {
+      rmSync(directory, { recursive: true });
+    }
   });
 
   it('a script needs --yes to roll back a prefix that may come from an unset variable', async () => {

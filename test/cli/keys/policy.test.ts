@@ -24,7 +24,7 @@ describe('raftline policy', function () {
 
   it('policy set keeps the settings that it is not given, and none removes one', async () => {
     await run('policy', 'set', '/app', '--keep-versions', '50');
-    await run('policy', 'set', '/app/', '--sensitive', 'db/password,tls/*');
+    await run('policy', 'set', '/app/', '--sensitive', 'db/password', '--sensitive', 'tls/*');
     expect(await run('policy', 'list')).to.equal('/app/\t50\tdb/password,tls/*\t\n');
     await run('policy', 'set', '/app/', '--sensitive', 'none');
     expect(await fixture.admin.policies()).to.deep.equal([{ prefix: '/app/', keepVersions: 50 }]);
@@ -38,6 +38,7 @@ describe('raftline policy', function () {
       [['set', '--keep-versions', '1'], 'missing argument PREFIX'],
       [['set', '/app/', '--keep-versions', '0'], 'from 1 to 1000, or none'],
       [['set', '/app/', '--sensitive', ''], 'sensitive'],
+      [['set', '/app', '--sensitive', '/app/db/password'], 'write db/password instead'],
       [['remove', '/app/', '--keep-versions', '1'], 'applies only to policy set'],
       [['remove', '/app/'], 'there is no policy'],
     ] as const) {

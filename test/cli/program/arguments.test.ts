@@ -69,6 +69,7 @@ describe('parsing the arguments of a command', () => {
     ],
     [get, ['/k', '--timeout', '99999999999999999999'], 'a number of milliseconds (at least 1'],
     [get, ['/k', '--timeout', '1', '--timeout', '2'], '--timeout is given 2 times'],
+    [get, ['/k', '--address', 'a:1', '--address', 'b:1'], 'separate the values with commas'],
     [get, ['/k', '--json=maybe'], 'option --json takes no value'],
     [list, ['--depth', '0'], 'an integer of at least 1, not "0"'],
   ] as const) {

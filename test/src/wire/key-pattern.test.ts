@@ -21,6 +21,13 @@ describe('key patterns', () => {
     expect(matchesKeyPattern(`${'a*'.repeat(200)}b`, 'a'.repeat(1_000))).to.equal(false);
   });
 
+  it('a key is sensitive if it could hold a sensitive path as a JSON object', () => {
+    const policies = [{ prefix: '/p/', sensitive: ['db/password'] }];
+    expect(['/p/db', '/p/d', '/p/db/host'].filter(key => isSensitive(policies, key))).to.deep.equal([
+      '/p/db',
+    ]);
+  });
+
   it('a key is sensitive if a pattern of any policy above it matches', () => {
     const policies = [{ prefix: '/p/', sensitive: ['*/password'] }, { prefix: '/p/db/' }];
     const keys = ['/p/db/password', '/p/db/host', '/q/db/password'];
