@@ -117,7 +117,7 @@ function planOf(context: ClientContext, target: KeyState, diff: Diff): ChangePla
 
 /** The conditions of a plan are well-formed, so only a node that does not know them rejects them. */
 function explainOldNode(error: unknown): never {
-  if (!(error instanceof ClientError) || error.code !== 'BAD_REQUEST' || error.failure.field !== 'if')
+  if (!(error instanceof ClientError) || error.code !== 'BAD_REQUEST' || error.failure.field !== 'if[0]')
     throw error;
   const level = FEATURE_LEVEL.policies;
   const message = `rollback and promote require raftline 0.5.0 on every node (feature level ${level}), so nothing was written; upgrade the cluster`;

@@ -39,7 +39,7 @@ describe('diff, rollback and promotion in the client', function () {
   it('a node that does not know the conditions of a plan is reported as too old', async () => {
     const server = await startScriptedServer(({ id, op, key }, socket) => {
       const entries = key === '/s/' ? [{ key: '/s/a', value: '1' }] : [];
-      const unknownCondition = rejection('BAD_REQUEST', true, false, { field: 'if' });
+      const unknownCondition = rejection('BAD_REQUEST', true, false, { field: 'if[0]' });
       reply(socket, id, op === 'txn' ? unknownCondition : { ok: true, rev: 1, entries });
     });
     const oldClient = connectWithLongTimeout(server.address);
