@@ -447,7 +447,7 @@ export class Client implements StoreMethods {
 
   /**
    * Discards the versions that policies keep for one key or for all keys with a `prefix`, to free memory and quota.
-   * Current values are not affected. `purged` is the number of versions discarded.
+   * It requires all permissions. Current values are not affected. `purged` is the number of versions discarded.
    */
   purge(
     keyOrPrefix: string | { readonly prefix: string },

@@ -249,7 +249,7 @@ export interface AccessEvent extends Attribution {
   readonly type: 'access';
   /** The revision of the change; for failed logins, the revision that was current. */
   readonly rev: number;
-  /** `set-user`, `remove-user`, `set-role`, `remove-role`, `access`, `set-policy` or `remove-policy`; `auth` for failed logins. */
+  /** `set-user`, `remove-user`, `set-role`, `remove-role`, `access`, `set-policy`, `remove-policy` or `purge`; `auth` for failed logins. */
   readonly op: string;
   /** The user or the role. Missing for `access`, and for logins with a name that no user has. */
   readonly name?: string;
