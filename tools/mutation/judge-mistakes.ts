@@ -83,7 +83,6 @@ export const MISTAKES: readonly Mistake[] = [
   },
   {
     name: 'truncation-on-every-append',
-    check: 'random-faults',
     patches: [
       [
         '        for position, entry in enumerate(entries):\n',
