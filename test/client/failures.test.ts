@@ -439,7 +439,7 @@ describe('the client during failures', () => {
   });
 
   it('a reply line that exceeds the size limit fails the request', async () => {
-    const endlessLineServer = await server((_, socket) => socket.write('x'.repeat(5_000_000)));
+    const endlessLineServer = await server((_, socket) => socket.write('x'.repeat(9_000_000)));
     const error = await failureOf<ClientError>(
       newClient(endlessLineServer.address, { failFast: true }).get('/k'),
     );

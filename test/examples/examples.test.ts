@@ -122,6 +122,7 @@ describe('the examples', function () {
       'cron.js',
       'deploy',
       'grafana.json',
+      'starters',
       'testing',
     ];
     const files = readdirSync(directory).filter(file => !others.includes(file));
