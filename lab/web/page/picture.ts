@@ -96,6 +96,7 @@ export class Picture {
   showTables(tables: readonly Table[] | undefined): void {
     const { classList } = document.body;
     classList.toggle('guided', tables !== undefined);
+    classList.toggle('touring', tables?.some(table => table !== 'terms') === true);
     classList.toggle('calm', this.#isBeginnerMode);
     // Beginners use only the guide's buttons, since an accidentally cut link would derail the tour.
     elementById('ring').parentElement?.toggleAttribute('inert', this.#isBeginnerMode);

@@ -1,0 +1,113 @@
+import { expect } from 'chai';
+import type { Browser, Page } from 'playwright-core';
+import { PageServer } from '../../../lab/cluster/page-server.ts';
+import { FIRST_TOUR } from '../../../lab/web/first-tour.ts';
+import { TOURS } from '../../../lab/web/stage-tours.ts';
+import type { Table, TourStep } from '../../../lab/web/tour.ts';
+import { long } from '../../shared/long.ts';
+import { skip } from '../../shared/skip.ts';
+import { CHROMIUM, NO_BROWSER, openBrowser, openPage } from './browser.ts';
+
+/** What a browser's toolbars leave of a common phone's screen. */
+const PHONE = { width: 390, height: 664 };
+const CLOCK_SPEEDUP = 6;
+
+const PANES: Readonly<Record<Table, string>> = {
+  keys: '#keys',
+  logs: '#logs',
+  changes: '#changes-card',
+  terms: '#ring',
+  truth: '#truth',
+  replies: '#events',
+};
+
+/** The elements that are hidden, or not entirely on the first screen. Runs in the page. */
+const FIND_OFF_SCREEN = `selectors => selectors.filter(selector => {
+  const { top, right, bottom, height } = document.querySelector(selector).getBoundingClientRect();
+  return height === 0 || top + scrollY < 0 || bottom + scrollY > innerHeight || right > innerWidth;
+})`;
+
+long.describe(`the tours on a phone${CHROMIUM === undefined ? ` (${NO_BROWSER})` : ''}`, function () {
+  this.timeout(600_000).slow(20_000);
+  let browser: Browser;
+  let server: PageServer;
+  let page: Page;
+  let faults: string[];
+
+  before(async function () {
+    if (CHROMIUM === undefined) skip(this, 'needs chromium');
+    browser = await openBrowser();
+    server = new PageServer();
+    ({ page, faults } = await openPage(browser, await server.open(), CLOCK_SPEEDUP));
+    await page.setViewportSize(PHONE);
+  });
+
+  after(async () => {
+    await browser?.close();
+    await server?.close();
+  });
+
+  afterEach(() => {
+    expect(faults.splice(0), 'errors in the browser').to.deep.equal([]);
+  });
+
+  async function expectOnScreen(text: string, tables: readonly Table[]): Promise<void> {
+    const selectors = ['#guide', '#ring', ...tables.map(table => PANES[table])];
+    const offScreen = await page.evaluate(`(${FIND_OFF_SCREEN})(${JSON.stringify(selectors)})`);
+    expect(offScreen, `off screen at: ${text}`).to.deep.equal([]);
+  }
+
+  /** The prompt is hidden during a tour on a phone. */
+  const runAtFullSpeed = () =>
+    page.evaluate(`{
+      document.getElementById('line').value = 'speed 1';
+      document.getElementById('prompt').requestSubmit();
+    }`);
+
+  async function playStep({ text, question, outcome }: TourStep, tables: readonly Table[]): Promise<void> {
+    const answer = page.locator(`#guide .ask button:text-is("${question.answers[question.correctIndex]}")`);
+    await answer.dispatchEvent('click');
+    await expectOnScreen(
+      text,
+      tables.filter(table => table !== 'replies'),
+    );
+    await page.locator('#guide .main').dispatchEvent('click');
+    await runAtFullSpeed();
+    await page.locator('#guide .seen').waitFor();
+    if (tables.includes('replies')) await page.locator('#events li:visible').first().waitFor();
+    await expectOnScreen(outcome, tables);
+    await page.locator('#guide .main').dispatchEvent('click');
+  }
+
+  it('each text of the first tour fits the screen together with what it refers to', async () => {
+    await page.evaluate(`location.hash = 'first-tour'`);
+    for (const step of FIRST_TOUR.flatMap(({ steps }) => steps)) await playStep(step, step.tables ?? []);
+  });
+
+  for (const { stage, steps, next } of TOURS) {
+    it(`each text of the stage ${stage} tour fits the screen together with what it refers to`, async () => {
+      await page.evaluate(`location.hash = 'tour-${stage}'`);
+      await page.locator(`#guide h2:has-text("Stage ${stage}:")`).waitFor();
+      for (const step of steps)
+        await playStep(step, step.tables ?? (stage < 4 ? ['keys'] : ['truth', 'logs']));
+      if (next === undefined) {
+        expect(await page.locator('#prompt').isVisible(), 'the prompt that the last text mentions').to.equal(
+          true,
+        );
+        return;
+      }
+      await page.locator('#guide .main').dispatchEvent('click');
+      await runAtFullSpeed();
+      await page.locator('#guide .seen').waitFor();
+      await expectOnScreen(next.outcome, next.tables);
+    });
+  }
+
+  it('the log of a killed node stays visible', async () => {
+    await page.evaluate(`location.hash = 'tour-5'`);
+    await page.locator('#guide h2:has-text("Stage 5:")').waitFor();
+    await page.locator('#guide .ask button').first().click();
+    await page.locator('#guide .main').click();
+    await page.locator('.log.down[aria-label^="n1 is down"] .committed').first().waitFor();
+  });
+});
