@@ -1,8 +1,15 @@
 import { type CommandContext, clientCommand } from '../program/command-context.ts';
 import { type Invocation, UsageError } from '../program/command-spec.ts';
-import { errorPrefixOf, reportError } from '../program/output.ts';
+import { errorPrefixOf, printError, quoteIfNeeded, reportError } from '../program/output.ts';
 import { printDiff } from './diff-output.ts';
-import { describePast, PAST_FLAGS, parsePast, selectKeys } from './selection.ts';
+import {
+  areBothEmpty,
+  describeMissing,
+  describePast,
+  PAST_FLAGS,
+  parsePast,
+  selectKeys,
+} from './selection.ts';
 import { REVEAL_FLAG } from './sensitive.ts';
 
 /** diff(1) reserves 1 for "different", so every error needs another status. */
@@ -43,6 +50,11 @@ async function compare(invocation: Invocation, { client, signal }: CommandContex
     throw new UsageError(`diff: give either a second prefix, or --rev or --at. Usage: ${diff.usage}`);
   const [keys = '', other = keys] = await selectKeys('diff', client, invocation.args, when);
   const result = await client.diff(keys, when ?? other, signal && { signal });
+  if (await areBothEmpty(client, keys, result)) {
+    const names = invocation.args.map(name => quoteIfNeeded(name)).join(' nor ');
+    printError(`diff: ${when === undefined ? `neither ${names} has any keys` : describeMissing(keys, when)}`);
+    return EXIT_TROUBLE;
+  }
   const before = when === undefined ? { keys } : { keys, note: describePast(when) };
   await printDiff('diff', invocation, client, result, [before, { keys: other }]);
   return result.differences.length === 0 ? 0 : 1;

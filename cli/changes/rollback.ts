@@ -1,7 +1,14 @@
-import { clientCommand } from '../program/command-context.ts';
+import { clientCommand, reportNoResult } from '../program/command-context.ts';
 import { UsageError } from '../program/command-spec.ts';
 import { applyPlan, PLAN_FLAGS, PLAN_HELP } from './apply-plan.ts';
-import { describePast, PAST_FLAGS, parsePast, selectKeys } from './selection.ts';
+import {
+  areBothEmpty,
+  describeMissing,
+  describePast,
+  PAST_FLAGS,
+  parsePast,
+  selectKeys,
+} from './selection.ts';
 
 export const rollback = clientCommand({
   name: 'rollback',
@@ -25,6 +32,8 @@ ${PLAN_HELP}
     if (when === undefined) throw new UsageError('rollback: missing option --rev REV or --at TIME');
     const [keys = ''] = await selectKeys('rollback', client, invocation.args, when);
     const plan = await client.planRollback(keys, when, signal && { signal });
+    if (await areBothEmpty(client, keys, plan))
+      return reportNoResult(invocation, `rollback: ${describeMissing(keys, when)}`);
     return applyPlan('rollback', invocation, context, plan, {
       target: { keys },
       source: { keys, note: describePast(when) },

@@ -1,6 +1,8 @@
-import { type Client, ClientError, type KeySelection } from '../../client/client.ts';
+import { type Client, ClientError, type Diff, type KeySelection } from '../../client/client.ts';
+import { baseOf } from '../../client/recipes/diff.ts';
 import { endsWithName } from '../keys/prefix.ts';
 import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';
+import { quoteIfNeeded } from '../program/output.ts';
 import { formatLocalTime } from '../program/times.ts';
 import { policiesOf } from './sensitive.ts';
 
@@ -39,6 +41,19 @@ export async function selectKeys(
     return names.map(name => (endsWithName(name) ? `${name}/` : name));
   if (names.every(endsWithName)) return names.map(key => ({ key, recursive: true }));
   throw new UsageError(`${command}: end both names with a slash, or neither: /a/ /b/ or /a /b`);
+}
+
+/** Whether neither of two compared states has a key. They are then equal, but a name is probably mistyped. */
+export async function areBothEmpty(client: Client, keys: KeySelection, diff: Diff): Promise<boolean> {
+  if (diff.differences.length > 0 || diff.leased.length > 0) return false;
+  if (typeof keys !== 'string' && (await client.get(keys.key)).value !== null) return false;
+  for await (const _ of client.list(typeof keys === 'string' ? keys : `${keys.key}/`, { limit: 1 }))
+    return false;
+  return true;
+}
+
+export function describeMissing(keys: KeySelection, when: number | Date): string {
+  return `there is no such key or prefix as ${quoteIfNeeded(baseOf(keys))}, now or ${describePast(when)}`;
 }
 
 /** Undefined if there is no key with that name or below it. */

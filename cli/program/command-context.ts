@@ -182,7 +182,9 @@ export function commandGroup(command: Omit<CommandSpec, 'perform'>, subcommands:
       const [subcommand = ''] = invocation.args;
       const perform = getOwn(subcommands, subcommand);
       if (perform !== undefined) return perform(invocation, context);
-      const suggestion = closestMatch(subcommand, Object.keys(subcommands));
+      // `get` is one letter from `set`, but whoever types it does not want to write.
+      const suggestion =
+        subcommand === 'get' ? undefined : closestMatch(subcommand, Object.keys(subcommands));
       const hint = suggestion === undefined ? `usage: ${command.usage}` : `did you mean ${suggestion}?`;
       throw new UsageError(
         `${command.name}: unknown subcommand ${JSON.stringify(escapeInvisible(subcommand))}: ${hint}`,

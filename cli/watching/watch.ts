@@ -130,8 +130,13 @@ printed if earlier changes may be missing. Exits with 1 if there are no changes.
     if (json) for (const event of events) await print(JSON.stringify(event));
     else await printChanges(events, who === true);
     const errorPrefix = `history ${quoteIfNeeded(key)} at ${client.address}`;
-    if (keyHistory.events.length === 0)
-      return reportNoResult(invocation, `${errorPrefix}: no changes since revision ${keyHistory.from}`);
+    if (keyHistory.events.length === 0) {
+      const hint = key.endsWith('/') ? `; for a prefix, use raftline changes ${quoteIfNeeded(key)}` : '';
+      return reportNoResult(
+        invocation,
+        `${errorPrefix}: no changes since revision ${keyHistory.from}${hint}`,
+      );
+    }
     const isComplete = keyHistory.from <= Number(from) || keyHistory.events[0]?.prev === null;
     if (!isComplete && !invocation.flags.quiet)
       printError(`${errorPrefix}: history before revision ${keyHistory.from} has been compacted`);

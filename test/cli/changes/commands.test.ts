@@ -92,6 +92,25 @@ describe('raftline diff, promote and rollback', function () {
     expect([await read('/p/b'), await read('/pp')]).to.deep.equal(['1', '2']);
   });
 
+  it('rollback and diff report a name that has no keys in either state', async () => {
+    const rev = String(await setAll({ '/p/size': '1' }));
+    for (const name of ['/p/szie', '/typo/']) {
+      const err = `there is no such key or prefix as ${name}, now or at revision ${rev}\n`;
+      const rollback = await run('rollback', name, '--rev', rev);
+      expect(rollback).to.deep.equal({ status: 1, out: '', err: `raftline: rollback: ${err}` });
+      expect(await run('diff', name, '--rev', rev)).to.include({ status: 2, err: `raftline: diff: ${err}` });
+    }
+    const err = 'raftline: diff: neither /a/ nor /b/ has any keys\n';
+    expect(await run('diff', '/a/', '/b/')).to.include({ status: 2, err });
+    for (const name of ['/p/size', '/p', '/p/'])
+      expect((await run('rollback', name, '--rev', rev)).out).to.include('is up to date');
+  });
+
+  it('history of a prefix points to changes, and policy get does not suggest a write', async () => {
+    expect((await run('history', '/p/')).err).to.include('use raftline changes /p/');
+    expect((await run('policy', 'get', '/p/')).err).to.include('policy list');
+  });
+
   it('rollback restores a key that has since been replaced by a directory', async () => {
     const rev = String(await setAll({ '/p/db': '{}' }));
     await client.remove('/p/db');
