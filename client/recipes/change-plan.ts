@@ -69,6 +69,10 @@ export async function planPromote(
   to: KeySelection,
   { exclude = [], prune = false, ...options }: PromoteOptions = {},
 ): Promise<ChangePlan> {
+  if (!Array.isArray(exclude) || exclude.some(pattern => typeof pattern !== 'string'))
+    throw localError('BAD_REQUEST', '"exclude" must be a list of patterns, such as ["db/*"]', {
+      op: 'range',
+    });
   const [fromBase, toBase] = [from, to].map(keys => context.canonicalKey(baseOf(keys))) as [string, string];
   if (contains(from, fromBase, toBase) || contains(to, toBase, fromBase))
     throw localError('BAD_REQUEST', `${fromBase} and ${toBase} overlap`, { op: 'range' });

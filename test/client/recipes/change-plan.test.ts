@@ -141,6 +141,14 @@ describe('diff, rollback and promotion in the client', function () {
     expect((await shop.get('p/a')).value).to.equal('1');
   });
 
+  it('a promotion rejects an "exclude" that is not a list of patterns', async () => {
+    await setAll({ '/s/a': '1' });
+    for (const exclude of ['db/*', [/db/]]) {
+      const error = await errorOf(client.planPromote('/s/', '/p/', { exclude: exclude as never }));
+      expect(error.message).to.include('"exclude" must be a list');
+    }
+  });
+
   it('a promotion from an empty or overlapping source is rejected', async () => {
     await setAll({ '/p/a': '1' });
     expect(await errorOf(client.planPromote('/typo/', '/p/', { prune: true }))).to.include({
