@@ -35,11 +35,12 @@ export class Compiler {
 
   #compileNew(schema: Schema, location: string): CompiledSchema {
     metaValidator ??= createAjv({});
-    if (!metaValidator.validateSchema(schema))
-      throw schemaError(
-        location,
-        metaValidator.errorsText(metaValidator.errors?.slice(0, 1), { dataVar: '' }).slice(1),
-      );
+    if (!metaValidator.validateSchema(schema)) {
+      const errors = metaValidator.errors?.slice(0, 1);
+      const problem = metaValidator.errorsText(errors, { dataVar: '' }).slice(1);
+      const allowed: string[] | undefined = errors?.[0]?.params.allowedValues;
+      throw schemaError(location, allowed === undefined ? problem : `${problem}: ${allowed.join(', ')}`);
+    }
     const subschemas = subschemasOf(schema);
     const sizes = {
       patternSize: sum(subschemas.flatMap(patternsOf).map(source => new Pattern(source, location).size)),

@@ -119,7 +119,10 @@ function mapSubschemas(
 function checkKeyword(keyword: string, argument: unknown, location: string): void {
   if (!KEYWORDS.has(keyword)) {
     const suggestion = keyword === 'format' ? 'pattern' : closestMatch(keyword, KEYWORDS);
-    const hint = suggestion === undefined ? 'remove it' : `use "${suggestion}", or remove it`;
+    const fallback = isObject(argument)
+      ? 'remove it, or move it into "properties" if it names a key'
+      : 'remove it';
+    const hint = suggestion === undefined ? fallback : `use "${suggestion}", or remove it`;
     throw new SchemaError(location, `the keyword ${excerpt(keyword)} is not supported; ${hint}`);
   }
   if (WITH_SUBSCHEMA_LIST.includes(keyword) && !Array.isArray(argument))
