@@ -172,6 +172,8 @@ export class Watches {
       this.#dispatchDeadline ??= clock.now() + TIME_SLICE_MS;
       if (!this.#withinTimeSlice(() => this.#dispatchStep(), this.#dispatchDeadline)) {
         this.#dispatchDeadline = undefined;
+        // If this was the last revision, and the entry creates none, nothing else would finish the dispatch.
+        this.#wake();
         scheduleReadyCycle();
         return false;
       }
@@ -214,16 +216,18 @@ export class Watches {
     const { store, clock } = this.#context;
     const now = clock.now();
     let deliveredRev = this.#dispatchedRev - (this.#currentDispatch === undefined ? 0 : 1);
+    let compactableRev = this.#dispatchedRev;
     this.#pacedRev = Number.POSITIVE_INFINITY;
     for (const watcher of this.#laggingWatchers) {
       const rev = watcher.nextRev - 1;
       if (rev < store.history.compacted || this.#isStalled(watcher, now)) continue;
       deliveredRev = Math.min(deliveredRev, rev);
+      if (isWaitingForNode(watcher)) compactableRev = Math.min(compactableRev, rev);
       // Replaying history on request does not count as lag.
       if (this.#pacing.hasCredit(watcher.client))
         this.#pacedRev = Math.min(this.#pacedRev, Math.max(rev, watcher.replayEndRev));
     }
-    store.history.setWatchProgress(this.#dispatchedRev, deliveredRev);
+    store.history.setWatchProgress(compactableRev, deliveredRev);
   }
 
   #isStalled({ client, behindSince }: Watcher, now: number): boolean {
@@ -317,7 +321,9 @@ export class Watches {
   /** A large group cannot keep up with one message per watcher and revision, so it catches up in batches instead. */
   #prefersBatch({ client, group }: Watcher, rev: number): boolean {
     const isLargeGroup = group.watchers.size >= MIN_BATCHED_GROUP_WATCHERS;
-    return isLargeGroup && rev < this.#context.store.rev && client.pushBatch !== undefined;
+    const { rev: lastRev, history } = this.#context.store;
+    // A revision may be compacted while it is being dispatched, and batches are read from the history.
+    return isLargeGroup && rev < lastRev && rev > history.compacted && client.pushBatch !== undefined;
   }
 
   #markUpToDate(watcher: Watcher): void {
@@ -531,6 +537,11 @@ export class Watches {
       watcher.client.push(notification, watcher.id);
     }
   }
+}
+
+/** Whether a lagging watcher only waits for its batch or its read barrier. A requested compaction then waits for it. */
+function isWaitingForNode({ client, isReplaying, replayEndRev }: Watcher): boolean {
+  return client.pushBatch !== undefined && !client.isFull && !(isReplaying && replayEndRev > 0);
 }
 
 /** Whether a watcher's client must encode a notification in steps before it can be pushed. */

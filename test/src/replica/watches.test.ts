@@ -912,6 +912,30 @@ describe('watches of a client that takes batches', () => {
     for (const { revs, batches } of readers) expect([revs, batches]).to.deep.equal([[1, 2, 3], []]);
   });
 
+  it('a compaction waits for the batches of a group that keeps up', () => {
+    const fixture = new WatchFixture();
+    fixture.watches.afterReadyCycle();
+    const readers = openMany(fixture, 100);
+    for (const key of 'abc') fixture.set(key);
+    fixture.do({ op: 'compact', rev: 2 });
+    fixture.manualClock.cost = 1;
+    // A sweep drops the cached batches.
+    for (const { due } = fixture.manualClock; due.length > 0; fixture.watches.sweep()) due.shift()?.();
+    for (const { revs, closed } of readers) expect([revs, closed]).to.deep.equal([[1, 2, 3], undefined]);
+    expect(fixture.store.history.compacted).to.equal(2);
+  });
+
+  it('a dispatch that runs out of time before an entry continues, even if no revision follows', () => {
+    const fixture = new WatchFixture();
+    const readers = openMany(fixture, 100);
+    apply(fixture.store, { op: 'set', key: 'a', value: 'v'.repeat(300_000) });
+    fixture.manualClock.cost = 1;
+    while (!fixture.watches.dispatchBeforeApply()) fixture.watches.afterReadyCycle();
+    fixture.watches.afterReadyCycle();
+    fixture.manualClock.run();
+    for (const { revs } of readers) expect(revs).to.deep.equal([1]);
+  });
+
   it('each revision arrives once and in order, whatever the sizes, time slices and backpressure', () => {
     const fixture = new WatchFixture();
     const random = new Random(1);
