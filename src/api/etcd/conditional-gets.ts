@@ -1,7 +1,7 @@
 import { firstFailedTest } from '../../kv/conditions.ts';
 import { LIMITS } from '../../wire/limits.ts';
 import type { Success } from '../../wire/reply.ts';
-import type { EtcdNode, UnaryCall } from './call.ts';
+import { asFollowUp, type EtcdNode, type UnaryCall } from './call.ts';
 import { decodeKey, type Entry, keyValueOf } from './entries.ts';
 import { isGet } from './key-ops.ts';
 import { sizeOfEntries } from './large-replies.ts';
@@ -30,7 +30,12 @@ export async function tryConditionalGets(
   const comparedKeys = compare.map(({ key }) => decodeKey(key));
   // The keys of both branches are read, so the caller needs permission for both, as in etcd.
   const keys = [...new Set([...comparedKeys, ...successKeys, ...failureKeys])];
-  const replies = await Promise.all(keys.map(key => node.send({ op: 'get', key }, call)));
+  await call.reserveReply([...successKeys, ...failureKeys].map(key => ({ op: 'get', key })));
+  // The transaction counts as one request against the rate limit.
+  const followUp = asFollowUp(call);
+  const replies = await Promise.all(
+    keys.map((key, index) => node.send({ op: 'get', key }, index === 0 ? call : followUp)),
+  );
   const { rev } = replies[0] as Success;
   if (replies.some(reply => reply.rev !== rev)) return undefined;
 

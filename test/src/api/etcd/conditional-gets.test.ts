@@ -69,4 +69,12 @@ describe('an etcd Txn that only compares and gets keys', () => {
     expect(await send('/bob/a', '/ann/b')).to.include({ code: 7 });
     expect(await send('/ann/a', '/bob/b')).to.include({ code: 7 });
   });
+
+  it('it counts as one request against the rate limit', async () => {
+    await node.asRoot({ op: 'access', on: true });
+    const token = await node.logIn('bob');
+    await node.asRoot({ op: 'set-role', role: 'bob', limits: { rate: 1 } });
+    const compare = [...'abc'].map(name => ({ key: base64(`/bob/${name}`), target: 'VERSION', version: 0 }));
+    expect(await node.call('kv/txn', { compare }, token)).to.include({ succeeded: true });
+  });
 });

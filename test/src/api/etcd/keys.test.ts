@@ -274,6 +274,24 @@ describe('the etcd KV service', () => {
     expect(await read(...key).catch(error => error.message)).to.include('with a limit');
   });
 
+  it('a Txn of compares and gets reads its keys only after memory is reserved for the reply', async () => {
+    const steps: unknown[] = [];
+    const node = {
+      send: async ({ key }: { key: string }) => {
+        steps.push(key);
+        return { rev: 1, key, value: null };
+      },
+      header: () => ({}),
+      server: { backlog: { maxBytes: 67_108_864 } },
+    } as unknown as Parameters<typeof createKvService>[0];
+    // A TxnRequest that compares the version of `a` with 0, and then gets `b`.
+    const bytes = Buffer.from([10, 5, 26, 1, 97, 32, 0, 18, 5, 10, 3, 10, 1, 98]);
+    const request = methodsOf('etcdserverpb.KV').get('Txn')?.decode(bytes) as never;
+    const reserveReply = (requests: unknown) => Promise.resolve().then(() => steps.push(requests));
+    await createKvService(node).Txn(request, { reserveReply } as never);
+    expect(steps).to.deep.equal([[{ op: 'get', key: 'b' }], 'a', 'b']);
+  });
+
   it('a sorted Range reply with a key limit is truncated at the maximum reply size', async () => {
     const value = 'v'.repeat(1_000_000);
     const entries = Array.from({ length: 100 }, (_, index) => ({ key: `k${index}`, value }));
