@@ -17,6 +17,9 @@ import { type RunResult, raftline } from '../shared/program.ts';
 
 const LAST_STAGE = STAGES.at(-1)?.number ?? 0;
 
+/** On a busy machine, loading the gRPC library can outlast the default timeout. */
+const LONG_TIMEOUT = ['--timeout', '60s'];
+
 describe('the client over gRPC', function () {
   this.timeout(60_000);
   let node: RunningNode;
@@ -48,7 +51,8 @@ describe('the client over gRPC', function () {
     return startNode(LAST_STAGE, { nodes, data, listen, grpcListen: parseAddress(grpc) });
   }
 
-  const run = (...args: string[]): Promise<RunResult> => raftline([...args, '--address', address]);
+  const run = (...args: string[]): Promise<RunResult> =>
+    raftline([...args, '--address', address, ...LONG_TIMEOUT]);
 
   it('a timeout may exceed the Node.js timer limit', async () => {
     const client = connect(address);
@@ -114,7 +118,7 @@ describe('the client over gRPC', function () {
   });
 
   long.it('a command fails at once when no node listens at the gRPC address', async () => {
-    const { status, err } = await raftline(['get', '/a', '--address', 'grpc://127.0.0.1:1']);
+    const { status, err } = await raftline(['get', '/a', '--address', 'grpc://127.0.0.1:1', ...LONG_TIMEOUT]);
     expect(status).to.equal(3);
     expect(err).to.contain('127.0.0.1:1 refused the connection (ECONNREFUSED)');
   });
@@ -130,7 +134,7 @@ describe('the client over gRPC', function () {
         [['get', '/a', '--address', grpc], 'put grpc:// before its address'],
         [['backup', join(data, 'none'), '--address', grpc], 'put grpc:// before its address'],
       ] as const) {
-        const { status, err } = await raftline(args);
+        const { status, err } = await raftline([...args, ...LONG_TIMEOUT]);
         expect(status, args.join(' ')).to.equal(3);
         expect(err).to.contain(message);
       }
@@ -158,7 +162,7 @@ describe('the client over gRPC', function () {
   long.it('the gRPC library is loaded only for grpc:// addresses', async () => {
     const script = `import { createRequire } from 'node:module';
       import { connect } from ${JSON.stringify(new URL('../../client/client.js', import.meta.url).href)};
-      const client = connect(process.argv[1]);
+      const client = connect(process.argv[1], { timeout: 60_000 });
       await client.ping();
       await client.close();
       const loaded = Object.keys(createRequire(process.cwd() + '/x.js').cache);
