@@ -126,11 +126,25 @@ export function reactionTestsOf({ name }: Exercise): Extract<TestSelection, { fi
 
 export function testsOf(exercise: Exercise): readonly TestSelection[] {
   const scenario = exercise.kind === 'find the bug' ? mutantOf(exercise).caughtBy : undefined;
-  return [
+  return mergeSelections([
     reactionTestsOf(exercise),
     ...(typeof scenario === 'string' ? [{ scenario }] : []),
     ...exercise.tests,
-  ];
+  ]);
+}
+
+/** A worker can load a test file only once, so the selections from one file are combined. */
+function mergeSelections(selections: readonly TestSelection[]): TestSelection[] {
+  const byName = new Map<string, TestSelection>();
+  for (const selection of selections) {
+    const name = 'file' in selection ? selection.file : selection.scenario;
+    const earlier = byName.get(name);
+    if (earlier !== undefined && 'file' in earlier && 'file' in selection) {
+      const titles = earlier.titles && selection.titles && [...earlier.titles, ...selection.titles];
+      byName.set(name, { file: name, ...(titles && { titles }) });
+    } else byName.set(name, selection);
+  }
+  return [...byName.values()];
 }
 
 /** The simulator scenario that demonstrates the exercise's bug, if there is one. */

@@ -195,12 +195,9 @@ describe('the exercises', () => {
     for (const file of new Set(rest.map(fileOf))) {
       it(`the production code of ${file} passes its exercises`, async () => {
         const exercises = rest.filter(exercise => fileOf(exercise) === file);
-        const selections = new Map(
-          exercises.flatMap(testsOf).map(selection => [JSON.stringify(selection), selection]),
-        );
-        const combined = { ...(exercises[0] as Exercise), tests: [...selections.values()] };
+        const combined = { ...(exercises[0] as Exercise), tests: exercises.flatMap(testsOf) };
         const verdict = await verdictFor(combined, sourceOf(combined));
-        expect(verdict.error).to.equal(undefined);
+        expect(verdict.error, verdict.error).to.equal(undefined);
         expect(verdict.failures).to.deep.equal([]);
         expect(isPassed(verdict)).to.equal(true);
       });
