@@ -1,11 +1,12 @@
 import { randomInt } from 'node:crypto';
-import { mkdtempSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdtempSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { exitCodeForSignal, findSpawnProblem } from '../../cli/program/child-command.ts';
 import { type Command, type Invocation, UsageError } from '../../cli/program/command-spec.ts';
 import { endWithNpm, PROGRAM_NAME } from '../../cli/program/npm.ts';
 import { formatCount, print, printError } from '../../cli/program/output.ts';
+import { slowdownFactor } from '../../sim/deadline.ts';
 import { PACKAGE } from '../../src/wire/version.ts';
 import { STAGES } from '../../stages/stages.ts';
 import { CHECKS, STAGES_WITHOUT_CHECKS } from './checks/catalog.ts';
@@ -18,6 +19,7 @@ import { renderTimeline } from './timeline.ts';
 const GUIDE = 'docs/guides/build-your-own.md';
 const USAGE = 'judge STAGE [--check NAME] [--seed N] [--json] -- PROGRAM [ARG…]';
 const STOP_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
+const PROGRESS_INTERVAL_MS = 15_000;
 
 /** `raftline judge`: tests any program against the contract of a stage. */
 export const judge: Command = {
@@ -72,6 +74,12 @@ async function judgeProgram({ args: [stageArg], flags, childArgv: argv }: Invoca
   const stage = readStage(stageArg);
   const only = readCheck(flags.check, stage);
   if (argv.length === 0) throw new UsageError(`judge: missing PROGRAM after --. Usage: ${USAGE}`);
+  const [program = ''] = argv;
+  // Windows also tries extensions such as .exe.
+  if (process.platform !== 'win32' && program.includes('/') && !existsSync(program))
+    throw new UsageError(
+      `judge: cannot run ${quoteForShell(program)}: no such file; build it, or check the path`,
+    );
   const spawnProblem = findSpawnProblem(argv, {});
   if (spawnProblem !== undefined) throw new UsageError(`judge: ${spawnProblem}`);
   const seed = Number(flags.seed ?? randomInt(1_000_000));
@@ -83,8 +91,15 @@ async function judgeProgram({ args: [stageArg], flags, childArgv: argv }: Invoca
   const options = { argv, stage, seed, only, directory };
   const startedAt = performance.now();
   let report: FailureReport | undefined;
+  // A check that waits for a timeout prints nothing, which on a busy machine looks like a hang.
+  const printProgress = () => printError(formatProgress(performance.now() - startedAt, slowdownFactor()));
+  const progress = flags.json === true ? undefined : setInterval(printProgress, PROGRESS_INTERVAL_MS);
+  const onResult = (result: CheckResult) => {
+    progress?.refresh();
+    printText(formatResult(result));
+  };
   try {
-    const results = await runUntilSignal({ ...options, onResult: result => printText(formatResult(result)) });
+    const results = await runUntilSignal({ ...options, onResult });
     if (typeof results === 'string') {
       printError(`judge: stopped by ${results}`);
       return exitCodeForSignal(results);
@@ -95,6 +110,7 @@ async function judgeProgram({ args: [stageArg], flags, childArgv: argv }: Invoca
     printText(report ? formatReport(report).trimEnd() : formatSuccess(options, results.length, milliseconds));
     return report === undefined ? 0 : 1;
   } finally {
+    clearInterval(progress);
     if (report === undefined) removeDirectory(directory);
   }
 }
@@ -147,6 +163,12 @@ function formatJson(
     { ok: failure === undefined, stage, seed, milliseconds, checks, failure },
     roundTimes,
   );
+}
+
+function formatProgress(milliseconds: number, slowdown: number): string {
+  const progress = `judge: still running after ${Math.round(milliseconds / 1_000)} s`;
+  if (slowdown < 2) return progress;
+  return `${progress}; the machine is busy, so timeouts are ${Math.round(slowdown)} times as long`;
 }
 
 function formatSuccess({ stage, only }: JudgeOptions, count: number, milliseconds: number): string {

@@ -13,6 +13,8 @@ export interface Reply {
   readonly problem?: string;
   /** The line as it was received; undefined if there was no reply. */
   readonly line?: string;
+  /** Whether the program sent something, but no newline. */
+  readonly isIncomplete?: boolean;
   readonly fields: Readonly<Record<string, unknown>>;
 }
 
@@ -80,7 +82,7 @@ export class Connection {
         ? (this.#closeReason ?? 'no reply')
         : `the reply ${JSON.stringify(excerpt(this.#unread))} does not end with a newline`;
     this.close();
-    return { ok: false, problem, fields: {} };
+    return { ok: false, problem, isIncomplete: this.#unread !== '', fields: {} };
   }
 
   close(): void {

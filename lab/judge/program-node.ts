@@ -110,8 +110,13 @@ export class ProgramNode {
       await sleep(PING_INTERVAL_MS, undefined, { signal })
     ) {
       const isLast = deadline.remainingMs === 0;
-      const { ok, problem } = await this.request({ op: 'ping' }, startTimeoutMs / 4);
+      const { ok, problem, isIncomplete } = await this.request({ op: 'ping' }, startTimeoutMs / 4);
       if (ok) return;
+      // The program has started, so a retry would get the same reply.
+      if (isIncomplete)
+        throw new Violation('protocol', `${this.id} did not answer ping: ${problem}`, {
+          hint: 'End every reply with a newline, and flush it.',
+        });
       if (!isLast) continue;
       const failure = problem === 'connection refused' ? `listen on ${this.address}` : 'answer ping';
       const message = `${this.id} did not ${failure} within ${Math.round(startTimeoutMs / 1_000)} s: ${problem}`;

@@ -36,7 +36,8 @@ describe('raftline judge', function () {
       [['9', '--', 'x'], 'invalid stage "9"'],
       [['6'], 'missing PROGRAM'],
       [['0', '--check', 'failover', '--', 'x'], 'stage 0 has no check "failover"'],
-      [['0', '--', judge.path('absent')], 'command not found'],
+      [['0', '--', judge.path('absent')], 'no such file; build it'],
+      [['0', '--', 'raftline-absent-program'], 'command not found'],
       [['--starter', 'cobol', judge.path('new')], 'choose typescript, python, go, rust'],
       [['--starter', 'go', PACKAGE.directory], 'is not an empty directory'],
     ] as const;
