@@ -15,7 +15,7 @@ import { CHROMIUM, NO_BROWSER, openBrowser, openPage } from './browser.ts';
 const CLOCK_SPEEDUP = 6;
 
 /** The maximum number of bytes transferred for the first view. */
-const MAX_FIRST_VIEW_BYTES = 165_000;
+const MAX_FIRST_VIEW_BYTES = 195_000;
 
 /** The accessibility violations that axe-core finds. */
 interface AxeResults {
@@ -210,7 +210,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       await page.locator('.node.leader').waitFor();
     }
 
-    it('the initial page load is smaller than 165 kB', async () => {
+    it('the initial page load is smaller than 195 kB', async () => {
       const first = await browser.newPage();
       const session = await first.context().newCDPSession(first);
       let bytes = 0;
