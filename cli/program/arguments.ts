@@ -203,6 +203,7 @@ export const SHELL_ONLY_COMMANDS: readonly string[] = [
   'backup',
   'restore',
   'edit',
+  'ui',
   'env',
   'render',
   'export',
