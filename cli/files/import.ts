@@ -1,6 +1,9 @@
 import { type Client, ClientError, type GetReply, type WriteOptions } from '../../client/client.ts';
 import { hashOfText } from '../../src/state/digest.ts';
+import { isBinaryKey } from '../../src/wire/binary-key.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
+import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
+import { isLargeValue } from '../../src/wire/fields.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { loadMasking, MASK, REVEAL_FLAG } from '../changes/sensitive.ts';
 import { findViolations, rejectViolations } from '../changes/violations.ts';
@@ -111,6 +114,7 @@ cluster, and its value in the source.
           `import: ${source.name} is empty; check the command that should have written it, or add --allow-empty`,
         );
       const scan = await withNothingWrittenNote(scanSource(source, prefix !== undefined, progress));
+      await checkFeatureLevel(scan, client);
       const staleKeys = prefix === undefined ? [] : await findStaleKeys(scan.keys, prefix, client);
       if (scan.count === 0 && staleKeys.length > 0)
         throw new UsageError(
@@ -206,6 +210,8 @@ interface SourceScan {
   readonly keys: ReadonlySet<string>;
   /** The index of the last occurrence of each duplicate key. */
   readonly repeated: ReadonlyMap<string, number>;
+  /** The first key that is binary or has a large value, which older clusters reject. */
+  readonly extendedKey: string | undefined;
 }
 
 /** Validates the whole source before any write. Throws if an item cannot be written. */
@@ -219,12 +225,14 @@ async function scanSource(
   const duplicates = new DuplicateDetector();
   let keyCount = 0;
   let leased = 0;
-  for await (const { key, fault, isLeased } of source.read()) {
+  let extendedKey: string | undefined;
+  for await (const { key, value = '', fault, isLeased } of source.read()) {
     if (fault !== undefined) problems.push(fault);
     else if (isLeased) leased += 1;
     else {
       keyCount += 1;
       duplicates.add(key);
+      if (isLargeValue(value) || isBinaryKey(key)) extendedKey ??= key;
       if (needsKeys) keys.add(key);
     }
     progress.update(() => `${formatCount(keyCount, 'key')} read`);
@@ -241,7 +249,17 @@ async function scanSource(
       if (!isLeased && duplicateHashes.has(hashKey(key))) repeated.set(key, index);
       index += 1;
     }
-  return { count: keyCount, leased, keys, repeated };
+  return { count: keyCount, leased, keys, repeated, extendedKey };
+}
+
+/** Fails before the first write if the cluster would reject a later one. */
+async function checkFeatureLevel({ extendedKey }: SourceScan, client: Client): Promise<void> {
+  const needed = Math.max(FEATURE_LEVEL.largeValues, FEATURE_LEVEL.binaryKeys);
+  if (extendedKey === undefined || Number((await client.request('status', {})).level) >= needed) return;
+  const problem = isBinaryKey(extendedKey) ? 'is not UTF-8' : 'has a value of more than 1 MB';
+  throw new UsageError(
+    `import: ${quoteIfNeeded(extendedKey)} ${problem}, which requires feature level ${needed}; nothing was written`,
+  );
 }
 
 /** Finds duplicate keys with only 8 bytes per key, because a source can have many millions. */
