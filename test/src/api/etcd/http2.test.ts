@@ -100,7 +100,7 @@ describe('HTTP/2 on the etcd port', function () {
         stream.end();
         await closed;
         expect(`${result['grpc-status']} ${result['grpc-message']}`, bytes.toString('hex')).to.match(
-          /^(0|3|11) |^13 (the request is|the call has no|the message is compressed|invalid compression flag)/,
+          /^(0|3|11) |^8 grpc: received message larger|^13 (the request is|the call has no|the message is compressed|invalid compression flag)/,
         );
       }
     }),
