@@ -7,7 +7,6 @@ import {
   commitFromRecord,
   entryFromRecord,
   isTornWrite,
-  parseJson,
   RecordReader,
   resetFromRecord,
 } from '../../src/disk/record.ts';
@@ -18,6 +17,7 @@ import { readSnapshotHeader } from '../../src/disk/snapshot-format.ts';
 import type { SnapshotHeader } from '../../src/ports/storage.ts';
 import type { Vote } from '../../src/raft/log.ts';
 import { describeSystemError, isSystemError } from '../../src/wire/errors.ts';
+import { parseJson } from '../../src/wire/json.ts';
 import type { Command, Invocation } from '../program/command-spec.ts';
 import { exitOnOutputError, printError } from '../program/output.ts';
 

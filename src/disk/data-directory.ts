@@ -8,6 +8,7 @@ import { isNonNegativeInteger } from '../raft/log.ts';
 import { outvotedMessage } from '../raft/safety-errors.ts';
 import { type LevelHold, MAX_FEATURE_LEVEL, parseLevelHold } from '../state/command-levels.ts';
 import type { NodeAddress } from '../wire/address.ts';
+import { parseJson } from '../wire/json.ts';
 import { DataDirectoryError, errorCodeOf, throwCorruption } from './disk-errors.ts';
 import {
   chownRecursive,
@@ -17,7 +18,7 @@ import {
   retryBlocking,
   syncDirectory,
 } from './file-system.ts';
-import { encodeRecord, parseJson, RecordReader } from './record.ts';
+import { encodeRecord, RecordReader } from './record.ts';
 
 /** The content of `node.json`: the node and the cluster that a data directory belongs to. */
 export interface DirectoryIdentity {

@@ -2,6 +2,7 @@ import type { Clock, Timer } from '../ports/clock.ts';
 import type { Batch, LogExtent, Storage, StorageListener } from '../ports/storage.ts';
 import { type Entry, isNonNegativeInteger, type Position, type Proposal, type Vote } from '../raft/log.ts';
 import type { Store } from '../state/store.ts';
+import { parseJson } from '../wire/json.ts';
 import { isNoSpace, throwCorruption } from './disk-errors.ts';
 import {
   AppendFile,
@@ -10,7 +11,7 @@ import {
   type FileSystem,
   type SpareDescriptor,
 } from './file-system.ts';
-import { encodeProposal, encodeRecord, parseJson, RecordReader, readRecords } from './record.ts';
+import { encodeProposal, encodeRecord, RecordReader, readRecords } from './record.ts';
 import type { SegmentedLog } from './segmented-log.ts';
 import type { SnapshotFiles } from './snapshot-files.ts';
 

@@ -1,7 +1,7 @@
 import { isAscii } from 'node:buffer';
 import { crc32 } from 'node:zlib';
 import { type Entry, isNonNegativeInteger, type Position, type Proposal } from '../raft/log.ts';
-import { LONG_STRING_LENGTH, stringifyLong } from '../wire/json.ts';
+import { LONG_STRING_LENGTH, parseJson, stringifyLong } from '../wire/json.ts';
 import { throwCorruption } from './disk-errors.ts';
 import type { FileSystem } from './file-system.ts';
 import { encodeLong, parseLong } from './long-record.ts';
@@ -68,15 +68,6 @@ export function decodeRecords(lines: Buffer, hasOuterChecksum = false): readonly
   const values = parseJson(json.toString(isAscii(json) ? 'latin1' : 'utf8'));
   if (Array.isArray(values) && values.length === count) return values;
   throw new CorruptLineError(`one of the ${count} records from here on is not JSON`, 0);
-}
-
-/** The value of a JSON text; undefined if the text is not JSON. A correct checksum does not rule that out. */
-export function parseJson(json: string): unknown {
-  try {
-    return JSON.parse(json);
-  } catch {
-    return undefined;
-  }
 }
 
 /**

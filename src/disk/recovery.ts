@@ -1,18 +1,12 @@
 import type { Entry, Position } from '../raft/log.ts';
 import { describeUnknownCommand, MAX_FEATURE_LEVEL, requiredFeatureLevel } from '../state/command-levels.ts';
+import { parseJson } from '../wire/json.ts';
 import type { DataDirectory } from './data-directory.ts';
 import { DataDirectoryError, errorCodeOf, throwCorruption } from './disk-errors.ts';
 import { EncodedEntry } from './encoded-entry.ts';
 import type { FileSystem } from './file-system.ts';
 import { readVoteFile, type SavedVote } from './journal.ts';
-import {
-  commitFromRecord,
-  entryFromRecord,
-  parseJson,
-  RecordReader,
-  readRecords,
-  resetFromRecord,
-} from './record.ts';
+import { commitFromRecord, entryFromRecord, RecordReader, readRecords, resetFromRecord } from './record.ts';
 import { LogIndex, listSegments, type Segment, segmentPath } from './segmented-log.ts';
 import { listSnapshots, type NamedSnapshot } from './snapshot-files.ts';
 import {

@@ -1,9 +1,10 @@
 import { basename } from 'node:path';
 import { type Configuration, isConfiguration, NO_CONFIGURATION } from '../raft/configuration.ts';
+import { parseJson } from '../wire/json.ts';
 import type { DataDirectory } from './data-directory.ts';
 import { DataDirectoryError } from './disk-errors.ts';
 import type { FileSystem } from './file-system.ts';
-import { commitFromRecord, entryFromRecord, parseJson, RecordReader } from './record.ts';
+import { commitFromRecord, entryFromRecord, RecordReader } from './record.ts';
 import { type LogLocation, type RecoveredLog, readVote, recoverLog } from './recovery.ts';
 import { listSegments } from './segmented-log.ts';
 

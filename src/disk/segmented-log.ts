@@ -1,6 +1,7 @@
 import { join } from 'node:path';
 import type { LogExtent } from '../ports/storage.ts';
 import type { Entry, Position } from '../raft/log.ts';
+import { parseJson } from '../wire/json.ts';
 import { isNoSpace, throwCorruption } from './disk-errors.ts';
 import {
   AppendFile,
@@ -17,7 +18,6 @@ import {
   encodeResetRecord,
   entryFromRecord,
   hasLongEntry,
-  parseJson,
   RecordReader,
 } from './record.ts';
 

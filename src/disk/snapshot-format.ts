@@ -5,10 +5,10 @@ import { isNonNegativeInteger, type Position } from '../raft/log.ts';
 import { FutureFormatError, MAX_FEATURE_LEVEL } from '../state/command-levels.ts';
 import { featureLevelOfImage, ImageReader } from '../state/image.ts';
 import type { Store } from '../state/store.ts';
-import { LONG_STRING_LENGTH } from '../wire/json.ts';
+import { LONG_STRING_LENGTH, parseJson } from '../wire/json.ts';
 import { DataDirectoryError } from './disk-errors.ts';
 import type { FileSystem } from './file-system.ts';
-import { CorruptLineError, decodeRecords, encodeRecord, parseJson, RecordReader } from './record.ts';
+import { CorruptLineError, decodeRecords, encodeRecord, RecordReader } from './record.ts';
 
 /** Lines are buffered up to this many characters, and then hashed in one call. */
 const HASH_BLOCK_CHARACTERS = 65_536;

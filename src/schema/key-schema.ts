@@ -3,13 +3,13 @@
  * each key is validated on its own. So the schema is split into directories, which only lead to their children, and the
  * rules for single values, which the validator compiles.
  */
-import { isObject } from '../wire/json.ts';
+import { isObject, parseJson } from '../wire/json.ts';
 import { LIMITS } from '../wire/limits.ts';
 import { excerpt } from '../wire/text.ts';
 import { Compiler } from './compiler.ts';
 import { KEYWORDS_BY_TYPE, normalise, type Schema, SchemaError, type SchemaObject } from './dialect.ts';
 import { Pattern } from './pattern.ts';
-import { type BrokenRule, parseJson, typesOf, ValueRule } from './value-rule.ts';
+import { type BrokenRule, typesOf, ValueRule } from './value-rule.ts';
 
 interface Directory {
   /** A name may have several segments, as in `db/port`. */

@@ -1,5 +1,5 @@
 import type { ErrorObject } from 'ajv/dist/2020.js';
-import { isObject } from '../wire/json.ts';
+import { isObject, parseJson } from '../wire/json.ts';
 import { escapeInvisible, truncateText } from '../wire/text.ts';
 import type { CompiledSchema, Compiler } from './compiler.ts';
 import { type Schema, SchemaError, subschemasOf } from './dialect.ts';
@@ -68,15 +68,6 @@ export class ValueRule {
   check(value: unknown): BrokenRule | undefined {
     const { validate } = this.compile();
     return validate(value) ? undefined : brokenRuleOf(validate.errors?.at(-1) as ErrorObject);
-  }
-}
-
-/** Undefined if the text is not JSON. */
-export function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return undefined;
   }
 }
 

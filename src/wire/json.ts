@@ -74,3 +74,12 @@ export function maxJsonBytesOf(content: unknown): number {
   for (const name in content) sum += name.length + 4 + maxJsonBytesOf(content[name as keyof typeof content]);
   return sum;
 }
+
+/** Undefined if the text is not JSON. */
+export function parseJson(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+}
