@@ -23,6 +23,7 @@ import {
 import {
   exitOnOutputError,
   formatCount,
+  ignoreWriteErrors,
   PROGRESS_FLAG,
   ProgressReporter,
   print,
@@ -365,7 +366,7 @@ class StreamOutput implements BackupOutput {
     this.isStandardOutput = isStandardOutput;
     this.#stream = stream;
     // Ignore the event, because the failed write reports the same error.
-    stream.on('error', () => {});
+    ignoreWriteErrors(stream);
   }
 
   async write(bytes: Buffer): Promise<void> {

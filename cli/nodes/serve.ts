@@ -20,7 +20,7 @@ import { OPS } from '../../src/wire/ops.ts';
 import { FIRST_STAGE_WITH_DATA, type Stage } from '../../stages/stages.ts';
 import type { Command } from '../program/command-spec.ts';
 import { endWithNpm } from '../program/npm.ts';
-import { formatCount, printError } from '../program/output.ts';
+import { formatCount, ignoreWriteErrors, printError } from '../program/output.ts';
 import { NodeLog } from './node-log.ts';
 import { serveParentObserver } from './parent-observer.ts';
 import { insecureWarning } from './security-options.ts';
@@ -75,8 +75,7 @@ Each option can also be set by an environment variable, such as RAFTLINE_ELECTIO
   run: async commandLine => {
     const invocation = withSettings(serve, commandLine);
     // Keep running if the reader closes the pipe.
-    process.stdout.on('error', () => {});
-    process.stderr.on('error', () => {});
+    ignoreWriteErrors(process.stdout, process.stderr);
     let log: NodeLog | undefined;
     try {
       const stage = readStage(invocation);

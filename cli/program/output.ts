@@ -77,6 +77,13 @@ export async function printTable(
   } else await print(rows.map(row => row.join('\t')).join('\n'));
 }
 
+const ignoreError = (): void => {};
+
+/** Keeps the process running when these streams cannot be written. Repeated calls add only one listener. */
+export function ignoreWriteErrors(...streams: readonly NodeJS.WritableStream[]): void {
+  for (const stream of streams) stream.off('error', ignoreError).on('error', ignoreError);
+}
+
 const EXIT_OUTPUT_FAILED = 3;
 
 /**

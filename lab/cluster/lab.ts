@@ -12,6 +12,7 @@ import {
 } from '../../cli/program/command-spec.ts';
 import { saveLabAddresses } from '../../cli/program/lab-addresses.ts';
 import { endWithNpm } from '../../cli/program/npm.ts';
+import { ignoreWriteErrors } from '../../cli/program/output.ts';
 import { Prompt as ClientPrompt } from '../../cli/prompt/prompt.ts';
 import { connect } from '../../client/client.ts';
 import { OPS } from '../../src/wire/ops.ts';
@@ -65,8 +66,7 @@ Stages: ${STAGES.map(stage => `${stage.number} ${stage.title}`).join(', ')}.`,
 };
 
 async function run(call: Invocation): Promise<number> {
-  process.stdout.on('error', () => {});
-  process.stderr.on('error', () => {});
+  ignoreWriteErrors(process.stdout, process.stderr);
   const [stageArg] = call.args;
   if (stageArg !== undefined && !/^\d+$/.test(stageArg))
     throw new UsageError(`lab: invalid stage ${JSON.stringify(stageArg)}: expected a number`);

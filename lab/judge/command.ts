@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { exitCodeForSignal, findSpawnProblem } from '../../cli/program/child-command.ts';
 import { type Command, type Invocation, UsageError } from '../../cli/program/command-spec.ts';
 import { endWithNpm, PROGRAM_NAME } from '../../cli/program/npm.ts';
-import { formatCount, print, printError } from '../../cli/program/output.ts';
+import { formatCount, ignoreWriteErrors, print, printError } from '../../cli/program/output.ts';
 import { slowdownFactor } from '../../sim/deadline.ts';
 import { PACKAGE } from '../../src/wire/version.ts';
 import { STAGES } from '../../stages/stages.ts';
@@ -84,7 +84,7 @@ async function judgeProgram({ args: [stageArg], flags, childArgv: argv }: Invoca
   if (spawnProblem !== undefined) throw new UsageError(`judge: ${spawnProblem}`);
   const seed = Number(flags.seed ?? randomInt(1_000_000));
   // If the reader closes the pipe, the run still ends in order.
-  process.stdout.on('error', () => {});
+  ignoreWriteErrors(process.stdout);
   const printText = (text: string) => flags.json !== true && process.stdout.write(`${text}\n`);
   printText(`Judging stage ${stage} with seed ${seed}. ${STAGES_WITHOUT_CHECKS[stage] ?? ''}`.trim());
   const directory = mkdtempSync(join(tmpdir(), 'raftline-judge-'));
