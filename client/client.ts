@@ -29,7 +29,13 @@ import {
   type WriteOptions,
 } from './options.ts';
 import { Cached } from './recipes/cached.ts';
-import { type ChangePlan, type PromoteOptions, planPromote, planRollback } from './recipes/change-plan.ts';
+import {
+  type ChangePlan,
+  type PromoteOptions,
+  type PromotePlan,
+  planPromote,
+  planRollback,
+} from './recipes/change-plan.ts';
 import type { ClientContext } from './recipes/context.ts';
 import { type Diff, diff, type KeySelection } from './recipes/diff.ts';
 import { changes, getAt, history, listAt } from './recipes/history.ts';
@@ -76,7 +82,7 @@ import { RootContext } from './root.ts';
 export type { ErrorCode, Failure } from '../src/wire/errors.ts';
 export type * from './options.ts';
 export type { CacheChange } from './recipes/cached.ts';
-export type { ApplyOptions, ChangePlan, PromoteOptions } from './recipes/change-plan.ts';
+export type { ApplyOptions, ChangePlan, PromoteOptions, PromotePlan } from './recipes/change-plan.ts';
 export type { Diff, Difference, KeySelection } from './recipes/diff.ts';
 export type { SettingProblem, Validator } from './recipes/setting-reader.ts';
 export type { SettingChange } from './recipes/settings.ts';
@@ -415,7 +421,7 @@ export class Client implements StoreMethods {
   }
 
   /** Plans to copy the keys under one prefix to another, in one revision. Keys with a lease are left alone. */
-  planPromote(from: KeySelection, to: KeySelection, options: PromoteOptions = {}): Promise<ChangePlan> {
+  planPromote(from: KeySelection, to: KeySelection, options: PromoteOptions = {}): Promise<PromotePlan> {
     return planPromote(this.#context, from, to, options);
   }
 

@@ -4,7 +4,7 @@ import { containsName } from '../keys/prefix.ts';
 import { type CommandContext, printConfirmation, reportNoResult } from '../program/command-context.ts';
 import { type Flag, type Invocation, MESSAGE_FLAG, UsageError } from '../program/command-spec.ts';
 import { isInteractive, promptYesNo } from '../program/confirm.ts';
-import { print, quoteIfNeeded } from '../program/output.ts';
+import { print, printError, quoteIfNeeded } from '../program/output.ts';
 import { printDiff, type Side, summarise } from './diff-output.ts';
 import { REVEAL_FLAG } from './sensitive.ts';
 import { findViolations, rejectViolations } from './violations.ts';
@@ -28,12 +28,15 @@ export async function applyPlan(
   context: CommandContext,
   plan: ChangePlan,
   sides: { readonly target: Side; readonly source: Side; readonly defaultMessage: string },
+  warnings: readonly string[] = [],
 ): Promise<number> {
   const { client, signal } = context;
   const { 'dry-run': isDryRun, yes, json, message = sides.defaultMessage } = invocation.flags;
   const target = baseOf(sides.target.keys);
   const summary = `${quoteIfNeeded(target)}: ${summarise(plan.differences)}`;
   await printDiff(command, invocation, client, plan, [sides.target, sides.source]);
+  // A long diff must not scroll these out of sight before the confirmation.
+  for (const warning of warnings) printError(`${command}: ${warning}`);
   if (plan.differences.length === 0) {
     await printConfirmation(invocation, `${quoteIfNeeded(target)} is up to date, and nothing was written`);
     return 0;

@@ -1,6 +1,7 @@
 import { baseOf } from '../../client/recipes/diff.ts';
 import { truncateText } from '../../src/wire/text.ts';
 import { clientCommand } from '../program/command-context.ts';
+import { quoteIfNeeded } from '../program/output.ts';
 import { applyPlan, PLAN_FLAGS, PLAN_HELP } from './apply-plan.ts';
 import { parsePatterns } from './patterns.ts';
 import { selectKeys } from './selection.ts';
@@ -13,7 +14,7 @@ export const promote = clientCommand({
   details: `Writes the keys whose values differ. With --prune, also removes the keys under TO that PREFIX does not have.
 
 A key that matches --exclude is neither copied nor removed. Patterns are relative to the prefixes. * stands for any characters,
-including slashes, and a pattern also covers the keys below it.
+including slashes, and a pattern also covers the keys below it. A pattern that matches no key on either side causes a warning.
 
 ${PLAN_HELP}
 
@@ -35,10 +36,15 @@ ${PLAN_HELP}
       prune: prune === true,
       ...(signal && { signal }),
     });
-    return applyPlan('promote', invocation, context, plan, {
+    const names = [from, to].map(keys => quoteIfNeeded(baseOf(keys))).join(' or ');
+    const warnings = plan.unmatchedPatterns.map(
+      pattern => `--exclude ${JSON.stringify(pattern)} matches no key in ${names}`,
+    );
+    const sides = {
       target: { keys: to },
       source: { keys: from },
       defaultMessage: `promoted from ${truncateText(baseOf(from))}`,
-    });
+    };
+    return applyPlan('promote', invocation, context, plan, sides, warnings);
   },
 });

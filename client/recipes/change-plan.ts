@@ -33,6 +33,11 @@ export interface ChangePlan extends Diff {
   apply(options?: ApplyOptions): Promise<{ readonly rev: number }>;
 }
 
+export interface PromotePlan extends ChangePlan {
+  /** The patterns of `exclude` that match no key of the source or the target, and so may be mistyped. */
+  readonly unmatchedPatterns: readonly string[];
+}
+
 export interface ApplyOptions extends CallOptions {
   /** The reason for the change, which the history records. */
   readonly message?: string;
@@ -68,7 +73,7 @@ export async function planPromote(
   from: KeySelection,
   to: KeySelection,
   { exclude = [], prune = false, ...options }: PromoteOptions = {},
-): Promise<ChangePlan> {
+): Promise<PromotePlan> {
   if (!Array.isArray(exclude) || exclude.some(pattern => typeof pattern !== 'string'))
     throw localError('BAD_REQUEST', '"exclude" must be a list of patterns, such as ["db/*"]', {
       op: 'range',
@@ -84,10 +89,13 @@ export async function planPromote(
   const { differences, leased } = compareStates(target, source);
   const isIncluded = (path: string) =>
     (prune || source.entries.has(path)) && !exclude.some(pattern => matchesKeyPattern(pattern, path));
-  return planOf(context, target, {
+  const plan = planOf(context, target, {
     differences: differences.filter(({ path }) => isIncluded(path)),
     leased: leased.filter(isIncluded),
   });
+  const paths = [...source.entries.keys(), ...target.entries.keys()];
+  const unmatchedPatterns = exclude.filter(pattern => !paths.some(path => matchesKeyPattern(pattern, path)));
+  return { ...plan, unmatchedPatterns };
 }
 
 /** Whether a selection, whose keys begin with `base`, includes a key. */

@@ -136,6 +136,13 @@ describe('raftline diff, promote and rollback', function () {
     expect(out).to.include('+ d: 1\n/p/: 1 key added');
   });
 
+  it('promote warns about each --exclude pattern that matches no key on either side', async () => {
+    await setAll({ '/s/db/host': 's', '/s/same': '1', '/p/same': '1', '/p/own': '1' });
+    const { status, err } = await run('promote', '/s/', '/p/', '--exclude', 'bd/*,same,own', '--dry-run');
+    expect(status).to.equal(0);
+    expect(err).to.equal('raftline: promote: --exclude "bd/*" matches no key in /s/ or /p/\n');
+  });
+
   it('import --compare masks sensitive values', async () => {
     await client.setPolicy('/prod/', { sensitive: ['db/password'] });
     await setAll({ '/prod/db/password': 'secret1' });
