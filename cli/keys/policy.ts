@@ -43,7 +43,8 @@ Kept versions are not subject to the limits of the history, and count toward mem
 The properties of the schema are the key paths below PREFIX. A write must meet the schemas of all policies above its key. Stored
 keys that violate a new schema are reported and left unchanged, and the exit status is still 0.
 
---sensitive replaces the list of globs. It only masks values on display, and is not encryption.
+--sensitive replaces the list of globs. It only masks values on display, and is not encryption. Globs match key names, not
+the fields of a JSON value: db/password also masks the whole key db, but */password does not.
 
   raftline policy set /production/ --keep-versions 50
   raftline policy set /production/ --schema schema.json

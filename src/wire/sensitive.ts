@@ -15,7 +15,10 @@ export function isSensitive(policies: Iterable<SensitivePatterns>, key: string):
   return false;
 }
 
-/** The value of `db` may be a JSON object that contains `db/password`. */
+/**
+ * The value of `db` may be a JSON object that contains `db/password`. Wildcards are not expanded here, or a pattern
+ * that starts with one would mask every key.
+ */
 function isBelow(pattern: string, path: string): boolean {
   return pattern.replace(/^\//, '').startsWith(`${path.replace(/^\//, '')}/`);
 }

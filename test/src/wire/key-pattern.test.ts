@@ -28,6 +28,11 @@ describe('key patterns', () => {
     ]);
   });
 
+  it('a parent key is sensitive only if the pattern names it without a wildcard', () => {
+    const masksParent = (pattern: string) => isSensitive([{ prefix: '/p/', sensitive: [pattern] }], '/p/db');
+    expect(['db/*', '*/password', 'd*/password'].filter(masksParent)).to.deep.equal(['db/*']);
+  });
+
   it('a key is sensitive if a pattern of any policy above it matches', () => {
     const policies = [{ prefix: '/p/', sensitive: ['*/password'] }, { prefix: '/p/db/' }];
     const keys = ['/p/db/password', '/p/db/host', '/q/db/password'];
