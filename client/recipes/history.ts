@@ -1,6 +1,7 @@
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import { isInitialRevision, NEW_CLUSTER_OFFSET } from '../../src/wire/limits.ts';
+import { explainRenumbering } from '../../src/wire/renumbered-revision.ts';
 import { formatIsoTime } from '../../src/wire/time.ts';
 import { ClientError, localError } from '../errors.ts';
 import type { CallOptions, ChangesOptions, HistoryOptions } from '../options.ts';
@@ -115,7 +116,9 @@ export async function getAt(
   // The next change's `prev` is the entry at `rev`, unless the history between `rev` and that change was compacted.
   if (next?.prev && wasWrittenBy(next.prev.mod, rev)) return { key, ...next.prev };
   if (from <= rev + 1) return { key, value: null, create: 0, mod: 0, version: 0 };
-  const message = `the value of ${key} at revision ${rev} has been compacted; history starts at revision ${from}`;
+  const message =
+    explainRenumbering(rev, from - 1) ??
+    `the value of ${key} at revision ${rev} has been compacted; history starts at revision ${from}`;
   throw localError('COMPACTED', message, { op: 'get' }, { compacted: from - 1 });
 }
 
@@ -200,6 +203,7 @@ function compactedError(when: number | Date, { rev, time }: ChangesReply['oldest
   const oldest = `the oldest available revision is ${rev}, ${time === undefined ? 'which has no timestamp' : `of ${time}`}`;
   const hint =
     'to retain more, start the nodes with a longer --history-time, or use raftline policy set --keep-versions';
-  const message = `the history at ${pointInTime} has been compacted: ${oldest}; ${hint}`;
+  const renumbering = typeof when === 'number' ? explainRenumbering(when, rev) : undefined;
+  const message = renumbering ?? `the history at ${pointInTime} has been compacted: ${oldest}; ${hint}`;
   return localError('COMPACTED', message, { op: 'list' }, { compacted: rev, time });
 }

@@ -3,6 +3,7 @@ import type { KeyRange } from '../kv/key-range.ts';
 import type { Entry } from '../kv/keyspace.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { byCodePoint } from '../wire/key-order.ts';
+import { explainRenumbering } from '../wire/renumbered-revision.ts';
 import { oldestKnown } from './kept-history.ts';
 import type { Store, Work } from './store.ts';
 import type { WorkMeter } from './work.ts';
@@ -61,7 +62,7 @@ export class HistoricalKeys {
       const message = `revision ${rev} has been compacted: the oldest available revision is ${compacted}`;
       const hint =
         'start the nodes with a longer --history-time, or keep more versions with raftline policy set';
-      return failure('COMPACTED', `${message}; ${hint}`, { compacted });
+      return failure('COMPACTED', explainRenumbering(rev, compacted) ?? `${message}; ${hint}`, { compacted });
     }
     const keys = new HistoricalKeys(store, range);
     yield* isInHistory ? keys.#readHistoryAfter(rev, meter) : keys.#readKeptVersionsAfter(rev, meter);

@@ -1,0 +1,15 @@
+import { NEW_CLUSTER_OFFSET } from './limits.ts';
+
+/**
+ * The message for an unavailable revision that an earlier cluster issued; undefined for one of this cluster. The new
+ * number is only a hint: if the revision was later than the restored state, that number belongs to an unrelated write.
+ */
+export function explainRenumbering(rev: number, oldestRev: number): string | undefined {
+  const offset = oldestRev - (oldestRev % NEW_CLUSTER_OFFSET);
+  if (rev >= offset) return undefined;
+  const newRev = offset + (rev % NEW_CLUSTER_OFFSET);
+  const cause = `revision ${rev} is from before this cluster was restored or recovered, which renumbered the history`;
+  return newRev < oldestRev
+    ? `${cause}; it has also been compacted: the oldest available revision is ${oldestRev}`
+    : `${cause}; if the restored data included it, it is now revision ${newRev} (check with raftline changes)`;
+}
