@@ -420,7 +420,10 @@ export class Client implements StoreMethods {
     return planRollback(this.#context, keys, when, options);
   }
 
-  /** Plans to copy the keys under one prefix to another, in one revision. Keys with a lease are left alone. */
+  /**
+   * Plans to copy the keys under one prefix to another, in one revision. Keys with a lease are left alone. Here and in
+   * `diff`, `/a` paired with `/b/` stands for `/a/`, and is rejected if `/a` is itself a key.
+   */
   planPromote(from: KeySelection, to: KeySelection, options: PromoteOptions = {}): Promise<PromotePlan> {
     return planPromote(this.#context, from, to, options);
   }

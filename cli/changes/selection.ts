@@ -1,6 +1,6 @@
 import { type Client, ClientError, type Diff, type KeySelection } from '../../client/client.ts';
 import { baseOf } from '../../client/recipes/diff.ts';
-import { endsWithName } from '../keys/prefix.ts';
+import { endsWithName } from '../../src/wire/text.ts';
 import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';
 import { quoteIfNeeded } from '../program/output.ts';
 import { formatLocalTime } from '../program/times.ts';

@@ -2,7 +2,8 @@
  * their checkpoints in the target cluster. */
 
 import { type Client, ClientError, type Entry } from '../../client/client.ts';
-import { endsWithName, listEntries } from '../keys/prefix.ts';
+import { endsWithName } from '../../src/wire/text.ts';
+import { listEntries } from '../keys/prefix.ts';
 import { quoteIfNeeded } from '../program/output.ts';
 import {
   MirrorConfigError,

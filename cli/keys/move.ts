@@ -1,6 +1,6 @@
 import { type Client, ClientError, type Entry, type TxnOp, type WriteOptions } from '../../client/client.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
-import { keyBytes } from '../../src/wire/text.ts';
+import { endsWithName, keyBytes } from '../../src/wire/text.ts';
 import { clientCommand, printConfirmation, reportNoResult } from '../program/command-context.ts';
 import { MESSAGE_FLAG, messageOf, UsageError } from '../program/command-spec.ts';
 import {
@@ -12,7 +12,7 @@ import {
   quoteIfNeeded,
 } from '../program/output.ts';
 import { batchesOf, largeFieldFor } from './batches.ts';
-import { endsWithName, keyPrefix } from './prefix.ts';
+import { keyPrefix } from './prefix.ts';
 
 /** Each key takes two operations: a set and a remove. */
 const MAX_KEYS_PER_TXN = LIMITS.operations / 2;

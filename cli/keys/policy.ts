@@ -4,13 +4,14 @@ import { describeSystemError, isSystemError } from '../../src/wire/errors.ts';
 import { describeJsonFault } from '../../src/wire/json-fault.ts';
 import { MAX_KEPT_VERSIONS } from '../../src/wire/policy-ops.ts';
 import { readSmallFile } from '../../src/wire/small-file.ts';
+import { endsWithName } from '../../src/wire/text.ts';
 import { decodeTextFile } from '../../src/wire/text-file.ts';
 import { parsePatterns } from '../changes/patterns.ts';
 import { printViolations } from '../changes/violations.ts';
 import { commandGroup, pagesOf, printConfirmation, sendRequest } from '../program/command-context.ts';
 import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';
 import { formatCount, print, printError, printTable, quoteIfNeeded } from '../program/output.ts';
-import { containsName, endsWithName, keyPrefix } from './prefix.ts';
+import { containsName, keyPrefix } from './prefix.ts';
 
 const SETTING_FLAGS: Readonly<Record<string, Flag>> = {
   'keep-versions': {

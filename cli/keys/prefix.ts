@@ -1,4 +1,5 @@
 import type { Client, Entry } from '../../client/client.ts';
+import { endsWithName } from '../../src/wire/text.ts';
 
 /* Prefixes on the command line: `/app` names a directory of keys, like a path, and `/app/web_` is a plain prefix. */
 
@@ -8,11 +9,6 @@ import type { Client, Entry } from '../../client/client.ts';
  */
 export function keyPrefix(input: string): string {
   return endsWithName(input) ? `${input}/` : input;
-}
-
-/** Whether a prefix ends with a letter or digit rather than a separator. */
-export function endsWithName(input: string): boolean {
-  return /[\p{L}\p{M}\p{N}]$/u.test(input);
 }
 
 /** Appends a slash, except to the empty prefix, which matches all keys. */

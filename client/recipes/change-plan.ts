@@ -13,6 +13,7 @@ import type { CallOptions } from '../options.ts';
 import type { TxnReply } from '../results.ts';
 import type { ClientContext } from './context.ts';
 import {
+  alignSelections,
   baseOf,
   compareStates,
   type Diff,
@@ -70,14 +71,15 @@ export async function planRollback(
 
 export async function planPromote(
   context: ClientContext,
-  from: KeySelection,
-  to: KeySelection,
+  sourceKeys: KeySelection,
+  targetKeys: KeySelection,
   { exclude = [], prune = false, ...options }: PromoteOptions = {},
 ): Promise<PromotePlan> {
   if (!Array.isArray(exclude) || exclude.some(pattern => typeof pattern !== 'string'))
     throw localError('BAD_REQUEST', '"exclude" must be a list of patterns, such as ["db/*"]', {
       op: 'range',
     });
+  const [from, to] = await alignSelections(context, sourceKeys, targetKeys, options);
   const [fromBase, toBase] = [from, to].map(keys => context.canonicalKey(baseOf(keys))) as [string, string];
   if (contains(from, fromBase, toBase) || contains(to, toBase, fromBase))
     throw localError('BAD_REQUEST', `${fromBase} and ${toBase} overlap`, { op: 'range' });

@@ -1,7 +1,8 @@
 import { byCodePoint, prefixEnd } from '../../src/wire/key-order.ts';
-import { localError } from '../errors.ts';
+import { endsWithName } from '../../src/wire/text.ts';
+import { ClientError, localError } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
-import type { Entry, RangeReply } from '../results.ts';
+import type { Entry, GetReply, RangeReply } from '../results.ts';
 import type { ClientContext } from './context.ts';
 import { revisionAt } from './history.ts';
 
@@ -50,8 +51,39 @@ export async function diff(
   options: CallOptions = {},
 ): Promise<Diff> {
   const isPast = typeof other === 'number' || other instanceof Date;
-  const before = await readState(context, keys, options, isPast ? other : undefined);
-  return compareStates(before, await readState(context, isPast ? keys : other, options));
+  const [first, second] = isPast ? [keys, keys] : await alignSelections(context, keys, other, options);
+  const before = await readState(context, first, options, isPast ? other : undefined);
+  return compareStates(before, await readState(context, second, options));
+}
+
+/** Gives the paths of two selections the same form: paired with `/b/`, the name `/a` stands for `/a/`, as in the CLI. */
+export async function alignSelections(
+  context: ClientContext,
+  first: KeySelection,
+  second: KeySelection,
+  options: CallOptions,
+): Promise<[KeySelection, KeySelection]> {
+  const [firstBase, secondBase] = [baseOf(first), baseOf(second)];
+  if (typeof first !== typeof second)
+    throw localError('BAD_REQUEST', 'expected two prefixes, or two objects with a "key"', { op: 'range' });
+  if (typeof first !== 'string' || endsWithName(firstBase) === endsWithName(secondBase))
+    return [first, second];
+  const name = endsWithName(firstBase) ? firstBase : secondBase;
+  if (await isKey(context, name, options)) {
+    const message = `${name} is a key, but the other side is a prefix; end both with a slash, or neither`;
+    throw localError('BAD_REQUEST', message, { op: 'range' });
+  }
+  return name === first ? [`${name}/`, second] : [first, `${name}/`];
+}
+
+async function isKey(context: ClientContext, key: string, options: CallOptions): Promise<boolean> {
+  try {
+    return ((await context.request('get', { key }, options)) as GetReply).value !== null;
+  } catch (error) {
+    // A permission for `/a/` does not cover the key `/a`.
+    if (error instanceof ClientError && error.code === 'DENIED') return false;
+    throw error;
+  }
 }
 
 /** Reads the selected keys at a single revision: the current one, or that of `when`. */

@@ -10,6 +10,11 @@ export function keyBytes(key: string): number {
   return isBinaryKey(key) ? keyToBytes(key).length : utf8Bytes(key);
 }
 
+/** Whether a prefix ends with a letter or digit rather than a separator. */
+export function endsWithName(input: string): boolean {
+  return /[\p{L}\p{M}\p{N}]$/u.test(input);
+}
+
 /**
  * Whether a string is longer than `maxBytes` in UTF-8. A UTF-16 code unit takes one to three bytes, so the exact count
  * is seldom needed.

@@ -141,6 +141,22 @@ describe('diff, rollback and promotion in the client', function () {
     expect((await shop.get('p/a')).value).to.equal('1');
   });
 
+  it('a name that is compared with a prefix stands for its directory', async () => {
+    await setAll({ '/s/a': '1', '/s2/b': '2' });
+    await (await client.planPromote('/s', '/p/')).apply();
+    await (await client.planPromote('/s/', '/q')).apply();
+    expect(await contents()).to.deep.equal({ '/p/a': '1', '/q/a': '1', '/s/a': '1', '/s2/b': '2' });
+    expect((await client.diff('/s', '/p/')).differences).to.deep.equal([]);
+  });
+
+  it('a key cannot be compared with a prefix, or promoted to one', async () => {
+    await setAll({ '/s': '1', '/s/a': '1' });
+    for (const key of ['/s', { key: '/s', recursive: true }]) {
+      expect(await errorOf(client.planPromote(key, '/p/'))).to.include({ code: 'BAD_REQUEST' });
+      expect(await errorOf(client.diff('/p/', key))).to.include({ code: 'BAD_REQUEST' });
+    }
+  });
+
   it('a promotion rejects an "exclude" that is not a list of patterns', async () => {
     await setAll({ '/s/a': '1' });
     for (const exclude of ['db/*', [/db/]]) {
