@@ -1,4 +1,5 @@
-import { byCodePoint, prefixEnd } from '../../src/wire/key-order.ts';
+import { isBinaryKey, stemOfPrefix } from '../../src/wire/binary-key.ts';
+import { byCodePoint, ceilingText, prefixEnd } from '../../src/wire/key-order.ts';
 import { endsWithName } from '../../src/wire/text.ts';
 import { ClientError, localError } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
@@ -98,10 +99,19 @@ export async function readState(
   const entries = new Map<string, Entry>();
   const target = typeof keys === 'string' || keys.recursive ? { prefix: base } : { key: base };
   let rev = when instanceof Date ? await revisionAt(context, target, when, options) : when;
-  for (const { key, to } of rangesOf(keys)) {
+  for (let { key, to } of rangesOf(keys)) {
     let count = 0;
     for (let start: string | undefined = key; start !== undefined; ) {
-      const page = (await context.request('range', { key: start, to, rev }, options)) as RangeReply;
+      let page: RangeReply;
+      try {
+        page = (await context.request('range', { key: start, to, rev }, options)) as RangeReply;
+      } catch (error) {
+        // A prefix whose last byte is 7F or BF has a binary end, which nodes before 0.5.0 reject. They have only text
+        // keys, so the next text selects the same ones.
+        if (!(error instanceof ClientError) || error.failure.field !== 'to' || !isBinaryKey(to)) throw error;
+        to = ceilingText(to) ?? '';
+        continue;
+      }
       rev ??= page.rev;
       for (const entry of page.entries) entries.set(entry.key.slice(base.length), entry);
       count += page.entries.filter(({ lease }) => lease === undefined).length;
@@ -140,6 +150,11 @@ function rangesOf(keys: KeySelection): KeyRange[] {
 }
 
 function prefixRange(prefix: string): KeyRange {
+  // The keys would not start with the prefix as strings, so their paths would name other keys.
+  if (stemOfPrefix(prefix) !== prefix)
+    throw localError('BAD_REQUEST', 'the prefix ends inside a UTF-8 character; use a shorter or longer one', {
+      op: 'range',
+    });
   return { key: prefix || successorOf(''), to: prefixEnd(prefix) ?? '' };
 }
 

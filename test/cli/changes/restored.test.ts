@@ -35,4 +35,14 @@ describe('past revisions in a restored cluster', function () {
     await expectErrors(`the oldest available revision is ${newRev + 1}`);
     expect((await fixture.run('diff', '/p/', `--rev=${newRev}`)).err).to.include('--history-time');
   });
+
+  it('at a held feature level, a prefix that ends in the byte 7F or BF behaves like any other', async () => {
+    await fixture.startHeldAt('0.4.0');
+    for (const prefix of ['/\x7f', '/¿']) {
+      const { rev } = await fixture.admin.set(`${prefix}a`, '1');
+      await fixture.admin.set(`${prefix}a`, '2');
+      expect((await fixture.run('diff', prefix, `--rev=${rev}`)).out).to.include('~ a: 1 -> 2');
+      expect((await fixture.run('rollback', prefix, `--rev=${rev}`)).err).to.include('hold-level off');
+    }
+  });
 });

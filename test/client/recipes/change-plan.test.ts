@@ -52,6 +52,38 @@ describe('diff, rollback and promotion in the client', function () {
     }
   });
 
+  it('a diff falls back to a text bound if the node rejects a binary one', async () => {
+    const server = await startScriptedServer(({ id, key, to }, socket) => {
+      const page = { ok: true, rev: 1, entries: [{ key: `${key}a`, value: to }] };
+      reply(
+        socket,
+        id,
+        String(to).isWellFormed() ? page : rejection('BAD_REQUEST', true, false, { field: 'to' }),
+      );
+    });
+    const oldClient = connectWithLongTimeout(server.address);
+    try {
+      const { differences } = await oldClient.diff('/¿', '/\x7f');
+      expect(differences).to.deep.equal([{ type: 'changed', path: 'a', before: '/À', after: '/\x80' }]);
+    } finally {
+      await oldClient.close();
+      await server.close();
+    }
+  });
+
+  it('a rollback of a prefix that ends in the byte BF leaves the binary keys after it alone', async () => {
+    const rev = await setAll({ '/¿a': '1' });
+    await setAll({ '/¿a': '2', '/\udcc2\udcc0': '2' });
+    await (await client.planRollback('/¿', rev)).apply();
+    expect(await contents()).to.deep.equal({ '/¿a': '1', '/\udcc2\udcc0': '2' });
+  });
+
+  it('a prefix that ends inside a character is rejected', async () => {
+    const rev = await setAll({ '/éa': '1' });
+    await setAll({ '/éa': '2' });
+    expect(await errorOf(client.planRollback('/\udcc3', rev))).to.include({ code: 'BAD_REQUEST' });
+  });
+
   it('a diff has the added, removed and changed keys in order, and leaves out leased ones', async () => {
     await setAll({
       '/s/a': '1',
