@@ -12,6 +12,7 @@ import { leaderOf, noLeader, notLeader } from './leadership.ts';
 import type { LeadershipTransfers } from './leadership-transfers.ts';
 import type { MembershipChanges } from './membership.ts';
 import type { Reads } from './reads.ts';
+import { withViolations } from './schema-violations.ts';
 import type { Watches } from './watches.ts';
 import type { Writes } from './writes.ts';
 
@@ -80,11 +81,14 @@ export class RequestRouter {
 
   /** Handles every request except those of kind `node`, which `ClientRequests` serves. */
   route(request: Request, responder: Responder): void {
-    const { store, hasHeartbeats } = this.#context;
+    const { store, clock, hasHeartbeats } = this.#context;
     const { writes, reads, watches, compaction } = this.#handlers;
     if (isOfKind(request, 'change')) {
       const setsSchema = request.op === 'set-policy' && request.schema !== undefined;
-      writes.submit(request, setsSchema ? this.#withViolations(request.prefix, responder) : responder);
+      writes.submit(
+        request,
+        setsSchema ? withViolations(responder, request.prefix, reads, clock) : responder,
+      );
       return;
     }
     if (isOfKind(request, 'read')) {
@@ -124,28 +128,6 @@ export class RequestRouter {
       default:
         request satisfies never;
     }
-  }
-
-  /** Adds the first page of existing violations to the reply for a new schema, at the node that the client talks to. */
-  #withViolations(prefix: string, responder: Responder): Responder {
-    const { deadline, pipeline, login, who, term } = responder;
-    if (term !== undefined) return responder;
-    const reply = (outcome: Outcome) => {
-      if (!outcome.ok) return responder.reply(outcome);
-      // The policy is set even if the read fails or takes too long. The client can then continue from the first key.
-      const finish = (page?: Outcome) => {
-        timer.stop();
-        if (hasReplied) return;
-        hasReplied = true;
-        const { violations = [], next = '' } = page?.ok ? page : ({} as Record<string, undefined>);
-        responder.reply({ ...outcome, violations, next });
-      };
-      let hasReplied = false;
-      const { clock } = this.#context;
-      const timer = clock.after((deadline - clock.now()) / 2, finish);
-      this.#handlers.reads.read({ op: 'validate', prefix }, { deadline, login, reply: finish });
-    };
-    return { deadline, pipeline, login, who, reply };
   }
 
   /** Proceeds if the user has permission. Before rejecting, it catches up with the leader and checks again. */
