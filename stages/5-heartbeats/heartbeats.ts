@@ -175,8 +175,17 @@ export class Heartbeats {
     this.#confirmReads();
   }
 
+  /**
+   * The request left after its reads had arrived, so it proves the same as a heartbeat response: its sender was still
+   * in this term. If the sender and the leader form a majority, as two of three nodes do, no round is needed.
+   */
   #onReadIndex(from: string, { number }: ReadIndex): void {
-    if (this.#state.role === 'leader') this.#pendingReads.set(from, number);
+    const { id, role, quorum, term, commitIndex, termStartIndex } = this.#state;
+    if (role !== 'leader') return;
+    const isConfirmed = quorum.hasMajority(voter => voter === id || voter === from);
+    if (isConfirmed && commitIndex >= termStartIndex)
+      this.#state.send(from, { type: 'read-index-answer', term, number, index: commitIndex });
+    else this.#pendingReads.set(from, number);
   }
 
   #onReadIndexResponse({ number, index }: ReadIndexResponse): void {

@@ -103,14 +103,52 @@ describe('stage 6: leader state is reset between terms', () => {
   });
 
   it('a re-elected leader confirms no read from its earlier term', () => {
-    const node = start().lead();
+    const node = start(initialState([], { voters: ['n1', 'n2', 'n3', 'n4'] })).lead();
     node.raft.heartbeats.requestReadIndex(1);
     node.runReady();
     node.receive('n3', { type: 'read-index', number: 2 });
     node.depose().lead();
-    node.receive('n2', { type: 'heartbeat-answer', round: 1_000 });
+    for (const peer of ['n2', 'n3']) node.receive(peer, { type: 'heartbeat-answer', round: 1_000 });
     expect(node.sent('read-index-answer')).to.deep.equal([]);
     expect(node.reads).to.deep.equal([]);
+  });
+
+  it("a follower's read needs no heartbeat round if the follower and the leader form a majority", () => {
+    const node = start().lead();
+    node.receive('n3', { type: 'read-index', number: 7 });
+    expect(node.runReady()).to.deep.equal([{ type: 'read-index-answer', term: 1, number: 7, index: 1 }]);
+  });
+
+  it("a follower's read waits for a heartbeat round if two nodes are no majority", () => {
+    const node = start(initialState([], { voters: ['n1', 'n2', 'n3', 'n4'] })).lead();
+    node.receive('n3', { type: 'read-index', number: 7 });
+    expect(node.sent('read-index-answer')).to.deep.equal([]);
+    for (const peer of ['n2', 'n3']) node.receive(peer, { type: 'heartbeat-answer', round: 1_000 });
+    expect(node.sent('read-index-answer', 'n3')).to.have.length(1);
+  });
+
+  it('the read of a node without a vote waits for a heartbeat round', () => {
+    const node = start().lead();
+    node.receive('n4', { type: 'read-index', number: 7 });
+    expect(node.sent('read-index-answer')).to.deep.equal([]);
+  });
+
+  it("a follower's read waits for the new leader's no-op", () => {
+    const node = start().elect();
+    node.receive('n3', { type: 'read-index', number: 7 });
+    expect(node.sent('read-index-answer')).to.deep.equal([]);
+    node.acknowledge('n2');
+    node.runReady();
+    node.receive('n2', { type: 'heartbeat-answer', round: 1_000 });
+    expect(node.sent('read-index-answer')).to.deep.equal([
+      { type: 'read-index-answer', term: 1, number: 7, index: 1 },
+    ]);
+  });
+
+  it('a follower grants no read index', () => {
+    const node = start().lead().depose();
+    node.receive('n3', { type: 'read-index', number: 7 });
+    expect(node.sent('read-index-answer')).to.deep.equal([]);
   });
 
   it('a re-elected leader gets a full election timeout to hear from a majority', () => {
