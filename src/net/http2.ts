@@ -1,4 +1,5 @@
 import type { Socket } from 'node:net';
+import { TransientMap } from '../wire/transient-map.ts';
 import { HeaderDecoder, ReplyHeaderEncoder } from './hpack.ts';
 import { type Headers, hasRequestPseudoHeaders, isPseudoHeader } from './http2-fields.ts';
 import {
@@ -69,7 +70,7 @@ export class Http2Session implements StreamOwner {
   readonly #onUnread: (bytes: number) => void;
   readonly #decoder = new HeaderDecoder();
   readonly #encoder = new ReplyHeaderEncoder();
-  readonly #streams = new Map<number, Stream>();
+  readonly #streams = new TransientMap<Stream>();
   #lastStreamId = 0;
   /** The stream ids strictly between these two were skipped by the client. Only the latest gap is retained. */
   #skippedIds: readonly [number, number] = [0, 0];

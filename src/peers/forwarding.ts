@@ -8,6 +8,7 @@ import { isObject } from '../wire/json.ts';
 import { isMutating, type OpName, type Request } from '../wire/ops.ts';
 import { failed, type Outcome, outcomeOfError } from '../wire/reply.ts';
 import { checkRequest } from '../wire/request.ts';
+import { TransientMap } from '../wire/transient-map.ts';
 
 /**
  * `forward` carries a request to another node, and `forwarded` carries its outcome back.
@@ -47,6 +48,13 @@ function leaderUnreachable({ id, address }: NodeAddress): Outcome {
   return failed(failure('NO_LEADER', message));
 }
 
+/** A copy that is not forwarded again. `{ ...request, forward: false }` would get a new hidden class each time. */
+function withoutForwarding(request: Request): Record<string, unknown> {
+  const copy = { forward: false, ...request };
+  copy.forward = false;
+  return copy;
+}
+
 function ticketOf(node: string, number: number): string {
   return `${node} ${number}`;
 }
@@ -78,12 +86,12 @@ export class RequestForwarder {
   readonly #transport: Transport<ForwardMessage>;
   readonly #service: Service;
   readonly #clock: Clock;
-  readonly #pending = new Map<number, ForwardedRequest>();
+  readonly #pending = new TransientMap<ForwardedRequest>();
   /** The term of each pending request that has not been sent yet, by request number, in order. */
   readonly #unsent = new Map<number, number>();
   #outstandingReplyBytes = 0;
   /** Requests from other nodes that this node has yet to reply to. */
-  readonly #inboundRequests = new Set<Responder>();
+  readonly #inboundRequests = new TransientMap<Responder>();
   readonly #deposedTimeoutMs: number;
   #lastRequestNumber: number;
 
@@ -182,7 +190,7 @@ export class RequestForwarder {
     const { request, patience: timeoutMs, term = 0, login, who } = message;
     const ticket = message.largeResult === true ? ticketOf(from, number) : undefined;
     const reply = (outcome: Outcome) => {
-      this.#inboundRequests.delete(responder);
+      this.#inboundRequests.delete(inboundId);
       if (ticket !== undefined && outcome.ok && isLargerThan(outcome, MAX_SENT_RESULT_CHARACTERS)) return;
       this.#transport.send(from, { type: 'forwarded', number, op: request.op, outcome });
     };
@@ -195,10 +203,10 @@ export class RequestForwarder {
       ticket,
       reply,
     };
-    this.#inboundRequests.add(responder);
+    const inboundId = this.#inboundRequests.add(responder);
     try {
       // The sender has validated the request too, but a single invalid entry in the log would stop every node.
-      const checked = checkRequest({ ...request, forward: false }, this.#service.stage);
+      const checked = checkRequest(withoutForwarding(request), this.#service.stage);
       this.#service.execute(checked, responder);
     } catch (error) {
       reply(outcomeOfError(error));
@@ -207,7 +215,7 @@ export class RequestForwarder {
 
   get hasPendingReplies(): boolean {
     const now = this.#clock.now();
-    for (const { deadline } of this.#inboundRequests) if (deadline > now) return true;
+    for (const { deadline } of this.#inboundRequests.values()) if (deadline > now) return true;
     return false;
   }
 
@@ -254,7 +262,7 @@ export class RequestForwarder {
         this.#failAsLost(number, `${to.id} at ${to.address} is no longer the leader, and has not replied`);
     }
     this.#sendWaiting();
-    for (const responder of this.#inboundRequests)
-      if (responder.deadline < now) this.#inboundRequests.delete(responder);
+    for (const [id, { deadline }] of this.#inboundRequests)
+      if (deadline < now) this.#inboundRequests.delete(id);
   }
 }

@@ -1,6 +1,7 @@
 import type { HttpConnection } from '../../net/http-connection.ts';
 import { isLegacyToken } from '../../net/legacy-token.ts';
 import type { Identity } from '../../ports/requests.ts';
+import { TransientMap } from '../../wire/transient-map.ts';
 import type { EtcdNode } from './call.ts';
 import type { Endpoint } from './endpoints.ts';
 import { EtcdError, errorFromFailure, errorFromThrown, invalidToken, noLeader } from './errors.ts';
@@ -20,7 +21,7 @@ const WATCH_PATH = '/etcdserverpb.Watch/Watch';
 export class CallDispatcher {
   readonly #node: EtcdNode;
   readonly #tokenCache = new WeakMap<HttpConnection, { token: string; identity: Identity }>();
-  readonly #streamingCalls = new Set<ServerCall>();
+  readonly #streamingCalls = new TransientMap<ServerCall>();
   #leaderCheckedAt = 0;
   #leaderSeenAt: number;
 
@@ -69,17 +70,17 @@ export class CallDispatcher {
 
   /** Drops finished streams, and aborts those that require a leader if there is none. */
   sweep(now: number): void {
-    for (const call of this.#streamingCalls) if (call.isFinished) this.#streamingCalls.delete(call);
+    for (const [id, call] of this.#streamingCalls) if (call.isFinished) this.#streamingCalls.delete(id);
     if (now - this.#leaderCheckedAt < LEADER_CHECK_INTERVAL_MS) return;
     this.#leaderCheckedAt = now;
     if (this.#node.status.leader !== null) this.#leaderSeenAt = now;
     if (!this.#isLeaderless) return;
-    for (const call of this.#streamingCalls) if (call.needsLeader) call.abort(noLeader());
+    for (const call of this.#streamingCalls.values()) if (call.needsLeader) call.abort(noLeader());
   }
 
   /** Aborts all streams, so that clients fail over. */
   shutDown(): void {
-    for (const call of this.#streamingCalls)
+    for (const call of this.#streamingCalls.values())
       call.abort(new EtcdError('UNAVAILABLE', 'etcdserver: server stopped'));
   }
 

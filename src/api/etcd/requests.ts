@@ -6,6 +6,7 @@ import { type Failure, RaftlineError } from '../../wire/errors.ts';
 import { OPS, type Request } from '../../wire/ops.ts';
 import type { Outcome, Success } from '../../wire/reply.ts';
 import type { Status } from '../../wire/status.ts';
+import { TransientMap } from '../../wire/transient-map.ts';
 import { PendingRequest } from '../pending-request.ts';
 import { localStatus } from '../readiness.ts';
 import { type Call, type EtcdNode, withoutCancellation } from './call.ts';
@@ -26,7 +27,7 @@ export class RequestBridge implements EtcdNode {
   readonly server: Frontend;
   readonly #memberId: number;
   #clusterId = 0;
-  readonly #pending = new Set<EtcdRequest>();
+  readonly #pending = new TransientMap<EtcdRequest>();
   /** The highest revision in any response header. Replies from the leader can put it ahead of the local store. */
   #highestRepliedRev = 0;
   #hasFirstRevision = false;
@@ -77,7 +78,7 @@ export class RequestBridge implements EtcdNode {
   #send(request: Request, call: Call, client?: Client): Promise<Success> {
     return new Promise((resolve, reject) => {
       const pending = new EtcdRequest(this.server, request, call, client, outcome => {
-        this.#pending.delete(pending);
+        this.#pending.delete(id);
         removeCancelListener();
         if (outcome.ok) resolve(outcome);
         else reject(this.#toEtcdError(outcome.error, call));
@@ -88,9 +89,9 @@ export class RequestBridge implements EtcdNode {
         reject(error instanceof RaftlineError ? errorFromFailure(error.failure) : error);
         return;
       }
-      this.#pending.add(pending);
+      const id = this.#pending.add(pending);
       const removeCancelListener = call.onCancelled(() => {
-        this.#pending.delete(pending);
+        this.#pending.delete(id);
         pending.abandon();
         reject(new EtcdError('CANCELLED', 'etcdserver: request canceled'));
       });
@@ -125,7 +126,7 @@ export class RequestBridge implements EtcdNode {
   }
 
   sweep(now: number): void {
-    for (const request of this.#pending) if (request.deadline <= now) request.timeOut();
+    for (const request of this.#pending.values()) if (request.deadline <= now) request.timeOut();
   }
 }
 

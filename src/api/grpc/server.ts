@@ -27,6 +27,7 @@ import { openPort } from '../../net/open-port.ts';
 import type { Address } from '../../wire/address.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
 import { CLIENT_SERVICES, METHODS, type Method, RAFT_SERVICE, schema, serviceOf } from '../../wire/grpc.ts';
+import { TransientMap } from '../../wire/transient-map.ts';
 import type { PendingRequest } from '../pending-request.ts';
 import { localStatus, unreadyReason } from '../readiness.ts';
 import {
@@ -59,7 +60,7 @@ export class GrpcServer implements ProtocolListener {
   readonly #admission: AdmissionControl;
   readonly #health: HealthService;
   readonly #http2Connections = new Map<string, HttpConnection>();
-  readonly #calls = new Set<PendingRequest>();
+  readonly #calls = new TransientMap<PendingRequest>();
   readonly #streams = new Set<StreamCall>();
   #healthCheckedAt = 0;
   #isShuttingDown = false;
@@ -141,9 +142,9 @@ export class GrpcServer implements ProtocolListener {
   }
 
   sweep(now: number): void {
-    for (const call of this.#calls) {
+    for (const [id, call] of this.#calls) {
       if (call.deadline <= now) call.timeOut();
-      if (call.hasReplied) this.#calls.delete(call);
+      if (call.hasReplied) this.#calls.delete(id);
     }
     this.#admission.sweep(now);
     if (this.#isShuttingDown) this.#closeIdleConnections();
