@@ -1,3 +1,4 @@
+import { IndexedQueue } from '../wire/indexed-queue.ts';
 import { type ErrorName, MAX_FRAME_BYTES } from './http2-frames.ts';
 
 export const STREAM_RECEIVE_WINDOW_BYTES = 4_194_304;
@@ -43,8 +44,8 @@ export class Stream {
   #hasSentHeaders = false;
   #isClosed = false;
   #bytesSinceWindowUpdate = 0;
-  /** Data blocked by flow control. */
-  readonly #blockedChunks: Buffer[] = [];
+  /** Data blocked by flow control, which can be a hundred thousand small messages. Undefined if there is none. */
+  #blockedChunks: IndexedQueue<Buffer> | undefined;
   /** Ends the response once the blocked data is sent. */
   #pendingEnd: (() => void) | undefined;
   /** The request bytes that `content-length` has announced and that have not arrived. */
@@ -63,7 +64,7 @@ export class Stream {
   }
 
   get isBlocked(): boolean {
-    return this.#blockedChunks.length > 0;
+    return this.#blockedChunks !== undefined;
   }
 
   /** Counts received data, and returns the WINDOW_UPDATE increment to send, or 0. */
@@ -102,7 +103,9 @@ export class Stream {
   cancel(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    const blockedBytes = this.#blockedChunks.splice(0).reduce((sum, { length }) => sum + length, 0);
+    let blockedBytes = 0;
+    for (const { length } of this.#blockedChunks?.values() ?? []) blockedBytes += length;
+    this.#blockedChunks = undefined;
     if (blockedBytes > 0) this.#session.addBlockedBytes(this, -blockedBytes);
     this.handler?.handleCancel();
     this.onClosed?.();
@@ -123,18 +126,32 @@ export class Stream {
     }
     const sent = this.isBlocked ? 0 : this.#session.sendData(this, bytes);
     if (sent === bytes.length) return;
+    this.#blockedChunks ??= new IndexedQueue();
     this.#blockedChunks.push(bytes.subarray(sent));
     this.#session.addBlockedBytes(this, bytes.length - sent);
   }
 
   /** Called on a blocked stream when its send windows are open. */
   sendBlockedFrame(): void {
-    const next = this.#blockedChunks[0] as Buffer;
-    const sent = this.#session.sendData(this, next.subarray(0, MAX_FRAME_BYTES));
-    this.#session.addBlockedBytes(this, -sent);
-    if (sent < next.length) this.#blockedChunks[0] = next.subarray(sent);
-    else this.#blockedChunks.shift();
-    if (!this.isBlocked) this.#pendingEnd?.();
+    const chunks = this.#blockedChunks as IndexedQueue<Buffer>;
+    let frameBytes = 0;
+    for (let chunk = chunks.first; chunk !== undefined; chunk = chunks.first) {
+      const maxBytes = MAX_FRAME_BYTES - frameBytes;
+      const sent = this.#session.sendData(
+        this,
+        chunk.length > maxBytes ? chunk.subarray(0, maxBytes) : chunk,
+      );
+      frameBytes += sent;
+      if (sent < chunk.length) {
+        chunks.set(chunks.firstIndex, chunk.subarray(sent));
+        break;
+      }
+      chunks.shift();
+    }
+    this.#session.addBlockedBytes(this, -frameBytes);
+    if (chunks.size > 0) return;
+    this.#blockedChunks = undefined;
+    this.#pendingEnd?.();
   }
 
   /** Ends the stream with a gRPC status, after any blocked data. */

@@ -1,5 +1,6 @@
 import type { Socket } from 'node:net';
 import { TransientMap } from '../wire/transient-map.ts';
+import { BdpPings } from './bdp-pings.ts';
 import { HeaderDecoder, ReplyHeaderEncoder } from './hpack.ts';
 import { type Headers, hasRequestPseudoHeaders, isPseudoHeader } from './http2-fields.ts';
 import {
@@ -49,11 +50,6 @@ const MAX_HEADER_BLOCK_BYTES = 65_536;
 const WRITE_BUFFER_BYTES = 16_384;
 /** Backpressure starts when the client has this much unread: see `isFull`. */
 const MAX_UNREAD_BYTES = 1_048_576;
-/**
- * How long a PING ack waits to share a write with a response. Go's client sends a BDP ping with nearly every call,
- * and a separate write would cost both sides as much as the response.
- */
-const PING_ACK_DELAY_MS = 10;
 /** Mitigates the Rapid Reset attack: the requests of a reset stream still consume resources. */
 const MAX_RESETS_PER_SECOND = 10_000;
 /** After this many new streams, reading pauses for one event-loop iteration, so that a burst cannot block the node. */
@@ -95,8 +91,7 @@ export class Http2Session implements StreamOwner {
   #openDataStreamId = 0;
   #openDataOffset = 0;
   #isFlushScheduled = false;
-  /** Set for `PING_ACK_DELAY_MS` after a PING ack was buffered. */
-  #hasPingTimer = false;
+  readonly #bdpPings = new BdpPings(payload => this.#sendFrame(PING, ACK, 0, payload));
   /** Bytes blocked by flow control. */
   #blockedBytes = 0;
   /** In round-robin order. */
@@ -249,7 +244,7 @@ export class Http2Session implements StreamOwner {
       case PING:
         checkNoStream('PING', id);
         checkSize('PING', payload, 8);
-        if ((flags & ACK) === 0) this.#ackPing(payload);
+        if ((flags & ACK) === 0 && !this.#bdpPings.hold(payload)) this.#sendFrame(PING, ACK, 0, payload);
         break;
       case GOAWAY:
         checkNoStream('GOAWAY', id);
@@ -495,6 +490,7 @@ export class Http2Session implements StreamOwner {
       stream.windowDelta -= size;
       offset += size;
     }
+    this.#bdpPings.countData(offset);
     return offset;
   }
 
@@ -556,16 +552,6 @@ export class Http2Session implements StreamOwner {
     const bytes = Buffer.allocUnsafe(4);
     bytes.writeUInt32BE(payload, 0);
     this.#sendFrame(type, 0, id, bytes);
-  }
-
-  #ackPing(payload: Buffer): void {
-    this.#appendFrame(PING, ACK, 0, payload);
-    if (this.#hasPingTimer) return;
-    this.#hasPingTimer = true;
-    setTimeout(() => {
-      this.#hasPingTimer = false;
-      this.#flush();
-    }, PING_ACK_DELAY_MS);
   }
 
   #sendFrame(type: number, flags: number, id: number, payload: Buffer): void {

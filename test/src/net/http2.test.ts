@@ -7,7 +7,7 @@ import type { Headers } from '../../../src/net/http2-fields.ts';
 import type { Stream } from '../../../src/net/http2-stream.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
-import { data, FLAG, headers as headersFrame, POST } from './http2-frames.ts';
+import { data, FLAG, frame, headers as headersFrame, POST, TYPE } from './http2-frames.ts';
 
 /** The data that the server has received on a stream. */
 interface Call {
@@ -243,18 +243,54 @@ describe('HTTP/2 for gRPC', () => {
     await eventually('the other is cancelled', () => calls[1]?.isCancelled === true);
   });
 
-  it('a PING acknowledgement is piggybacked on a reply, or sent alone if there is no reply', async () => {
-    respond = ({ stream }) => setImmediate(() => stream.end(0));
-    const socket = dial(port(), '127.0.0.1');
-    await eventually('the server has sent its settings', () => writes.length === 1);
-    const ping = Buffer.from([0, 0, 8, 6, 0, 0, 0, 0, 0, ...Buffer.from('the ping')]);
-    socket.write(Buffer.concat([Buffer.from(PREFACE), ping, headersFrame(1, POST, FLAG.END_STREAM)]));
-    await eventually('the reply is sent', () => writes.length === 2);
-    expect(writes[1]).to.be.greaterThan(ping.length);
-    socket.write(ping);
-    await eventually('the ping is answered', () => writes.length === 3);
-    expect(writes[2]).to.equal(ping.length);
-    socket.destroy();
+  describe('PING', () => {
+    const BDP_PAYLOAD = Buffer.of(2, 4, 16, 16, 9, 14, 7, 7);
+    const KEEP_ALIVE_PAYLOAD = Buffer.from('the ping');
+    const pingOf = (payload: Buffer, flags = 0) => frame(TYPE.PING, flags, 0, payload);
+    let socket: Socket;
+    let received: Buffer;
+    const isAcknowledged = (payload: Buffer) => received.includes(pingOf(payload, FLAG.ACK));
+
+    beforeEach(() => {
+      received = Buffer.alloc(0);
+      socket = dial(port(), '127.0.0.1').on('data', bytes => {
+        received = Buffer.concat([received, bytes]);
+      });
+      socket.write(PREFACE);
+    });
+
+    afterEach(() => void socket.destroy());
+
+    it("grpc-go's BDP ping is acknowledged after a small reply and after later pings", async () => {
+      const call = headersFrame(1, POST, FLAG.END_STREAM);
+      socket.write(Buffer.concat([pingOf(BDP_PAYLOAD), pingOf(KEEP_ALIVE_PAYLOAD), call]));
+      await eventually('the BDP ping is acknowledged', () => isAcknowledged(BDP_PAYLOAD));
+      expect(isAcknowledged(KEEP_ALIVE_PAYLOAD)).to.equal(true);
+      expect(received.includes('done')).to.equal(true);
+      expect(writes.at(-1)).to.equal(pingOf(BDP_PAYLOAD).length);
+    });
+
+    it('a BDP ping is acknowledged as soon as enough data has been sent', async () => {
+      respond = ({ stream }) => {
+        stream.write(Buffer.alloc(20_000));
+        stream.write(Buffer.from('the end'));
+      };
+      socket.write(Buffer.concat([pingOf(BDP_PAYLOAD), headersFrame(1, POST, FLAG.END_STREAM)]));
+      await eventually('the reply has arrived', () => received.includes('the end'));
+      expect(isAcknowledged(BDP_PAYLOAD)).to.equal(true);
+    });
+  });
+
+  it('many small messages that flow control has blocked arrive in order', async () => {
+    const messages = Array.from({ length: 50_000 }, (_, index) => Buffer.from(`${index},`));
+    respond = ({ stream }) => {
+      for (const message of messages) stream.write(message);
+      stream.end(0);
+    };
+    const { body, trailers } = await request(open({ initialWindowSize: 20_000 }));
+    expect(body.equals(Buffer.concat(messages))).to.equal(true);
+    expect(trailers['grpc-status']).to.equal('0');
+    await eventually('nothing is unread', () => unread === 0);
   });
 
   it('a connection that violates the protocol is closed', async () => {
