@@ -1,7 +1,7 @@
 import { isAscii } from 'node:buffer';
 import { crc32 } from 'node:zlib';
 import { type Entry, isNonNegativeInteger, type Position, type Proposal } from '../raft/log.ts';
-import { LONG_STRING_LENGTH, parseJson, stringifyLong } from '../wire/json.ts';
+import { hasLongValue, LONG_STRING_LENGTH, parseJson, stringifyLong } from '../wire/json.ts';
 import { throwCorruption } from './disk-errors.ts';
 import type { FileSystem } from './file-system.ts';
 import { encodeLong, parseLong } from './long-record.ts';
@@ -102,11 +102,6 @@ export function encodeProposal(index: number, term: number, command: object): Pr
   };
 }
 
-/** A heuristic that selects the faster of two encoders. Both produce the same record. */
-function hasLongValue({ value, then }: { value?: string; then?: readonly object[] }): boolean {
-  return value === undefined ? then?.some(hasLongValue) === true : value.length >= LONG_STRING_LENGTH;
-}
-
 export interface EncodedRecords {
   readonly lines: readonly string[];
   /** All lines in one string, without the last newline. */
@@ -144,7 +139,7 @@ export function encodeEntryBytes(entry: Entry): Uint8Array {
 
 function encodeLongRecord({ index, term, command }: Omit<Entry, 'size'>): Buffer {
   const bytes = encodeLong([index, term, command], PREFIX_LENGTH);
-  bytes.write(`${formatChecksum(crc32(bytes.subarray(PREFIX_LENGTH, -1)))} `, 'latin1');
+  writeChecksum(bytes, 0, bytes.length - 1);
   return bytes;
 }
 
@@ -362,7 +357,7 @@ export function readRecords(
 }
 
 /** Length of the checksum and the space before the JSON text of a record. */
-const PREFIX_LENGTH = 9;
+export const PREFIX_LENGTH = 9;
 const SPACE = 0x20;
 /** Below this length `inlineCrc32` is faster than a call into zlib. */
 const MAX_INLINE_CRC_BYTES = 192;
@@ -401,10 +396,19 @@ function parseChecksum(line: string): number | undefined {
 /** Whether the bytes from `start` to `end` are a record with the right checksum. */
 function isValidRecord(bytes: Buffer, start: number, end: number): boolean {
   const expected = checksumAt(bytes, start, end);
-  if (expected === undefined) return false;
-  const from = start + PREFIX_LENGTH;
-  if (end - from > MAX_INLINE_CRC_BYTES) return crc32(bytes.subarray(from, end)) === expected;
-  return inlineCrc32(bytes, from, end) === expected;
+  return expected !== undefined && crcOf(bytes, start + PREFIX_LENGTH, end) === expected;
+}
+
+/** Fills in the prefix of the record from `start` to `end`, whose JSON is in place. */
+export function writeChecksum(bytes: Buffer, start: number, end: number): void {
+  const crc = crcOf(bytes, start + PREFIX_LENGTH, end);
+  for (let digit = 0; digit < PREFIX_LENGTH - 1; digit += 1)
+    bytes[start + digit] = '0123456789abcdef'.charCodeAt((crc >>> (28 - 4 * digit)) & 0xf);
+  bytes[start + PREFIX_LENGTH - 1] = SPACE;
+}
+
+function crcOf(bytes: Buffer, from: number, end: number): number {
+  return end - from > MAX_INLINE_CRC_BYTES ? crc32(bytes.subarray(from, end)) : inlineCrc32(bytes, from, end);
 }
 
 /** The CRC-32 of the bytes from `from` to `end`, computed four bytes at a time. */

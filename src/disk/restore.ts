@@ -15,7 +15,7 @@ import { segmentPath } from './segmented-log.ts';
 import { snapshotPath } from './snapshot-files.ts';
 import { SnapshotSource } from './snapshot-format.ts';
 
-const WRITE_BLOCK_CHARACTERS = 1_048_576;
+const WRITE_BLOCK_BYTES = 1_048_576;
 
 interface RestoreOptions {
   /** The path of the backup, or `-` for standard input. It may be compressed with gzip. */
@@ -137,7 +137,7 @@ export function seedDirectory(directory: DataDirectory, header: SnapshotHeader, 
   REAL_FILE_SYSTEM.makeDirectory(directory.snapshots);
   const source = new SnapshotSource(header, serializeStore(state, true));
   writeFile(snapshotPath(directory.snapshots, header), () =>
-    source.read(characters => characters >= WRITE_BLOCK_CHARACTERS),
+    source.read(bytes => bytes >= WRITE_BLOCK_BYTES),
   );
   const vote = [`${encodeRecord({ term: header.term, vote: null })}\n`];
   writeFile(directory.vote, () => vote.pop() ?? '');

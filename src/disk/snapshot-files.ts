@@ -278,7 +278,7 @@ export class SnapshotFiles implements SnapshotStorage<Store> {
  */
 const SLICE_UNDER_LOAD_MS = 1;
 const PAUSE_TO_SLICE_RATIO = 2;
-const WRITE_BLOCK_CHARACTERS = 65_536;
+const WRITE_BLOCK_BYTES = 65_536;
 const LINES_PER_DEADLINE_CHECK = 16;
 /** Sync after this many bytes, so that a log fsync never waits behind a large amount of unsynced snapshot data. */
 const SYNC_INTERVAL_BYTES = 2_097_152;
@@ -342,12 +342,12 @@ class SnapshotWriter {
     for (;;) {
       let lines = 0;
       let isTimeUp = false;
-      const text = this.#source.read(characters => {
+      const block = this.#source.readBytes(bytes => {
         lines += 1;
         if (lines % LINES_PER_DEADLINE_CHECK === 0) isTimeUp = this.#clock.now() >= deadline;
-        return isTimeUp || characters >= WRITE_BLOCK_CHARACTERS;
+        return isTimeUp || bytes >= WRITE_BLOCK_BYTES;
       });
-      if (text !== '' && !this.#file.append(text)) return undefined;
+      if (!this.#file.append(block)) return undefined;
       if (this.#source.hash !== undefined) return true;
       // Check the clock here too, since a block of large values is slow despite having few lines.
       if (isTimeUp || this.#clock.now() >= deadline) return false;

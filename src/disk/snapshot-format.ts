@@ -5,13 +5,12 @@ import { isNonNegativeInteger, type Position } from '../raft/log.ts';
 import { FutureFormatError, MAX_FEATURE_LEVEL } from '../state/command-levels.ts';
 import { featureLevelOfImage, ImageReader } from '../state/image.ts';
 import type { Store } from '../state/store.ts';
-import { LONG_STRING_LENGTH, parseJson } from '../wire/json.ts';
+import { LONG_STRING_LENGTH, parseJson, stringifyLong } from '../wire/json.ts';
 import { DataDirectoryError } from './disk-errors.ts';
 import type { FileSystem } from './file-system.ts';
-import { CorruptLineError, decodeRecords, encodeRecord, RecordReader } from './record.ts';
+import { CorruptLineError, decodeRecords, RecordReader } from './record.ts';
+import { RecordBuffer } from './record-buffer.ts';
 
-/** Lines are buffered up to this many characters, and then hashed in one call. */
-const HASH_BLOCK_CHARACTERS = 65_536;
 /** Bytes of a file that are read, and parsed, at a time. */
 const READ_BUFFER_BYTES = 262_144;
 
@@ -23,28 +22,6 @@ interface ParsedSnapshot<State> {
 }
 
 export type LoadedSnapshot = ParsedSnapshot<Store>;
-
-/** Computes the footer's SHA-256, which covers all preceding lines. */
-class LinesHash {
-  readonly #hash = createHash('sha256');
-  #pending = '';
-
-  add(line: string): void {
-    this.#pending += line;
-    this.#pending += '\n';
-    if (this.#pending.length >= HASH_BLOCK_CHARACTERS) this.#flush();
-  }
-
-  get digest(): string {
-    this.#flush();
-    return this.#hash.copy().digest('hex');
-  }
-
-  #flush(): void {
-    this.#hash.update(this.#pending);
-    this.#pending = '';
-  }
-}
 
 /**
  * Serialises a snapshot, a few lines at a time. The same uncompressed format is used on disk, for InstallSnapshot and
@@ -58,7 +35,8 @@ export class SnapshotSource implements SnapshotStream {
   readonly #records: Iterator<unknown>;
   /** Read ahead, because the header needs the feature level from this record. */
   #firstRecord: unknown;
-  readonly #hash = new LinesHash();
+  readonly #hash = createHash('sha256');
+  readonly #block = new RecordBuffer();
   #lineCount = 0;
   #finalHash: string | undefined;
 
@@ -72,26 +50,25 @@ export class SnapshotSource implements SnapshotStream {
     return this.#finalHash;
   }
 
-  read(isEnough: (characters: number) => boolean): string {
-    let text = '';
-    while (this.#finalHash === undefined) {
-      text += this.#nextLine();
-      text += '\n';
-      if (isEnough(text.length)) break;
-    }
-    return text;
+  read(isEnough: (bytes: number) => boolean): string {
+    return this.readBytes(isEnough).toString();
   }
 
-  #nextLine(): string {
-    const content = this.#nextRecord();
-    if (content === undefined) {
-      this.#finalHash = this.#hash.digest;
-      return encodeRecord({ lines: this.#lineCount, sha256: this.#finalHash });
+  /** Like `read`. The bytes are valid until the next call. */
+  readBytes(isEnough: (bytes: number) => boolean): Buffer {
+    const block = this.#block;
+    block.clear();
+    if (this.#finalHash !== undefined) return block.bytes;
+    for (let content = this.#nextRecord(); content !== undefined; content = this.#nextRecord()) {
+      block.add(hasLongValue(content) ? (stringifyLong(content) ?? '') : JSON.stringify(content));
+      this.#lineCount += 1;
+      if (!isEnough(block.size)) continue;
+      this.#hash.update(block.bytes);
+      return block.bytes;
     }
-    const line = encodeRecord(content, hasLongValue(content));
-    this.#hash.add(line);
-    this.#lineCount += 1;
-    return line;
+    this.#finalHash = this.#hash.update(block.bytes).digest('hex');
+    block.add(JSON.stringify({ lines: this.#lineCount, sha256: this.#finalHash }));
+    return block.bytes;
   }
 
   #nextRecord(): unknown {
@@ -104,9 +81,10 @@ export class SnapshotSource implements SnapshotStream {
   }
 }
 
-/** Whether a record of the state is a key with a long value. */
+/** Whether a record of the state is a key or an event with a long value. */
 function hasLongValue(content: unknown): boolean {
-  const value = Array.isArray(content) ? content[1] : undefined;
+  const entry = Array.isArray(content) ? content : (content as { readonly set?: unknown }).set;
+  const value = Array.isArray(entry) ? entry[1] : undefined;
   return typeof value === 'string' && value.length >= LONG_STRING_LENGTH;
 }
 

@@ -1,4 +1,5 @@
 import type { Frame } from '../ports/transport.ts';
+import { hasLongValue, stringifyLong } from '../wire/json.ts';
 
 const MAX_FRAME_LINES = 65_536;
 /** Far larger than a leader's batch of entries, unless the batch contains a maximum-length entry. */
@@ -6,7 +7,8 @@ const MAX_FRAME_CHARS = 16_777_216;
 
 /** Serialises a frame without the final newline. The first line is the header, which counts the lines that follow. */
 export function frameText({ header, lines, text }: Frame): string {
-  if (lines.length === 0) return JSON.stringify(header);
+  if (lines.length === 0)
+    return hasLongValue(header.request ?? {}) ? (stringifyLong(header) ?? '') : JSON.stringify(header);
   return `${headerText(header, lines.length)}\n${text ?? lines.join('\n')}`;
 }
 

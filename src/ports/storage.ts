@@ -110,7 +110,7 @@ export interface SnapshotReceiver<State> {
 /** A serialised snapshot, read a few lines at a time. */
 export interface SnapshotStream {
   /** Returns the next lines with their newlines: at least one, and more until `isEnough`. Returns '' at the end. */
-  read(isEnough: (characters: number) => boolean): string;
+  read(isEnough: (bytes: number) => boolean): string;
   /** The hash of the snapshot; undefined until its last line has been read. */
   readonly hash: string | undefined;
 }

@@ -7,7 +7,7 @@ import { failure } from '../wire/errors.ts';
 import { failed } from '../wire/reply.ts';
 import type { ReplicaContext } from './context.ts';
 
-const CHUNK_CHARACTERS = 65_536;
+const CHUNK_BYTES = 65_536;
 const BACKPRESSURE_POLL_MS = 10;
 const RECORDS_PER_DEADLINE_CHECK = 32;
 
@@ -52,11 +52,10 @@ export function sendBackup({ text, ...reply }: Backup, responder: Responder, clo
     if (client.isClosed || sliceDeadline > deadline) return;
     while (!client.isFull && clock.now() < sliceDeadline) {
       let records = 0;
-      const chunk = text.read(characters => {
+      const chunk = text.read(bytes => {
         records += 1;
         return (
-          characters >= CHUNK_CHARACTERS ||
-          (records % RECORDS_PER_DEADLINE_CHECK === 0 && clock.now() >= sliceDeadline)
+          bytes >= CHUNK_BYTES || (records % RECORDS_PER_DEADLINE_CHECK === 0 && clock.now() >= sliceDeadline)
         );
       });
       client.push(new Notification({ chunk }));

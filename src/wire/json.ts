@@ -61,6 +61,11 @@ export function stringifyLong(value: unknown): string | undefined {
   return isArray ? `[${json}]` : `{${json}}`;
 }
 
+/** Whether `stringifyLong` is likely to be the faster encoder for a write. */
+export function hasLongValue({ value, then }: { value?: string; then?: readonly object[] }): boolean {
+  return value === undefined ? then?.some(hasLongValue) === true : value.length >= LONG_STRING_LENGTH;
+}
+
 /** The bytes of a value as JSON in UTF-8. */
 export function jsonBytesOf(value: unknown): number {
   return Buffer.byteLength(JSON.stringify(value));

@@ -44,6 +44,14 @@ describe('the peer message codec', () => {
     );
   });
 
+  it('a forwarded write with a long value is encoded as ordinary JSON', () => {
+    for (const value of ['a'.repeat(3_000), '"é\n'.repeat(1_000)]) {
+      const request = { op: 'set', key: '\udc80', value, ttl: undefined } as const;
+      const header = { type: 'forward', number: 2 ** 40, patience: 0.5, request, login: undefined };
+      expect(frameText({ header, lines: [] })).to.equal(JSON.stringify(header));
+    }
+  });
+
   it('entries arrive as they were sent, in packets of any size, whatever their content', () =>
     withSeed(random => {
       const parts = ['x', ' ', '{"a":1}', '\\', '\n', '\u0000', 'é', '😀', '":"', '~'];

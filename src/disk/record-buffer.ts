@@ -1,0 +1,43 @@
+import { PREFIX_LENGTH, writeChecksum } from './record.ts';
+
+const NEWLINE = 0x0a;
+const MAX_BYTES_PER_CODE_UNIT = 3;
+/** A larger buffer, which only a long record needs, is not reused. */
+const MAX_RETAINED_BYTES = 1_048_576;
+
+/**
+ * Collects records as bytes. Each is converted to UTF-8 once, whereas a string is converted again for each checksum and
+ * each write.
+ */
+export class RecordBuffer {
+  #buffer = Buffer.alloc(0);
+  #size = 0;
+
+  get size(): number {
+    return this.#size;
+  }
+
+  /** The records with their newlines. They are valid until the next `add`. */
+  get bytes(): Buffer {
+    return this.#buffer.subarray(0, this.#size);
+  }
+
+  add(json: string): void {
+    const start = this.#size;
+    const maxEnd = start + PREFIX_LENGTH + json.length * MAX_BYTES_PER_CODE_UNIT + 1;
+    if (maxEnd > this.#buffer.length) {
+      const larger = Buffer.allocUnsafeSlow(Math.max(maxEnd, 2 * this.#buffer.length));
+      larger.set(this.bytes);
+      this.#buffer = larger;
+    }
+    const end = start + PREFIX_LENGTH + this.#buffer.write(json, start + PREFIX_LENGTH);
+    writeChecksum(this.#buffer, start, end);
+    this.#buffer[end] = NEWLINE;
+    this.#size = end + 1;
+  }
+
+  clear(): void {
+    this.#size = 0;
+    if (this.#buffer.length > MAX_RETAINED_BYTES) this.#buffer = Buffer.alloc(0);
+  }
+}
