@@ -90,6 +90,11 @@ export class Watcher {
     this.notifiedAt = now;
   }
 
+  /** Counts a revision that was dispatched without this watcher. */
+  addToBacklog(rev: number, characters: number): void {
+    if (this.nextRev <= rev && !this.isReplaying) this.backlogCharacters += characters;
+  }
+
   notify(notification: Notification, now: number): void {
     this.notifiedAt = now;
     this.client.push(notification, this.id);

@@ -34,6 +34,8 @@ const PROGRESS_CHECK_INTERVAL_MS = 500;
 const CATCH_UP_REVISIONS_PER_STEP = 64;
 /** When revisions wait for dispatch, a group with this many watchers gets them in batches. */
 const MIN_BATCHED_GROUP_WATCHERS = 64;
+/** Skipping a lagging watcher takes less time than the clock read that follows each step. */
+const SKIPPED_WATCHERS_PER_STEP = 256;
 const NOTIFICATION_CACHE_TTL_MS = 5_000;
 
 type Context = Pick<ReplicaContext, 'store' | 'core' | 'clock' | 'hasHeartbeats' | 'scheduleReadyCycle'>;
@@ -290,7 +292,14 @@ export class Watches {
     for (const [group, events] of yield* this.#registry.groups.matchRevision(revision)) {
       const characters = charactersOf(events, group.selection.prev);
       const notification = new SharedNotification(rev, this.#notificationFor(group, rev, events));
+      let skippedCount = 0;
       for (const watcher of group.watchers) {
+        if (watcher.isBehind) {
+          watcher.addToBacklog(rev, characters);
+          skippedCount += 1;
+          if (skippedCount % SKIPPED_WATCHERS_PER_STEP === 0) yield;
+          continue;
+        }
         // A revision is serialised only once a watcher can take it.
         if (this.#isReadyFor(watcher, rev)) while (!notification.advance()) yield;
         const { result } = notification;
@@ -303,7 +312,7 @@ export class Watches {
             this.#wake();
           } else if (result instanceof Notification) watcher.notify(result, this.#context.clock.now());
           else this.#registry.close(watcher, result);
-        } else if (watcher.nextRev <= rev && !watcher.isReplaying) watcher.backlogCharacters += characters;
+        } else watcher.addToBacklog(rev, characters);
         yield;
       }
     }
