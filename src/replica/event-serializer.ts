@@ -61,10 +61,8 @@ export class EventSerializer {
       } else if (index % EVENTS_PER_STEP === EVENTS_PER_STEP - 1) yield;
     }
     parts.push(`${part}]`);
-    const fieldsOf = (events: readonly KeyEvent[]) => ({
-      ...header,
-      events: events.map(event => fieldsOfEvent(event, withPrev)),
-    });
+    const fieldsOf = (events: readonly KeyEvent[]) =>
+      Object.assign({}, header, { events: events.map(event => fieldsOfEvent(event, withPrev)) });
     function* chunks() {
       for (let index = 0; index < events.length; index += EVENTS_PER_CHUNK)
         yield fieldsOf(events.slice(index, index + EVENTS_PER_CHUNK));

@@ -105,8 +105,8 @@ export class Leases {
     return this.#insert({ id: this.#nextId(), ttl, deadline: now + ttl * 1_000, user, isImplicit: true });
   }
 
-  #insert({ id, ttl, deadline, user, isImplicit }: LeaseTerms): Lease {
-    const lease = { id, ttl, deadline, keys: 0, user, isImplicit };
+  #insert(terms: LeaseTerms): Lease {
+    const lease = newLease(terms, terms.deadline, 0);
     this.#adjustLeaseCount(lease, 1);
     return this.#put(lease);
   }
@@ -126,7 +126,7 @@ export class Leases {
     const lease = this.#leases.get(id);
     if (lease === undefined) return undefined;
     this.#unindex(lease);
-    return this.#put({ ...lease, deadline: now + lease.ttl * 1_000 });
+    return this.#put(newLease(lease, now + lease.ttl * 1_000, lease.keys));
   }
 
   /** The lease's keys must be deleted first. */
@@ -203,7 +203,7 @@ export class Leases {
     const lease = this.#leases.get(id);
     if (lease === undefined) throw new Error(`broken invariant: a key refers to missing lease ${id}`);
     // The hash of a lease does not include the number of its keys, because the hash of each key includes its lease.
-    const updated = { ...lease, keys: lease.keys + delta };
+    const updated = newLease(lease, lease.deadline, lease.keys + delta);
     this.#leases.set(id, updated);
     return updated;
   }
@@ -230,6 +230,11 @@ export class Leases {
     this.#deadlines.delete(lease.deadline, lease.id);
     this.digest.toggle(hashOf(lease));
   }
+}
+
+/** All leases come from this literal, so that they share a hidden class. A copy by spreading would not. */
+function newLease({ id, ttl, user, isImplicit }: LeaseTerms, deadline: number, keys: number): Lease {
+  return { id, ttl, deadline, keys, user, isImplicit };
 }
 
 function hashOf({ id, ttl, deadline, user, isImplicit }: Lease): Hash {

@@ -171,7 +171,7 @@ function* pageOf(
 function toRangeEntry(key: string, entry: Entry, isKeysOnly: boolean): RangeEntry {
   const { value, create, mod, version, lease } = entry;
   const item = { key, value: isKeysOnly ? null : value, create, mod, version };
-  return lease === undefined ? item : { ...item, lease };
+  return lease === undefined ? item : Object.assign(item, { lease });
 }
 
 /** Whether a query may have to visit every key of its range. */

@@ -79,7 +79,7 @@ function checkKey(input: unknown, name: string, type: string, limit: number, sta
   // With the `u` flag, the class matches only lone surrogates: here, those that are not escapes.
   if (typeof input !== 'string' || !isBinaryKey(input) || /[\ud800-\udc7f\udd00-\udfff]/u.test(input))
     return checkString(input, name, type, limit);
-  if (input.length > limit || keyBytes(input) > limit)
+  if (input.length > limit || (input.length * 3 > limit && keyBytes(input) > limit))
     rejectRequest('TOO_LARGE', `"${name}" is longer than ${limit} bytes`, { field: name, limit });
   if (!isCanonicalKey(input))
     rejectField(

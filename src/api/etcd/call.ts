@@ -85,8 +85,14 @@ export interface EtcdNode {
 }
 
 /** A copy of the call that ignores cancellation, for requests that must complete. */
-export function withoutCancellation({ identity, connection }: Call): Call {
-  return { identity, connection, deadline: Number.POSITIVE_INFINITY, onCancelled: () => () => {} };
+export function withoutCancellation({ identity, connection }: Call, skipsRateLimit = false): Call {
+  return {
+    identity,
+    connection,
+    deadline: Number.POSITIVE_INFINITY,
+    skipsRateLimit,
+    onCancelled: () => () => {},
+  };
 }
 
 /**
@@ -94,7 +100,7 @@ export function withoutCancellation({ identity, connection }: Call): Call {
  * that a call which was admitted can finish or undo its work.
  */
 export function asFollowUp(call: Call): Call {
-  return { ...withoutCancellation(call), skipsRateLimit: true };
+  return withoutCancellation(call, true);
 }
 
 /** A copy of the call with all permissions, for reading what etcd shows to more users than raftline does. */

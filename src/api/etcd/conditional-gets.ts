@@ -29,8 +29,10 @@ export async function tryConditionalGets(
   const conditions = compare.map(toCondition);
   const comparedKeys = compare.map(({ key }) => decodeKey(key));
   // The keys of both branches are read, so the caller needs permission for both, as in etcd.
-  const keys = [...new Set([...comparedKeys, ...successKeys, ...failureKeys])];
-  await call.reserveReply([...successKeys, ...failureKeys].map(key => ({ op: 'get', key })));
+  const returnedKeys = successKeys.concat(failureKeys);
+  const usedKeys = comparedKeys.concat(returnedKeys);
+  const keys = [...new Set(usedKeys)];
+  await call.reserveReply(returnedKeys.map(key => ({ op: 'get', key })));
   // The transaction counts as one request against the rate limit.
   const followUp = asFollowUp(call);
   const replies = await Promise.all(
@@ -42,9 +44,7 @@ export async function tryConditionalGets(
   const entries = new Map<string, Entry & { readonly value: string }>();
   for (const entry of replies as unknown as Entry[])
     if (entry.value !== null) entries.set(entry.key, entry as Entry & { value: string });
-  const usedEntries = [...comparedKeys, ...successKeys, ...failureKeys].flatMap(
-    key => entries.get(key) ?? [],
-  );
+  const usedEntries = usedKeys.map(key => entries.get(key)).filter(entry => entry !== undefined);
   if (sizeOfEntries(usedEntries) > MAX_DATA_BYTES) return undefined;
   const succeeded = conditions.every(
     (condition, index) =>

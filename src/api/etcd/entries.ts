@@ -21,7 +21,7 @@ export function keyValueOf({ key, value, create, mod, version, lease }: Entry): 
     version,
     value: decodeBinaryValue(value ?? ''),
   };
-  return lease === undefined ? keyValue : { ...keyValue, lease };
+  return lease === undefined ? keyValue : Object.assign(keyValue, { lease });
 }
 
 /** Spells the bytes of a key as in the line protocol. */

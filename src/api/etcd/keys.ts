@@ -218,8 +218,8 @@ export function createKvService(node: EtcdNode) {
    */
   async function tryReadOnlyTxn(request: TxnRequest, call: UnaryCall): Promise<TxnResponse | undefined> {
     const { compare, success, failure } = request;
-    const ranges = success.flatMap(({ requestRange }) => requestRange ?? []);
-    const isReadOnly = ranges.length === success.length && compare.length + failure.length === 0;
+    const ranges = success.map(({ requestRange }) => requestRange);
+    const isReadOnly = compare.length + failure.length === 0 && ranges.every(range => range !== null);
     if (!isReadOnly || ranges.length === 0 || ranges.length > LIMITS.operations) return undefined;
     const countBytes = newTxnByteCounter();
     const queries = ranges.map(range => toReadRequest(range));

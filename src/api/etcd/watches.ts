@@ -9,6 +9,7 @@ import type { EtcdNode, StreamCall } from './call.ts';
 import { decodeKey, type Entry, keyValueOf } from './entries.ts';
 import { EtcdError, errorFromFailure, errorFromThrown } from './errors.ts';
 import type { KeyEvent } from './key-events.ts';
+import type { Writable } from './key-ops.ts';
 import {
   EVENT,
   type Event,
@@ -137,8 +138,7 @@ class WatchStream implements Client {
       // As in etcd, an invalid request uses up no id.
       if (request.watchId === 0) this.#nextId = Number(id) + 1;
       const startRev = from === 0 ? this.#defaultStartRev : from;
-      const watchRequest = { op: 'watch', ...watched, prev: prevKv } as const;
-      const { rev, watch: number } = await this.#startWatch(watchRequest, startRev);
+      const { rev, watch: number } = await this.#startWatch(watched, prevKv, startRev);
       const watch = {
         id,
         number: Number(number),
@@ -178,11 +178,13 @@ class WatchStream implements Client {
   }
 
   /** If `startRev` is in the future, watches from the next revision instead. If rate-limited, waits and retries. */
-  async #startWatch(request: RequestOf<'watch'>, startRev: number): Promise<Success> {
+  async #startWatch(watched: WatchedRange['watched'], prev: boolean, startRev: number): Promise<Success> {
     for (let from = startRev; ; ) {
       try {
-        const start = from === 0 ? {} : { from };
-        return await this.#node.send({ ...request, ...start }, this.#call, this);
+        // Built incrementally: V8 would create a hidden class for each object that starts with a spread.
+        const request: Writable<RequestOf<'watch'>> = { op: 'watch', prev, ...watched };
+        if (from !== 0) request.from = from;
+        return await this.#node.send(request, this.#call, this);
       } catch (error) {
         const { code, rev, wait }: Partial<Failure> = (error as EtcdError).failure ?? {};
         if (code === 'FUTURE_REV') from = Number(rev) + 1;
@@ -450,11 +452,12 @@ function chunkCacheOf(notification: Notification): Map<string, readonly Buffer[]
   return chunks;
 }
 
-function toEtcdEvent({ prev, ...event }: NodeEvent, rev: number): Event {
-  const { key } = event;
-  const prevKvField = prev ? { prevKv: keyValueOf({ key, ...prev }) } : {};
-  if (event.type === 'set') return { kv: keyValueOf(event), ...prevKvField };
-  return { type: EVENT.DELETE, kv: { key, modRevision: rev }, ...prevKvField };
+function toEtcdEvent(event: NodeEvent, rev: number): Event {
+  const { type, key, prev } = event;
+  const etcdEvent: Writable<Event> =
+    type === 'set' ? { kv: keyValueOf(event) } : { type: EVENT.DELETE, kv: { key, modRevision: rev } };
+  if (prev) etcdEvent.prevKv = keyValueOf({ key, ...prev });
+  return etcdEvent;
 }
 
 /** Splits a revision's events into fragments that each fit in one message. A single event is never split. */
