@@ -165,6 +165,13 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     caughtBy: 'a leader that was paused during an election returns no stale reads',
   },
   {
+    name: "a follower's read is granted without a majority",
+    file: HEARTBEATS_FILE,
+    find: 'quorum.hasMajority(voter => voter === id || voter === from)',
+    replace: 'true',
+    caughtBy: 'a follower in a minority with its leader returns no stale reads',
+  },
+  {
     name: 'a read is confirmed by a round that began before it',
     file: HEARTBEATS_FILE,
     find: 'number: this.#round,',

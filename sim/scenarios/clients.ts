@@ -128,6 +128,24 @@ scenario('a leader that was paused during an election returns no stale reads', d
   driver.expect(read.outcome !== undefined && !read.outcome.ok, 'the read at the old leader fails');
 });
 
+/** A leader and one follower of five nodes are partitioned from the others, and paused during an election. */
+scenario('a follower in a minority with its leader returns no stale reads', { size: 5 }, driver => {
+  const [oldLeader, follower, newLeader] = driver.startWithLeader();
+  driver.expectOk(driver.set(oldLeader, '/a', 'old'), 'a write');
+  driver.elapse(300);
+  const minority = [oldLeader, follower];
+  const isInMinority = (id: string) => minority.some(node => node.id === id);
+  for (const node of minority) driver.world.pause(node, 3_600_000);
+  driver.dropMessages((from, to) => isInMinority(from) !== isInMinority(to));
+  driver.establishLeader(newLeader);
+  driver.expectOk(driver.set(newLeader, '/a', 'new'), 'a write at the new leader');
+  for (const node of minority) node.process?.loop.resume();
+  const read = driver.request(follower, { op: 'get', key: '/a', timeout: 2_000 });
+  driver.elapse(3_000);
+  driver.expect(read.outcome !== undefined && !read.outcome.ok, 'the read at the follower fails');
+  driver.clearFilters();
+});
+
 /** A leader is paused during an election, and the responses to its last heartbeat round arrive after it resumes. */
 scenario('replies to an earlier heartbeat round do not confirm a read', driver => {
   const [oldLeader, newLeader] = driver.startWithLeader();

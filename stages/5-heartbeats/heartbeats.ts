@@ -6,6 +6,7 @@ import type {
   ReadIndex,
   ReadIndexResponse,
 } from '../../src/raft/messages.ts';
+import type { Progress } from '../../src/raft/progress.ts';
 import { LostEntriesError } from '../../src/raft/safety-errors.ts';
 import type { State } from '../../src/raft/state.ts';
 import type { Replication } from '../4-log-replication/replication.ts';
@@ -35,7 +36,7 @@ interface HeartbeatRound {
  *
  * A read is served only after a majority has acknowledged a round that started after the read arrived. That proves
  * that no newer leader existed at the time, so this node's commit index was current. One round confirms all earlier
- * reads.
+ * reads. The one exception is a follower that forms a majority with the leader (see `#onReadIndex`).
  */
 export class Heartbeats {
   readonly #state: State;
@@ -143,11 +144,7 @@ export class Heartbeats {
     if (!shouldConfirmReads && this.#ticksSinceRound < this.#timing.heartbeatTicks) return;
     this.#ticksSinceRound = 0;
     this.#round += 1;
-    for (const [id, progress] of state.progress) {
-      const commit = Math.min(state.commitIndex, progress.matchIndex);
-      progress.sentCommitIndex = Math.max(progress.sentCommitIndex, commit);
-      state.send(id, { type: 'heartbeat', term: state.term, commit, round: this.#round });
-    }
+    for (const [id, progress] of state.progress) this.#sendHeartbeat(id, progress);
     if (!shouldConfirmReads) return;
     this.#unconfirmedRounds.push({
       number: this.#round,
@@ -156,6 +153,13 @@ export class Heartbeats {
     });
     this.#pendingReads = new Map();
     this.#confirmReads();
+  }
+
+  #sendHeartbeat(to: string, progress: Progress): void {
+    const state = this.#state;
+    const commit = Math.min(state.commitIndex, progress.matchIndex);
+    progress.sentCommitIndex = Math.max(progress.sentCommitIndex, commit);
+    state.send(to, { type: 'heartbeat', term: state.term, commit, round: this.#round });
   }
 
   #onHeartbeat(from: string, { commit: leaderCommit, round }: Heartbeat): void {
@@ -182,10 +186,15 @@ export class Heartbeats {
   #onReadIndex(from: string, { number }: ReadIndex): void {
     const { id, role, quorum, term, commitIndex, termStartIndex } = this.#state;
     if (role !== 'leader') return;
+    const progress = this.#state.progress.get(from);
     const isConfirmed = quorum.hasMajority(voter => voter === id || voter === from);
-    if (isConfirmed && commitIndex >= termStartIndex)
-      this.#state.send(from, { type: 'read-index-answer', term, number, index: commitIndex });
-    else this.#pendingReads.set(from, number);
+    if (progress === undefined || !isConfirmed || commitIndex < termStartIndex) {
+      this.#pendingReads.set(from, number);
+      return;
+    }
+    // The follower has to apply the read index, so it must learn that this index is committed.
+    if (progress.sentCommitIndex < commitIndex) this.#sendHeartbeat(from, progress);
+    this.#state.send(from, { type: 'read-index-answer', term, number, index: commitIndex });
   }
 
   #onReadIndexResponse({ number, index }: ReadIndexResponse): void {

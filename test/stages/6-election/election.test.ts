@@ -127,10 +127,18 @@ describe('stage 6: leader state is reset between terms', () => {
     expect(node.sent('read-index-answer', 'n3')).to.have.length(1);
   });
 
-  it('the read of a node without a vote waits for a heartbeat round', () => {
+  it('a follower that has entries in flight gets the commit index with its read index', () => {
     const node = start().lead();
-    node.receive('n4', { type: 'read-index', number: 7 });
-    expect(node.sent('read-index-answer')).to.deep.equal([]);
+    for (let count = 0; count < 2; count += 1) {
+      node.propose(1);
+      node.runReady();
+    }
+    node.receive('n3', { type: 'appended', match: 2 });
+    expect(node.runReady('n3')).to.deep.equal([]);
+    node.receive('n3', { type: 'read-index', number: 7 });
+    const [heartbeat, response] = node.runReady();
+    expect(heartbeat).to.include({ type: 'heartbeat', commit: 2 });
+    expect(response).to.include({ type: 'read-index-answer', index: 2 });
   });
 
   it("a follower's read waits for the new leader's no-op", () => {

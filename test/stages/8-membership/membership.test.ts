@@ -209,3 +209,30 @@ describe('stage 8: removing a member (thesis §4.2.2)', () => {
     expect(deposeWith(retiringLeader(), THREE_VOTERS).lead().state.role).to.equal('leader');
   });
 });
+
+describe("stage 8: a follower's read without a heartbeat round", () => {
+  const JOINT = { ...FOUR_VOTERS, voters: ['n1', 'n2', 'n4'], old: THREE_VOTERS.voters };
+
+  /** The peers whose ReadIndex request the leader grants at once, while this configuration is uncommitted. */
+  function grantedPeers(command: Configuration): string[] {
+    const node = start().lead();
+    node.raft.propose([{ command, size: 64 }]);
+    node.runReady();
+    return node.state.peers.filter(peer => {
+      node.receive(peer, { type: 'read-index', number: 1 });
+      return node.sent('read-index-answer', peer).length > 0;
+    });
+  }
+
+  it('a learner does not count', () => {
+    expect(grantedPeers(THREE_AND_LEARNER)).to.deep.equal(['n2', 'n3']);
+  });
+
+  it('a joint configuration needs a majority of both sets of voters', () => {
+    expect(grantedPeers(JOINT)).to.deep.equal(['n2']);
+  });
+
+  it('a leader that is being removed does not count itself', () => {
+    expect(grantedPeers(WITHOUT_N1)).to.deep.equal([]);
+  });
+});
