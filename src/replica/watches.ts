@@ -289,10 +289,10 @@ export class Watches {
       this.#closeCompacted(rev);
       return;
     }
+    let skippedCount = 0;
     for (const [group, events] of yield* this.#registry.groups.matchRevision(revision)) {
       const characters = charactersOf(events, group.selection.prev);
       const notification = new SharedNotification(rev, this.#notificationFor(group, rev, events));
-      let skippedCount = 0;
       for (const watcher of group.watchers) {
         if (watcher.isBehind) {
           watcher.addToBacklog(rev, characters);
