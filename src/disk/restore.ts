@@ -15,7 +15,7 @@ import { segmentPath } from './segmented-log.ts';
 import { snapshotPath } from './snapshot-files.ts';
 import { SnapshotSource } from './snapshot-format.ts';
 
-const WRITE_BLOCK_BYTES = 1_048_576;
+const WRITE_BLOCK_BYTES = 262_144;
 
 interface RestoreOptions {
   /** The path of the backup, or `-` for standard input. It may be compressed with gzip. */
@@ -137,21 +137,21 @@ export function seedDirectory(directory: DataDirectory, header: SnapshotHeader, 
   REAL_FILE_SYSTEM.makeDirectory(directory.snapshots);
   const source = new SnapshotSource(header, serializeStore(state, true));
   writeFile(snapshotPath(directory.snapshots, header), () =>
-    source.read(bytes => bytes >= WRITE_BLOCK_BYTES),
+    source.readBytes(bytes => bytes >= WRITE_BLOCK_BYTES),
   );
   const vote = [`${encodeRecord({ term: header.term, vote: null })}\n`];
   writeFile(directory.vote, () => vote.pop() ?? '');
   directory.create(segmentPath(directory.log, header.index + 1));
 }
 
-/** Writes a file atomically, from the strings that `nextChunk` returns until one is empty. */
-function writeFile(path: string, nextChunk: () => string): void {
+/** Writes a file atomically, from the chunks that `nextChunk` returns until one is empty. */
+function writeFile(path: string, nextChunk: () => string | Buffer): void {
   const temporary = `${path}.tmp`;
   const fd = REAL_FILE_SYSTEM.open(temporary, 'w', FILE_MODE);
   try {
     const file = new AppendFile(REAL_FILE_SYSTEM, temporary, fd, 0);
-    for (let text = nextChunk(); text !== ''; text = nextChunk()) {
-      if (file.append(text)) continue;
+    for (let chunk = nextChunk(); chunk.length > 0; chunk = nextChunk()) {
+      if (file.append(chunk)) continue;
       const message = `${path}: the disk is full; free some space, and run this again`;
       throw new DataDirectoryError('unusable', message, path);
     }

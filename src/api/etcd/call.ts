@@ -85,7 +85,7 @@ export interface EtcdNode {
 }
 
 /** A copy of the call that ignores cancellation, for requests that must complete. */
-export function withoutCancellation({ identity, connection }: Call, skipsRateLimit = false): Call {
+export function withoutCancellation({ identity, connection }: Call, { skipsRateLimit = false } = {}): Call {
   return {
     identity,
     connection,
@@ -100,7 +100,7 @@ export function withoutCancellation({ identity, connection }: Call, skipsRateLim
  * that a call which was admitted can finish or undo its work.
  */
 export function asFollowUp(call: Call): Call {
-  return withoutCancellation(call, true);
+  return withoutCancellation(call, { skipsRateLimit: true });
 }
 
 /** A copy of the call with all permissions, for reading what etcd shows to more users than raftline does. */
