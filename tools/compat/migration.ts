@@ -15,6 +15,8 @@ const COMMAND_TIMEOUT_MS = 120_000;
 const CONFIG_MAPS_URL = '/api/v1/namespaces/shop/configmaps';
 /** Close to Kubernetes' limit of 1 MiB for a Secret. */
 const SECRET_BYTES = 1_000_000;
+/** Close to etcd's limit for a request. */
+const LARGE_VALUE_BYTES = 1_572_000;
 const BINARY_KEY = Buffer.of(0xff, 0, 0xc3).toString('base64');
 
 type Kubectl = (...args: string[]) => Promise<string[]>;
@@ -25,7 +27,7 @@ export const migration: Judge = {
   name: 'migration',
   description: "moving Kubernetes' data in from etcd and out to etcd, with the commands of the guides",
   async judge({ etcd }, directory) {
-    for (const name of ['bash', 'curl', 'jq', 'split']) requireProgram(name);
+    for (const name of ['awk', 'bash', 'curl', 'jq', 'split']) requireProgram(name);
     const binDir = findKubernetes();
     const shell = createShell(directory);
     const failures: string[] = [];
@@ -58,6 +60,10 @@ export const migration: Judge = {
     try {
       const source = await startEtcd('source');
       await postToEtcd(source, 'kv/put', { key: BINARY_KEY, value: BINARY_KEY });
+      await postToEtcd(source, 'kv/put', {
+        key: btoa('/large'),
+        value: randomBytes(LARGE_VALUE_BYTES).toString('base64'),
+      });
       const before = await withApiServer('source', source, async kubectl => {
         const file = join(directory, 'bytes');
         writeFileSync(file, randomBytes(SECRET_BYTES));
