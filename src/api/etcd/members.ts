@@ -83,16 +83,18 @@ export function createMaintenanceService(node: EtcdNode) {
     const errors = [leader === null && 'etcdserver: no leader', notice, heldLevelProblem(status)].filter(
       Boolean,
     ) as string[];
+    // `etcdctl endpoint status` divides by the size.
+    const dbSize = Math.max(1, bytes);
     return {
       header: node.header(rev),
       version: ETCD_VERSION,
-      dbSize: bytes,
+      dbSize,
       leader: leader === null ? 0 : numericIdOf(leader.id),
       raftIndex: commit,
       raftTerm: term,
       raftAppliedIndex: applied,
       errors,
-      dbSizeInUse: bytes,
+      dbSizeInUse: dbSize,
       isLearner: members.find(({ id }) => id === status.node)?.role === 'learner',
       storageVersion: ETCD_VERSION,
     };

@@ -7,6 +7,18 @@ import { KeyClient } from './key-client.ts';
 const IDS = ['n1', 'n2', 'n3'];
 
 describe('the first revision for etcd clients', () => {
+  it('a node that lacks it reports a size above 0, by which etcdctl divides', async () => {
+    const cluster = new InProcessCluster();
+    try {
+      await cluster.start('n1', { etcd: { host: '127.0.0.1', port: 0 } });
+      const url = `http://${cluster.etcdAddress('n1')}/v3/maintenance/status`;
+      const status = await (await fetch(url, { method: 'POST', body: '{}' })).json();
+      expect(status).to.include({ dbSize: '1', dbSizeInUse: '1' });
+    } finally {
+      await cluster.close();
+    }
+  });
+
   long.it('is created once when all nodes get their first request at the same time', async () => {
     const cluster = new InProcessCluster();
     const clients: KeyClient[] = [];
