@@ -19,7 +19,8 @@ const FULL_MEMORY_DIVISOR = 16;
 export class HistoryRetention {
   readonly #context: Context;
   readonly #bounds: HistoryBounds;
-  #earlyCompactions = 0;
+  /** Compactions before the first `adjust` do not count, since the history could not use spare memory yet. */
+  #earlyCompactions = Number.POSITIVE_INFINITY;
   /** Until this time, the history may reach back less than `extendedTime`. */
   #shortUntil = Number.NEGATIVE_INFINITY;
 

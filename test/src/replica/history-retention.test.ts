@@ -66,6 +66,14 @@ describe('the extended history of a node with an etcd port', () => {
     expect(memory.usedBytes / memory.maxBytes).to.be.below(0.46);
   });
 
+  it('the replay of a long log at startup causes no notice', () => {
+    const { store, write, retention } = startStore(100_000_000);
+    for (let count = 0; count < 500; count += 1) apply(store, { op: 'set', key: 'k', value: VALUE, at: 1 });
+    expect(store.history.earlyCompactions).to.be.above(0);
+    write(1);
+    expect(retention.notice).to.equal(undefined);
+  });
+
   it('a compaction on request causes no notice', () => {
     const { store, write, retention } = startStore(100_000_000);
     write(50);
