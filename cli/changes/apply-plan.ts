@@ -36,7 +36,7 @@ export async function applyPlan(
   const summary = `${quoteIfNeeded(target)}: ${summarise(plan.differences)}`;
   await printDiff(command, invocation, client, plan, [sides.target, sides.source]);
   // A long diff must not scroll these out of sight before the confirmation.
-  for (const warning of warnings) printError(`${command}: ${warning}`);
+  for (const warning of warnings) printError(`${command}: warning: ${warning}`);
   if (plan.differences.length === 0) {
     await printConfirmation(invocation, `${quoteIfNeeded(target)} is up to date, and nothing was written`);
     return 0;

@@ -140,7 +140,7 @@ describe('raftline diff, promote and rollback', function () {
     await setAll({ '/s/db/host': 's', '/s/same': '1', '/p/same': '1', '/p/own': '1' });
     const { status, err } = await run('promote', '/s/', '/p/', '--exclude', 'bd/*,same,own', '--dry-run');
     expect(status).to.equal(0);
-    expect(err).to.equal('raftline: promote: --exclude "bd/*" matches no key in /s/ or /p/\n');
+    expect(err).to.equal('raftline: promote: warning: --exclude "bd/*" matches no key in /s/ or /p/\n');
   });
 
   it('import --compare masks sensitive values', async () => {
