@@ -143,9 +143,10 @@ describe('caches and watches of a real cluster', function () {
       const written = [rev];
       const pauseReader = async (whilePaused?: () => Promise<unknown>) => {
         child.kill('SIGSTOP');
-        while ((await node.status()).watches > 0) {
+        // More than the socket buffers and the node's backlog hold, but less than its history.
+        for (let count = 0; count < 120; count += 1)
           written.push((await client.set('/slow/large', 'x'.repeat(500_000))).rev);
-        }
+        await eventually('the node has cancelled the watch', async () => (await node.status()).watches === 0);
         await whilePaused?.();
         child.kill('SIGCONT');
       };
