@@ -106,6 +106,8 @@ scenario('everything works between nodes that are far apart', { timing: HIGH_LAT
   driver.world.start(fourth);
   driver.addLearner(follower, fourth);
   driver.expectOk(driver.changeVoters(follower, [leader, follower, third, fourth]), 'another voter');
+  // With four voters, a follower's read needs a heartbeat round too, and outlasts the retry interval.
+  driver.requestOk(follower, { op: 'get', key: '/a' }, 'a read that takes two round trips');
   driver.requestOk(follower, { op: 'remove-node', node: leader.id }, 'a removal');
   driver.world.kill(third);
   const write = driver.set(follower, '/a', 'with another leader');
