@@ -126,7 +126,13 @@ describe('backpressure for large replies', function () {
 
   long.it('a client that reads its replies is served while hundreds of connections are stalled', async () => {
     const request = framed(stringFields('/big/0'));
-    for (let n = 0; n < 300; n += 1) openCall(node.http2('etcd'), RANGE).end(request);
+    const stall = () =>
+      new Promise(resolve => {
+        const session = node.http2('etcd').once('close', resolve);
+        openCall(session, RANGE).end(request, () => session.destroyed || session.ping(resolve));
+      });
+    // The ping acks show that all these requests have arrived. Any that came after the reader's would be served first.
+    await Promise.all(times(300, stall));
     await eventually(
       'the budget is in use',
       async () => (await node.metric(UNREAD_METRIC)) > BUDGET_BYTES / 4,
