@@ -24,6 +24,8 @@ const token = new URLSearchParams(location.search).get('token');
 const picture = new Picture(createSandbox(LAST_STAGE));
 const stageSelect = elementById<HTMLSelectElement>('stage');
 let lab: LiveLab | undefined;
+/** Counts navigations, so that a view that loads slowly does not replace a later one. */
+let latestNavigation = 0;
 
 async function connect(secret: string): Promise<void> {
   const { LiveLab } = await import('../live.ts');
@@ -47,8 +49,11 @@ interface Replay extends SceneSource {
   readonly description: string;
 }
 
-/** Shows the history of a seed or of a scenario. If `startAtMs` is given, seeks to it and pauses. */
-async function startReplay(seedOrScenario: number | string, startAtMs: number | undefined): Promise<void> {
+/** Shows a view whose files have been loaded. */
+type ShowView = () => void;
+
+/** Runs a seed or a scenario in the simulator. If `startAtMs` is given, the view is paused at that time. */
+async function loadReplay(seedOrScenario: number | string, startAtMs: number | undefined): Promise<ShowView> {
   showNotice('The simulation runs. This takes some seconds …');
   await new Promise(resolve => setTimeout(resolve, 50)); // so that the browser shows the notice first
   let replay: Replay;
@@ -56,15 +61,17 @@ async function startReplay(seedOrScenario: number | string, startAtMs: number | 
     const { Replay: SimulatorReplay } = await import(new URL('simulator.js', document.baseURI).href);
     replay = new SimulatorReplay(seedOrScenario);
   } catch {
-    showNotice(
-      'This page has no simulator. To build a page with the simulator, run npm run site in a clone of the project.',
-    );
-    return;
+    return () =>
+      showNotice(
+        'This page has no simulator. To build a page with the simulator, run npm run site in a clone of the project.',
+      );
   }
-  replay.history?.goTo(startAtMs ?? 0);
-  picture.show(replay);
-  picture.isStopped = startAtMs !== undefined;
-  showNotice(replay.description);
+  return () => {
+    replay.history?.goTo(startAtMs ?? 0);
+    picture.show(replay);
+    picture.isStopped = startAtMs !== undefined;
+    showNotice(replay.description);
+  };
 }
 
 const TABS = [
@@ -77,6 +84,8 @@ const TABS = [
 
 /** Shows the view that the URL fragment selects. */
 async function route(): Promise<void> {
+  const navigation = ++latestNavigation;
+  picture.stopUpdatingGuide();
   const { hash } = location;
   const parsed = parseRoute(hash);
   const target = parsed.show === 'welcome' && lab !== undefined ? ({ show: 'lab' } as const) : parsed;
@@ -110,33 +119,32 @@ async function route(): Promise<void> {
       picture.show(createSandbox(target.stage, target.seed));
       showNotice('These nodes run in your browser. Kill the leader, and see which node follows.');
       return;
-    case 'film':
-      return startReplay(target.of, target.at);
     case 'nothing':
       showNotice(`There is nothing at #${target.name}. The buttons above lead to everything that there is.`);
       return;
   }
-  try {
-    const start = await loadView(target);
-    if (location.hash === hash) await start(); // the user may have navigated away meanwhile
-  } catch {
-    showNotice(
-      'This part of the page cannot be loaded: its server does not respond. If it was a lab, start it again.',
-    );
-  }
+  const showView = await loadView(target).catch(() => showLoadError);
+  if (navigation === latestNavigation) showView();
 }
 
-/** Loads the modules of a tour, game or scenario, and returns a function that starts it. */
+function showLoadError(): void {
+  showNotice(
+    'This part of the page cannot be loaded: its server does not respond. If it was a lab, start it again.',
+  );
+}
+
+/** Loads the files of a tour, game, scenario or replay. */
 async function loadView(
-  target: Extract<Route, { show: 'first-tour' | 'tour' | 'votes' | 'election' | 'story' }>,
-): Promise<() => Promise<void> | void> {
+  target: Exclude<Route, { show: 'welcome' | 'lab' | 'sandbox' | 'nothing' }>,
+): Promise<ShowView> {
+  if (target.show === 'film') return loadReplay(target.of, target.at);
   if (target.show === 'votes') {
     const { startVoteGame } = await import('./game-view.ts');
     return () => startVoteGame(picture);
   }
   if (target.show === 'story') {
-    const { startStory } = await import('./story-view.ts');
-    return () => startStory(picture, target.name);
+    const { loadStory } = await import('./story-view.ts');
+    return loadStory(picture, target.name);
   }
   const { startElection, startFirstTour, startStageTour } = await import('./walk-view.ts');
   if (target.show === 'first-tour') return () => startFirstTour(picture);

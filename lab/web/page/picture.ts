@@ -92,6 +92,11 @@ export class Picture {
     elementById('prompt').hidden = source.execute === undefined;
   }
 
+  /** Stops the calls of `onRefresh`. The cluster stays visible, and keeps running. */
+  stopUpdatingGuide(): void {
+    this.#onRefresh = () => {};
+  }
+
   /** Sets the pane that the guide text refers to; undefined if there is no text. */
   showTables(tables: readonly Table[] | undefined): void {
     const { classList } = document.body;

@@ -12,13 +12,11 @@ interface Story {
 
 let stories: readonly Story[] = [];
 
-export async function startStory(picture: Picture, name: string): Promise<void> {
+/** Loads a scenario, and returns a function that shows it. */
+export async function loadStory(picture: Picture, name: string): Promise<() => void> {
   if (stories.length === 0) stories = await (await fetch('lab/web/scenarios/index.json')).json();
   const story = stories.find(candidate => candidate.name === name);
-  if (story === undefined) {
-    showNotice(`There is nothing at #${name}.`);
-    return;
-  }
+  if (story === undefined) return () => showNotice(`There is nothing at #${name}.`);
   const response = await fetch(`lab/web/scenarios/${name}.txt`);
   const player = new ScenarioPlayer(story.stage, await response.text());
   let shownLine = -1;
@@ -27,7 +25,7 @@ export async function startStory(picture: Picture, name: string): Promise<void> 
     shownLine = player.line;
     showStory(player, name);
   };
-  picture.show(player, { onRefresh });
+  return () => picture.show(player, { onRefresh });
 }
 
 /** Shows a scenario with its current line, and a list of all scenarios. */

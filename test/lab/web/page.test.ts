@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { expect } from 'chai';
-import type { Browser, Page } from 'playwright-core';
+import type { Browser, Page, Route } from 'playwright-core';
 import { PageServer } from '../../../lab/cluster/page-server.ts';
 import { FIRST_TOUR } from '../../../lab/web/first-tour.ts';
 import { TOURS } from '../../../lab/web/stage-tours.ts';
@@ -326,6 +326,36 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
         await page.locator(`#guide:has-text("There is nothing at #${name}")`).waitFor();
       }
     });
+
+    it('a scenario that is still playing does not replace a notice', async () => {
+      await show('figure-8-overwritten');
+      await page.locator('#guide option:checked:has-text("Figure 8")').waitFor({ state: 'attached' });
+      await page.locator('.track').fill('0');
+      await show('tour-9');
+      await page.locator('.track').fill('5000');
+      await page.locator('.clock:text-is("5.00 s")').waitFor();
+      expect(await page.locator('#guide').textContent()).to.include('There is nothing at #tour-9');
+    });
+
+    for (const [name, file] of [
+      ['figure-7', 'figure-7.txt'],
+      ['no-such-story', 'scenarios/index.json'],
+      ['tour-6', 'walk-view.js'],
+      ['seed=1', 'simulator.js'],
+    ] as const)
+      it(`#${name} is not shown if the user navigates away while ${file} loads`, async () => {
+        const other = await browser.newPage();
+        const stalled = new Promise<Route>(resolve => void other.route(`**/${file}`, resolve));
+        await other.goto(`${address}#${name}`, { waitUntil: 'commit' });
+        const route = await stalled;
+        await other.evaluate(`location.hash = 'stage-8'`);
+        await other.locator('#guide:has-text("These nodes run in your browser")').waitFor();
+        // A module fails to load, and the other files arrive.
+        await (file.endsWith('.js') ? route.abort() : route.continue());
+        await other.waitForLoadState('networkidle');
+        expect(await other.locator('#guide').textContent()).to.match(/^These nodes run in your browser/);
+        await other.close();
+      });
 
     it('the key table shows the key count, and clicking a key shows its full 100 kB value', async () => {
       await showCluster();
