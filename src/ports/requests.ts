@@ -153,6 +153,8 @@ export interface Client {
    * and it is closed if the permission is gone.
    */
   readonly allowsEarlyAck?: boolean;
+  /** Whether `prepare` and `push` also take a revision that is too large for JSON (see `Notification.isOversized`). */
+  readonly acceptsAnyRevisionSize?: boolean;
   /**
    * Encodes a large revision (see `Notification.isLarge`) for this client's protocol. The caller drives the generator
    * in time slices, and then calls `push`.
@@ -160,6 +162,8 @@ export interface Client {
   prepare?(notification: Notification, watch: number): Generator<void, void, void>;
   /** Backpressure: true while so much output is unread that nothing more should be pushed. */
   readonly isFull: boolean;
+  /** True while a large revision is written at the client's pace. The protocol then detects a stall itself. */
+  readonly isReadingRevision?: boolean;
   /** True once the connection is closed. */
   readonly isClosed: boolean;
   /** A client has only one listener. */
@@ -191,12 +195,17 @@ export function routeOf(request: Request): 'log' | 'leader' | undefined {
 
 type Fields = Readonly<Record<string, unknown>>;
 
-/** A revision with more events than this is encoded incrementally. */
+/** A revision with more events or characters than this is encoded incrementally. */
 const MAX_EVENTS_PER_TURN = 20_000;
+const MAX_CHARACTERS_PER_TURN = 8_388_608;
+/** The size limit for one revision as JSON, which protects the memory of this node and its clients. */
+export const MAX_NOTIFICATION_CHARACTERS = 67_108_864;
 
 export interface NotifiedRevision {
   readonly rev: number;
   readonly events: number;
+  /** The size as JSON. Infinite above `MAX_NOTIFICATION_CHARACTERS`. */
+  readonly characters: number;
   /** Yields the notification's fields in order, with a few events at a time. */
   chunks(): Iterable<Fields>;
 }
@@ -222,9 +231,15 @@ export class Notification {
     this.revision = revision;
   }
 
-  /** Whether it has so many events that a protocol must encode it in chunks, and not read `fields`. */
+  /** Whether a protocol must encode it in chunks, and not read `fields`. */
   get isLarge(): boolean {
-    return (this.revision?.events ?? 0) > MAX_EVENTS_PER_TURN;
+    if (this.revision === undefined) return false;
+    return this.revision.events > MAX_EVENTS_PER_TURN || this.revision.characters > MAX_CHARACTERS_PER_TURN;
+  }
+
+  /** Whether it is available only in chunks, and has no JSON. */
+  get isOversized(): boolean {
+    return this.revision?.characters === Number.POSITIVE_INFINITY;
   }
 
   get fields(): Fields {

@@ -1,4 +1,4 @@
-import { Notification } from '../ports/requests.ts';
+import { MAX_NOTIFICATION_CHARACTERS, Notification } from '../ports/requests.ts';
 import { fieldsOfAttribution, fieldsOfEvent } from '../state/change-list.ts';
 import type { Attribution, KeyEvent } from '../state/history.ts';
 import type { Work } from '../state/store.ts';
@@ -9,12 +9,11 @@ const MAX_CACHED_EVENTS = 8_192;
 const MAX_CACHED_CHARACTERS = 8_388_608;
 /** Events of larger revisions are not cached, since they would evict everything else. */
 const MAX_CACHEABLE_REVISION_EVENTS = 1_024;
-/** Events in a chunk of a large revision, which a protocol encodes in one step. */
+/** A chunk of a large revision, which a protocol encodes in one step, ends at either of these sizes. */
 const EVENTS_PER_CHUNK = 1_024;
+const VALUE_CHARACTERS_PER_CHUNK = 1_048_576;
 /** Long notifications are split into strings of about this length. */
 const PART_CHARACTERS = 65_536;
-/** The size limit for one revision's notification, which protects the memory of this node and its clients. */
-export const MAX_NOTIFICATION_CHARACTERS = 67_108_864;
 
 /** Events as JSON, with and without the previous value. */
 type JsonCache = Readonly<Record<'with' | 'without', Map<KeyEvent, string>>>;
@@ -30,18 +29,23 @@ export class EventSerializer {
   #count = 0;
   #characters = 0;
 
-  /**
-   * The notification with these events of a revision; undefined if it would be too large. `attribution` is set if the
-   * notification should include it.
-   */
+  /** The notification with these events of a revision. `attribution` is set if the notification should include it. */
   *notificationOf(
     rev: number,
     events: readonly KeyEvent[],
     withPrev: boolean,
     attribution?: Attribution,
-  ): Work<Notification | undefined> {
-    const parts: string[] = [];
+  ): Work<Notification> {
     const header = { rev, ...(attribution && fieldsOfAttribution(attribution)) };
+    const fieldsOf = (events: readonly KeyEvent[]) =>
+      Object.assign({}, header, { events: events.map(event => fieldsOfEvent(event, withPrev)) });
+    function* chunks() {
+      for (const chunk of splitIntoChunks(events, withPrev)) yield fieldsOf(chunk);
+    }
+    const toNotification = (parts: readonly string[], characters: number) =>
+      new Notification(() => fieldsOf(events), parts, { rev, events: events.length, characters, chunks });
+
+    const parts: string[] = [];
     let part = attribution === undefined ? `"rev":${rev}` : JSON.stringify(header).slice(1, -1);
     part += ',"events":[';
     let size = 0;
@@ -54,20 +58,14 @@ export class EventSerializer {
           : this.#serializeEvent(event, withPrev);
       if (part.length >= PART_CHARACTERS) {
         size += part.length;
-        if (size > MAX_NOTIFICATION_CHARACTERS) return undefined;
+        if (size > MAX_NOTIFICATION_CHARACTERS) return toNotification([], Number.POSITIVE_INFINITY);
         parts.push(part);
         part = '';
         yield;
       } else if (index % EVENTS_PER_STEP === EVENTS_PER_STEP - 1) yield;
     }
     parts.push(`${part}]`);
-    const fieldsOf = (events: readonly KeyEvent[]) =>
-      Object.assign({}, header, { events: events.map(event => fieldsOfEvent(event, withPrev)) });
-    function* chunks() {
-      for (let index = 0; index < events.length; index += EVENTS_PER_CHUNK)
-        yield fieldsOf(events.slice(index, index + EVENTS_PER_CHUNK));
-    }
-    return new Notification(() => fieldsOf(events), parts, { rev, events: events.length, chunks });
+    return toNotification(parts, size + part.length);
   }
 
   #serializeEvent(event: KeyEvent, withPrev: boolean): string {
@@ -85,6 +83,17 @@ export class EventSerializer {
     this.#count += 1;
     this.#characters += json.length;
     return json;
+  }
+}
+
+function* splitIntoChunks(events: readonly KeyEvent[], withPrev: boolean): Generator<readonly KeyEvent[]> {
+  for (let start = 0, end = 0; start < events.length; start = end) {
+    const maxEnd = Math.min(start + EVENTS_PER_CHUNK, events.length);
+    for (let characters = 0; end < maxEnd && characters < VALUE_CHARACTERS_PER_CHUNK; end += 1) {
+      const { entry, prev } = events[end] as KeyEvent;
+      characters += (entry?.value.length ?? 0) + (withPrev ? (prev?.value.length ?? 0) : 0);
+    }
+    yield events.slice(start, end);
   }
 }
 

@@ -1,8 +1,8 @@
-import { Notification } from '../ports/requests.ts';
+import type { Notification } from '../ports/requests.ts';
 import type { History, KeyEvent } from '../state/history.ts';
 import type { Work } from '../state/store.ts';
 import { runToCompletion } from '../state/work.ts';
-import { charactersOf, type Delivery, type WatchGroup } from './watcher.ts';
+import { charactersOf, type WatchGroup } from './watcher.ts';
 
 /** A batch is built in one step, so these limits bound the work as well as the message. */
 const MAX_BATCH_CHARACTERS = 65_536;
@@ -16,7 +16,7 @@ export interface WatchBatch {
   readonly characters: number;
 }
 
-type BuildNotification = (group: WatchGroup, rev: number, events: readonly KeyEvent[]) => Work<Delivery>;
+type BuildNotification = (group: WatchGroup, rev: number, events: readonly KeyEvent[]) => Work<Notification>;
 
 /**
  * Batches small revisions for lagging watchers. The watchers of a group that are at the same revision get the same
@@ -62,9 +62,7 @@ export class WatchBatches {
       if (events.length === 0) continue;
       const total = characters + charactersOf(events, group.selection.prev);
       if (total > MAX_BATCH_CHARACTERS) break;
-      const notification = runToCompletion(this.#buildNotification(group, rev, events));
-      if (!(notification instanceof Notification)) break;
-      notifications.push(notification);
+      notifications.push(runToCompletion(this.#buildNotification(group, rev, events)));
       characters = total;
     }
     return { notifications, nextRev: rev, characters };

@@ -2,7 +2,6 @@ import type { Client, Notification } from '../ports/requests.ts';
 import { EVENT_CHARACTERS, type KeyEvent, type Revision } from '../state/history.ts';
 import type { Work } from '../state/store.ts';
 import { hasPrefix, stemOfPrefix } from '../wire/binary-key.ts';
-import type { Failure } from '../wire/errors.ts';
 
 /** A stalled watcher is closed once this many characters of events wait for it. */
 export const MAX_BACKLOG_CHARACTERS = 8_388_608;
@@ -18,22 +17,19 @@ export function charactersOf(events: readonly KeyEvent[], withPrev: boolean): nu
   return characters;
 }
 
-/** A group's notification for one revision, or why it cannot be sent; undefined if no event matches. */
-export type Delivery = Notification | Failure | undefined;
-
 /**
  * A revision's notification for one group, serialised incrementally. Lagging watchers share long notifications,
  * because after a node failure many of them may reconnect at once and each copy takes memory.
  */
 export class SharedNotification {
   readonly rev: number;
-  readonly #work: Work<Delivery>;
+  readonly #work: Work<Notification | undefined>;
   #isDone = false;
-  /** Set once `advance` has returned true. */
-  result: Delivery;
+  /** Set once `advance` has returned true, unless no event matches. */
+  result: Notification | undefined;
   lastUsedAt = 0;
 
-  constructor(rev: number, work: Work<Delivery>) {
+  constructor(rev: number, work: Work<Notification | undefined>) {
     this.rev = rev;
     this.#work = work;
   }

@@ -1,5 +1,5 @@
 import { TIME_SLICE_MS } from '../ports/clock.ts';
-import { type Client, Notification, type Responder } from '../ports/requests.ts';
+import { type Client, MAX_NOTIFICATION_CHARACTERS, Notification, type Responder } from '../ports/requests.ts';
 import type { KeyEvent, Revision } from '../state/history.ts';
 import type { Work } from '../state/store.ts';
 import { type Failure, failure } from '../wire/errors.ts';
@@ -7,14 +7,13 @@ import type { WatchRequest } from '../wire/ops.ts';
 import { failed } from '../wire/reply.ts';
 import type { ClusterStatus } from './cluster-status.ts';
 import type { ReplicaContext } from './context.ts';
-import { EventSerializer, MAX_NOTIFICATION_CHARACTERS } from './event-serializer.ts';
+import { EventSerializer } from './event-serializer.ts';
 import type { Reads } from './reads.ts';
 import { type WatchBatch, WatchBatches } from './watch-batches.ts';
 import { PAUSE_CHECK_INTERVAL_MS, WatchPacing } from './watch-pacing.ts';
 import { compactedFailure, slowConsumerFailure, WatchRegistry } from './watch-registry.ts';
 import {
   charactersOf,
-  type Delivery,
   MAX_BACKLOG_CHARACTERS,
   SharedNotification,
   Watcher,
@@ -233,6 +232,7 @@ export class Watches {
   }
 
   #isStalled({ client, behindSince }: Watcher, now: number): boolean {
+    if (client.isReadingRevision === true) return false;
     return now - Math.max(behindSince, this.#pacing.lastReadAt(client)) > STALL_TIMEOUT_MS && client.isFull;
   }
 
@@ -304,14 +304,14 @@ export class Watches {
         if (this.#isReadyFor(watcher, rev)) while (!notification.advance()) yield;
         const { result } = notification;
         if (result !== undefined && group.watchers.has(watcher) && this.#isReadyFor(watcher, rev)) {
-          if (needsPreparation(watcher, result)) {
+          if (isTooLargeFor(watcher, result)) this.#registry.close(watcher, tooLargeFailure(rev));
+          else if (needsPreparation(watcher, result)) {
             // The encoding is left to `#catchUp`, because the next entry may be waiting for this loop.
             watcher.nextRev = rev;
             watcher.notification = notification;
             this.#markLagging(watcher);
             this.#wake();
-          } else if (result instanceof Notification) watcher.notify(result, this.#context.clock.now());
-          else this.#registry.close(watcher, result);
+          } else watcher.notify(result, this.#context.clock.now());
         } else watcher.addToBacklog(rev, characters);
         yield;
       }
@@ -395,22 +395,21 @@ export class Watches {
         return true; // the other watchers have their turn first
       }
       const { result } = notification;
-      const isEncoding = result instanceof Notification && needsPreparation(watcher, result);
+      if (result !== undefined && isTooLargeFor(watcher, result)) {
+        this.#registry.close(watcher, tooLargeFailure(watcher.nextRev));
+        return true;
+      }
+      const isEncoding = result !== undefined && needsPreparation(watcher, result);
       if (isEncoding && !this.#prepare(watcher, result))
         return steps > 0 || this.#activeEncoding?.watcher === watcher;
       watcher.notification = undefined;
       watcher.nextRev += 1;
       if (result === undefined) continue;
       watcher.backlogCharacters = 0;
-      if (result instanceof Notification) {
-        const now = clock.now();
-        watcher.lastNotifiedRev = watcher.nextRev - 1;
-        watcher.notify(result, now);
-        this.#pacing.recordRead(watcher.client, result.size, now);
-      } else {
-        this.#registry.close(watcher, result);
-        return true;
-      }
+      const now = clock.now();
+      watcher.lastNotifiedRev = watcher.nextRev - 1;
+      watcher.notify(result, now);
+      this.#pacing.recordRead(watcher.client, result.size, now);
     }
     if (watcher.isReplaying && watcher.replayEndRev > 0) {
       if (this.#dispatchedRev < watcher.replayEndRev) return false;
@@ -472,20 +471,20 @@ export class Watches {
     return cached;
   }
 
-  *#buildNotification(group: WatchGroup, rev: number, revision: Revision): Work<Delivery> {
+  *#buildNotification(group: WatchGroup, rev: number, revision: Revision): Work<Notification | undefined> {
     const events = yield* group.select(revision);
     if (events.length === 0) return undefined;
     return yield* this.#notificationFor(group, rev, events);
   }
 
-  *#notificationFor(
+  #notificationFor(
     { selection: { prev, who } }: WatchGroup,
     rev: number,
     events: readonly KeyEvent[],
-  ): Work<Notification | Failure> {
+  ): Work<Notification> {
     const { history } = this.#context.store;
     const attribution = who ? history.attributionOf(rev) : undefined;
-    return (yield* this.#serializer.notificationOf(rev, events, prev, attribution)) ?? tooLargeFailure(rev);
+    return this.#serializer.notificationOf(rev, events, prev, attribution);
   }
 
   /** Closes the up-to-date watchers when a revision was compacted before it could be sent to them. */
@@ -554,8 +553,12 @@ function isWaitingForNode({ client, isReplaying, replayEndRev }: Watcher): boole
 }
 
 /** Whether a watcher's client must encode a notification in steps before it can be pushed. */
-function needsPreparation({ client }: Watcher, result: Notification | Failure): boolean {
-  return result instanceof Notification && result.isLarge && client.prepare !== undefined;
+function needsPreparation({ client }: Watcher, notification: Notification): boolean {
+  return notification.isLarge && client.prepare !== undefined;
+}
+
+function isTooLargeFor({ client }: Watcher, notification: Notification): boolean {
+  return notification.isOversized && client.acceptsAnyRevisionSize !== true;
 }
 
 /** Uses COMPACTED, since the client recovers in the same way. */

@@ -48,8 +48,16 @@ export interface StreamCall<Request, Reply> extends Call {
   readonly encoding: string;
   /** Encodes one chunk of the repeated field `list`, for `sendWithItems`. */
   encodeItems(list: keyof Reply & string, items: readonly object[]): Buffer;
-  /** Sends `message` with its repeated field `list` made up of the chunks from `encodeItems`. */
-  sendWithItems(message: Reply, list: keyof Reply & string, chunks: readonly Buffer[]): void;
+  /**
+   * Sends `message` with its repeated field `list` made up of chunks from `encodeItems`, which may be empty and have
+   * `bytes` in total. Each step writes one chunk, and no other message may be sent between the steps.
+   */
+  sendWithItems(
+    message: Reply,
+    list: keyof Reply & string,
+    chunks: Iterable<Buffer>,
+    bytes: number,
+  ): Work<void>;
   /** Backpressure: true while the client is behind on reading. */
   readonly isFull: boolean;
   /** Calls the listener whenever `isFull` becomes false. */

@@ -5,6 +5,7 @@ import { Http2Session } from '../../net/http2.ts';
 import type { Headers } from '../../net/http2-fields.ts';
 import type { Stream, StreamHandler } from '../../net/http2-stream.ts';
 import { afterWrites, type Release } from '../../net/reply-budget.ts';
+import type { Work } from '../../state/store.ts';
 import type { CallDispatcher } from './call-dispatcher.ts';
 import type { Endpoint } from './endpoints.ts';
 import { crossOriginError, EtcdError, errorFromThrown, unimplemented } from './errors.ts';
@@ -241,11 +242,13 @@ class GrpcCall extends ServerCall implements StreamHandler {
     return this.endpoint?.encodeShared({ [list]: items }) ?? EMPTY_BUFFER;
   }
 
-  sendWithItems(message: object, _list: string, chunks: readonly Buffer[]): void {
+  *sendWithItems(message: object, _list: string, chunks: Iterable<Buffer>, bytes: number): Work<void> {
     if (this.isFinished || this.endpoint === undefined) return;
-    const size = chunks.reduce((sum, { length }) => sum + length, 0);
-    this.#stream.write(this.endpoint.encode(message, size));
-    for (const chunk of chunks) this.#stream.write(chunk);
+    this.#stream.write(this.endpoint.encode(message, bytes));
+    for (const chunk of chunks) {
+      if (chunk.length > 0) this.#stream.write(chunk);
+      yield;
+    }
   }
 
   protected override finish(error: EtcdError | undefined): void {

@@ -4,6 +4,7 @@ import type { HttpConnection, HttpRequest, HttpResponse } from '../../net/http-c
 import { Http2Exchange } from '../../net/http2-exchange.ts';
 import type { Headers } from '../../net/http2-fields.ts';
 import type { Stream, StreamHandler } from '../../net/http2-stream.ts';
+import type { Work } from '../../state/store.ts';
 import { GRPC_STATUS } from '../../wire/grpc-status.ts';
 import { rejectOtherProtocols } from '../other-protocols.ts';
 import { unreadyReason } from '../readiness.ts';
@@ -264,7 +265,7 @@ class JsonCall extends ServerCall {
     return Buffer.from(JSON.stringify(json).slice(1, -1));
   }
 
-  sendWithItems(message: object, list: string, chunks: readonly Buffer[]): void {
+  *sendWithItems(message: object, list: string, chunks: Iterable<Buffer>): Work<void> {
     if (this.isFinished || this.endpoint === undefined) return;
     const { reply } = this.endpoint;
     const name = reply.fields.find(({ key }) => key === list)?.name ?? list;
@@ -272,9 +273,14 @@ class JsonCall extends ServerCall {
     const text = JSON.stringify({ result: { ...messageToJson(reply, message), [name]: [] } });
     const end = text.lastIndexOf(']');
     this.#writeText(text.slice(0, end));
-    for (const [offset, chunk] of chunks.entries()) {
-      if (offset > 0) this.#writeText(',');
-      this.#writeText(chunk);
+    let isFirst = true;
+    for (const chunk of chunks) {
+      if (chunk.length > 0) {
+        if (!isFirst) this.#writeText(',');
+        this.#writeText(chunk);
+        isFirst = false;
+      }
+      yield;
     }
     this.#writeText(`${text.slice(end)}\n`);
   }

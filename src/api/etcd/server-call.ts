@@ -101,7 +101,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   abstract send(message: object, shared?: object): void;
   abstract readonly encoding: string;
   abstract encodeItems(list: string, items: readonly object[]): Buffer;
-  abstract sendWithItems(message: object, list: string, chunks: readonly Buffer[]): void;
+  abstract sendWithItems(message: object, list: string, chunks: Iterable<Buffer>, bytes: number): Work<void>;
   abstract readonly isFull: boolean;
   /** Sends the final status. */
   protected abstract finish(error: EtcdError | undefined): void;

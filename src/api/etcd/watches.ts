@@ -1,31 +1,29 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Client, ClientListener, Identity, Notification } from '../../ports/requests.ts';
 import type { Work } from '../../state/store.ts';
+import { runToCompletion } from '../../state/work.ts';
 import { ERRORS, type Failure } from '../../wire/errors.ts';
 import { byCodePoint, prefixEnd } from '../../wire/key-order.ts';
 import type { RequestOf } from '../../wire/ops.ts';
 import type { Success } from '../../wire/reply.ts';
 import type { EtcdNode, StreamCall } from './call.ts';
-import { decodeKey, type Entry, keyValueOf } from './entries.ts';
+import { decodeKey } from './entries.ts';
 import { EtcdError, errorFromFailure, errorFromThrown } from './errors.ts';
-import type { KeyEvent } from './key-events.ts';
 import type { Writable } from './key-ops.ts';
+import { type EncodedRevision, encodeRevision, writeRevision } from './large-revisions.ts';
+import { PacedSender } from './paced-sender.ts';
+import type { Int64, ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse } from './schema.ts';
 import {
-  EVENT,
-  type Event,
-  FILTER,
-  type Int64,
-  type ResponseHeader,
-  type WatchCreateRequest,
-  type WatchRequest,
-  type WatchResponse,
-} from './schema.ts';
+  createEventFilter,
+  EVENT_OVERHEAD_BYTES,
+  type EventFilter,
+  type NodeEvent,
+  splitIntoFragments,
+  toEtcdEvent,
+} from './watch-events.ts';
 
 /** The watch id of a response that concerns no watch, or all watches of the stream. */
 const NO_WATCH_ID = -1;
-/** For clients that set `fragment`, the events of a revision are split into messages of at most this size. */
-const FRAGMENT_BYTES = 1_572_864;
-const EVENT_OVERHEAD_BYTES = 64;
 
 /** etcd's Watch service. A stream multiplexes any number of watches. */
 export function createWatchService(node: EtcdNode) {
@@ -38,12 +36,12 @@ interface Watch {
   readonly number: number;
   /** The start revision that the client requested; 0 if it named none. */
   readonly from: number;
-  /** The events of a large revision between `prepare` and `push`, in encoded chunks. */
-  prepared: readonly Buffer[] | undefined;
+  /** A large revision between `prepare` and `push`. */
+  prepared: EncodedRevision | undefined;
   readonly wantsProgress: boolean;
   readonly wantsFragments: boolean;
-  /** Reduces events to what the client gets. Undefined if it gets all of them unchanged. */
-  readonly filter: ((events: readonly Event[]) => readonly Event[]) | undefined;
+  /** Undefined if the client gets all events unchanged. */
+  readonly filter: EventFilter | undefined;
 }
 
 interface WatchNotification {
@@ -53,9 +51,6 @@ interface WatchNotification {
   readonly closed?: Pick<Failure, 'code' | 'message' | 'compacted'>;
 }
 
-/** An event, with the key's previous state if the client requested it. */
-type NodeEvent = KeyEvent & { readonly prev?: Omit<Entry, 'key'> | null };
-
 /**
  * One Watch stream, whose watches map one-to-one to watches of the node. Requests are handled sequentially, since
  * clients match `created` responses to them by order.
@@ -63,8 +58,10 @@ type NodeEvent = KeyEvent & { readonly prev?: Omit<Entry, 'key'> | null };
 class WatchStream implements Client {
   /** etcd's clients wait for each `created` response before they request the next watch. */
   readonly allowsEarlyAck = true;
+  readonly acceptsAnyRevisionSize = true;
   readonly #node: EtcdNode;
   readonly #call: StreamCall<WatchRequest, WatchResponse>;
+  readonly #sender: PacedSender<WatchResponse>;
   readonly #watches = new Map<Int64, Watch>();
   readonly #watchesByNumber = new Map<number, Watch>();
   #nextId = 0;
@@ -80,8 +77,10 @@ class WatchStream implements Client {
     this.#call = call;
     call.connection.receivers.add(this);
     call.onMessage(request => this.#receive(request));
-    call.onDrain(() => this.#listener?.onDrain());
-    call.onCancelled(() => this.#markClosed());
+    this.#sender = new PacedSender(call, {
+      onDrain: () => this.#listener?.onDrain(),
+      onClose: () => this.#markClosed(),
+    });
   }
 
   get identity(): Identity {
@@ -89,7 +88,11 @@ class WatchStream implements Client {
   }
 
   get isFull(): boolean {
-    return this.#call.isFull;
+    return this.#sender.isFull;
+  }
+
+  get isReadingRevision(): boolean {
+    return this.#sender.pending !== undefined;
   }
 
   get isClosed(): boolean {
@@ -116,6 +119,8 @@ class WatchStream implements Client {
   }
 
   async #handleRequest({ createRequest, cancelRequest, progressRequest }: WatchRequest): Promise<void> {
+    // Requests wait rather than their responses, because only requests count against a memory budget.
+    if (this.#sender.pending !== undefined) await this.#sender.pending;
     if (this.#isClosed) return;
     if (createRequest !== null) await this.#create(createRequest);
     else if (cancelRequest !== null) await this.#cancel(cancelRequest.watchId);
@@ -150,7 +155,7 @@ class WatchStream implements Client {
       };
       this.#watches.set(id, watch);
       this.#watchesByNumber.set(watch.number, watch);
-      this.#call.send({ header: this.#node.header(rev), watchId: id, created: true });
+      this.#sender.send({ header: this.#node.header(rev), watchId: id, created: true });
     } catch (error) {
       await this.#rejectWatch(id, errorFromThrown(error));
     }
@@ -204,11 +209,11 @@ class WatchStream implements Client {
     }
     const header = await this.#fetchHeader();
     if (code === 'COMPACTED') {
-      this.#call.send({ header, watchId: id, created: true });
-      this.#call.send({ header, watchId: id, canceled: true, compactRevision: Number(compacted) + 1 });
+      this.#sender.send({ header, watchId: id, created: true });
+      this.#sender.send({ header, watchId: id, canceled: true, compactRevision: Number(compacted) + 1 });
     } else {
       const reason = { canceled: true, cancelReason: error.message };
-      this.#call.send({ header, watchId: NO_WATCH_ID, created: true, ...reason });
+      this.#sender.send({ header, watchId: NO_WATCH_ID, created: true, ...reason });
     }
   }
 
@@ -222,7 +227,7 @@ class WatchStream implements Client {
     if (watch === undefined) return;
     this.#removeWatch(watch);
     this.#unwatch(watch);
-    this.#call.send({ header: await this.#fetchHeader(), watchId: id, canceled: true });
+    this.#sender.send({ header: await this.#fetchHeader(), watchId: id, canceled: true });
   }
 
   #unwatch({ number }: Watch): void {
@@ -248,45 +253,25 @@ class WatchStream implements Client {
       // Clients resume all watches from the reported revision, so skip the report if any watch starts after it.
       const haveAllWatchesStarted = [...this.#watches.values()].every(({ from }) => from <= reply.rev);
       if (haveAllWatchesStarted)
-        this.#call.send({ header: this.#node.header(reply.rev), watchId: NO_WATCH_ID });
+        this.#sender.send({ header: this.#node.header(reply.rev), watchId: NO_WATCH_ID });
     }
     this.#isReportingProgress = false;
   }
 
-  *prepare(notification: Notification, number: number): Work<void> {
+  *prepare({ revision }: Notification, number: number): Work<void> {
     const watch = this.#watchesByNumber.get(number);
-    const { revision } = notification;
-    if (watch === undefined || revision === undefined || revision.rev < watch.from) return;
-    // Watches without a filter of their own share the chunks.
-    const cache = watch.filter === undefined ? chunkCacheOf(notification) : undefined;
-    const { encoding } = this.#call;
-    const chunks: Buffer[] = [];
-    for (const fields of revision.chunks()) {
-      if (cache?.has(encoding)) break;
-      const { events: nodeEvents = [] } = fields as WatchNotification;
-      const batch = nodeEvents.map(event => toEtcdEvent(event, revision.rev));
-      const filteredEvents = watch.filter === undefined ? batch : watch.filter(batch);
-      for (const events of splitIntoFragments(filteredEvents)) {
-        chunks.push(this.#call.encodeItems('events', events));
-        yield;
-      }
-      yield;
-    }
-    watch.prepared = cache?.get(encoding) ?? chunks;
-    cache?.set(encoding, watch.prepared);
+    if (watch !== undefined && revision !== undefined && revision.rev >= watch.from)
+      watch.prepared = yield* encodeRevision(this.#call, revision, watch);
   }
 
-  /** Sends a large revision as one message, or in fragments if the client wants that. */
-  #sendPrepared(watch: Watch, rev: number): void {
-    const { id, prepared: chunks = [], wantsFragments } = watch;
+  #sendPrepared(watch: Watch): void {
+    const { id, prepared } = watch;
     watch.prepared = undefined;
-    if (chunks.length === 0) return;
-    const message = { header: this.#node.header(rev), watchId: id };
-    if (!wantsFragments) this.#call.sendWithItems(message, 'events', chunks);
-    else {
-      for (const [index, chunk] of chunks.entries())
-        this.#call.sendWithItems({ ...message, fragment: index < chunks.length - 1 }, 'events', [chunk]);
-    }
+    if (prepared === undefined || prepared.bytes === 0) return;
+    const message = { header: this.#node.header(prepared.revision.rev), watchId: id };
+    const steps = writeRevision(this.#call, message, prepared, watch);
+    if (prepared.chunks === undefined || this.#sender.pending !== undefined) this.#sender.sendPaced(steps);
+    else runToCompletion(steps);
   }
 
   push(notification: Notification, number = 0): void {
@@ -295,7 +280,7 @@ class WatchStream implements Client {
     const { revision } = notification;
     if (revision !== undefined && revision.rev < watch.from) return;
     if (revision !== undefined && notification.isLarge) {
-      this.#sendPrepared(watch, revision.rev);
+      this.#sendPrepared(watch);
       return;
     }
     const { closed, rev = 0, progress } = notification.fields as WatchNotification;
@@ -303,7 +288,7 @@ class WatchStream implements Client {
     else if (rev < watch.from) return;
     else if (progress === undefined) this.#sendEvents(watch, this.#batchOf(notification, rev));
     // Only on request: clients that have not asked for progress expect an event in every message.
-    else if (watch.wantsProgress) this.#call.send({ header: this.#node.header(rev), watchId: watch.id });
+    else if (watch.wantsProgress) this.#sender.send({ header: this.#node.header(rev), watchId: watch.id });
   }
 
   /** As in etcd, one message can carry several revisions of a watch that is catching up. */
@@ -340,10 +325,10 @@ class WatchStream implements Client {
     const filtered = filter === undefined ? batch : { header, events: filter(batch.events) };
     if (filtered.events.length === 0) return;
     const fragments = wantsFragments ? splitIntoFragments(filtered.events) : [];
-    if (fragments.length <= 1) this.#call.send({ watchId: id }, filtered);
+    if (fragments.length <= 1) this.#sender.send({ watchId: id }, filtered);
     else {
       for (const [index, events] of fragments.entries())
-        this.#call.send({ header, watchId: id, fragment: index < fragments.length - 1, events });
+        this.#sender.send({ header, watchId: id, fragment: index < fragments.length - 1, events });
     }
   }
 
@@ -360,14 +345,14 @@ class WatchStream implements Client {
         ? { compactRevision: Number(compacted) + 1 }
         : { cancelReason: errorFromFailure({ code, message, ...ERRORS[code] }).message };
     const send = (header: ResponseHeader) =>
-      this.#call.send({ header, watchId: watch.id, canceled: true, ...reason });
+      this.#sender.send({ header, watchId: watch.id, canceled: true, ...reason });
     this.#fetchHeader().then(send, error => this.#end(errorFromThrown(error)));
   }
 
   #end(error: EtcdError): void {
     if (this.#isClosed) return;
     this.#markClosed();
-    this.#call.end(error);
+    this.#sender.end(error);
   }
 
   #markClosed(): void {
@@ -418,65 +403,8 @@ function toWatchedRange(key: Buffer, end: Buffer): WatchedRange {
   };
 }
 
-/** etcd has no previous values for the events of its compaction revision, and Kubernetes' tests rely on that. */
-function createEventFilter(
-  filters: readonly number[],
-  includes: WatchedRange['includes'],
-  compactionRev: number | undefined,
-): Watch['filter'] {
-  if (filters.length === 0 && includes === undefined && compactionRev === undefined) return undefined;
-  const isFilteredOut = (type: number) =>
-    filters.includes(type === EVENT.PUT ? FILTER.NOPUT : FILTER.NODELETE);
-  const isWanted = ({ type = EVENT.PUT, kv }: Event) =>
-    !isFilteredOut(type) && (includes?.(kv.key as string) ?? true);
-  if (compactionRev === undefined) return events => events.filter(isWanted);
-  const withoutPrevKv = ({ prevKv: _, ...event }: Event): Event => event;
-  return events =>
-    events
-      .filter(isWanted)
-      .map(event => (event.kv.modRevision === compactionRev ? withoutPrevKv(event) : event));
-}
-
 /** The events of one or more revisions, shared by all watches on the same keys. */
 type EventBatch = Required<Pick<WatchResponse, 'header' | 'events'>>;
 
 /** Converted once per notification, and shared by all streams. */
 const batchCache = new WeakMap<Notification | readonly Notification[], EventBatch>();
-
-/** The encoded chunks of large revisions, by encoding. */
-const encodedChunks = new WeakMap<Notification, Map<string, readonly Buffer[]>>();
-
-function chunkCacheOf(notification: Notification): Map<string, readonly Buffer[]> {
-  const chunks = encodedChunks.get(notification) ?? new Map<string, readonly Buffer[]>();
-  encodedChunks.set(notification, chunks);
-  return chunks;
-}
-
-function toEtcdEvent(event: NodeEvent, rev: number): Event {
-  const { type, key, prev } = event;
-  const etcdEvent: Writable<Event> =
-    type === 'set' ? { kv: keyValueOf(event) } : { type: EVENT.DELETE, kv: { key, modRevision: rev } };
-  if (prev) etcdEvent.prevKv = keyValueOf({ key, ...prev });
-  return etcdEvent;
-}
-
-/** Splits a revision's events into fragments that each fit in one message. A single event is never split. */
-function splitIntoFragments(events: readonly Event[]): readonly (readonly Event[])[] {
-  const fragments: Event[][] = [];
-  let remainingBytes = 0;
-  for (const event of events) {
-    const size = estimateEventBytes(event);
-    if (size > remainingBytes) {
-      fragments.push([]);
-      remainingBytes = FRAGMENT_BYTES;
-    }
-    fragments.at(-1)?.push(event);
-    remainingBytes -= size;
-  }
-  return fragments;
-}
-
-function estimateEventBytes({ kv, prevKv }: Event): number {
-  const texts = [kv.key, kv.value, prevKv?.key, prevKv?.value];
-  return texts.reduce((sum: number, text = '') => sum + Buffer.byteLength(text), EVENT_OVERHEAD_BYTES);
-}

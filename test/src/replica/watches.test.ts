@@ -382,6 +382,19 @@ describe('watches', () => {
     expect(slow.revs).to.deep.equal(quick.revs);
   });
 
+  it('a client that is still reading a large revision is not stalled', () => {
+    const fixture = new WatchFixture();
+    const reader = Object.assign(new Reader(1), { isReadingRevision: true });
+    fixture.request(reader, watchAll);
+    for (let rev = 1; rev <= 20; rev += 1) {
+      fixture.set('/a', 'x'.repeat(500_000));
+      fixture.manualClock.run();
+    }
+    fixture.manualClock.time += 4_000;
+    fixture.watches.sweep();
+    expect(reader.closed).to.equal(undefined);
+  });
+
   it('a watch that starts at an earlier revision gets a progress message when it has caught up', () => {
     const fixture = new WatchFixture();
     for (const key of ['/a', '/b', '/a', '/c']) fixture.set(key);
