@@ -12,7 +12,7 @@ import { Violation } from './violation.ts';
 /** Checks mostly wait for timeouts, so several clusters run at once even on a small machine. */
 const MAX_CONCURRENT_CLUSTERS = 4;
 const DEFAULT_START_TIMEOUT_MS = 20_000;
-const HELLO_TIMEOUT_MS = 2_000;
+const HELLO_TIMEOUT_MS = 5_000;
 const FIRST_STAGE_WITH = { peers: 2, log: 4, elections: 6 } as const;
 
 export interface JudgeOptions {

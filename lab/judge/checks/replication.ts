@@ -60,13 +60,16 @@ export const REPLICATION_CHECKS: readonly Check[] = [
       cluster.partition([leader, a]);
       const situation = `only ${leader} and ${a} of 5 nodes could store it`;
       const write = await expectNoCommit(context, leader, '/minority', situation);
-      for (const id of [leader, a]) {
-        const read = await clients.getStale(id, write.key);
-        if (read.value === write.value)
-          throw new Violation('majority', `${id} applied a write, although ${situation}`, {
-            operations: [write, read],
-          });
-      }
+      const findAppliedWrite = async () => {
+        const reads = await Promise.all([leader, a].map(id => clients.getStale(id, write.key)));
+        return reads.find(({ value }) => value === write.value);
+      };
+      // The leader may have rejected the write before its follower applied it.
+      const read = await cluster.watchFor(findAppliedWrite, OPTIONAL_REPLY_TIMEOUT_MS);
+      if (read !== undefined)
+        throw new Violation('majority', `${read.node} applied a write, although ${situation}`, {
+          operations: [write, read],
+        });
       cluster.heal();
       await clients.sync(cluster.ids);
       const roles = await findRoles(context);
@@ -145,7 +148,9 @@ export const REPLICATION_CHECKS: readonly Check[] = [
       const { leader, a, b } = await findRoles(context);
       cluster.partition([a]);
       await clients.commit([leader, b], '/x');
-      await clients.get(a, '/x', OPTIONAL_REPLY_TIMEOUT_MS);
+      const readAtFollower = () => clients.get(a, '/x', OPTIONAL_REPLY_TIMEOUT_MS);
+      // A node that was briefly stalled gets a second chance to serve the outdated value.
+      if (!(await readAtFollower()).ok) await readAtFollower();
       clients.assertLinearizable();
 
       cluster.partition([leader], [a], [b]);

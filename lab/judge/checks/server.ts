@@ -82,12 +82,14 @@ async function converse(context: CheckContext, send: Sender, exchanges: readonly
   const { cluster } = context;
   let violation: Violation | undefined;
   const attempt = async () => {
+    // A deposed leader may still forward the writes of an earlier attempt, so a wrong value is final only in the first.
+    const isFirstAttempt = violation === undefined;
     const id = await findServer(context);
     const connection = cluster.node(id).connect();
     const mismatch = await send(connection, exchanges);
     connection.close();
     violation = mismatch && describeMismatch(id, mismatch);
-    if (mismatch === undefined || mismatch.reply.ok) return true;
+    if (mismatch === undefined || (mismatch.reply.ok && isFirstAttempt)) return true;
     // A single node that has no `status` has no elections either, so its rejection is final.
     const isRejection = mismatch.reply.line !== undefined;
     return isRejection && cluster.ids.length === 1 && (await lacksStatus(cluster.node(id)));
