@@ -15,7 +15,8 @@ const blocksOf = (text: string, language: string) =>
 
 long.describe('the guide to safe changes', function () {
   this.timeout(600_000);
-  const fixture = TestCluster.withoutReset({ nodes: 3 });
+  // The guide's commands are not retried, so a busy machine must not cause an election.
+  const fixture = TestCluster.withoutReset({ nodes: 3, flags: ['--election-timeout', '3000'] });
   const directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
   after(() => rmSync(directory, { recursive: true }));
 

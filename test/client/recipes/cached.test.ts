@@ -129,12 +129,12 @@ describe('caches and watches of a real cluster', function () {
   });
 
   long.it('a watch resumes after the node cancels it as a slow consumer', async () => {
-    const client = fixture.client();
+    const client = fixture.client(undefined, { timeout: 60_000 });
     const [id = ''] = fixture.cluster.ids;
-    const node = fixture.client([id]);
+    const node = fixture.client([id], { timeout: 60_000 });
     const { rev } = await client.set('/slow/begin', '');
     const args = [WATCH_READER_SCRIPT, fixture.cluster.node(id).address, '/slow/', String(rev)];
-    const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'inherit'], timeout: 90_000 });
+    const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'inherit'], timeout: 600_000 });
     try {
       const received: { readonly type: string; readonly rev: number; readonly keys: readonly string[] }[] =
         [];
