@@ -60,7 +60,7 @@ export class SnapshotSource implements SnapshotStream {
     block.clear();
     if (this.#finalHash !== undefined) return block.bytes;
     for (let content = this.#nextRecord(); content !== undefined; content = this.#nextRecord()) {
-      block.add(hasLongValue(content) ? (stringifyLong(content) ?? '') : JSON.stringify(content));
+      block.add(isLongRecord(content) ? (stringifyLong(content) ?? '') : JSON.stringify(content));
       this.#lineCount += 1;
       if (!isEnough(block.size)) continue;
       this.#hash.update(block.bytes);
@@ -82,7 +82,7 @@ export class SnapshotSource implements SnapshotStream {
 }
 
 /** Whether a record of the state is a key or an event with a long value. */
-function hasLongValue(content: unknown): boolean {
+function isLongRecord(content: unknown): boolean {
   const entry = Array.isArray(content) ? content : (content as { readonly set?: unknown }).set;
   const value = Array.isArray(entry) ? entry[1] : undefined;
   return typeof value === 'string' && value.length >= LONG_STRING_LENGTH;
