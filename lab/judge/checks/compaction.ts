@@ -5,7 +5,8 @@ import { findRoles, forceElection } from './moves.ts';
 const BULK_WRITES = 1_200;
 const BULK_VALUE_LENGTH = 4_000;
 const MAX_DISK_BYTES = 2_000_000;
-const WRITES_PER_DISK_CHECK = 40;
+/** A little more than the contract's snapshot interval. */
+const WRITES_UNTIL_SNAPSHOT = 240;
 /** More than two of the contract's snapshot intervals, since a program may retain one interval of its log. */
 export const WRITES_BEYOND_SNAPSHOT = 450;
 
@@ -21,14 +22,12 @@ export const COMPACTION_CHECKS: readonly Check[] = [
       cluster.recording.addStep(`write ${BULK_WRITES} values of ${BULK_VALUE_LENGTH} bytes to 4 keys`);
       await clients.commitMany(cluster.ids, '/bulk', BULK_WRITES, { length: BULK_VALUE_LENGTH });
       await clients.sync(cluster.ids);
-      for (const node of cluster.ids.map(id => cluster.node(id))) {
-        const isCompacted = async () => {
-          if (node.diskBytes < MAX_DISK_BYTES) return true;
-          // A node that applied many entries at once may compact them only at its next snapshot.
-          await clients.commitMany(cluster.ids, '/late', WRITES_PER_DISK_CHECK);
-          return false;
-        };
-        if (await cluster.waitFor(isCompacted, 5_000, 100)) continue;
+      const nodes = cluster.ids.map(id => cluster.node(id));
+      // A node that applied many entries at once may compact them only at its next snapshot.
+      if (nodes.some(node => node.diskBytes >= MAX_DISK_BYTES))
+        await clients.commitMany(cluster.ids, '/late', WRITES_UNTIL_SNAPSHOT);
+      for (const node of nodes) {
+        if (await cluster.waitFor(() => node.diskBytes < MAX_DISK_BYTES, 5_000, 100)) continue;
         const message = `${node.id} has ${(node.diskBytes / 1e6).toFixed(1)} MB in its data directory, but the limit is ${MAX_DISK_BYTES / 1e6} MB`;
         throw new Violation('compaction', message);
       }

@@ -77,19 +77,26 @@ async function findServer({ cluster, monitor }: CheckContext): Promise<string> {
   return others.length === 0 ? first : (await monitor.waitForLeader(cluster.ids)).id;
 }
 
-/** Runs exchanges on one connection. They are repeated after a rejection or a timeout, which an election may cause. */
-async function converse(context: CheckContext, send: Sender, exchanges: readonly Exchange[]): Promise<void> {
+/**
+ * Runs exchanges on one connection. They are repeated after a rejection or a timeout, which an election may cause. Each
+ * repetition has its own key suffix, since a deposed leader may still forward the earlier writes.
+ */
+async function converse(
+  context: CheckContext,
+  send: Sender,
+  exchangesFor: (suffix: string) => readonly Exchange[],
+): Promise<void> {
   const { cluster } = context;
   let violation: Violation | undefined;
+  let attempts = 0;
   const attempt = async () => {
-    // A deposed leader may still forward the writes of an earlier attempt, so a wrong value is final only in the first.
-    const isFirstAttempt = violation === undefined;
+    attempts += 1;
     const id = await findServer(context);
     const connection = cluster.node(id).connect();
-    const mismatch = await send(connection, exchanges);
+    const mismatch = await send(connection, exchangesFor(attempts === 1 ? '' : `-${attempts}`));
     connection.close();
     violation = mismatch && describeMismatch(id, mismatch);
-    if (mismatch === undefined || (mismatch.reply.ok && isFirstAttempt)) return true;
+    if (mismatch === undefined || mismatch.reply.ok) return true;
     // A single node that has no `status` has no elections either, so its rejection is final.
     const isRejection = mismatch.reply.line !== undefined;
     return isRejection && cluster.ids.length === 1 && (await lacksStatus(cluster.node(id)));
@@ -128,9 +135,13 @@ export const SERVER_CHECKS: readonly Check[] = [
         'x'.repeat(90_000),
         'last',
       ];
-      const exchanges = values.flatMap(value => [set('/text', value), get('/text', value)]);
-      const others = [get('/absent', null), set('/é ü', 'other'), get('/é ü', 'other'), get('/text', 'last')];
-      return converse(context, oneByOne, [...exchanges, ...others]);
+      return converse(context, oneByOne, suffix => [
+        ...values.flatMap(value => [set(`/text${suffix}`, value), get(`/text${suffix}`, value)]),
+        get('/absent', null),
+        set('/é ü', 'other'),
+        get('/é ü', 'other'),
+        get(`/text${suffix}`, 'last'),
+      ]);
     },
   },
   {
@@ -142,13 +153,15 @@ export const SERVER_CHECKS: readonly Check[] = [
       const { cluster } = context;
       cluster.recording.addStep('send requests in packets of 7 bytes');
       const value = '🚣🚣🚣🚣';
-      await converse(context, inSmallPackets(context), [set('/split', value), get('/split', value), PING]);
+      await converse(context, inSmallPackets(context), () => [
+        set('/split', value),
+        get('/split', value),
+        PING,
+      ]);
       cluster.recording.addStep('send 30 requests in one packet');
       const values = Array.from({ length: 10 }, (_, index) => `pipelined ${index}`);
-      await converse(
-        context,
-        allAtOnce,
-        values.flatMap(text => [set('/batch', text), get('/batch', text), PING]),
+      await converse(context, allAtOnce, suffix =>
+        values.flatMap(text => [set(`/batch${suffix}`, text), get(`/batch${suffix}`, text), PING]),
       );
     },
   },
@@ -169,7 +182,7 @@ export const SERVER_CHECKS: readonly Check[] = [
         '{"op":"set","key":"/bad"}',
       ];
       const exchanges = lines.flatMap(line => [{ line, ok: false }, PING]);
-      return converse(context, oneByOne, [...exchanges, get('/bad', null)]);
+      return converse(context, oneByOne, () => [...exchanges, get('/bad', null)]);
     },
   },
   {
@@ -183,7 +196,7 @@ export const SERVER_CHECKS: readonly Check[] = [
       cluster.recording.addStep('one client stalls in the middle of a line, and one disconnects there');
       const [stalled, leaving] = [node.connect(), node.connect()];
       for (const connection of [stalled, leaving]) connection.send('{"op":"set","key":"/never');
-      await converse(context, oneByOne, [PING]);
+      await converse(context, oneByOne, () => [PING]);
       leaving.close();
       const runClient = async (random = rng.fork()) => {
         for (let count = 0; count < 15; count += 1) {
