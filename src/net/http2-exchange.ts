@@ -41,6 +41,11 @@ class Http2Response extends Writable implements HttpResponse {
     done();
   }
 
+  override _destroy(error: Error | null, done: (error: Error | null) => void): void {
+    this.#stream.reset('INTERNAL');
+    done(error);
+  }
+
   handleDrain(): void {
     const done = this.#completeWrite;
     this.#completeWrite = undefined;

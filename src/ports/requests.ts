@@ -163,7 +163,7 @@ export interface Client {
   /** Backpressure: true while so much output is unread that nothing more should be pushed. */
   readonly isFull: boolean;
   /** True while a large revision is written at the client's pace. The protocol then detects a stall itself. */
-  readonly isReadingRevision?: boolean;
+  readonly isReceivingLargeRevision?: boolean;
   /** True once the connection is closed. */
   readonly isClosed: boolean;
   /** A client has only one listener. */
@@ -196,8 +196,8 @@ export function routeOf(request: Request): 'log' | 'leader' | undefined {
 type Fields = Readonly<Record<string, unknown>>;
 
 /** A revision with more events or characters than this is encoded incrementally. */
-const MAX_EVENTS_PER_TURN = 20_000;
-const MAX_CHARACTERS_PER_TURN = 8_388_608;
+const MAX_EVENTS_PER_ITERATION = 20_000;
+const MAX_CHARACTERS_PER_ITERATION = 8_388_608;
 /** The size limit for one revision as JSON, which protects the memory of this node and its clients. */
 export const MAX_NOTIFICATION_CHARACTERS = 67_108_864;
 
@@ -234,7 +234,10 @@ export class Notification {
   /** Whether a protocol must encode it in chunks, and not read `fields`. */
   get isLarge(): boolean {
     if (this.revision === undefined) return false;
-    return this.revision.events > MAX_EVENTS_PER_TURN || this.revision.characters > MAX_CHARACTERS_PER_TURN;
+    return (
+      this.revision.events > MAX_EVENTS_PER_ITERATION ||
+      this.revision.characters > MAX_CHARACTERS_PER_ITERATION
+    );
   }
 
   /** Whether it is available only in chunks, and has no JSON. */

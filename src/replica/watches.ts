@@ -232,7 +232,7 @@ export class Watches {
   }
 
   #isStalled({ client, behindSince }: Watcher, now: number): boolean {
-    if (client.isReadingRevision === true) return false;
+    if (client.isReceivingLargeRevision === true) return false;
     return now - Math.max(behindSince, this.#pacing.lastReadAt(client)) > STALL_TIMEOUT_MS && client.isFull;
   }
 
@@ -409,7 +409,7 @@ export class Watches {
       const now = clock.now();
       watcher.lastNotifiedRev = watcher.nextRev - 1;
       watcher.notify(result, now);
-      this.#pacing.recordRead(watcher.client, result.size, now);
+      this.#pacing.recordRead(watcher.client, result.revision?.characters ?? result.size, now);
     }
     if (watcher.isReplaying && watcher.replayEndRev > 0) {
       if (this.#dispatchedRev < watcher.replayEndRev) return false;

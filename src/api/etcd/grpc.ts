@@ -168,7 +168,7 @@ class GrpcCall extends ServerCall implements StreamHandler {
         this.deliver(decodeRequest(this.endpoint, message));
       }
     } catch (error) {
-      this.end(errorFromThrown(error));
+      this.abort(errorFromThrown(error));
     }
     this.#incoming.keepRemainder(bytes, offset);
     this.releaseConsumed(this.#incoming.size);
@@ -200,12 +200,12 @@ class GrpcCall extends ServerCall implements StreamHandler {
     if (!this.isAwaitingRequest && this.#incoming.size === 0) return;
     this.#incompleteSince ??= now;
     if (now - this.#incompleteSince > REQUEST_TIMEOUT_MS)
-      this.end(new EtcdError('DEADLINE_EXCEEDED', 'timed out while receiving the request'));
+      this.abort(new EtcdError('DEADLINE_EXCEEDED', 'timed out while receiving the request'));
   }
 
   handleEnd(): void {
     if (this.isFinished || this.endpoint === undefined) return;
-    if (this.#incoming.size > 0) this.end(new EtcdError('INTERNAL', 'the request is truncated'));
+    if (this.#incoming.size > 0) this.abort(new EtcdError('INTERNAL', 'the request is truncated'));
     else if (this.isAwaitingRequest) this.end(new EtcdError('INTERNAL', 'the call has no request message'));
     else this.deliverEnd();
   }

@@ -170,6 +170,8 @@ class JsonCall extends ServerCall {
   /** The serialised reply of a unary call. */
   #replyParts: Buffer[] | undefined;
   #unreadBytes = 0;
+  /** Whether a line has been written only in part. */
+  #isInLine = false;
 
   constructor(request: HttpRequest, response: HttpResponse, connection: HttpConnection) {
     super(connection, Number.POSITIVE_INFINITY);
@@ -201,7 +203,7 @@ class JsonCall extends ServerCall {
       this.releaseConsumed(this.#splitter.size);
       this.connection.account.check();
     } catch (error) {
-      this.end(errorFromThrown(error));
+      this.abort(errorFromThrown(error));
     }
   }
 
@@ -225,7 +227,7 @@ class JsonCall extends ServerCall {
       else if (this.isAwaitingRequest) this.#handleMessage('{}');
       this.deliverEnd();
     } catch (error) {
-      this.end(errorFromThrown(error));
+      this.abort(errorFromThrown(error));
     }
   }
 
@@ -273,6 +275,7 @@ class JsonCall extends ServerCall {
     const text = JSON.stringify({ result: { ...messageToJson(reply, message), [name]: [] } });
     const end = text.lastIndexOf(']');
     this.#writeText(text.slice(0, end));
+    this.#isInLine = true;
     let isFirst = true;
     for (const chunk of chunks) {
       if (chunk.length > 0) {
@@ -281,7 +284,9 @@ class JsonCall extends ServerCall {
         isFirst = false;
       }
       yield;
+      if (this.isFinished) return;
     }
+    this.#isInLine = false;
     this.#writeText(`${text.slice(end)}\n`);
   }
 
@@ -309,6 +314,8 @@ class JsonCall extends ServerCall {
 
   protected override finish(error: EtcdError | undefined): void {
     if (this.#replyParts !== undefined) this.#sendReply(this.#replyParts);
+    // An error cannot follow half a line, so the client sees a broken connection instead.
+    else if (this.#isInLine) this.#response.destroy();
     else if (error === undefined) this.#response.end();
     else if (this.endpoint?.isStreaming) this.#finishStream(error);
     else sendError(this.#request, this.#response, error);

@@ -11,7 +11,7 @@ const EMPTY_CHUNK = Buffer.alloc(0);
 
 type WatchCall = StreamCall<WatchRequest, WatchResponse>;
 
-/** What a watch has asked for. */
+/** How a watch has requested its events. */
 interface EventOptions {
   readonly filter: EventFilter | undefined;
   readonly wantsFragments: boolean;
@@ -24,7 +24,7 @@ export interface EncodedRevision {
   readonly chunks: readonly Buffer[] | undefined;
 }
 
-/** By encoding. Watches without a filter of their own share these. */
+/** Watches without a filter of their own share one result for each revision and encoding. */
 const encodedRevisions = new WeakMap<NotifiedRevision, Map<string, EncodedRevision>>();
 
 /** A revision that is too large to keep is encoded only to measure it, because a gRPC message starts with its size. */

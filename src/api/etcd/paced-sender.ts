@@ -8,10 +8,18 @@ const STALL_TIMEOUT_MS = 30_000;
 
 type Output<Reply> = Pick<StreamCall<unknown, Reply>, 'send' | 'end' | 'isFull' | 'onDrain' | 'onCancelled'>;
 
+/** All streams share one step per event-loop iteration, so that many of them cannot block the node. */
+let lastStep: Promise<void> = Promise.resolve();
+
+function waitForStep(): Promise<void> {
+  lastStep = lastStep.then(() => yieldToEventLoop());
+  return lastStep;
+}
+
 interface PacedSenderListener {
   /** `isFull` may have become false. */
   onDrain(): void;
-  /** The call was cancelled, or has ended because its client stalled. */
+  /** The call was cancelled or aborted. */
   onClose(): void;
 }
 
@@ -52,22 +60,30 @@ export class PacedSender<Reply> {
   /** Runs steps that write to the call, each once the client has capacity for it. */
   sendPaced(steps: Work<void>): void {
     this.#enqueue(async () => {
-      while (!this.#isClosed && !steps.next().done) {
-        await yieldToEventLoop();
+      for (;;) {
+        await waitForStep();
+        if (this.#isClosed || steps.next().done) return;
         if (!this.#isClosed && this.#call.isFull) await this.#waitForDrain();
       }
     });
   }
 
+  /** Ends the call after everything that was sent. */
   end(error: EtcdError): void {
     if (this.#pending === undefined) this.#call.end(error);
     else this.#enqueue(() => this.#call.end(error));
   }
 
+  /** Ends the call at once, even in the middle of a message. */
+  abort(error: EtcdError): void {
+    this.#call.end(error);
+    this.#close();
+  }
+
   #enqueue(write: () => Promise<void> | void): void {
     const pending = Promise.resolve(this.#pending)
       .then(write)
-      .catch(error => this.#abort(errorFromThrown(error)))
+      .catch(error => this.abort(errorFromThrown(error)))
       .then(() => {
         if (this.#pending !== pending) return;
         this.#pending = undefined;
@@ -78,20 +94,15 @@ export class PacedSender<Reply> {
 
   async #waitForDrain(): Promise<void> {
     const message = `the client has not read a large message for ${this.#stallTimeoutMs} ms`;
-    const timer = setTimeout(() => this.#abort(new EtcdError('UNAVAILABLE', message)), this.#stallTimeoutMs);
+    const timer = setTimeout(() => this.abort(new EtcdError('UNAVAILABLE', message)), this.#stallTimeoutMs);
     await new Promise<void>(resolve => {
       this.#resume = resolve;
     });
     clearTimeout(timer);
   }
 
-  /** Ends the call at once, even in the middle of a message. */
-  #abort(error: EtcdError): void {
-    this.#call.end(error);
-    this.#close();
-  }
-
   #close(): void {
+    if (this.#isClosed) return;
     this.#isClosed = true;
     this.#resume?.();
     this.#listener.onClose();

@@ -111,7 +111,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   /** Reserves memory for received bytes, or ends the call if the request budget is exhausted. */
   protected reserveBytes(bytes: number): void {
     if (this.connection.account.reserve(bytes)) this.#reservedBytes += bytes;
-    else this.end(new EtcdError('RESOURCE_EXHAUSTED', 'etcdserver: too many requests'));
+    else this.abort(new EtcdError('RESOURCE_EXHAUSTED', 'etcdserver: too many requests'));
   }
 
   /** For a streaming call, releases all reserved bytes except `bufferedBytes`. Unary calls release when they end. */
@@ -152,7 +152,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     for (const listener of this.#cancelListeners) listener();
   }
 
-  /** Ends a call that this node can no longer serve. */
+  /** Ends a call from outside its method, which sees a cancellation and releases what it holds. */
   abort(error: EtcdError): void {
     if (this.#isFinished) return;
     this.end(error);

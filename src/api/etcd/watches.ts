@@ -91,7 +91,7 @@ class WatchStream implements Client {
     return this.#sender.isFull;
   }
 
-  get isReadingRevision(): boolean {
+  get isReceivingLargeRevision(): boolean {
     return this.#sender.pending !== undefined;
   }
 
@@ -109,7 +109,7 @@ class WatchStream implements Client {
     const { key, rangeEnd } = request.createRequest ?? {};
     const size = EVENT_OVERHEAD_BYTES + (key?.length ?? 0) + (rangeEnd?.length ?? 0);
     if (!received.reserve(size)) {
-      this.#end(new EtcdError('UNAVAILABLE', 'too many requests in flight; try again later'));
+      this.#sender.abort(new EtcdError('UNAVAILABLE', 'too many requests in flight; try again later'));
       return;
     }
     this.#requestChain = this.#requestChain

@@ -384,7 +384,7 @@ describe('watches', () => {
 
   it('a client that is still reading a large revision is not stalled', () => {
     const fixture = new WatchFixture();
-    const reader = Object.assign(new Reader(1), { isReadingRevision: true });
+    const reader = Object.assign(new Reader(1), { isReceivingLargeRevision: true });
     fixture.request(reader, watchAll);
     for (let rev = 1; rev <= 20; rev += 1) {
       fixture.set('/a', 'x'.repeat(500_000));

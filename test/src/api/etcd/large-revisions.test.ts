@@ -1,4 +1,9 @@
+import { once } from 'node:events';
+import { request as httpRequest } from 'node:http';
+import { connect } from 'node:http2';
+import type { Readable, Writable } from 'node:stream';
 import { expect } from 'chai';
+import { eventually } from '../../../shared/cluster.ts';
 import { long } from '../../../shared/long.ts';
 import { EtcdNode } from './etcd-node.ts';
 import { type Any, prefixRange, Stream } from './watch-stream.ts';
@@ -89,4 +94,43 @@ long.describe('etcd watches with previous values, and a delete of more than 64 M
     expect(deletion.events[0].prev_kv.value === base64(valueFor('/big/01'))).to.equal(true);
     expect(Number(later.header.revision)).to.equal(rev + 1);
   });
+
+  /** Each sends the start of a request body, and resolves with the open request and its response. */
+  const HTTP_VERSIONS: Record<string, (body: string) => Promise<readonly [Writable, Readable]>> = {
+    'HTTP/1.1': async body => {
+      const request = httpRequest(`http://${node.address}/v3/watch`, { method: 'POST' });
+      request.on('error', () => {}).write(body);
+      return [request, (await once(request, 'response'))[0]];
+    },
+    'HTTP/2': async body => {
+      const session = connect(`http://${node.address}`);
+      const request = session.request({ ':method': 'POST', ':path': '/v3/watch' });
+      request.on('close', () => session.close()).write(body);
+      return [request, request];
+    },
+  };
+
+  for (const [version, open] of Object.entries(HTTP_VERSIONS))
+    it(`an invalid request in the middle of a line breaks off the ${version} response, and ends the watch`, async () => {
+      const create = { key: base64('/big/'), range_end: base64('/big0'), start_revision: rev, prev_kv: true };
+      const [request, response] = await open(JSON.stringify({ create_request: create }));
+      let bytes = 0;
+      const failed = once(response, 'error');
+      await new Promise<void>(resolve => {
+        response.on('data', (chunk: Buffer) => {
+          const wasInLine = bytes > 100_000;
+          bytes += chunk.length;
+          if (wasInLine || bytes <= 100_000) return;
+          response.pause();
+          resolve();
+        });
+      });
+      request.write('{"cancel_request":oops}');
+      await eventually(
+        'the watch has ended',
+        async () => (await node.request({ op: 'status' })).watches === 0,
+      );
+      response.resume();
+      await failed;
+    });
 });

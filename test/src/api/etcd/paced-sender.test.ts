@@ -73,6 +73,17 @@ describe('a paced message on an etcd stream', () => {
     expect(log).to.deep.equal(['chunk 1', 'end: the client has not read a large message for 1 ms', 'closed']);
   });
 
+  it('all streams together write one chunk per event-loop iteration', async () => {
+    const fixtures = Array.from({ length: 5 }, () => new Fixture());
+    const chunkCount = () => fixtures.flatMap(({ log }) => log).length;
+    for (let previous = 0; previous < fixtures.length; previous = chunkCount()) {
+      await nextIteration();
+      expect(chunkCount() - previous).to.be.at.most(1);
+    }
+    for (const fixture of fixtures) fixture.cancel();
+    await Promise.all(fixtures.map(({ sender }) => sender.pending));
+  });
+
   it('no further chunk is encoded after the client cancels', async () => {
     const fixture = new Fixture();
     await fixture.settle();
