@@ -24,14 +24,36 @@ export function openBrowser(): Promise<Browser> {
   return chromium.launch({ executablePath: CHROMIUM, args: [...args, '--disable-lcd-text'] });
 }
 
+export interface PageOptions {
+  /** Multiplies the page's clock rate, so that tests need not wait for slow motion. */
+  readonly speed?: number;
+  /** For tests of idling: time passes only through `page.clock`, and the page gets no input but the test's. */
+  readonly hasManualClock?: boolean;
+}
+
 /**
- * Opens a page, and collects its errors and content security policy violations. `speed` multiplies the page's clock
- * rate, so that tests need not wait for slow motion.
+ * Scales the clock, and moves the pointer once a minute on that clock. The page pauses its simulation after three minutes
+ * without input, which would otherwise limit every wait.
  */
+const clockScript = (speed: number) => `{
+  const now = performance.now.bind(performance);
+  const nextFrame = requestAnimationFrame;
+  let movedAt = 0;
+  performance.now = () => now() * ${speed};
+  requestAnimationFrame = draw => nextFrame(at => {
+    if (performance.now() - movedAt > 60_000) {
+      movedAt = performance.now();
+      dispatchEvent(new PointerEvent('pointermove'));
+    }
+    draw(at * ${speed});
+  });
+}`;
+
+/** Opens a page, and collects its errors and content security policy violations. */
 export async function openPage(
   browser: Browser,
   address: string,
-  speed = 1,
+  { speed = 1, hasManualClock = false }: PageOptions = {},
 ): Promise<{ page: Page; faults: string[] }> {
   const page = await browser.newPage({ viewport: { width: 1280, height: 720 } });
   const faults: string[] = [];
@@ -40,13 +62,11 @@ export async function openPage(
     if (message.type() === 'error') faults.push(message.text());
   });
   page.setDefaultTimeout(60_000 * slowdownFactor());
-  const fastClockScript = `{
-    const now = performance.now.bind(performance);
-    const nextFrame = requestAnimationFrame;
-    performance.now = () => now() * ${speed};
-    requestAnimationFrame = draw => nextFrame(at => draw(at * ${speed}));
-  }`;
-  if (speed !== 1) await page.addInitScript({ content: fastClockScript });
+  if (hasManualClock) {
+    // The installed clock runs until it is paused, and cannot be paused in its past.
+    await page.clock.install({ time: 0 });
+    await page.clock.pauseAt(3_600_000);
+  } else await page.addInitScript({ content: clockScript(speed) });
   await page.goto(address);
   return { page, faults };
 }

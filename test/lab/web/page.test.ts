@@ -9,10 +9,13 @@ import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { LabProgram } from '../../shared/program.ts';
 import { skip } from '../../shared/skip.ts';
-import { CHROMIUM, NO_BROWSER, openBrowser, openPage } from './browser.ts';
+import { CHROMIUM, NO_BROWSER, openBrowser, openPage, type PageOptions } from './browser.ts';
 
 /** The speed-up of the clock in a page without a lab. */
 const CLOCK_SPEEDUP = 6;
+
+/** Longer than the time without input after which the page pauses its simulation. */
+const LONG_IDLE_MS = 240_000;
 
 /** The maximum number of bytes transferred for the first view. */
 const MAX_FIRST_VIEW_BYTES = 195_000;
@@ -76,8 +79,8 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
 
   after(() => browser?.close());
 
-  async function open(address: string, speed?: number): Promise<Page> {
-    const opened = await openPage(browser, address, speed);
+  async function open(address: string, options?: PageOptions): Promise<Page> {
+    const opened = await openPage(browser, address, options);
     faults = opened.faults;
     return opened.page;
   }
@@ -186,7 +189,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
     before(async () => {
       server = new PageServer();
       address = await server.open();
-      page = await open(address, CLOCK_SPEEDUP);
+      page = await open(address, { speed: CLOCK_SPEEDUP });
     });
 
     after(async () => {
@@ -311,9 +314,11 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
     });
 
     it('a simulated cluster still runs when it is shown after a long idle time', async () => {
-      const { page: other } = await openPage(browser, address, 10 * CLOCK_SPEEDUP);
-      await other.locator('#time button[aria-label=Go]').waitFor({ state: 'attached' });
+      const { page: other } = await openPage(browser, address, { hasManualClock: true });
+      await other.locator('#guide .large').waitFor();
+      await other.clock.fastForward(LONG_IDLE_MS);
       await other.evaluate(`location.hash = 'stage-8'`);
+      await other.clock.resume();
       const clock = async () => Number.parseFloat((await other.locator('.clock').textContent()) ?? '');
       // The cluster has already run for one second when it is shown.
       await until('time passes', async () => (await clock()) > 1);

@@ -38,7 +38,7 @@ long.describe(`the tours on a phone${CHROMIUM === undefined ? ` (${NO_BROWSER})`
     if (CHROMIUM === undefined) skip(this, 'needs chromium');
     browser = await openBrowser();
     server = new PageServer();
-    ({ page, faults } = await openPage(browser, await server.open(), CLOCK_SPEEDUP));
+    ({ page, faults } = await openPage(browser, await server.open(), { speed: CLOCK_SPEEDUP }));
     await page.setViewportSize(PHONE);
   });
 
