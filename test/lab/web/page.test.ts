@@ -71,6 +71,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
   this.timeout(120_000).slow(20_000);
   let browser: Browser;
   let faults: string[] = [];
+  const extraPages: Page[] = [];
 
   before(async function () {
     if (CHROMIUM === undefined) skip(this, 'needs chromium');
@@ -85,7 +86,15 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
     return opened.page;
   }
 
-  afterEach(() => {
+  /** Opens a blank page that is closed after the test. Its errors are ignored, since tests make its requests fail. */
+  async function openExtraPage(options?: PageOptions): Promise<Page> {
+    const { page } = await openPage(browser, 'about:blank', options);
+    extraPages.push(page);
+    return page;
+  }
+
+  afterEach(async () => {
+    await Promise.all(extraPages.splice(0).map(page => page.close()));
     expect(faults.splice(0), 'errors in the browser').to.deep.equal([]);
   });
 
@@ -214,7 +223,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
     }
 
     it('the initial page load is smaller than 195 kB', async () => {
-      const first = await browser.newPage();
+      const first = await openExtraPage();
       const session = await first.context().newCDPSession(first);
       let bytes = 0;
       await session.send('Network.enable');
@@ -224,7 +233,6 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       await first.goto(address, { waitUntil: 'networkidle' });
       await first.locator('.node.leader').waitFor();
       expect(bytes).to.be.within(10_000, MAX_FIRST_VIEW_BYTES);
-      await first.close();
     });
 
     it('the legend shows only the message types of the current stage', async () => {
@@ -314,7 +322,8 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
     });
 
     it('a simulated cluster still runs when it is shown after a long idle time', async () => {
-      const { page: other } = await openPage(browser, address, { hasManualClock: true });
+      const other = await openExtraPage({ hasManualClock: true });
+      await other.goto(address);
       await other.locator('#guide .large').waitFor();
       await other.clock.fastForward(LONG_IDLE_MS);
       await other.evaluate(`location.hash = 'stage-8'`);
@@ -322,7 +331,6 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       const clock = async () => Number.parseFloat((await other.locator('.clock').textContent()) ?? '');
       // The cluster has already run for one second when it is shown.
       await until('time passes', async () => (await clock()) > 1);
-      await other.close();
     });
 
     it('an unknown URL fragment is reported', async () => {
@@ -349,7 +357,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       ['seed=1', 'simulator.js'],
     ] as const)
       it(`#${name} is not shown if the user navigates away while ${file} loads`, async () => {
-        const other = await browser.newPage();
+        const other = await openExtraPage();
         const stalled = new Promise<Route>(resolve => void other.route(`**/${file}`, resolve));
         await other.goto(`${address}#${name}`, { waitUntil: 'commit' });
         const route = await stalled;
@@ -359,7 +367,6 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
         await (file.endsWith('.js') ? route.abort() : route.continue());
         await other.waitForLoadState('networkidle');
         expect(await other.locator('#guide').textContent()).to.match(/^These nodes run in your browser/);
-        await other.close();
       });
 
     it('the key table shows the key count, and clicking a key shows its full 100 kB value', async () => {
@@ -377,12 +384,11 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
     });
 
     it('a tour that fails to load shows an error', async () => {
-      const other = await browser.newPage();
+      const other = await openExtraPage();
       await other.route('**/walk-view.js', route => route.abort());
       await other.goto(address);
       await other.click('#guide .large');
       await other.locator('#guide:has-text("cannot be loaded")').waitFor();
-      await other.close();
     });
 
     it('every link between nodes can be selected and cut with the keyboard', async () => {
