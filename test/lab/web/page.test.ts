@@ -31,6 +31,9 @@ interface AxeResults {
 const leaders = (page: Page) =>
   page.$$eval('.node.leader', nodes => nodes.map(node => node.getAttribute('data-node') ?? ''));
 
+const legendOf = (page: Page) =>
+  page.$$eval('#legend span', items => items.map(item => item.lastChild?.textContent ?? '').join(', '));
+
 /** Types a command at the page. */
 async function type(page: Page, line: string): Promise<void> {
   await page.fill('#line', line);
@@ -236,8 +239,6 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
     });
 
     it('the legend shows only the message types of the current stage', async () => {
-      const legendLabels = () =>
-        page.$$eval('#legend span', items => items.map(item => item.lastChild?.textContent ?? '').join(', '));
       const legends = {
         'stage-2': 'change, written, request',
         'stage-5': 'heartbeat, entries, on disk, request',
@@ -245,7 +246,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       };
       for (const [fragment, legend] of Object.entries(legends)) {
         await show(fragment);
-        await until(`the legend of ${fragment}`, async () => (await legendLabels()) === legend);
+        await until(`the legend of ${fragment}`, async () => (await legendOf(page)) === legend);
       }
     });
 
@@ -326,11 +327,12 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       await other.goto(address);
       await other.locator('#guide .large').waitFor();
       await other.clock.fastForward(LONG_IDLE_MS);
-      await other.evaluate(`location.hash = 'stage-8'`);
-      await other.clock.resume();
-      const clock = async () => Number.parseFloat((await other.locator('.clock').textContent()) ?? '');
+      await other.evaluate(`location.hash = 'stage-2'`);
+      await other.locator('#guide:has-text("These nodes run in your browser")').waitFor();
+      await other.clock.runFor(1_000);
+      expect(await legendOf(other)).to.equal('change, written, request');
       // The cluster has already run for one second when it is shown.
-      await until('time passes', async () => (await clock()) > 1);
+      expect(Number.parseFloat((await other.locator('.clock').textContent()) ?? '')).to.be.above(1);
     });
 
     it('an unknown URL fragment is reported', async () => {
