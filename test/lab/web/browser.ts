@@ -1,5 +1,5 @@
 import { existsSync } from 'node:fs';
-import { type Browser, chromium, type Page } from 'playwright-core';
+import { type Browser, chromium, type Page, type Route } from 'playwright-core';
 import { slowdownFactor } from '../../../sim/deadline.ts';
 
 /** The usual paths of Chromium-based browsers. */
@@ -69,4 +69,18 @@ export async function openPage(
   } else await page.addInitScript({ content: clockScript(speed) });
   await page.goto(address);
   return { page, faults };
+}
+
+/** Stalls the first request that matches `url`. The returned function waits for that request. */
+export async function stallRequest(page: Page, url: string): Promise<() => Promise<Route>> {
+  let onStalled: ((route: Route) => void) | undefined;
+  const stalled = new Promise<Route>(resolve => {
+    onStalled = resolve;
+  });
+  await page.route(url, async route => {
+    if (onStalled === undefined) return route.continue();
+    onStalled(route);
+    onStalled = undefined;
+  });
+  return () => stalled;
 }

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { expect } from 'chai';
-import type { Browser, Page, Route } from 'playwright-core';
+import type { Browser, Page, Request, Route } from 'playwright-core';
 import { PageServer } from '../../../lab/cluster/page-server.ts';
 import { FIRST_TOUR } from '../../../lab/web/first-tour.ts';
 import { TOURS } from '../../../lab/web/stage-tours.ts';
@@ -9,7 +9,7 @@ import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { LabProgram } from '../../shared/program.ts';
 import { skip } from '../../shared/skip.ts';
-import { CHROMIUM, NO_BROWSER, openBrowser, openPage, type PageOptions } from './browser.ts';
+import { CHROMIUM, NO_BROWSER, openBrowser, openPage, type PageOptions, stallRequest } from './browser.ts';
 
 /** The speed-up of the clock in a page without a lab. */
 const CLOCK_SPEEDUP = 6;
@@ -68,6 +68,22 @@ function writeUntilShown(page: Page, line: string, isShown: () => Promise<boolea
     await eventually('the write is shown', isShown, 3_000).catch(() => {});
     return isShown();
   });
+}
+
+/** Ends a stalled request, and waits until a page with a running cluster has drawn two more frames. */
+async function finishRequest(page: Page, route: Route, action: 'continue' | 'abort'): Promise<void> {
+  const isStalled = (request: Request) => request === route.request();
+  await Promise.all([
+    action === 'abort'
+      ? page.waitForEvent('requestfailed', isStalled)
+      : page.waitForEvent('requestfinished', isStalled),
+    route[action](),
+  ]);
+  const clock = () => page.locator('.clock').textContent();
+  for (let frame = 0; frame < 2; frame += 1) {
+    const before = await clock();
+    await until('the clock advances', async () => (await clock()) !== before);
+  }
 }
 
 long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})` : ''}`, function () {
@@ -360,14 +376,13 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
     ] as const)
       it(`#${name} is not shown if the user navigates away while ${file} loads`, async () => {
         const other = await openExtraPage();
-        const stalled = new Promise<Route>(resolve => void other.route(`**/${file}`, resolve));
+        const stalled = await stallRequest(other, `**/${file}`);
         await other.goto(`${address}#${name}`, { waitUntil: 'commit' });
-        const route = await stalled;
+        const route = await stalled();
         await other.evaluate(`location.hash = 'stage-8'`);
         await other.locator('#guide:has-text("These nodes run in your browser")').waitFor();
         // A module fails to load, and the other files arrive.
-        await (file.endsWith('.js') ? route.abort() : route.continue());
-        await other.waitForLoadState('networkidle');
+        await finishRequest(other, route, file.endsWith('.js') ? 'abort' : 'continue');
         expect(await other.locator('#guide').textContent()).to.match(/^These nodes run in your browser/);
       });
 
