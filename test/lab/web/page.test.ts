@@ -156,7 +156,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
 
     it('commands typed at the prompt appear on the page, and commands from the page appear at the prompt', async () => {
       await until('the write succeeds', async () => {
-        const [, ok] = await lab.sendAndWait('set /by prompt', /"ok":(true|false)/);
+        const [, ok] = await lab.sendAndWait('set /by prompt', /"ok":(true|false)|no reply within/);
         return ok === 'true';
       });
       await until('the page shows it', () => allNodesShow(page, '/by', 'prompt'));
