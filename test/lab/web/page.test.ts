@@ -137,7 +137,11 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
     });
 
     it('a click kills the leader, another node is elected, and all nodes get later writes', async () => {
-      const [leader = ''] = await leaders(page);
+      let leader: string | undefined;
+      await until('a leader is shown', async () => {
+        [leader] = await leaders(page);
+        return leader !== undefined;
+      });
       await page.click(`[data-node=${leader}]`);
       await page.click('#actions button:has-text("Kill")');
       await until('another leads', async () => {
@@ -152,6 +156,8 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       const rows = () =>
         page.$$eval('.logs .log', logs => logs.map(log => log.querySelectorAll('.committed').length));
       await until('all logs are as long', async () => new Set(await rows()).size === 1);
+      // While a node is selected, a change of its role rebuilds the buttons that later tests click.
+      await page.keyboard.press('Escape');
     });
 
     it('commands typed at the prompt appear on the page, and commands from the page appear at the prompt', async () => {
