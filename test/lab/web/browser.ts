@@ -49,6 +49,13 @@ const clockScript = (speed: number) => `{
   });
 }`;
 
+/** Seeds `Math.random` again for each view, so that its clusters do not depend on the tests that ran before. */
+const SEEDED_RANDOM_SCRIPT = `{
+  let state = 1;
+  addEventListener('hashchange', () => { state = 1; });
+  Math.random = () => (state = (state * 48_271) % 2_147_483_647) / 2_147_483_647;
+}`;
+
 /** Opens a page, and collects its errors and content security policy violations. */
 export async function openPage(
   browser: Browser,
@@ -62,6 +69,7 @@ export async function openPage(
     if (message.type() === 'error') faults.push(message.text());
   });
   page.setDefaultTimeout(60_000 * slowdownFactor());
+  await page.addInitScript({ content: SEEDED_RANDOM_SCRIPT });
   if (hasManualClock) {
     // The installed clock runs until it is paused, and cannot be paused in its past.
     await page.clock.install({ time: 0 });
