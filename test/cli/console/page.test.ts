@@ -246,6 +246,7 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
       ['key', key, ''],
     ] as const) {
       await open(kind, path, suffix);
+      if (suffix === '&history') await page.locator('.revisions').waitFor();
       await shows(value);
       expect(await page.locator('body :is(img, script, marquee)').count()).to.equal(0);
     }
