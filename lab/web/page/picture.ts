@@ -162,21 +162,23 @@ export class Picture {
     const elapsedMs = now - this.#lastFrameAt;
     this.#lastFrameAt = now;
     const { history, isScenario = false } = this.#source;
-    if (history !== undefined && now - this.#lastInputAt > AUTO_PAUSE_AFTER_MS)
-      this.#timeBar.isStopped = true;
-    if (!this.#timeBar.isStopped) this.#source.advance(elapsedMs);
+    const idleMs = now - this.#lastInputAt;
+    const isAutoPaused = history !== undefined && idleMs > AUTO_PAUSE_AFTER_MS;
+    // Beginner mode has no play button, so its pause lasts only until the next input.
+    if (isAutoPaused && !this.#isBeginnerMode) this.#timeBar.isStopped = true;
+    const isPaused = isAutoPaused || this.#timeBar.isStopped;
+    if (!isPaused) this.#source.advance(elapsedMs);
     const { scene, pace } = this.#source;
-    this.#ring.draw(scene, this.#timeBar.isStopped || isScenario ? 0 : pace);
+    this.#ring.draw(scene, isPaused || isScenario ? 0 : pace);
     const hasSceneChanged = scene !== this.#scene || scene.version !== this.#drawnSceneVersion;
-    const isMoving = !this.#timeBar.isStopped && (isScenario || pace < MIN_PACE_FOR_RATES);
-    if (this.#timeBar.isStopped || now - this.#panesDrawnAt > PANE_REDRAW_INTERVAL_MS) {
+    const isMoving = !isPaused && (isScenario || pace < MIN_PACE_FOR_RATES);
+    if (isPaused || now - this.#panesDrawnAt > PANE_REDRAW_INTERVAL_MS) {
       this.#panesDrawnAt = now;
       if (hasSceneChanged) this.#drawPanes(scene);
       this.#onRefresh();
     }
     this.#timeBar.draw(scene);
     const next = () => requestAnimationFrame(this.#draw);
-    const idleMs = now - this.#lastInputAt;
     if (idleMs < (isMoving ? IDLE_AFTER_MS : STILL_FRAME_MS)) next();
     else setTimeout(next, isMoving ? IDLE_FRAME_MS : STILL_FRAME_MS);
   };

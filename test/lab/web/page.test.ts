@@ -357,6 +357,22 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       expect(Number.parseFloat((await other.locator('.clock').textContent()) ?? '')).to.be.above(1);
     });
 
+    it('a step of a beginner tour pauses during a long idle time, and continues with the next input', async () => {
+      const other = await openExtraPage({ hasManualClock: true });
+      await other.goto(`${address}#split-vote`);
+      await other.locator('#guide .ask button').first().click();
+      await other.click('#guide button:has-text("Do it")');
+      await other.clock.fastForward(LONG_IDLE_MS);
+      await other.clock.runFor(1_000);
+      const clock = () => other.locator('.clock').textContent();
+      const pausedAt = await clock();
+      await other.clock.runFor(1_000);
+      expect(await clock()).to.equal(pausedAt);
+      await other.dispatchEvent('body', 'pointermove');
+      await other.clock.runFor(1_000);
+      expect(await clock()).not.to.equal(pausedAt);
+    });
+
     it('an unknown URL fragment is reported', async () => {
       for (const name of ['tour-9', 'no-such-story']) {
         await show(name);
