@@ -141,8 +141,9 @@ export class Picture {
         ? `${commandEcho}\nTime stands still. The answer comes when it goes on: space, or → step by step.`
         : commandEcho,
     );
-    const text = await this.#source.execute?.(command);
-    if (text === undefined) return;
+    const source = this.#source;
+    const text = await source.execute?.(command);
+    if (text === undefined || source !== this.#source) return;
     const content = `${commandEcho}\n${text}`;
     this.#showReply(content);
     // A short reply disappears automatically. A table stays until it is closed.

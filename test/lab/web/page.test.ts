@@ -119,11 +119,13 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
 
   describe('the page of a lab', () => {
     let lab: LabProgram;
+    let address: string;
     let page: Page;
 
     before(async () => {
       lab = await LabProgram.start(['8']);
-      page = await open(/http:\/\/\S+token=\S+/.exec(lab.output)?.[0] ?? '');
+      address = /http:\/\/\S+token=\S+/.exec(lab.output)?.[0] ?? '';
+      page = await open(address);
       // Wait for the live cluster. Until the lab responds, the page shows no clock, or a simulation with a time slider.
       await page.locator('.clock').waitFor();
       await page.locator('.track').waitFor({ state: 'hidden' });
@@ -203,6 +205,20 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       await until('a key has changed again', async () => (await counter()) > 4);
       await page.click('#actions button:has-text("Stop writing")');
       await page.locator('#actions button:has-text("Keep writing")').waitFor();
+    });
+
+    it('the reply to a command is not shown if the user has navigated away', async () => {
+      const other = await openExtraPage();
+      const stalled = await stallRequest(other, '**/command?*');
+      await other.goto(address);
+      await other.locator('#guide:has-text("the processes of your lab")').waitFor();
+      // This reply is too long to be hidden automatically.
+      await type(other, 'help');
+      const route = await stalled();
+      await other.evaluate(`location.hash = 'stage-8'`);
+      await other.locator('#guide:has-text("These nodes run in your browser")').waitFor();
+      await finishRequest(other, route, 'continue');
+      expect(await other.locator('#answer').textContent()).to.equal('');
     });
 
     it('slow motion makes single messages of real nodes visible', async () => {
