@@ -124,7 +124,10 @@ async function route(): Promise<void> {
       return;
   }
   const showView = await loadView(target).catch(() => showLoadError);
-  if (navigation === latestNavigation) showView();
+  if (navigation !== latestNavigation) return;
+  // The previous tour's buttons work during the load, and may have restarted its updates.
+  picture.stopUpdatingGuide();
+  showView();
 }
 
 function showLoadError(): void {
