@@ -58,12 +58,14 @@ function App() {
       else next.set(key, draft);
       return next;
     });
+  const clearSubmittedDraft = (key: string, submitted: Draft | undefined) =>
+    setDrafts(last => new Map([...last].filter(([path, draft]) => path !== key || draft !== submitted)));
   const isUnavailable = health.data?.state === 'unavailable';
   const problem =
     health.error?.message ??
     (isUnavailable ? health.data?.findings.join(' ') : (keys.error ?? sessionQuery.error?.message));
   return (
-    <ConsoleContext.Provider value={{ session, drafts, setDraft, announce }}>
+    <ConsoleContext.Provider value={{ session, drafts, setDraft, clearSubmittedDraft, announce }}>
       <Header session={session} health={health} route={route} selected={selected} />
       <div class={`layout ${route.view}`}>
         <Sidebar tree={keys.tree} selected={selected} />

@@ -14,6 +14,8 @@ interface ConsoleState {
   /** By key. Drafts outlive navigation, but not the page: they may contain secrets. */
   readonly drafts: ReadonlyMap<string, Draft>;
   setDraft(key: string, draft: Draft | undefined): void;
+  /** Clears the draft that a write was submitted with. Text that was typed while the write was pending is kept. */
+  clearSubmittedDraft(key: string, submitted: Draft | undefined): void;
   /** Confirms a completed action, also to screen readers. */
   announce(message: string): void;
 }

@@ -11,7 +11,7 @@ import { ValueField } from './value-field.tsx';
 
 /** The value of a key. It follows the store until the user types; from then on, a change in the store is a conflict. */
 export function KeyView({ path }: { path: string }) {
-  const { session, drafts, setDraft } = useConsole();
+  const { session, drafts, setDraft, clearSubmittedDraft } = useConsole();
   const [reveal, setReveal] = useState(false);
   const query = useQuery('entry', { key: path, reveal }, path);
   useLiveReload(query, { path, isPrefix: false });
@@ -82,7 +82,7 @@ export function KeyView({ path }: { path: string }) {
           reveal={reveal}
           onSaved={mod => {
             setSaved({ value: editToSave.value, mod });
-            setDraft(path, undefined);
+            clearSubmittedDraft(path, draft);
           }}
           onClose={() => setEditToSave(undefined)}
         />
@@ -133,10 +133,10 @@ function Conflict({ path, draft, currentMod }: { path: string; draft: Draft; cur
 }
 
 function DeleteDialog({ path, mod, onClose }: { path: string; mod: number; onClose(): void }) {
-  const { announce, setDraft } = useConsole();
+  const { announce, drafts, clearSubmittedDraft } = useConsole();
   const write = async (message: string) => {
     const { rev } = await call('remove', { key: path, mod, message }).finally(() => invalidate([path]));
-    setDraft(path, undefined);
+    clearSubmittedDraft(path, drafts.get(path));
     announce(`Deleted in revision ${rev}`);
   };
   return (

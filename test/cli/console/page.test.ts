@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { expect } from 'chai';
 import type { Browser, Page } from 'playwright-core';
-import { CHROMIUM, NO_BROWSER, openBrowser, openPage } from '../../lab/web/browser.ts';
+import { CHROMIUM, NO_BROWSER, openBrowser, openPage, stallRequest } from '../../lab/web/browser.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { FeatureFixture, PASSWORD } from '../../shared/feature-fixture.ts';
 import { long } from '../../shared/long.ts';
@@ -75,6 +75,31 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
   async function save(): Promise<void> {
     await button('Review and save…').click();
     await confirm('Save');
+  }
+
+  /**
+   * Confirms a dialog, and presses Back while its request is stalled. The returned function lets the request through, and
+   * waits until the page has handled the reply.
+   */
+  async function confirmAndGoBack(action: string, request: string): Promise<() => Promise<void>> {
+    const stalled = await stallRequest(page, `**/api/${request}?*`);
+    await button(action).click();
+    const route = await stalled();
+    await page.goBack();
+    await dialog().waitFor({ state: 'detached' });
+    return async () => {
+      // The toast disappears after a few seconds, so polling could miss it.
+      await page.evaluate(`{
+        const toast = document.querySelector('.toast');
+        globalThis.wasAnnounced = false;
+        new MutationObserver((_, observer) => {
+          wasAnnounced = toast.textContent !== '';
+          if (wasAnnounced) observer.disconnect();
+        }).observe(toast, { subtree: true, childList: true, characterData: true });
+      }`);
+      await route.continue();
+      await eventually('the write is announced', () => page.evaluate('wasAnnounced'));
+    };
   }
 
   it('a key can be found, edited, reviewed and saved with the keyboard alone', async () => {
@@ -185,6 +210,26 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     await confirm('Save');
     expect(await storedValue('/typed')).to.equal('5O');
   });
+
+  for (const [opener, action, request] of [
+    ['Review and save…', 'Save', 'save'],
+    ['Delete…', 'Delete', 'remove'],
+  ] as const)
+    it(`text that is typed while a ${action.toLowerCase()} is pending is kept`, async () => {
+      const key = `/pending/${request}`;
+      await set(key, 'stored');
+      await open('prefix', '/pending/');
+      await open('key', key);
+      await replaceText('submitted');
+      await button(opener).click();
+      const finishWrite = await confirmAndGoBack(action, request);
+      await open('key', key);
+      await replaceText('newer');
+      await finishWrite();
+      expect(await editor().allTextContents()).to.deep.equal(['newer']);
+      await page.getByRole('alert').getByText('Revision').waitFor();
+      await button('Discard my text').click();
+    });
 
   it('a schema violation is shown before saving, or after it if the schema is newer, and the text is kept', async () => {
     await set('/checked/size', '50');
