@@ -14,6 +14,10 @@ export function NewKeyView({ prefix }: { prefix: string }) {
   useUnloadWarning(value !== '');
   const isNamed = key !== '' && !(key === prefix && prefix.endsWith('/'));
   const review = () => isNamed && setEdit({ key, value, mod: 0 });
+  const openKey = (path: string) => {
+    // The input is unmounted if the user has navigated away while the write was pending.
+    if (input.current !== null) location.replace(linkTo({ path, isPrefix: false }));
+  };
   return (
     <>
       <h1>New key</h1>
@@ -35,11 +39,7 @@ export function NewKeyView({ prefix }: { prefix: string }) {
         </button>
       </div>
       {edit && (
-        <SaveDialog
-          edit={edit}
-          onSaved={() => location.replace(linkTo({ path: edit.key, isPrefix: false }))}
-          onClose={() => setEdit(undefined)}
-        />
+        <SaveDialog edit={edit} onSaved={() => openKey(edit.key)} onClose={() => setEdit(undefined)} />
       )}
     </>
   );

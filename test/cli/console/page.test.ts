@@ -231,6 +231,18 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
       await button('Discard my text').click();
     });
 
+  it('a created key is not opened if the user has navigated away', async () => {
+    await open('prefix', '/');
+    await page.getByRole('link', { name: 'New key' }).click();
+    await page.getByLabel('Key', { exact: true }).fill('/pending/new');
+    await replaceText('created');
+    await button('Review and create…').click();
+    const finishWrite = await confirmAndGoBack('Create', 'save');
+    await finishWrite();
+    expect(await storedValue('/pending/new')).to.equal('created');
+    expect(await page.evaluate('location.hash')).to.equal('#prefix=%2F');
+  });
+
   it('a schema violation is shown before saving, or after it if the schema is newer, and the text is kept', async () => {
     await set('/checked/size', '50');
     await open('key', '/checked/size');
