@@ -103,6 +103,8 @@ export function ChangeList({ entries, showsKeys = false, actionsOf }: ChangeList
                   </p>
                 )}
                 <DiffView
+                  // Drops a loaded diff when a new policy masks it.
+                  key={change.diff.state}
                   diff={change.diff}
                   load={reveal => call('historyDiff', { key: change.key, rev, reveal })}
                 />

@@ -343,6 +343,16 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     expect(await page.content()).not.to.contain('hunter3');
   });
 
+  it('a loaded diff is hidden when a new policy makes its key sensitive', async () => {
+    await set('/late-policy/token', `hunter4${'x'.repeat(10_000)}`);
+    await open('key', '/late-policy/token', '&history');
+    await button('Show diff').click();
+    await shows('hunter4');
+    await cluster.admin.setPolicy('/late-policy/', { sensitive: ['token'] });
+    await shows('Sensitive value');
+    expect(await page.locator('main').textContent()).not.to.contain('hunter4');
+  });
+
   it('the history of a prefix has authors and messages, and a rollback is one revision', async () => {
     const rev = await set('/undo/a', 'good');
     await cluster.admin.set('/undo/a', 'bad', { message: 'try <b>this</b>' });
