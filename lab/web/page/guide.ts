@@ -27,6 +27,10 @@ export function showWelcome(isLab: boolean): void {
   );
 }
 
+export function showNotFound(name: string): void {
+  showNotice(`There is nothing at #${name}. The buttons above lead to everything that there is.`);
+}
+
 export function showNotice(text: string): void {
   showGuide(html('p', {}, text));
 }

@@ -5,7 +5,7 @@ import { parseRoute, type Route } from '../address.ts';
 import type { LiveLab } from '../live.ts';
 import { Sandbox } from '../sandbox.ts';
 import { button, elementById, html } from './dom.ts';
-import { showNotice, showWelcome } from './guide.ts';
+import { showNotFound, showNotice, showWelcome } from './guide.ts';
 import { Picture } from './picture.ts';
 
 /** A new cluster runs for this many milliseconds before it is shown, so that it has just elected its first leader. */
@@ -120,7 +120,7 @@ async function route(): Promise<void> {
       showNotice('These nodes run in your browser. Kill the leader, and see which node follows.');
       return;
     case 'nothing':
-      showNotice(`There is nothing at #${target.name}. The buttons above lead to everything that there is.`);
+      showNotFound(target.name);
       return;
   }
   const showView = await loadView(target).catch(() => showLoadError);

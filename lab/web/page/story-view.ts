@@ -1,6 +1,6 @@
 import { ScenarioPlayer } from '../scenario-play.ts';
 import { html } from './dom.ts';
-import { showGuide, showNotice } from './guide.ts';
+import { showGuide, showNotFound } from './guide.ts';
 import type { Picture } from './picture.ts';
 
 /** A scenario that can be opened, as `lab/web/scenarios/index.json` lists it. */
@@ -16,7 +16,7 @@ let stories: readonly Story[] = [];
 export async function loadStory(picture: Picture, name: string): Promise<() => void> {
   if (stories.length === 0) stories = await (await fetch('lab/web/scenarios/index.json')).json();
   const story = stories.find(candidate => candidate.name === name);
-  if (story === undefined) return () => showNotice(`There is nothing at #${name}.`);
+  if (story === undefined) return () => showNotFound(name);
   const response = await fetch(`lab/web/scenarios/${name}.txt`);
   const player = new ScenarioPlayer(story.stage, await response.text());
   let shownLine = -1;
