@@ -160,24 +160,28 @@ async function printLines(
   let keys = 0;
   let binaryKeyCount = 0;
   let leasedCount = 0;
-  for await (const { key, value, lease } of read(from)) {
-    if (lease !== undefined && flags.leased !== true) {
-      leasedCount += 1;
-      continue;
+  try {
+    for await (const { key, value, lease } of read(from)) {
+      if (lease !== undefined && flags.leased !== true) {
+        leasedCount += 1;
+        continue;
+      }
+      const content = flags.base64
+        ? { base64: Buffer.from(decodeBinaryValue(value ?? '')).toString('base64') }
+        : { value };
+      const exportedKey = exportedKeyOf(key);
+      const needsKeyBytes = flags.base64 === true && isBinaryKey(exportedKey);
+      const keyBase64 = needsKeyBytes ? Buffer.from(keyToBytes(exportedKey)).toString('base64') : undefined;
+      if (needsKeyBytes) binaryKeyCount += 1;
+      if (!lines.write({ key: exportedKey, ...content, lease, keyBase64 })) await once(lines, 'drain');
+      keys += 1;
+      progress.update(() => `${formatCount(keys, 'key')} exported`);
     }
-    const content = flags.base64
-      ? { base64: Buffer.from(decodeBinaryValue(value ?? '')).toString('base64') }
-      : { value };
-    const exportedKey = exportedKeyOf(key);
-    const needsKeyBytes = flags.base64 === true && isBinaryKey(exportedKey);
-    const keyBase64 = needsKeyBytes ? Buffer.from(keyToBytes(exportedKey)).toString('base64') : undefined;
-    if (needsKeyBytes) binaryKeyCount += 1;
-    if (!lines.write({ key: exportedKey, ...content, lease, keyBase64 })) await once(lines, 'drain');
-    keys += 1;
-    progress.update(() => `${formatCount(keys, 'key')} exported`);
+  } finally {
+    // Ending the stream also detaches it from standard output.
+    lines.end();
+    await once(output, 'end');
   }
-  lines.end();
-  await once(output, 'end');
   progress.end();
   if (binaryKeyCount > 0 && !flags.quiet)
     printError(

@@ -37,6 +37,16 @@ describe('raftline export and import', () => {
     await client.close();
   }
 
+  it('an export that fails leaves no listener on standard output', async () => {
+    const pipeCount = () => process.stdout.listenerCount('unpipe');
+    const before = pipeCount();
+    await fill(KEYS);
+    // Stage 0 keeps no history.
+    const { status, err } = await runInProcess(['export', '--rev', '1', ...address]);
+    expect(status, err).to.not.equal(0);
+    expect(pipeCount()).to.equal(before);
+  });
+
   it('importing an export restores every key and value exactly', async () => {
     await fill(KEYS);
     const { status, out, err } = await raftline(['export', ...address]);
