@@ -103,10 +103,10 @@ describe('unauthenticated clients', function () {
           });
         }
         await eventually('those beyond the budget are closed', () => closed >= 20, 10_000);
-        for (const client of [user, await logIn('root')])
-          expect(await client.request({ op: 'set', key: '/a', value: VALUE }, DEADLINE_MS)).to.include({
-            ok: true,
-          });
+        for (const client of [user, await logIn('root')]) {
+          const reply = await client.request({ op: 'set', key: '/a', value: VALUE }, DEADLINE_MS);
+          expect(reply.ok, JSON.stringify(reply)).to.equal(true);
+        }
         await eventually(
           'the budget of users is untouched',
           async () => (await node.metric('raftline_received_bytes')) === 0,
@@ -128,9 +128,10 @@ describe('unauthenticated clients', function () {
         { op: 'auth', user: 'lines', password: 'lines' },
         { op: 'set', key: '/a', value: VALUE, timeout: DEADLINE_MS },
       );
-      return (await client.readReplies(2, DEADLINE_MS)).every(({ ok }) => ok);
+      return client.readReplies(2, DEADLINE_MS);
     };
-    expect(await Promise.all(Array.from({ length: 24 }, write))).to.not.include(false);
+    for (const reply of (await Promise.all(Array.from({ length: 24 }, write))).flat())
+      expect(reply.ok, JSON.stringify(reply)).to.equal(true);
   });
 
   long.it('the first calls on a gRPC connection may carry large requests', async () => {
