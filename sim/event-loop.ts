@@ -10,8 +10,10 @@ export interface EventLoopOptions {
   readonly rng: Rng;
   /** The rate of the node's clock; 1 means no drift. */
   readonly rate: number;
+  /** The wall-clock time at which the timeline starts; the epoch by default. */
+  readonly startDate?: number;
   readonly onThrow: (error: unknown) => void;
-  readonly afterCallback: () => void;
+  readonly afterCallback?: () => void;
 }
 
 /**
@@ -25,7 +27,8 @@ export class EventLoop {
   readonly #startedAt: number;
   isStopped = false;
   isPaused = false;
-  #immediates: (() => void)[] = [];
+  readonly #immediates: (() => void)[] = [];
+  readonly #sends: (() => void)[] = [];
   #isCheckScheduled = false;
   #deferredTimers: (() => void)[] = [];
   #deferredIo: (() => void)[] = [];
@@ -34,9 +37,10 @@ export class EventLoop {
     this.#options = options;
     this.#startedAt = options.timeline.now;
     this.clock = {
-      date: () => Math.floor(options.timeline.now / MS),
+      date: () => (options.startDate ?? 0) + Math.floor(options.timeline.now / MS),
       now: () => ((options.timeline.now - this.#startedAt) / MS) * options.rate,
-      soon: run => this.#runSoon(run),
+      soon: run => this.#runSoon(this.#immediates, run),
+      sendSoon: run => this.#runSoon(this.#sends, run),
       after: (delayMs, run) => this.#startTimer(delayMs, run, false),
       every: (delayMs, run) => this.#startTimer(delayMs, run, true),
     };
@@ -48,10 +52,16 @@ export class EventLoop {
     else this.#run(run);
   }
 
+  /** Runs a callback as an event of its own, so that promises settle before and after it, as they do in Node.js. */
+  poll(run: () => void): void {
+    this.#options.timeline.after(0, () => this.runIoCallback(run));
+  }
+
   /** Ends the process. No callback runs after this. */
   end(): void {
     this.isStopped = true;
-    this.#immediates = [];
+    this.#immediates.length = 0;
+    this.#sends.length = 0;
     this.#deferredTimers = [];
     this.#deferredIo = [];
   }
@@ -68,11 +78,12 @@ export class EventLoop {
     const ioCallbacks = this.#deferredIo;
     this.#deferredTimers = [];
     this.#deferredIo = [];
-    for (const run of timers) this.#run(run);
     const polledCount = this.#options.rng.below(ioCallbacks.length + 1);
-    for (const run of ioCallbacks.slice(0, polledCount)) this.#run(run);
-    if (this.#immediates.length > 0) this.#runImmediates();
-    for (const run of ioCallbacks.slice(polledCount)) this.#run(run);
+    const check = (): void => {
+      if (this.#isCheckScheduled) this.#runImmediates();
+    };
+    ioCallbacks.splice(polledCount, 0, check);
+    for (const run of [...timers, ...ioCallbacks]) this.poll(run);
   }
 
   #run(run: () => void): void {
@@ -82,12 +93,12 @@ export class EventLoop {
     } catch (error) {
       this.#options.onThrow(error);
     }
-    this.#options.afterCallback();
+    this.#options.afterCallback?.();
   }
 
-  #runSoon(run: () => void): void {
+  #runSoon(queue: (() => void)[], run: () => void): void {
     if (this.isStopped) return;
-    this.#immediates.push(run);
+    queue.push(run);
     if (this.#isCheckScheduled) return;
     this.#isCheckScheduled = true;
     const { timeline, rng } = this.#options;
@@ -98,9 +109,8 @@ export class EventLoop {
 
   #runImmediates(): void {
     this.#isCheckScheduled = false;
-    const immediates = this.#immediates;
-    this.#immediates = [];
-    for (const run of immediates) this.#run(run);
+    for (const run of this.#immediates.splice(0)) this.#run(run);
+    for (const run of this.#sends.splice(0)) this.#run(run);
   }
 
   #startTimer(delayMs: number, run: () => void, isRepeated: boolean): Timer {

@@ -356,6 +356,10 @@ class WorldClock implements Clock {
     });
   }
 
+  sendSoon(run: () => void): void {
+    this.soon(run);
+  }
+
   after(milliseconds: number, run: () => void): Timer {
     let isStopped = false;
     this.#world.after(this.#id, milliseconds, () => {

@@ -19,6 +19,10 @@ export class Timeline {
     return this.#now;
   }
 
+  get isEmpty(): boolean {
+    return this.#heap.length === 0;
+  }
+
   after(delayUs: number, run: () => void): ScheduledEvent {
     const event = { at: this.#now + Math.max(0, Math.round(delayUs)), order: this.#order, run };
     this.#order += 1;

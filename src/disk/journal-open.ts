@@ -1,7 +1,8 @@
 import { accessSync, constants, existsSync } from 'node:fs';
-import { type Clock, systemClock } from '../ports/clock.ts';
+import type { Clock } from '../ports/clock.ts';
 import { emitEvent } from '../ports/events.ts';
 import type { RecoveredState } from '../ports/storage.ts';
+import { systemClock } from '../ports/system-clock.ts';
 import type { Position } from '../raft/log.ts';
 import type { LevelHold } from '../state/command-levels.ts';
 import { Store } from '../state/store.ts';

@@ -1,5 +1,7 @@
-import { createServer, type Server, type Socket } from 'node:net';
+import type { Server, Socket } from 'node:net';
+import type { Clock, Timer } from '../ports/clock.ts';
 import { logger } from '../ports/events.ts';
+import { type Platform, systemPlatform } from '../ports/platform.ts';
 import type { MetricsRecorder, Responder, Service } from '../ports/requests.ts';
 import type { Address } from '../wire/address.ts';
 import type { Request } from '../wire/ops.ts';
@@ -44,6 +46,8 @@ export interface ProtocolListener {
 }
 
 export interface ServerOptions {
+  /** The real clock and network by default. */
+  readonly platform?: Platform;
   /** By default, connections are plaintext and peers are not authenticated. */
   readonly security?: Security;
   /** How long a connection may stall in the middle of a line before it is closed. */
@@ -78,6 +82,8 @@ const MAX_ANONYMOUS_BYTES = 67_108_864;
  * protocol. It is then handed to a protocol adapter in src/api, which submits its requests through `serve`.
  */
 export abstract class Frontend {
+  readonly platform: Platform;
+  readonly clock: Clock;
   readonly service: Service;
   readonly security: Security;
   #peers: PeerAcceptor | undefined;
@@ -99,12 +105,14 @@ export abstract class Frontend {
   readonly #maxConnections: number;
   #maxClients = 0;
   #onClientsClosed: (() => void) | undefined;
-  #sweepTimer: NodeJS.Timeout | undefined;
+  #sweepTimer: Timer | undefined;
   #isClosing = false;
   #port: number | undefined;
   #ratePeriodStartedAt = 0;
 
   constructor(service: Service, options: ServerOptions = {}) {
+    this.platform = options.platform ?? systemPlatform;
+    this.clock = this.platform.clock;
     this.service = service;
     this.security = options.security ?? NO_SECURITY;
     const { maxReceivedBytes = boundedByHeap(DEFAULT_MAX_RECEIVED_BYTES) } = options;
@@ -120,7 +128,7 @@ export abstract class Frontend {
       keepAlive: true,
       keepAliveInitialDelay: TCP_KEEP_ALIVE_MS,
     };
-    this.#server = createServer(socketOptions, socket => this.#accept(socket));
+    this.#server = this.platform.network.createServer(socketOptions, socket => this.#accept(socket));
     this.#maxConnections = options.maxConnections ?? 16_384;
     this.#server.on('drop', () => this.log('connection dropped: too many connections'));
   }
@@ -189,7 +197,7 @@ export abstract class Frontend {
   }
 
   now(): number {
-    return performance.now();
+    return this.clock.now();
   }
 
   /** The main port, once it is open. */
@@ -205,7 +213,7 @@ export abstract class Frontend {
     this.overflowConnections = new OverflowConnections(this.#maxClients);
     // Plus one, because a new overflow connection is accepted before the oldest is evicted.
     this.#server.maxConnections = this.#maxClients + this.#reservedSlots + 1;
-    this.#sweepTimer = setInterval(() => this.#sweep(), SWEEP_INTERVAL_MS).unref();
+    this.#sweepTimer = this.clock.every(SWEEP_INTERVAL_MS, () => this.#sweep());
     return port;
   }
 
@@ -336,14 +344,14 @@ export abstract class Frontend {
     for (const connection of this.#lineConnections) if (!connection.isPeer) connection.shutDown();
     for (const { socket } of this.#sniffingConnections) socket.destroy();
     for (const listener of this.listeners) listener.shutDown();
-    const timer = setTimeout(() => this.#onClientsClosed?.(), SHUTDOWN_TIMEOUT_MS);
+    const timer = this.clock.after(SHUTDOWN_TIMEOUT_MS, () => this.#onClientsClosed?.());
     if (this.connections > 0) await clientsClosed;
-    clearTimeout(timer);
+    timer.stop();
     for (const connection of this.#lineConnections) connection.destroy();
     for (const { socket } of this.#httpConnections) socket.destroy();
     await closed;
     for (const listener of this.listeners) listener.close();
-    clearInterval(this.#sweepTimer);
+    this.#sweepTimer?.stop();
     this.security.close();
   }
 }

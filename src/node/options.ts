@@ -1,4 +1,6 @@
+import type { openJournal } from '../disk/journal-open.ts';
 import type { ServerOptions } from '../net/frontend.ts';
+import type { MemoryMonitor } from '../ports/memory.ts';
 import type { Timing } from '../raft/core.ts';
 import type { CompactionLimits } from '../replica/compaction.ts';
 import type { NodeView } from '../replica/view.ts';
@@ -47,6 +49,10 @@ export interface NodeOptions extends ServerOptions {
    * outside that list time to connect and reveal that the node has lost its data. 0 by default.
    */
   readonly bootstrapDelayMs?: number;
+  /** From stage 4: replaces the real file system and the directory lock, in a simulation. */
+  readonly openJournal?: typeof openJournal;
+  /** From stage 4: the heap of this process by default. */
+  readonly memory?: MemoryMonitor;
 }
 
 export interface ListenAddresses {

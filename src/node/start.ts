@@ -5,7 +5,8 @@ import { boundedByHeap, Heap } from '../net/heap.ts';
 import { NO_SECURITY } from '../net/security.ts';
 import { raftCodec } from '../peers/codec.ts';
 import { queryNode } from '../peers/query-node.ts';
-import { PacedClock, systemClock } from '../ports/clock.ts';
+import { PacedClock } from '../ports/clock.ts';
+import { systemPlatform } from '../ports/platform.ts';
 import { DEFAULT_TIMING, type Timing } from '../raft/core.ts';
 import type { Vote } from '../raft/log.ts';
 import { MAX_SNAPSHOT_INTERVAL_BYTES, NO_COMPACTION } from '../replica/compaction.ts';
@@ -154,7 +155,7 @@ async function drainForwardedRequests(node: RaftNode): Promise<void> {
 
 /** Starts a node of a stage that keeps a log, from its data directory. */
 export async function startRaftNode(options: NodeOptions, stage: RaftStage): Promise<RunningNode> {
-  const { id, nodes, data } = options;
+  const { id, nodes, data, platform = systemPlatform } = options;
   if (data === undefined)
     rejectRequest('BAD_REQUEST', `stage ${stage.number} needs a data directory: pass --data DIR`);
   if (nodes !== undefined && !nodes.some(node => node.id === id)) {
@@ -162,7 +163,8 @@ export async function startRaftNode(options: NodeOptions, stage: RaftStage): Pro
   }
   const bounds = resolveLimits(options, stage);
   const identity = { node: id, ...(nodes === undefined ? {} : { cluster: deriveClusterId(nodes) }) };
-  const journal = await openJournal(data, identity, {
+  const journal = await (options.openJournal ?? openJournal)(data, identity, {
+    clock: platform.clock,
     maxHistoryCharacters: bounds.history.characters,
     maxDecodedBytes: boundedByHeap(Number.POSITIVE_INFINITY),
     ...(options.segmentBytes !== undefined && { segmentBytes: options.segmentBytes }),
@@ -175,7 +177,7 @@ export async function startRaftNode(options: NodeOptions, stage: RaftStage): Pro
     }
     assertSameFixedLeader(data, stage, vote);
     const dial = await createDialer(options);
-    const clock = new PacedClock(systemClock);
+    const clock = new PacedClock(platform.clock);
     const { security = NO_SECURITY, peerProxy } = options;
     const nodeOptions = {
       id,
@@ -185,7 +187,7 @@ export async function startRaftNode(options: NodeOptions, stage: RaftStage): Pro
       codec: raftCodec,
       queryStatus: createStatusQuery(options),
       clock,
-      random: Math.random,
+      random: platform.random,
       tokenTtlMs: options.tokenTtlMs,
       security,
       peerProxy,
@@ -193,7 +195,7 @@ export async function startRaftNode(options: NodeOptions, stage: RaftStage): Pro
       holdsLevel: options.holdsLevel,
       bootstrapDelayMs: options.bootstrapDelayMs,
       server: () => server,
-      memory: new Heap(),
+      memory: options.memory ?? new Heap(),
     };
     const node = new RaftNode(nodeOptions, formatAddress(options.listen));
     const server: LineServer = new LineServer(node.requests, options);

@@ -1,5 +1,5 @@
-import { sendSoon } from '../ports/clock.ts';
 import { logger } from '../ports/events.ts';
+import { systemClock } from '../ports/system-clock.ts';
 import type { Frame } from '../ports/transport.ts';
 import { jsonBytesOf } from '../wire/json.ts';
 import { utf8Bytes } from '../wire/text.ts';
@@ -118,7 +118,7 @@ export class Outbox<Encoded> {
   #scheduleFlush(): void {
     if (this.#isFlushScheduled || this.#write === undefined) return;
     this.#isFlushScheduled = true;
-    sendSoon(() => {
+    systemClock.sendSoon(() => {
       this.#isFlushScheduled = false;
       this.#flush();
     });

@@ -1,5 +1,3 @@
-import { MAX_TIMER_MS } from '../wire/limits.ts';
-
 /**
  * How long one kind of background work may run in an event-loop iteration. Several kinds and a garbage collection can
  * share an iteration, so a request may wait for a multiple of this.
@@ -10,7 +8,7 @@ export interface Timer {
   stop(): void;
 }
 
-/** Time and timers. A node has no other source of either, so that a simulation can control both. */
+/** Time and timers. Nodes and clients have no other source of either, so that a simulation can control both. */
 export interface Clock {
   /** Wall-clock time in milliseconds since the epoch. It can jump, so never use it for timeouts. */
   date(): number;
@@ -18,26 +16,35 @@ export interface Clock {
   now(): number;
   /** Runs a callback at the end of this event-loop iteration, after all pending input. */
   soon(callback: () => void): void;
-  /** Like `setTimeout`. */
+  /**
+   * Runs a callback after all `soon` callbacks of this iteration, so that the messages that they produce leave in one
+   * write, and without waiting for the next iteration.
+   */
+  sendSoon(callback: () => void): void;
+  /** Like `setTimeout`. A delay is capped at `MAX_TIMER_MS`. */
   after(milliseconds: number, callback: () => void): Timer;
   /** Like `setInterval`. */
   every(milliseconds: number, callback: () => void): Timer;
 }
 
-/** The clock and the event loop of the process. Its timers do not keep the process alive. */
-export const systemClock: Clock = {
-  date: () => Date.now(),
-  now: () => performance.now(),
-  soon: decideSoon,
-  after(milliseconds, callback) {
-    const timer = setTimeout(callback, Math.min(milliseconds, MAX_TIMER_MS)).unref();
-    return { stop: () => clearTimeout(timer) };
-  },
-  every(milliseconds, callback) {
-    const timer = setInterval(callback, Math.min(milliseconds, MAX_TIMER_MS)).unref();
-    return { stop: () => clearInterval(timer) };
-  },
-};
+/** Resolves after this many milliseconds, or at once when the signal is aborted. */
+export function sleep(clock: Clock, milliseconds: number, signal?: AbortSignal): Promise<void> {
+  if (signal?.aborted) return Promise.resolve();
+  return new Promise(resolve => {
+    const done = (): void => {
+      timer.stop();
+      signal?.removeEventListener('abort', done);
+      resolve();
+    };
+    const timer = clock.after(milliseconds, done);
+    signal?.addEventListener('abort', done);
+  });
+}
+
+/** Resolves once the event loop has handled its pending input. Long work calls this between time slices. */
+export function yieldToEventLoop(clock: Clock): Promise<void> {
+  return new Promise(resolve => clock.soon(resolve));
+}
 
 /**
  * A clock whose timers can be slowed down while they run, so that a person can follow what a node does. `now` is not
@@ -47,6 +54,7 @@ export class PacedClock implements Clock {
   readonly date: Clock['date'];
   readonly now: Clock['now'];
   readonly soon: Clock['soon'];
+  readonly sendSoon: Clock['sendSoon'];
   readonly #clock: Clock;
   readonly #intervalRestarts = new Set<() => void>();
   #pace = 1;
@@ -56,6 +64,7 @@ export class PacedClock implements Clock {
     this.date = clock.date.bind(clock);
     this.now = clock.now.bind(clock);
     this.soon = clock.soon.bind(clock);
+    this.sendSoon = clock.sendSoon.bind(clock);
   }
 
   /** Sets the timer speed: 1 is real time, and 0.1 is ten times slower. */
@@ -83,47 +92,5 @@ export class PacedClock implements Clock {
         timer?.stop();
       },
     };
-  }
-}
-
-let decideQueue: (() => void)[] = [];
-let sendQueue: (() => void)[] = [];
-let isFlushScheduled = false;
-
-/** Runs a callback at the end of this event-loop iteration, after all pending input. */
-export function decideSoon(callback: () => void): void {
-  decideQueue.push(callback);
-  scheduleFlush();
-}
-
-/**
- * Runs a callback after all `decideSoon` callbacks, so that the messages of one iteration leave in one write. A
- * separate `setImmediate` would delay the write until the next iteration.
- */
-export function sendSoon(callback: () => void): void {
-  sendQueue.push(callback);
-  scheduleFlush();
-}
-
-function scheduleFlush(): void {
-  if (isFlushScheduled) return;
-  isFlushScheduled = true;
-  setImmediate(flushQueues);
-}
-
-function flushQueues(): void {
-  isFlushScheduled = false;
-  // Callbacks added to `decideQueue` from here on run in the next iteration.
-  const decisions = decideQueue;
-  decideQueue = [];
-  try {
-    for (let callback = decisions.shift(); callback !== undefined; callback = decisions.shift()) callback();
-    const sends = sendQueue;
-    sendQueue = [];
-    for (const callback of sends) callback();
-  } finally {
-    // If a callback throws, the remaining ones run in the next iteration.
-    if (decisions.length > 0) decideQueue = [...decisions, ...decideQueue];
-    if (decisions.length > 0 || sendQueue.length > 0) scheduleFlush();
   }
 }

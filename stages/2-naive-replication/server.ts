@@ -6,8 +6,8 @@ import type { NodeInspector, NodeOptions, RunningNode } from '../../src/node/opt
 import { createDialer, listen } from '../../src/node/transports.ts';
 import { type ForwardMessage, isForwardMessage, RequestForwarder } from '../../src/peers/forwarding.ts';
 import { type Dial, Peers } from '../../src/peers/peers.ts';
-import { systemClock } from '../../src/ports/clock.ts';
 import type { Responder, Service } from '../../src/ports/requests.ts';
+import { systemClock } from '../../src/ports/system-clock.ts';
 import type { Codec, TransportListener } from '../../src/ports/transport.ts';
 import { notLeader } from '../../src/replica/leadership.ts';
 import { keysView } from '../../src/replica/view.ts';

@@ -96,13 +96,13 @@ function mayImport(file: string, imported: string): boolean {
       if (adapterOf(file) && adapterOf(imported)) return adapterOf(file) === adapterOf(imported);
       return to === 'src' && (fromModule === toModule || isBelow(toModule, fromModule));
     case 'client':
-      return to === 'client' || imported.startsWith('src/wire/');
+      return to === 'client' || /^src\/(wire|ports)\//.test(imported);
     case 'stages':
       // The stage lists import every stage.
       if (!/^stages\/\d/.test(file)) return ['src', 'stages'].includes(to);
       return ['src', 'client'].includes(to) || mayImportStage(fromModule, imported);
     case 'sim':
-      return ['sim', 'src', 'stages'].includes(to);
+      return ['sim', 'client', 'src', 'stages'].includes(to);
     case 'cli':
       return ['cli', 'client', 'src'].includes(to) || imported === 'stages/stages.ts';
     case 'lab':
@@ -123,7 +123,7 @@ function adapterOf(file: string): string | undefined {
 
 function mayImportInLab(part: string, imported: string): boolean {
   const allowed: Readonly<Record<string, readonly string[]>> = {
-    cluster: ['lab/cluster/', 'cli/', 'client/', 'src/wire/', 'stages/stages.ts'],
+    cluster: ['lab/cluster/', 'cli/', 'client/', 'src/wire/', 'src/ports/', 'stages/stages.ts'],
     web: ['lab/web/', 'sim/', 'src/', 'stages/', ...LAB_COMMANDS],
     exercises: ['lab/exercises/', 'lab/cluster/', 'cli/', 'sim/', 'src/'],
     judge: ['lab/judge/', 'lab/cluster/', 'cli/', 'sim/', 'src/wire/', 'stages/stages.ts'],

@@ -138,6 +138,7 @@ describe('the simulated process', () => {
     advanceTime(timeline, 100);
     expect(seen).to.deep.equal([]);
     process.resume();
+    advanceTime(timeline, 1);
     expect(seen).to.deep.equal(['tick', 'message']);
   });
 

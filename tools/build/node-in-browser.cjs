@@ -84,6 +84,7 @@ module.exports = {
   'node:path': { join, dirname },
   'node:perf_hooks': {},
   'node:stream': { Transform: class {} },
+  'node:timers': {},
   'node:url': { fileURLToPath: () => '/raftline/dist/simulator.js' },
   'node:util': { isDeepStrictEqual, format: missing },
   'node:v8': { getHeapStatistics: () => ({ heap_size_limit: 2 ** 32, used_heap_size: 0 }) },

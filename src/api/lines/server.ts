@@ -2,7 +2,6 @@ import type { Socket } from 'node:net';
 import type { Account } from '../../net/anonymous-clients.ts';
 import { Frontend } from '../../net/frontend.ts';
 import { FlushThreshold } from '../../net/output.ts';
-import { sendSoon } from '../../ports/clock.ts';
 import { Connection, type ConnectionHost } from './connection.ts';
 
 const MAX_FLUSHES_PER_TICK = 1_024;
@@ -17,14 +16,14 @@ export class LineServer extends Frontend implements ConnectionHost {
   }
 
   flushLater(connection: Connection): void {
-    if (this.#flushQueue.length === 0) sendSoon(this.#flush);
+    if (this.#flushQueue.length === 0) this.clock.sendSoon(this.#flush);
     this.#flushQueue.push(connection);
   }
 
   /** Bounded per event-loop iteration, so that an event with very many watchers does not stall other clients. */
   readonly #flush = (): void => {
     const connections = this.#flushQueue.splice(0, MAX_FLUSHES_PER_TICK);
-    if (this.#flushQueue.length > 0) sendSoon(this.#flush);
+    if (this.#flushQueue.length > 0) this.clock.sendSoon(this.#flush);
     for (const connection of connections) connection.flush();
   };
 }

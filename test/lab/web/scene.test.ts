@@ -193,6 +193,7 @@ describe('slow motion', () => {
       date: () => 0,
       now: () => 7,
       soon: run => run(),
+      sendSoon: run => run(),
       after: recordInterval,
       every: recordInterval,
     };

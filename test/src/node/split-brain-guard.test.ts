@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { isNewerInstance, newInstanceId } from '../../../src/disk/instance-id.ts';
 import { type LocalCluster, SplitBrainGuard } from '../../../src/node/split-brain-guard.ts';
-import { systemClock } from '../../../src/ports/clock.ts';
+import { systemClock } from '../../../src/ports/system-clock.ts';
 import { failure } from '../../../src/wire/errors.ts';
 import { failed, type Outcome } from '../../../src/wire/reply.ts';
 

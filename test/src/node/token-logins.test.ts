@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { generateTokenKey } from '../../../src/net/signed-tokens.ts';
 import { TokenLogins } from '../../../src/node/token-logins.ts';
-import { systemClock } from '../../../src/ports/clock.ts';
+import { systemClock } from '../../../src/ports/system-clock.ts';
 import { Store } from '../../../src/state/store.ts';
 import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
 import { cheapHash } from '../../shared/passwords.ts';

@@ -4,7 +4,7 @@ import { expect } from 'chai';
 import type { LineServer } from '../../../src/api/lines/server.ts';
 import { RaftNode } from '../../../src/node/raft-node.ts';
 import { raftCodec } from '../../../src/peers/codec.ts';
-import { systemClock } from '../../../src/ports/clock.ts';
+import { systemClock } from '../../../src/ports/system-clock.ts';
 import { Raft } from '../../../stages/8-membership/raft.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { FaultyDisk } from '../disk/faulty-disk.ts';

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { type ForwardMessage, RequestForwarder } from '../../../src/peers/forwarding.ts';
-import { systemClock } from '../../../src/ports/clock.ts';
 import type { Responder } from '../../../src/ports/requests.ts';
+import { systemClock } from '../../../src/ports/system-clock.ts';
 import type { Request } from '../../../src/wire/ops.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
 

@@ -1,20 +1,22 @@
 import { once } from 'node:events';
 import { expect } from 'chai';
-import { decideSoon, sendSoon } from '../../../src/ports/clock.ts';
+import { systemClock } from '../../../src/ports/system-clock.ts';
+
+const { soon, sendSoon } = systemClock;
 
 /** Resolves in the next event-loop iteration. */
 const nextIteration = () => new Promise(resolve => setImmediate(resolve));
 
 describe('the end of an event-loop iteration', () => {
-  it('decideSoon callbacks run before sendSoon callbacks, and a nested decideSoon waits one iteration', async () => {
+  it('soon callbacks run before sendSoon callbacks, and a nested soon waits one iteration', async () => {
     const done: string[] = [];
     sendSoon(() => done.push('send 1'));
-    decideSoon(() => {
+    soon(() => {
       done.push('decide 1');
       sendSoon(() => done.push('send 2'));
-      decideSoon(() => done.push('decide 3'));
+      soon(() => done.push('decide 3'));
     });
-    decideSoon(() => done.push('decide 2'));
+    soon(() => done.push('decide 2'));
     expect(done).to.deep.equal([]);
     await nextIteration();
     expect(done).to.deep.equal(['decide 1', 'decide 2', 'send 1', 'send 2']);
@@ -28,10 +30,10 @@ describe('the end of an event-loop iteration', () => {
     process.removeAllListeners('uncaughtException');
     try {
       const uncaught = once(process, 'uncaughtException');
-      decideSoon(() => {
+      soon(() => {
         throw new Error('a fault');
       });
-      decideSoon(() => done.push('decide'));
+      soon(() => done.push('decide'));
       sendSoon(() => done.push('send'));
       const [error] = (await uncaught) as [Error];
       expect(error.message).to.equal('a fault');

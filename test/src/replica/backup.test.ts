@@ -34,6 +34,7 @@ describe('a backup whose client does not read', () => {
       date: () => 0,
       now: () => 0,
       soon: defer,
+      sendSoon: defer,
       after: (_, run) => defer(run),
       every: (_, run) => defer(run),
     };

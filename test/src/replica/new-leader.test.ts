@@ -47,6 +47,7 @@ class SingleNode {
         date: () => 0,
         now: () => this.#now,
         soon: run => void this.#callbacks.push(run),
+        sendSoon: run => void this.#callbacks.push(run),
         after: noopTimer,
         every: (_interval, run) => {
           this.#timers.push(run);

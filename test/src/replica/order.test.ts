@@ -29,7 +29,14 @@ describe('stage 4: requests that a node answers from its own store', () => {
         snapshots: {},
       } as unknown as Storage<Store>,
       transport: { send: () => true, isUp: () => true },
-      clock: { date: () => 0, now: () => 0, soon: () => {}, after: noopTimer, every: noopTimer },
+      clock: {
+        date: () => 0,
+        now: () => 0,
+        soon: () => {},
+        sendSoon: () => {},
+        after: noopTimer,
+        every: noopTimer,
+      },
       random: () => 0.5,
     });
     const outcomes: string[] = [];

@@ -1,6 +1,7 @@
 import { expect } from 'chai';
-import { type Clock, systemClock } from '../../../src/ports/clock.ts';
+import type { Clock } from '../../../src/ports/clock.ts';
 import type { Client } from '../../../src/ports/requests.ts';
+import { systemClock } from '../../../src/ports/system-clock.ts';
 import { MAX_QUEUED_READS } from '../../../src/replica/range-reads.ts';
 import { Reads } from '../../../src/replica/reads.ts';
 import { apply } from '../../../src/state/commands.ts';

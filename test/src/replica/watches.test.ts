@@ -34,6 +34,7 @@ class ManualClock {
       return this.time;
     },
     soon: run => void this.due.push(run),
+    sendSoon: run => void this.due.push(run),
     after: (_, run) => {
       this.timers.push(run);
       return { stop: () => {} };

@@ -39,6 +39,7 @@ function firstReadIndexIds(randomValue: number): readonly number[] {
       date: () => 0,
       now: () => 0,
       soon: run => void callbacks.push(run),
+      sendSoon: run => void callbacks.push(run),
       after: noopTimer,
       every: noopTimer,
     },

@@ -1,0 +1,46 @@
+import type { ScryptOptions } from 'node:crypto';
+import dns from 'node:dns';
+import {
+  connect,
+  createServer,
+  type Server,
+  type ServerOpts,
+  type Socket,
+  type TcpNetConnectOpts,
+} from 'node:net';
+import type { Clock } from './clock.ts';
+import { systemClock } from './system-clock.ts';
+
+/** TCP and DNS, with the interfaces of `node:net` and `node:dns`. */
+export interface Network {
+  connect(options: TcpNetConnectOpts, onConnect?: () => void): Socket;
+  createServer(options: ServerOpts, onConnection?: (socket: Socket) => void): Server;
+  readonly lookup: typeof dns.lookup;
+}
+
+/**
+ * Everything that makes one run of a node or a client differ from the next, apart from its files. The simulator has the
+ * other implementation (sim/host.ts), and `npm run check` keeps `src` and `client` from going around it.
+ */
+export interface Platform {
+  readonly clock: Clock;
+  readonly network: Network;
+  /** A number in [0, 1), for jitter and for choosing among equals. Never use it for secrets. */
+  random(): number;
+  /** Derives a key from a password. The real one takes long on purpose, and runs on the thread pool. */
+  scrypt(password: string, salt: Buffer, length: number, options: ScryptOptions): Promise<Buffer>;
+}
+
+export const systemPlatform: Platform = {
+  clock: systemClock,
+  network: { connect, createServer, lookup: dns.lookup },
+  random: () => Math.random(),
+  scrypt: (password, salt, length, options) =>
+    new Promise((resolve, reject) => {
+      // Loaded only here, to keep the start of the CLI fast.
+      const { scrypt } = process.getBuiltinModule('node:crypto');
+      scrypt(password, salt, length, options, (error, key) =>
+        error === null ? resolve(key) : reject(error),
+      );
+    }),
+};

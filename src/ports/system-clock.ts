@@ -1,0 +1,65 @@
+import { performance } from 'node:perf_hooks';
+import timers from 'node:timers';
+import { MAX_TIMER_MS } from '../wire/limits.ts';
+import type { Clock, Timer } from './clock.ts';
+
+// An application's tests may fake the globals, but the nodes run in real time, and so must the client.
+const { clearTimeout, setImmediate, setInterval, setTimeout } = timers;
+
+function createSystemClock(keepsProcessAlive: boolean): Clock {
+  const toTimer = (timeout: NodeJS.Timeout): Timer => {
+    if (!keepsProcessAlive) timeout.unref();
+    return { stop: () => clearTimeout(timeout) };
+  };
+  return {
+    date: () => Date.now(),
+    now: () => performance.now(),
+    soon,
+    sendSoon,
+    after: (milliseconds, callback) => toTimer(setTimeout(callback, Math.min(milliseconds, MAX_TIMER_MS))),
+    every: (milliseconds, callback) => toTimer(setInterval(callback, Math.min(milliseconds, MAX_TIMER_MS))),
+  };
+}
+
+/** The real clock of a node. Its timers do not keep the process alive; the node's ports do. */
+export const systemClock: Clock = createSystemClock(false);
+
+/** The real clock of a client. Its timers keep the process alive, since the application is waiting for them. */
+export const foregroundClock: Clock = createSystemClock(true);
+
+let decideQueue: (() => void)[] = [];
+let sendQueue: (() => void)[] = [];
+let isFlushScheduled = false;
+
+function soon(callback: () => void): void {
+  decideQueue.push(callback);
+  scheduleFlush();
+}
+
+function sendSoon(callback: () => void): void {
+  sendQueue.push(callback);
+  scheduleFlush();
+}
+
+function scheduleFlush(): void {
+  if (isFlushScheduled) return;
+  isFlushScheduled = true;
+  setImmediate(flushQueues);
+}
+
+function flushQueues(): void {
+  isFlushScheduled = false;
+  // Callbacks added to `decideQueue` from here on run in the next iteration.
+  const decisions = decideQueue;
+  decideQueue = [];
+  try {
+    for (let callback = decisions.shift(); callback !== undefined; callback = decisions.shift()) callback();
+    const sends = sendQueue;
+    sendQueue = [];
+    for (const callback of sends) callback();
+  } finally {
+    // If a callback throws, the remaining ones run in the next iteration.
+    if (decisions.length > 0) decideQueue = [...decisions, ...decideQueue];
+    if (decisions.length > 0 || sendQueue.length > 0) scheduleFlush();
+  }
+}
