@@ -4,7 +4,7 @@ import { TRANSPORTS } from '../../src/node/options.ts';
 import { eventually, timeoutFactor } from '../shared/cluster.ts';
 import { LoadBalancer } from '../shared/load-balancer.ts';
 import { long } from '../shared/long.ts';
-import { TestCluster } from '../shared/test-cluster.ts';
+import { ProcessCluster } from '../shared/process-cluster.ts';
 
 /** The request timeout in milliseconds, long enough for a busy machine. */
 const REQUEST_TIMEOUT_MS = 30_000;
@@ -14,7 +14,7 @@ for (const transport of TRANSPORTS)
     `connections that a load balancer over ${transport} has silently dropped`,
     function () {
       this.timeout(60_000).slow(10_000);
-      const fixture = TestCluster.forSuite({ transport });
+      const fixture = ProcessCluster.forSuite({ transport });
       const open: { close(): Promise<void> }[] = [];
       let balancer: LoadBalancer;
 

@@ -1,12 +1,12 @@
 import { expect } from 'chai';
 import { type ClientError, connect } from '../../client/client.ts';
 import { eventually } from '../shared/cluster.ts';
+import { ProcessCluster, SINGLE_NODE_IF_QUICK } from '../shared/process-cluster.ts';
 import { collect, failureOf } from '../shared/scripted-server.ts';
-import { SINGLE_NODE_IF_QUICK, TestCluster } from '../shared/test-cluster.ts';
 
 describe('convenience methods for keys', function () {
   this.timeout(90_000).slow(20_000);
-  const fixture = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
+  const fixture = ProcessCluster.forSuite(SINGLE_NODE_IF_QUICK);
 
   it('a key can be written with a TTL, and a rejected write leaves no lease behind', async () => {
     const client = fixture.client();
@@ -66,7 +66,7 @@ describe('convenience methods for keys', function () {
 
 describe('a namespace of the client', function () {
   this.timeout(90_000).slow(20_000);
-  const fixture = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
+  const fixture = ProcessCluster.forSuite(SINGLE_NODE_IF_QUICK);
 
   it('a namespace stores its keys under its prefix, with or without a leading slash', async () => {
     const client = fixture.client();

@@ -5,13 +5,13 @@ import { connect } from '../../client/client.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';
 import { eventually } from '../shared/cluster.ts';
 import { long } from '../shared/long.ts';
-import { TestCluster } from '../shared/test-cluster.ts';
+import { ProcessCluster } from '../shared/process-cluster.ts';
 
 const CLIENT = new URL('../../client/client.js', import.meta.url).href;
 
 describe('the events of a client', function () {
   this.timeout(90_000).slow(20_000);
-  const fixture = TestCluster.forSuite();
+  const fixture = ProcessCluster.forSuite();
 
   long.it(
     'connected and disconnected events report the node address and the reason for a disconnect',

@@ -3,8 +3,8 @@ import type { Fields } from '../../client/call.ts';
 import type { Client, ClientError, Condition } from '../../client/client.ts';
 import { Namespace } from '../../client/namespace.ts';
 import type { ClientContext } from '../../client/recipes/context.ts';
+import { ProcessCluster } from '../shared/process-cluster.ts';
 import { failureOf } from '../shared/scripted-server.ts';
-import { TestCluster } from '../shared/test-cluster.ts';
 
 describe('a namespace', () => {
   it('a range request is confined to the namespace, and an inverted range stays empty', async () => {
@@ -29,7 +29,7 @@ describe('a namespace', () => {
 
 describe('the guard of a lock', function () {
   this.timeout(90_000).slow(20_000);
-  const fixture = TestCluster.forSuite({ nodes: 1 });
+  const fixture = ProcessCluster.forSuite({ nodes: 1 });
 
   const guardedWrites = (client: Client, guard: Condition) => [
     () => client.set('k', '1', { if: guard }),

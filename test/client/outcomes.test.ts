@@ -1,12 +1,12 @@
 import { expect } from 'chai';
 import { ClientError } from '../../client/client.ts';
 import { long } from '../shared/long.ts';
+import { ProcessCluster, SINGLE_NODE_IF_QUICK } from '../shared/process-cluster.ts';
 import { failureOf } from '../shared/scripted-server.ts';
-import { SINGLE_NODE_IF_QUICK, TestCluster } from '../shared/test-cluster.ts';
 
 describe('the outcome of writes when leaders fail', function () {
   this.timeout(90_000).slow(20_000);
-  const fixture = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
+  const fixture = ProcessCluster.forSuite(SINGLE_NODE_IF_QUICK);
 
   long.it(
     'a write at a leader that becomes isolated fails with LEADER_LOST and an unknown outcome',

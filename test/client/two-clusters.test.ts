@@ -11,17 +11,17 @@ import { Security } from '../../src/net/security.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';
 import { eventually } from '../shared/cluster.ts';
-import { InProcessCluster } from '../shared/in-process-cluster.ts';
 import { long } from '../shared/long.ts';
 import { runInProcess } from '../shared/program.ts';
 import { failureOf } from '../shared/scripted-server.ts';
+import { TestCluster } from '../shared/test-cluster.ts';
 import { collectProcessWarnings } from '../shared/warnings.ts';
 import { closeAfterEach } from './recipes/closing.ts';
 
 describe('a client whose addresses lead to two clusters', function () {
   this.timeout(60_000);
   const closeLater = closeAfterEach();
-  let cluster: InProcessCluster;
+  let cluster: TestCluster;
   const warnings = collectProcessWarnings(/two clusters/);
   let directory: string;
   const start = (id: string): Promise<void> => cluster.start(id, { transport: 'grpc' });
@@ -31,7 +31,7 @@ describe('a client whose addresses lead to two clusters', function () {
   beforeEach(async () => {
     warnings.length = 0;
     directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    cluster = new InProcessCluster();
+    cluster = new TestCluster();
     for (const id of ['a', 'b']) {
       await start(id);
       await cluster.initialise(id);

@@ -2,8 +2,8 @@ import { expect } from 'chai';
 import type { ClientError } from '../../client/client.ts';
 import { eventually, timeoutFactor } from '../shared/cluster.ts';
 import { long } from '../shared/long.ts';
+import { ProcessCluster, SINGLE_NODE_IF_QUICK } from '../shared/process-cluster.ts';
 import { failureOf } from '../shared/scripted-server.ts';
-import { SINGLE_NODE_IF_QUICK, TestCluster } from '../shared/test-cluster.ts';
 import { collectProcessWarnings } from '../shared/warnings.ts';
 
 /** A request timeout in milliseconds that is short enough for a test to wait out. */
@@ -11,7 +11,7 @@ const shortTimeout = () => Math.ceil(200 * timeoutFactor());
 
 describe('a client that starts before its cluster', function () {
   this.timeout(90_000).slow(20_000);
-  const fixture = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
+  const fixture = ProcessCluster.forSuite(SINGLE_NODE_IF_QUICK);
 
   const warnings = collectProcessWarnings(/^RaftlineWarning: /);
 

@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { splitWords } from '../../cli/program/split-words.ts';
 import { long } from '../shared/long.ts';
+import { ProcessCluster } from '../shared/process-cluster.ts';
 import { raftline } from '../shared/program.ts';
-import { TestCluster } from '../shared/test-cluster.ts';
 
 const guide = readFileSync(new URL('../../../docs/guides/safe-changes.md', import.meta.url), 'utf8');
 const blocksOf = (text: string, language: string) =>
@@ -16,7 +16,7 @@ const blocksOf = (text: string, language: string) =>
 long.describe('the guide to safe changes', function () {
   this.timeout(600_000);
   // The guide's commands are not retried, so a busy machine must not cause an election.
-  const fixture = TestCluster.withoutReset({ nodes: 3, flags: ['--election-timeout', '3000'] });
+  const fixture = ProcessCluster.withoutReset({ nodes: 3, flags: ['--election-timeout', '3000'] });
   const directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
   after(() => rmSync(directory, { recursive: true }));
 

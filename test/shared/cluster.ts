@@ -1,8 +1,10 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { currentPlatform } from '../../client/platform.ts';
 import { Cluster, type ClusterOptions } from '../../lab/cluster/cluster.ts';
-import { Deadline, slowdownFactor } from '../../sim/deadline.ts';
+import { slowdownFactor } from '../../sim/deadline.ts';
+import { sleep } from '../../src/ports/clock.ts';
 import { DEFAULT_TIMING } from '../../src/raft/core.ts';
 import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
 import { LineClient, type Reply } from '../../tools/shared/line-client.ts';
@@ -73,20 +75,21 @@ export function requesterFor(cluster: () => Cluster): (id: string, request: obje
   return (id, request) => LineClient.request(cluster().node(id).address, request);
 }
 
-/** Waits until a condition holds. The timeout is extended on a busy machine. */
+/** Waits until a condition holds, in simulated or in real time. */
 export async function eventually(
   label: string | (() => string),
   condition: () => unknown | Promise<unknown>,
   timeoutMs = 45_000,
 ): Promise<void> {
+  const { clock } = currentPlatform();
   let pollIntervalMs = 10;
-  for (const deadline = new Deadline(timeoutMs); !(await condition()); ) {
-    if (deadline.remainingMs === 0) {
+  for (const deadline = clock.now() + timeoutMs; !(await condition()); ) {
+    if (clock.now() >= deadline) {
       const description = typeof label === 'string' ? label : label();
-      throw new Error(`timed out after ${deadline.elapsedText}, waiting until ${description}`);
+      throw new Error(`timed out after ${timeoutMs} ms, waiting until ${description}`);
     }
     // Each poll costs CPU time, often in several processes, and so delays the awaited event.
-    await new Promise(resolve => setTimeout(resolve, pollIntervalMs));
+    await sleep(clock, pollIntervalMs);
     pollIntervalMs = Math.min(100, pollIntervalMs * 1.5);
   }
 }

@@ -1,21 +1,23 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
+import { findStage } from '../../lab/cluster/cluster.ts';
 import { PROGRAM } from '../../lab/cluster/node-process.ts';
-import type { NodeOptions, RunningNode } from '../../src/node/options.ts';
-import { STAGES } from '../../stages/stages.ts';
+import { type HostedNodeOptions, startHostedNode } from '../../sim/system/node.ts';
+import type { RunningNode } from '../../src/node/options.ts';
+import { isSimulated, simulation } from './simulated.ts';
 
 /** The options of a node in a test. By default, the system chooses the port. */
-export type TestOptions = Partial<NodeOptions>;
+export type TestOptions = Partial<HostedNodeOptions>;
 
 const LOOPBACK_ANY_PORT = { host: '127.0.0.1', port: 0 };
 
-/** Starts a stage's server in this process, on a port that the system chooses. */
+/** Starts a stage's server in this process: in a simulated suite as a simulated process, and otherwise on real ports. */
 export async function startNode(stage: number, options: TestOptions = {}): Promise<RunningNode> {
-  const definition = STAGES.find(({ number }) => number === stage);
-  if (definition === undefined) throw new Error(`there is no stage ${stage}`);
-  const { start } = await definition.load();
-  return start({ id: 'n1', listen: LOOPBACK_ANY_PORT, ...options });
+  const nodeOptions = { id: 'n1', listen: LOOPBACK_ANY_PORT, ...options };
+  if (isSimulated()) return startHostedNode(simulation(), findStage(stage), nodeOptions);
+  const { start } = await findStage(stage).load();
+  return start(nodeOptions);
 }
 
 /** The resource usage of a `forkNode` process. Memory is in bytes, after a garbage collection. */

@@ -1,97 +1,288 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { type Client, type ClientOptions, connect } from '../../client/client.ts';
-import type { Cluster, ClusterOptions } from '../../lab/cluster/cluster.ts';
-import type { TransportName } from '../../src/node/options.ts';
-import { freePorts } from '../../tools/shared/free-ports.ts';
+import type { SimHost } from '../../sim/system/host.ts';
+import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
+import { formatAddress } from '../../src/wire/address.ts';
+import { FIRST_STAGE_WITH_DATA } from '../../stages/stages.ts';
+import { freeAddresses } from '../../tools/shared/free-ports.ts';
 import { LineClient, type Reply } from '../../tools/shared/line-client.ts';
-import { connectedLeader, healCluster, startCluster, waitUntilReady } from './cluster.ts';
-import { RUNS_LONG_TESTS } from './long.ts';
+import { eventually } from './cluster.ts';
+import { type RunResult, runInProcess } from './program.ts';
+import { isSimulated, simulation } from './simulated.ts';
+import { TestNode, type TestNodeOptions } from './test-node.ts';
 
-export interface TestClusterOptions extends Pick<ClusterOptions, 'nodes' | 'flags' | 'hasEtcd'> {
-  /** The transport of both peers and clients; `lines` by default. */
-  readonly transport?: TransportName;
+/** For the options `etcd`, `http` and `grpcListen`. */
+export const ANY_PORT = { host: '127.0.0.1', port: 0 };
+
+/** An address that refuses connections. */
+export const UNREACHABLE_ADDRESS = formatAddress({ host: '127.0.0.1', port: 1 });
+
+export interface TestClusterOptions extends Omit<TestNodeOptions, 'nodes'> {
+  /** The number of nodes, three by default. Their ids are n1, n2, … */
+  readonly nodes?: number;
 }
 
-/** For suites whose quick tests use the cluster only as a store. With `--all` they run against three nodes. */
-export const SINGLE_NODE_IF_QUICK: TestClusterOptions = { nodes: RUNS_LONG_TESTS ? 3 : 1 };
-
-/** A cluster of node processes, three by default, that lives as long as a suite. It closes the clients that it creates. */
+/**
+ * A cluster in this process, with its clients. In a `simulated` suite, each node and client is a simulated process that
+ * can be killed, paused and cut off. Elsewhere the nodes use real ports, for TLS and grpc-js, and there are no faults.
+ */
 export class TestCluster {
-  #cluster: Cluster | undefined;
-  #etcdPorts: readonly number[] = [];
-  readonly #options: TestClusterOptions;
-  readonly #clients: Client[] = [];
+  /** The environment of `run`, besides the addresses of the nodes. */
+  env: Record<string, string> = {};
+  /** Opens a connection to a node. Replace it to use TLS, for example. */
+  connect: (address: string) => Promise<LineClient> = LineClient.connect;
+  #temporaryDirectory: string | undefined;
+  readonly #nodes = new Map<string, TestNode>();
+  readonly #clients = new Map<Client, SimHost | undefined>();
 
-  private constructor(options: TestClusterOptions) {
-    this.#options = options;
-  }
-
-  /** Starts the nodes before the tests of the current suite, resets the cluster after each test, and stops it at the end. */
+  /** A cluster that lives as long as the current suite. After each test, it is repaired and its clients are closed. */
   static forSuite(options: TestClusterOptions = {}): TestCluster {
-    const fixture = TestCluster.withoutReset(options);
-    afterEach(() => fixture.reset());
-    return fixture;
+    const cluster = new TestCluster();
+    before(() => cluster.bootstrap(options));
+    afterEach(() => cluster.reset());
+    after(() => cluster.close());
+    return cluster;
   }
 
-  /** Like `forSuite`, but the suite repairs its own faults. */
-  static withoutReset(options: TestClusterOptions): TestCluster {
-    const fixture = new TestCluster(options);
-    before(() => fixture.#start());
-    after(() => fixture.#cluster?.stop());
-    return fixture;
+  /** A new cluster for each test of the current suite. Without options it has no nodes, and the test starts them. */
+  static forEachTest(options?: TestClusterOptions): TestCluster {
+    const cluster = new TestCluster();
+    if (options !== undefined) beforeEach(() => cluster.bootstrap(options));
+    afterEach(() => cluster.close());
+    return cluster;
   }
 
-  get cluster(): Cluster {
-    if (this.#cluster === undefined) throw new Error('the cluster has not been started');
-    return this.#cluster;
+  /** Starts uninitialised nodes, and bootstraps a cluster from them with `init`. */
+  static async of(...ids: string[]): Promise<TestCluster> {
+    const cluster = new TestCluster();
+    for (const id of ids) await cluster.start(id);
+    await cluster.initialise(...ids);
+    return cluster;
   }
 
-  /** A client of the given nodes, which it tries in this order. */
-  client(ids: readonly string[] = this.cluster.ids, options: ClientOptions = {}): Client {
-    const scheme = this.#options.transport === 'grpc' ? 'grpc://' : '';
-    const client = connect(
-      ids.map(id => `${scheme}${this.cluster.node(id).address}`),
-      { shuffle: false, ...options },
-    );
-    this.#clients.push(client);
+  /** Starts the nodes as `serve --nodes` does, and resolves with the id of the leader once they accept every write. */
+  async bootstrap({ nodes: size = 3, ...options }: TestClusterOptions = {}): Promise<string> {
+    const nodes = (await freeAddresses(size)).map((address, index) => ({ id: `n${index + 1}`, address }));
+    for (const { id, address } of nodes) this.node(id).address = address;
+    await Promise.all(nodes.map(({ id }) => this.start(id, { nodes, ...options })));
+    if ((options.stage ?? FIRST_STAGE_WITH_DATA) >= FIRST_STAGE_WITH_DATA)
+      await this.#waitUntilReady(this.ids);
+    return this.leader();
+  }
+
+  /** Bootstraps a cluster from uninitialised nodes, and resolves with the id of its leader. */
+  async initialise(...ids: string[]): Promise<string> {
+    const nodes = Object.fromEntries(ids.map(id => [id, this.address(id)]));
+    const reply = await this.request(ids[0] ?? '', { op: 'init', nodes, timeout: 60_000 });
+    if (!reply.ok) throw new Error(JSON.stringify(reply));
+    await this.#waitUntilReady(ids);
+    return this.leader(...ids);
+  }
+
+  /** A new leader writes the origin and the feature level to the log. Only then does the cluster accept every write. */
+  #waitUntilReady(ids: readonly string[]): Promise<void> {
+    return eventually('all nodes have the origin and the feature level of the cluster', async () => {
+      const statuses = await Promise.all(ids.map(id => this.status(id)));
+      return statuses.every(({ origin, level }) => origin !== undefined && level === MAX_FEATURE_LEVEL);
+    });
+  }
+
+  /** A directory for the files of a test. It is removed with the cluster. */
+  get temporaryDirectory(): string {
+    this.#temporaryDirectory ??= mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    return this.#temporaryDirectory;
+  }
+
+  /** The node with this id. A new one is not started yet. */
+  node(id: string): TestNode {
+    const node = this.#nodes.get(id) ?? new TestNode(id, this.temporaryDirectory);
+    this.#nodes.set(id, node);
+    return node;
+  }
+
+  /** Starts a node with these options, or starts it again. */
+  start(id: string, options: TestNodeOptions = {}): Promise<void> {
+    return this.node(id).start(options);
+  }
+
+  stop(id: string): Promise<void> {
+    return this.node(id).stop();
+  }
+
+  /** The nodes that have been started, including those that have stopped since. */
+  get ids(): readonly string[] {
+    return [...this.#nodes.values()].filter(({ address }) => address !== '').map(({ id }) => id);
+  }
+
+  get runningIds(): readonly string[] {
+    return this.ids.filter(id => this.node(id).state === 'running');
+  }
+
+  get addresses(): readonly string[] {
+    return this.ids.map(id => this.address(id));
+  }
+
+  address(id: string): string {
+    const { address } = this.node(id);
+    if (address === '') throw new Error(`${id} was never started`);
+    return address;
+  }
+
+  httpAddress(id: string): string {
+    return this.node(id).running?.httpAddress ?? '';
+  }
+
+  etcdAddress(id: string): string {
+    return this.node(id).running?.etcdAddress ?? '';
+  }
+
+  /** A client of the given nodes, which it tries in this order. In a simulation, it has a process of its own. */
+  client(ids: readonly string[] = this.ids, options: ClientOptions = {}): Client {
+    const addresses = ids.map(id => this.address(id));
+    const create = () => connect(addresses, { shuffle: false, ...options });
+    const host = isSimulated() ? simulation().createHost(`c${this.#clients.size + 1}`) : undefined;
+    const client = host?.adopt(create) ?? create();
+    this.#clients.set(client, host);
     return client;
   }
 
+  /** The simulated process of a client, to pause or kill it. Network faults take its `name` like a node's id. */
+  hostOf(client: Client): SimHost {
+    const host = this.#clients.get(client);
+    if (host === undefined) throw new Error('this is not a simulated client of this cluster');
+    return host;
+  }
+
+  /** Runs a command of the CLI in this process, against all nodes. */
+  run(...args: string[]): Promise<RunResult> {
+    return runInProcess(args, { RAFTLINE_ADDRESS: this.addresses.join(','), ...this.env });
+  }
+
   /** Sends one request to a node over a new connection. */
-  request(id: string, request: object): Promise<Reply> {
-    return LineClient.request(this.cluster.node(id).address, request);
+  async request(id: string, request: object): Promise<Reply> {
+    const client = await this.connect(this.address(id));
+    try {
+      return await client.request(request);
+    } finally {
+      await client.close();
+    }
   }
 
-  /** The etcd port of a node, with `hasEtcd`. */
-  etcdAddress(id: string): string {
-    return `127.0.0.1:${this.#etcdPorts[Number(id.slice(1)) - 1]}`;
+  status(id: string): Promise<Reply> {
+    return this.request(id, { op: 'status' });
   }
 
-  /** Waits until a leader is connected to all running nodes, and returns its id. */
-  leader(): Promise<string> {
-    return connectedLeader(this.cluster);
+  set(id: string, key: string, value: string): Promise<Reply> {
+    return this.request(id, { op: 'set', key, value });
+  }
+
+  /**
+   * Waits until one of these nodes, by default the running ones, leads in the highest term among them and has committed
+   * its whole log. Resolves with its id.
+   */
+  async leader(...ids: string[]): Promise<string> {
+    let leader: Reply | undefined;
+    await eventually('a leader is elected', async () => {
+      const statuses = await Promise.all((ids.length > 0 ? ids : this.runningIds).map(id => this.status(id)));
+      const term = Math.max(...statuses.map(status => status.term ?? 0));
+      leader = statuses.find(status => status.role === 'leader' && (status.term ?? 0) === term);
+      return leader !== undefined && leader.commit === leader.log.last;
+    });
+    return leader?.node;
   }
 
   /** The ids of the nodes, leader first. */
   async idsFromLeader(): Promise<string[]> {
     const leader = await this.leader();
-    return [leader, ...this.cluster.ids.filter(id => id !== leader)];
+    return [leader, ...this.ids.filter(id => id !== leader)];
   }
 
-  /** Heals all faults, and closes all clients. */
-  async reset(): Promise<void> {
-    await healCluster(this.cluster);
-    await Promise.all(this.#clients.splice(0).map(client => client.close()));
+  /** Makes this node the leader. */
+  async elect(id: string): Promise<void> {
+    const leader = await this.leader();
+    const reply = await this.request(leader, { op: 'transfer-leader', to: id });
+    if (!reply.ok) throw new Error(JSON.stringify(reply));
+    await this.leader(id);
   }
 
-  async #start(): Promise<void> {
-    const { transport = 'lines', nodes = 3, flags = [], hasEtcd } = this.#options;
-    // The etcd ports that the lab picks could collide with those of test files running in parallel.
-    if (hasEtcd) this.#etcdPorts = await freePorts(nodes);
-    this.#cluster = await startCluster({
-      nodes,
-      flags: ['--transport', transport, ...flags],
-      flagsOf: id => (hasEtcd ? ['--etcd', this.etcdAddress(id)] : []),
+  async addLearner(id: string, via?: string): Promise<Reply> {
+    const node = { id, address: this.address(id) };
+    return this.request(via ?? (await this.leader()), { op: 'add-learner', node });
+  }
+
+  async setVoters(members: readonly string[], via?: string): Promise<Reply> {
+    return this.request(via ?? (await this.leader()), { op: 'change-membership', members, timeout: 15_000 });
+  }
+
+  async remove(node: string, via?: string): Promise<Reply> {
+    return this.request(via ?? (await this.leader()), { op: 'remove-node', node });
+  }
+
+  /** Waits until these nodes have caught up with the first, and have the same state. */
+  async waitForEqualState(...ids: string[]): Promise<void> {
+    await eventually(`${ids.join(', ')} agree`, async () => {
+      const hashes = await Promise.all(ids.map(id => this.request(id, { op: 'hash' })));
+      return hashes.every(({ applied, hash }) => applied === hashes[0]?.applied && hash === hashes[0]?.hash);
     });
-    await waitUntilReady(this.#cluster);
+  }
+
+  /**
+   * Lets nodes reach only their own group. Unlisted nodes form one more group, and unlisted clients reach every node.
+   * Earlier cuts are healed. `simulation().network` has the other faults.
+   */
+  partition(groups: readonly (readonly string[])[]): void {
+    this.heal();
+    simulation().network.partition([...groups, this.ids.filter(id => !groups.flat().includes(id))]);
+  }
+
+  heal(): void {
+    simulation().network.heal();
+  }
+
+  /** Delays all messages between a node and the other nodes; 0 ends the delay. */
+  delay(id: string, milliseconds: number): void {
+    for (const other of this.ids) {
+      simulation().network.delay(id, other, milliseconds);
+      simulation().network.delay(other, id, milliseconds);
+    }
+  }
+
+  /** Repairs all faults, and closes all clients. */
+  async reset(): Promise<void> {
+    this.#repairNetwork();
+    for (const id of this.ids) {
+      const node = this.node(id);
+      if (node.state === 'paused') node.resume();
+      else if (node.state === 'stopped') await node.start();
+    }
+    await this.waitForEqualState(await this.leader(), ...this.ids);
+    await this.#closeClients();
+  }
+
+  #repairNetwork(): void {
+    if (!isSimulated()) return;
+    this.heal();
+    for (const id of this.ids) this.delay(id, 0);
+  }
+
+  async #closeClients(): Promise<void> {
+    const living = [...this.#clients].filter(([, host]) => host?.loop.isStopped !== true);
+    this.#clients.clear();
+    for (const [, host] of living) host?.resume();
+    await Promise.all(living.map(([client]) => client.close()));
+  }
+
+  /** Stops everything, and removes the data. The cluster can then be used again from the start. */
+  async close(): Promise<void> {
+    this.#repairNetwork();
+    await this.#closeClients();
+    await Promise.all([...this.#nodes.values()].map(node => node.stop()));
+    this.#nodes.clear();
+    this.env = {};
+    if (this.#temporaryDirectory !== undefined)
+      rmSync(this.#temporaryDirectory, { recursive: true, force: true });
+    this.#temporaryDirectory = undefined;
   }
 }

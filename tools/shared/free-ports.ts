@@ -1,12 +1,16 @@
 import { once } from 'node:events';
 import { createServer } from 'node:net';
+import { currentPlatform } from '../../client/platform.ts';
 import { arePortsFree, portBlocks, randomFirstPort } from '../../lab/cluster/ports.ts';
+import { SimHost } from '../../sim/system/host.ts';
 
 /**
  * Finds free ports, and reserves them for this process. Like a cluster of the lab, it reserves their whole block. So a node can
  * stop and start again on its port, while other tests run.
  */
 export async function freePorts(count: number): Promise<readonly number[]> {
+  const platform = currentPlatform();
+  if (platform instanceof SimHost) return Array.from({ length: count }, () => platform.freePort());
   for (const { ports, claim } of portBlocks(randomFirstPort(), count)) {
     if ((await reservePort(claim)) && (await arePortsFree(ports))) return ports;
   }

@@ -1,6 +1,6 @@
 import { once } from 'node:events';
-import { connect, type Socket } from 'node:net';
-import { onDeadline } from '../../sim/deadline.ts';
+import type { Socket } from 'node:net';
+import { currentPlatform } from '../../client/platform.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 
 export interface Reply {
@@ -15,8 +15,8 @@ export interface Reply {
 /** How the peer ended the connection. */
 export type CloseReason = 'closed' | 'reset';
 
-/** The default timeout on an idle machine. `onDeadline` extends every timeout when the machine is busy. */
-const DEFAULT_TIMEOUT_MS = 5_000;
+/** Only turns a hang into an error that says what was awaited, before Mocha's own timeout ends the test. */
+const DEFAULT_TIMEOUT_MS = 45_000;
 
 /**
  * A client of the line protocol for tests. It sends exactly the given bytes, and returns the received lines one by one, each
@@ -24,6 +24,7 @@ const DEFAULT_TIMEOUT_MS = 5_000;
  */
 export class LineClient {
   readonly socket: Socket;
+  readonly #clock = currentPlatform().clock;
   readonly #lines: string[] = [];
   readonly #waiters: ((line: string | Error) => void)[] = [];
   readonly #closed: Promise<CloseReason>;
@@ -49,13 +50,17 @@ export class LineClient {
 
   /** Connects. A half-open client keeps sending after the server has closed its side. */
   static async connect(address: string, { halfOpen = false } = {}): Promise<LineClient> {
-    const socket = connect({ ...parseAddress(address), allowHalfOpen: halfOpen });
+    const socket = currentPlatform().network.connect({ ...parseAddress(address), allowHalfOpen: halfOpen });
     await once(socket, 'connect');
     return new LineClient(socket);
   }
 
   /** Sends one request over a connection of its own, and resolves with the reply. */
-  static async request(address: string, request: string | object, timeoutMs = 20_000): Promise<Reply> {
+  static async request(
+    address: string,
+    request: string | object,
+    timeoutMs = DEFAULT_TIMEOUT_MS,
+  ): Promise<Reply> {
     const client = await LineClient.connect(address);
     try {
       return await client.request(request, timeoutMs);
@@ -81,13 +86,13 @@ export class LineClient {
     if (this.#closeReason !== undefined) return Promise.reject(this.#closedError());
     return new Promise((resolve, reject) => {
       const waiter = (received: string | Error) => {
-        cancel();
+        timer.stop();
         if (typeof received === 'string') resolve(received);
         else reject(received);
       };
-      const cancel = onDeadline(timeoutMs, elapsed => {
+      const timer = this.#clock.after(timeoutMs, () => {
         this.#waiters.splice(this.#waiters.indexOf(waiter), 1);
-        reject(new Error(`no line received within ${elapsed}`));
+        reject(new Error(`no line received within ${timeoutMs} ms`));
       });
       this.#waiters.push(waiter);
     });
@@ -123,9 +128,9 @@ export class LineClient {
   /** Resolves with how the connection was closed. */
   waitForClose(timeoutMs = DEFAULT_TIMEOUT_MS): Promise<CloseReason> {
     return new Promise((resolve, reject) => {
-      const cancel = onDeadline(timeoutMs, elapsed => reject(new Error(`still open after ${elapsed}`)));
+      const timer = this.#clock.after(timeoutMs, () => reject(new Error(`still open after ${timeoutMs} ms`)));
       void this.#closed.then(reason => {
-        cancel();
+        timer.stop();
         resolve(reason);
       });
     });

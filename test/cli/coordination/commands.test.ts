@@ -8,6 +8,7 @@ import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { eventually, timeoutFactor } from '../../shared/cluster.ts';
 import { withGrowingTimeout } from '../../shared/growing-timeout.ts';
 import { long } from '../../shared/long.ts';
+import { ProcessCluster, SINGLE_NODE_IF_QUICK } from '../../shared/process-cluster.ts';
 import {
   isAlive,
   PROGRAM,
@@ -18,7 +19,6 @@ import {
 } from '../../shared/program.ts';
 import { collect } from '../../shared/scripted-server.ts';
 import { skip } from '../../shared/skip.ts';
-import { SINGLE_NODE_IF_QUICK, TestCluster } from '../../shared/test-cluster.ts';
 
 /** A long-running program, with its output so far. */
 interface RunningCommand {
@@ -30,7 +30,7 @@ interface RunningCommand {
 
 describe('the transaction, watch, lease, lock, election and service commands', function () {
   this.timeout(90_000).slow(15_000);
-  const fixture = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
+  const fixture = ProcessCluster.forSuite(SINGLE_NODE_IF_QUICK);
   const programs: ChildProcessWithoutNullStreams[] = [];
 
   afterEach(() => {

@@ -8,9 +8,9 @@ import { DataDirectory } from '../../../src/disk/data-directory.ts';
 import { REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
 import { openJournal } from '../../../src/disk/journal-open.ts';
 import { NEW_CLUSTER_OFFSET } from '../../../src/wire/limits.ts';
-import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { long } from '../../shared/long.ts';
 import { runInProcess } from '../../shared/program.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
 import { corruptByte } from '../../src/disk/snapshot-helpers.ts';
 
 /**
@@ -61,12 +61,12 @@ describe('a command that is interrupted between two file renames', function () {
   this.timeout(120_000);
   let directory: string;
   let backup: string;
-  let cluster: InProcessCluster;
+  let cluster: TestCluster;
 
   before(async () => {
     directory = fs.mkdtempSync(join(tmpdir(), 'raftline-test-'));
     backup = join(directory, 'backup.ndjson');
-    cluster = await InProcessCluster.of('n1');
+    cluster = await TestCluster.of('n1');
     for (const key of ['/a', '/b', '/c']) await cluster.set('n1', key, 'value');
     expect(await runInProcess(['backup', backup, '--address', cluster.address('n1')])).to.include({
       status: 0,
@@ -124,7 +124,7 @@ describe('a command that is interrupted between two file renames', function () {
     expect((await restore(data)).err).to.include('is not empty');
   });
 
-  const copyOfNode = (data: string) => fs.cpSync(cluster.directory('n1'), data, { recursive: true });
+  const copyOfNode = (data: string) => fs.cpSync(cluster.node('n1').directory, data, { recursive: true });
   const faults: Readonly<Record<string, (data: string) => unknown>> = {
     'a lost quorum': data => restore(data, 'n1=127.0.0.1:1,n2=127.0.0.1:2'),
     'a lost node.json': data => {

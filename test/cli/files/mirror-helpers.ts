@@ -7,8 +7,8 @@ import { type Client, type ClientOptions, connect, type TxnOp } from '../../../c
 import type { NodeOptions } from '../../../src/node/options.ts';
 import { PACKAGE } from '../../../src/wire/version.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { runInProcess } from '../../shared/program.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
 
 const TIMEOUT_MS = 60_000;
 
@@ -109,7 +109,7 @@ export function setsOf(prefix: string, count: number, value: string): (TxnOp & {
 
 /** A cluster of one node in this process. It keeps its address when it is restarted or restored. */
 export class SingleNode {
-  readonly #cluster = new InProcessCluster();
+  readonly #cluster = new TestCluster();
   readonly #options: Partial<NodeOptions>;
   #client: Client | undefined;
   #backups = 0;
@@ -156,7 +156,7 @@ export class SingleNode {
   /** Takes a backup, and resolves with its path. */
   async backup(): Promise<string> {
     this.#backups += 1;
-    const path = join(this.#cluster.directory('n1'), '..', `backup-${this.#backups}.ndjson`);
+    const path = join(this.#cluster.node('n1').directory, '..', `backup-${this.#backups}.ndjson`);
     expect(await runInProcess(['backup', path, '--address', this.address])).to.include({ status: 0 });
     return path;
   }
@@ -165,12 +165,12 @@ export class SingleNode {
     await this.#client?.close();
     this.#client = undefined;
     await this.#cluster.stop('n1');
-    this.#cluster.wipe('n1');
+    this.#cluster.node('n1').wipe();
     const args = [
       'restore',
       backup,
       '--data',
-      this.#cluster.directory('n1'),
+      this.#cluster.node('n1').directory,
       '--nodes',
       `n1=${this.address}`,
     ];

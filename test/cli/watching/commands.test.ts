@@ -5,22 +5,22 @@ import { expect } from 'chai';
 import type { Client } from '../../../client/client.ts';
 import { encodeBinaryValue } from '../../../src/wire/binary-value.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { long } from '../../shared/long.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { Program, runInProcess } from '../../shared/program.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
 
 describe('the env, render and watch commands', function () {
   this.timeout(120_000).slow(20_000);
   const programs: Program[] = [];
   let directory: string;
-  let cluster: InProcessCluster;
+  let cluster: TestCluster;
   let client: Client;
   let env: { RAFTLINE_ADDRESS: string };
 
   before(async () => {
     directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
-    cluster = await InProcessCluster.of('n1');
+    cluster = await TestCluster.of('n1');
     env = { RAFTLINE_ADDRESS: cluster.address('n1') };
     client = connectWithLongTimeout(cluster.address('n1'));
   });

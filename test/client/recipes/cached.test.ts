@@ -5,8 +5,8 @@ import split2 from 'split2';
 import type { CacheChange, Client, ClientError, WatchUpdate } from '../../../client/client.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
+import { ProcessCluster, SINGLE_NODE_IF_QUICK } from '../../shared/process-cluster.ts';
 import { collect, failureOf } from '../../shared/scripted-server.ts';
-import { SINGLE_NODE_IF_QUICK, TestCluster } from '../../shared/test-cluster.ts';
 
 const WATCH_READER_SCRIPT = fileURLToPath(new URL('watch-reader.js', import.meta.url));
 
@@ -15,7 +15,7 @@ const HISTORY_REVISIONS = 1_000;
 
 describe('caches and watches of a real cluster', function () {
   this.timeout(120_000).slow(30_000);
-  const fixture = TestCluster.forSuite({
+  const fixture = ProcessCluster.forSuite({
     ...SINGLE_NODE_IF_QUICK,
     flags: ['--history-revisions', String(HISTORY_REVISIONS)],
   });

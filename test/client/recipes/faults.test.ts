@@ -1,7 +1,7 @@
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { TRANSPORTS, type TransportName } from '../../../src/node/options.ts';
 import { long } from '../../shared/long.ts';
-import { TestCluster } from '../../shared/test-cluster.ts';
+import { ProcessCluster } from '../../shared/process-cluster.ts';
 import { RECIPE_CASES, TTL_SECONDS } from './fault-cases.ts';
 
 const FAULTS = {
@@ -24,7 +24,7 @@ for (const transport of TRANSPORTS)
     this.timeout(120_000).slow(20_000);
     // The timing is not scaled with the machine's load, so that a failover stays well within the TTL.
     const flags = ['--heartbeat', '100', '--election-timeout', '500'];
-    const fixture = TestCluster.withoutReset({ transport, flags });
+    const fixture = ProcessCluster.withoutReset({ transport, flags });
 
     for (const fault of FAULTS_BY_TRANSPORT[transport])
       describe(`when the leader ${fault}`, () => {

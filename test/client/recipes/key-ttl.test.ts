@@ -2,12 +2,12 @@ import { expect } from 'chai';
 import type { Client, ClientError } from '../../../client/client.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { cheapHash } from '../../shared/passwords.ts';
+import { ProcessCluster } from '../../shared/process-cluster.ts';
 import { collect, failureOf } from '../../shared/scripted-server.ts';
-import { TestCluster } from '../../shared/test-cluster.ts';
 
 describe('keys with a TTL in the client', function () {
   this.timeout(90_000).slow(20_000);
-  const fixture = TestCluster.withoutReset({ nodes: 1 });
+  const fixture = ProcessCluster.withoutReset({ nodes: 1 });
   let client: Client;
 
   before(async () => {

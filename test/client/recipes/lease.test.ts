@@ -3,12 +3,12 @@ import { expect } from 'chai';
 import { type ClientError, connect, type LeaseStatus } from '../../../client/client.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
+import { ProcessCluster, SINGLE_NODE_IF_QUICK } from '../../shared/process-cluster.ts';
 import { collect, failureOf, rejection, reply, startScriptedServer } from '../../shared/scripted-server.ts';
-import { SINGLE_NODE_IF_QUICK, TestCluster } from '../../shared/test-cluster.ts';
 
 describe('leases in the client', function () {
   this.timeout(90_000).slow(20_000);
-  const fixture = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
+  const fixture = ProcessCluster.forSuite(SINGLE_NODE_IF_QUICK);
 
   it('a lease can be granted, renewed, listed and revoked, and its keys are removed with it', async () => {
     const client = fixture.client();

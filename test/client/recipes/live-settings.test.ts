@@ -1,8 +1,8 @@
 import { expect } from 'chai';
 import type { ClientError, SettingProblem, Validator } from '../../../client/client.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { ProcessCluster, SINGLE_NODE_IF_QUICK } from '../../shared/process-cluster.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
-import { SINGLE_NODE_IF_QUICK, TestCluster } from '../../shared/test-cluster.ts';
 
 interface Banner {
   readonly text: string;
@@ -19,7 +19,7 @@ function validator<Value>(check: (value: Value) => string | undefined): Validato
 
 describe('live settings in the client', function () {
   this.timeout(90_000).slow(20_000);
-  const fixture = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
+  const fixture = ProcessCluster.forSuite(SINGLE_NODE_IF_QUICK);
 
   it('a setting has the type of its default, and follows its key', async () => {
     const client = fixture.client();

@@ -12,15 +12,15 @@ import type { ClientContext } from '../../../client/recipes/context.ts';
 import { LockQueue, type QueueEntry } from '../../../client/recipes/lock.ts';
 import { eventually, timeoutFactor } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
+import { ProcessCluster, SINGLE_NODE_IF_QUICK } from '../../shared/process-cluster.ts';
 import { collect, failureOf } from '../../shared/scripted-server.ts';
 import { skip } from '../../shared/skip.ts';
-import { SINGLE_NODE_IF_QUICK, TestCluster } from '../../shared/test-cluster.ts';
 
 const LOCK_HOLDER_SCRIPT = fileURLToPath(new URL('lock-holder.js', import.meta.url));
 
 describe('locks and elections in the client', function () {
   this.timeout(90_000).slow(20_000);
-  const fixture = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
+  const fixture = ProcessCluster.forSuite(SINGLE_NODE_IF_QUICK);
   const children: ChildProcess[] = [];
 
   afterEach(() => {

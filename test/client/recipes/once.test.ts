@@ -5,9 +5,9 @@ import split2 from 'split2';
 import type { Client, ClientError, Turn } from '../../../client/client.ts';
 import { eventually, timeoutFactor } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
+import { ProcessCluster, SINGLE_NODE_IF_QUICK } from '../../shared/process-cluster.ts';
 import { collect, failureOf } from '../../shared/scripted-server.ts';
 import { skip } from '../../shared/skip.ts';
-import { SINGLE_NODE_IF_QUICK, TestCluster } from '../../shared/test-cluster.ts';
 
 const WORKER_SCRIPT = fileURLToPath(new URL('once-worker.js', import.meta.url));
 
@@ -20,7 +20,7 @@ const aborted = (signal: AbortSignal) =>
 
 describe('once(): running a task on only one instance', function () {
   this.timeout(90_000).slow(20_000);
-  const fixture = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
+  const fixture = ProcessCluster.forSuite(SINGLE_NODE_IF_QUICK);
   const children: ChildProcess[] = [];
 
   afterEach(() => {
@@ -178,7 +178,7 @@ describe('once(): running a task on only one instance', function () {
 
 describe('lead(): running a task on the elected leader', function () {
   this.timeout(90_000).slow(20_000);
-  const fixture = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
+  const fixture = ProcessCluster.forSuite(SINGLE_NODE_IF_QUICK);
 
   it('lead() restarts its callback with a higher fencing token after each loss of leadership, until the callback returns', async () => {
     const client = fixture.client();

@@ -3,13 +3,13 @@ import { expect } from 'chai';
 import { type ClientError, connect, type Instance } from '../../../client/client.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
+import { ProcessCluster, SINGLE_NODE_IF_QUICK } from '../../shared/process-cluster.ts';
 import { PROGRAM } from '../../shared/program.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
-import { SINGLE_NODE_IF_QUICK, TestCluster } from '../../shared/test-cluster.ts';
 
 describe('service discovery in the client', function () {
   this.timeout(90_000).slow(20_000);
-  const fixture = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
+  const fixture = ProcessCluster.forSuite(SINGLE_NODE_IF_QUICK);
 
   it('services() lists each instance while it is registered', async () => {
     const [firstClient, second, client] = [fixture.client(), fixture.client(), fixture.client()];

@@ -1,10 +1,10 @@
 import { expect } from 'chai';
 import { SettingReader } from '../../../client/recipes/setting-reader.ts';
-import { TestCluster } from '../../shared/test-cluster.ts';
+import { ProcessCluster } from '../../shared/process-cluster.ts';
 
 describe('reading a nested setting', function () {
   this.timeout(90_000).slow(20_000);
-  const fixture = TestCluster.forSuite({ nodes: 1 });
+  const fixture = ProcessCluster.forSuite({ nodes: 1 });
 
   it('a map of objects scans the cache once, not once per object', async () => {
     const client = fixture.client();

@@ -2,12 +2,12 @@ import { expect } from 'chai';
 import { type ClientError, connect, type Transaction } from '../../../client/client.ts';
 import { eventually, timeoutFactor } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
+import { ProcessCluster, SINGLE_NODE_IF_QUICK } from '../../shared/process-cluster.ts';
 import { collect, failureOf, reply, startScriptedServer } from '../../shared/scripted-server.ts';
-import { SINGLE_NODE_IF_QUICK, TestCluster } from '../../shared/test-cluster.ts';
 
 describe('transactions in the client', function () {
   this.timeout(90_000).slow(20_000);
-  const fixture = TestCluster.forSuite(SINGLE_NODE_IF_QUICK);
+  const fixture = ProcessCluster.forSuite(SINGLE_NODE_IF_QUICK);
 
   it('a transaction is applied in one revision, and reads its own writes', async () => {
     const client = fixture.client();

@@ -9,10 +9,10 @@ import type { LineClient } from '../../../tools/shared/line-client.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { methodOf } from '../../shared/grpc-client.ts';
-import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { framed, openCall, replySize, SmallHeapNode, stringFields } from '../../shared/small-heap-node.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
 
 const VALUE = 'v'.repeat(900_000);
 const PUT = '/etcdserverpb.KV/Put';
@@ -238,7 +238,7 @@ describe('the connection limit with access control on', () => {
     'a new client evicts an idle unauthenticated connection, but not one authenticated by a certificate',
     async () => {
       const certificates = await TestCertificates.make();
-      const cluster = new InProcessCluster();
+      const cluster = new TestCluster();
       cluster.connect = address => certificates.connect(address, 'n1');
       const clients: LineClient[] = [];
       try {

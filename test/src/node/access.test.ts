@@ -7,9 +7,9 @@ import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { GrpcClient } from '../../shared/grpc-client.ts';
-import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { long, RUNS_LONG_TESTS } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
 
 /** One role for each permission. */
 const ROLES = {
@@ -127,14 +127,14 @@ describe('access control on every interface', function () {
   this.timeout(60_000);
   /** The nodes accept both TLS and plaintext connections. */
   let certificates: TestCertificates;
-  let cluster: InProcessCluster;
+  let cluster: TestCluster;
   let leader: string;
   let follower: string;
   let root: Requester;
 
   before(async () => {
     certificates = await TestCertificates.make();
-    cluster = new InProcessCluster();
+    cluster = new TestCluster();
     const ids = ['n1', 'n2'];
     const http = { host: '127.0.0.1', port: 0 };
     for (const id of ids) {
@@ -169,7 +169,7 @@ describe('access control on every interface', function () {
 
   /** Starts a node whose only user is admin, and returns its reply to a `get` with each named certificate. */
   async function requestWithCertificate(names: string[], clientAuth: boolean): Promise<Reply[]> {
-    const ownCluster = new InProcessCluster();
+    const ownCluster = new TestCluster();
     try {
       const security = certificates.security('n3', { clientAuth, isOptional: true });
       await ownCluster.start('n3', { security });

@@ -4,8 +4,8 @@ import { type NodeAddress, parseAddress } from '../../../src/wire/address.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { long } from '../../shared/long.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
 import { allowWarnings } from '../../shared/warnings.ts';
 
 /** A request waits four election timeouts for a leader, which is practically forever with this timing. */
@@ -14,11 +14,11 @@ const SLOW_ELECTIONS = { tick: 100, heartbeatTicks: 1, electionTicks: 6_000 };
 describe('bootstrapping a cluster with --nodes', function () {
   this.timeout(60_000);
   allowWarnings('refused');
-  let cluster: InProcessCluster;
+  let cluster: TestCluster;
   let nodes: NodeAddress[];
 
   beforeEach(async () => {
-    cluster = new InProcessCluster();
+    cluster = new TestCluster();
     nodes = [];
     for (const id of ['n1', 'n2', 'n3']) nodes.push({ id, address: await freeAddress() });
   });
@@ -111,7 +111,7 @@ describe('bootstrapping a cluster with --nodes', function () {
       expect(await cluster.set('n1', '/a', '1')).to.include({ ok: true });
       for (const id of ['n1', 'n2', 'n3']) {
         await cluster.stop(id);
-        cluster.wipe(id);
+        cluster.node(id).wipe();
         await start(id);
         if (id !== 'n3')
           await eventually(
@@ -140,7 +140,7 @@ describe('bootstrapping a cluster with --nodes', function () {
     await cluster.waitForEqualState('n1', 'n2', 'n3');
     for (const id of ['n2', 'n3']) {
       await cluster.stop(id);
-      cluster.wipe(id);
+      cluster.node(id).wipe();
     }
     // Without --nodes, they wait for init.
     for (const id of ['n2', 'n3']) await cluster.start(id, { listen: listenOf(id) });

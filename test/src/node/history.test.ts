@@ -9,22 +9,22 @@ import { Store } from '../../../src/state/store.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { PROGRAM, raftline } from '../../shared/program.ts';
 import { skip } from '../../shared/skip.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
 
 describe('point-in-time reads and the audit log', function () {
   this.timeout(60_000);
-  let cluster: InProcessCluster;
+  let cluster: TestCluster;
   let leader: string;
   let follower: string;
   let client: Client;
 
   before(async () => {
-    cluster = new InProcessCluster();
+    cluster = new TestCluster();
     for (const id of ['n1', 'n2'])
       await cluster.start(id, { history: { revisions: 500, characters: 100_000_000 } });
     leader = await cluster.initialise('n1', 'n2');

@@ -5,18 +5,18 @@ import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { eventually, retryUntilFinal } from '../../shared/cluster.ts';
-import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { long } from '../../shared/long.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
 import { allowWarnings } from '../../shared/warnings.ts';
 
 describe('init distributes the data directory ids of the initial members', function () {
   this.timeout(60_000);
   allowWarnings('refused');
-  let cluster: InProcessCluster;
+  let cluster: TestCluster;
   let nodes: Record<string, string>;
 
   beforeEach(async () => {
-    cluster = new InProcessCluster();
+    cluster = new TestCluster();
     nodes = { n1: await freeAddress(), n2: await freeAddress(), n3: await freeAddress() };
   });
   afterEach(() => cluster.close());
@@ -44,7 +44,9 @@ describe('init distributes the data directory ids of the initial members', funct
       const { cluster: id } = await cluster.request('n1', { op: 'init', nodes, timeout: 60_000 });
       const { instance } = await cluster.status('n3');
       await Promise.all(['n2', 'n3'].map(node => cluster.stop(node)));
-      expect(new DataDirectory(REAL_FILE_SYSTEM, cluster.directory('n2')).readIdentity()?.peers).to.include({
+      expect(
+        new DataDirectory(REAL_FILE_SYSTEM, cluster.node('n2').directory).readIdentity()?.peers,
+      ).to.include({
         n3: instance,
       });
 

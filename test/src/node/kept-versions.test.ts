@@ -4,7 +4,7 @@ import { LIMITS, NEW_CLUSTER_OFFSET } from '../../../src/wire/limits.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { FeatureFixture } from '../../shared/feature-fixture.ts';
 import { long } from '../../shared/long.ts';
-import { TestCluster } from '../../shared/test-cluster.ts';
+import { ProcessCluster } from '../../shared/process-cluster.ts';
 import { EtcdNode } from '../api/etcd/etcd-node.ts';
 import { KeyClient } from '../api/etcd/key-client.ts';
 
@@ -130,7 +130,7 @@ describe('kept versions and the etcd API', function () {
 long.describe('kept versions in a cluster', function () {
   this.timeout(120_000);
   const flags = ['--history-revisions', `${HISTORY.revisions}`];
-  const fixture = TestCluster.forSuite({ flags });
+  const fixture = ProcessCluster.forSuite({ flags });
 
   it('every node has the same versions, including one that was down while they were written', async () => {
     const [leader = '', other = '', follower = ''] = await fixture.idsFromLeader();

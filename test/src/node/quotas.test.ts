@@ -5,23 +5,23 @@ import type { Client } from '../../../client/client.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { GrpcClient } from '../../shared/grpc-client.ts';
-import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { runInProcess } from '../../shared/program.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
 
 describe('per-user quotas on real nodes', function () {
   this.timeout(60_000);
-  let cluster: InProcessCluster;
+  let cluster: TestCluster;
   let leader: string;
   let follower: string;
   let root: LineClient;
   const clients: (LineClient | Client)[] = [];
 
   before(async () => {
-    cluster = new InProcessCluster();
+    cluster = new TestCluster();
     const http = { host: '127.0.0.1', port: 0 };
     for (const id of ['n1', 'n2']) await cluster.start(id, { transport: 'grpc', http });
     leader = await cluster.initialise('n1', 'n2');

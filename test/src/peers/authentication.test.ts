@@ -6,8 +6,8 @@ import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
 import { eventually, retryUntilFinal } from '../../shared/cluster.ts';
-import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { long } from '../../shared/long.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
 
 const IDS = ['n1', 'n2', 'n3'] as const;
 const SECRET = 'the secret of this cluster';
@@ -39,8 +39,8 @@ describe('peer authentication', () => {
     options: (id: string) => SecurityOptions,
     transport: 'lines' | 'grpc',
     connect = LineClient.connect,
-  ): Promise<InProcessCluster> {
-    const cluster = new InProcessCluster();
+  ): Promise<TestCluster> {
+    const cluster = new TestCluster();
     cluster.connect = connect;
     for (const id of IDS) await cluster.start(id, { transport, security: new Security(id, options(id)) });
     await cluster.initialise(...IDS);
@@ -119,7 +119,7 @@ describe('peer authentication', () => {
   long.it('a node keeps serving after handshakes with malformed or deeply nested fields', async () => {
     const deeplyNested = '['.repeat(50_000) + ']'.repeat(50_000);
     for (const security of [undefined, certificates.security('n1'), new Security('n1', { secretFile })]) {
-      const cluster = new InProcessCluster();
+      const cluster = new TestCluster();
       const isSecured = security?.tls !== undefined;
       if (isSecured) cluster.connect = address => certificates.connect(address);
       const [address, other] = [await freeAddress(), await freeAddress()];
@@ -164,7 +164,7 @@ describe('peer authentication', () => {
 
   it('status names a node that is not trusted, with the reason', async () => {
     const untrustedCertificates = await TestCertificates.make();
-    const cluster = new InProcessCluster();
+    const cluster = new TestCluster();
     cluster.connect = address => certificates.connect(address);
     const nodes = [
       { id: 'n1', address: await freeAddress() },
@@ -189,7 +189,7 @@ describe('peer authentication', () => {
   it('status names both nodes when their secrets differ', async () => {
     const other = certificates.path('another');
     writeFileSync(other, 'the secret of another cluster\n');
-    const cluster = new InProcessCluster();
+    const cluster = new TestCluster();
     const nodes = [
       { id: 'n1', address: await freeAddress() },
       { id: 'n2', address: await freeAddress() },
@@ -213,7 +213,7 @@ describe('peer authentication', () => {
   for (const transport of ['lines', 'grpc'] as const) {
     describe(`over ${transport}`, () => {
       describe('with certificates', () => {
-        let cluster: InProcessCluster;
+        let cluster: TestCluster;
         const connectAs = (name?: string) => (address: string) => certificates.connect(address, name);
 
         before(async () => {
@@ -245,7 +245,7 @@ describe('peer authentication', () => {
       });
 
       describe('with a secret', () => {
-        let cluster: InProcessCluster;
+        let cluster: TestCluster;
 
         before(async () => {
           cluster = await start(() => ({ secretFile }), transport);

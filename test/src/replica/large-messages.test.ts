@@ -8,8 +8,8 @@ import {
 } from '../../../src/disk/record.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { retryUntilFinal } from '../../shared/cluster.ts';
-import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { long } from '../../shared/long.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
 
 /** Values that take 400 KB as JSON. */
 const VALUES = {
@@ -48,7 +48,7 @@ for (const transport of ['lines', 'grpc'] as const) {
   long.describe(`large messages between nodes over ${transport}`, function () {
     this.timeout(120_000);
     const ids = ['n1', 'n2', 'n3'];
-    let cluster: InProcessCluster;
+    let cluster: TestCluster;
     let leader: string;
     let follower: string;
     const write = async (request: object) => {
@@ -57,7 +57,7 @@ for (const transport of ['lines', 'grpc'] as const) {
     };
 
     beforeEach(async () => {
-      cluster = new InProcessCluster();
+      cluster = new TestCluster();
       for (const id of ids) await cluster.start(id, { transport, timing: TIMING });
       leader = await cluster.initialise(...ids);
       follower = ids.find(id => id !== leader) ?? '';

@@ -6,11 +6,11 @@ import type { Client, ClientError } from '../../../client/client.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { FeatureFixture } from '../../shared/feature-fixture.ts';
-import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { long } from '../../shared/long.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 import { skip } from '../../shared/skip.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
 
 const SCHEMA = { properties: { size: { type: 'integer', minimum: 0, maximum: 500 } } };
 const ANY_PORT = { host: '127.0.0.1', port: 0 };
@@ -18,7 +18,7 @@ const set = (key: string, value: string) => ({ op: 'set', key, value }) as const
 
 long.describe('the enforcement of schemas in a cluster', function () {
   this.timeout(120_000);
-  const cluster = new InProcessCluster();
+  const cluster = new TestCluster();
   let follower = '';
   let client: Client;
 
@@ -49,7 +49,7 @@ long.describe('the enforcement of schemas in a cluster', function () {
     expect(etcdError.message).to.include('rule "maximum"');
     expect((await client.get('/p/size')).value).to.equal('499');
     await eventually('all nodes have the same hash', async () => {
-      const statuses = await Promise.all(cluster.ids.map(id => cluster.status(id)));
+      const statuses = await Promise.all(cluster.runningIds.map(id => cluster.status(id)));
       return new Set(statuses.map(({ hash }) => hash)).size === 1;
     });
   });

@@ -7,11 +7,11 @@ import { Store } from '../../../src/state/store.ts';
 import { LIMITS } from '../../../src/wire/limits.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
-import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { IS_MUTATION_RUN, long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
 import { raftline } from '../../shared/program.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
 
 const NOON = Date.UTC(2026, 11, 22, 12);
 
@@ -125,14 +125,14 @@ describe('the time and author of a revision', () => {
 describe('the user of a write, from the client to the history', function () {
   this.timeout(60_000);
   let certificates: TestCertificates;
-  let cluster: InProcessCluster;
+  let cluster: TestCluster;
   let leader: string;
   let follower: string;
   const startedAt = Date.now();
 
   before(async () => {
     certificates = await TestCertificates.make();
-    cluster = new InProcessCluster();
+    cluster = new TestCluster();
     for (const id of ['n1', 'n2']) {
       const security = certificates.security(id, { isOptional: true, clientAuth: true });
       await cluster.start(id, { security });

@@ -1,13 +1,13 @@
 import { clusterConformance } from '../../shared/cluster-conformance.ts';
 import { conformance } from '../../shared/conformance.ts';
-import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { long } from '../../shared/long.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
 
 conformance({
   name: 'a single node of stage 8',
   stage: 8,
   start: async () => {
-    const cluster = await InProcessCluster.of('n1');
+    const cluster = await TestCluster.of('n1');
     return { address: cluster.address('n1'), close: () => cluster.close() };
   },
 });

@@ -1,18 +1,18 @@
 import { expect } from 'chai';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { InProcessCluster, UNREACHABLE_ADDRESS } from '../../shared/in-process-cluster.ts';
 import { long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
+import { TestCluster, UNREACHABLE_ADDRESS } from '../../shared/test-cluster.ts';
 import { allowWarnings } from '../../shared/warnings.ts';
 
 describe('stage 8: adding a node', function () {
   this.timeout(60_000);
   allowWarnings('refused');
-  let cluster: InProcessCluster;
+  let cluster: TestCluster;
 
   beforeEach(async () => {
-    cluster = await InProcessCluster.of('n1', 'n2');
+    cluster = await TestCluster.of('n1', 'n2');
   });
   afterEach(() => cluster.close());
 
@@ -77,7 +77,7 @@ describe('stage 8: adding a node', function () {
     'add-learner rejects a node with a wrong address, id or cluster, and appends no entry',
     async () => {
       await cluster.start('n3');
-      const other = await InProcessCluster.of('n9');
+      const other = await TestCluster.of('n9');
       try {
         const before = (await cluster.status(await cluster.leader())).log.last;
         for (const [node, code] of [
@@ -120,7 +120,7 @@ describe('stage 8: adding a node', function () {
     await cluster.addLearner('n3');
     await cluster.setVoters(['n1', 'n2', 'n3']);
     await cluster.stop('n3');
-    cluster.wipe('n3');
+    cluster.node('n3').wipe();
     await cluster.start('n3');
     const { error } = await cluster.addLearner('n3', 'n1');
     expect(error).to.include({ code: 'CLUSTER_MISMATCH', definite: true });
@@ -145,7 +145,7 @@ describe('stage 8: adding a node', function () {
       const nodes = ['n1', 'n2'].map(id => ({ id, address: cluster.address(id) }));
       await Promise.all(['n1', 'n2', 'n3'].map(id => cluster.stop(id)));
       for (const id of ['n1', 'n2']) {
-        cluster.wipe(id);
+        cluster.node(id).wipe();
         await cluster.start(id, { nodes });
       }
       await cluster.leader('n1', 'n2'); // if n3 started first, it would report that n1 and n2 lost their data
@@ -158,7 +158,7 @@ describe('stage 8: adding a node', function () {
       expect(await rolesAt('n1')).to.deep.equal({ n1: 'voter', n2: 'voter' });
       expect((await cluster.status('n1')).origin).to.not.equal((await cluster.status('n3')).origin);
       await cluster.stop('n3');
-      cluster.wipe('n3');
+      cluster.node('n3').wipe();
       await cluster.start('n3');
       expect((await cluster.addLearner('n3', 'n1')).ok).to.equal(true);
       await cluster.waitForEqualState('n1', 'n2', 'n3');
@@ -170,7 +170,7 @@ describe('stage 8: adding a node', function () {
     await cluster.addLearner('n3');
     await cluster.setVoters(['n1', 'n2', 'n3']);
     await cluster.stop('n3');
-    cluster.move('n3');
+    cluster.node('n3').address = '';
     await cluster.start('n3');
     const reply = await cluster.addLearner('n3', 'n1');
     expect(reply.ok, JSON.stringify(reply)).to.equal(true);
@@ -188,7 +188,7 @@ describe('stage 8: adding a node', function () {
       const nodes = ['n1', 'n2'].map(id => ({ id, address: cluster.address(id) }));
       expect((await cluster.set('n1', '/a', '1')).ok).to.equal(true);
       await cluster.stop('n2');
-      cluster.wipe('n2');
+      cluster.node('n2').wipe();
       await cluster.stop('n1');
       await cluster.start('n1');
       await cluster.start('n2', { nodes });

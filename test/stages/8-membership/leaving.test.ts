@@ -1,17 +1,17 @@
 import { expect } from 'chai';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { long } from '../../shared/long.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
 import { allowWarnings } from '../../shared/warnings.ts';
 
 describe('stage 8: removing a node', function () {
   this.timeout(60_000);
   allowWarnings('refused');
-  let cluster: InProcessCluster;
+  let cluster: TestCluster;
 
   beforeEach(async () => {
-    cluster = await InProcessCluster.of('n1', 'n2', 'n3');
+    cluster = await TestCluster.of('n1', 'n2', 'n3');
   });
   afterEach(() => cluster.close());
 
@@ -110,7 +110,7 @@ describe('stage 8: removing a node', function () {
     await cluster.set(leader, '/a', '1');
     await cluster.waitForEqualState('n1', 'n2', 'n3');
     await cluster.stop(removed);
-    cluster.wipe(removed);
+    cluster.node(removed).wipe();
     const nodes = ['n1', 'n2', 'n3'].map(id => ({ id, address: cluster.address(id) }));
     await cluster.start(removed, { nodes });
     // The wiped node has a member's id and believes that it is that member, but its data directory is new.
@@ -119,7 +119,7 @@ describe('stage 8: removing a node', function () {
     expect(error?.message).to.contain('remove-node');
     expect((await cluster.remove(removed, leader)).ok).to.equal(true);
     await cluster.stop(removed);
-    cluster.wipe(removed);
+    cluster.node(removed).wipe();
     await cluster.start(removed);
     expect((await cluster.addLearner(removed, leader)).ok).to.equal(true);
     const reply = await cluster.setVoters(['n1', 'n2', 'n3'], leader);
@@ -147,10 +147,10 @@ describe('stage 8: removing a node', function () {
 describe('stage 8: changing the voters', function () {
   this.timeout(60_000);
   allowWarnings('refused');
-  let cluster: InProcessCluster;
+  let cluster: TestCluster;
 
   beforeEach(async () => {
-    cluster = await InProcessCluster.of('n1', 'n2', 'n3');
+    cluster = await TestCluster.of('n1', 'n2', 'n3');
   });
   afterEach(() => cluster.close());
 

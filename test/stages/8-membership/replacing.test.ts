@@ -1,18 +1,18 @@
 import { expect } from 'chai';
 import { ClientError } from '../../../client/errors.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { InProcessCluster } from '../../shared/in-process-cluster.ts';
 import { long } from '../../shared/long.ts';
 import { connectWithLongTimeout } from '../../shared/patient-client.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
 import { allowWarnings } from '../../shared/warnings.ts';
 
 describe('stage 8: replacing nodes during writes', function () {
   this.timeout(120_000);
   allowWarnings('refused');
-  let cluster: InProcessCluster;
+  let cluster: TestCluster;
 
   beforeEach(async () => {
-    cluster = await InProcessCluster.of('n1', 'n2', 'n3');
+    cluster = await TestCluster.of('n1', 'n2', 'n3');
   });
   afterEach(() => cluster.close());
 

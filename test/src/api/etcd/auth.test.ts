@@ -4,7 +4,7 @@ import { Etcd3, type IOptions } from 'etcd3';
 import { eventually } from '../../../shared/cluster.ts';
 import { long, RUNS_LONG_TESTS } from '../../../shared/long.ts';
 import { cheapHash } from '../../../shared/passwords.ts';
-import { SINGLE_NODE_IF_QUICK, TestCluster } from '../../../shared/test-cluster.ts';
+import { ProcessCluster, SINGLE_NODE_IF_QUICK } from '../../../shared/process-cluster.ts';
 
 /** The message of the error that a call ends with. */
 async function errorMessageOf(call: Promise<unknown>): Promise<string> {
@@ -16,7 +16,7 @@ async function errorMessageOf(call: Promise<unknown>): Promise<string> {
 
 describe('etcd Auth: users and roles', function () {
   this.timeout(60_000);
-  const fixture = TestCluster.withoutReset({ ...SINGLE_NODE_IF_QUICK, hasEtcd: true });
+  const fixture = ProcessCluster.withoutReset({ ...SINGLE_NODE_IF_QUICK, hasEtcd: true });
   let client: Etcd3;
 
   before(async () => {

@@ -6,8 +6,8 @@ import { PACKAGE } from '../../../../src/wire/version.ts';
 import { freeAddress } from '../../../../tools/shared/free-ports.ts';
 import { FeatureFixture } from '../../../shared/feature-fixture.ts';
 import { GrpcClient } from '../../../shared/grpc-client.ts';
-import { InProcessCluster } from '../../../shared/in-process-cluster.ts';
 import { long } from '../../../shared/long.ts';
+import { TestCluster } from '../../../shared/test-cluster.ts';
 import { EtcdNode } from './etcd-node.ts';
 import { KeyClient } from './key-client.ts';
 
@@ -175,7 +175,7 @@ long.describe('binary keys with other features', function () {
 
 long.describe('binary keys with the gRPC transport between nodes', function () {
   this.timeout(60_000);
-  const cluster = new InProcessCluster();
+  const cluster = new TestCluster();
 
   after(() => cluster.close());
 

@@ -1,23 +1,23 @@
 import { Etcd3, type IOptions } from 'etcd3';
 import type { NodeOptions } from '../../../../src/node/options.ts';
 import { LineClient, type Reply } from '../../../../tools/shared/line-client.ts';
-import { InProcessCluster } from '../../../shared/in-process-cluster.ts';
+import { TestCluster } from '../../../shared/test-cluster.ts';
 
-/** An `InProcessCluster` of one node with an etcd port, and its clients. */
+/** An `TestCluster` of one node with an etcd port, and its clients. */
 export class EtcdNode {
-  readonly #cluster: InProcessCluster;
+  readonly #cluster: TestCluster;
   readonly #clients: Etcd3[] = [];
   readonly lines: LineClient;
 
   /** Starts the node, and resolves when it accepts every write. */
   static async start(options: Partial<NodeOptions> = {}): Promise<EtcdNode> {
-    const cluster = new InProcessCluster();
+    const cluster = new TestCluster();
     await cluster.start('n1', { etcd: { host: '127.0.0.1', port: 0 }, ...options });
     await cluster.initialise('n1');
     return new EtcdNode(cluster, await LineClient.connect(cluster.address('n1')));
   }
 
-  private constructor(cluster: InProcessCluster, lines: LineClient) {
+  private constructor(cluster: TestCluster, lines: LineClient) {
     this.#cluster = cluster;
     this.lines = lines;
   }

@@ -1,14 +1,14 @@
 import { expect } from 'chai';
 import { eventually } from '../../../shared/cluster.ts';
-import { InProcessCluster } from '../../../shared/in-process-cluster.ts';
 import { long } from '../../../shared/long.ts';
+import { TestCluster } from '../../../shared/test-cluster.ts';
 import { KeyClient } from './key-client.ts';
 
 const IDS = ['n1', 'n2', 'n3'];
 
 describe('the first revision for etcd clients', () => {
   it('a node that lacks it reports a size above 0, by which etcdctl divides', async () => {
-    const cluster = new InProcessCluster();
+    const cluster = new TestCluster();
     try {
       await cluster.start('n1', { etcd: { host: '127.0.0.1', port: 0 } });
       const url = `http://${cluster.etcdAddress('n1')}/v3/maintenance/status`;
@@ -20,7 +20,7 @@ describe('the first revision for etcd clients', () => {
   });
 
   long.it('is created once when all nodes get their first request at the same time', async () => {
-    const cluster = new InProcessCluster();
+    const cluster = new TestCluster();
     const clients: KeyClient[] = [];
     try {
       for (const id of IDS) await cluster.start(id, { etcd: { host: '127.0.0.1', port: 0 } });

@@ -4,8 +4,8 @@ import { loadSync } from '@grpc/proto-loader';
 import { expect } from 'chai';
 import { protoPath } from 'grpc-health-check';
 import { eventually } from '../../../shared/cluster.ts';
-import { InProcessCluster } from '../../../shared/in-process-cluster.ts';
 import { cheapHash } from '../../../shared/passwords.ts';
+import { TestCluster } from '../../../shared/test-cluster.ts';
 
 // biome-ignore lint/suspicious/noExplicitAny: the schema makes these types
 type Any = any;
@@ -14,11 +14,11 @@ type Any = any;
 const { Health } = (loadPackageDefinition(loadSync(protoPath, { enums: String })) as Any).grpc.health.v1;
 
 describe('health checks on the etcd port', () => {
-  let cluster: InProcessCluster;
+  let cluster: TestCluster;
   let health: Any;
 
   beforeEach(async () => {
-    cluster = new InProcessCluster();
+    cluster = new TestCluster();
     await cluster.start('n1', { etcd: { host: '127.0.0.1', port: 0 } });
     health = new Health(cluster.etcdAddress('n1'), credentials.createInsecure());
   });

@@ -6,7 +6,7 @@ import { failure } from '../../../../src/wire/errors.ts';
 import type { Request } from '../../../../src/wire/ops.ts';
 import { eventually, retryUntilFinal } from '../../../shared/cluster.ts';
 import { long } from '../../../shared/long.ts';
-import { TestCluster } from '../../../shared/test-cluster.ts';
+import { ProcessCluster } from '../../../shared/process-cluster.ts';
 import { type RawCall, RawClient } from './raw-client.ts';
 
 describe('the queue of a lock', () => {
@@ -29,7 +29,7 @@ describe('the queue of a lock', () => {
 
 long.describe('the lock service of etcd', function () {
   this.timeout(60_000);
-  const fixture = TestCluster.withoutReset({ hasEtcd: true });
+  const fixture = ProcessCluster.withoutReset({ hasEtcd: true });
   let locks: Readonly<Record<string, RawClient>>;
 
   before(async () => {

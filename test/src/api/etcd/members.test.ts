@@ -1,14 +1,14 @@
 import { expect } from 'chai';
 import { Etcd3 } from 'etcd3';
 import { eventually } from '../../../shared/cluster.ts';
-import { InProcessCluster } from '../../../shared/in-process-cluster.ts';
 import { long } from '../../../shared/long.ts';
 import { startNode } from '../../../shared/nodes.ts';
+import { TestCluster } from '../../../shared/test-cluster.ts';
 
 const IDS = ['n1', 'n2', 'n3'];
 
 describe('the etcd Cluster and Maintenance services', () => {
-  const cluster = new InProcessCluster();
+  const cluster = new TestCluster();
   const clients: Etcd3[] = [];
 
   const clientOf = (id: string) => {
@@ -80,7 +80,7 @@ describe('the etcd Cluster and Maintenance services', () => {
   });
 
   long.it('members report their status without a leader, even before the first write', async () => {
-    const pair = new InProcessCluster();
+    const pair = new TestCluster();
     try {
       await pair.start('a', { etcd: { host: '127.0.0.1', port: 0 } });
       await pair.start('b');

@@ -3,19 +3,19 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { InProcessCluster } from '../../../shared/in-process-cluster.ts';
 import { long } from '../../../shared/long.ts';
 import { runInProcess } from '../../../shared/program.ts';
+import { TestCluster } from '../../../shared/test-cluster.ts';
 import { RawClient } from './raw-client.ts';
 
 const SOURCE_REV = 1_200;
 
 describe('replacing an etcd cluster', () => {
-  let cluster: InProcessCluster;
+  let cluster: TestCluster;
   let directory: string;
 
   beforeEach(() => {
-    cluster = new InProcessCluster();
+    cluster = new TestCluster();
     directory = mkdtempSync(join(tmpdir(), 'raftline-migration-'));
   });
 
@@ -52,12 +52,12 @@ describe('replacing an etcd cluster', () => {
       await cluster.initialise('n1');
       await run('backup', backup, '--address', cluster.address('n1'));
       await cluster.stop('n1');
-      cluster.wipe('n1');
+      cluster.node('n1').wipe();
       await run(
         'restore',
         backup,
         '--data',
-        cluster.directory('n1'),
+        cluster.node('n1').directory,
         '--nodes',
         `n1=${cluster.address('n1')}`,
       );

@@ -7,8 +7,8 @@ import { expect } from 'chai';
 import { Etcd3 } from 'etcd3';
 import { parseAddress } from '../../../../src/wire/address.ts';
 import { TestCertificates } from '../../../shared/certificates.ts';
-import { InProcessCluster } from '../../../shared/in-process-cluster.ts';
 import { long } from '../../../shared/long.ts';
+import { TestCluster } from '../../../shared/test-cluster.ts';
 import { EtcdNode } from './etcd-node.ts';
 
 describe('the etcd port', () => {
@@ -71,7 +71,7 @@ describe('the etcd port', () => {
 
   long.it('gRPC and JSON use TLS when the node does', async () => {
     const certificates = await TestCertificates.make();
-    const cluster = new InProcessCluster();
+    const cluster = new TestCluster();
     cluster.connect = address => certificates.connect(address, 'n1');
     const ca = readFileSync(certificates.path('ca.crt'));
     try {

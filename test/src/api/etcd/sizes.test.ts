@@ -8,8 +8,8 @@ import { encodeBinaryValue } from '../../../../src/wire/binary-value.ts';
 import { PACKAGE } from '../../../../src/wire/version.ts';
 import { freeAddress } from '../../../../tools/shared/free-ports.ts';
 import { FeatureFixture } from '../../../shared/feature-fixture.ts';
-import { InProcessCluster } from '../../../shared/in-process-cluster.ts';
 import { long } from '../../../shared/long.ts';
+import { TestCluster } from '../../../shared/test-cluster.ts';
 import { KeyClient, type KeyMethod } from './key-client.ts';
 
 /** The longest value of a Put with a key of two bytes. */
@@ -47,7 +47,7 @@ for (const transport of TRANSPORTS) {
     `large etcd requests and replies at a follower, over the ${transport} transport`,
     function () {
       this.timeout(TIMEOUT_MS);
-      const cluster = new InProcessCluster();
+      const cluster = new TestCluster();
       const options = { transport, etcd: { host: '127.0.0.1', port: 0 } };
       let client: KeyClient;
 

@@ -4,13 +4,13 @@ import { Etcd3 } from 'etcd3';
 import { eventually } from '../../../shared/cluster.ts';
 import { long } from '../../../shared/long.ts';
 import { connectWithLongTimeout } from '../../../shared/patient-client.ts';
-import { TestCluster } from '../../../shared/test-cluster.ts';
+import { ProcessCluster } from '../../../shared/process-cluster.ts';
 
 const IDS = ['n1', 'n2', 'n3'];
 
 describe('watches of etcd clients when nodes fail', function () {
   this.timeout(120_000);
-  const fixture = TestCluster.withoutReset({ hasEtcd: true });
+  const fixture = ProcessCluster.withoutReset({ hasEtcd: true });
 
   long.it('a watch continues at another node, and gets each change once', async () => {
     const etcd = new Etcd3({ hosts: IDS.map(id => fixture.etcdAddress(id)) });

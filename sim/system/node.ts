@@ -1,0 +1,86 @@
+import { unlinkSync } from 'node:fs';
+import { type FileSystem, makeDirectory, REAL_FILE_SYSTEM } from '../../src/disk/file-system.ts';
+import { newInstanceId } from '../../src/disk/instance-id.ts';
+import { openLocked } from '../../src/disk/journal-open.ts';
+import type { NodeOptions, RunningNode } from '../../src/node/options.ts';
+import { UNLIMITED_MEMORY } from '../../src/ports/memory.ts';
+import type { Stage } from '../../stages/stages.ts';
+import type { SimDisk } from '../sim-disk.ts';
+import type { SimHost } from './host.ts';
+import type { HostOptions, Simulation } from './simulation.ts';
+
+export interface HostedNodeOptions extends NodeOptions, HostOptions {
+  /** Without a simulated disk, the data directory is a real one, which commands and tests can read and change. */
+  readonly disk?: SimDisk;
+}
+
+/** A node in a simulated process. */
+export interface HostedNode extends RunningNode {
+  readonly host: SimHost;
+  /** Like `kill -9`. */
+  kill(): void;
+}
+
+/**
+ * Starts a node as `raftline serve` does, in a new process on the machine that has the node's id as its name. An
+ * exception or a disk failure ends the process, and then goes to `onThrow`.
+ */
+export async function startHostedNode(
+  simulation: Simulation,
+  stage: Stage,
+  options: HostedNodeOptions,
+): Promise<HostedNode> {
+  const openDescriptors = new Set<number>();
+  const kill = (): void => {
+    host.kill();
+    for (const fd of openDescriptors) files.close(fd);
+  };
+  const onThrow = (error: unknown): void => {
+    kill();
+    if (options.onThrow === undefined) throw error;
+    options.onThrow(error);
+  };
+  const host = simulation.createHost(options.id, { ...options, onThrow });
+  const files = options.disk?.filesFor(run => host.loop.poll(run)) ?? realFiles(host, openDescriptors);
+  const { start } = await stage.load();
+  const node = await start({
+    memory: UNLIMITED_MEMORY,
+    openJournal: async (path, identity, journalOptions) =>
+      openLocked(path, identity, {
+        ...journalOptions,
+        files,
+        newInstance: () => newInstanceId(host.clock.date()),
+        fatal: onThrow,
+      }),
+    ...options,
+    platform: host,
+  }).catch(error => {
+    kill();
+    throw error;
+  });
+  return { ...node, host, kill, close: () => node.close().then(kill) };
+}
+
+/** Real files whose syncs take simulated time and do nothing, since only a simulated disk can lose power. */
+function realFiles({ clock }: SimHost, openDescriptors: Set<number>): FileSystem {
+  const sync: FileSystem['fsync'] = (_fd, done) => void clock.after(0, () => done(null));
+  return {
+    ...REAL_FILE_SYSTEM,
+    open: (path, flags, mode) => {
+      const fd = REAL_FILE_SYSTEM.open(path, flags, mode);
+      openDescriptors.add(fd);
+      return fd;
+    },
+    close: fd => {
+      if (openDescriptors.delete(fd)) REAL_FILE_SYSTEM.close(fd);
+    },
+    fdatasync: sync,
+    fsync: sync,
+    fsyncNow: () => {},
+    remove: path => {
+      unlinkSync(path);
+      return true;
+    },
+    makeDirectory: path => makeDirectory(path),
+  };
+}

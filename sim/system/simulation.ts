@@ -1,0 +1,113 @@
+/*
+ * Runs the whole system in one process and on simulated time: nodes with their real listeners and protocols, the client
+ * library, and CLI commands. Time passes whenever all of them wait, so code simply awaits what it needs.
+ *
+ * `World` (../world.ts) shares the timeline, event loops, network paths and disks, but stays a separate cluster. It is
+ * synchronous, so it checks Raft's invariants after every callback and replays in a browser, and it loses, duplicates and
+ * reorders single messages, which a TCP stream cannot do.
+ */
+import { replacePlatform } from '../../client/platform.ts';
+import type { Platform } from '../../src/ports/platform.ts';
+import { Rng } from '../core/rng.ts';
+import { Timeline } from '../core/timeline.ts';
+import { EventLoop } from '../event-loop.ts';
+import { SimHost } from './host.ts';
+import { SimNetwork } from './network.ts';
+
+const START_DATE = Date.UTC(2026, 0, 15, 12);
+/** Node.js drains promises and `nextTick` callbacks between two immediates, and polls for I/O only after a batch. */
+const STEPS_PER_BATCH = 16;
+/** The names that `process.getActiveResourcesInfo` has for a pending file operation, and for a child process. */
+const REAL_WORK = /Req|^ProcessWrap$/;
+
+export interface HostOptions {
+  /** Loopback by default. A node treats a client with another address as remote. */
+  readonly ip?: string;
+  /** The speed of its monotonic clock; 1 by default. */
+  readonly clockRate?: number;
+  /** Receives an exception that would end the process. By default it is an uncaught exception of the real process. */
+  readonly onThrow?: (error: unknown) => void;
+}
+
+export class Simulation {
+  readonly timeline = new Timeline();
+  readonly rng: Rng;
+  readonly network: SimNetwork;
+  /** The process of the code that drives the simulation. It is the current platform while time runs. */
+  readonly main: SimHost;
+  #realPlatform: Platform | undefined;
+  #queuedSteps = 0;
+  #holds = 0;
+
+  constructor(seed: number) {
+    this.rng = new Rng(seed);
+    this.network = new SimNetwork(this.timeline, this.rng.fork());
+    this.main = this.createHost('main');
+  }
+
+  /** Starts a process on the machine with this name. */
+  createHost(
+    name: string,
+    { ip = '127.0.0.1', clockRate = 1, onThrow = rethrow }: HostOptions = {},
+  ): SimHost {
+    const { timeline, rng } = this;
+    const loop = new EventLoop({
+      timeline,
+      rng: rng.fork(),
+      rate: clockRate,
+      startDate: START_DATE,
+      onThrow,
+    });
+    return new SimHost({ name, ip, loop }, this.network, rng.fork());
+  }
+
+  /** Lets time run until `stop`. Only one simulation can run at a time. */
+  start(): void {
+    this.#realPlatform = replacePlatform(this.main);
+    if (this.#queuedSteps === 0) this.#queueBatch();
+  }
+
+  stop(): void {
+    if (this.#realPlatform !== undefined) replacePlatform(this.#realPlatform);
+    this.#realPlatform = undefined;
+  }
+
+  /** Stops the clock during real work that Node.js does not list as an active resource, such as zlib's. */
+  async holdClock<T>(work: Promise<T>): Promise<T> {
+    this.#holds += 1;
+    try {
+      return await work;
+    } finally {
+      this.#holds -= 1;
+    }
+  }
+
+  #queueBatch(): void {
+    for (; this.#queuedSteps < STEPS_PER_BATCH; this.#queuedSteps += 1) setImmediate(this.#step);
+  }
+
+  readonly #step = (): void => {
+    this.#queuedSteps -= 1;
+    if (this.#realPlatform === undefined) return;
+    const mayAdvance = !this.timeline.isEmpty && !this.#isRealWorkPending();
+    if (this.#queuedSteps === 0) this.#queueBatch();
+    if (mayAdvance) this.timeline.step(Number.POSITIVE_INFINITY);
+  };
+
+  /**
+   * Real work, such as loading a module or reading a file, takes no simulated time. So the speed of the machine has no
+   * effect on the order of events.
+   */
+  #isRealWorkPending(): boolean {
+    let immediates = 0;
+    for (const resource of process.getActiveResourcesInfo()) {
+      if (resource === 'Immediate') immediates += 1;
+      else if (REAL_WORK.test(resource)) return true;
+    }
+    return this.#holds > 0 || immediates > this.#queuedSteps;
+  }
+}
+
+function rethrow(error: unknown): never {
+  throw error;
+}

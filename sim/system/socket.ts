@@ -1,0 +1,270 @@
+import type { AddressInfo } from 'node:net';
+import { Duplex } from 'node:stream';
+import type { Timer } from '../../src/ports/clock.ts';
+import type { EventLoop } from '../event-loop.ts';
+import type { NetworkPath } from '../network-path.ts';
+
+/** The bytes that the kernels of both ends hold together. A writer waits once its peer leaves this much unread. */
+const WINDOW_BYTES = 1_048_576;
+/** The largest chunk that libuv reads at once. */
+const MAX_READ_BYTES = 65_536;
+
+type WriteCallback = (error?: Error | null) => void;
+
+/** An error as `node:net` reports it, such as `connect ECONNREFUSED 127.0.0.1:7001`. */
+export function socketError(syscall: string, code: string, detail = ''): NodeJS.ErrnoException {
+  return Object.assign(new Error(`${syscall} ${code} ${detail}`.trimEnd()), { code, syscall });
+}
+
+/**
+ * One end of a TCP connection, with the interface of `net.Socket`. As in TCP, bytes arrive once and in order but not in
+ * the chunks that were written, a reader that falls behind blocks the writer, and closing with unread input resets the
+ * connection. The part that a kernel would do goes on while the process is paused.
+ */
+export class SimSocket extends Duplex {
+  connecting = true;
+  bytesRead = 0;
+  bytesWritten = 0;
+  timeout = 0;
+  readonly #loop: EventLoop;
+  #link: { readonly peer: SimSocket; readonly path: NetworkPath } | undefined;
+  #local: AddressInfo | undefined;
+  /** What has arrived, and the process has not read yet. */
+  readonly #received: Buffer[] = [];
+  #inbound: 'open' | 'ended' | 'reset' | 'closed' = 'open';
+  #isReading = true;
+  #isReadScheduled = false;
+  /** The write that waits for the connection or for the window. */
+  #blockedWrite: { bytes: Buffer; readonly done: WriteCallback } | undefined;
+  #blockedEnd: (() => void) | undefined;
+  #unreadByPeer = 0;
+  #isSilent = false;
+  #idleTimer: Timer | undefined;
+
+  constructor(loop: EventLoop, allowHalfOpen = false) {
+    super({ allowHalfOpen, decodeStrings: false });
+    this.#loop = loop;
+  }
+
+  /** Called by the network when the connection is established. `path` leads to the peer. */
+  attach(local: AddressInfo, peer: SimSocket, path: NetworkPath): void {
+    this.#local = local;
+    this.#link = { peer, path };
+  }
+
+  /** Called in the event loop of the process, when it learns of the connection. */
+  open(): void {
+    if (this.destroyed) return;
+    this.connecting = false;
+    this.#resumeWriting();
+    this.#blockedEnd?.();
+    this.#scheduleRead();
+    this.emit('connect');
+    this.emit('ready');
+  }
+
+  get peer(): SimSocket | undefined {
+    return this.#link?.peer;
+  }
+
+  address(): Partial<AddressInfo> {
+    return this.#local ?? {};
+  }
+
+  get localAddress(): string | undefined {
+    return this.#local?.address;
+  }
+
+  get localPort(): number | undefined {
+    return this.#local?.port;
+  }
+
+  get remoteAddress(): string | undefined {
+    return this.peer?.localAddress;
+  }
+
+  get remotePort(): number | undefined {
+    return this.peer?.localPort;
+  }
+
+  setNoDelay(): this {
+    return this;
+  }
+
+  setKeepAlive(): this {
+    return this;
+  }
+
+  ref(): this {
+    return this;
+  }
+
+  unref(): this {
+    return this;
+  }
+
+  setTimeout(milliseconds: number, onTimeout?: () => void): this {
+    this.timeout = milliseconds;
+    if (onTimeout !== undefined) this[milliseconds === 0 ? 'off' : 'once']('timeout', onTimeout);
+    this.#restartIdleTimer();
+    return this;
+  }
+
+  #restartIdleTimer(): void {
+    this.#idleTimer?.stop();
+    if (this.timeout > 0 && !this.destroyed)
+      this.#idleTimer = this.#loop.clock.after(this.timeout, () => this.emit('timeout'));
+  }
+
+  destroySoon(): void {
+    if (this.writableFinished) this.destroy();
+    else this.end().once('finish', () => this.destroy());
+  }
+
+  resetAndDestroy(): this {
+    this.#send(peer => peer.#onReset());
+    return this.destroy();
+  }
+
+  /** A fault: both ends get ECONNRESET. */
+  reset(): void {
+    this.#onReset();
+    this.#send(peer => peer.#onReset());
+  }
+
+  /** A fault: nothing passes in either direction, and neither end is told, as when a load balancer forgets it. */
+  silence(): void {
+    this.#isSilent = true;
+    if (this.#link !== undefined) this.#link.peer.#isSilent = true;
+  }
+
+  /** What the kernel does when the socket is closed, or its process ends. */
+  closeDescriptor(): void {
+    if (this.#inbound === 'closed') return;
+    const hasUnread = this.#received.splice(0).length > 0;
+    this.#inbound = 'closed';
+    this.#send(peer => (hasUnread ? peer.#onReset() : peer.#onEnd()));
+  }
+
+  override _read(): void {
+    this.#isReading = true;
+    this.#scheduleRead();
+  }
+
+  override _writev(
+    chunks: { chunk: Buffer | string; encoding: BufferEncoding }[],
+    done: WriteCallback,
+  ): void {
+    // Always copied, since the writer may reuse its buffer.
+    const parts = chunks.map(({ chunk, encoding }) =>
+      typeof chunk === 'string' ? Buffer.from(chunk, encoding) : chunk,
+    );
+    this.#blockedWrite = { bytes: Buffer.concat(parts), done };
+    this.#resumeWriting();
+  }
+
+  override _final(done: WriteCallback): void {
+    this.#blockedEnd = () => {
+      this.#send(peer => peer.#onEnd());
+      done();
+    };
+    if (!this.connecting) this.#blockedEnd();
+  }
+
+  override _destroy(error: Error | null, done: WriteCallback): void {
+    const blockedWrite = this.#blockedWrite;
+    this.#blockedWrite = undefined;
+    this.connecting = false;
+    this.#idleTimer?.stop();
+    this.closeDescriptor();
+    // `close` follows in a later phase of the event loop, as it does in libuv.
+    this.#loop.clock.soon(() => {
+      blockedWrite?.done(error ?? socketError('write', 'ECANCELED'));
+      done(error);
+    });
+  }
+
+  #send(onArrival: (peer: SimSocket) => void): void {
+    if (this.#link === undefined || this.#isSilent) return;
+    const { peer, path } = this.#link;
+    path.transmit(false, () => onArrival(peer));
+  }
+
+  #resumeWriting(): void {
+    const write = this.#blockedWrite;
+    if (write === undefined || this.connecting) return;
+    const segment = write.bytes.subarray(0, WINDOW_BYTES - this.#unreadByPeer);
+    if (segment.length > 0) {
+      write.bytes = write.bytes.subarray(segment.length);
+      this.#unreadByPeer += segment.length;
+      this.bytesWritten += segment.length;
+      this.#send(peer => peer.#onSegment(segment));
+      this.#restartIdleTimer();
+    }
+    if (write.bytes.length > 0) return;
+    this.#blockedWrite = undefined;
+    write.done();
+  }
+
+  #onSegment(segment: Buffer): void {
+    if (this.#inbound === 'closed' || this.#inbound === 'reset') this.#send(peer => peer.#onReset());
+    else {
+      this.#received.push(segment);
+      this.#scheduleRead();
+    }
+  }
+
+  #onEnd(): void {
+    if (this.#inbound === 'open') this.#inbound = 'ended';
+    this.#scheduleRead();
+  }
+
+  #onReset(): void {
+    if (this.#inbound === 'closed' || this.#inbound === 'reset') return;
+    this.#inbound = 'reset';
+    this.#scheduleRead();
+  }
+
+  #onWindowUpdate(bytes: number): void {
+    this.#unreadByPeer -= bytes;
+    if (this.#blockedWrite !== undefined) this.#loop.poll(() => this.#resumeWriting());
+  }
+
+  #scheduleRead(): void {
+    if (this.#isReadScheduled || (this.#received.length === 0 && this.#inbound === 'open')) return;
+    this.#isReadScheduled = true;
+    this.#loop.poll(() => {
+      this.#isReadScheduled = false;
+      if (!this.connecting && !this.destroyed) this.#readOnce();
+    });
+  }
+
+  /** As on Linux, input that arrived before a reset can still be read, unless a write meets the reset first. */
+  #readOnce(): void {
+    if (this.#isReading && this.#received.length > 0) {
+      const chunk = this.#takeChunk();
+      this.bytesRead += chunk.length;
+      this.#send(peer => peer.#onWindowUpdate(chunk.length));
+      this.#restartIdleTimer();
+      this.#scheduleRead();
+      this.#isReading = this.push(chunk);
+    } else if (this.#inbound === 'reset' && (this.#isReading || this.#blockedWrite !== undefined)) {
+      this.destroy(socketError(this.#isReading ? 'read' : 'write', 'ECONNRESET'));
+    } else if (this.#inbound === 'ended' && this.#isReading) {
+      this.push(null);
+      this.read(0); // emits `end` even if nobody listens for data
+    }
+  }
+
+  #takeChunk(): Buffer {
+    const parts: Buffer[] = [];
+    for (let room = MAX_READ_BYTES; room > 0; ) {
+      const segment = this.#received.shift();
+      if (segment === undefined) break;
+      if (segment.length > room) this.#received.unshift(segment.subarray(room));
+      parts.push(segment.subarray(0, room));
+      room -= segment.length;
+    }
+    return Buffer.concat(parts);
+  }
+}

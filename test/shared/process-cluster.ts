@@ -1,0 +1,100 @@
+import { type Client, type ClientOptions, connect } from '../../client/client.ts';
+import type { Cluster, ClusterOptions } from '../../lab/cluster/cluster.ts';
+import type { TransportName } from '../../src/node/options.ts';
+import { freePorts } from '../../tools/shared/free-ports.ts';
+import { LineClient, type Reply } from '../../tools/shared/line-client.ts';
+import { connectedLeader, healCluster, startCluster, waitUntilReady } from './cluster.ts';
+import { RUNS_LONG_TESTS } from './long.ts';
+
+export interface ProcessClusterOptions extends Pick<ClusterOptions, 'nodes' | 'flags' | 'hasEtcd'> {
+  /** The transport of both peers and clients; `lines` by default. */
+  readonly transport?: TransportName;
+}
+
+/** For suites whose quick tests use the cluster only as a store. With `--all` they run against three nodes. */
+export const SINGLE_NODE_IF_QUICK: ProcessClusterOptions = { nodes: RUNS_LONG_TESTS ? 3 : 1 };
+
+/**
+ * A cluster of node processes, three by default, that lives as long as a suite. It closes the clients that it creates.
+ * Prefer `TestCluster`. This one is for what needs the real program: signals, flags, fsync, the heap and other programs.
+ */
+export class ProcessCluster {
+  #cluster: Cluster | undefined;
+  #etcdPorts: readonly number[] = [];
+  readonly #options: ProcessClusterOptions;
+  readonly #clients: Client[] = [];
+
+  private constructor(options: ProcessClusterOptions) {
+    this.#options = options;
+  }
+
+  /** Starts the nodes before the tests of the current suite, resets the cluster after each test, and stops it at the end. */
+  static forSuite(options: ProcessClusterOptions = {}): ProcessCluster {
+    const fixture = ProcessCluster.withoutReset(options);
+    afterEach(() => fixture.reset());
+    return fixture;
+  }
+
+  /** Like `forSuite`, but the suite repairs its own faults. */
+  static withoutReset(options: ProcessClusterOptions): ProcessCluster {
+    const fixture = new ProcessCluster(options);
+    before(() => fixture.#start());
+    after(() => fixture.#cluster?.stop());
+    return fixture;
+  }
+
+  get cluster(): Cluster {
+    if (this.#cluster === undefined) throw new Error('the cluster has not been started');
+    return this.#cluster;
+  }
+
+  /** A client of the given nodes, which it tries in this order. */
+  client(ids: readonly string[] = this.cluster.ids, options: ClientOptions = {}): Client {
+    const scheme = this.#options.transport === 'grpc' ? 'grpc://' : '';
+    const client = connect(
+      ids.map(id => `${scheme}${this.cluster.node(id).address}`),
+      { shuffle: false, ...options },
+    );
+    this.#clients.push(client);
+    return client;
+  }
+
+  /** Sends one request to a node over a new connection. */
+  request(id: string, request: object): Promise<Reply> {
+    return LineClient.request(this.cluster.node(id).address, request);
+  }
+
+  /** The etcd port of a node, with `hasEtcd`. */
+  etcdAddress(id: string): string {
+    return `127.0.0.1:${this.#etcdPorts[Number(id.slice(1)) - 1]}`;
+  }
+
+  /** Waits until a leader is connected to all running nodes, and returns its id. */
+  leader(): Promise<string> {
+    return connectedLeader(this.cluster);
+  }
+
+  /** The ids of the nodes, leader first. */
+  async idsFromLeader(): Promise<string[]> {
+    const leader = await this.leader();
+    return [leader, ...this.cluster.ids.filter(id => id !== leader)];
+  }
+
+  /** Heals all faults, and closes all clients. */
+  async reset(): Promise<void> {
+    await healCluster(this.cluster);
+    await Promise.all(this.#clients.splice(0).map(client => client.close()));
+  }
+
+  async #start(): Promise<void> {
+    const { transport = 'lines', nodes = 3, flags = [], hasEtcd } = this.#options;
+    // The etcd ports that the lab picks could collide with those of test files running in parallel.
+    if (hasEtcd) this.#etcdPorts = await freePorts(nodes);
+    this.#cluster = await startCluster({
+      nodes,
+      flags: ['--transport', transport, ...flags],
+      flagsOf: id => (hasEtcd ? ['--etcd', this.etcdAddress(id)] : []),
+    });
+    await waitUntilReady(this.#cluster);
+  }
+}
