@@ -10,6 +10,7 @@ import type {
 } from '../../client/results.ts';
 import { type NodeAddress, parseNodes } from '../../src/wire/address.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
+import { monotonicNow } from '../program/clock.ts';
 import {
   type CommandContext,
   clientCommand,
@@ -243,9 +244,9 @@ export const ping = clientCommand({
   usage: 'ping',
   details: `  raftline ping --address 127.0.0.1:7001`,
   async perform(invocation, context) {
-    const startedAt = performance.now();
+    const startedAt = monotonicNow();
     await sendRequest<PingReply>(context, 'ping', {});
-    const elapsedMs = (performance.now() - startedAt).toFixed(1);
+    const elapsedMs = (monotonicNow() - startedAt).toFixed(1);
     if (!invocation.flags.json) await print(`pong from ${context.client.address} after ${elapsedMs} ms`);
     return 0;
   },

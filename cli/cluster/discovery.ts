@@ -1,10 +1,10 @@
-import { setTimeout as wait } from 'node:timers/promises';
 import { type Client, type ClientOptions, connect, RaftlineError } from '../../client/client.ts';
 import { DataDirectory } from '../../src/disk/data-directory.ts';
 import { REAL_FILE_SYSTEM } from '../../src/disk/file-system.ts';
 import { queryNode } from '../../src/peers/query-node.ts';
 import { isNodeId, NODE_ID_RULE, type NodeAddress } from '../../src/wire/address.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
+import { sleep } from '../program/clock.ts';
 import { CONNECTION_FLAGS, type Command, type Invocation } from '../program/command-spec.ts';
 import { exitOnOutputError, print, printError } from '../program/output.ts';
 import { type JoinOptions, joinCluster } from './join.ts';
@@ -218,7 +218,7 @@ export class Registry {
         // The lease may expire while the registry is unreachable. In that case, grant a new one.
         if (!error.retry) lease = undefined;
       }
-      await wait((LIVENESS_TTL_SECONDS * 1_000) / 4, undefined, { signal }).catch(() => {});
+      await sleep((LIVENESS_TTL_SECONDS * 1_000) / 4, signal);
     }
     if (lease !== undefined) await this.#client.request('revoke', { lease }).catch(() => {});
   }
@@ -234,7 +234,8 @@ export class Registry {
       if (nodes.length >= size) return nodes.slice(0, size);
       if (nodes.length !== previousCount) onProgress(nodes.length);
       previousCount = nodes.length;
-      await wait(POLL_INTERVAL_MS, undefined, { signal });
+      await sleep(POLL_INTERVAL_MS, signal);
+      signal.throwIfAborted();
     }
   }
 
@@ -251,7 +252,8 @@ async function retryTransientErrors<T>(action: () => Promise<T>, signal: AbortSi
       return await action();
     } catch (error) {
       if (!(error instanceof RaftlineError) || !error.retry) throw error;
-      await wait(POLL_INTERVAL_MS, undefined, { signal });
+      await sleep(POLL_INTERVAL_MS, signal);
+      signal.throwIfAborted();
     }
   }
 }

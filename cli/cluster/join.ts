@@ -1,4 +1,3 @@
-import { setTimeout as wait } from 'node:timers/promises';
 import { parseTargets } from '../../client/addresses.ts';
 import { type Client, connect, type Fields } from '../../client/client.ts';
 import { type ClusterId, isSameCluster } from '../../client/cluster-identity.ts';
@@ -11,6 +10,7 @@ import { formatAddress, type NodeAddress } from '../../src/wire/address.ts';
 import { failure, RaftlineError } from '../../src/wire/errors.ts';
 import { NEW_CLUSTER_OFFSET } from '../../src/wire/limits.ts';
 import { outcomeOfError, type Success } from '../../src/wire/reply.ts';
+import { sleep } from '../program/clock.ts';
 
 const RETRY_DELAY_MS = 500;
 /** The delay before trying to join again after the cluster has rejected this node. */
@@ -70,7 +70,7 @@ export async function joinCluster(options: JoinOptions): Promise<void> {
         if (!reportedCodes.has(error.code)) log(`cannot join yet, and tries again: ${error.message}`);
         reportedCodes.add(error.code);
       }
-      await wait(RETRY_DELAY_MS, undefined, { signal });
+      await sleep(RETRY_DELAY_MS, signal);
     }
   } finally {
     await client.close();
@@ -90,7 +90,7 @@ export async function rejoinCluster(options: JoinOptions): Promise<void> {
       if (error.message !== lastMessage) options.log(`cannot join again: ${error.message}`);
       lastMessage = error.message;
     }
-    await wait(REJOIN_DELAY_MS, undefined, { signal: options.signal }).catch(() => {});
+    await sleep(REJOIN_DELAY_MS, options.signal);
   }
 }
 

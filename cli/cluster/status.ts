@@ -1,8 +1,8 @@
-import { setTimeout as wait } from 'node:timers/promises';
 import { type Client, ClientError, connect } from '../../client/client.ts';
 import type { MemberStatus, StatusReply } from '../../client/results.ts';
 import { tolerableFailures } from '../../src/wire/status.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
+import { sleep } from '../program/clock.ts';
 import { type CommandContext, clientCommand, sendRequest } from '../program/command-context.ts';
 import { alignColumns, colourise, formatCount, print, reportError } from '../program/output.ts';
 
@@ -59,7 +59,7 @@ async function watchStatus(context: CommandContext): Promise<number> {
       exitCode = reportError(error, 'status');
       if (exitCode === 2) break;
     }
-    await wait(WATCH_INTERVAL_MS, undefined, { signal }).catch(() => {});
+    await sleep(WATCH_INTERVAL_MS, signal);
   }
   process.off('SIGINT', requestStop);
   return signal.aborted ? 0 : exitCode;

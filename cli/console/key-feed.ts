@@ -1,8 +1,8 @@
 import { setMaxListeners } from 'node:events';
-import { setTimeout as wait } from 'node:timers/promises';
 import type { Client } from '../../client/client.ts';
 import type { PageReply } from '../../client/results.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
+import { sleep } from '../program/clock.ts';
 import type { KeyFeedEvent } from './api.ts';
 import { readPermissions } from './permissions.ts';
 
@@ -48,7 +48,8 @@ export async function feedKeys(
   };
   const flush = async () => {
     for (;;) {
-      await wait(FLUSH_INTERVAL_MS, undefined, { signal });
+      await sleep(FLUSH_INTERVAL_MS, signal);
+      signal.throwIfAborted();
       const changes = [...pending];
       pending.clear();
       if (changes.length > 0) await send({ type: 'changes', changes });

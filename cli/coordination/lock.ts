@@ -1,7 +1,9 @@
 import { hostname } from 'node:os';
 import { ClientError } from '../../client/errors.ts';
+import { currentPlatform } from '../../client/platform.ts';
 import type { Turn } from '../../client/recipes/lead.ts';
 import type { Leadership, Lock } from '../../client/recipes/lock.ts';
+import type { Timer } from '../../src/ports/clock.ts';
 import { ChildCommand, exitCodeForSignal } from '../program/child-command.ts';
 import {
   type CommandContext,
@@ -136,7 +138,7 @@ async function runOnce(
   const cancelWait = () => waitController.abort();
   stopSignal.addEventListener('abort', cancelWait);
   let status = 0;
-  let warningTimer: NodeJS.Timeout | undefined;
+  let warningTimer: Timer | undefined;
   const warnUnrecorded = () => {
     printError(`${labels.subject}: the command succeeded, but this is not recorded yet: waiting for a node`);
     if (stopSignal.aborted) cancelWait();
@@ -147,7 +149,7 @@ async function runOnce(
     stopSignal.removeEventListener('abort', cancelWait);
     status = await runWhileHeld(invocation, { key: guard.key, fence, lost }, stopSignal, labels);
     if (status === 0) {
-      warningTimer = setTimeout(warnUnrecorded, UNRECORDED_WARNING_DELAY_MS);
+      warningTimer = currentPlatform().clock.after(UNRECORDED_WARNING_DELAY_MS, warnUnrecorded);
       return;
     }
     // Throwing marks the run as failed. Abort first, so that this process does not retry the run.
@@ -163,7 +165,7 @@ async function runOnce(
     if (stopSignal.aborted) return exitCodeForSignal(stopSignal.reason);
     throw error;
   } finally {
-    clearTimeout(warningTimer);
+    warningTimer?.stop();
   }
 }
 

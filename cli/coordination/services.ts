@@ -1,10 +1,10 @@
 import { spawn } from 'node:child_process';
 import type { Client } from '../../client/client.ts';
 import { ClientError } from '../../client/errors.ts';
-import { sleep } from '../../client/recipes/context.ts';
 import type { Instance, Registration, Services } from '../../client/recipes/services.ts';
 import { MAX_TIMER_MS } from '../../src/wire/limits.ts';
 import { ChildCommand, warnOfOrphans } from '../program/child-command.ts';
+import { sleep } from '../program/clock.ts';
 import {
   type CommandContext,
   clientCommand,

@@ -1,6 +1,6 @@
-import { setTimeout as delay } from 'node:timers/promises';
 import type { Client, Entry } from '../../client/client.ts';
 import { listEntries } from '../keys/prefix.ts';
+import { sleep } from '../program/clock.ts';
 import { positionKeyOf } from './mirror-position.ts';
 import type { PrefixMapping } from './prefix-mapping.ts';
 
@@ -97,7 +97,7 @@ export async function compareWithSource(
     round < MAX_COMPARE_ROUNDS && remaining.length > 0 && remaining.length <= MAX_RECHECKED_KEYS;
     round += 1
   ) {
-    await delay(RECHECK_DELAY_MS);
+    await sleep(RECHECK_DELAY_MS);
     remaining = await recheckDifferences(remaining, source, target, mapping);
   }
   return { keys: expected.size, leased, different: remaining };

@@ -2,6 +2,7 @@ import type { Client, EventsUpdate, TxnOp } from '../../client/client.ts';
 import { KEY_OPS } from '../../src/wire/key-ops.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { batchesOf, largeFieldFor } from '../keys/batches.ts';
+import { currentDate } from '../program/clock.ts';
 import { type MirrorPosition, positionKeyOf } from './mirror-position.ts';
 import type { MirrorWrite, PrefixMapping } from './prefix-mapping.ts';
 
@@ -117,7 +118,7 @@ export class MirrorWriter {
     const { target, mapping, source, progress } = this.#options;
     const key = positionKeyOf(mapping);
     const { from, to } = mapping;
-    const position: MirrorPosition = { from, to, ...source, ...offset, at: new Date().toISOString() };
+    const position: MirrorPosition = { from, to, ...source, ...offset, at: currentDate().toISOString() };
     const isNested = writes.length > MAX_TOP_LEVEL_OPS;
     const reply = await target.txn({
       ...largeFieldFor(writes),

@@ -1,10 +1,12 @@
 import { ADDRESS_SEPARATORS } from '../../client/addresses.ts';
 import { type Client, ClientError, type ClientOptions, connect } from '../../client/client.ts';
 import { parseAddressUser, readPasswordFile } from '../../client/login.ts';
+import { currentPlatform } from '../../client/platform.ts';
 import { describeSystemError, isSystemError, RaftlineError } from '../../src/wire/errors.ts';
 import { readSmallFile } from '../../src/wire/small-file.ts';
 import { promptSecret } from '../access/access.ts';
 import { keyPrefix } from '../keys/prefix.ts';
+import { currentDate } from '../program/clock.ts';
 import {
   type CommandContext,
   clientCommand,
@@ -120,8 +122,8 @@ async function runMirror(
     message: string,
   ) => {
     if (invocation.flags.json)
-      await print(JSON.stringify({ time: new Date().toISOString(), event, ...report }));
-    else if (!invocation.flags.quiet) await print(`${new Date().toISOString()} ${message}`);
+      await print(JSON.stringify({ time: currentDate().toISOString(), event, ...report }));
+    else if (!invocation.flags.quiet) await print(`${currentDate().toISOString()} ${message}`);
   };
   const runner = new Mirror({
     source,
@@ -151,12 +153,12 @@ async function runMirror(
     const message = `revision ${rev}, ${formatCount(written, 'key')} written, ${removed} removed, ${describeLag(lag)}`;
     await printEvent('progress', { rev, written, removed, behind: lag ?? null }, message);
   };
-  const timer = setInterval(() => void report(), REPORT_INTERVAL_MS);
+  const timer = currentPlatform().clock.every(REPORT_INTERVAL_MS, () => void report());
   try {
     await runUntilStopped(context, stopSignal => runner.run(stopSignal));
     return 0;
   } finally {
-    clearInterval(timer);
+    timer.stop();
   }
 }
 

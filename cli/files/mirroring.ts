@@ -4,7 +4,6 @@
  * the lineage of the source (`mirror-position.ts`) and that no other mirror owns them (`mirror-overlap.ts`). */
 
 import { hostname } from 'node:os';
-import { setImmediate as nextIteration } from 'node:timers/promises';
 import { backoffMs } from '../../client/backoff.ts';
 import {
   type Client,
@@ -15,9 +14,11 @@ import {
   type WatchUpdate,
 } from '../../client/client.ts';
 import { clusterIdOf } from '../../client/cluster-identity.ts';
-import { sleep } from '../../client/recipes/context.ts';
+import { currentPlatform } from '../../client/platform.ts';
+import { yieldToEventLoop } from '../../src/ports/clock.ts';
 import { LIMITS, NEW_CLUSTER_OFFSET } from '../../src/wire/limits.ts';
 import { keyBytes } from '../../src/wire/text.ts';
+import { sleep } from '../program/clock.ts';
 import { quoteIfNeeded } from '../program/output.ts';
 import { compareWithEntries, type SourceEntry } from './mirror-compare.ts';
 import { checkOverlap } from './mirror-overlap.ts';
@@ -296,7 +297,7 @@ async function* batchUpdates(
       const nextOrError = next.catch(() => undefined);
       result =
         group.length < MAX_BATCHED_UPDATES
-          ? ((await Promise.race([nextOrError, nextIteration()])) ?? undefined)
+          ? ((await Promise.race([nextOrError, yieldToEventLoop(currentPlatform().clock)])) ?? undefined)
           : undefined;
     }
     yield group;

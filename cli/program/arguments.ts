@@ -1,6 +1,7 @@
 import minimist from 'minimist';
 import { closestMatch } from '../../src/wire/suggestions.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
+import { currentDate } from './clock.ts';
 import { type Command, type Flag, type Invocation, UsageError } from './command-spec.ts';
 import { formatLocalTime, MS_PER_UNIT, parseSeconds, parseTime, TIME_RULE } from './times.ts';
 
@@ -180,7 +181,7 @@ function parseFlagValue(command: Command, name: string, { type, min }: Flag, tex
     case 'time': {
       const time = parseTime(text);
       if (time === undefined) throw invalid(TIME_RULE);
-      if (time <= Date.now()) return time;
+      if (time <= currentDate().getTime()) return time;
       throw usageError(
         command,
         `--${name} ${escapeInvisible(text)} is in the future: ${formatLocalTime(time)}`,

@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import { ClientError } from '../../client/errors.ts';
 import { describeSystemError, type ErrorCode, isSystemError, RaftlineError } from '../../src/wire/errors.ts';
 import { escapeControls, escapeInvisible, truncateText } from '../../src/wire/text.ts';
+import { monotonicNow } from './clock.ts';
 import { type Command, type Invocation, UsageError } from './command-spec.ts';
 
 /*
@@ -206,7 +207,7 @@ const PROGRESS_INTERVAL_MS = 250;
 export class ProgressReporter {
   readonly #isTerminal = process.stderr.isTTY === true;
   readonly #isEnabled: boolean;
-  #lastPrintedAt = performance.now();
+  #lastPrintedAt = monotonicNow();
   #hasPrinted = false;
 
   constructor(isRequested: boolean) {
@@ -214,7 +215,7 @@ export class ProgressReporter {
   }
 
   update(getMessage: () => string): void {
-    const now = performance.now();
+    const now = monotonicNow();
     if (!this.#isEnabled || now - this.#lastPrintedAt < PROGRESS_INTERVAL_MS) return;
     this.#lastPrintedAt = now;
     this.#hasPrinted = true;

@@ -1,3 +1,4 @@
+import { currentDate } from './clock.ts';
 export const MS_PER_UNIT: Readonly<Record<string, number>> = {
   ms: 1,
   s: 1_000,
@@ -25,7 +26,7 @@ const ZONE_SUFFIX_PATTERN = /^(.*:\d{2}(?:[.,]\d+)?)\s*(z|[+-]\d{2}(?::?\d{2})?)
  * Parses a time into a Unix timestamp in milliseconds; undefined if it is invalid. The zone defaults to local time, and
  * the time of day to midnight.
  */
-export function parseTime(text: string, now = new Date()): number | undefined {
+export function parseTime(text: string, now = currentDate()): number | undefined {
   const normalised = text.trim().toLowerCase();
   if (normalised === 'now') return now.getTime();
   const [, amount, unit = ''] = /^(\d+) ?(ms|[smhd])(?: ago)?$/.exec(normalised) ?? [];

@@ -4,9 +4,9 @@ import { parseTargets } from '../../client/addresses.ts';
 import type { Client } from '../../client/client.ts';
 import { describeSocketError, isTruncatedLine, localError } from '../../client/errors.ts';
 import { resolveLogin } from '../../client/login.ts';
+import { currentPlatform } from '../../client/platform.ts';
 import { openSocket } from '../../client/tls.ts';
 import type { Address } from '../../src/wire/address.ts';
-import { MAX_TIMER_MS } from '../../src/wire/limits.ts';
 import { parseInvocation, unknownCommandMessage } from '../program/arguments.ts';
 import type { ClientCommand } from '../program/command-context.ts';
 import { resolveAlias } from '../program/command-spec.ts';
@@ -181,9 +181,8 @@ export class RawLineConnection {
   /** Resolves with the unchanged reply line. */
   async send(line: string, timeout: number, signal: AbortSignal | undefined): Promise<string> {
     const onAbort = () => this.#failAndClose('TIMEOUT', 'was interrupted');
-    const timer = setTimeout(
-      () => this.#failAndClose('TIMEOUT', `did not respond within ${timeout} ms`),
-      Math.min(timeout, MAX_TIMER_MS),
+    const timer = currentPlatform().clock.after(timeout, () =>
+      this.#failAndClose('TIMEOUT', `did not respond within ${timeout} ms`),
     );
     signal?.addEventListener('abort', onAbort);
     try {
@@ -192,7 +191,7 @@ export class RawLineConnection {
         this.#socket.write(`${line}\n`);
       });
     } finally {
-      clearTimeout(timer);
+      timer.stop();
       signal?.removeEventListener('abort', onAbort);
     }
   }

@@ -1,7 +1,7 @@
 import { type CacheChange, Cached } from '../../client/recipes/cached.ts';
-import { sleep } from '../../client/recipes/context.ts';
 import type { Services } from '../../client/recipes/services.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
+import { monotonicNow, sleep } from '../program/clock.ts';
 import type { Invocation } from '../program/command-spec.ts';
 
 /*
@@ -58,7 +58,7 @@ function quietPeriodMs(changes: readonly CacheChange[], settleMs: number): numbe
   return settleMs * (isBatch(changes) ? BATCH_SETTLE_FACTOR : 1);
 }
 
-/** The changes that have not been acted on. Times are those of `performance.now()`. */
+/** The changes that have not been acted on. Times are those of `monotonicNow`. */
 interface PendingChanges {
   readonly firstAt: number;
   /** The longest quiet period that any pending change requires. */
@@ -74,7 +74,7 @@ export class ChangeTracker {
   #pending: PendingChanges | undefined;
   #wake = () => {};
 
-  constructor(settlePolicy: SettlePolicy, now: () => number = () => performance.now()) {
+  constructor(settlePolicy: SettlePolicy, now: () => number = monotonicNow) {
     this.#settlePolicy = settlePolicy;
     this.#now = now;
   }

@@ -1,7 +1,8 @@
 import type { Cached, Client, Entry } from '../../client/client.ts';
-import { sleep } from '../../client/recipes/context.ts';
+import { currentPlatform } from '../../client/platform.ts';
 import { keyPrefix, listEntries } from '../keys/prefix.ts';
 import { ChildCommand, exitCodeForSignal, findSpawnProblem } from '../program/child-command.ts';
+import { sleep } from '../program/clock.ts';
 import { clientCommand, reportNoResult } from '../program/command-context.ts';
 import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { print, printError, quoteIfNeeded } from '../program/output.ts';
@@ -108,7 +109,7 @@ async function runWithRestarts(prefix: string, invocation: Invocation, client: C
     void child.status.then(() => exitController.abort());
     let next = variables;
     while (changedNames(variables, next).length === 0) {
-      const splayMs = Math.random() * Number(invocation.flags.splay ?? 0);
+      const splayMs = currentPlatform().random() * Number(invocation.flags.splay ?? 0);
       await changeTracker.waitForChange(exitController.signal, splayMs);
       if (exitController.signal.aborted) return child.waitForExit();
       next = latestVariables(cache, invocation.childArgv) ?? variables;

@@ -11,6 +11,7 @@ import { readSmallFile } from '../../src/wire/small-file.ts';
 import { decodeTextFile } from '../../src/wire/text-file.ts';
 import { stageIfChanged } from '../files/atomic-file.ts';
 import { ChildCommand } from '../program/child-command.ts';
+import { sleep } from '../program/clock.ts';
 import {
   clientCommand,
   printConfirmation,
@@ -262,7 +263,7 @@ class TemplateRenderer {
       await Promise.all(this.#pendingLoads);
       // The caches may be at different revisions, because they were loaded one after the other. Give their watches time
       // to deliver the missing changes.
-      if (new Set([...this.#allCaches()].map(({ rev }) => rev)).size > 1) await debounce();
+      if (new Set([...this.#allCaches()].map(({ rev }) => rev)).size > 1) await sleep(DEBOUNCE_MS);
     }
   }
 
@@ -374,10 +375,4 @@ function withFilterRejection(BaseTag: TagClass): TagClass {
       super(...parts);
     }
   };
-}
-
-function debounce(): Promise<void> {
-  return new Promise(resolve => {
-    setTimeout(resolve, DEBOUNCE_MS);
-  });
 }

@@ -1,4 +1,5 @@
 import type { Cached, Services } from '../../client/client.ts';
+import { currentPlatform } from '../../client/platform.ts';
 import { printError } from '../program/output.ts';
 
 const POLL_INTERVAL_MS = 1_000;
@@ -11,13 +12,14 @@ const MAX_STALE_POLLS = 3;
  */
 export function warnWhenStale(cache: Cached | Services, subject: string): void {
   let stalePolls = 0;
-  const timer = setInterval(() => {
+  const timer = currentPlatform().clock.every(POLL_INTERVAL_MS, () => {
     if (cache.isCurrent && stalePolls >= MAX_STALE_POLLS) printError(`${subject}: receiving changes again`);
     stalePolls = cache.isCurrent ? 0 : stalePolls + 1;
     if (stalePolls === MAX_STALE_POLLS)
       printError(
         `${subject}: not receiving changes, because the cluster is unreachable or the user's watch quota is exhausted; retrying`,
       );
-  }, POLL_INTERVAL_MS).unref();
-  void cache.ended.then(() => clearInterval(timer));
+  });
+  // Closing the client ends its caches, so the timer does not delay the exit.
+  void cache.ended.then(() => timer.stop());
 }
