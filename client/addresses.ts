@@ -1,4 +1,6 @@
 import { isIP } from 'node:net';
+import { sleep } from '../src/ports/clock.ts';
+import type { Network, Platform } from '../src/ports/platform.ts';
 import { type Address, formatAddress, parseAddress } from '../src/wire/address.ts';
 import { rejectRequest } from '../src/wire/errors.ts';
 import { backoffMs } from './backoff.ts';
@@ -7,7 +9,7 @@ import { LineLink } from './line-link.ts';
 import type { Dial, DialledAddress } from './link.ts';
 import { type Login, parseAddressUser, resolveLogin, withoutUser } from './login.ts';
 import type { TlsOptions } from './options.ts';
-import { clearTimeout, setTimeout } from './timers.ts';
+import { currentPlatform } from './platform.ts';
 import { type ClientTls, resolveTls } from './tls.ts';
 
 /** A trailing `s` selects TLS. */
@@ -36,7 +38,11 @@ export interface Credentials {
  * Parses addresses. The scheme `grpc://` selects gRPC instead of the line protocol, and `grpcs://` or `raftlines://`
  * enables TLS. An address can name the user, as in `raftline://app@host:7001`; `credentials.user` takes precedence.
  */
-export function parseTargets(input: string | readonly string[], credentials: Credentials = {}): Targets {
+export function parseTargets(
+  input: string | readonly string[],
+  credentials: Credentials = {},
+  platform: Platform = currentPlatform(),
+): Targets {
   // A JavaScript caller may pass an unset environment variable.
   if (input === undefined || input === null)
     rejectRequest(
@@ -65,8 +71,8 @@ export function parseTargets(input: string | readonly string[], credentials: Cre
   const tls = resolveTls(certificates, isEncrypted);
   const addresses = parseAddresses(texts.map(text => text.replace(SCHEME_PATTERN, '')));
   const dial: Dial = isGrpc
-    ? (address, owner) => new GrpcLink(address, owner, login, tls)
-    : (address, owner) => new LineLink(address, owner, login, tls);
+    ? (address, owner) => new GrpcLink(platform.clock, address, owner, login, tls)
+    : (address, owner) => new LineLink(platform, address, owner, login, tls);
   return { addresses, isGrpc, dial, login, tls };
 }
 
@@ -102,6 +108,7 @@ function toDialTarget(address: Address, configured = address): DialTarget {
 }
 
 export interface AddressListOptions {
+  readonly platform?: Platform;
   /** Resolves host names. Default: the system's resolver. */
   readonly find?: Lookup | undefined;
   /** Uses the addresses in random order. */
@@ -114,6 +121,7 @@ export class AddressList {
   readonly #configuredNames: readonly string[];
   /** The addresses in the order in which they are used. */
   readonly #configured: readonly Address[];
+  readonly #platform: Platform;
   readonly #shuffle: boolean;
   readonly #lookup: Lookup | undefined;
   readonly #hasHostNames: boolean;
@@ -129,9 +137,13 @@ export class AddressList {
   #silentConnections = 0;
   readonly #failureReasons = new Map<string, string>();
 
-  constructor(addresses: readonly Address[], { find, shuffle = false }: AddressListOptions = {}) {
+  constructor(
+    addresses: readonly Address[],
+    { platform = currentPlatform(), find, shuffle = false }: AddressListOptions = {},
+  ) {
+    this.#platform = platform;
     this.#configuredNames = addresses.map(formatAddress);
-    this.#configured = shuffle ? shuffled(addresses) : addresses;
+    this.#configured = shuffle ? shuffled(addresses, platform.random) : addresses;
     this.#shuffle = shuffle;
     this.#lookup = find;
     this.#hasHostNames = addresses.some(({ host }) => isIP(host) === 0);
@@ -163,8 +175,8 @@ export class AddressList {
    * the connection error reports the DNS failure.
    */
   async #resolveTargets(configured: Address): Promise<readonly DialTarget[]> {
-    const resolved = await resolveAddress(configured, this.#lookup);
-    const ordered = this.#shuffle ? shuffleWithinIpFamilies(resolved) : resolved;
+    const resolved = await resolveAddress(configured, this.#lookup, this.#platform);
+    const ordered = this.#shuffle ? shuffleWithinIpFamilies(resolved, this.#platform.random) : resolved;
     if (ordered.length > 0) return ordered.map(address => toDialTarget(address, configured));
     return this.#targets.filter(target => target.configuredName === formatAddress(configured));
   }
@@ -196,7 +208,7 @@ export class AddressList {
   /** Milliseconds to wait before the next dial: 0 within a round of the addresses, and more after each round. */
   dialDelayMs(): number {
     const rounds = Math.floor(this.#failures / this.#targets.length);
-    return rounds === 0 ? 0 : backoffMs(rounds);
+    return rounds === 0 ? 0 : backoffMs(rounds, this.#platform.random);
   }
 
   /** The multiplier for the connect timeout. It doubles after each failed round, since the nodes may be far away. */
@@ -280,19 +292,24 @@ export class AddressList {
 }
 
 /** A shuffled copy (Fisher–Yates). */
-function shuffled<T>(items: readonly T[]): T[] {
+function shuffled<T>(items: readonly T[], random: () => number): T[] {
   const result = [...items];
   for (let last = result.length - 1; last > 0; last -= 1) {
-    const index = Math.floor(Math.random() * (last + 1));
+    const index = Math.floor(random() * (last + 1));
     [result[last], result[index]] = [result[index] as T, result[last] as T];
   }
   return result;
 }
 
 /** Shuffles resolved addresses, but keeps those of the system's preferred IP family first. */
-function shuffleWithinIpFamilies(addresses: readonly Address[]): Address[] {
+function shuffleWithinIpFamilies(addresses: readonly Address[], random: () => number): Address[] {
   const families = [...new Set(addresses.map(({ host }) => isIP(host)))];
-  return families.flatMap(family => shuffled(addresses.filter(({ host }) => isIP(host) === family)));
+  return families.flatMap(family =>
+    shuffled(
+      addresses.filter(({ host }) => isIP(host) === family),
+      random,
+    ),
+  );
 }
 
 const LOOKUP_TIMEOUT_MS = 1_000;
@@ -300,10 +317,13 @@ const LOOKUP_TIMEOUT_MS = 1_000;
 /** Resolves a host name to all of its IPv4 and IPv6 addresses. */
 export type Lookup = (name: string) => Promise<readonly string[]>;
 
-const systemLookup: Lookup = async name => {
-  const { lookup } = await import('node:dns/promises'); // loaded only for host names, since it takes a while
-  return (await lookup(name, { all: true })).map(({ address }) => address);
-};
+function lookUpAll(network: Network, name: string): Promise<readonly string[]> {
+  return new Promise((resolve, reject) =>
+    network.lookup(name, { all: true }, (error, found) =>
+      error === null ? resolve(found.map(({ address }) => address)) : reject(error),
+    ),
+  );
+}
 
 /**
  * Resolves an address to the addresses to dial. A host name may have one per node (as with a headless service in
@@ -311,17 +331,17 @@ const systemLookup: Lookup = async name => {
  */
 export async function resolveAddress(
   address: Address,
-  find: Lookup = systemLookup,
+  find?: Lookup,
+  { clock, network }: Platform = currentPlatform(),
 ): Promise<readonly Address[]> {
   const { host, port } = address;
   if (isIP(host) !== 0) return [address];
-  let timer: NodeJS.Timeout | undefined;
-  const timedOut = new Promise<readonly string[]>(resolve => {
-    timer = setTimeout(() => resolve([]), LOOKUP_TIMEOUT_MS);
-  });
-  const resolved = await Promise.race([find(host).catch(() => []), timedOut]);
-  clearTimeout(timer);
+  const lookup = find === undefined ? lookUpAll(network, host) : find(host);
+  const timerController = new AbortController();
+  const timedOut = sleep(clock, LOOKUP_TIMEOUT_MS, timerController.signal).then(() => []);
+  const resolved = await Promise.race([lookup.catch(() => []), timedOut]);
+  timerController.abort();
   const hosts = [...new Set(resolved)];
   // Keep the host name if it has only one address, since the name reads better in messages.
-  return hosts.length === 1 && find === systemLookup ? [address] : hosts.map(ip => ({ host: ip, port }));
+  return hosts.length === 1 && find === undefined ? [address] : hosts.map(ip => ({ host: ip, port }));
 }

@@ -14,7 +14,7 @@ import {
   replyError,
 } from './errors.ts';
 import type { Login } from './login.ts';
-import { clearInterval, setInterval } from './timers.ts';
+import { currentPlatform } from './platform.ts';
 import { type ClientTls, openSocket } from './tls.ts';
 
 const CONNECT_TIMEOUT_MS = 2_000;
@@ -116,14 +116,14 @@ function destroyWhenSilent(socket: Socket): void {
   socket.on('data', () => {
     silentChecks = 0;
   });
-  const checkTimer = setInterval(() => {
+  const checkTimer = currentPlatform().clock.every(LIVENESS_CHECK_INTERVAL_MS, () => {
     // Connecting has its own timeout, and a paused socket is silent only because the caller reads slowly.
     if (socket.connecting || socket.isPaused()) return;
     silentChecks += 1;
     if (silentChecks > MAX_SILENT_CHECKS) socket.destroy(new Error('backup stream timed out'));
     else if (silentChecks > 1) socket.write(`{"id":"${PING_ID}","op":"ping"}\n`);
-  }, LIVENESS_CHECK_INTERVAL_MS);
-  socket.once('close', () => clearInterval(checkTimer));
+  });
+  socket.once('close', () => checkTimer.stop());
 }
 
 /** Like `streamBackup`, over gRPC. */

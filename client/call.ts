@@ -1,10 +1,10 @@
+import type { Clock } from '../src/ports/clock.ts';
 import { LONG_STRING_LENGTH, stringifyLong } from '../src/wire/json.ts';
 import { LARGE_LIMITS, LIMITS } from '../src/wire/limits.ts';
 import { isMutating, OPS, type OpName } from '../src/wire/ops.ts';
 import type { Success } from '../src/wire/reply.ts';
 import { isLongerThan } from '../src/wire/text.ts';
 import { type ClientError, localError } from './errors.ts';
-import { performance } from './timers.ts';
 
 /** The maximum size that `id`, `op`, `timeout`, `session`, `seq` and `answered` add to a line, excluding the op name. */
 const MAX_ENVELOPE_BYTES = 128;
@@ -88,7 +88,7 @@ export class Call {
   readonly needsSessionStamp: boolean;
   /** The caller manages its own session, and has set `session` and `seq`. */
   readonly #hasCallerSession: boolean;
-  /** A `performance.now()` timestamp. */
+  /** A time of the monotonic clock. */
   deadline: number;
   /** The timeout in milliseconds. */
   timeout: number;
@@ -114,6 +114,7 @@ export class Call {
 
   /** Throws BAD_REQUEST or LINE_TOO_LONG for a request that no node would accept. */
   constructor(
+    clock: Clock,
     { op, fields, timeout, sentTimeout, wantsLine = false, isOwn = false }: CallRequest,
     resolve: (value: Success | string) => void = () => {},
     reject: (error: ClientError) => void = () => {},
@@ -128,7 +129,7 @@ export class Call {
     this.needsSessionStamp = !isNumbered && this.#traits.isNumberable;
     this.#hasCallerSession = fields.session !== undefined && fields.seq !== undefined;
     this.timeout = timeout;
-    this.deadline = performance.now() + timeout;
+    this.deadline = clock.now() + timeout;
     this.#sentTimeout = sentTimeout;
     this.fields = fields;
     this.#body = encodeBody(op, fields);

@@ -1,3 +1,4 @@
+import type { Clock } from '../src/ports/clock.ts';
 import type { AddressList } from './addresses.ts';
 import type { Call } from './call.ts';
 import { type ClusterId, isSameCluster } from './cluster-identity.ts';
@@ -32,13 +33,15 @@ interface HeldReply {
 export class ClusterCheck {
   /** Read replies that are held back until the check completes. */
   readonly heldReplies: HeldReply[] = [];
+  readonly #clock: Clock;
   readonly #addresses: AddressList;
   readonly #dial: Dial;
   #hasPassed = false;
   #hasWarned = false;
   #survey: ClusterSurvey | undefined;
 
-  constructor(addresses: AddressList, dial: Dial) {
+  constructor(clock: Clock, addresses: AddressList, dial: Dial) {
+    this.#clock = clock;
     this.#addresses = addresses;
     this.#dial = dial;
   }
@@ -74,7 +77,7 @@ export class ClusterCheck {
     // Use full timeouts, not remaining time: after an outage, some call is always about to expire.
     const calls = [...queued, ...link.inFlight.values()];
     const timeoutMs = calls.reduce((min, { timeout }) => Math.min(min, timeout / 2), SURVEY_TIMEOUT_MS);
-    this.#survey = new ClusterSurvey(others, this.#dial, Math.ceil(timeoutMs), sightings => {
+    this.#survey = new ClusterSurvey(this.#clock, others, this.#dial, Math.ceil(timeoutMs), sightings => {
       this.#survey = undefined;
       const verdict = verdictOn(own, sightings, knownCluster());
       if (verdict.kind === 'proceed') return markPassed();

@@ -1,8 +1,8 @@
+import type { Clock, Timer } from '../src/ports/clock.ts';
 import type { AddressList } from './addresses.ts';
 import { Call } from './call.ts';
 import { type ClusterId, clusterIdOf, isSameCluster } from './cluster-identity.ts';
 import type { Dial, DialledAddress, Link, LinkOwner, Reply } from './link.ts';
-import { clearInterval, performance, setInterval } from './timers.ts';
 
 /** The longest time for which a survey delays requests while it waits for the other addresses to reply. */
 export const SURVEY_TIMEOUT_MS = 500;
@@ -77,30 +77,33 @@ export class ClusterSurvey implements LinkOwner {
   readonly #links: Set<Link>;
   readonly #sightings: Sighting[] = [];
   readonly #timeoutMs: number;
-  readonly #timer: NodeJS.Timeout;
+  readonly #clock: Clock;
+  readonly #timer: Timer;
   readonly #onDone: (sightings: readonly Sighting[]) => void;
 
   /** Calls `onDone` once, when every address has replied or failed, or after the timeout. */
   constructor(
+    clock: Clock,
     addresses: readonly DialledAddress[],
     dial: Dial,
     timeoutMs: number,
     onDone: (sightings: readonly Sighting[]) => void,
   ) {
+    this.#clock = clock;
     this.#timeoutMs = timeoutMs;
     this.#onDone = onDone;
     this.#links = new Set(addresses.map(address => dial(address, this)));
     let ticksLeft = SURVEY_TICKS;
-    this.#timer = setInterval(() => {
+    this.#timer = clock.every(timeoutMs / SURVEY_TICKS, () => {
       ticksLeft -= 1;
       if (ticksLeft === 0) this.#finish();
-    }, timeoutMs / SURVEY_TICKS);
+    });
   }
 
   onOpen(link: Link): void {
-    const call = new Call({ op: 'status', fields: {}, timeout: this.#timeoutMs, isOwn: true });
+    const call = new Call(this.#clock, { op: 'status', fields: {}, timeout: this.#timeoutMs, isOwn: true });
     link.inFlight.set(-1, call);
-    link.write(call.encodeAttempt(-1, performance.now()));
+    link.write(call.encodeAttempt(-1, this.#clock.now()));
   }
 
   onDrain(): void {}
@@ -123,7 +126,7 @@ export class ClusterSurvey implements LinkOwner {
 
   /** Closes the connections without calling `onDone`. */
   cancel(): void {
-    clearInterval(this.#timer);
+    this.#timer.stop();
     const links = [...this.#links];
     this.#links.clear();
     for (const link of links) link.destroy('was surveyed');

@@ -1,3 +1,5 @@
+import type { Clock, Timer } from '../src/ports/clock.ts';
+import type { Platform } from '../src/ports/platform.ts';
 import type { Address } from '../src/wire/address.ts';
 import type { Success } from '../src/wire/reply.ts';
 import { AddressList, type Lookup } from './addresses.ts';
@@ -28,7 +30,6 @@ import { ConnectionMonitor } from './monitor.ts';
 import { isDiscardable, Outbox } from './outbox.ts';
 import { Session, type SessionOwner } from './session.ts';
 import { Streams, type StreamsOwner } from './streams.ts';
-import { clearInterval, performance, setImmediate, setInterval } from './timers.ts';
 
 /** The interval of the single timer that checks all request deadlines, connect timeouts and backoffs. */
 const SWEEP_INTERVAL_MS = 20;
@@ -62,6 +63,7 @@ const FAILOVER_CODES = new Set(['NOT_LEADER', 'NO_LEADER', 'NO_QUORUM', 'NOT_INI
 const NEEDS_OPERATOR_CODES: ReadonlySet<string> = new Set(['NOT_INITIALISED', 'NODE_UNREACHABLE']);
 
 export interface ExchangeOptions {
+  readonly platform: Platform;
   /** Opens a connection, using the line protocol or gRPC. */
   readonly dial: Dial;
   /** Rejects a request before its deadline once every address has failed, or if only an operator can fix the error. */
@@ -71,8 +73,6 @@ export interface ExchangeOptions {
   readonly find?: Lookup;
   readonly shuffle?: boolean;
   readonly monitor?: ConnectionMonitor;
-  /** Milliseconds between liveness checks of a node that serves streams. Default: 2,000. */
-  readonly checkEvery?: number;
 }
 
 /**
@@ -83,6 +83,8 @@ export interface ExchangeOptions {
  * applied. It is not retried, because only the caller knows whether applying it twice is harmful.
  */
 export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
+  readonly #clock: Clock;
+  readonly #random: () => number;
   readonly #addresses: AddressList;
   readonly #dial: Dial;
   readonly #failFast: boolean;
@@ -105,20 +107,22 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   #nextDialAt = 0;
   #isResolvingHosts = false;
   #isFlushScheduled = false;
-  #sweepTimer: NodeJS.Timeout | undefined;
+  #sweepTimer: Timer | undefined;
   #isClosed = false;
   #closing: Promise<void> | undefined;
   #onAllLinksClosed: (() => void) | undefined;
 
   constructor(addresses: readonly Address[], options: ExchangeOptions) {
-    const { dial, failFast, session, monitor = new ConnectionMonitor(), checkEvery } = options;
+    const { platform, dial, failFast, session, monitor = new ConnectionMonitor(platform.clock) } = options;
+    this.#clock = platform.clock;
+    this.#random = platform.random;
     this.#monitor = monitor;
-    this.#streams = new Streams(this, checkEvery);
+    this.#streams = new Streams(this.#clock, this);
     this.#addresses = new AddressList(addresses, options);
     this.#dial = dial;
-    this.#clusterCheck = new ClusterCheck(this.#addresses, dial);
+    this.#clusterCheck = new ClusterCheck(this.#clock, this.#addresses, dial);
     this.#failFast = failFast;
-    this.#session = session && new Session(this, session.ttl, this.#cluster);
+    this.#session = session && new Session(this.#clock, this, session.ttl, this.#cluster);
   }
 
   /** The address of the open connection, or the next one to dial. */
@@ -141,7 +145,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
       call.fail(abortError(call, signal, false, undefined));
     } else {
       if (signal) this.#abortSignals.watch(signal, call);
-      this.#sweepTimer ??= setInterval(() => this.#sweep(), SWEEP_INTERVAL_MS);
+      this.#sweepTimer ??= this.#clock.every(SWEEP_INTERVAL_MS, () => this.#sweep());
       this.#enqueue(call);
     }
   }
@@ -179,7 +183,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
 
   #shutDown(): void {
     this.#isClosed = true;
-    clearInterval(this.#sweepTimer);
+    this.#sweepTimer?.stop();
     this.#streams.shutDown();
     this.#cancelClusterCheck();
     const unsent = [...this.#outbox.takeAll(), ...(this.#session?.waitingCalls ?? [])];
@@ -195,7 +199,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   #scheduleFlush(): void {
     if (this.#isFlushScheduled) return;
     this.#isFlushScheduled = true;
-    setImmediate(() => {
+    this.#clock.soon(() => {
       this.#isFlushScheduled = false;
       this.#flush();
     });
@@ -204,8 +208,8 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   #flush(): void {
     if (this.#outbox.isEmpty || this.#isClosed) return;
     const link = this.#link;
-    if (link === undefined) this.#dialWhenDue(performance.now());
-    else if (link.isOpen && this.#ensureVerified(link)) this.#outbox.sendTo(link);
+    if (link === undefined) this.#dialWhenDue(this.#clock.now());
+    else if (link.isOpen && this.#ensureVerified(link)) this.#outbox.sendTo(link, this.#clock.now());
   }
 
   /**
@@ -217,7 +221,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   #ensureVerified(link: Link): boolean {
     if (this.#clusterCheck.isSurveying) return false;
     const mayBeDead =
-      link.lastReceivedAt === 0 || performance.now() - link.lastReceivedAt > IDLE_PROBE_AFTER_MS;
+      link.lastReceivedAt === 0 || this.#clock.now() - link.lastReceivedAt > IDLE_PROBE_AFTER_MS;
     if (this.#isClusterVerified && (!mayBeDead || this.#outbox.isRepeatable)) return true;
     this.#isClusterVerified = false;
     if (this.#statusProbe === undefined) this.#sendStatusProbe(link);
@@ -230,8 +234,8 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     // Use the waiting requests' timeouts for the probe, so that it does not delay their failover from a silent node.
     const waiting = this.#clusterCheck.isPending ? this.#outbox.calls : [];
     const timeout = waiting.reduce((min, call) => Math.min(min, call.timeout), SILENCE_TIMEOUT_MS);
-    this.#statusProbe = new Call({ op: 'status', fields: {}, timeout, isOwn: true });
-    this.#outbox.sendImmediately(this.#statusProbe, link);
+    this.#statusProbe = new Call(this.#clock, { op: 'status', fields: {}, timeout, isOwn: true });
+    this.#outbox.sendImmediately(this.#statusProbe, link, this.#clock.now());
   }
 
   /** Refreshes the feature level, which rises after bootstrap or an upgrade while the connection stays open. */
@@ -261,7 +265,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
       this.#scheduleFlush();
       return;
     }
-    this.#nextDialAt = performance.now() + CLUSTER_CONFLICT_REDIAL_DELAY_MS;
+    this.#nextDialAt = this.#clock.now() + CLUSTER_CONFLICT_REDIAL_DELAY_MS;
     const details = { addresses: [link.name, otherAddress] };
     for (const call of [...this.#takeWaitingCalls(), ...link.inFlight.values()]) {
       if (call.isSettled) continue;
@@ -396,12 +400,12 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     }
     if (!error.definite && !call.isSafe) call.unansweredBy = link.name;
     const isSessionRenewed = error.code === 'SESSION_EXPIRED' && this.#resetExpiredSession(call);
-    const now = performance.now();
+    const now = this.#clock.now();
     // Retry at once after the first redirect or session renewal, and back off after later ones.
     const retriesAtOnce = call.attempts === 1 && (isSessionRenewed || error.code === 'NOT_LEADER');
     // A node that rate-limits this user says how long to wait.
     const { wait: retryAfterMs = 0 } = error.failure as { readonly wait?: number };
-    const delayMs = retriesAtOnce ? 0 : Math.max(retryAfterMs, backoffMs(call.attempts));
+    const delayMs = retriesAtOnce ? 0 : Math.max(retryAfterMs, backoffMs(call.attempts, this.#random));
     const mayRetry = isSessionRenewed || (error.retry && (error.definite || call.isRepeatable));
     // Do not retry an internal request if a quota is exhausted: the caller's requests can proceed without it.
     const shouldGiveUp = !mayRetry || (call.isOwn && isQuotaExceeded(error)) || this.needsOperator(error);
@@ -482,7 +486,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
       this.#detachCurrentLink();
       // Losing an established connection with no requests in flight does not count as a failure of the address.
       if (unanswered.length > 0 || !link.wasOpen) this.#addresses.recordFailure(link.name, reason);
-      this.#nextDialAt = performance.now() + this.#addresses.dialDelayMs();
+      this.#nextDialAt = this.#clock.now() + this.#addresses.dialDelayMs();
       this.#monitor.reportDisconnected(link.name, reason, this.#addresses.isExhausted);
     }
     if (unanswered.length > 0)
@@ -510,7 +514,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
   }
 
   #sweep(): void {
-    const now = performance.now();
+    const now = this.#clock.now();
     for (const call of this.#outbox.takeResumed(now)) this.#enqueue(call);
     for (const call of this.#outbox.overdueCalls(now)) this.#failOverdueUnsent(call);
     for (const call of this.#session?.waitingCalls ?? []) this.#failIfSessionWaitOverdue(call, now);
@@ -520,7 +524,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner {
     this.#pollFeatureLevel(now);
     this.#flush();
     if (this.#outbox.isIdle && this.#isIdle()) {
-      clearInterval(this.#sweepTimer);
+      this.#sweepTimer?.stop();
       this.#sweepTimer = undefined;
     }
   }

@@ -7,6 +7,7 @@ import {
   setLogVerbosity,
   status,
 } from '@grpc/grpc-js';
+import { systemClock } from '../src/ports/system-clock.ts';
 import { formatAddress } from '../src/wire/address.ts';
 import { type Failure, failure, RaftlineError } from '../src/wire/errors.ts';
 import {
@@ -236,10 +237,11 @@ function withSystemCode(error: Error): Error {
   return Object.assign(new Error(code), { code });
 }
 
+/** grpc-js compares a deadline with the real wall clock, whatever the platform of the client is. */
 function deadlineOf({ timeout }: Request): number {
   return timeout === undefined
     ? Number.POSITIVE_INFINITY
-    : Date.now() + Math.min(timeout + DEADLINE_GRACE_MS, MAX_DEADLINE_MS);
+    : systemClock.date() + Math.min(timeout + DEADLINE_GRACE_MS, MAX_DEADLINE_MS);
 }
 
 function methodOf(request: Fields): Method {

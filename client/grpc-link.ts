@@ -1,3 +1,4 @@
+import type { Clock } from '../src/ports/clock.ts';
 import { formatAddress } from '../src/wire/address.ts';
 import type { Failure } from '../src/wire/errors.ts';
 import type { Fields } from '../src/wire/grpc.ts';
@@ -6,7 +7,6 @@ import { describeGrpcFailure, describeSocketError } from './errors.ts';
 import type { GrpcCalls, Request } from './grpc-calls.ts';
 import { type DialledAddress, InFlightCalls, type Link, type LinkOwner, type LinkStream } from './link.ts';
 import type { Login } from './login.ts';
-import { performance, setImmediate } from './timers.ts';
 import type { ClientTls } from './tls.ts';
 
 const WRITE_CAPACITY_BYTES = 1_048_576;
@@ -34,6 +34,7 @@ export class GrpcLink implements Link {
   readonly streams = new Map<number, LinkStream>();
   /** Longer than for the line protocol, since HTTP/2 needs one more round trip. */
   readonly connectTimeoutMs = 2_000;
+  readonly #clock: Clock;
   readonly #owner: LinkOwner;
   readonly #watchCancellers = new Map<number, () => void>();
   #calls: GrpcCalls | undefined;
@@ -45,15 +46,16 @@ export class GrpcLink implements Link {
   #wasFull = false;
 
   /** `login`: the user for whom all calls are made, if there is one. */
-  constructor(address: DialledAddress, owner: LinkOwner, login?: Login, tls?: ClientTls) {
+  constructor(clock: Clock, address: DialledAddress, owner: LinkOwner, login?: Login, tls?: ClientTls) {
     this.name = formatAddress(address);
+    this.#clock = clock;
     this.#owner = owner;
     this.#dial(address, login, tls).catch(error => this.destroy(`failed: ${error}`));
   }
 
   /** When gRPC finished loading. Loading is slow, and must not count towards the connect timeout. */
   get dialledAt(): number {
-    return this.#dialledAt ?? performance.now();
+    return this.#dialledAt ?? this.#clock.now();
   }
 
   get isOpen(): boolean {
@@ -78,7 +80,7 @@ export class GrpcLink implements Link {
     this.#isClosed = true;
     this.#calls?.close();
     // Called later, like the `close` event of a socket, so that the caller of `destroy` can finish first.
-    setImmediate(() => this.#owner.onClose(this, reason));
+    this.#clock.soon(() => this.#owner.onClose(this, reason));
   }
 
   /** Loads gRPC only when it is used. */
@@ -87,7 +89,7 @@ export class GrpcLink implements Link {
       this.destroy(describeLoadFailure(error)),
     );
     if (!grpcModule || this.#isClosed) return;
-    this.#dialledAt = performance.now();
+    this.#dialledAt = this.#clock.now();
     const owner = {
       opened: () => {
         if (this.#isClosed) return;
@@ -122,7 +124,7 @@ export class GrpcLink implements Link {
 
   #handleReply(id: number, outcome: Outcome): void {
     if (this.#isClosed) return;
-    this.lastReceivedAt = performance.now();
+    this.lastReceivedAt = this.#clock.now();
     const call = this.inFlight.takeForReply(id, outcome.ok);
     // Ignore a late reply to an abandoned call.
     if (call === undefined) return;
@@ -132,7 +134,7 @@ export class GrpcLink implements Link {
   }
 
   #handlePush(watch: number, fields: Fields): void {
-    this.lastReceivedAt = performance.now();
+    this.lastReceivedAt = this.#clock.now();
     const push = { watch, ...fields };
     this.streams.get(watch)?.handlePush(push, JSON.stringify(push).length, this.name);
   }

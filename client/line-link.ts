@@ -1,4 +1,6 @@
 import type { Socket } from 'node:net';
+import type { Clock, Timer } from '../src/ports/clock.ts';
+import type { Platform } from '../src/ports/platform.ts';
 import { formatAddress } from '../src/wire/address.ts';
 import type { Failure } from '../src/wire/errors.ts';
 import { truncateText } from '../src/wire/text.ts';
@@ -13,7 +15,6 @@ import {
   type Reply,
 } from './link.ts';
 import type { Login } from './login.ts';
-import { performance, setTimeout } from './timers.ts';
 import { type ClientTls, openSocket } from './tls.ts';
 
 /** Larger than any reply that a node sends. */
@@ -36,8 +37,9 @@ export class LineLink implements Link {
   readonly name: string;
   readonly inFlight = new InFlightCalls();
   readonly streams = new Map<number, LinkStream>();
-  readonly dialledAt = performance.now();
+  readonly dialledAt: number;
   readonly connectTimeoutMs = 1_000;
+  readonly #clock: Clock;
   readonly #owner: LinkOwner;
   readonly #socket: Socket;
   readonly #login: Login | undefined;
@@ -50,6 +52,7 @@ export class LineLink implements Link {
    */
   #idsBeforeLogin: ReadonlySet<number> = new Set();
   #loginError: Failure | undefined;
+  #loginRetryTimer: Timer | undefined;
   lastReceivedAt = 0;
   #isOpen = false;
   #isClosed = false;
@@ -58,22 +61,31 @@ export class LineLink implements Link {
   #closeReason: string | undefined;
 
   /** With a `login`, the link logs in before it sends anything else. */
-  constructor(address: DialledAddress, owner: LinkOwner, login?: Login, tls?: ClientTls) {
+  constructor(
+    { clock, network }: Platform,
+    address: DialledAddress,
+    owner: LinkOwner,
+    login?: Login,
+    tls?: ClientTls,
+  ) {
     this.name = formatAddress(address);
+    this.dialledAt = clock.now();
+    this.#clock = clock;
     this.#owner = owner;
     this.#login = login;
-    const socket = openSocket(address, tls, () => {
+    const onOpen = (): void => {
       this.#isOpen = true;
       // Send the login and the first requests in a single socket write.
       socket.cork();
       this.#logIn();
       owner.onOpen(this);
       socket.uncork();
-    });
+    };
+    const socket = openSocket(address, tls, onOpen, network);
     const maxLineBytes = () => (this.streams.size > 0 ? MAX_PUSH_BYTES : MAX_REPLY_BYTES);
     const lineBuffer = new LineBuffer();
     socket.on('data', chunk => {
-      this.lastReceivedAt = performance.now();
+      this.lastReceivedAt = clock.now();
       for (const line of lineBuffer.pushChunk(chunk)) this.#handleLine(line);
       if (lineBuffer.pendingBytes > maxLineBytes())
         this.destroy(`sent a line of more than ${maxLineBytes()} bytes`);
@@ -182,7 +194,8 @@ export class LineLink implements Link {
   #handleLoginReply(reply: Reply): void {
     this.#isLoggingIn = false;
     this.#loginError = reply.ok ? undefined : (reply.error as Failure);
-    if (this.#loginError?.retry === true) setTimeout(() => this.#logIn(), LOGIN_RETRY_DELAY_MS).unref();
+    if (this.#loginError?.retry === true)
+      this.#loginRetryTimer = this.#clock.after(LOGIN_RETRY_DELAY_MS, () => this.#logIn());
   }
 
   /**
@@ -211,6 +224,7 @@ export class LineLink implements Link {
   #handleClose(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
+    this.#loginRetryTimer?.stop();
     this.#owner.onClose(this, this.#closeReason ?? 'closed the connection');
   }
 }

@@ -1,3 +1,4 @@
+import type { Clock } from '../src/ports/clock.ts';
 import { notifyListeners } from './recipes/context.ts';
 import type { ClusterEvent } from './results.ts';
 
@@ -22,9 +23,13 @@ type Listeners = { readonly [Name in ConnectionEvent]: Set<(payload: ClientEvent
 /** Emits connection events, and logs them with `DEBUG=raftline*`. The log never contains keys, values or passwords. */
 export class ConnectionMonitor {
   readonly #listeners: Listeners = { connected: new Set(), disconnected: new Set() };
-  readonly #log = createDebugLogger();
+  readonly #log: ((line: string) => void) | undefined;
   /** The last reported node; null after a disconnect, and undefined initially. */
   #address: string | null | undefined;
+
+  constructor(clock: Clock) {
+    this.#log = createDebugLogger(clock);
+  }
 
   on<Name extends ConnectionEvent>(event: Name, listener: (payload: ClientEvents[Name]) => void): () => void {
     this.#listeners[event].add(listener);
@@ -65,7 +70,7 @@ export class ConnectionMonitor {
  * Logs in the format of the `debug` package, which the client cannot import: the client-only package has no
  * dependencies (see docs/design/dependencies.md). Undefined unless `DEBUG` enables the namespace.
  */
-function createDebugLogger(): ((line: string) => void) | undefined {
+function createDebugLogger(clock: Clock): ((line: string) => void) | undefined {
   const patterns = (process.env.DEBUG ?? '').split(/[\s,]+/).filter(pattern => pattern !== '');
   const matchesNamespace = (pattern: string) => {
     const parts = pattern.split('*').map(part => part.replace(/[^\w:-]/g, '\\$&'));
@@ -75,5 +80,5 @@ function createDebugLogger(): ((line: string) => void) | undefined {
     patterns.some(matchesNamespace) &&
     !patterns.some(pattern => pattern.startsWith('-') && matchesNamespace(pattern.slice(1)));
   if (!isEnabled) return undefined;
-  return line => process.stderr.write(`${new Date().toISOString()} ${DEBUG_NAMESPACE} ${line}\n`);
+  return line => process.stderr.write(`${new Date(clock.date()).toISOString()} ${DEBUG_NAMESPACE} ${line}\n`);
 }

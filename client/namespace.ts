@@ -1,3 +1,4 @@
+import type { Clock } from '../src/ports/clock.ts';
 import type { Condition } from '../src/wire/key-ops.ts';
 import { byCodePoint, prefixEnd } from '../src/wire/key-order.ts';
 import type { Success } from '../src/wire/reply.ts';
@@ -28,10 +29,14 @@ const KEYED_OPS = new Set([
  * A leading `/` is optional: both forms name the same key, and a reply uses the form of the request.
  */
 export class Namespace implements ClientContext {
+  readonly clock: Clock;
+  readonly random: () => number;
   readonly #parent: ClientContext;
   readonly #prefix: string;
 
   constructor(parent: ClientContext, prefix: string) {
+    this.clock = parent.clock;
+    this.random = parent.random;
     this.#parent = parent;
     this.#prefix = prefix.endsWith('/') ? prefix : `${prefix}/`;
   }

@@ -1,6 +1,5 @@
 import type { Call } from './call.ts';
 import type { Link } from './link.ts';
-import { performance } from './timers.ts';
 
 /** Whether a call can be sent to the wrong cluster if its reply is discarded: it writes no key and opens no stream. */
 export function isDiscardable({ isSafe, op }: Call): boolean {
@@ -64,8 +63,7 @@ export class Outbox {
   }
 
   /** Sends calls until the connection's buffer is full. The others wait for `onDrain`. */
-  sendTo(link: Link): void {
-    const now = performance.now();
+  sendTo(link: Link, now: number): void {
     const queue = this.#queue;
     let capacity = link.writeCapacity;
     let text = '';
@@ -82,8 +80,8 @@ export class Outbox {
   }
 
   /** Sends an internal request ahead of the queued calls. */
-  sendImmediately(call: Call, link: Link): void {
-    link.write(this.#startAttempt(call, link, performance.now()));
+  sendImmediately(call: Call, link: Link, now: number): void {
+    link.write(this.#startAttempt(call, link, now));
   }
 
   #startAttempt(call: Call, link: Link, now: number): string {

@@ -1,3 +1,4 @@
+import { type Clock, sleep } from '../src/ports/clock.ts';
 import { DEFAULT_REQUEST_TIMEOUT_MS, defaultTimeoutMs } from '../src/wire/limits.ts';
 import type { Success } from '../src/wire/reply.ts';
 import { excerpt } from '../src/wire/text.ts';
@@ -9,21 +10,23 @@ import { resolveAnchors } from './guards.ts';
 import type { Stream, StreamListener } from './link.ts';
 import { type ClientEvents, ConnectionMonitor } from './monitor.ts';
 import { type CallOptions, type ClientOptions, checkOptions } from './options.ts';
+import { currentPlatform } from './platform.ts';
 import type { ClientContext } from './recipes/context.ts';
 import { notRevokedError } from './recipes/lease.ts';
 import { followLeader } from './recipes/watch.ts';
-import { clearTimeout, setTimeout } from './timers.ts';
 
 /** How long `close` waits for the cluster to revoke the client's leases. */
 const CLOSE_TIMEOUT_MS = 1_000;
 
 /** The state that a client and its recipes share: the request exchange, and the handles to release on close. */
 export class RootContext implements ClientContext {
+  readonly clock: Clock;
+  readonly random: () => number;
   readonly timeout: number;
   readonly #explicitTimeout: number | undefined;
   readonly failFast: boolean;
   readonly #exchange: Exchange;
-  readonly #monitor = new ConnectionMonitor();
+  readonly #monitor: ConnectionMonitor;
   readonly #scheme: string;
   /** Maps the release function of each open handle to a function that returns its expiry time, if it has one. */
   readonly #handles = new Map<() => Promise<void>, (() => number) | undefined>();
@@ -33,13 +36,18 @@ export class RootContext implements ClientContext {
   constructor(addresses: string | readonly string[], options: ClientOptions) {
     checkOptions('connect', options);
     const { failFast = false, session = true, shuffle = true, lookup, timeout } = options;
+    const platform = currentPlatform();
+    this.clock = platform.clock;
+    this.random = platform.random;
+    this.#monitor = new ConnectionMonitor(this.clock);
     this.timeout = timeout ?? DEFAULT_REQUEST_TIMEOUT_MS;
     this.#explicitTimeout = timeout;
     this.failFast = failFast;
-    const targets = parseTargets(addresses, options);
+    const targets = parseTargets(addresses, options, platform);
     const tlsSuffix = targets.tls === undefined ? '' : 's';
     this.#scheme = targets.isGrpc ? `grpc${tlsSuffix}://` : tlsSuffix && 'raftlines://';
     this.#exchange = new Exchange(targets.addresses, {
+      platform,
       dial: targets.dial,
       failFast,
       ...(lookup && { find: lookup }),
@@ -111,6 +119,7 @@ export class RootContext implements ClientContext {
       const sentTimeout =
         timeout === undefined && defaultTimeout > DEFAULT_REQUEST_TIMEOUT_MS ? defaultTimeout : undefined;
       const call = new Call(
+        this.clock,
         {
           op,
           fields: resolveAnchors(fields),
@@ -153,7 +162,7 @@ export class RootContext implements ClientContext {
 
   async #close(): Promise<void> {
     const expiresBy = await this.#closeHandles();
-    if (expiresBy !== undefined) this.#unreleased = notRevokedError(expiresBy);
+    if (expiresBy !== undefined) this.#unreleased = notRevokedError(this.clock, expiresBy);
     await this.#exchange.close();
   }
 
@@ -161,12 +170,9 @@ export class RootContext implements ClientContext {
   async #closeHandles(): Promise<number | undefined> {
     if (this.#handles.size === 0) return undefined;
     const allClosed = Promise.allSettled([...this.#handles.keys()].map(end => end()));
-    let timer: NodeJS.Timeout | undefined;
-    const timedOut = new Promise<void>(resolve => {
-      timer = setTimeout(resolve, CLOSE_TIMEOUT_MS);
-    });
-    await Promise.race([allClosed, timedOut]);
-    clearTimeout(timer);
+    const timerController = new AbortController();
+    await Promise.race([allClosed, sleep(this.clock, CLOSE_TIMEOUT_MS, timerController.signal)]);
+    timerController.abort();
     const expiryTimes = [...this.#handles.values()].flatMap(expiresBy => expiresBy?.() ?? []);
     return expiryTimes.length === 0
       ? undefined

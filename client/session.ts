@@ -1,10 +1,10 @@
+import type { Clock } from '../src/ports/clock.ts';
 import { FEATURE_LEVEL } from '../src/wire/feature-levels.ts';
 import { IndexedQueue } from '../src/wire/indexed-queue.ts';
 import type { Success } from '../src/wire/reply.ts';
 import { Call } from './call.ts';
 import type { ClusterIdentity } from './cluster-identity.ts';
 import { type ClientError, isQuotaExceeded } from './errors.ts';
-import { performance } from './timers.ts';
 
 /**
  * The number of results that the cluster retains per session. The client never sends more writes than this beyond its
@@ -42,6 +42,7 @@ export interface SessionOwner {
  * If no session is available, writes are sent without a sequence number and are not retried.
  */
 export class Session {
+  readonly #clock: Clock;
   readonly #owner: SessionOwner;
   /** The idle TTL in seconds. */
   readonly #ttl: number | undefined;
@@ -60,7 +61,13 @@ export class Session {
   /** Writes by sequence number. Settled ones stay until all earlier ones are settled. */
   readonly #writesBySeq = new IndexedQueue<Call>();
 
-  constructor(owner: SessionOwner, ttl: number | undefined, cluster: Pick<ClusterIdentity, 'level'>) {
+  constructor(
+    clock: Clock,
+    owner: SessionOwner,
+    ttl: number | undefined,
+    cluster: Pick<ClusterIdentity, 'level'>,
+  ) {
+    this.#clock = clock;
     this.#owner = owner;
     this.#ttl = ttl;
     this.#cluster = cluster;
@@ -97,11 +104,11 @@ export class Session {
   }
 
   #isReady(call: Call): boolean {
-    if (performance.now() < this.#disabledUntil) return true;
+    if (this.#clock.now() < this.#disabledUntil) return true;
     while (this.#writesBySeq.first?.isSettled) this.#writesBySeq.shift();
     const lowestSeq = this.#writesBySeq.first?.sessionStamp?.seq;
     // An idle session may have expired. Opening a new one avoids a rejection.
-    if (lowestSeq === undefined && performance.now() - this.#lastUsedAt > this.#reopenAfterIdleMs)
+    if (lowestSeq === undefined && this.#clock.now() - this.#lastUsedAt > this.#reopenAfterIdleMs)
       this.#id = undefined;
     if (this.#id === undefined) {
       this.#requestSession(call.timeout);
@@ -112,7 +119,7 @@ export class Session {
 
   #assignSeq(call: Call, session: number): void {
     this.#seq += 1;
-    this.#lastUsedAt = performance.now();
+    this.#lastUsedAt = this.#clock.now();
     const ackedSeq = (this.#writesBySeq.size > 0 ? this.#writesBySeq.firstIndex : this.#seq) - 1;
     const shouldAck =
       this.#cluster.level >= FEATURE_LEVEL.sessionAck && ackedSeq - this.#lastAcked >= ACK_BATCH_SIZE;
@@ -123,13 +130,14 @@ export class Session {
 
   #requestSession(timeout: number): void {
     if (this.#openRequest !== undefined) return;
-    const sentAt = performance.now();
+    const sentAt = this.#clock.now();
     const finishOpen = (handleResult: () => void) => {
       this.#openRequest = undefined;
       handleResult();
       this.advance();
     };
     this.#openRequest = new Call(
+      this.#clock,
       { op: 'session', fields: { ttl: this.#ttl }, timeout, isOwn: true },
       reply => finishOpen(() => this.#handleOpened(reply as Success, sentAt)),
       error => finishOpen(() => this.#handleOpenError(error)),
@@ -155,7 +163,7 @@ export class Session {
       this.#disabledUntil = Number.POSITIVE_INFINITY;
       return;
     }
-    const now = performance.now();
+    const now = this.#clock.now();
     // Fall back to sessionless writes. A session matters only if a reply is lost, and waiting for one could time out.
     if (isQuotaExceeded(error)) {
       this.#disabledUntil = now + SESSION_LIMIT_RETRY_MS;

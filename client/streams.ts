@@ -1,8 +1,8 @@
+import type { Clock, Timer } from '../src/ports/clock.ts';
 import type { Success } from '../src/wire/reply.ts';
 import { Call, type Fields } from './call.ts';
 import { localError } from './errors.ts';
 import { type Link, LinkStream, type Stream, type StreamListener } from './link.ts';
-import { clearInterval, setInterval } from './timers.ts';
 
 const LEADER_CHECK_INTERVAL_MS = 2_000;
 /** One reply without a leader may just be an election. This many in a row mean that the node is partitioned. */
@@ -23,23 +23,24 @@ export interface StreamsOwner {
  * the client periodically asks whether the node knows a leader, and fails over if it does not, or does not respond.
  */
 export class Streams {
+  readonly #clock: Clock;
   readonly #owner: StreamsOwner;
-  readonly #checkIntervalMs: number;
   /** Requested streams without a reply yet. */
   readonly #pending = new Map<Call, LinkStream>();
   /** All streams. Once a node has accepted a stream, its entry holds the connection and the watch id. */
   readonly #attachments = new Map<LinkStream, { readonly link: Link; readonly watch: number } | undefined>();
-  #checkTimer: NodeJS.Timeout | undefined;
+  #checkTimer: Timer | undefined;
   #leaderlessChecks = 0;
 
-  constructor(owner: StreamsOwner, checkIntervalMs = LEADER_CHECK_INTERVAL_MS) {
+  constructor(clock: Clock, owner: StreamsOwner) {
+    this.#clock = clock;
     this.#owner = owner;
-    this.#checkIntervalMs = checkIntervalMs;
   }
 
   open(op: string, fields: Fields, timeout: number, listener: StreamListener): Stream {
     const stream = new LinkStream(op, listener, finished => this.#removeStream(finished));
     const call: Call = new Call(
+      this.#clock,
       { op, fields, timeout },
       () => {},
       error => {
@@ -49,7 +50,7 @@ export class Streams {
     );
     this.#pending.set(call, stream);
     this.#attachments.set(stream, undefined);
-    this.#checkTimer ??= setInterval(() => this.#checkLeader(), this.#checkIntervalMs);
+    this.#checkTimer ??= this.#clock.every(LEADER_CHECK_INTERVAL_MS, () => this.#checkLeader());
     this.#owner.submit(call, undefined);
     return stream;
   }
@@ -92,7 +93,7 @@ export class Streams {
       this.#owner.unwatch(attachment.link, attachment.watch);
     this.#attachments.delete(stream);
     if (this.#attachments.size > 0) return;
-    clearInterval(this.#checkTimer);
+    this.#checkTimer?.stop();
     this.#checkTimer = undefined;
     this.#leaderlessChecks = 0;
   }
@@ -105,7 +106,8 @@ export class Streams {
       this.#owner.switchNode('knows no leader');
     };
     const call = new Call(
-      { op: 'hello', fields: {}, timeout: this.#checkIntervalMs, isOwn: true },
+      this.#clock,
+      { op: 'hello', fields: {}, timeout: LEADER_CHECK_INTERVAL_MS, isOwn: true },
       reply => onHelloReply(reply as Success),
       // If the node does not respond, the exchange fails over by itself.
       () => {},

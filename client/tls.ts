@@ -1,11 +1,13 @@
-import { connect, isIP, type Socket } from 'node:net';
+import { isIP, type Socket } from 'node:net';
 import type { ConnectionOptions, PeerCertificate } from 'node:tls';
+import type { Network } from '../src/ports/platform.ts';
 import { certificateNodeIds, nodeDnsName } from '../src/wire/address.ts';
 import { describeSystemError, rejectRequest } from '../src/wire/errors.ts';
 import { type NamedFile, parseCertificates, parseKeyPair, secureContext, toPem } from '../src/wire/pem.ts';
 import { readSmallFile } from '../src/wire/small-file.ts';
 import type { DialledAddress } from './link.ts';
 import type { TlsOptions } from './options.ts';
+import { currentPlatform } from './platform.ts';
 
 /** The TLS settings of a client. */
 export interface ClientTls {
@@ -155,11 +157,16 @@ function checkNodeIdentity(
 const KEEPALIVE_DELAY_MS = 30_000;
 
 /** Opens a connection, with TLS if `tls` is given. `onOpen` is called when the connection can be used. */
-export function openSocket(address: DialledAddress, tls: ClientTls | undefined, onOpen: () => void): Socket {
+export function openSocket(
+  address: DialledAddress,
+  tls: ClientTls | undefined,
+  onOpen: () => void,
+  network: Network = currentPlatform().network,
+): Socket {
   const { host, port } = address;
   if (tls === undefined) {
     const keepAlive = { keepAlive: true, keepAliveInitialDelay: KEEPALIVE_DELAY_MS };
-    return connect({ host, port, noDelay: true, ...keepAlive }, onOpen);
+    return network.connect({ host, port, noDelay: true, ...keepAlive }, onOpen);
   }
   const options = { ...tls.optionsFor(address), host, port };
   const socket = process.getBuiltinModule('node:tls').connect(options, onOpen);

@@ -123,7 +123,7 @@ export class Mirror {
         if (!isRetryable(error)) throw error;
         if (this.progress.rev > rev) failures = 1;
         if (failures === 1) this.#options.events.onRetry(error as Error);
-        await sleep(backoffMs(failures), signal);
+        await sleep(backoffMs(failures, currentPlatform().random), signal);
       }
     }
   }

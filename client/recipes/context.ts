@@ -1,11 +1,13 @@
-import { MAX_TIMER_MS } from '../../src/wire/limits.ts';
+import { type Clock, sleep } from '../../src/ports/clock.ts';
 import type { Success } from '../../src/wire/reply.ts';
 import { backoffMs } from '../backoff.ts';
 import type { Fields } from '../call.ts';
 import { ClientError, localError } from '../errors.ts';
 import type { Stream, StreamListener } from '../link.ts';
 import type { CallOptions } from '../options.ts';
-import { clearTimeout, performance, queueMicrotask, setTimeout } from '../timers.ts';
+
+// An application's tests may fake the global one later.
+const { queueMicrotask } = globalThis;
 
 declare global {
   // For `await using`. Projects whose `lib` has no esnext.disposable need it to compile the types of the client.
@@ -16,6 +18,9 @@ declare global {
 
 /** The parts of a client that the recipes use. */
 export interface ClientContext {
+  /** The clock and `random` of the client's platform. The type `Platform` would make applications need Node.js's types. */
+  readonly clock: Clock;
+  readonly random: () => number;
   /** The default request timeout in milliseconds. */
   readonly timeout: number;
   /** Whether long-lived calls also fail at once when no node is reachable. */
@@ -37,7 +42,7 @@ export interface ClientContext {
   switchNode(reason: string): void;
   /**
    * Registers `end` to be called when the client closes, and returns a function that unregisters it. `until` returns
-   * the timestamp at which the lease expires if it cannot be revoked.
+   * the monotonic time at which the lease expires if it cannot be revoked.
    */
   endOnClose(end: () => Promise<void>, until?: () => number): () => void;
 }
@@ -47,25 +52,36 @@ export interface ClientContext {
  * await the call would get no sign of the problem, and might silently run with its default settings.
  */
 export class SlowStartWarning {
-  readonly #timeout: number;
+  readonly #clock: Clock;
+  readonly #warnAt: number;
   readonly #subject: string;
-  readonly #startedAt = performance.now();
   #hasWarned = false;
 
-  constructor({ timeout }: ClientContext, subject: string) {
-    this.#timeout = timeout;
+  constructor({ clock, timeout }: ClientContext, subject: string) {
+    this.#clock = clock;
+    this.#warnAt = clock.now() + timeout;
     this.#subject = subject;
   }
 
   recordFailure({ message }: ClientError): void {
-    if (this.#hasWarned || performance.now() - this.#startedAt < this.#timeout) return;
+    if (this.#hasWarned || this.#clock.now() < this.#warnAt) return;
     this.#hasWarned = true;
     warn(`${this.#subject} waits for the store: ${message}; it will start as soon as a node responds`);
   }
 }
 
+/** Waits before the next attempt, or until the signal is aborted. */
+export function backOff(
+  { clock, random }: ClientContext,
+  failures: number,
+  signal?: AbortSignal,
+): Promise<void> {
+  return sleep(clock, backoffMs(failures, random), signal);
+}
+
 /** Retries `work` with backoff after retryable errors, until the signal is aborted. */
 export async function retryUntilAborted<T>(
+  context: ClientContext,
   signal: AbortSignal | undefined,
   work: () => Promise<T>,
   warning?: SlowStartWarning,
@@ -77,7 +93,7 @@ export async function retryUntilAborted<T>(
     } catch (error) {
       if (signal?.aborted || !(error instanceof ClientError && isRetryable(error))) throw error;
       warning?.recordFailure(error);
-      await sleep(backoffMs(failures), signal);
+      await backOff(context, failures, signal);
     }
   }
 }
@@ -95,7 +111,7 @@ export function startWithRetry<T>(
 ): Promise<T> {
   if (context.failFast) return work();
   const warning = new SlowStartWarning(context, subject);
-  return retryUntilAborted(signal, work, warning, ({ retry }) => retry && !failsOnTimeout());
+  return retryUntilAborted(context, signal, work, warning, ({ retry }) => retry && !failsOnTimeout());
 }
 
 /** Calls every listener. An exception is rethrown asynchronously, so that the other listeners still run. */
@@ -134,18 +150,4 @@ export function ignoreUnhandled<T>(promise: Promise<T>): Promise<T> {
 
 export function anySignal(...signals: (AbortSignal | undefined)[]): AbortSignal {
   return AbortSignal.any(signals.filter(signal => signal !== undefined));
-}
-
-/** Resolves after this many milliseconds, or at once when the signal is aborted. */
-export function sleep(milliseconds: number, signal: AbortSignal | undefined): Promise<void> {
-  if (signal?.aborted) return Promise.resolve();
-  return new Promise(resolve => {
-    const done = () => {
-      clearTimeout(timer);
-      signal?.removeEventListener('abort', done);
-      resolve();
-    };
-    const timer = setTimeout(done, Math.min(milliseconds, MAX_TIMER_MS));
-    signal?.addEventListener('abort', done);
-  });
 }

@@ -60,7 +60,7 @@ export async function runWhileHolding<T>(
     for (
       let handle = await acquire();
       ;
-      handle = await retryUntilAborted(stopSignal, acquire, undefined, isRetryable)
+      handle = await retryUntilAborted(context, stopSignal, acquire, undefined, isRetryable)
     ) {
       const { lost, fence, guard } = handle;
       try {

@@ -1,18 +1,17 @@
+import type { Clock, Timer } from '../../src/ports/clock.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { backoffMs } from '../backoff.ts';
 import type { Fields } from '../call.ts';
 import { ClientError, localError } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
 import type { LeaseReply, SetReply } from '../results.ts';
-import { clearTimeout, performance, setTimeout } from '../timers.ts';
-import { type ClientContext, ignoreUnhandled, sleep } from './context.ts';
+import { backOff, type ClientContext, ignoreUnhandled } from './context.ts';
 
 /** Renewing several times per TTL leaves time to retry a failed renewal before the lease expires. */
 const RENEWALS_PER_TTL = 3;
 /** The lease counts as held for this fraction of its TTL. The rest is a margin for clock drift. */
 const SAFE_TTL_FRACTION = 0.9;
 const MIN_RENEW_TIMEOUT_MS = 250;
-const MAX_TIMER_DELAY_MS = 86_400_000;
 /** How long after its TTL the cluster may take to expire a lease. */
 const EXPIRY_MARGIN_MS = 2_000;
 
@@ -42,10 +41,10 @@ export class Lease {
   #isRenewalStopped = false;
   /** A node has confirmed the revocation. */
   #isRevoked = false;
-  /** The latest time at which the lease expires once renewals have stopped. */
+  /** The latest time at which the lease expires once renewals have stopped, on the monotonic clock. */
   #expiresBy = 0;
   #isRetryingRevoke = false;
-  #timer: NodeJS.Timeout | undefined;
+  #timer: Timer | undefined;
 
   private constructor(context: ClientContext, { lease, ttl }: LeaseReply, sentAt: number) {
     this.id = lease;
@@ -61,7 +60,7 @@ export class Lease {
   }
 
   static async grant(context: ClientContext, ttl: number, options?: CallOptions): Promise<Lease> {
-    const sentAt = performance.now();
+    const sentAt = context.clock.now();
     return new Lease(context, (await context.request('grant', { ttl }, options)) as LeaseReply, sentAt);
   }
 
@@ -72,7 +71,7 @@ export class Lease {
 
   /** Whether the lease is valid now. */
   get isHeld(): boolean {
-    return !this.#isRenewalStopped && performance.now() < this.#validUntil;
+    return !this.#isRenewalStopped && this.#context.clock.now() < this.#validUntil;
   }
 
   /**
@@ -98,7 +97,7 @@ export class Lease {
         throw error;
       }
       void this.#retryRevoke();
-      throw notRevokedError(this.#expiresBy, error);
+      throw notRevokedError(this.#context.clock, this.#expiresBy, error);
     }
   }
 
@@ -120,8 +119,8 @@ export class Lease {
   async #retryRevoke(): Promise<void> {
     if (this.#isRetryingRevoke) return;
     this.#isRetryingRevoke = true;
-    for (let failures = 1; Date.now() < this.#expiresBy && !this.#isRevoked; failures += 1) {
-      await sleep(backoffMs(failures), undefined);
+    for (let failures = 1; this.#context.clock.now() < this.#expiresBy && !this.#isRevoked; failures += 1) {
+      await backOff(this.#context, failures);
       try {
         await this.#sendRevoke();
       } catch (error) {
@@ -144,15 +143,15 @@ export class Lease {
   }
 
   #scheduleTimer(): void {
-    clearTimeout(this.#timer);
+    this.#timer?.stop();
     if (this.#isRenewalStopped) return;
     const dueAt = this.#isRenewing ? this.#validUntil : Math.min(this.#renewAt, this.#validUntil);
-    const delayMs = Math.min(MAX_TIMER_DELAY_MS, Math.max(0, dueAt - performance.now()));
-    this.#timer = setTimeout(() => this.#onTimer(), delayMs);
+    const delayMs = Math.max(0, dueAt - this.#context.clock.now());
+    this.#timer = this.#context.clock.after(delayMs, () => this.#onTimer());
   }
 
   #onTimer(): void {
-    const now = performance.now();
+    const now = this.#context.clock.now();
     if (now >= this.#validUntil) {
       const message = `lease ${this.id} could not be renewed for ${this.ttl} s`;
       this.#markLost(localError('LEASE_NOT_FOUND', message, { op: 'renew' }));
@@ -182,7 +181,7 @@ export class Lease {
         if (error instanceof ClientError && error.code === 'TIMEOUT') {
           this.#context.switchNode(`did not renew lease ${this.id} in time`);
         }
-        this.#renewAt = performance.now() + backoffMs(this.#renewalFailures);
+        this.#renewAt = this.#context.clock.now() + backoffMs(this.#renewalFailures, this.#context.random);
         this.#scheduleTimer();
       }
     }
@@ -197,10 +196,11 @@ export class Lease {
 
   #stopRenewing(): void {
     // Assume a full TTL, since a renewal may still be in flight.
-    if (!this.#isRenewalStopped) this.#expiresBy = Date.now() + this.ttl * 1_000 + EXPIRY_MARGIN_MS;
+    if (!this.#isRenewalStopped)
+      this.#expiresBy = this.#context.clock.now() + this.ttl * 1_000 + EXPIRY_MARGIN_MS;
     this.#isRenewalStopped = true;
     this.#clusterReplaced.removeEventListener('abort', this.#onClusterReplaced);
-    clearTimeout(this.#timer);
+    this.#timer?.stop();
   }
 }
 
@@ -216,10 +216,10 @@ export async function setWithTtl(
     throw localError('BAD_REQUEST', message, { op: 'set' }, { field: 'ttl' });
   }
   const { timeout = context.timeout } = options;
-  const deadline = performance.now() + timeout;
+  const deadline = context.clock.now() + timeout;
   const optionsWithRemainingTimeout = () => ({
     ...options,
-    timeout: Math.max(1, Math.ceil(deadline - performance.now())),
+    timeout: Math.max(1, Math.ceil(deadline - context.clock.now())),
   });
   const level = context.clusterLevel || Number((await context.request('status', {}, options)).level);
   if (level >= FEATURE_LEVEL.implicitLeases)
@@ -239,9 +239,9 @@ function isRetryable(error: unknown): error is ClientError {
   return error instanceof ClientError && (error.retry || !error.definite || error.name === 'AbortError');
 }
 
-/** `expiresBy` is the time at which the last unrevoked lease expires. */
-export function notRevokedError(expiresBy: number, cause?: ClientError): ClientError {
-  const time = new Date(expiresBy).toISOString();
+/** `expiresBy` is the monotonic time at which the last unrevoked lease expires. */
+export function notRevokedError(clock: Clock, expiresBy: number, cause?: ClientError): ClientError {
+  const time = new Date(clock.date() + expiresBy - clock.now()).toISOString();
   const reason = cause === undefined ? 'no node has confirmed it in time' : cause.message;
   const expiryNote = `it expires at ${time}, or later if the cluster is unavailable until then`;
   const message = `a lease is not released yet: ${reason}; ${expiryNote}`;

@@ -1,13 +1,12 @@
 import { hostname } from 'node:os';
+import type { Clock } from '../../src/ports/clock.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import type { Condition } from '../../src/wire/key-ops.ts';
-import { MAX_TIMER_MS } from '../../src/wire/limits.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import { localError } from '../errors.ts';
 import { anchor } from '../guards.ts';
 import type { CallOptions, KeepOptions, LockOptions } from '../options.ts';
 import type { Entry, PageReply, SetReply } from '../results.ts';
-import { clearTimeout, setTimeout } from '../timers.ts';
 import {
   anySignal,
   type ClientContext,
@@ -73,7 +72,7 @@ export interface Leader {
 export async function lock(context: ClientContext, name: string, options: LockOptions = {}): Promise<Lock> {
   const { value = `${hostname()} ${process.pid}`, ...rest } = options;
   const queue = new LockQueue(context, queuePrefix(LOCKS_PREFIX, name));
-  const queueEntry = await waitForTurn(queue, `the lock ${excerpt(name)}`, value, rest);
+  const queueEntry = await waitForTurn(context.clock, queue, `the lock ${excerpt(name)}`, value, rest);
   return Object.assign(toHandle(context, queueEntry), { name, release: () => queueEntry.release() });
 }
 
@@ -103,7 +102,7 @@ export async function elect(
   const subject = `the election ${excerpt(name)}`;
   // A candidate waits indefinitely, so ignore `wait` in options that are shared with a lock.
   const { wait: _, ...rest }: LockOptions = options;
-  const campaign = () => waitForTurn(queue, subject, value, rest);
+  const campaign = () => waitForTurn(context.clock, queue, subject, value, rest);
   // Once a candidate has reached the cluster, it keeps retrying through later outages.
   const mayTimeOut = (): boolean => failsOnTimeout && !queue.hasEnqueued;
   const candidate = `a candidate in ${subject}`;
@@ -113,6 +112,7 @@ export async function elect(
 
 /** Waits until this client is first in the queue. If the wait ends earlier, the error names the holder. */
 async function waitForTurn(
+  clock: Clock,
   queue: LockQueue,
   subject: string,
   value: string,
@@ -121,9 +121,7 @@ async function waitForTurn(
   if (wait !== undefined && !(wait >= 0))
     throw localError('BAD_REQUEST', `"wait" must be a non-negative number of seconds`, { op: 'lock' });
   const waitController = new AbortController();
-  const timer = wait
-    ? setTimeout(() => waitController.abort(), Math.min(wait * 1_000, MAX_TIMER_MS))
-    : undefined;
+  const timer = wait ? clock.after(wait * 1_000, () => waitController.abort()) : undefined;
   let holder: string | undefined;
   const onWait = (first: Leader) => {
     holder = first.value;
@@ -149,7 +147,7 @@ async function waitForTurn(
     const message = `${subject} is not free${wait === 0 ? '' : `, and was not within ${wait} s`}${holderNote}`;
     throw localError('CONFLICT', message, { op: 'lock' }, details);
   } finally {
-    clearTimeout(timer);
+    timer?.stop();
   }
 }
 
@@ -273,19 +271,21 @@ export class LockQueue {
   ): Promise<boolean> {
     for (;;) {
       const upToOwnEntry = { before: create + 1 };
-      const { queued, rev } = await retryUntilAborted(signal, () =>
+      const { queued, rev } = await retryUntilAborted(this.#context, signal, () =>
         this.#listNeighbours(upToOwnEntry, { signal }),
       );
       const [ownEntry, predecessor] = queued;
       if (ownEntry?.key !== key || ownEntry.create !== create) return false;
       if (predecessor === undefined) return true;
       if (onWait !== undefined) {
-        const holder = await retryUntilAborted(signal, () => this.currentHolder({ signal }));
+        const holder = await retryUntilAborted(this.#context, signal, () => this.currentHolder({ signal }));
         if (holder === undefined || holder.create >= create) continue;
         onWait(holderOf(holder));
       }
       // Watching only the predecessor avoids a thundering herd when the holder leaves.
-      await retryUntilAborted(signal, () => waitForRemoval(this.#context, predecessor, rev, signal));
+      await retryUntilAborted(this.#context, signal, () =>
+        waitForRemoval(this.#context, predecessor, rev, signal),
+      );
     }
   }
 
@@ -396,7 +396,7 @@ export class QueueEntry {
     const { key, create } = this;
     const { signal } = this.#stopController;
     try {
-      await retryUntilAborted(signal, () =>
+      await retryUntilAborted(context, signal, () =>
         waitForRemoval(context, { key, create } as Entry, create, signal),
       );
     } catch {

@@ -48,18 +48,18 @@ export async function once(
         lock(context, path, { ...(signal && { signal }), ...(ttl !== undefined && { ttl }) }),
       ),
     async turn => {
-      const value = await retryUntilAborted(turn.signal, () => record.read());
+      const value = await retryUntilAborted(context, turn.signal, () => record.read());
       if (isDone(value)) return hasCompletedWork;
       if (!hasCompletedWork) {
         const startedAttempts = Number(ATTEMPT_PATTERN.exec(value ?? '')?.[1] ?? 0);
         if (startedAttempts >= attempts) throw attemptsExhaustedError(path, startedAttempts, value);
-        await retryUntilAborted(turn.signal, () =>
+        await retryUntilAborted(context, turn.signal, () =>
           record.write(`attempt ${startedAttempts + 1} by ${processName}`, turn),
         );
         await work(turn);
         hasCompletedWork = true;
       }
-      await retryUntilAborted(turn.signal, () => record.write(`done by ${processName}`, turn));
+      await retryUntilAborted(context, turn.signal, () => record.write(`done by ${processName}`, turn));
       return true;
     },
   );

@@ -1,10 +1,9 @@
 import { excerpt } from '../../src/wire/text.ts';
-import { backoffMs } from '../backoff.ts';
 import { ClientError, isQuotaExceeded, localError } from '../errors.ts';
 import type { CallOptions, KeepOptions } from '../options.ts';
 import type { Entry, PageReply, SetReply, WatchUpdate } from '../results.ts';
 import { Cached } from './cached.ts';
-import { anySignal, type ClientContext, sleep, startWithRetry } from './context.ts';
+import { anySignal, backOff, type ClientContext, startWithRetry } from './context.ts';
 import { Lease } from './lease.ts';
 import { DEFAULT_TTL_SECONDS } from './lock.ts';
 import { watch } from './watch.ts';
@@ -284,7 +283,7 @@ export class Registration {
         }
       } catch (error) {
         if (!this.#shouldRetry(error)) return;
-        await sleep(backoffMs(failures), signal);
+        await backOff(this.#context, failures, signal);
       }
     }
   }
@@ -331,7 +330,7 @@ export class Registration {
         else {
           this.#notifyIfChanged();
           failures += 1;
-          await sleep(backoffMs(failures), signal);
+          await backOff(this.#context, failures, signal);
         }
       }
     }

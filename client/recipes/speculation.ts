@@ -1,4 +1,4 @@
-import { sleep } from './context.ts';
+import { type Clock, sleep } from '../../src/ports/clock.ts';
 
 /** Longer values are not read speculatively, because the reader must repeat the value in a condition. */
 const MAX_SPECULATED_VALUE_CHARS = 1_024;
@@ -24,8 +24,8 @@ export class Speculation {
    * Starts an attempt. It joins the chains of all `keys` (the last attempt's read set) at once, so that any two
    * transactions have the same order at every key and cannot deadlock. The wait for a predecessor is bounded.
    */
-  startAttempt(keys: Iterable<string>, timeoutMs: number): SpeculativeReads {
-    return new SpeculativeReads(this.#chains, keys, timeoutMs);
+  startAttempt(clock: Clock, keys: Iterable<string>, timeoutMs: number): SpeculativeReads {
+    return new SpeculativeReads(clock, this.#chains, keys, timeoutMs);
   }
 }
 
@@ -39,12 +39,14 @@ interface ChainLink {
 }
 
 export class SpeculativeReads {
+  readonly #clock: Clock;
   readonly #chains: Map<string, Chain>;
   readonly #timeoutMs: number;
   readonly #links = new Map<string, ChainLink>();
   #hasSpeculated = false;
 
-  constructor(chains: Map<string, Chain>, keys: Iterable<string>, timeoutMs: number) {
+  constructor(clock: Clock, chains: Map<string, Chain>, keys: Iterable<string>, timeoutMs: number) {
+    this.#clock = clock;
     this.#chains = chains;
     this.#timeoutMs = timeoutMs;
     for (const key of keys) this.#joinChain(key);
@@ -60,7 +62,7 @@ export class SpeculativeReads {
     const { before } = this.#links.get(key) ?? this.#joinChain(key);
     if (before === undefined) return undefined;
     const timerController = new AbortController();
-    const value = await Promise.race([before, sleep(this.#timeoutMs, timerController.signal)]);
+    const value = await Promise.race([before, sleep(this.#clock, this.#timeoutMs, timerController.signal)]);
     timerController.abort(); // or its timer would keep the program running
     if (value === undefined) return undefined;
     this.#hasSpeculated = true;

@@ -1,13 +1,13 @@
+import { type Clock, sleep, type Timer } from '../../src/ports/clock.ts';
 import { hasPrefix } from '../../src/wire/binary-key.ts';
 import type { Condition } from '../../src/wire/key-ops.ts';
-import { LIMITS, MAX_TIMER_MS } from '../../src/wire/limits.ts';
+import { LIMITS } from '../../src/wire/limits.ts';
 import type { Success } from '../../src/wire/reply.ts';
 import { ClientError, localError } from '../errors.ts';
 import { anchor, anchorOf } from '../guards.ts';
 import type { AddOptions, CallOptions, TxnOp, WriteOptions } from '../options.ts';
 import type { Entry, GetReply, TxnReply } from '../results.ts';
-import { clearTimeout, performance, setTimeout } from '../timers.ts';
-import { type ClientContext, interruptedError, sleep } from './context.ts';
+import { type ClientContext, interruptedError } from './context.ts';
 import { Speculation, type SpeculativeReads } from './speculation.ts';
 
 const MAX_RETRY_DELAY_MS = 1_000;
@@ -47,43 +47,38 @@ export async function transaction<T>(
   const guards = Array.isArray(conditionsOption)
     ? (conditionsOption as readonly Condition[])
     : [conditionsOption as Condition];
-  const deadline = performance.now() + timeout;
+  const { clock } = context;
+  const deadline = clock.now() + timeout;
   const options = () => ({
-    timeout: Math.max(1, Math.ceil(deadline - performance.now())),
+    timeout: Math.max(1, Math.ceil(deadline - clock.now())),
     ...(signal && { signal }),
   });
   /** The read set and duration of the last attempt, if it conflicted. */
   let lastAttempt: { readonly keys: readonly string[]; readonly durationMs: number } | undefined;
   for (let attemptNumber = 1; ; attemptNumber += 1) {
-    const startedAt = performance.now();
+    const startedAt = clock.now();
     const speculativeReads =
-      lastAttempt && speculationOf(context).startAttempt(lastAttempt.keys, lastAttempt.durationMs);
+      lastAttempt && speculationOf(context).startAttempt(clock, lastAttempt.keys, lastAttempt.durationMs);
     const attempt = new Attempt(context, options, speculativeReads);
     const { clusterReplaced } = context;
     const deadlineError = () =>
       attemptNumber === 1 ? timeoutError(timeout) : contentionError(attemptNumber - 1);
     let reply: TxnReply | undefined;
     try {
-      const result = await withDeadline(work(attempt), attempt, { deadline, signal, deadlineError });
+      const result = await withDeadline(clock, work(attempt), attempt, { deadline, signal, deadlineError });
       if (attempt.needsNoCommit(guards)) return result;
       reply = await commitUnlessReplaced(clusterReplaced, guards, () => attempt.commit(guards, message));
       if (reply?.succeeded) return result;
     } catch (error) {
       // `work` may have failed because of speculative reads, so rerun it with real ones.
-      if (
-        speculativeReads?.hasSpeculated &&
-        !attempt.isSent &&
-        !signal?.aborted &&
-        performance.now() < deadline
-      ) {
+      if (speculativeReads?.hasSpeculated && !attempt.isSent && !signal?.aborted && clock.now() < deadline) {
         lastAttempt = undefined;
         continue;
       }
       // If a retry ran out of time before its commit, the real cause is contention, so report CONFLICT, not TIMEOUT.
       const isTimeout =
         error instanceof ClientError && error.code === 'TIMEOUT' && error.name !== 'AbortError';
-      const isContended =
-        attemptNumber > 1 && isTimeout && !attempt.isSent && performance.now() > deadline - 1;
+      const isContended = attemptNumber > 1 && isTimeout && !attempt.isSent && clock.now() > deadline - 1;
       throw isContended ? deadlineError() : error;
     } finally {
       speculativeReads?.end(reply?.succeeded === true);
@@ -94,14 +89,14 @@ export async function transaction<T>(
       const message = `condition failed: ${violatedGuard.key} is not in the state that the transaction requires`;
       throw localError('CONFLICT', message, { op: 'txn' }, { key: violatedGuard.key });
     }
-    const now = performance.now();
+    const now = clock.now();
     const elapsedMs = now - startedAt;
     lastAttempt = { keys: attempt.keys, durationMs: elapsedMs };
     // Only one contending client succeeds per round, so the maximum backoff is the duration of an attempt times the
     // number of contenders, which is estimated from the number of attempts so far.
-    const delayMs = Math.random() * Math.min(elapsedMs * attemptNumber, MAX_RETRY_DELAY_MS);
+    const delayMs = context.random() * Math.min(elapsedMs * attemptNumber, MAX_RETRY_DELAY_MS);
     if (now + delayMs >= deadline) throw contentionError(attemptNumber);
-    await sleep(delayMs, signal);
+    await sleep(clock, delayMs, signal);
     if (signal?.aborted) throw interruptedError('txn', signal);
   }
 }
@@ -139,6 +134,7 @@ async function commitUnlessReplaced(
  * is written. A pending read gets `READ_GRACE_MS` to fail first, since its error is more informative.
  */
 function withDeadline<T>(
+  clock: Clock,
   work: T | Promise<T>,
   attempt: Attempt,
   {
@@ -148,28 +144,24 @@ function withDeadline<T>(
   }: { deadline: number; signal: AbortSignal | undefined; deadlineError: () => ClientError },
 ): Promise<T> {
   return new Promise((resolve, reject) => {
-    let timer: NodeJS.Timeout | undefined;
+    let timer: Timer | undefined;
     const finish = (settle: () => void) => {
-      clearTimeout(timer);
+      timer?.stop();
       signal?.removeEventListener('abort', abort);
       settle();
     };
     const abort = () => finish(() => reject(interruptedError('txn', signal as AbortSignal)));
     const giveUp = () => finish(() => reject(deadlineError()));
     const checkDeadline = () => {
-      const remainingMs = deadline - performance.now();
+      const remainingMs = deadline - clock.now();
       if (remainingMs <= 0 && !(attempt.isReading && remainingMs > -READ_GRACE_MS)) giveUp();
-      else
-        timer = setTimeout(
-          checkDeadline,
-          Math.min(Math.max(remainingMs, MIN_DEADLINE_CHECK_INTERVAL_MS), MAX_TIMER_MS),
-        );
+      else timer = clock.after(Math.max(remainingMs, MIN_DEADLINE_CHECK_INTERVAL_MS), checkDeadline);
     };
     checkDeadline();
     if (signal?.aborted) abort();
     signal?.addEventListener('abort', abort);
     Promise.resolve(work).then(
-      result => (performance.now() < deadline ? finish(() => resolve(result)) : giveUp()),
+      result => (clock.now() < deadline ? finish(() => resolve(result)) : giveUp()),
       error => finish(() => reject(error)),
     );
   });

@@ -1,6 +1,5 @@
 import type { Success } from '../../src/wire/reply.ts';
 import { excerpt } from '../../src/wire/text.ts';
-import { backoffMs } from '../backoff.ts';
 import { ClientError, isQuotaExceeded, localError, withCurrentStack } from '../errors.ts';
 import type { Push, StreamListener } from '../link.ts';
 import type { WatchOptions } from '../options.ts';
@@ -15,13 +14,12 @@ import type {
   WatchEvent,
   WatchUpdate,
 } from '../results.ts';
-import { performance } from '../timers.ts';
 import {
+  backOff,
   type ClientContext,
   interruptedError,
   notifyListeners,
   SlowStartWarning,
-  sleep,
   warn,
 } from './context.ts';
 
@@ -185,9 +183,7 @@ export async function* streamWatch(
  * not started yet only if the client fails fast or has an explicit timeout.
  */
 class WatchRetries {
-  /** How long to wait for a node that is behind the last revision that the watch has delivered. */
-  readonly #laggingNodeTimeoutMs: number;
-  readonly #failFast: boolean;
+  readonly #context: ClientContext;
   readonly #failsOnTimeout: () => boolean;
   readonly #slowStartWarning: SlowStartWarning;
   /** Whether a node has ever accepted the watch. */
@@ -199,14 +195,13 @@ class WatchRetries {
   #futureRevSince: number | undefined;
 
   constructor(context: ClientContext, subject: string, failsOnTimeout: () => boolean = () => false) {
-    this.#laggingNodeTimeoutMs = context.timeout;
-    this.#failFast = context.failFast;
+    this.#context = context;
     this.#failsOnTimeout = failsOnTimeout;
     this.#slowStartWarning = new SlowStartWarning(context, `the watch of ${subject}`);
   }
 
   recordStart(): void {
-    this.#streamStartedAt = performance.now();
+    this.#streamStartedAt = this.#context.clock.now();
     this.#hasStarted = true;
     this.#futureRevSince = undefined;
   }
@@ -215,10 +210,11 @@ class WatchRetries {
   async waitAfterError(error: unknown, signal: AbortSignal | undefined): Promise<boolean> {
     if (!(error instanceof ClientError)) throw error;
     if (error.code === 'COMPACTED') return true;
-    const now = performance.now();
+    const now = this.#context.clock.now();
     if (error.code === 'FUTURE_REV') {
       this.#futureRevSince ??= now;
-      if (now - this.#futureRevSince > this.#laggingNodeTimeoutMs) {
+      // A node that is behind the last delivered revision gets one request timeout to catch up.
+      if (now - this.#futureRevSince > this.#context.timeout) {
         if (this.#hasStarted) return true;
         throw withCurrentStack(error);
       }
@@ -228,7 +224,8 @@ class WatchRetries {
     this.#failures = now - (this.#streamStartedAt ?? now) > STABLE_STREAM_MS ? 1 : this.#failures + 1;
     this.#streamStartedAt = undefined;
     // Resume at once after the first failure, and back off after later ones.
-    if (this.#failures > 1 || error.code === 'FUTURE_REV') await sleep(backoffMs(this.#failures), signal);
+    if (this.#failures > 1 || error.code === 'FUTURE_REV')
+      await backOff(this.#context, this.#failures, signal);
     return false;
   }
 
@@ -238,7 +235,7 @@ class WatchRetries {
    */
   #mayRetry(error: ClientError): boolean {
     if (this.#hasStarted) return error.retry || isQuotaExceeded(error);
-    return error.retry && !this.#failFast && !this.#failsOnTimeout();
+    return error.retry && !this.#context.failFast && !this.#failsOnTimeout();
   }
 }
 

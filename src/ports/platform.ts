@@ -1,5 +1,5 @@
 import type { ScryptOptions } from 'node:crypto';
-import dns from 'node:dns';
+import type dns from 'node:dns';
 import {
   connect,
   createServer,
@@ -26,14 +26,21 @@ export interface Platform {
   readonly clock: Clock;
   readonly network: Network;
   /** A number in [0, 1), for jitter and for choosing among equals. Never use it for secrets. */
-  random(): number;
+  readonly random: () => number;
   /** Derives a key from a password. The real one takes long on purpose, and runs on the thread pool. */
   scrypt(password: string, salt: Buffer, length: number, options: ScryptOptions): Promise<Buffer>;
 }
 
 export const systemPlatform: Platform = {
   clock: systemClock,
-  network: { connect, createServer, lookup: dns.lookup },
+  network: {
+    connect,
+    createServer,
+    // Loaded only for host names, to keep the start of the CLI fast.
+    get lookup() {
+      return process.getBuiltinModule('node:dns').lookup;
+    },
+  },
   random: () => Math.random(),
   scrypt: (password, salt, length, options) =>
     new Promise((resolve, reject) => {

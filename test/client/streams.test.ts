@@ -6,6 +6,7 @@ import type { ClientError } from '../../client/client.ts';
 import { Exchange } from '../../client/exchange.ts';
 import { LineLink } from '../../client/line-link.ts';
 import type { Push, Stream } from '../../client/link.ts';
+import { currentPlatform } from '../../client/platform.ts';
 import type { Success } from '../../src/wire/reply.ts';
 import { eventually } from '../shared/cluster.ts';
 import {
@@ -39,17 +40,13 @@ describe('server-push streams in the client', () => {
   const server = async (
     handler: (request: ReceivedRequest, socket: Socket, requestNumber: number) => void,
   ): Promise<ScriptedServer> => closeLater(await startScriptedServer(handler));
-  /** `options` shortens the leader check interval for tests of that check. Other tests expect no such request. */
-  const newExchange = (
-    addresses: string | string[],
-    options: { readonly checkEvery?: number } = {},
-  ): Exchange =>
+  const newExchange = (addresses: string | string[]): Exchange =>
     closeLater(
       new Exchange(parseAddresses(addresses), {
-        dial: (address, owner) => new LineLink(address, owner),
+        platform: currentPlatform(),
+        dial: (address, owner) => new LineLink(currentPlatform(), address, owner),
         failFast: false,
         session: undefined,
-        ...options,
       }),
     );
   const push = (socket: Socket, body: object) => socket.write(`${JSON.stringify(body)}\n`);
@@ -163,7 +160,7 @@ describe('server-push streams in the client', () => {
       else reply(socket, request.id, { ok: true, rev: 4, watch: 1 });
     });
     const other = await server((request, socket) => reply(socket, request.id, { ...HELLO, watch: 1 }));
-    const exchange = newExchange([leaderlessServer.address, other.address], { checkEvery: 100 });
+    const exchange = newExchange([leaderlessServer.address, other.address]);
     const { ends } = follow(exchange);
     await eventually('the stream has ended', () => ends.length > 0);
     expect(ends[0]).to.include({ code: 'LEADER_LOST', retry: true });
@@ -176,7 +173,7 @@ describe('server-push streams in the client', () => {
       if (request.op === 'watch') reply(socket, request.id, { ok: true, rev: 4, watch: 1 });
     });
     const other = await server((request, socket) => reply(socket, request.id, HELLO));
-    const exchange = newExchange([hangingServer.address, other.address], { checkEvery: 100 });
+    const exchange = newExchange([hangingServer.address, other.address]);
     const { ends } = follow(exchange);
     await eventually('the stream has ended', () => ends.length > 0);
     expect(ends[0]).to.include({ code: 'LEADER_LOST', retry: true });
@@ -192,7 +189,12 @@ describe('server-push streams in the client', () => {
     const { ends } = follow(exchange);
     const response = await new Promise(resolve =>
       exchange.submit(
-        new Call({ op: 'get', fields: { key: '/k' }, timeout: 1_000 }, resolve, resolve),
+        new Call(
+          currentPlatform().clock,
+          { op: 'get', fields: { key: '/k' }, timeout: 1_000 },
+          resolve,
+          resolve,
+        ),
         undefined,
       ),
     );

@@ -7,6 +7,7 @@ import { type ClientError, connect } from '../../client/client.ts';
 import { ClusterSurvey, type Sighting, SURVEY_TIMEOUT_MS } from '../../client/cluster-survey.ts';
 import { LineLink } from '../../client/line-link.ts';
 import type { Dial } from '../../client/link.ts';
+import { currentPlatform } from '../../client/platform.ts';
 import { Security } from '../../src/net/security.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';
@@ -69,9 +70,16 @@ describe('a client whose addresses lead to two clusters', function () {
       () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, SURVEY_TIMEOUT_MS),
       1,
     );
-    const dial: Dial = (address, owner) => new LineLink(address, owner);
+    const dial: Dial = (address, owner) => new LineLink(currentPlatform(), address, owner);
     const sightings = await new Promise<readonly Sighting[]>(
-      resolve => new ClusterSurvey([parseAddress(cluster.address('b'))], dial, SURVEY_TIMEOUT_MS, resolve),
+      resolve =>
+        new ClusterSurvey(
+          currentPlatform().clock,
+          [parseAddress(cluster.address('b'))],
+          dial,
+          SURVEY_TIMEOUT_MS,
+          resolve,
+        ),
     );
     clearInterval(stall);
     expect(sightings.map(({ address }) => address)).to.deep.equal(addresses(['b']));

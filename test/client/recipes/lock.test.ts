@@ -8,6 +8,7 @@ import { Call } from '../../../client/call.ts';
 import { type Client, type ClientError, connect, type Entry, type Success } from '../../../client/client.ts';
 import { Exchange } from '../../../client/exchange.ts';
 import { LineLink } from '../../../client/line-link.ts';
+import { currentPlatform } from '../../../client/platform.ts';
 import type { ClientContext } from '../../../client/recipes/context.ts';
 import { LockQueue, type QueueEntry } from '../../../client/recipes/lock.ts';
 import { eventually, timeoutFactor } from '../../shared/cluster.ts';
@@ -313,12 +314,14 @@ describe('locks and elections in the client', function () {
 
   it('a released lock wakes only the next waiting client', async () => {
     const exchange = new Exchange(parseAddresses(fixture.cluster.addresses), {
-      dial: (address, owner) => new LineLink(address, owner),
+      platform: currentPlatform(),
+      dial: (address, owner) => new LineLink(currentPlatform(), address, owner),
       failFast: false,
       session: {},
     });
     const requestCounts = { list: 0, watch: 0, entries: 0 };
     const context: ClientContext = {
+      ...currentPlatform(),
       timeout: 5_000,
       failFast: false,
       request: (op, fields, { timeout = 5_000, signal } = {}) => {
@@ -329,7 +332,7 @@ describe('locks and elections in the client', function () {
             requestCounts.entries += entries.length;
             resolve(reply as Success);
           };
-          exchange.submit(new Call({ op, fields, timeout }, summarizeReply, reject), signal);
+          exchange.submit(new Call(context.clock, { op, fields, timeout }, summarizeReply, reject), signal);
         });
       },
       open: (op, fields, listener) => {
