@@ -1,5 +1,6 @@
 import { once } from 'node:events';
-import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
+import type { AddressInfo, Server, Socket } from 'node:net';
+import { currentPlatform } from '../../client/platform.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 
 /**
@@ -7,6 +8,7 @@ import { parseAddress } from '../../src/wire/address.ts';
  * stay open, and no more bytes pass.
  */
 export class LoadBalancer {
+  readonly #network = currentPlatform().network;
   readonly #server: Server;
   readonly #nodes: readonly string[];
   readonly #connections: (readonly [Socket, Socket])[] = [];
@@ -15,7 +17,7 @@ export class LoadBalancer {
 
   private constructor(nodes: readonly string[]) {
     this.#nodes = nodes;
-    this.#server = createServer({ noDelay: true }, client => this.#relay(client));
+    this.#server = this.#network.createServer({ noDelay: true }, client => this.#relay(client));
   }
 
   static async listen(...nodes: readonly string[]): Promise<LoadBalancer> {
@@ -46,7 +48,7 @@ export class LoadBalancer {
   #relay(client: Socket): void {
     const target = this.#nodes[this.accepted % this.#nodes.length] ?? '';
     this.accepted += 1;
-    const node = connect({ ...parseAddress(target), noDelay: true });
+    const node = this.#network.connect({ ...parseAddress(target), noDelay: true });
     const sockets = [client, node] as const;
     this.#connections.push(sockets);
     client.pipe(node).pipe(client);

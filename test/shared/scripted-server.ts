@@ -1,6 +1,7 @@
 import { once } from 'node:events';
-import { createServer, type Socket } from 'node:net';
+import type { Socket } from 'node:net';
 import split2 from 'split2';
+import { currentPlatform } from '../../client/platform.ts';
 
 /** A request that a scripted server received. */
 export interface ReceivedRequest {
@@ -42,7 +43,8 @@ export async function startScriptedServer(
   const received: ReceivedRequest[] = [];
   const sockets = new Set<Socket>();
   const waiters: { count: number; resolve: () => void }[] = [];
-  const server = createServer({ pauseOnConnect: handler === null, noDelay: true }, socket => {
+  const { network } = currentPlatform();
+  const server = network.createServer({ pauseOnConnect: handler === null, noDelay: true }, socket => {
     sockets.add(socket);
     socket.on('error', () => {});
     socket.on('close', () => sockets.delete(socket));
