@@ -1,5 +1,6 @@
 import type { Server, ServerResponse } from 'node:http';
 import type { Duplex } from 'node:stream';
+import type { Frontend } from '../net/frontend.ts';
 import { failure } from '../wire/errors.ts';
 import { encodeReply, failed } from '../wire/reply.ts';
 
@@ -22,7 +23,7 @@ type ClientError = NodeJS.ErrnoException & { readonly rawPacket?: Buffer };
 export function rejectOtherProtocols(
   http: Server,
   protocolName: string,
-  frontend: { readonly port: number | undefined },
+  frontend: Pick<Frontend, 'port' | 'clock'>,
 ): void {
   const lastResponses = new WeakMap<Duplex, ServerResponse>();
   http.on('request', ({ socket }, response) => lastResponses.set(socket, response));
@@ -46,7 +47,7 @@ export function rejectOtherProtocols(
     }
     // Closing a socket with unread input resets the connection, and the client could lose the response.
     socket.resume();
-    setTimeout(() => socket.destroy(), LINGER_MS).unref();
+    frontend.clock.after(LINGER_MS, () => socket.destroy());
   });
 }
 

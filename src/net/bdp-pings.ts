@@ -1,3 +1,5 @@
+import type { Clock, Timer } from '../ports/clock.ts';
+
 /** The payload with which grpc-go measures the bandwidth-delay product (BDP) of a connection. */
 const BDP_PAYLOAD = Buffer.of(2, 4, 16, 16, 9, 14, 7, 7);
 /** grpc-go enlarges its window only if two thirds of it, at least 43 kB, arrive between a ping and its ack. */
@@ -10,12 +12,14 @@ const MAX_ACK_DELAY_MS = 1_000;
  * to matter, the ack is sent at once. Other pings, such as keep-alives, are never delayed.
  */
 export class BdpPings {
+  readonly #clock: Clock;
   readonly #sendAck: (payload: Buffer) => void;
   /** Set while an ack is held. */
-  #timer: NodeJS.Timeout | undefined;
+  #timer: Timer | undefined;
   #dataBytesSinceAck = 0;
 
-  constructor(sendAck: (payload: Buffer) => void) {
+  constructor(clock: Clock, sendAck: (payload: Buffer) => void) {
+    this.#clock = clock;
     this.#sendAck = sendAck;
   }
 
@@ -23,7 +27,7 @@ export class BdpPings {
   hold(payload: Buffer): boolean {
     if (this.#timer !== undefined || !payload.equals(BDP_PAYLOAD)) return false;
     if (this.#dataBytesSinceAck >= MAX_DATA_BYTES_BEFORE_ACK) this.#release();
-    else this.#timer = setTimeout(() => this.#release(), MAX_ACK_DELAY_MS).unref();
+    else this.#timer = this.#clock.after(MAX_ACK_DELAY_MS, () => this.#release());
     return true;
   }
 
@@ -34,7 +38,7 @@ export class BdpPings {
   }
 
   #release(): void {
-    clearTimeout(this.#timer);
+    this.#timer?.stop();
     this.#timer = undefined;
     this.#dataBytesSinceAck = 0;
     this.#sendAck(BDP_PAYLOAD);

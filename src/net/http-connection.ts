@@ -1,6 +1,7 @@
 import type { IncomingHttpHeaders, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import type { Readable, Writable } from 'node:stream';
+import type { Clock } from '../ports/clock.ts';
 import type { Client, Identity, Service } from '../ports/requests.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import type { Request } from '../wire/ops.ts';
@@ -43,12 +44,13 @@ interface Host {
   readonly replies: ReplyBudget;
   readonly backlog: ReplyBacklog;
   readonly overflowConnections: OverflowConnections;
-  now(): number;
+  readonly clock: Clock;
 }
 
 /** The identity and memory accounting of one gRPC or HTTP connection. */
 export class HttpConnection implements Recipient, ConnectedClient, MemoryHolder {
   readonly socket: Socket;
+  readonly clock: Clock;
   /** An HTTP/2 connection counts as `grpc` until it carries another kind of request. */
   protocol: 'grpc' | 'http';
   readonly #isMultiplexed: boolean;
@@ -76,9 +78,10 @@ export class HttpConnection implements Recipient, ConnectedClient, MemoryHolder 
   constructor(socket: Socket, protocol: 'grpc' | 'http', server: Host, account: Account) {
     this.account = account;
     this.socket = socket;
+    this.clock = server.clock;
     this.protocol = protocol;
     this.#isMultiplexed = protocol === 'grpc';
-    this.record = new ClientRecord(server.now());
+    this.record = new ClientRecord(server.clock.now());
     this.identity = server.security.identityOf(socket);
     this.caller = this.identity;
     this.#server = server;

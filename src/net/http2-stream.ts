@@ -1,3 +1,4 @@
+import type { Clock } from '../ports/clock.ts';
 import { IndexedQueue } from '../wire/indexed-queue.ts';
 import { type ErrorName, MAX_FRAME_BYTES } from './http2-frames.ts';
 
@@ -19,6 +20,7 @@ export interface StreamHandler {
 
 /** What a stream needs from its connection. */
 export interface StreamOwner {
+  readonly clock: Clock;
   isFull(stream: Stream): boolean;
   sendHead(id: number, status: number, headers: Readonly<Record<string, string | number>>): void;
   sendHeaders(id: number): void;
@@ -178,7 +180,7 @@ export class Stream {
     }
     this.#session.sendEndOfBody(this.id);
     if (this.hasEnded) this.#close();
-    else this.#lingeringSince = performance.now();
+    else this.#lingeringSince = this.#session.clock.now();
   }
 
   #close(): void {

@@ -1,4 +1,5 @@
 import type { Socket } from 'node:net';
+import type { Clock } from '../ports/clock.ts';
 import { TransientMap } from '../wire/transient-map.ts';
 import { BdpPings } from './bdp-pings.ts';
 import { HeaderDecoder, ReplyHeaderEncoder } from './hpack.ts';
@@ -61,6 +62,7 @@ const MAX_RETAINED_RESET_IDS = 64;
  * request itself. Here a response is three small frames, and all responses of a tick share one write.
  */
 export class Http2Session implements StreamOwner {
+  readonly clock: Clock;
   readonly #socket: Socket;
   readonly #onStream: (stream: Stream, headers: Headers) => StreamHandler;
   readonly #onUnread: (bytes: number) => void;
@@ -91,7 +93,7 @@ export class Http2Session implements StreamOwner {
   #openDataStreamId = 0;
   #openDataOffset = 0;
   #isFlushScheduled = false;
-  readonly #bdpPings = new BdpPings(payload => this.#sendFrame(PING, ACK, 0, payload));
+  readonly #bdpPings: BdpPings;
   /** Bytes blocked by flow control. */
   #blockedBytes = 0;
   /** In round-robin order. */
@@ -100,8 +102,7 @@ export class Http2Session implements StreamOwner {
   #isGoingAway = false;
   #streamsSinceYield = 0;
   #isYielding = false;
-  /** A `performance.now()` timestamp. */
-  lastReceivedAt = performance.now();
+  lastReceivedAt: number;
 
   /**
    * `onStream` returns a new stream's handler, which is never called until `onStream` has returned. `onUnread` reports
@@ -109,10 +110,14 @@ export class Http2Session implements StreamOwner {
    */
   constructor(
     socket: Socket,
+    clock: Clock,
     onStream: (stream: Stream, headers: Headers) => StreamHandler,
     onUnread: (bytes: number) => void,
   ) {
     this.#socket = socket;
+    this.clock = clock;
+    this.lastReceivedAt = clock.now();
+    this.#bdpPings = new BdpPings(clock, payload => this.#sendFrame(PING, ACK, 0, payload));
     this.#onStream = onStream;
     this.#onUnread = onUnread;
     const settings = Buffer.alloc(12);
@@ -163,7 +168,7 @@ export class Http2Session implements StreamOwner {
   // ---- Receiving ----
 
   readonly #onSocketData = (chunk: Buffer): void => {
-    this.lastReceivedAt = performance.now();
+    this.lastReceivedAt = this.clock.now();
     let bytes = this.#partialFrame === undefined ? chunk : Buffer.concat([this.#partialFrame, chunk]);
     this.#partialFrame = undefined;
     try {
@@ -206,7 +211,7 @@ export class Http2Session implements StreamOwner {
     this.#streamsSinceYield = 0;
     this.#isYielding = true;
     this.#socket.pause();
-    setImmediate(() => {
+    this.clock.soon(() => {
       this.#isYielding = false;
       this.#onDrain();
     });

@@ -1,9 +1,10 @@
 /** The metrics reference, from the registry that serves `/metrics`. */
 import { Metrics } from '../../src/api/http/metrics.ts';
+import { systemClock } from '../../src/ports/system-clock.ts';
 import { code, escapeText, table } from './markdown.ts';
 
 export function metricsPage(): string[] {
-  const metrics = new Metrics('n1');
+  const metrics = new Metrics(systemClock, 'n1');
   const definitions = metrics.definitions.filter(({ name }) => name.startsWith('raftline_'));
   metrics.close();
   return [

@@ -1,19 +1,20 @@
-import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import type { Frontend } from '../../net/frontend.ts';
 import type { HttpConnection } from '../../net/http-connection.ts';
+import { type Clock, yieldToEventLoop } from '../../ports/clock.ts';
 import type { Client, Identity } from '../../ports/requests.ts';
 import type { Work } from '../../state/store.ts';
 import type { Request } from '../../wire/ops.ts';
 import type { Success } from '../../wire/reply.ts';
 import type { Status } from '../../wire/status.ts';
 import type { EtcdError } from './errors.ts';
+import type { LeaseIds } from './lease-ids.ts';
 import type { ResponseHeader } from './schema.ts';
 
 /** One call of an etcd client, over gRPC or over HTTP with JSON. */
 export interface Call {
   /** The caller's identity, from the client certificate and the auth token. */
   readonly identity: Identity;
-  /** A `performance.now()` timestamp; infinite if the client has set no deadline. */
+  /** On the node's clock; infinite if the client has set no deadline. */
   readonly deadline: number;
   /** The connection that carries this call, and tracks the client's statistics and memory use. */
   readonly connection: HttpConnection;
@@ -77,6 +78,8 @@ export type Service = Readonly<Record<string, UnaryMethod<any, any> | StreamingM
 /** The interface through which the etcd services use this node. */
 export interface EtcdNode {
   readonly server: Frontend;
+  readonly clock: Clock;
+  readonly leaseIds: LeaseIds;
   /**
    * Validates and executes a request of the line protocol. Rejects with an `EtcdError` if it fails or the call is
    * cancelled. `client` receives the notifications of a watch.
@@ -118,13 +121,14 @@ export function asNode(call: Call): Call {
 
 /** Yields to the event loop between steps. Resolves with undefined if cancelled. */
 export async function runInSteps<Result>(
+  clock: Clock,
   work: Work<Result>,
   isCancelled = () => false,
 ): Promise<Result | undefined> {
   while (!isCancelled()) {
     const step = work.next();
     if (step.done === true) return step.value;
-    await yieldToEventLoop();
+    await yieldToEventLoop(clock);
   }
   return undefined;
 }

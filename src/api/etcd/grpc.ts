@@ -51,6 +51,7 @@ export class GrpcServer {
     let reportedUnreadBytes = 0;
     const session = new Http2Session(
       socket,
+      connection.clock,
       (stream, headers) => this.#startCall(stream, headers, connection),
       unread => {
         if (unread === reportedUnreadBytes) return;

@@ -1,12 +1,10 @@
-import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
-import type { Socket } from 'node:net';
 import type { HttpConnection, HttpRequest, HttpResponse } from '../../net/http-connection.ts';
 import { Http2Exchange } from '../../net/http2-exchange.ts';
 import type { Headers } from '../../net/http2-fields.ts';
 import type { Stream, StreamHandler } from '../../net/http2-stream.ts';
 import type { Work } from '../../state/store.ts';
 import { GRPC_STATUS } from '../../wire/grpc-status.ts';
-import { rejectOtherProtocols } from '../other-protocols.ts';
+import { Http1Server } from '../http1-server.ts';
 import { unreadyReason } from '../readiness.ts';
 import type { CallDispatcher } from './call-dispatcher.ts';
 import type { Endpoint } from './endpoints.ts';
@@ -42,7 +40,7 @@ const httpStatusOf = ({ code }: EtcdError) => HTTP_STATUS[code] ?? 500;
 
 /** Higher than the limit for gRPC, to allow for the overhead of base64. */
 const MAX_REQUEST_BYTES = 3_145_728;
-/** Applies to the headers, and to the body of a unary call. */
+/** Applies to the body of a unary call. */
 const REQUEST_TIMEOUT_MS = 30_000;
 const MAX_UNREAD_BYTES = 1_048_576;
 /** Replies are written in chunks of this size, so that the server can tell whether the client is still reading. */
@@ -54,40 +52,18 @@ export class JsonServer {
   readonly #requests: RequestBridge;
   readonly #endpoints: ReadonlyMap<string, Endpoint>;
   readonly #dispatcher: CallDispatcher;
-  readonly #http: Server;
-  readonly #connections = new WeakMap<Socket, HttpConnection>();
-  #isShuttingDown = false;
+  readonly http1: Http1Server;
 
   constructor(requests: RequestBridge, endpoints: ReadonlyMap<string, Endpoint>, dispatcher: CallDispatcher) {
     this.#requests = requests;
     this.#endpoints = endpoints;
     this.#dispatcher = dispatcher;
-    // A watch can keep its request body open indefinitely.
-    const timeouts = {
-      headersTimeout: REQUEST_TIMEOUT_MS,
-      requestTimeout: 0,
-      connectionsCheckingInterval: 5_000,
-    };
-    this.#http = createServer(timeouts, (request, response) => this.#serveHttp1(request, response));
-    rejectOtherProtocols(this.#http, 'gRPC, and JSON over HTTP, for clients of etcd', requests.server);
-    // This server never listens itself, but Node.js enforces timeouts only after the `listening` event.
-    this.#http.emit('listening');
-  }
-
-  accept(connection: HttpConnection): void {
-    this.#connections.set(connection.socket, connection);
-    this.#http.emit('connection', connection.socket);
-  }
-
-  #serveHttp1(request: IncomingMessage, response: ServerResponse): void {
-    const connection = this.#connections.get(request.socket);
-    if (connection === undefined)
-      throw new Error('broken invariant: received a request on an unregistered connection');
-    let call: JsonCall | undefined;
-    connection.trackResponse(response, () => call?.closed());
-    if (connection.socket.destroyed) return;
-    if (this.#isShuttingDown) response.setHeader('connection', 'close');
-    call = this.#route(request, response, connection);
+    const protocolName = 'gRPC, and JSON over HTTP, for clients of etcd';
+    // No request timeout, since a watch can keep its request body open indefinitely.
+    this.http1 = new Http1Server(requests.server, protocolName, 0, (request, response, connection) => {
+      const call = this.#route(request, response, connection);
+      return () => call?.closed();
+    });
   }
 
   serveHttp2(stream: Stream, headers: Headers, connection: HttpConnection): StreamHandler {
@@ -127,15 +103,6 @@ export class JsonServer {
     const { status } = this.#requests;
     if (status.leader === null) return 'this node knows no leader';
     return unreadyReason(status) ?? heldLevelProblem(status);
-  }
-
-  sweep(): void {
-    if (this.#isShuttingDown) this.#http.closeIdleConnections();
-  }
-
-  shutDown(): void {
-    this.#isShuttingDown = true;
-    this.#http.close();
   }
 }
 
@@ -188,8 +155,8 @@ class JsonCall extends ServerCall {
     if (this.isAwaitingRequest) {
       const onTimeout = () =>
         this.end(new EtcdError('DEADLINE_EXCEEDED', 'timed out while receiving the request'));
-      const timer = setTimeout(onTimeout, REQUEST_TIMEOUT_MS).unref();
-      this.#request.once('close', () => clearTimeout(timer));
+      const timer = this.connection.clock.after(REQUEST_TIMEOUT_MS, onTimeout);
+      this.#request.once('close', () => timer.stop());
     }
     this.#request.on('data', (bytes: Buffer) => this.#onData(bytes)).on('end', () => this.#onRequestEnd());
   }

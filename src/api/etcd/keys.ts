@@ -1,4 +1,4 @@
-import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
+import { type Clock, yieldToEventLoop } from '../../ports/clock.ts';
 import { charactersOfEntry } from '../../state/result-budget.ts';
 import { LIMITS } from '../../wire/limits.ts';
 import type { Request, RequestOf } from '../../wire/ops.ts';
@@ -50,10 +50,13 @@ const TXN_TOO_LARGE_MESSAGE =
 const KEYS_PER_PAGE = 4_096;
 
 /** Builds a reply. Its entries are converted in steps if they are many or large. */
-function buildReply<Reply>(build: (converter: EntryConverter) => Reply): Reply | Promise<Reply> {
+function buildReply<Reply>(
+  clock: Clock,
+  build: (converter: EntryConverter) => Reply,
+): Reply | Promise<Reply> {
   const converter = new EntryConverter();
   const reply = build(converter);
-  return converter.isDone ? reply : runInSteps(converter.remainingWork()).then(() => reply);
+  return converter.isDone ? reply : runInSteps(clock, converter.remainingWork()).then(() => reply);
 }
 
 type RangeQuery = RequestOf<'range'>;
@@ -142,7 +145,7 @@ export function createKvService(node: EtcdNode) {
     if (page.more && query.limit === undefined)
       throw new EtcdError('RESOURCE_EXHAUSTED', RANGE_TOO_LARGE_MESSAGE);
     countBytes(size);
-    return buildReply(converter => rangeResponse(node.header(page.rev), page, converter));
+    return buildReply(node.clock, converter => rangeResponse(node.header(page.rev), page, converter));
   }
 
   /** Reads a range in pages at a single revision, yielding to the event loop between them. */
@@ -154,7 +157,7 @@ export function createKvService(node: EtcdNode) {
       yield page;
       remaining -= page.entries.length;
       if (!page.more || remaining <= 0) return;
-      await yieldToEventLoop();
+      await yieldToEventLoop(node.clock);
       const lastKey = page.entries.at(-1)?.key ?? '';
       const cursor = desc ? { to: lastKey } : { key: `${lastKey}\0` };
       const rev = pageQuery.rev ?? page.rev;
@@ -188,7 +191,7 @@ export function createKvService(node: EtcdNode) {
     // Sorting by value needs the values, even for a keys-only request.
     const stripsValues = only === 'keys' && sortField === 'value';
     const sortAndLimit = async (keys: readonly KeyValue[]) =>
-      ((await runInSteps(sortInSteps(keys, sortField, desc))) ?? []).slice(0, limit);
+      ((await runInSteps(node.clock, sortInSteps(keys, sortField, desc))) ?? []).slice(0, limit);
     let kvs: KeyValue[] = [];
     let header: ResponseHeader | undefined;
     let [fetchedCount, total, size] = [0, 0, 0];
@@ -197,7 +200,7 @@ export function createKvService(node: EtcdNode) {
       header ??= node.header(page.rev);
       total ||= page.count;
       fetchedCount += page.entries.length;
-      for (const keyValue of await buildReply(converter => converter.convert(page.entries)))
+      for (const keyValue of await buildReply(node.clock, converter => converter.convert(page.entries)))
         kvs.push(keyValue);
       // With a small limit, which is common, keep only the first `limit` keys in sort order after each page.
       if (limit <= KEYS_PER_PAGE) kvs = await sortAndLimit(kvs);
@@ -239,7 +242,9 @@ export function createKvService(node: EtcdNode) {
       read: range => readRetained(queryOf(range), call, countBytes),
       write: async txn => (await write(txn, call)) as Success & TxnResult,
     });
-    return buildReply(converter => txnResponse(request, reply, node.header(reply.rev), converter, responses));
+    return buildReply(node.clock, converter =>
+      txnResponse(request, reply, node.header(reply.rev), converter, responses),
+    );
   }
 
   return {
@@ -257,7 +262,7 @@ export function createKvService(node: EtcdNode) {
 
     async DeleteRange(request: DeleteRangeRequest, call: UnaryCall): Promise<DeleteRangeResponse> {
       const reply = await write(toRemoveOp(request), call);
-      return buildReply(converter =>
+      return buildReply(node.clock, converter =>
         deleteResponse(node.header(reply.rev), reply as unknown as RemoveResult, converter),
       );
     },
@@ -269,7 +274,7 @@ export function createKvService(node: EtcdNode) {
       if (readOnlyResponse !== undefined) return readOnlyResponse;
       if (pastRangesOf(request).length > 0) return txnWithPastRanges(request, call);
       const reply = await write(toTxnOp(request), call);
-      return buildReply(converter =>
+      return buildReply(node.clock, converter =>
         txnResponse(request, reply as unknown as TxnResult, node.header(reply.rev), converter),
       );
     },

@@ -3,39 +3,44 @@
  * restored twice from one backup, repeats its predecessor's ids. A native client notices the new cluster by its origin,
  * but an etcd client would renew the lease of another client, and both would hold its lock.
  *
- * So, as in etcd, the node that receives a request chooses the id. Each process counts up from a random point among
+ * So, as in etcd, the node that receives a request chooses the id. Each node counts up from a random point among
  * 2^52 ids. They are far above the store's own, and below 2^53, so that native clients see them as numbers.
  */
-import { randomBytes } from 'node:crypto';
+import type { Platform } from '../../ports/platform.ts';
 import type { RequestOf } from '../../wire/ops.ts';
 import type { Success } from '../../wire/reply.ts';
 import { EtcdError } from './errors.ts';
 
 const MIN_ID = 2 ** 52;
 
-let lastId: number | undefined;
+export class LeaseIds {
+  readonly #platform: Platform;
+  #lastId: number | undefined;
 
-function nextId(): number {
-  if (lastId === undefined || lastId === Number.MAX_SAFE_INTEGER)
-    lastId = MIN_ID + Number(randomBytes(8).readBigUInt64BE() >> 12n);
-  else lastId += 1;
-  return lastId;
-}
+  constructor(platform: Platform) {
+    this.#platform = platform;
+  }
 
-export async function grantWithUniqueId(
-  ttl: number,
-  send: (request: RequestOf<'grant'>) => Promise<Success>,
-): Promise<Success> {
-  for (;;) {
-    try {
-      return await send({ op: 'grant', ttl, lease: nextId() });
-    } catch (error) {
-      const code = error instanceof EtcdError ? error.failure?.code : undefined;
-      // The feature level is too low for chosen ids. It is then also too low for etcd clients to renew any lease.
-      if (code === 'CHANGE_IN_PROGRESS') return send({ op: 'grant', ttl });
-      if (code !== 'LEASE_EXISTS') throw error;
-      // A client has chosen this id, and possibly the following ones.
-      lastId = undefined;
+  #next(): number {
+    if (this.#lastId === undefined || this.#lastId === Number.MAX_SAFE_INTEGER)
+      this.#lastId = MIN_ID + Math.floor(this.#platform.random() * MIN_ID);
+    else this.#lastId += 1;
+    return this.#lastId;
+  }
+
+  /** Grants a lease with an unused id. */
+  async grant(ttl: number, send: (request: RequestOf<'grant'>) => Promise<Success>): Promise<Success> {
+    for (;;) {
+      try {
+        return await send({ op: 'grant', ttl, lease: this.#next() });
+      } catch (error) {
+        const code = error instanceof EtcdError ? error.failure?.code : undefined;
+        // The feature level is too low for chosen ids. It is then also too low for etcd clients to renew any lease.
+        if (code === 'CHANGE_IN_PROGRESS') return send({ op: 'grant', ttl });
+        if (code !== 'LEASE_EXISTS') throw error;
+        // A client has chosen this id, and possibly the following ones.
+        this.#lastId = undefined;
+      }
     }
   }
 }

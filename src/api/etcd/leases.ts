@@ -4,7 +4,6 @@ import { LIMITS, MAX_LEASE_TTL_SECONDS } from '../../wire/limits.ts';
 import type { RequestOf } from '../../wire/ops.ts';
 import { asNode, type Call, type EtcdNode, type StreamCall, withoutCancellation } from './call.ts';
 import { EtcdError, errorFromFailure, errorFromThrown, permissionDenied } from './errors.ts';
-import { grantWithUniqueId } from './lease-ids.ts';
 import type {
   Empty,
   HeaderOnly,
@@ -61,7 +60,7 @@ export function createLeaseService(node: EtcdNode) {
       throw new EtcdError('OUT_OF_RANGE', 'etcdserver: too large lease TTL');
     const ttl = Math.max(MIN_TTL_SECONDS, Number(TTL));
     const { rev, lease } = await (ID === 0
-      ? grantWithUniqueId(ttl, request => node.send(request, call))
+      ? node.leaseIds.grant(ttl, request => node.send(request, call))
       : node.send({ op: 'grant', ttl, lease: ID }, call));
     return { header: node.header(rev), ID: lease as Int64, TTL: ttl };
   };
@@ -177,7 +176,7 @@ class RenewalBatcher {
     const index = leases.get(lease) ?? leases.size;
     leases.set(lease, index);
     // Deferred, so that the other renewals of this event-loop iteration join the batch.
-    if (leases.size === EARLY_BATCH_RENEWALS) setImmediate(endWindow);
+    if (leases.size === EARLY_BATCH_RENEWALS) this.#node.clock.soon(endWindow);
     const { rev, ttls } = await outcome;
     return { rev, ttl: ttls[index] ?? 0 };
   }
@@ -195,9 +194,9 @@ class RenewalBatcher {
     const window = new Promise<void>(resolve => {
       endWindow = resolve;
     });
-    const timer = setTimeout(endWindow, RENEWAL_BATCH_WINDOW_MS);
+    const timer = this.#node.clock.after(RENEWAL_BATCH_WINDOW_MS, endWindow);
     const outcome = window.then(async () => {
-      clearTimeout(timer);
+      timer.stop();
       if (this.#batches.get(batchKey)?.leases === leases) this.#batches.delete(batchKey);
       const request: RequestOf<'renew'> = { op: 'renew', leases: [...leases.keys()] };
       const { rev, ttls } = await this.#node.send(request, withoutCancellation(call));

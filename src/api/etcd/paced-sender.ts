@@ -1,4 +1,4 @@
-import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
+import { type Clock, yieldToEventLoop } from '../../ports/clock.ts';
 import type { Work } from '../../state/store.ts';
 import type { StreamCall } from './call.ts';
 import { EtcdError, errorFromThrown } from './errors.ts';
@@ -8,12 +8,19 @@ const STALL_TIMEOUT_MS = 30_000;
 
 type Output<Reply> = Pick<StreamCall<unknown, Reply>, 'send' | 'end' | 'isFull' | 'onDrain' | 'onCancelled'>;
 
-/** All streams share one step per event-loop iteration, so that many of them cannot block the node. */
-let lastStep: Promise<void> = Promise.resolve();
+/** All streams of a node share one step per event-loop iteration, so that many of them cannot block it. */
+export class Pacer {
+  readonly clock: Clock;
+  #lastStep: Promise<void> = Promise.resolve();
 
-function waitForStep(): Promise<void> {
-  lastStep = lastStep.then(() => yieldToEventLoop());
-  return lastStep;
+  constructor(clock: Clock) {
+    this.clock = clock;
+  }
+
+  waitForStep(): Promise<void> {
+    this.#lastStep = this.#lastStep.then(() => yieldToEventLoop(this.clock));
+    return this.#lastStep;
+  }
 }
 
 interface PacedSenderListener {
@@ -30,15 +37,15 @@ interface PacedSenderListener {
 export class PacedSender<Reply> {
   readonly #call: Output<Reply>;
   readonly #listener: PacedSenderListener;
-  readonly #stallTimeoutMs: number;
+  readonly #pacer: Pacer;
   #pending: Promise<void> | undefined;
   #resume: (() => void) | undefined;
   #isClosed = false;
 
-  constructor(call: Output<Reply>, listener: PacedSenderListener, stallTimeoutMs = STALL_TIMEOUT_MS) {
+  constructor(call: Output<Reply>, listener: PacedSenderListener, pacer: Pacer) {
     this.#call = call;
     this.#listener = listener;
-    this.#stallTimeoutMs = stallTimeoutMs;
+    this.#pacer = pacer;
     call.onDrain(() => (this.#pending === undefined ? listener.onDrain() : this.#resume?.()));
     call.onCancelled(() => this.#close());
   }
@@ -61,7 +68,7 @@ export class PacedSender<Reply> {
   sendPaced(steps: Work<void>): void {
     this.#enqueue(async () => {
       for (;;) {
-        await waitForStep();
+        await this.#pacer.waitForStep();
         if (this.#isClosed || steps.next().done) return;
         if (!this.#isClosed && this.#call.isFull) await this.#waitForDrain();
       }
@@ -93,12 +100,14 @@ export class PacedSender<Reply> {
   }
 
   async #waitForDrain(): Promise<void> {
-    const message = `the client has not read a large message for ${this.#stallTimeoutMs} ms`;
-    const timer = setTimeout(() => this.abort(new EtcdError('UNAVAILABLE', message)), this.#stallTimeoutMs);
+    const message = `the client has not read a large message for ${STALL_TIMEOUT_MS} ms`;
+    const timer = this.#pacer.clock.after(STALL_TIMEOUT_MS, () =>
+      this.abort(new EtcdError('UNAVAILABLE', message)),
+    );
     await new Promise<void>(resolve => {
       this.#resume = resolve;
     });
-    clearTimeout(timer);
+    timer.stop();
   }
 
   #close(): void {

@@ -1,3 +1,4 @@
+import { type Clock, sleep } from '../../ports/clock.ts';
 import { GRPC_STATUS } from '../../wire/grpc-status.ts';
 import type { Request } from '../../wire/ops.ts';
 import type { Success } from '../../wire/reply.ts';
@@ -5,7 +6,6 @@ import { asFollowUp, asNode, type Call, type EtcdNode, withoutCancellation } fro
 import type { Entry } from './entries.ts';
 import { EtcdError } from './errors.ts';
 import { KeyEvents } from './key-events.ts';
-import { grantWithUniqueId } from './lease-ids.ts';
 import type { Int64 } from './schema.ts';
 
 /** The TTL of the lease granted to a client that supplies none. As in etcd, this lease is never renewed. */
@@ -72,7 +72,7 @@ export class WaitQueue {
     try {
       let leaseId = lease;
       if (leaseId === 0) {
-        leaseId = (await grantWithUniqueId(DEFAULT_TTL_SECONDS, send)).lease as Int64;
+        leaseId = (await this.#node.leaseIds.grant(DEFAULT_TTL_SECONDS, send)).lease as Int64;
         leaveRequest = { op: 'revoke', lease: leaseId };
       }
       const key = `${this.#keyRange.key}${BigInt(leaseId).toString(16)}`;
@@ -108,7 +108,7 @@ export class WaitQueue {
 
   /** A client that has lost its login can log in again and renew its lease, so its key must not stay in the queue. */
   #leave(request: Request, call: Call): Promise<void> {
-    return leaveWithRetries(() =>
+    return leaveWithRetries(this.#node.clock, () =>
       this.#node.send(request, asFollowUp(call)).catch(error => {
         if (!(error instanceof EtcdError) || error.failure?.code !== 'UNAUTHENTICATED') throw error;
         return this.#node.send(request, asNode(call));
@@ -125,14 +125,17 @@ export class WaitQueue {
     for (let isWatchingOwnKey = false; ; isWatchingOwnKey = true) {
       const newestKeyOptions = { by: 'create', desc: true, limit: 1, only: 'keys' } as const;
       const predecessorQuery = { ...this.#keyRange, ...newestKeyOptions, maxCreate: create - 1 };
-      const [ownKey, { rev, entries }] = await retryWhileLeaderless(events, () =>
+      const [ownKey, { rev, entries }] = await retryWhileLeaderless(this.#node.clock, events, () =>
         Promise.all([send({ op: 'get', key }), send({ op: 'range', ...predecessorQuery })]),
       );
       if (ownKey.create !== create) throw new EtcdError('UNKNOWN', this.#keyLostMessage);
       const [predecessor] = entries as readonly Entry[];
       if (predecessor === undefined) return ownKey.rev;
-      if (!isWatchingOwnKey) await retryWhileLeaderless(events, () => events.watch({ key }, ownKey.rev + 1));
-      await retryWhileLeaderless(events, () => events.watch({ key: predecessor.key }, rev + 1));
+      if (!isWatchingOwnKey)
+        await retryWhileLeaderless(this.#node.clock, events, () => events.watch({ key }, ownKey.rev + 1));
+      await retryWhileLeaderless(this.#node.clock, events, () =>
+        events.watch({ key: predecessor.key }, rev + 1),
+      );
       while ((await events.next()).type !== 'remove');
     }
   }
@@ -146,14 +149,18 @@ export class WaitQueue {
 }
 
 /** Retries a read while the cluster has no leader, until the call is cancelled. */
-async function retryWhileLeaderless<Result>(events: KeyEvents, read: () => Promise<Result>): Promise<Result> {
+async function retryWhileLeaderless<Result>(
+  clock: Clock,
+  events: KeyEvents,
+  read: () => Promise<Result>,
+): Promise<Result> {
   for (;;) {
     try {
       return await read();
     } catch (error) {
       if (!(error instanceof EtcdError) || !LEADERLESS_CODES.has(error.failure?.code)) throw error;
     }
-    await new Promise(resolve => setTimeout(resolve, RETRY_DELAY_MS).unref());
+    await sleep(clock, RETRY_DELAY_MS);
     events.throwIfFailed();
   }
 }
@@ -162,7 +169,7 @@ function isTemporary({ code, failure }: EtcdError): boolean {
   return code === GRPC_STATUS.UNAVAILABLE || failure?.code === 'BUSY';
 }
 
-async function leaveWithRetries(attempt: () => Promise<unknown>): Promise<void> {
+async function leaveWithRetries(clock: Clock, attempt: () => Promise<unknown>): Promise<void> {
   for (let count = 1; count <= MAX_LEAVE_ATTEMPTS; count += 1) {
     try {
       await attempt();
@@ -170,6 +177,6 @@ async function leaveWithRetries(attempt: () => Promise<unknown>): Promise<void> 
     } catch (error) {
       if (!(error instanceof EtcdError) || !isTemporary(error)) return;
     }
-    await new Promise(resolve => setTimeout(resolve, RETRY_DELAY_MS).unref());
+    await sleep(clock, RETRY_DELAY_MS);
   }
 }

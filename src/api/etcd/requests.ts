@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto';
 import type { Frontend } from '../../net/frontend.ts';
+import type { Clock } from '../../ports/clock.ts';
 import type { Client, Identity } from '../../ports/requests.ts';
 import { MAX_LARGE_RESULT_CHARACTERS } from '../../state/result-budget.ts';
 import { type Failure, RaftlineError } from '../../wire/errors.ts';
@@ -11,6 +12,7 @@ import { PendingRequest } from '../pending-request.ts';
 import { localStatus } from '../readiness.ts';
 import { type Call, type EtcdNode, withoutCancellation } from './call.ts';
 import { EtcdError, errorFromFailure, loginError, noLeader } from './errors.ts';
+import { LeaseIds } from './lease-ids.ts';
 import { checkEtcdRequest } from './request-size.ts';
 import type { ResponseHeader } from './schema.ts';
 
@@ -25,6 +27,8 @@ const BOOTSTRAP_KEY = 'the first revision, for the clients of etcd';
 /** Executes the requests of the etcd services on this node. */
 export class RequestBridge implements EtcdNode {
   readonly server: Frontend;
+  readonly clock: Clock;
+  readonly leaseIds: LeaseIds;
   readonly #memberId: number;
   #clusterId = 0;
   readonly #pending = new TransientMap<EtcdRequest>();
@@ -35,6 +39,8 @@ export class RequestBridge implements EtcdNode {
 
   constructor(server: Frontend, id: string) {
     this.server = server;
+    this.clock = server.clock;
+    this.leaseIds = new LeaseIds(server.platform);
     this.#memberId = numericIdOf(id);
   }
 

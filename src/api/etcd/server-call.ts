@@ -83,7 +83,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     steps: Work<readonly Part[]>,
     send: (parts: readonly Part[]) => void,
   ): Promise<void> {
-    const parts = await runInSteps(steps, () => this.#isFinished);
+    const parts = await runInSteps(this.connection.clock, steps, () => this.#isFinished);
     if (parts !== undefined && !this.#isFinished) send(parts);
   }
 

@@ -1,8 +1,7 @@
-import { createServer, type Server, type Socket } from 'node:net';
+import type { Server } from 'node:net';
 import type { Frontend, ProtocolListener } from '../../net/frontend.ts';
-import type { HttpConnection } from '../../net/http-connection.ts';
+import { createHttpPort } from '../../net/http-port.ts';
 import { openPort } from '../../net/open-port.ts';
-import type { Protocol } from '../../net/protocol-sniffer.ts';
 import type { Address } from '../../wire/address.ts';
 import { createAuthService } from './auth.ts';
 import { CallDispatcher } from './call-dispatcher.ts';
@@ -17,8 +16,6 @@ import { createLockService } from './lock.ts';
 import { createClusterService, createMaintenanceService } from './members.ts';
 import { RequestBridge } from './requests.ts';
 import { createWatchService } from './watches.ts';
-
-const TCP_KEEP_ALIVE_MS = 60_000;
 
 /** The etcd client port. Its services translate calls into requests of the line protocol. */
 export class EtcdListener implements ProtocolListener {
@@ -47,21 +44,7 @@ export class EtcdListener implements ProtocolListener {
     this.#dispatcher = new CallDispatcher(requests);
     this.#json = new JsonServer(requests, endpoints, this.#dispatcher);
     this.#grpc = new GrpcServer(server, endpoints, this.#dispatcher, this.#json);
-    this.#listener = createServer({
-      noDelay: true,
-      keepAlive: true,
-      keepAliveInitialDelay: TCP_KEEP_ALIVE_MS,
-    });
-    this.#listener.on('connection', socket => {
-      socket.on('error', error => server.log('%s', error.message));
-      const start = (readySocket: Socket, protocol: Protocol, isOverflow: boolean) => {
-        const isGrpc = protocol === 'http2';
-        const protocolServer = isGrpc ? this.#grpc : this.#json;
-        const serve = (connection: HttpConnection) => protocolServer.accept(connection);
-        server.addHttpConnection(readySocket, isOverflow, serve, isGrpc ? 'grpc' : 'http');
-      };
-      server.admit(socket, start, { acceptsHttp2: true, alpn: 'both' });
-    });
+    this.#listener = createHttpPort(server, this.#json.http1, this.#grpc);
   }
 
   /** Resolves with the bound port. */
@@ -73,14 +56,14 @@ export class EtcdListener implements ProtocolListener {
     this.#requests.sweep(now);
     this.#dispatcher.sweep(now);
     this.#grpc.sweep(now);
-    this.#json.sweep();
+    this.#json.http1.sweep();
   }
 
   shutDown(): void {
     this.#listener.close();
     this.#dispatcher.shutDown();
     this.#grpc.shutDown();
-    this.#json.shutDown();
+    this.#json.http1.shutDown();
   }
 
   close(): void {}

@@ -1,4 +1,4 @@
-import { setTimeout as delay } from 'node:timers/promises';
+import { sleep } from '../../ports/clock.ts';
 import type { Client, ClientListener, Identity, Notification } from '../../ports/requests.ts';
 import type { Work } from '../../state/store.ts';
 import { runToCompletion } from '../../state/work.ts';
@@ -11,7 +11,7 @@ import { decodeKey } from './entries.ts';
 import { EtcdError, errorFromFailure, errorFromThrown } from './errors.ts';
 import type { Writable } from './key-ops.ts';
 import { type EncodedRevision, encodeRevision, writeRevision } from './large-revisions.ts';
-import { PacedSender } from './paced-sender.ts';
+import { PacedSender, Pacer } from './paced-sender.ts';
 import type { Int64, ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse } from './schema.ts';
 import {
   createEventFilter,
@@ -27,7 +27,10 @@ const NO_WATCH_ID = -1;
 
 /** etcd's Watch service. A stream multiplexes any number of watches. */
 export function createWatchService(node: EtcdNode) {
-  return { Watch: (call: StreamCall<WatchRequest, WatchResponse>) => void new WatchStream(node, call) };
+  const pacer = new Pacer(node.clock);
+  return {
+    Watch: (call: StreamCall<WatchRequest, WatchResponse>) => void new WatchStream(node, call, pacer),
+  };
 }
 
 interface Watch {
@@ -72,15 +75,19 @@ class WatchStream implements Client {
   #listener: ClientListener | undefined;
   #isClosed = false;
 
-  constructor(node: EtcdNode, call: StreamCall<WatchRequest, WatchResponse>) {
+  constructor(node: EtcdNode, call: StreamCall<WatchRequest, WatchResponse>, pacer: Pacer) {
     this.#node = node;
     this.#call = call;
     call.connection.receivers.add(this);
     call.onMessage(request => this.#receive(request));
-    this.#sender = new PacedSender(call, {
-      onDrain: () => this.#listener?.onDrain(),
-      onClose: () => this.#markClosed(),
-    });
+    this.#sender = new PacedSender(
+      call,
+      {
+        onDrain: () => this.#listener?.onDrain(),
+        onClose: () => this.#markClosed(),
+      },
+      pacer,
+    );
   }
 
   get identity(): Identity {
@@ -193,7 +200,7 @@ class WatchStream implements Client {
       } catch (error) {
         const { code, rev, wait }: Partial<Failure> = (error as EtcdError).failure ?? {};
         if (code === 'FUTURE_REV') from = Number(rev) + 1;
-        else if (code === 'LIMIT_REACHED' && wait !== undefined) await delay(Number(wait));
+        else if (code === 'LIMIT_REACHED' && wait !== undefined) await sleep(this.#node.clock, Number(wait));
         else throw error;
       }
     }

@@ -1,6 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Frontend } from '../../net/frontend.ts';
 import type { HttpConnection } from '../../net/http-connection.ts';
+import type { Timer } from '../../ports/clock.ts';
 import {
   type Client,
   type ClientListener,
@@ -10,7 +11,7 @@ import {
 } from '../../ports/requests.ts';
 import { decodeBinaryValue } from '../../wire/binary-value.ts';
 import { type ErrorCode, type Failure, failure, rejectRequest } from '../../wire/errors.ts';
-import { LIMITS, MAX_TIMER_MS } from '../../wire/limits.ts';
+import { LIMITS } from '../../wire/limits.ts';
 import type { Request } from '../../wire/ops.ts';
 import { encodeReply, failed, type Outcome, outcomeOfError } from '../../wire/reply.ts';
 import { checkRequest } from '../../wire/request.ts';
@@ -194,7 +195,7 @@ export class KeyRoutes {
     this.#longPolls.add(longPoll);
     receivers.add(longPoll);
     response.once('close', () => longPoll.end());
-    const timer = setTimeout(() => longPoll.end(), waitTimeout);
+    const timer = this.#server.clock.after(waitTimeout, () => longPoll.end());
     try {
       const request = checkRequest({ op: 'watch', ...watched }, this.#server.service.stage);
       const outcome = await this.#execute(request, identity, longPoll);
@@ -202,7 +203,7 @@ export class KeyRoutes {
       // If the revision is compacted or in the future, skip the wait and return the current keys.
       return isOutsideHistory(outcome.error.code) ? undefined : outcome.error;
     } finally {
-      clearTimeout(timer);
+      timer.stop();
       longPoll.end();
       this.#longPolls.delete(longPoll);
       receivers.delete(longPoll);
@@ -220,7 +221,7 @@ class HttpRequest extends PendingRequest {
   readonly identity: Identity;
   readonly client?: Client;
   readonly #resolve: (outcome: Outcome) => void;
-  readonly #timer: NodeJS.Timeout;
+  readonly #timer: Timer;
 
   constructor(
     server: Frontend,
@@ -233,11 +234,11 @@ class HttpRequest extends PendingRequest {
     this.identity = identity;
     if (client !== undefined) this.client = client;
     this.#resolve = resolve;
-    this.#timer = setTimeout(() => this.timeOut(), Math.min(timeoutOf(request), MAX_TIMER_MS));
+    this.#timer = server.clock.after(timeoutOf(request), () => this.timeOut());
   }
 
   protected override sendReply(outcome: Outcome, onSent?: () => void): void {
-    clearTimeout(this.#timer);
+    this.#timer.stop();
     this.#resolve(outcome);
     onSent?.();
   }

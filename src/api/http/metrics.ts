@@ -1,8 +1,8 @@
 import type { StatsFs } from 'node:fs';
 import { statfs } from 'node:fs/promises';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { Counter, collectDefaultMetrics, Gauge, Histogram, Registry } from 'prom-client';
 import type { Frontend } from '../../net/frontend.ts';
+import { type Clock, sleep } from '../../ports/clock.ts';
 import { addEventsListener } from '../../ports/events.ts';
 import type { HealthMetrics, MetricsRecorder } from '../../ports/requests.ts';
 import type { Outcome } from '../../wire/reply.ts';
@@ -93,6 +93,7 @@ export class Metrics implements MetricsRecorder {
   readonly #certificateExpiry: Gauge;
   readonly #diskFree: Gauge;
   readonly #diskSize: Gauge;
+  readonly #clock: Clock;
   readonly #dataDir: string | undefined;
   /** The pending `statfs` call. Scrapes share it, so that a hung disk blocks only one thread of the pool. */
   #statfs: Promise<StatsFs | undefined> | undefined;
@@ -103,7 +104,8 @@ export class Metrics implements MetricsRecorder {
   readonly #fsyncLatency: Histogram;
   readonly #unsubscribe: () => void;
 
-  constructor(node: string, dataDir?: string) {
+  constructor(clock: Clock, node: string, dataDir?: string) {
+    this.#clock = clock;
     this.#dataDir = dataDir;
     const registers = [this.#registry];
     collectDefaultMetrics({ register: this.#registry });
@@ -236,7 +238,7 @@ export class Metrics implements MetricsRecorder {
       .finally(() => {
         this.#statfs = undefined;
       });
-    return Promise.race([this.#statfs, sleep(STATFS_TIMEOUT_MS, undefined, { ref: false })]);
+    return Promise.race([this.#statfs, sleep(this.#clock, STATFS_TIMEOUT_MS).then(() => undefined)]);
   }
 
   close(): void {

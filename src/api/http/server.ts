@@ -1,11 +1,12 @@
 import { once } from 'node:events';
-import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
-import { isIP, type Socket } from 'node:net';
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import { isIP, type Server } from 'node:net';
 import type { Frontend, ProtocolListener } from '../../net/frontend.ts';
 import type { HttpConnection } from '../../net/http-connection.ts';
+import { createHttpPort } from '../../net/http-port.ts';
 import { openPort } from '../../net/open-port.ts';
 import { type Address, isLoopback } from '../../wire/address.ts';
-import { rejectOtherProtocols } from '../other-protocols.ts';
+import { Http1Server } from '../http1-server.ts';
 import { localStatus, unreadyReason } from '../readiness.ts';
 import { type KeyPath, KeyRoutes } from './keys.ts';
 import { Metrics } from './metrics.ts';
@@ -29,61 +30,40 @@ const KEY_PATHS: readonly KeyPath[] = ['/keys', '/changes'];
  */
 export class HttpListener implements ProtocolListener {
   readonly #server: Frontend;
-  readonly #http: Server;
+  readonly #http: Http1Server;
+  readonly #listener: Server;
   readonly #keyRoutes: KeyRoutes;
   readonly #metrics: Metrics;
-  readonly #connections = new WeakMap<Socket, HttpConnection>();
   #listensOnLoopback = true;
-  #isShuttingDown = false;
 
   constructor(server: Frontend, node: string, dataDir?: string) {
     this.#server = server;
     this.#keyRoutes = new KeyRoutes(server);
-    this.#metrics = new Metrics(node, dataDir);
+    this.#metrics = new Metrics(server.clock, node, dataDir);
     server.meter = this.#metrics;
-    const timeouts = {
-      headersTimeout: REQUEST_TIMEOUT_MS,
-      requestTimeout: REQUEST_TIMEOUT_MS,
-      connectionsCheckingInterval: 5_000,
-    };
-    this.#http = createServer({ ...timeouts, noDelay: true, keepAlive: true }, (request, response) => {
-      this.#route(request, response).catch(error => {
+    this.#http = new Http1Server(server, 'HTTP', REQUEST_TIMEOUT_MS, (request, response, connection) => {
+      this.#route(request, response, connection).catch(error => {
         server.log('%s failed: %O', request.url, error);
         response.destroy();
       });
     });
-    rejectOtherProtocols(this.#http, 'HTTP', server);
-    // Intercept connections, so that the `Frontend` admits each one and performs its TLS handshake first.
-    const [startHttp] = this.#http.listeners('connection');
-    this.#http.removeAllListeners('connection').on('connection', (socket: Socket) => {
-      socket.on('error', error => server.log('%s', error.message));
-      const start = (readySocket: Socket, _protocol: unknown, isOverflow: boolean) => {
-        const serve = (connection: HttpConnection) => {
-          this.#connections.set(readySocket, connection);
-          startHttp?.call(this.#http, readySocket);
-        };
-        server.addHttpConnection(readySocket, isOverflow, serve, 'http');
-      };
-      server.admit(socket, start, { alpn: 'http/1.1' });
-    });
+    this.#listener = createHttpPort(server, this.#http);
   }
 
   /** Resolves with the bound port. */
   listen(address: Address): Promise<number> {
     this.#listensOnLoopback = isLoopback(address.host);
-    return openPort(this.#http, address, this.#server.log);
+    return openPort(this.#listener, address, this.#server.log);
   }
 
-  async #route(request: IncomingMessage, response: ServerResponse): Promise<void> {
-    const connection = this.#connections.get(request.socket);
-    if (connection === undefined)
-      throw new Error('broken invariant: received a request on an unregistered connection');
-    connection.trackResponse(response);
-    if (connection.socket.destroyed) return;
+  async #route(
+    request: IncomingMessage,
+    response: ServerResponse,
+    connection: HttpConnection,
+  ): Promise<void> {
     connection.record.countRequest();
     request.resume(); // ignores the body
     response.setHeader('x-content-type-options', 'nosniff');
-    if (this.#isShuttingDown) response.setHeader('connection', 'close');
     if (request.method !== 'GET' && request.method !== 'HEAD') {
       response.setHeader('allow', 'GET, HEAD');
       const message = 'the HTTP API is read-only: write keys with raftline, or over the line protocol\n';
@@ -137,18 +117,17 @@ export class HttpListener implements ProtocolListener {
   }
 
   sweep(): void {
-    if (this.#isShuttingDown) this.#http.closeIdleConnections();
+    this.#http.sweep();
   }
 
   shutDown(): void {
-    this.#isShuttingDown = true;
-    this.#http.close();
+    this.#listener.close();
+    this.#http.shutDown();
     this.#keyRoutes.shutDown();
   }
 
   close(): void {
     this.#metrics.close();
-    this.#http.closeAllConnections();
   }
 }
 

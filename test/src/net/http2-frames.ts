@@ -1,6 +1,7 @@
 import type { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import { setImmediate as nextIteration } from 'node:timers/promises';
+import { currentPlatform } from '../../../client/platform.ts';
 import { Http2Session } from '../../../src/net/http2.ts';
 import type { Headers } from '../../../src/net/http2-fields.ts';
 import type { Stream } from '../../../src/net/http2-stream.ts';
@@ -150,7 +151,7 @@ export class FrameClient {
         sweep: () => {},
       };
     };
-    this.session = new Http2Session(this.socket as Socket, accept, () => {});
+    this.session = new Http2Session(this.socket as Socket, currentPlatform().clock, accept, () => {});
     this.socket.push(
       Buffer.concat([Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n'), frame(TYPE.SETTINGS, 0, 0)]),
     );

@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import { type ClientHttp2Session, connect, type IncomingHttpHeaders } from 'node:http2';
 import { type AddressInfo, createServer, connect as dial, type Server, type Socket } from 'node:net';
 import { expect } from 'chai';
+import { currentPlatform } from '../../../client/platform.ts';
 import { Http2Session } from '../../../src/net/http2.ts';
 import type { Headers } from '../../../src/net/http2-fields.ts';
 import type { Stream } from '../../../src/net/http2-stream.ts';
@@ -55,6 +56,7 @@ describe('HTTP/2 for gRPC', () => {
       }) as Socket['write'];
       new Http2Session(
         socket,
+        currentPlatform().clock,
         (stream, headers) => {
           const call = { headers, stream, bytes: 0, isCancelled: false };
           calls.push(call);

@@ -1,7 +1,8 @@
-import { setImmediate as nextIteration } from 'node:timers/promises';
 import { expect } from 'chai';
 import { EtcdError } from '../../../../src/api/etcd/errors.ts';
-import { PacedSender } from '../../../../src/api/etcd/paced-sender.ts';
+import { PacedSender, Pacer } from '../../../../src/api/etcd/paced-sender.ts';
+import { yieldToEventLoop } from '../../../../src/ports/clock.ts';
+import { advance, now, simulated, simulation } from '../../../shared/simulated.ts';
 
 /** A sender whose client is full after each write, until it reads. */
 class Fixture {
@@ -11,9 +12,9 @@ class Fixture {
   #onDrain = () => {};
   readonly sender: PacedSender<string>;
 
-  constructor(stallTimeoutMs?: number) {
+  constructor(pacer = new Pacer(simulation().main.clock)) {
     const listener = { onDrain: () => {}, onClose: () => void this.log.push('closed') };
-    this.sender = new PacedSender<string>(this, listener, stallTimeoutMs);
+    this.sender = new PacedSender<string>(this, listener, pacer);
     this.sender.sendPaced(this.#writeChunks());
   }
 
@@ -42,8 +43,8 @@ class Fixture {
     return () => {};
   }
 
-  async settle(): Promise<void> {
-    for (let count = 0; count < 5; count += 1) await nextIteration();
+  settle(): Promise<void> {
+    return advance(10);
   }
 
   async read(): Promise<void> {
@@ -53,42 +54,52 @@ class Fixture {
   }
 }
 
-describe('a paced message on an etcd stream', () => {
-  it('each chunk waits for the client, and later messages and the status wait for the last chunk', async () => {
-    const fixture = new Fixture();
-    fixture.sender.send('later');
-    fixture.sender.end(new EtcdError('UNAVAILABLE', 'stopped'));
-    await fixture.settle();
-    expect(fixture.log).to.deep.equal(['chunk 1']);
-    await fixture.read();
-    expect(fixture.log).to.deep.equal(['chunk 1', 'chunk 2']);
-    await fixture.read();
-    expect(fixture.log.slice(2)).to.deep.equal(['later', 'end: stopped']);
-    expect(fixture.sender.pending).to.equal(undefined);
-  });
+describe(
+  'a paced message on an etcd stream',
+  simulated(() => {
+    it('each chunk waits for the client, and later messages and the status wait for the last chunk', async () => {
+      const fixture = new Fixture();
+      fixture.sender.send('later');
+      fixture.sender.end(new EtcdError('UNAVAILABLE', 'stopped'));
+      await fixture.settle();
+      expect(fixture.log).to.deep.equal(['chunk 1']);
+      await fixture.read();
+      expect(fixture.log).to.deep.equal(['chunk 1', 'chunk 2']);
+      await fixture.read();
+      expect(fixture.log.slice(2)).to.deep.equal(['later', 'end: stopped']);
+      expect(fixture.sender.pending).to.equal(undefined);
+    });
 
-  it('the stream of a client that stops reading is ended', async () => {
-    const { sender, log } = new Fixture(1);
-    await sender.pending;
-    expect(log).to.deep.equal(['chunk 1', 'end: the client has not read a large message for 1 ms', 'closed']);
-  });
+    it('the stream of a client that stops reading is ended after 30 seconds', async () => {
+      const { sender, log } = new Fixture();
+      const startedAt = now();
+      await sender.pending;
+      expect(now() - startedAt).to.be.closeTo(30_000, 5);
+      expect(log).to.deep.equal([
+        'chunk 1',
+        'end: the client has not read a large message for 30000 ms',
+        'closed',
+      ]);
+    });
 
-  it('all streams together write one chunk per event-loop iteration', async () => {
-    const fixtures = Array.from({ length: 5 }, () => new Fixture());
-    const chunkCount = () => fixtures.flatMap(({ log }) => log).length;
-    for (let previous = 0; previous < fixtures.length; previous = chunkCount()) {
-      await nextIteration();
-      expect(chunkCount() - previous).to.be.at.most(1);
-    }
-    for (const fixture of fixtures) fixture.cancel();
-    await Promise.all(fixtures.map(({ sender }) => sender.pending));
-  });
+    it('all streams together write one chunk per event-loop iteration', async () => {
+      const pacer = new Pacer(simulation().main.clock);
+      const fixtures = Array.from({ length: 5 }, () => new Fixture(pacer));
+      const chunkCount = () => fixtures.flatMap(({ log }) => log).length;
+      for (let previous = 0; previous < fixtures.length; previous = chunkCount()) {
+        await yieldToEventLoop(pacer.clock);
+        expect(chunkCount() - previous).to.be.at.most(1);
+      }
+      for (const fixture of fixtures) fixture.cancel();
+      await Promise.all(fixtures.map(({ sender }) => sender.pending));
+    });
 
-  it('no further chunk is encoded after the client cancels', async () => {
-    const fixture = new Fixture();
-    await fixture.settle();
-    fixture.cancel();
-    await fixture.sender.pending;
-    expect(fixture.log).to.deep.equal(['chunk 1', 'closed']);
-  });
-});
+    it('no further chunk is encoded after the client cancels', async () => {
+      const fixture = new Fixture();
+      await fixture.settle();
+      fixture.cancel();
+      await fixture.sender.pending;
+      expect(fixture.log).to.deep.equal(['chunk 1', 'closed']);
+    });
+  }),
+);
